@@ -5,7 +5,8 @@
     B fills child 3: 50 at 10.01 as E1             B ends child 3 with 50[ worth 500.50]
     resolve child 3: 50[ at 10.01]
 
-An order may be `routable`, or an `intermarket-sweep`. A child is overdue after 5 seconds.
+An order may be `routable`, or an `intermarket-sweep`; one of a web session also `auto-routed`.
+A child is overdue after 5 seconds.
 """
 
 from __future__ import annotations

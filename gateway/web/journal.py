@@ -154,6 +154,8 @@ class Journal:
             self._carry_names(event[1], keeps_others=True)
         elif kind in (EventKind.CANCEL_REJECTED, EventKind.ORDERS_CANCELED):
             self._take_answer(seq, time_ns, decode(event))
+        elif kind == EventKind.CANCEL_PENDING:
+            self._take_pending_cancel(seq, time_ns, event)
         elif kind == EventKind.SESSION_RESTORED:
             restored = decode(event)
             self.gaps.add(Gap(restored.last_event_seq, restored.next_event_seq))
@@ -297,6 +299,12 @@ class Journal:
         if is_named and answer.reason != RejectReason.DUPLICATE_CL_ORD_ID:
             row = NamedAnswer(seq, time_ns, account.name, answer.cl_ord_id, tuple(answer))
             self._rows.append(row)
+
+    def _take_pending_cancel(self, seq: int, time_ns: int, event: Event) -> None:
+        """Keep what shows that a mass cancel has counted an order that can still fill."""
+        account = self.orders.of_session.get(event[1])
+        if account is not None and event[1] == web_session(account.name):
+            self._rows.append(NamedAnswer(seq, time_ns, account.name, tables.PENDING_CANCEL, event))
 
     def _store(self, connection: sqlite3.Connection, rows: list[Row]) -> None:
         """Runs in the writer's thread. Old rows leave faster than new ones arrive."""

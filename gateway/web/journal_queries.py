@@ -18,6 +18,7 @@ from gateway.web.journal_tables import (
     DROPPED_SEQ,
     FILLS,
     FIRST_SEQ,
+    PENDING_CANCEL,
     SUPERSEDED,
     event_in,
     order_in,
@@ -26,7 +27,7 @@ from gateway.web.journal_tables import (
 )
 from gateway.web.orders import ADOPTED, Order
 from oms.accounts.statement import CASH, Line, lines_ending_at, with_opening
-from oms.events import Event, EventKind, OrderExecuted, OrderExecutedAway, OrdStatus
+from oms.events import CancelPending, Event, EventKind, OrderExecuted, OrderExecutedAway, OrdStatus
 
 LAST: Final = 2**63 - 1
 OPEN: Final = (int(OrdStatus.NEW), int(OrdStatus.PARTIALLY_FILLED))
@@ -34,6 +35,8 @@ CLOSED: Final = (*(int(status) for status in OrdStatus if status not in OPEN), S
 ALL: Final = OPEN + CLOSED
 SYMBOLS_MAX: Final = 1_000
 """Symbols in one filter."""
+_PENDING_CANCELS_MAX: Final = 10_000
+"""The most recent ones of an account that `not_canceled` reads."""
 
 Item = TypeVar("Item")
 
@@ -166,6 +169,23 @@ def updates(
         (account, after_seq, limit),
     )
     return [(seq, time_ns, event_in(event)) for seq, time_ns, event in found]
+
+
+def not_canceled(connection: sqlite3.Connection, account: str, seq: int) -> list[Order]:
+    """The orders of the web session that were open at event `seq`, and whose pending cancel has not
+    ended them: they are still open, or their children have filled them."""
+    found = connection.execute(
+        "SELECT event FROM events INDEXED BY events_by_name "
+        "WHERE account = ? AND name = ? ORDER BY sequence DESC LIMIT ?",
+        (account, PENDING_CANCEL, _PENDING_CANCELS_MAX),
+    )
+    keys = sorted({CancelPending(*event_in(event)).order_id for (event,) in found})
+    return [
+        each
+        for key in keys
+        if (each := order(connection, key)) is not None and each.entered_seq < seq
+        if each.is_open or (each.status == OrdStatus.FILLED and each.seq > seq)
+    ]
 
 
 def orders(

@@ -101,6 +101,9 @@ class NamedAnswer(NamedTuple):
 Row: TypeAlias = Change | Posted | NamedAnswer | Fact
 _Counts: TypeAlias = Counter[tuple[str, str, int]]
 
+PENDING_CANCEL: Final = "\x01"
+"""The name under which each CancelPending of a web session is kept. No request can have it."""
+
 OLD_LAST_SEQ: Final = "old_last_seq"
 """The position of a journal of version 1, until its rows are taken over. 0 drops its table."""
 FIRST_SEQ: Final = "first_seq"

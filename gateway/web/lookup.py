@@ -82,6 +82,12 @@ class Lookup:
         found = [await self.known(order.account, key) for key in keys]
         return [each for each in found if each is not None]
 
+    async def not_canceled(self, account: str, seq: int) -> list[Order]:
+        """See journal_queries.not_canceled."""
+        return await self._journal.read(
+            account, lambda file: queries.not_canceled(file, account, seq)
+        )
+
     def pending(self, account: str, name: str | None = None) -> list[Order]:
         """The orders that this gateway has sent and the exchange has not answered, the newest
         first; or the one with this name."""

@@ -64,10 +64,7 @@ ADOPTED: Final = 1 << 61
 _TERMS: Final = {
     kind: EVENT_TYPES[kind].tuple_class._fields.index("terms") for kind in (*ORDER_EVENTS, LISTED)
 }
-_LINK: Final = {
-    kind: (*EVENT_TYPES[kind].tuple_class._fields, "link").index("link") for kind in _TERMS
-}
-"""Behind the last field for a fill at another venue, because a linked order is never routed."""
+_LINK: Final = {kind: EVENT_TYPES[kind].tuple_class._fields.index("link") for kind in _TERMS}
 _MEMO: Final = OrderAccepted._fields.index("memo")
 _LAST_QTY: Final = OrderExecuted._fields.index("last_qty")
 _ORIG_CL_ORD_ID: Final = OrderCanceled._fields.index("orig_cl_ord_id")

@@ -57,8 +57,8 @@ _TEXTS: Final[dict[int, str]] = {
     "another client order ID",
     RejectReason.ROUTING_NOT_ALLOWED: "the order cannot be routable: {found}",
     RejectReason.INTERMARKET_SWEEP_NOT_ALLOWED: "the order cannot be an intermarket sweep: {found}",
-    RejectReason.ORDER_IS_ROUTED: "the order has {found} shares at other venues: change it when "
-    "these have answered, or cancel it",
+    RejectReason.ORDER_IS_ROUTED: "the order or its list has {found} shares at other venues: "
+    "change it when these have answered, or cancel it",
     RejectReason.DUPLICATE_ORDER: "an equal order was entered a moment ago: {found}",
     RejectReason.SHORT_SALE_NOT_MARKED: "the account has {limit} shares, fewer than its orders "
     "would sell ({found}): lower the quantity. A short sale is an order of its own, and needs a "

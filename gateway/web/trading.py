@@ -40,12 +40,11 @@ from oms.events import (
     OrderRejected,
     OrderReplaced,
     OrdersCanceled,
-    OrdStatus,
     RejectReason,
 )
 from oms.events.table import decode
 from oms.links import Link
-from oms.sources import notional_in, with_notional
+from oms.sources import notional_in, with_auto_routing, with_notional
 from oms.state.users import web_session
 from oms.terms import KEPT, NO_TERMS, Instruction, Terms, as_terms
 
@@ -111,11 +110,11 @@ class Entered(NamedTuple):
 
 class Canceled(NamedTuple):
     """How many orders a request has canceled. `orders` is empty in the answer to a copy. The
-    `pending` orders had shares at other venues, which may fill them, and are not in `total`."""
+    `routed` orders are not in `total`: they wait for other venues, or have been filled there."""
 
     total: int
     orders: list[Order]
-    pending: tuple[Order, ...] = ()
+    routed: tuple[Order, ...] = ()
 
 
 class Closed(ApiError):
@@ -208,7 +207,7 @@ class Trading:
         own = name or new_name()
         head = int(CommandKind.CLOSE_POSITION), web_session(account), 0, own, symbol
         size = quantity, percent or (0 if quantity else WHOLE_POSITION)
-        command = (*ClosePosition(*head, side, time_in_force, *size, 0), memo)
+        command = (*ClosePosition(*head, side, time_in_force, *size, 0), with_auto_routing(memo))
 
         def is_same(first: Any) -> bool:
             kind = first.symbol, first.order_type, first.time_in_force
@@ -335,10 +334,8 @@ class Trading:
     async def cancel_all(self, account: str, symbol: str = "", name: str | None = None) -> Canceled:
         """Cancel all orders of the web session, whether this gateway knows them or not."""
         session, own, orders = web_session(account), name or new_name(), list[Order]()
-        routable: dict[int, Order] = {}
 
         def collect(changes: list[Change]) -> None:
-            routable.update((c.order.key, c.order) for c in changes if _is_routable(c.order))
             orders.extend(
                 order
                 for order in (change.order for change in changes)
@@ -347,37 +344,28 @@ class Trading:
                 and symbol in ("", order.symbol)
             )
 
-        def result(count: int, seq: int, canceled: list[Order]) -> Canceled:
-            """The count in event `seq` includes the orders whose cancel waits for a venue. These
-            are still open, or have been filled since."""
+        async def result(count: int, seq: int, canceled: list[Order]) -> Canceled:
+            """The count in event `seq` includes the orders whose cancel had to wait for a venue."""
             if len(canceled) >= count:
                 return Canceled(count, canceled)
-            known = routable | self._orders.accounts[account].open_orders
-            waiting = [
-                order
-                for order in known.values()
-                if _is_routable(order)
-                and order.session == session
-                and symbol in ("", order.symbol)
-                and order.entered_seq < seq
-                and (order.is_open or (order.status == OrdStatus.FILLED and order.seq > seq))
-            ]
-            pending = sorted(waiting, key=lambda order: order.key)[: count - len(canceled)]
-            return Canceled(count - len(pending), canceled, tuple(pending))
+            found = await self.lookup.not_canceled(account, seq)
+            routed = [each for each in found if symbol in ("", each.symbol)]
+            routed = routed[: count - len(canceled)]
+            return Canceled(count - len(routed), canceled, tuple(routed))
 
         command = CancelOrders(int(CommandKind.CANCEL_ORDERS), session, 0, own, symbol, 0)
         self.entry.on_changes.append(collect)
         try:
             request = await self._send(command, own, may_be_copy=bool(name))
             if request is None or _duplicate(request):
-                return result(*await self._canceled_before(account, own, symbol, request), [])
+                return await result(*await self._canceled_before(account, own, symbol, request), [])
             answers = ((seq, decode(event)) for seq, event in request.events)
             seq, answer = next(each for each in answers if isinstance(each[1], OrdersCanceled))
             if answer.reason:
                 raise rejected(answer)
             if len(orders) < answer.canceled:  # the last ones follow the answer, in another frame
                 await self.entry.catch_up(account)
-            return result(answer.canceled, seq, orders)
+            return await result(answer.canceled, seq, orders.copy())
         finally:
             self.entry.on_changes.remove(collect)
 
@@ -421,10 +409,6 @@ class Trading:
             advice = _SAME_NAME if may_be_copy else _WITHOUT_NAME[command[0]]
             raise Unanswered(name, advice.format(name=name))
         return request
-
-
-def _is_routable(order: Order) -> bool:
-    return bool(order.terms and as_terms(order.terms).instructions & Instruction.ROUTABLE)
 
 
 def _result_unknown(name: str, request: Request | None) -> NotKnown:

@@ -41,6 +41,9 @@ static void read_memo(Reader *reader, Command *command)
     command->memo = read_bin(reader);
 }
 
+/* These are in oms.sources and oms.state.order_state. */
+enum { AUTO_ROUTED_MARK = 'R', AUTO_ROUTED_GROUP = 65535 };
+
 /* `more` is the number of optional fields: the terms, then the memo or the order_id. */
 static void read_named(const Store *store, Reader *reader, Command *command, size_t more)
 {
@@ -66,10 +69,13 @@ static void read_named(const Store *store, Reader *reader, Command *command, siz
             command->terms = read_whole_terms(reader);
         more--;
     }
-    if (more > 0 && command->kind == ENTER_ORDER)
+    if (more > 0 && command->kind == ENTER_ORDER) {
         command->memo = read_bin(reader);
-    else if (more > 0)
+        if (command->memo.size > 0 && command->memo.at[0] == AUTO_ROUTED_MARK)
+            command->group_id = AUTO_ROUTED_GROUP;
+    } else if (more > 0) {
         command->order_id = read_str(reader);
+    }
 }
 
 bool agrees_with_order_id(const Command *command, uint64_t order_id)

@@ -332,6 +332,7 @@ class OrderExecutedAway(OrderFields):
     venue: str
     child_id: int
     exec_id: str
+    link: tuple[Any, ...] = ()
 
 
 @_named_tuple
@@ -342,7 +343,8 @@ class CancelPending(OrderFields):
 
     request: str
     reason: int
-    terms: tuple[Any, ...]
+    terms: tuple[Any, ...] = ()
+    link: tuple[Any, ...] = ()
 
 
 @_named_tuple

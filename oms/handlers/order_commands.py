@@ -19,11 +19,12 @@ from oms.events import (
     OrdStatus,
     RejectReason,
 )
+from oms.sources import AUTO_ROUTED_MARK
 from oms.state import work
 from oms.state.cancels import SIDES_OF
 from oms.state.exchange_state import ExchangeState
 from oms.state.names import NAMES_NO_ORDER
-from oms.state.order_state import Order, SpecialOrder, make_special
+from oms.state.order_state import AUTO_ROUTED_GROUP, Order, SpecialOrder, make_special
 from oms.state.sessions import Session
 from oms.state.trading_state import Listing
 from oms.terms import as_terms
@@ -87,6 +88,8 @@ def enter_order(state: ExchangeState, command: Command) -> list[Event]:
     order = Order(
         number, owner, cl_ord_id, account.account, symbol, side, order_type, tif, quantity, price
     )
+    if memo is not None and memo[:1] == AUTO_ROUTED_MARK:
+        order.group_id = AUTO_ROUTED_GROUP
     refusal, has_terms = None, False
     if terms is None and is_plain_order(listing, account, side, order_type, tif, quantity, price):
         if session.guard is not None:

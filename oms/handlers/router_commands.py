@@ -16,7 +16,7 @@ from oms.events import Event, EventKind, Liquidity
 from oms.events.routing import OF_THE_ROUTER
 from oms.price import HIGHEST_PRICE, format_price
 from oms.state.exchange_state import ExchangeState
-from oms.state.order_state import Order, terms_of
+from oms.state.order_state import Order
 from oms.state.routing import NO_QUOTE, Child, Quote, Venue
 from oms.state.trading_state import price_band
 from oms.state.work import Cursor, JobKind
@@ -150,6 +150,8 @@ def _book(state: ExchangeState, child: Child) -> list[Event]:
     trading = SpecialTrading(state, listing)
     trading.events += [_executed(order, child, *fill) for fill in child.unbooked]
     child.unbooked.clear()
+    if order.leaves_qty:  # the list of a filled order follows once that is closed
+        trading.follow(order)
     if child.has_ended:
         routing.remove(child)
         returned_qty = child.quantity - child.filled_qty
@@ -164,11 +166,13 @@ def _book(state: ExchangeState, child: Child) -> list[Event]:
 
 
 def _note_miss(state: ExchangeState, child: Child) -> None:
-    """The venue does not have the shares that it has displayed at this price."""
+    """The venue does not have the shares that it has displayed at this price. An odd lot does
+    not show that, so the price then stays protected against other orders."""
     state.routing.parents[child.order_id].missed.append((child.venue, child.price))
     quotes = state.routing.venues[child.venue].quotes
     quote = quotes.get(child.symbol, NO_QUOTE)
-    if quote.offer_to(child.side)[0] == child.price:
+    is_round = child.quantity >= state.listings[child.symbol].lot_size
+    if is_round and quote.offer_to(child.side)[0] == child.price:
         quotes[child.symbol] = quote.with_offer(child.side, 0, 0)
         state.note_away_prices(state.listings[child.symbol])
 
@@ -187,5 +191,6 @@ def _executed(order: Order, child: Child, exec_id: str, quantity: int, price: in
         if order.side != BUY and position.security.is_hard_to_borrow:
             position.use_locate(quantity)
     trade = quantity, price, 0, int(Liquidity.REMOVED)
-    more = tuple(terms_of(order)), fee, child.venue, child.child_id, exec_id
+    terms, *link = reports.terms_and_link(order) or ((),)
+    more = terms, fee, child.venue, child.child_id, exec_id, *link
     return reports.order_event(EventKind.ORDER_EXECUTED_AWAY, order, *trade, *more)

@@ -96,7 +96,11 @@ def _check_link(order: LinkedOrder, session: Session, listing: Listing) -> None:
     found = map(session.open_orders.get, order.link.order_ids)
     by_role = {each.link.role: each for each in found if isinstance(each, LinkedOrder)}
     waits = role != LinkRole.ENTRY and LinkRole.ENTRY in by_role
-    assert waits == (order.level is listing.exits), f"{what} waits for its entry: {waits}"
+    if order.level is listing.exits and not order.link.is_held:
+        profit = by_role.get(LinkRole.TAKE_PROFIT, order)
+        assert profit.level is listing.routed, f"{what} waits for no child of its take-profit"
+    else:
+        assert waits == (order.level is listing.exits), f"{what} waits for its entry: {waits}"
     is_queued = order.level is listing.triggered
     assert waits <= order.link.is_held <= (waits or is_queued), f"{what} is {order.link}"
     is_paired = role == LinkRole.STOP_LOSS and LinkRole.TAKE_PROFIT in by_role

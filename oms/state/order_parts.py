@@ -144,6 +144,9 @@ def put_in_place(listing: Listing, place: int, order: Order) -> None:
     if place == 9:
         listing.delay(order)
         return
+    if place == 11:
+        listing.await_children(order)
+        return
     assert isinstance(order, SpecialOrder), f"{what} has no terms"
     match place:
         case 1 | 2:
@@ -164,8 +167,6 @@ def put_in_place(listing: Listing, place: int, order: Order) -> None:
         case 10:
             assert isinstance(order, LinkedOrder), f"{what} is not linked"
             listing.keep_exit(order)
-        case 11:
-            listing.await_children(order)
         case _:
             raise ValueError(f"a listing has no place {place}")
 

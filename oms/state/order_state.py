@@ -56,6 +56,11 @@ _TRAIL_PERCENT: Final = int(Instruction.TRAIL_PERCENT)
 _ALL_THERE_ARE: Final = 2**62
 """More shares than any order has."""
 
+AUTO_ROUTED_GROUP: Final = 65_535
+LIQUIDATION_GROUP: Final = 65_534
+"""Only a numbered order has a `group_id` of its client. In a web order and in a liquidation,
+these values say that the exchange routes it under protection."""
+
 
 def _steps(exec_type: ExecType, is_done: bool) -> dict[int, int]:
     """A slice of the table, keyed by the old status."""

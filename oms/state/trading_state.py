@@ -284,7 +284,8 @@ class Listing:
         self.routed[order.order_id] = order
 
     def keep_exit(self, order: LinkedOrder) -> None:
-        """Let an exit wait for the fill of its entry. It must not be in any container."""
+        """Let an exit wait for the fill of its entry, or a triggered stop-loss for the children of
+        its take-profit. It must not be in any container."""
         order.level = self.exits
         self.exits[order.order_id] = order
 

@@ -2,6 +2,7 @@
 
 `SpecialTrading` applies the consequences. Both exits can never fill, because a stop-loss enters no
 book while its take-profit is open: the take-profit is canceled before the stop takes its turn.
+If the take-profit has shares at other venues, the stop waits for their result.
 """
 
 from __future__ import annotations

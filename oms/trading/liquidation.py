@@ -9,18 +9,20 @@ from __future__ import annotations
 from itertools import count
 from typing import Final, NamedTuple
 
-from matching.types import BUY, LIMIT, SELL, TimeInForce
+from matching.types import BUY, LIMIT, SELL, TimeInForce, is_within
 from oms.accounts.ledger import AccountState, Ledger, Position
 from oms.accounts.limits import AccountType, Status
 from oms.events import CancelReason, Event, EventKind
 from oms.price import BASIS_POINTS
 from oms.state.exchange_state import ExchangeState
-from oms.state.order_state import Order
+from oms.state.order_state import LIQUIDATION_GROUP, Order
 from oms.state.protection_rules import SECOND_NS
+from oms.state.routing import Child
 from oms.state.sessions import Session
 from oms.state.trading_state import TRADING, Listing, price_band
 from oms.state.work import Cursor, JobKind
 from oms.trading.cancels import start_cancel
+from oms.trading.routing import LIQUIDATION_PREFIX, has_protected_offer, is_liquidation
 from oms.trading.special_trading import SpecialTrading
 from oms.trading.work import Piece, spend, start_job, step_of
 
@@ -103,19 +105,45 @@ def _next_closing(
     if now_ns < ledger.calls.open[account.name].deadline_ns and not is_urgent:
         return None
     held = [each for each in account.positions.values() if each.quantity]
+    if state.routing.children:
+        children = [child for each in held for child in _awaited_children(state, each)]
+        of_liquidation = (each for each in children if is_liquidation(_parent_of(state, each)))
+        if not all(state.routing.is_overdue(each, now_ns) for each in of_liquidation):
+            return None  # their fills may be enough
+        blocked = {child.symbol for child in children}
+        held = [each for each in held if each.security.symbol not in blocked]
     if is_margin:
         held.sort(key=lambda each: (-each.maintenance, each.security.symbol))
     else:
         held.sort(key=lambda each: (each.quantity > 0, -abs(_value(each)), each.security.symbol))
+    collar_bps = ledger.margin_rules.collar_bps
     for position in held:
         listing = state.listings[position.security.symbol]
         side = BUY if position.quantity < 0 else SELL
         quantity = _in_lots(listing, position, _shares_needed(account, position))
-        price = quantity and _limit(listing, side, position.mark, ledger.margin_rules.collar_bps)
+        price = quantity and _limit(state, listing, side, position.mark, collar_bps)
         session = _session_for(state, account, listing.symbol) if price else None
         if session is not None:
             return Closing(session, position, side, quantity, price)
     return None
+
+
+def _awaited_children(state: ExchangeState, position: Position) -> list[Child]:
+    """The children of a position's liquidation, and of its orders whose cancel is pending."""
+    if not (position.open_buy or position.open_sell):
+        return []
+    routing = state.routing
+    return [
+        routing.children[child_id]
+        for order in state.listings[position.security.symbol].routed.values()
+        if order.position is position
+        if is_liquidation(order) or routing.is_canceling(order.order_id)
+        for child_id in routing.parents[order.order_id].children
+    ]
+
+
+def _parent_of(state: ExchangeState, child: Child) -> Order:
+    return state.listings[child.symbol].routed[child.order_id]
 
 
 def _value(position: Position) -> int:
@@ -142,18 +170,20 @@ def _in_lots(listing: Listing, position: Position, shares: int) -> int:
     return min(-(-shares // lot_size) * lot_size, most)
 
 
-def _limit(listing: Listing, side: int, mark: int, collar_bps: int) -> int:
-    """The edge of the collar or of the band; 0 if no displayed order is within both."""
-    band_low, band_high = _band(listing)
-    best = listing.book.best_ask if side == BUY else listing.book.best_bid
-    if listing.trading_state != TRADING or listing.is_busy or not best:
+def _limit(state: ExchangeState, listing: Listing, side: int, mark: int, collar_bps: int) -> int:
+    """The edge of the collar or of the band; 0 if neither a displayed order nor a protected price
+    of a venue is within both."""
+    if listing.trading_state != TRADING or listing.is_busy:
         return 0
+    band_low, band_high = _band(listing)
     tick_size, away = listing.tick_size, mark * collar_bps // BASIS_POINTS
     if side == BUY:
         price = min(mark + away, band_high) // tick_size * tick_size
-        return price if best <= price else 0
-    price = -(-max(mark - away, band_low, 1) // tick_size) * tick_size
-    return price if best >= price else 0
+    else:
+        price = -(-max(mark - away, band_low, 1) // tick_size) * tick_size
+    best = listing.book.best_ask if side == BUY else listing.book.best_bid
+    is_here = best and is_within(best, side, price)
+    return price if is_here or has_protected_offer(state, listing, side, price) else 0
 
 
 def _band(listing: Listing) -> tuple[int, int]:
@@ -184,9 +214,11 @@ def _close(state: ExchangeState, ledger: Ledger, closing: Closing) -> list[Event
             events += start_cancel(state, CancelReason.MARGIN_CALL, session=name, symbol=symbol)
         return events
     number = state.take_order_number()
-    names = (f"LIQ{number}{f'-{again}' if again else ''}" for again in count())
+    names = (f"{LIQUIDATION_PREFIX}{number}{f'-{again}' if again else ''}" for again in count())
     name = next(each for each in names if session.names.use(each) is not None)
     order = Order(number, session.name, name, account, symbol, side, LIMIT, _IOC, quantity, price)
+    if state.routing.protects:
+        order.group_id = LIQUIDATION_GROUP
     session.names.bind(name, order)
     order.position, order.held_price = position, price
     ledger.calls.liquidation_orders += 1

@@ -23,26 +23,45 @@ from matching.types import (
     is_within,
 )
 from oms.accounts.fee_rates import MILLION, ONE, Rate
-from oms.events import CancelRejectedResponseTo, Event, EventKind, Liquidity, RejectReason
+from oms.events import (
+    CancelReason,
+    CancelRejectedResponseTo,
+    Event,
+    EventKind,
+    Liquidity,
+    RejectReason,
+)
 from oms.events.routing import OF_THE_ROUTER
 from oms.state.exchange_state import ExchangeState
-from oms.state.order_state import LinkedOrder, Order, SpecialOrder, terms_of
+from oms.state.order_state import (
+    AUTO_ROUTED_GROUP,
+    LIQUIDATION_GROUP,
+    LinkedOrder,
+    Order,
+    SpecialOrder,
+    terms_of,
+)
 from oms.state.routing import NO_QUOTE, Child, Parent, Venue
 from oms.state.trading_state import Listing
+from oms.state.users import web_session
 from oms.terms import Instruction
 from oms.trading import reports
 from oms.trading.holds import hold_again
 from oms.trading.risk import Refusal
 
 CHILDREN_PER_ORDER: Final = 32
-"""An order that has sent so many children trades only here."""
+"""An order that has sent so many children trades only here. Of an auto-routed order, only the
+children that were not filled count."""
 CHILDREN_PER_VENUE: Final = 10_000
 """The most that are open at one venue."""
+LIQUIDATION_PREFIX: Final = "LIQ"
+"""The start of a liquidation's ClOrdID."""
 
 _ROUTABLE: Final = int(Instruction.ROUTABLE)
 _SWEEP: Final = int(Instruction.INTERMARKET_SWEEP)
 _ONLY_HERE: Final = Instruction.POST_ONLY | Instruction.ALL_OR_NONE | Instruction.INTERMARKET_SWEEP
 _TIMES: Final = (*WAITING, int(TimeInForce.IOC))
+_OF_THE_CLIENT: Final = (CancelReason.USER, CancelReason.MASS_CANCEL, CancelReason.SESSION_CLOSED)
 
 
 class Offer(NamedTuple):
@@ -55,6 +74,25 @@ class Offer(NamedTuple):
 
 def is_routable(order: Order) -> bool:
     return isinstance(order, SpecialOrder) and order.terms.instructions & _ROUTABLE > 0
+
+
+def is_liquidation(order: Order) -> bool:
+    """Whether the exchange has entered the order under protection, for a called account."""
+    return order.group_id == LIQUIDATION_GROUP and order.cl_ord_id.startswith(LIQUIDATION_PREFIX)
+
+
+def may_route(order: Order) -> bool:
+    """Whether an order is routable or auto-routed. The sender of an auto-routed order cannot ask
+    for routing, so the order takes the prices that protection does not let it pass."""
+    is_marked = order.group_id == AUTO_ROUTED_GROUP and order.owner == web_session(order.account)
+    if is_marked or is_liquidation(order) or isinstance(order, LinkedOrder):
+        return not _why_only_here(order)
+    return is_routable(order)
+
+
+def smallest_child(listing: Listing, order: Order) -> int:
+    """An auto-routed order also sends an odd lot, or it could not close every position."""
+    return listing.lot_size if is_routable(order) else 1
 
 
 def refusal_of_routing(state: ExchangeState, order: Order) -> Refusal | None:
@@ -71,24 +109,28 @@ def refusal_of_routing(state: ExchangeState, order: Order) -> Refusal | None:
             return None
         needs = "it needs a limit, and Day, GTC, GTD or IOC" if state.routing.venues else ""
         return RejectReason.INTERMARKET_SWEEP_NOT_ALLOWED, needs or "there is no other venue", ""
-    if not state.routing.venues:
-        found = "there is no other venue"
-    elif order.order_type not in (LIMIT, MARKET, *STOPS):
-        found = "it needs a limit, market, stop or stop-limit order"
-    elif isinstance(order, LinkedOrder):
-        found = "a linked order trades only here"
-    elif order.time_in_force not in _TIMES:
-        found = "it needs Day, GTC, GTD or IOC"
-    elif terms.min_qty or terms.instructions & _ONLY_HERE:
-        found = "it excludes a minimum quantity, all-or-none, post-only and intermarket sweep"
-    else:
-        return None
-    return RejectReason.ROUTING_NOT_ALLOWED, found, ""
+    found = _why_only_here(order) if state.routing.venues else "there is no other venue"
+    if not found and isinstance(order, LinkedOrder):
+        found = "a linked order is routed only where protection requires it"
+    return (RejectReason.ROUTING_NOT_ALLOWED, found, "") if found else None
+
+
+def _why_only_here(order: Order) -> str:
+    """Why an order of this kind cannot have children, or ""."""
+    terms = terms_of(order)
+    if order.order_type not in (LIMIT, MARKET, *STOPS):
+        return "it needs a limit, market, stop or stop-limit order"
+    if order.time_in_force not in _TIMES:
+        return "it needs Day, GTC, GTD or IOC"
+    if terms.min_qty or terms.instructions & _ONLY_HERE:
+        return "it excludes a minimum quantity, all-or-none, post-only and intermarket sweep"
+    return ""
 
 
 def refusal_while_routed(state: ExchangeState, order: Order) -> Refusal | None:
-    """Reject the replace of an order that has shares at other venues."""
-    if shares := state.routing.out_qty(order.order_id):
+    """Reject the replace of an order if it, or its list, has shares at other venues."""
+    order_ids = order.link.order_ids if isinstance(order, LinkedOrder) else (order.order_id,)
+    if shares := sum(map(state.routing.out_qty, order_ids)):
         return RejectReason.ORDER_IS_ROUTED, shares, ""
     return None
 
@@ -104,6 +146,12 @@ def _offers(state: ExchangeState, listing: Listing, side: int) -> Iterator[Offer
         is_sound = shares >= listing.lot_size and listing.band_low <= price <= listing.band_high
         if is_sound and routing.is_usable(venue, state.last_time_ns):
             yield Offer(venue, price, shares)
+
+
+def has_protected_offer(state: ExchangeState, listing: Listing, side: int, limit: int) -> bool:
+    """Whether a new auto-routed order with this limit would find shares at a venue."""
+    offers = _offers(state, listing, side) if state.routing.protects else ()
+    return any(each.price != limit and is_within(each.price, side, limit) for each in offers)
 
 
 def _untried_offers(state: ExchangeState, listing: Listing, order: Order) -> list[Offer]:
@@ -122,9 +170,13 @@ def best_offers(state: ExchangeState, listing: Listing, order: Order, limit: int
     """The offers to which an order may send a child, the best first: by price after fees, then by
     latency. Under protection the price before fees decides first."""
     routing, side = state.routing, order.side
-    parent = routing.parents.get(order.order_id)
-    if parent is not None and parent.sent >= CHILDREN_PER_ORDER:
+    parent, is_asked = routing.parents.get(order.order_id), is_routable(order)
+    if parent and (parent.sent if is_asked else len(parent.missed)) >= CHILDREN_PER_ORDER:
         return []
+    if not is_asked:
+        if not routing.protects:
+            return []
+        limit += -1 if side == BUY else 1  # it may trade and rest here at a venue's price
     if side == Side.SELL_SHORT and listing.short_sale_days:
         return []  # a child would sell at a best bid
 
@@ -196,9 +248,10 @@ def fee_of(rate: Rate, quantity: int, price: int) -> int:
 def send_child(
     state: ExchangeState, listing: Listing, order: Order, offer: Offer, free_qty: int
 ) -> list[Event]:
-    """Move round lots to a child, and take them off the venue's quote. Return OrderRouted."""
+    """Move round lots to a child, or else the odd lot, and take them off the venue's quote. Return
+    OrderRouted."""
     routing, (venue, price, shares) = state.routing, offer
-    quantity = min(free_qty, shares) // listing.lot_size * listing.lot_size
+    quantity = min(free_qty, shares) // listing.lot_size * listing.lot_size or free_qty
     child_id, symbol, side = state.take_order_number(), listing.symbol, order.side
     whose, asked = (order.owner, order.order_id), (symbol, side, quantity, price)
     when = state.last_time_ns, (venue.fee.per_share, venue.fee.per_value)
@@ -254,8 +307,10 @@ def cancel_later(
     )
     recalled = int(EventKind.CHILD_RECALLED), OF_THE_ROUTER
     children = [routing.children[each] for each in parent.children] if is_first else []
+    if is_liquidation(order) and reason in _OF_THE_CLIENT:
+        children = []  # or a stream of cancels could keep the account from being liquidated
     return [
-        (*pending, tuple(terms_of(order))),
+        (*pending, *reports.terms_and_link(order)),
         *((*recalled, child.child_id, child.venue) for child in children),
     ]
 

@@ -274,8 +274,12 @@ class SpecialTrading:
         self, order: Order, reason: int, request: str | None = None, of_list: int = _LINKED
     ) -> None:
         """Cancel a live order. `request` is the ClOrdID of a cancel request. The other orders of
-        its list are canceled for the reason `of_list`."""
+        its list are canceled for the reason `of_list`. With the default they stay while the cancel
+        is pending, because an entry that its children fill needs its exits."""
         self._cancel_one(order, reason, request)
+        if order.leaves_qty and of_list != _LINKED and isinstance(order, LinkedOrder):
+            for other in others_of(self.state, order):
+                self._cancel_one(other, of_list)
         self.follow(order, of_list)
 
     def _cancel_one(self, order: Order, reason: int, request: str | None = None) -> None:
@@ -496,7 +500,7 @@ class SpecialTrading:
             covered, objection = hold_for_turn(self.state, listing, order, limit, has_waited)
         stage = _END if covered <= 0 else _SWEEP if _needed_qty(order) == 1 else _CHECK
         turn = Turn(order, stage, limit, covered, objection, replaced_number, listing.leaving)
-        if (listing.away_bid or listing.away_ask) and not routing.is_routable(order):
+        if (listing.away_bid or listing.away_ask) and not routing.may_route(order):
             self._protect(turn)
         self._progress.turn = turn
         self._continue_turn(turn)
@@ -512,7 +516,7 @@ class SpecialTrading:
                 return self._progress.turn is None
             turn.stage = _SWEEP if is_enough else _END
         if turn.stage == _SWEEP:
-            routes = self.state.routing.venues and routing.is_routable(turn.order)
+            routes = self.state.routing.venues and routing.may_route(turn.order)
             if self._sweep_all_venues(turn) if routes else self._sweep(turn, turn.covered):
                 turn.stage = _REFRESH
         if turn.stage == _REFRESH and (self._refresh() or turn.order.leaves_qty == 0):
@@ -841,13 +845,30 @@ class SpecialTrading:
 
     def _take_over(self, stop: LinkedOrder) -> bool:
         """Cancel the take-profit of a triggered stop-loss, which then holds the shares. Return
-        whether its account covers it; otherwise it is canceled, too."""
+        whether it may trade. It waits if the take-profit has children, and is canceled if its
+        account does not cover it."""
         for other in others_of(self.state, stop):
             self._room -= _MEETING_UNITS
             self._cancel_one(other, _LINKED)
+            if other.leaves_qty:
+                self.listing.keep_exit(stop)
+                return False
         if reason := start_holding(self.state, stop):
             self._end(stop, reason)
         return not reason
+
+    def _hand_over(self, order: Order) -> bool:
+        """Queue the stop-loss that has waited for the children of this order, its take-profit.
+        Return whether there is one."""
+        others = others_of(self.state, order) if isinstance(order, LinkedOrder) else []
+        for stop in others:
+            if stop.level is self.listing.exits and not stop.link.is_held:
+                self.listing.take_out(stop)
+                if self._take_over(stop):
+                    self.listing.trigger(stop)
+                    self.collect_triggered(2 * len(self.listing.triggered))
+                return True
+        return False
 
     # --- other venues -----------------------------------------------------------------------------
 
@@ -859,13 +880,14 @@ class SpecialTrading:
                 turn.covered, turn.objection = limit, _TRADE_THROUGH
 
     def _sweep_all_venues(self, turn: Turn) -> bool:
-        """Like `_sweep` for a routable order: it trades here while that is as good as the best
-        offer of another venue, sends that venue a child, and starts again."""
+        """Like `_sweep` for an order that may route: it trades here while that is as good as the
+        best offer of another venue, sends that venue a child, and starts again."""
         state, listing, order = self.state, self.listing, turn.order
+        least_qty = routing.smallest_child(listing, order)
         while listing.trading_state == TRADING:
             out_qty = state.routing.out_qty(order.order_id)
             offers = []
-            if order.leaves_qty - out_qty >= listing.lot_size:
+            if order.leaves_qty - out_qty >= least_qty:
                 offers = routing.best_offers(state, listing, order, turn.covered)
             offer = next((each for each in offers if routing.is_covered(state, order, each)), None)
             if offer is None:
@@ -876,7 +898,7 @@ class SpecialTrading:
             if not self._sweep(turn, limit, out_qty):
                 return False
             free_qty = order.leaves_qty - out_qty
-            if listing.trading_state == TRADING and free_qty >= listing.lot_size:
+            if listing.trading_state == TRADING and free_qty >= least_qty:
                 self._room -= _ROUTE_UNITS
                 self.events += routing.send_child(state, listing, order, offer, free_qty)
         return True
@@ -896,9 +918,13 @@ class SpecialTrading:
             if request:
                 too_late = RejectReason.TOO_LATE, order.ord_status, ""
                 self.events.append(routing.cancel_rejected(order, request, too_late))
+            if isinstance(order, LinkedOrder):
+                self.follow(order)
+                self.collect_triggered(2 * len(listing.triggered))
         elif parent.cancel_reason or is_beyond:
             reason = parent.cancel_reason or CancelReason.PRICE_OUT_OF_BAND
-            self.cancel(order, reason, request or None)
+            if reason != _LINKED or request or not self._hand_over(order):
+                self.cancel(order, reason, request or None)
         elif not (is_trading or may_rest(order) or may_wait_for_an_auction(order)):
             self.cancel(order, CancelReason.HALTED)
         else:

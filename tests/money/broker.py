@@ -173,6 +173,9 @@ class Broker:
         self._from_outside.update({MONEY: -shares * price, symbol: shares})
         self._move(account, Counter({MONEY: -shares * price - event.fee, symbol: shares}), "a fill")
         self._fees += event.fee
+        if event.link and Link(*event.link).role != LinkRole.ENTRY:
+            self.seen["fills of exits at venues"] += 1
+            self._check_exit(event)
         if opened := (event.last_qty - closing) * price:
             self._check_limits(event, opened)
         if not event.leaves_qty:

@@ -123,6 +123,7 @@ from oms.commands import (
 from oms.events import RejectReason, TradingState
 from oms.links import OrderClass
 from oms.price import parse_price
+from oms.sources import AUTO_ROUTED_MARK
 from oms.state import cancels
 from oms.state.protection_rules import ProtectionRules
 from oms.state_machine import ExchangeStateMachine
@@ -172,6 +173,7 @@ CHOICE = r"(?:: (?P<symbol>[A-Z]+))?(?: (?P<side>buy|sell|short))?"
 REFUSED = r"(?: refused (?P<why>[A-Z_]+) (?P<found>\S+))?(?: memo (?P<memo>\S+))?"
 COMMANDS = {
     "enter": re.compile(rf"{NAMES} {TERMS}"),
+    "auto_routed": re.compile(rf"{NAMES} {TERMS} auto-routed"),
     "linked": re.compile(rf"{NAMES} (?P<order_class>bracket|oco|oto) (?P<name>\w+): (?P<legs>.+)"),
     "notional": re.compile(
         rf"{NAMES} (?P<side>buy|sell) (?P<amount>[0-9.]+) worth of (?P<symbol>\S+) {PRICED}"
@@ -348,6 +350,10 @@ class ScriptPlayer(AccountLines, IndexLines, RoutingLines):
         kind = CommandKind.ENTER_ORDER
         fields, end = self._terms(**terms)
         return (*EnterOrder(kind, session, number, account or "", name, *fields), *end)
+
+    def _auto_routed(self, **said) -> tuple:
+        with_terms = (*self._enter(**said), None)[: len(EnterOrder._fields) + 1]
+        return (*with_terms, AUTO_ROUTED_MARK)
 
     def _linked(self, session, order_class, name, legs) -> tuple:
         rows = []

@@ -19,7 +19,7 @@ class NaiveOrder:
     left: int  # the shares that are here
     limit: int
     is_ioc: bool
-    how: str  # "", "routable" or "sweep"
+    how: str  # "", "routable", "auto" or "sweep"
     missed: list = field(default_factory=list)
     is_canceling: bool = False
 
@@ -67,7 +67,9 @@ class NaiveRouting:
             for _ in range(each.left)
             if each.sign != sign and sign * each.limit <= sign * bound
         ]
-        if order.how == "routable":
+        if order.how == "auto":
+            away = [each for each in away if self.protects and each[1] != order.limit]
+        if order.how in ("routable", "auto"):
             shares += [(venue, price, None) for venue, price, count in away for _ in range(count)]
 
         def rank(share: tuple) -> tuple:

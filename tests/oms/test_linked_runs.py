@@ -21,6 +21,7 @@ from oms.state import work
 from oms.state_machine import ExchangeStateMachine
 
 TICKS = {"AAPL": 100, "INTC": 500}
+FILLS = (EventKind.ORDER_EXECUTED, EventKind.ORDER_EXECUTED_AWAY)
 MUST_HAPPEN = ("TAKE_PROFIT", "STOP_LOSS", "LINKED", "ORDER_ACTIVATED", "ORDER_REDUCED")
 
 
@@ -93,7 +94,7 @@ def check_promise(events: list[tuple]) -> Counter:
         link = Link(*event.link)
         roles, key = is_open[link.first_order_id], link.first_order_id
         left.setdefault(key, event.quantity)
-        if event.kind == EventKind.ORDER_EXECUTED and link.role != LinkRole.ENTRY:
+        if event.kind in FILLS and link.role != LinkRole.ENTRY:
             assert not link.is_held, event
             assert LinkRole.ENTRY not in roles, event
             assert link.role == LinkRole.TAKE_PROFIT or LinkRole.TAKE_PROFIT not in roles, event

@@ -11,20 +11,24 @@ import pytest
 from naive_routing import HERE, NaiveOrder, NaiveRouting
 from random_accounts import account_commands
 from random_commands import INSTRUMENTS, RandomCommands
+from test_linked_runs import CountedLists, Lists, check_promise
 from twins import Twins, in_a_log
 
 import native
 from oms.commands import CommandKind as Kind
-from oms.events import CancelReason, EventKind, Liquidity
+from oms.events import CancelReason, EventKind, Liquidity, TradingState
 from oms.events.routing import OF_THE_ROUTER
 from oms.events.table import decode
+from oms.links import Link, LinkRole
+from oms.sources import AUTO_ROUTED_MARK
 from oms.state import work
 from oms.state_machine import ExchangeStateMachine
 from oms.terms import Instruction, Terms
 
 Machine = Twins if native.IS_COMPILED else ExchangeStateMachine
 VENUES = (("B", 0, 0), ("C", 10_000, 0), ("D", -10_000, 0))
-INSTRUCTIONS = {"": 0, "routable": Instruction.ROUTABLE, "sweep": Instruction.INTERMARKET_SWEEP}
+WEB = "web-A"
+INSTRUCTIONS = {"routable": Instruction.ROUTABLE, "sweep": Instruction.INTERMARKET_SWEEP}
 
 
 def in_the_words_of_the_model(event) -> tuple | None:
@@ -60,7 +64,7 @@ def test_the_decisions_are_those_of_the_model(seed):
         child_ids.update(zip(new, routed, strict=True))
 
     check(
-        (Kind.LOAD_REFERENCE_DATA, INSTRUMENTS[:1], (("A", "F", 999, 10**15),), (("S", "A"),)),
+        (Kind.LOAD_REFERENCE_DATA, INSTRUMENTS[:1], (("A", "F", 999, 10**15),), ((WEB, "A"),)),
         (Kind.START_LEDGER, 10**9, ()),
         (Kind.SET_FEES, (), (("standard", Liquidity.REMOVED, False, own_fee, 0),), (), True),
         (Kind.SET_ROUTING, protects, 5_000, VENUES),
@@ -85,19 +89,22 @@ def test_the_decisions_are_those_of_the_model(seed):
         elif what < 0.7 and orders:
             model.cancel(order := random.choice(orders[-6:]))
             side = 1 if order.sign == 1 else 2
-            check((Kind.CANCEL_ORDER, "S", number, f"N{number}", order.name, "AAPL", side))
+            check((Kind.CANCEL_ORDER, WEB, number, f"N{number}", order.name, "AAPL", side))
         else:
             side, shares, is_ioc = (
                 random.randint(1, 2),
                 random.randint(1, 25),
                 random.random() < 0.3,
             )
-            how = random.choice(("", "", "routable", "routable", "sweep"))
+            how = random.choice(("", "", "routable", "routable", "auto", "sweep"))
             orders.append(NaiveOrder(f"N{number}", 3 - 2 * side, shares, price, is_ioc, how))
             model.turn(orders[-1])
-            terms = [tuple(Terms(instructions=int(INSTRUCTIONS[how])))] if how else []
+            terms = (
+                [tuple(Terms(instructions=int(INSTRUCTIONS[how])))] if how in INSTRUCTIONS else []
+            )
+            terms += [None, AUTO_ROUTED_MARK] * (how == "auto")
             order = "AAPL", side, 2, 3 * is_ioc, shares, price, *terms
-            check((Kind.ENTER_ORDER, "S", number, "", f"N{number}", *order))
+            check((Kind.ENTER_ORDER, WEB, number, "", f"N{number}", *order))
     machine.check_invariants()
     assert min(seen[what] for what in ("routed", "filled", "canceled", "rests")) > 15
 
@@ -132,10 +139,13 @@ def _of_a_router(random: Random, state) -> tuple:
     return Kind.FILL_CHILD, *head, random.choice("ABC"), shares, child.price
 
 
-def _play_among_all_commands(seed: int, count: int) -> Counter:
+def _play_among_all_commands(seed: int, count: int, has_lists: bool = False) -> Counter:
     random, machine, seen, filled = Random(seed), Machine(), Counter(), Counter()
     source = account_commands(seed) if seed % 2 else RandomCommands(seed, 0, 0.2, 4)
-    start = [*source.start, (Kind.SET_ROUTING, seed % 4 < 2, 5_000, VENUES)]
+    if has_lists:
+        source = (CountedLists if seed % 2 else Lists)(seed, 0, 0.2)
+    start = [*source.start, (Kind.SET_ROUTING, has_lists or seed % 4 < 2, 5_000, VENUES)]
+    events = []
     for number in range(count):
         if number < len(start):
             command = start[number]
@@ -144,6 +154,7 @@ def _play_among_all_commands(seed: int, count: int) -> Counter:
         else:
             command = _with_routing(random, source.next())
         for event in map(decode, machine.apply(in_a_log(command), source.time_of(number))):
+            events.append(event)
             seen[type(event).__name__] += 1
             if event.kind in (EventKind.ORDER_EXECUTED, EventKind.ORDER_EXECUTED_AWAY):
                 assert event.cum_qty + event.leaves_qty == event.quantity, event
@@ -155,12 +166,14 @@ def _play_among_all_commands(seed: int, count: int) -> Counter:
             elif event.kind == EventKind.ORDER_CANCELED:
                 assert not machine.state.routing.out_qty(event.order_id), event
                 seen[CancelReason(event.reason).name] += 1
+                if event.link and event.reason == CancelReason.TRADE_THROUGH:
+                    assert Link(*event.link).role == LinkRole.ENTRY, event
         seen["booked later"] += len(machine.state.routing.due)
         if number % 40 == 0:
             machine.check_invariants()
         if number % 150 == 0:
             machine = Machine.restore(machine.snapshot_parts())
-    return seen
+    return check_promise(events) if has_lists else seen
 
 
 @pytest.fixture
@@ -182,6 +195,66 @@ def test_routed_orders_among_all_other_commands_at_length(seed, request):
     if seed % 3:
         request.getfixturevalue("small_entries")
     assert _play_among_all_commands(seed, 4_000)["OrderAccepted"]
+
+
+def _around_lists(random: Random, state, number: int) -> tuple:
+    """Lists near the market, and the orders, cancels and halts that meet their children."""
+    what, side, shares = random.random(), random.randint(1, 2), random.randint(1, 9)
+    price = state.listings["AAPL"].auction_reference + 100 * random.randint(-3, 3)
+    head, order_ids = (WEB, 0, f"N{number}"), list(state.sessions[WEB].open_orders)
+    if what < 0.4:
+        command = _of_a_router(random, state)
+        is_slow = number % 100 < 60 and command[0] != Kind.REPORT_VENUE
+        return (Kind.CONTINUE_WORK,) if is_slow else command
+    if what < 0.6:
+        gain = 100 if side == 1 else -100
+        kinds = (side, 2, price, 0), (3 - side, 2, price + gain, 0), (3 - side, 3, 0, price - gain)
+        legs = tuple(
+            (f"N{number}-{place}", "", "AAPL", its_side, kind, 1, shares, limit, (stop,), b"")
+            for place, (its_side, kind, limit, stop) in enumerate(kinds)
+        )
+        return Kind.ENTER_LINKED_ORDERS, *head, *random.choice(((1, legs), (2, legs[1:]))), 0
+    if what < 0.65 and order_ids:
+        return Kind.CANCEL_ORDER_BY_ID, *head, random.choice(order_ids[-6:])
+    if what < 0.66:
+        return Kind.CANCEL_ORDERS, *head, "AAPL", side
+    if what < 0.72:
+        trading_state = TradingState.HALTED if what < 0.67 else TradingState.TRADING
+        return Kind.SET_TRADING_STATE, "AAPL", trading_state, ""
+    order = f"N{number}", "AAPL", side, 2, 0, shares, price
+    return Kind.ENTER_ORDER, WEB, 0, "", *order, None, AUTO_ROUTED_MARK
+
+
+@pytest.mark.parametrize("seed", range(6))
+def test_lists_keep_their_promise_and_their_exits_under_protection(seed, small_entries):
+    random, machine, events, stops_waiting = Random(seed), Machine(), [], 0
+    start = (
+        (Kind.LOAD_REFERENCE_DATA, INSTRUMENTS[:1], (("A", "F", 999, 10**15),), ((WEB, "A"),)),
+        (Kind.SET_ROUTING, True, 5_000, VENUES),
+        (Kind.RESUME_TRADING, "", ""),
+    )
+    machine.apply_all(start, 1)
+    for number in range(2, 800):
+        command = in_a_log(_around_lists(random, machine.state, number))
+        events += machine.apply_all([command, (Kind.CONTINUE_WORK,)], number)
+        exits = machine.state.listings["AAPL"].exits
+        stops_waiting += any(not each.link.is_held for each in exits.values())
+        if number % 50 == 0:
+            machine.check_invariants()
+            machine = Machine.restore(machine.snapshot_parts())
+    met, wanted = check_promise(events), "ORDER_EXECUTED_AWAY CANCEL_PENDING TAKE_PROFIT STOP_LOSS"
+    assert [what for what in wanted.split() if not met[what]] == []
+    assert stops_waiting
+    reasons = {decode(each).reason for each in events if each[0] == EventKind.ORDER_CANCELED}
+    assert CancelReason.TRADE_THROUGH not in reasons
+
+
+@pytest.mark.long
+@pytest.mark.parametrize("seed", range(3, 11))
+def test_lists_under_protection_among_all_other_commands(seed, request):
+    if seed % 3:
+        request.getfixturevalue("small_entries")
+    assert _play_among_all_commands(seed, 4_000, has_lists=True)["ORDER_ACCEPTED"]
 
 
 def test_nonsense_in_the_tables_of_routing_changes_no_invariant():

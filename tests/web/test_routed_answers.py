@@ -7,14 +7,16 @@ from types import SimpleNamespace
 
 import msgspec
 import pytest
-from order_lab import BID, in_lab
+from order_lab import BID, in_lab, over_fix
 
 from gateway.web.alpaca import orders as alpaca
+from gateway.web.alpaca.models import NewOrder as AlpacaOrder
 from gateway.web.order_entry import Unanswered
 from gateway.web.trading import OrderChange
 from gateway.web.v1.models import NewOrder, answer_of
 from gateway.web.v1.orders import OrderHandlers, SymbolQuery, request_of
 from gateway.web.v1.stream import order_update
+from matching.types import SELL
 from oms.commands import CommandKind as Kind
 from oms.events.routing import OF_THE_ROUTER
 
@@ -75,5 +77,62 @@ def test_a_mass_cancel_says_which_orders_can_still_fill(tmp_path):
         assert row["body"]["client_order_id"] == "routed"
         lab.nodes.apply((Kind.END_CHILD, *at_b, 2, 0, 0))
         assert await over_v1() == (200, {"canceled": 0})
+
+    in_lab(tmp_path, run)
+
+
+@pytest.mark.parametrize(("filled", "canceled"), [(100, 1), (40, 2)])
+def test_a_copy_of_a_mass_cancel_does_not_count_a_filled_order(tmp_path, filled, canceled):
+    async def run(lab):
+        trading, at_b = (await lab.start()).trading, (OF_THE_ROUTER, "B")
+        identity = SimpleNamespace(user=SimpleNamespace(account="ACC1"))
+        call = SimpleNamespace(identity=identity, query=SymbolQuery(clientOrderId="all"))
+        lab.nodes.apply(
+            (Kind.SET_ROUTING, False, 5_000, (("B", 0, 0),)),
+            (Kind.REPORT_VENUE, *at_b, True, 0, (("AAPL", 0, 0, 100_0100, 100),)),
+        )
+        await trading.enter("ACC1", request_of(msgspec.json.decode(BODY, type=NewOrder)), "routed")
+        await trading.enter("ACC1", BID, "rests")
+        assert (await OrderHandlers(trading, None).cancel_all(call)).status == 202
+        lab.nodes.apply(
+            (Kind.FILL_CHILD, *at_b, 2, "E1", filled, 100_0100),
+            (Kind.END_CHILD, *at_b, 2, filled, 0),
+        )
+        for name in ("one", "two"):
+            answer = await OrderHandlers((await lab.start(name)).trading, None).cancel_all(call)
+            assert answer.status == 200
+            assert msgspec.to_builtins(answer.value) == {"canceled": canceled}
+
+    in_lab(tmp_path, run)
+
+
+def test_an_order_of_v2_and_the_closing_of_its_position_take_protected_prices(tmp_path):
+    async def symbol_of(symbol):
+        return symbol
+
+    async def run(lab):
+        trading, at_b = (await lab.start()).trading, (OF_THE_ROUTER, "B")
+
+        async def filled_at_b(key):
+            (child,) = lab.nodes.machine.state.routing.children.values()
+            lab.nodes.apply((Kind.FILL_CHILD, *at_b, child.child_id, "E", 6, child.price))
+            await trading.entry.catch_up("ACC1")
+            order = await trading.lookup.known("ACC1", key)
+            return answer_of(order).status, order.cum_value
+
+        lab.nodes.apply(
+            (Kind.SET_ROUTING, True, 5_000, (("B", 0, 0),)),
+            (Kind.REPORT_VENUE, *at_b, True, 0, (("AAPL", 99_0000, 6, 101_0000, 6),)),
+            over_fix(BID, "FIX2"),
+            over_fix(BID._replace(side=SELL, price=105_0000), "FIX2"),
+        )
+        body = b'{"symbol":"AAPL","qty":"10","side":"buy","type":"market","time_in_force":"day"}'
+        identity = SimpleNamespace(user=SimpleNamespace(account="ACC1"))
+        call = SimpleNamespace(identity=identity, body=msgspec.json.decode(body, type=AlpacaOrder))
+        sources, facts = SimpleNamespace(memo=lambda _: b""), SimpleNamespace(symbol_of=symbol_of)
+        await alpaca.OrderHandlers(trading, sources, facts, None).enter(call)
+        assert await filled_at_b(3) == ("FILLED", 6 * 101_0000 + 4 * 105_0000)
+        closing = await trading.close_position("ACC1", "AAPL")
+        assert await filled_at_b(closing.order.key) == ("FILLED", 6 * 99_0000 + 4 * 95_0000)
 
     in_lab(tmp_path, run)

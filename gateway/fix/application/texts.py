@@ -339,8 +339,8 @@ _REJECTIONS: Final[dict[RejectCodes, dict[int, str | Callable[[Facts], str]]]] =
     },
     RejectCodes(99, 3): {
         RejectReason.ORDER_IS_ROUTED: (
-            "OrigClOrdID(41) refers to an order with {found} shares at other venues. It takes one "
-            "cancel, and no replace, until these have answered"
+            "OrigClOrdID(41) refers to an order or a list with {found} shares at other venues. "
+            "It takes one cancel, and no replace, until these have answered"
         ),
     },
     RejectCodes(13, 99): {

@@ -31,6 +31,7 @@ from gateway.web.trading import OrderRequest, Trading, of_another_session
 from matching.types import Side
 from oms.accounts.limits import AccountType
 from oms.links import Link
+from oms.sources import with_auto_routing
 
 _STATUSES: Final = {"": OPEN, "open": OPEN, "closed": CLOSED, "all": ALL}
 
@@ -100,7 +101,7 @@ class OrderHandlers:
     async def enter(self, call: Call) -> Json:
         """POST /v2/orders."""
         asked: NewOrder = call.body
-        account, memo = call.identity.user.account, self._sources.memo(call)
+        account, memo = call.identity.user.account, with_auto_routing(self._sources.memo(call))
         wanted = request_of(asked, await self._facts.symbol_of(asked.symbol))
         if wanted.side == Side.SELL:
             wanted = await self._marked(account, wanted, asked.client_order_id)
@@ -221,7 +222,7 @@ class OrderHandlers:
             canceled = await self._trading.cancel_all(account)
         bodies = map(order_answer, canceled.orders)
         rows = [{"id": body["id"], "status": 200, "body": body} for body in bodies]
-        for order in canceled.pending:
+        for order in canceled.routed:
             shown = order_answer(order) | ({"status": "pending_cancel"} if order.is_open else {})
             rows.append({"id": shown["id"], "status": 202 if order.is_open else 422, "body": shown})
         for order in self._trading.open_elsewhere(account):

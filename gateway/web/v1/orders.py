@@ -241,8 +241,8 @@ class OrderHandlers:
             canceled = await self._trading.cancel_all(account, symbol, query.clientOrderId)
         except Unanswered:
             return Answer(CanceledOrders(0, "PENDING"), 202)
-        if canceled.pending:
-            return Answer(CanceledOrders(canceled.total, "PENDING", len(canceled.pending)), 202)
+        if pending := sum(order.is_open for order in canceled.routed):
+            return Answer(CanceledOrders(canceled.total, "PENDING", pending), 202)
         return Answer(CanceledOrders(canceled.total))
 
     async def _pending(self, account: str, key: int, unanswered: Unanswered) -> Answer:
