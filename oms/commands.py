@@ -172,6 +172,8 @@ class CommandKind(IntEnum):
     RELEASE_ORDERS = 201
     ENTER_LINKED_ORDERS = 180
     ENTER_NOTIONAL_ORDER = 181
+    QUERY_LIST = 182
+    CANCEL_LIST = 183
     SET_ROUTING = 210
     RESOLVE_CHILD = 211
     REPORT_VENUE = 212
@@ -226,7 +228,11 @@ class Leg(NamedTuple):
 class EnterLinkedOrders(NamedTuple):
     """Enter all orders of a bracket, an OCO or an OTO, or none. `legs` are Leg tuples in the order
     that oms.links.OrderClass gives. Uses up all their names. Answered by an OrderAccepted for each
-    and the resulting events, or by an OrderRejected for each. `is_late` is as in ChangeOrder."""
+    and the resulting events, or by an OrderRejected for each. `is_late` is as in ChangeOrder.
+
+    May end with `is_reported`. If that is true, the command also uses up `list_id`, and a
+    ListReported precedes the first event of the list and follows its last one.
+    """
 
     kind: int
     session: str
@@ -235,6 +241,25 @@ class EnterLinkedOrders(NamedTuple):
     order_class: int
     legs: tuple[tuple[str, str, str, int, int, int, int, int, tuple[int, ...], bytes], ...]
     is_late: int
+
+
+class QueryList(NamedTuple):
+    """Ask for a list that was entered with `is_reported`. Answered by ListReported."""
+
+    kind: int
+    session: str
+    msg_seq_num: int
+    list_id: str
+
+
+class CancelList(NamedTuple):
+    """Cancel the open orders of a list that was entered with `is_reported`. Answered by their
+    events and a ListReported."""
+
+    kind: int
+    session: str
+    msg_seq_num: int
+    list_id: str
 
 
 class EnterNotionalOrder(NamedTuple):

@@ -30,6 +30,7 @@ from oms.state.waiting import Waiter
 from oms.state.work import JobKind
 from oms.trading.blocks import watch_limits
 from oms.trading.cancels import continue_cancels
+from oms.trading.list_status import open_orders_of
 from oms.trading.work import continue_jobs, finish_instrument, room_left, spend
 
 _EVENT_UNITS: Final = 3
@@ -104,6 +105,8 @@ _OF_SESSIONS: Final[dict[int, _SymbolOf]] = {
                 CommandKind.QUERY_ACCOUNT,
                 CommandKind.QUERY_POSITIONS,
                 CommandKind.QUERY_FEES,
+                CommandKind.QUERY_LIST,
+                CommandKind.CANCEL_LIST,  # see Dispatcher._symbol_for
             ),
             _no_symbol,
         ),
@@ -200,7 +203,7 @@ class Dispatcher:
         of_order = awaited_line(state, session, command)
         if not (has_line or of_order or session.waits):
             return None
-        if not (has_line or of_order) and cancels_an_open_order(session, command):
+        if not (has_line or of_order) and cancels_an_open_order(state, session, command):
             return self._run(command)
         events = self._queue(session, symbol if has_line else of_order, command)
         if not has_line:
@@ -239,6 +242,9 @@ class Dispatcher:
         are being reset, so a command without one stands in the line of the first."""
         symbol_of, listings = _OF_SESSIONS[command[0]], self._state.listings
         symbol = symbol_of(session, command)
+        if command[0] == CommandKind.CANCEL_LIST:
+            orders = open_orders_of(self._state, session.name, command[3])
+            symbol = orders[0].symbol if orders else ""
         if symbol in listings or symbol_of is _by_number:
             return symbol
         return next(iter(listings), "") if self._state.work.has(JobKind.START_DAY) else symbol

@@ -31,7 +31,7 @@ _WORDS_OF_ROLES: Final = {int(each): each.name.lower().replace("_", "-") for eac
 class Link(NamedTuple):
     """The place of an order in its list. Each event of the order ends with these values."""
 
-    list_id: str  # the client's name of the list (FIX ListID); no rule reads it
+    list_id: str  # the client's name of the list (FIX ListID)
     order_class: int
     role: int
     first_order_id: int  # the other orders have the following ids; 0 for a rejected list

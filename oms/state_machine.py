@@ -68,6 +68,8 @@ def _of_risk_user(handler: Handler) -> Handler:
 HANDLERS: Final[dict[int, Handler]] = {
     CommandKind.ENTER_ORDER: order_commands.enter_order,
     CommandKind.ENTER_LINKED_ORDERS: linked_orders.enter_linked_orders,
+    CommandKind.QUERY_LIST: linked_orders.query_list,
+    CommandKind.CANCEL_LIST: linked_orders.cancel_list,
     CommandKind.ENTER_NOTIONAL_ORDER: notional_orders.enter_notional_order,
     CommandKind.REPLACE_ORDER: replace_commands.replace_order,
     CommandKind.CANCEL_ORDER: order_commands.cancel_order,

@@ -54,6 +54,7 @@ _MAY_END_WITH: Final[dict[int, tuple[tuple[str, Any, Any], ...]]] = {
     CommandKind.REPLACE_ORDER: (("terms", _TERMS | None, None), _ORDER_ID),
     CommandKind.CANCEL_ORDER: (_ORDER_ID,),
     CommandKind.CLOSE_POSITION: (_MEMO,),
+    CommandKind.ENTER_LINKED_ORDERS: (("is_reported", bool, False),),
     CommandKind.OPEN_SESSION: (("address", Annotated[str, _LONGEST], ""),),
     CommandKind.ENTER_LATE_ORDER: (("terms", _TERMS | None, None), _MEMO),
     CommandKind.ENTER_FILLED_ORDER: (("terms", _TERMS | None, None), _MEMO),

@@ -41,6 +41,7 @@ _ORDER: Final = f"""11! 21! 55! {_INSTRUMENT} 54! 60! 40! {_TERMS}
     78(79 80) 100 386(336) 114 121 203 204 {SELF_TRADE} {SELF_TRADE_ALIASES}"""
 LIST: Final = "66! 390 391 414 394! 415 433 69 1385 68!"
 """NewOrderList before its orders. ContingencyType(1385) is of FIX 5.0 SP2."""
+LIST_STATUS: Final = "66! 429! 82! 431! 83! 444 445 446 60 68!"
 _LISTED_ORDER: Final = f"""11! 67! 160 109 76 1 78(79 80) 63 64 21 18 110 111 100 386(336) 81 55!
     {_INSTRUMENT} 140 54! 114 60 38 152 40 44 99 15 376 377 23 117 59 168 432 126 427 12 13 47 121
     120 {TEXT} 193 192 77 203 204 210 211 388 389 439 440 {SELF_TRADE} {SELF_TRADE_ALIASES}"""
@@ -54,6 +55,9 @@ _MESSAGES: Final[dict[str, str]] = {
     **SESSION_MESSAGES,
     "D": f"{_ORDER} 81 140 23 117",
     "E": f"{LIST} 73!({_LISTED_ORDER})",
+    "K": f"66! 60! {TEXT}",
+    "M": f"66! {TEXT}",
+    "N": f"{LIST_STATUS} 73!(11! 14! 39! 151! 84! 6! 103 {TEXT})",
     "F": f"41! 37 11! 66 1 109 76 55! {_INSTRUMENT} 54! 60! 38 152 376 377 {TEXT}",
     "G": f"37 41! 66 {_ORDER}",
     "H": f"37 11! 109 1 76 55! {_INSTRUMENT} 54!",
@@ -131,6 +135,8 @@ ENUMERATIONS: Final[dict[int, str]] = {
     388: "0 1 2 3 4 5",
     423: "1 2 3",
     427: "0 1 2",
+    429: "1 2 3 4 5 6",
+    431: "1 2 3 4 5 6 7",
     434: "1 2",
     442: "1 2 3",
 }

@@ -189,6 +189,7 @@ REJECT_REASONS: Final[dict[RejectReason, int]] = {
     RejectReason.RESTRICTED: ouch50_codes.RejectReason.RISK_RESTRICTED_STOCK,
     RejectReason.STATUS_REDUCING: ouch50_codes.RejectReason.FIRM_NOT_AUTHORIZED,
     RejectReason.TOO_MANY_MASS_CANCELS: ouch50_codes.RejectReason.RISK_PORT_MESSAGE_RATE,
+    RejectReason.DUPLICATE_LIST_ID: ouch50_codes.RejectReason.OTHER,
     RejectReason.INVALID_LINK: ouch50_codes.RejectReason.OTHER,
     RejectReason.NOTIONAL_TOO_SMALL: ouch50_codes.RejectReason.INVALID_QUANTITY,
     RejectReason.NO_POSITION: ouch50_codes.RejectReason.INVALID_QUANTITY,

@@ -73,6 +73,7 @@ _TEXTS: Final[dict[int, str]] = {
     RejectReason.STATUS_REDUCING: "{found} may only enter orders that reduce a position",
     RejectReason.TOO_MANY_MASS_CANCELS: "{found} mass cancels of the account are waiting, and "
     "{limit} are allowed: send the request again when some have been answered",
+    RejectReason.DUPLICATE_LIST_ID: "the list ID {found} is already used",
     RejectReason.INVALID_LINK: "{found}",
     RejectReason.NOTIONAL_TOO_SMALL: "notional {found_money} is less than {limit_money}, the value "
     "of the smallest order: there are no fractions of shares",

@@ -87,6 +87,7 @@ from oms.events.indices import IndexSet as IndexSet
 from oms.events.kyc import KycReportAnswered as KycReportAnswered
 from oms.events.kyc import KycRulesSet as KycRulesSet
 from oms.events.kyc import KycStateSet as KycStateSet
+from oms.events.lists import ListReported as ListReported
 from oms.events.margin import AccountCalled as AccountCalled
 from oms.events.margin import CallEnded as CallEnded
 from oms.events.margin import LiquidationOrdered as LiquidationOrdered
@@ -156,6 +157,7 @@ class EventKind(IntEnum):
     ORDER_RELEASED = 237
     ACCESS_RULE_SET = 238
     ORDER_ACTIVATED = 180
+    LIST_REPORTED = 181
     TRADING_DAY_STARTED = 50
     TRADING_DAY_ENDED = 51
     PRICE_BAND_SET = 60

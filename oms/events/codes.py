@@ -107,6 +107,7 @@ class RejectReason(IntEnum):
     DISK_NEARLY_FULL = 95  # a node is short of room for the log
     INVALID_LINK = 100  # found: a sentence with the rule that the linked orders break
     NOTIONAL_TOO_SMALL = 101  # found: the amount; limit: the price of one lot
+    DUPLICATE_LIST_ID = 102  # found: the id
     # Account limits. found: e.g. "ACC1 in AAPL: 900 held and open, 200 more"; limit: the maximum.
     BUYING_POWER = 50
     POSITION_LIMIT = 51

@@ -21,8 +21,10 @@ from oms.state.sessions import Session
 from oms.trading.cancels import refusal_of_one_more, start_cancel
 
 
-def cancels_an_open_order(session: Session, command: Command) -> bool:
-    """Whether a command cancels all of one order that is open now, under its present name."""
+def cancels_an_open_order(state: ExchangeState, session: Session, command: Command) -> bool:
+    """Whether a command cancels all of one order or list that is open, under its present name."""
+    if command[0] == CommandKind.CANCEL_LIST:
+        return (session.name, command[3]) in state.lists.open
     order: object = None
     if command[0] == CommandKind.CANCEL_ORDER:
         order = session.names.target(command[4])

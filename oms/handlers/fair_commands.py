@@ -20,6 +20,7 @@ from oms.state.sessions import Session
 from oms.state.trading_state import Listing
 from oms.trading.blocks import watch_limits
 from oms.trading.delays import delayed_with
+from oms.trading.list_status import open_orders_of
 from oms.trading.special_trading import SpecialTrading
 from oms.trading.work import spend
 
@@ -140,5 +141,7 @@ def awaited_line(state: ExchangeState, session: Session, command: Command) -> st
         order = session.names.order_of_number(command[2] & HIGHEST_CHANNEL, command[3])
     elif kind in _BY_ID and 0 < command[4] < 2**63:
         order = session.open_orders.get(command[4])
+    elif kind == CommandKind.CANCEL_LIST:
+        order = next(iter(open_orders_of(state, session.name, command[3])), None)
     delayed = delayed_with(state, order) if isinstance(order, Order) and order.leaves_qty else None
     return "" if delayed is None else line_of(delayed.order_id)

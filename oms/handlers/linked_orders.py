@@ -1,4 +1,4 @@
-"""The entry of a bracket, an OCO or an OTO: all of its orders, or none."""
+"""Commands for a bracket, an OCO or an OTO as a whole. Its entry accepts all orders, or none."""
 
 from __future__ import annotations
 
@@ -7,10 +7,12 @@ from typing import Final
 
 from matching.types import LIMIT
 from oms.commands import Command, CommandKind, EnterLinkedOrders, Leg
-from oms.events import Event, RejectReason
+from oms.events import CancelReason, Event, OrdStatus, RejectReason
+from oms.events.lists import ListMember, ListOccasion
 from oms.handlers.order_commands import duplicate_rejected, refusal_of_order, rejected
 from oms.links import ORDERS_OF, Link, LinkRole, OrderClass
 from oms.state.exchange_state import ExchangeState
+from oms.state.order_lists import OrderList
 from oms.state.order_state import LinkedOrder, Order, SpecialOrder
 from oms.state.sessions import Session
 from oms.state.trading_state import Listing
@@ -21,41 +23,93 @@ from oms.trading.account_checks import (
     refusal_of_funds,
     refusal_of_session,
 )
+from oms.trading.cancels import cancel_open_orders
 from oms.trading.links import invalid_link, refusal_of_list
+from oms.trading.list_status import list_reported, member_of, open_orders_of
 from oms.trading.risk import Refusal, price_to_hold
 from oms.trading.special_trading import SpecialTrading
 
 _ENTRY, _TAKE_PROFIT, _STOP_LOSS = map(int, LinkRole)
 _LEGS: Final = EnterLinkedOrders._fields.index("legs")
 _ENTER_ORDER: Final = int(CommandKind.ENTER_ORDER)
+_LIST_NAME: Final = "\x01"
+"""Precedes the id of a list among the used names of its session. No ClOrdID has this character."""
 
 
 def enter_linked_orders(state: ExchangeState, command: Command) -> list[Event]:
-    _, owner, msg_seq_num, list_id, order_class, rows, is_late = command
+    if len(command) == len(EnterLinkedOrders._fields):
+        command = (*command, False)
+    _, owner, msg_seq_num, list_id, order_class, rows, is_late, is_reported = command
     legs = [Leg(*row) for row in rows]
     links = [Link(list_id, int(order_class), role, 0) for role in _roles(order_class, legs)]
     session = state.session_that_asks(owner, msg_seq_num)
     if session is None:
         return _all_rejected(state, owner, legs, links, (RejectReason.UNKNOWN_SESSION, owner, ""))
     used = [leg.cl_ord_id for leg in legs if session.names.use(leg.cl_ord_id) is None]
-    if used:
-        return _duplicates_rejected(state, session, legs, links, used)
-    refusal = _refusal_of_request(state, session, order_class, legs, is_late)
+    if is_reported and not _use_list_id(state, session, list_id):
+        repeated = RejectReason.DUPLICATE_LIST_ID, list_id, ""
+        status = list_reported(state, owner, list_id, ListOccasion.REPEATED, msg_seq_num)
+        return [status, *_rejected_in(state, session, legs, links, repeated)]
+    refusal: Refusal | None = (RejectReason.DUPLICATE_CL_ORD_ID, used[0], "") if used else None
+    refusal = refusal or _refusal_of_request(state, session, order_class, legs, is_late)
+    first_id, orders = state.last_order_reference_number + 1, []
+    if refusal is None:
+        orders = [
+            _order_of(state, session, leg, link._replace(first_order_id=first_id), first_id + place)
+            for place, (leg, link) in enumerate(zip(legs, links, strict=True))
+        ]
+        refusal = _refusal_of_orders(state, session, orders, state.listings[legs[0].symbol])
+    events: list[Event] = []
+    if is_reported:
+        _keep_list(state, session, list_id, legs, [] if refusal else orders)
+        events.append(list_reported(state, owner, list_id, ListOccasion.ENTERED, msg_seq_num))
     if refusal is not None:
-        return _all_rejected(state, owner, legs, links, refusal)
-    listing, first_id = state.listings[legs[0].symbol], state.last_order_reference_number + 1
-    orders = [
-        _order_of(state, session, leg, link._replace(first_order_id=first_id), first_id + place)
-        for place, (leg, link) in enumerate(zip(legs, links, strict=True))
-    ]
-    refusal = _refusal_of_orders(state, session, orders, listing)
-    if refusal is not None:
-        return _all_rejected(state, owner, legs, links, refusal)
+        return events + _rejected_in(state, session, legs, links, refusal)
     state.last_order_reference_number += len(orders)
     for order in orders:
         session.names.bind(order.cl_ord_id, order)
     others = [(order, leg.memo) for order, leg in zip(orders[1:], legs[1:], strict=True)]
-    return SpecialTrading(state, listing).accept(orders[0], legs[0].memo, linked=others)
+    trading = SpecialTrading(state, state.listings[legs[0].symbol])
+    return events + trading.accept(orders[0], legs[0].memo, linked=others)
+
+
+def query_list(state: ExchangeState, command: Command) -> list[Event]:
+    _, owner, msg_seq_num, list_id = command
+    state.session_that_asks(owner, msg_seq_num)
+    return [list_reported(state, owner, list_id, ListOccasion.QUERIED, msg_seq_num)]
+
+
+def cancel_list(state: ExchangeState, command: Command) -> list[Event]:
+    _, owner, msg_seq_num, list_id = command
+    state.session_that_asks(owner, msg_seq_num)
+    orders = open_orders_of(state, owner, list_id)
+    events = cancel_open_orders(state, orders, int(CancelReason.USER))
+    if not orders or (owner, list_id) in state.lists.open:
+        occasion = ListOccasion.CANCEL_REQUESTED
+        events.append(list_reported(state, owner, list_id, occasion, msg_seq_num))
+    return events
+
+
+def _use_list_id(state: ExchangeState, session: Session, list_id: str) -> bool:
+    """Return whether the id is new today, and not that of a list from an earlier day."""
+    is_new = session.names.use(_LIST_NAME + list_id) is not None
+    return is_new and state.lists.find(session.name, list_id) is None
+
+
+def _keep_list(
+    state: ExchangeState,
+    session: Session,
+    list_id: str,
+    legs: Sequence[Leg],
+    accepted: Sequence[LinkedOrder],
+) -> None:
+    if accepted:
+        members = [member_of(state, order) for order in accepted]
+        state.lists.open[session.name, list_id] = OrderList(accepted[0].order_id, members)
+    else:
+        members = [ListMember(leg.cl_ord_id, int(OrdStatus.REJECTED), 0) for leg in legs]
+        state.lists.open[session.name, list_id] = OrderList(0, members)
+        state.lists.end(session.name, list_id)
 
 
 def symbol_of_list(session: Session, command: Command) -> str:
@@ -146,15 +200,14 @@ def _all_rejected(
     ]
 
 
-def _duplicates_rejected(
+def _rejected_in(
     state: ExchangeState,
     session: Session,
     legs: Sequence[Leg],
     links: Sequence[Link],
-    used: Sequence[str],
+    refusal: Refusal,
 ) -> list[Event]:
     """As for a single order, the rejection of a used name describes the order that has it."""
-    refusal = RejectReason.DUPLICATE_CL_ORD_ID, used[0], ""
     events = _all_rejected(state, session.name, legs, links, refusal)
     for place, leg in enumerate(legs):
         if isinstance(session.names.target(leg.cl_ord_id), Order):

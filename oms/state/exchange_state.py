@@ -43,6 +43,7 @@ from oms.state.kyc import Kyc
 from oms.state.leaving import Leaving
 from oms.state.mark_rules import MarkRules
 from oms.state.names import NAMES_FREED, Names
+from oms.state.order_lists import OrderLists
 from oms.state.order_set import OrderSet
 from oms.state.order_state import Order, SpecialOrder
 from oms.state.price_protection import PriceProtection, Row
@@ -134,6 +135,7 @@ class ExchangeState:
     clearing: Clearing = field(default_factory=Clearing)
     kyc: Kyc = field(default_factory=Kyc)
     routing: Routing = field(default_factory=Routing)
+    lists: OrderLists = field(default_factory=OrderLists)
 
     # Not replicated:
     rules: Rules = CURRENT_RULES  # those under which the current commands were proposed

@@ -41,6 +41,9 @@ def check_invariants(state: ExchangeState) -> None:
     )
     assert expiring == list(state.expiries), f"{expiring} expire, not {list(state.expiries)}"
     _check_routing(state)
+    for (owner, list_id), (first, members) in state.lists.open.items():
+        is_open = state.sessions[owner].open_orders.__contains__
+        assert any(map(is_open, range(first, first + len(members)))), f"list {list_id} has ended"
     if state.store is not None:
         known = open_orders + sum(len(each.closed_orders) for each in state.sessions.values())
         stored, _ = state.store.record_counts()

@@ -63,6 +63,7 @@ from oms.state.indices import Indices
 from oms.state.kyc import Kyc
 from oms.state.margin_snapshot import margin_values, restore_margin
 from oms.state.mark_rules import MarkRules
+from oms.state.order_lists import OrderLists
 from oms.state.order_parts import OrderLoader, indexes, order_parts
 from oms.state.parts import Part, batches, take
 from oms.state.price_protection import PriceProtection
@@ -138,6 +139,7 @@ SECTIONS: Final[dict[str, Callable[[Iterable[Part]], Any]]] = {
     "clearing": Clearing,
     "kyc": Kyc,
     "routing": Routing,
+    "lists": OrderLists,
 }
 """Fields of ExchangeState that store themselves: `rows()` yields tuples of plain values, none while
 the field has its initial value, and the class takes these rows back (with lists for tuples)."""

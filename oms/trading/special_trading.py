@@ -54,7 +54,7 @@ from oms.state.progress import BestPrices, PegRound, Progress, Stage, Turn
 from oms.state.trading_state import COLLECTING, TRADING, Listing
 from oms.state.work import Cursor, JobKind
 from oms.terms import Terms
-from oms.trading import delays, reports, routing
+from oms.trading import delays, list_status, reports, routing
 from oms.trading.charges import charged
 from oms.trading.holds import hold_for_turn
 from oms.trading.links import others_of, start_holding
@@ -813,6 +813,8 @@ class SpecialTrading:
             if releases:
                 self.listing.take_out(other)
                 self.listing.trigger(other)
+        if has_ended:
+            self.events += list_status.end_list(self.state, order)
 
     def _reduce_exit(self, order: LinkedOrder, canceled_qty: int) -> None:
         unshown_qty = self.reduce(order, order.quantity - canceled_qty)
@@ -1023,6 +1025,8 @@ class SpecialTrading:
         self.listing.forget(order)
         if self.state.routing.parents:
             self.state.routing.parents.pop(order.order_id, None)
+        if self.state.lists.open and isinstance(order, LinkedOrder):
+            list_status.note_end(self.state, order)
         self.state.sessions[order.owner].close(order)
 
 

@@ -51,6 +51,7 @@ def _reset_sessions(turn: Turn, done: int) -> Stages:
         done += 1
         turn.spend(_SESSION_UNITS + (len(session.open_orders) + len(session.closed_orders)) // 2)
         state.retired_names.append(session.begin_day())
+        state.lists.begin_day(session.name)
     return (stage(StageKind.RESET_SESSIONS, done),) if done < len(state.sessions) else ()
 
 

@@ -61,6 +61,8 @@ MAY_SUBMIT: Final[dict[int, str | None]] = {
     CommandKind.CHANGE_ORDER: "gateway",
     CommandKind.CLOSE_POSITION: "gateway",
     CommandKind.ENTER_LINKED_ORDERS: "gateway",
+    CommandKind.QUERY_LIST: "gateway",
+    CommandKind.CANCEL_LIST: "gateway",
     CommandKind.ENTER_NOTIONAL_ORDER: "gateway",
     CommandKind.QUERY_ACCOUNT_ORDERS: "gateway",
     CommandKind.DESCRIBE_ACCOUNT: "gateway",

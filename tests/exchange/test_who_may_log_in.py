@@ -119,6 +119,7 @@ OF_A_SESSION: Final = {
     EventKind.BALANCES_REPORTED,
     EventKind.POSITION_LISTED,
     EventKind.FEES_REPORTED,
+    EventKind.LIST_REPORTED,
     EventKind.ALLOCATION_ANSWERED,
     EventKind.WATCHLISTS_REPORTED,
     EventKind.LIMIT_NEARED,

@@ -41,7 +41,7 @@ def test_the_versions_have_their_names():
 
 
 def test_each_version_has_the_messages_that_the_standard_has():
-    order_entry = set("DEFGHJP89jB012345AVWXYcdefgh")
+    order_entry = set("DEFGHJKMNP89jB012345AVWXYcdefgh")
     later = order_entry | {"AF", "q", "r", "x", "y", "AN", "AO", "AP", "BB", "BA", "BG"}
     for dictionary, expected in ((FIX42, order_entry), (FIX44, later), (FIX50SP2, later)):
         supported = {t for t in dictionary.msg_types if dictionary.supports(t)}

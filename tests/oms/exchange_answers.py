@@ -285,6 +285,7 @@ DESCRIPTIONS = {
         f"{owner} {name} executed {order[13]} at {format_price(order[14])} at {order[19]},"
         f" fee {format_amount(order[18])}, {order_state(name, *order[:13])}"
     ),
+    EventKind.LIST_REPORTED: lambda owner, name, *_: f"{owner} gets the status of list {name}",
     EventKind.CANCEL_PENDING: lambda owner, name, *order: (
         f"{owner} {order[13] or name} is a pending cancel, {CancelReason(order[14]).name},"
         f" {order_state(name, *order[:13])}"

@@ -2,6 +2,7 @@
 
     CLIENT1 buy|sell|short 100 AAPL at 100.00|market as A1 [ioc|fok|gtc] [for ACC1]
     CLIENT1 bracket|oco|oto L1: buy 100 AAPL at 100.00 as A1; sell 100 AAPL stop 95.00 as A2[; ...]
+    CLIENT1 reported oco L1: ...                   as FIX enters a list
     CLIENT1 buy|sell 1000.00 worth of AAPL at 100.00|market as A1
     CLIENT1 replace A1 by A2: buy 50 AAPL at 100.10 [gtc]
     CLIENT1 cancel A1 by C1: buy AAPL
@@ -174,7 +175,10 @@ REFUSED = r"(?: refused (?P<why>[A-Z_]+) (?P<found>\S+))?(?: memo (?P<memo>\S+))
 COMMANDS = {
     "enter": re.compile(rf"{NAMES} {TERMS}"),
     "auto_routed": re.compile(rf"{NAMES} {TERMS} auto-routed"),
-    "linked": re.compile(rf"{NAMES} (?P<order_class>bracket|oco|oto) (?P<name>\w+): (?P<legs>.+)"),
+    "linked": re.compile(
+        rf"{NAMES}(?P<reported> reported)? (?P<order_class>bracket|oco|oto) (?P<name>\w+):"
+        r" (?P<legs>.+)"
+    ),
     "notional": re.compile(
         rf"{NAMES} (?P<side>buy|sell) (?P<amount>[0-9.]+) worth of (?P<symbol>\S+) {PRICED}"
         r" as (?P<name>\S+)"
@@ -355,7 +359,7 @@ class ScriptPlayer(AccountLines, IndexLines, RoutingLines):
         with_terms = (*self._enter(**said), None)[: len(EnterOrder._fields) + 1]
         return (*with_terms, AUTO_ROUTED_MARK)
 
-    def _linked(self, session, order_class, name, legs) -> tuple:
+    def _linked(self, session, reported, order_class, name, legs) -> tuple:
         rows = []
         for leg in legs.split("; "):
             said = re.fullmatch(TERMS, leg).groupdict()
@@ -363,7 +367,7 @@ class ScriptPlayer(AccountLines, IndexLines, RoutingLines):
             fields, end = self._terms(**said)
             rows.append((*names, *fields, *(end or [()]), b""))
         head = CommandKind.ENTER_LINKED_ORDERS, session, self._next_msg_seq_num(session), name
-        return (*head, OrderClass[order_class.upper()], tuple(rows), 0)
+        return (*head, OrderClass[order_class.upper()], tuple(rows), 0, *[True] * bool(reported))
 
     def _notional(self, session, side, amount, symbol, price, name) -> tuple:
         fields, end = self._terms(side, price_of(amount), symbol, price, None)

@@ -197,7 +197,7 @@ def test_routed_orders_among_all_other_commands_at_length(seed, request):
     assert _play_among_all_commands(seed, 4_000)["OrderAccepted"]
 
 
-def _around_lists(random: Random, state, number: int) -> tuple:
+def around_lists(random: Random, state, number: int) -> tuple:
     """Lists near the market, and the orders, cancels and halts that meet their children."""
     what, side, shares = random.random(), random.randint(1, 2), random.randint(1, 9)
     price = state.listings["AAPL"].auction_reference + 100 * random.randint(-3, 3)
@@ -235,7 +235,7 @@ def test_lists_keep_their_promise_and_their_exits_under_protection(seed, small_e
     )
     machine.apply_all(start, 1)
     for number in range(2, 800):
-        command = in_a_log(_around_lists(random, machine.state, number))
+        command = in_a_log(around_lists(random, machine.state, number))
         events += machine.apply_all([command, (Kind.CONTINUE_WORK,)], number)
         exits = machine.state.listings["AAPL"].exits
         stops_waiting += any(not each.link.is_held for each in exits.values())

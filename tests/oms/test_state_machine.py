@@ -24,6 +24,8 @@ EXITS = (
 SAMPLES = {
     180: (180, "S1", 7, "L", 1, (("L1", "", "AAPL", 1, 2, 0, 10, 100_0000, (), b""), *EXITS), 0),
     181: (181, "S1", 7, "N1", "AAPL", 1, 1, 0, 1000_0000, 0, (), b"", 0),
+    182: (182, "S1", 7, "L"),
+    183: (183, "S1", 7, "L"),
     106: (106, 0, ((4, "node-4", 7004, 7104, 7204, ""),), (1,), True),
     210: (210, True, 5_000, (("B", 3_000, 0),)),
     211: (211, 1, 0, 0),
@@ -184,6 +186,7 @@ def test_a_handler_takes_exactly_the_fields_of_its_command(kind):
     # cancel one may say its number.
     may_end_with = {1: 2, 2: 2, 3: 1, 5: 1, 6: 1, 22: 2, 23: 2, 36: 1, 42: 1, 60: 1, 122: 2}
     may_end_with |= {10: 1, 27: 1}  # the source of orders
+    may_end_with[180] = 1  # whether the list is reported
     extra = (0,) * (1 + may_end_with.get(kind, 0))
     # The last field of a schedule is younger than the others.
     missing = 2 if kind == CommandKind.SCHEDULE_TRADING_DAY else 1
@@ -267,7 +270,7 @@ def spoiled(value):
     "kind",
     [
         *(38, *range(45, 59), 80, 86, 95, 96, 97, 112, 113, 114, 75, *range(140, 149), 150, 170),
-        *(180, 181),
+        *(180, 181, 182, 183),
         *(230, 231),
     ],
 )

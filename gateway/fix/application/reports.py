@@ -1,6 +1,6 @@
 """Translates events to FIX messages; application_message() selects the message type.
 
-    orders  ExecutionReport(8), OrderCancelReject(9), OrderMassCancelReport(r)
+    orders  ExecutionReport(8), OrderCancelReject(9), OrderMassCancelReport(r), ListStatus(N)
     market  x -> SecurityList(y)                  e -> SecurityStatus(f)
             g -> TradingSessionStatus(h)          V -> MarketDataSnapshotFullRefresh(W), or Y
 
@@ -64,6 +64,7 @@ from oms.events import (
     RejectReason,
     TradingState,
 )
+from oms.events.lists import ListMember, ListOccasion, ListReported
 from oms.events.table import EVENT_TYPES
 from oms.links import Link
 from oms.price import format_price
@@ -492,6 +493,59 @@ def mass_cancel_head(report_id: str, cl_ord_id: str, asked: int | str, dialect: 
     return f"11={cl_ord_id}\x0137={report_id}\x01{dialect.optional(1369, report_id)}530={asked}\x01"
 
 
+LIST_STATUS: Final = "N"
+_LIST_STATUS_TYPES: Final[dict[int, int]] = {ListOccasion.ENTERED: 1, ListOccasion.ENDED: 5}
+_RESPONSE: Final = 2  # ListStatusType(429) of the other occasions
+_EXECUTING, _CANCELING, _ALL_DONE, _LIST_REJECTED = 3, 4, 6, 7  # ListOrderStatus(431)
+_OTHER, _UNKNOWN_ID = 0, 1  # BusinessRejectReason(380)
+
+
+def _list_status(event: Event, at: _Occasion) -> Message:
+    """A repeated ListID(66) gets the status of the first list, which may still be open."""
+    listed = ListReported(*event)
+    if not listed.orders:
+        return _unknown_list(listed)
+    members = [ListMember(*each) for each in listed.orders]
+    live, text = [each for each in members if each.leaves_qty], ""
+    if live:
+        status = _CANCELING if all(each.is_canceling for each in live) else _EXECUTING
+    else:
+        status = _LIST_REJECTED if members[0].ord_status == OrdStatus.REJECTED else _ALL_DONE
+    if listed.occasion == ListOccasion.REPEATED:
+        text = "ListID(66) is already used, so no order was entered. This is the first list"
+    elif status == _LIST_REJECTED:
+        text = "The list was rejected; the ExecutionReports of its orders have the reason"
+    elif status == _CANCELING:
+        text = "The list ends when the other venues have answered"
+    elif listed.occasion == ListOccasion.CANCEL_REQUESTED:
+        text = "Too late to cancel: all orders of the list have ended"
+    body = f"66={listed.list_id}\x01429={_LIST_STATUS_TYPES.get(listed.occasion, _RESPONSE)}\x01"
+    body += f"82=1\x01431={status}\x0183=1\x01" + (f"444={text}\x01" if text else "")
+    body += f"60={at.transact_time}\x0168={len(members)}\x0173={len(members)}\x01"
+    return LIST_STATUS, body + "".join(_list_member(each, at.dialect) for each in members)
+
+
+def _list_member(order: ListMember, dialect: Dialect) -> str:
+    status = _PENDING_CANCEL if order.is_canceling else status_text(order.ord_status)
+    held = dialect.optional(636, "N") if order.is_held else ""
+    return (
+        f"11={order.cl_ord_id}\x0114={order.cum_qty}\x0139={status}\x01{held}"
+        f"151={order.leaves_qty}\x0184={order.quantity - order.cum_qty - order.leaves_qty}\x01"
+        f"6={average_price(order.cum_value, order.cum_qty)}\x01"
+    )
+
+
+def _unknown_list(listed: ListReported) -> Message:
+    """BusinessMessageReject(j), because a ListStatus(N) needs at least one order."""
+    msg_type, reason = "M" if listed.occasion == ListOccasion.QUERIED else "K", _UNKNOWN_ID
+    text = f"ListID(66) {listed.list_id} matches no open or recent list of this session"
+    if listed.occasion == ListOccasion.REPEATED:
+        msg_type, reason = "E", _OTHER
+        text = reject_text(RejectReason.DUPLICATE_LIST_ID, Facts(listed.list_id))
+    head = f"45={listed.msg_seq_num}\x01372={msg_type}\x01379={listed.list_id}\x01"
+    return "j", f"{head}380={reason}\x0158={text}\x01"
+
+
 SECURITY_LIST: Final = "y"
 SECURITY_STATUS: Final = "f"
 TRADING_SESSION_STATUS: Final = "h"
@@ -657,6 +711,7 @@ ORDER_REPORTS: Final[dict[int, Callable[[Event, int, str, Dialect], str]]] = {
 _OTHERS: Final[dict[int, Callable[[Event, _Occasion], Message]]] = {
     EventKind.ORDER_STATUS_REPORTED: _status_reported,
     EventKind.ORDER_LISTED: _listed,
+    EventKind.LIST_REPORTED: _list_status,
     EventKind.CANCEL_REJECTED: _cancel_rejected,
     EventKind.ORDERS_CANCELED: _mass_canceled,
     EventKind.INSTRUMENTS_LISTED: _security_list,
@@ -691,7 +746,11 @@ def application_message(
         # A PossResend copy of a known order gets its status (FIX, order state changes, F.1.b).
         at = _Occasion(event_seq, transact_time, dialect, notes)
         status = (int(EventKind.ORDER_STATUS_REPORTED), *event[1:_ORDER_FIELDS])
-        return EXECUTION_REPORT, _status(status, at, "")
+        more = ""
+        if rejected.link:
+            status += (rejected.terms, rejected.link)
+            more = terms_text(rejected.terms, dialect) + _not_working(status, dialect)
+        return EXECUTION_REPORT, _status(status, at, more)
     report = ORDER_REPORTS.get(event[0])
     if report is not None:
         return EXECUTION_REPORT, report(event, event_seq, transact_time, dialect)

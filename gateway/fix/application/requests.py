@@ -54,6 +54,7 @@ from matching.types import OrderType, TimeInForce
 from oms.attribution import FIX_MEMO, FIX_TAGS, LONGEST_FIX_MEMO
 from oms.commands import (
     SAME_TIME_IN_FORCE,
+    CancelList,
     CancelOrder,
     CancelOrders,
     Command,
@@ -64,6 +65,7 @@ from oms.commands import (
     QueryBook,
     QueryInstruments,
     QueryInstrumentStatus,
+    QueryList,
     QueryMarketStatus,
     QueryOrder,
     QueryOrders,
@@ -246,7 +248,19 @@ def enter_list(message: FixMessage, seq: int, now: str, sender: Sender) -> Outco
         names = name, entry.get(1) or sender.account, entry.get(55) or ""
         legs.append(Leg(*names, *order, tuple(terms or ()), memo))
     head = int(CommandKind.ENTER_LINKED_ORDERS), sender.session, seq, message.get(66) or ""
-    return (EnterLinkedOrders(*head, *arranged(message, legs), 0),)
+    if message.get(_POSS_RESEND) == "Y":
+        sender.notes.copies.update(dict.fromkeys((leg.cl_ord_id for leg in legs), seq))
+    return ((*EnterLinkedOrders(*head, *arranged(message, legs), 0), True),)
+
+
+def query_list(message: FixMessage, seq: int, now: str, sender: Sender) -> Outcome:
+    """ListStatusRequest(M)."""
+    return (QueryList(int(CommandKind.QUERY_LIST), sender.session, seq, message.get(66) or ""),)
+
+
+def cancel_list(message: FixMessage, seq: int, now: str, sender: Sender) -> Outcome:
+    """ListCancelRequest(K)."""
+    return (CancelList(int(CommandKind.CANCEL_LIST), sender.session, seq, message.get(66) or ""),)
 
 
 def attribution_memo(message: FixMessage) -> bytes:
@@ -604,6 +618,8 @@ REQUESTS: Final[dict[str, tuple[Handler, tuple[tuple[int, int], ...]]]] = {
     "F": (cancel, _lengths(11, 41, 37, 55)),
     "G": (replace, _lengths(11, 41, 37, 55, 1)),
     "H": (query, _lengths(11, 790, 55)),
+    "K": (cancel_list, _lengths(66)),
+    "M": (query_list, _lengths(66)),
     "q": (cancel_orders, _lengths(11, 55)),
     "AF": (query_orders, _lengths(584, 55)),
     "V": (query_books, _lengths(262)),

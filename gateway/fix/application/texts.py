@@ -300,6 +300,9 @@ _REJECTIONS: Final[dict[RejectCodes, dict[int, str | Callable[[Facts], str]]]] =
         RejectReason.UNKNOWN_ORDER: "OrigClOrdID(41) {found} matches no order of this session",
     },
     RejectCodes(6, 6): {
+        RejectReason.DUPLICATE_LIST_ID: (
+            "ListID(66) {found} is already used; it must be unique within the trading day"
+        ),
         RejectReason.DUPLICATE_CL_ORD_ID: (
             "ClOrdID(11) {found} is already used; it must be unique within the trading day"
         ),

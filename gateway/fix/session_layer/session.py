@@ -53,10 +53,10 @@ _NEVER_RESENT: Final = frozenset(
 """A resend replaces these with a gap fill."""
 _ADMIN_MSG_TYPES: Final = _NEVER_RESENT | {REJECT}
 
-_COUNTED_APART: Final = (TEST_REQUEST, CANCEL, "q")
+_COUNTED_APART: Final = (TEST_REQUEST, CANCEL, "K", "q")
 """MsgTypes with a separate rate limit of the same size. A TestRequest costs a stored answer, like
 an order. A client that has sent too many orders must still be able to cancel them, singly
-(OrderCancelRequest) or all at once (OrderMassCancelRequest)."""
+(OrderCancelRequest), by list (ListCancelRequest) or all at once (OrderMassCancelRequest)."""
 _MESSAGES_PER_PIECE: Final = 2_000
 """Messages written in one turn; the rest of a burst or backlog follows when there is room."""
 _RESENT_PER_PIECE: Final = 500
