@@ -48,7 +48,7 @@ export function pegsOf(side) {
 }
 
 /** @param {Ticket} ticket */
-export function fieldsOf({ type, timeInForce, side, isShort, displayQuantity, selfTradeAction, changes, isPair, stopLoss, reduceOnly: onlyReduces }) {
+export function fieldsOf({ type, timeInForce, side, isShort, displayQuantity, selfTradeAction, changes, isPair, takeProfit, stopLoss, reduceOnly: onlyReduces }) {
   const isNew = !changes;
   const hasLimit = type === "LIMIT" || type === "STOP_LIMIT";
   const waits = isNew && WAITING.includes(timeInForce);
@@ -56,6 +56,8 @@ export function fieldsOf({ type, timeInForce, side, isShort, displayQuantity, se
   const reduceOnly = isNew && type === "MARKET" && timeInForce === "DAY" && !(side === "SELL" && isShort);
   const links = isNew && (timeInForce === "DAY" || timeInForce === "GTC") && !(reduceOnly && onlyReduces);
   const mayPair = links && type === "LIMIT";
+  const hasExits = links && (stopLoss.trim() !== "" || (takeProfit.trim() !== "" && !(mayPair && isPair)));
+  const isAutoRouted = hasExits || (reduceOnly && onlyReduces);
   return {
     isPair: mayPair,
     takeProfit: links && !(mayPair && isPair),
@@ -71,7 +73,7 @@ export function fieldsOf({ type, timeInForce, side, isShort, displayQuantity, se
     postOnly: waits && type === "LIMIT",
     hidden: mayHide,
     allOrNone: mayHide,
-    routable: (waits || (isNew && timeInForce === "IOC")) && type !== "PEGGED" && type !== "MARKET_TO_LIMIT",
+    routable: (waits || (isNew && timeInForce === "IOC")) && type !== "PEGGED" && type !== "MARKET_TO_LIMIT" && !isAutoRouted,
     displayQuantity: waits && hasLimit,
     displayRange: waits && hasLimit && displayQuantity.trim() !== "",
     minQuantity: (waits || (isNew && timeInForce === "IOC")) && (hasLimit || type === "MARKET" || type === "PEGGED"),

@@ -13,7 +13,7 @@ import { mayTrade, store } from "./state.js";
 const SHOW_MS = 40;
 const EVENTS_KEPT = 20_000;
 const ASK_AGAIN_MS = 2_000;
-const UNCOVERED = ["BUYING_POWER", "RISK_LIMIT"];
+const UNCOVERED = ["BUYING_POWER", "RISK_LIMIT", "TRADE_THROUGH"];
 const TERMS = ["displayQuantity", "displayRange", "minQuantity", "hidden", "postOnly", "allOrNone", "routable", "peg", "pegOffset", "expireTime", "trailPercent"];
 
 /**
@@ -110,7 +110,7 @@ export class Orders {
       const left = isOpen(whole) ? `, ${countText(whole.quantity - whole.filledQty)} left` : "";
       const done = order.side === "BUY" ? "Bought" : "Sold";
       const fee = fill.fee ? `, ${fill.fee > 0 ? "fee" : "rebate"} ${priceText(Math.abs(fill.fee))}` : "";
-      notify("good", `${done} ${countText(fill.quantity)} ${order.symbol} at ${priceText(fill.price)}${fee}${left}`);
+      notify("good", `${done} ${countText(fill.quantity)} ${order.symbol} at ${priceText(fill.price)}${fill.venue && ` on ${fill.venue}`}${fee}${left}`);
     } else if (update.event === "REJECTED" && !this._sent.has(update.clientOrderId)) {
       notify("bad", `Rejected: ${what}${reasonText(update.reason)}`);
     } else if (["TRADING_STOPPED", "TOO_MANY_WAITING"].includes(update.reason)) {
