@@ -230,6 +230,10 @@ class Players:
             (f"L{number}-{place}", "", symbol, side, kind, GTC, shares, limit, terms, b"")
             for place, (side, kind, limit, terms) in enumerate(orders)
         )
+        if self._protects:  # a venue has the best price for one of the exits
+            offer = self._near(symbol, 1 + gain * random.choice((1.5, -0.9))), shares // 2 + 10
+            quote = (symbol, *offer, 0, 0) if is_long else (symbol, 0, 0, *offer)
+            yield Kind.REPORT_VENUE, OF_THE_ROUTER, random.choice(VENUES)[0], True, 1, (quote,)
         yield Kind.ENTER_LINKED_ORDERS, account, number, f"L{number}", order_class, legs, 0
         if order_class != OrderClass.OCO:
             for part in (shares // 2, shares):

@@ -16,6 +16,8 @@ MUST_HAPPEN = (
     *("WITHDRAWAL", "TRANSFER", "SPLIT", "DIVIDEND", "MERGER", "SPIN_OFF", "CASH_IN_LIEU"),
     "RIGHTS_ASSIGNMENT",
 )
+ALL_KINDS = 11
+"""A seed with linked, delayed and routed orders, under protection."""
 CORRECTIONS = {
     "purchases_stay_within_holds": "cash account overdrawn",
     "limits_use_the_worst_price": "limit passed",
@@ -27,7 +29,7 @@ CORRECTIONS = {
 }
 
 
-@pytest.mark.parametrize("seed", range(1, 5))
+@pytest.mark.parametrize("seed", [ALL_KINDS, 2, 1, 4])
 def test_a_broker_has_no_objection_with_and_without_the_compiled_core(seed, monkeypatch):
     if seed % 2 == 0:
         monkeypatch.setattr(work, "UNITS_TOGETHER", TINY_BUDGET)
@@ -37,6 +39,7 @@ def test_a_broker_has_no_objection_with_and_without_the_compiled_core(seed, monk
     assert (seen["OrderActivated"] and seen["executions of exits"]) or seed % 5 != 1
     assert seen["OrderReleased"] > 50 or seed % 4 != 3
     assert (seen["OrderExecutedAway"] and seen["VenueReportRefused"]) or seed % 4 not in (0, 3)
+    assert seen["fills of exits at venues"] or seed != ALL_KINDS
 
 
 @pytest.mark.slow

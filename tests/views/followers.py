@@ -244,6 +244,11 @@ class ListReader(Follower):
         return self._missed, []
 
 
+def set_routing(world, *, protects):
+    fees = ("NORTH", 3_000, 0), ("SOUTH", -1_000, 0)
+    world.nodes.submit((CommandKind.SET_ROUTING, protects, 600_000, fees))
+
+
 class Venues(Follower):
     """Stands in for the router and two venues. They quote around the last trade, fill all, some or
     none of a child, and repeat their reports until the child has ended."""
@@ -253,8 +258,7 @@ class Venues(Follower):
         self._filled = {}
 
     async def start(self):
-        fees = ("NORTH", 3_000, 0), ("SOUTH", -1_000, 0)
-        self.world.nodes.submit((CommandKind.SET_ROUTING, False, 600_000, fees))
+        set_routing(self.world, protects=False)
 
     async def step(self):
         world, chance, submit = self.world, self.chance, self.world.nodes.submit

@@ -12,13 +12,13 @@ from math import inf
 
 import pytest
 from actions import FAILURES, OPERATIONS, delete_old_events
-from followers import DropCopy, followers
+from followers import DropCopy, followers, set_routing
 from traders import traders
 from views import MARKET_VIEWS, WEB_VIEWS, Gateway, MarketData, store_rows, volumes_of_the_model
 from world import NO_ANSWER, USERS, a_world
 
 from harness.deadlines import scaled
-from oms.events import OrderActivated, OrderExecutedAway
+from oms.events import OrderActivated, OrderExecutedAway, OrderReleased
 
 SEED = int(os.environ.get("VIEWS_SEED", "1"))
 ROUNDS = int(os.environ.get("VIEWS_ROUNDS", "2"))
@@ -136,6 +136,8 @@ async def play_rounds(world, trading, following):
     for number in range(ROUNDS):
         if number % 2:
             await delete_old_events(world)
+        if number >= 2:
+            set_routing(world, protects=number % 4 >= 2)
         to_operate, to_fail = next(plans)
         async with running(trading, finishes_steps=True), asyncio.TaskGroup() as group:
             group.create_task(one_by_one(world, to_operate, operations))
@@ -196,6 +198,9 @@ def test_every_view_equals_what_the_nodes_have(tmp_path, seed):
     assert len(truth.trades) > 100
     assert truth.busted
     assert truth.records_of(OrderActivated), "no exit was activated"
-    assert truth.records_of(OrderExecutedAway), "no order was filled at another venue"
+    assert truth.records_of(OrderReleased), "no order was delayed"
+    away = truth.records_of(OrderExecutedAway)
+    assert away, "no order was filled at another venue"
+    assert ROUNDS < 4 or any(each.event.link for each in away), "no linked order was routed"
     assert world.counts["lists read during trading"] > 10
     assert world.first_kept > 1
