@@ -60,6 +60,8 @@ AUTO_ROUTED_GROUP: Final = 65_535
 LIQUIDATION_GROUP: Final = 65_534
 """Only a numbered order has a `group_id` of its client. In a web order and in a liquidation,
 these values say that the exchange routes it under protection."""
+LIQUIDATION_PREFIX: Final = "LIQ"
+"""The start of a liquidation's ClOrdID."""
 
 
 def _steps(exec_type: ExecType, is_done: bool) -> dict[int, int]:
@@ -360,6 +362,11 @@ class LinkedOrder(SpecialOrder):
         *others, ((name, *numbers), self.holds_nothing) = values
         self.link = Link(name.decode("utf-8", "surrogatepass"), *numbers)
         super().set_special_values(others, firm)
+
+
+def is_liquidation(order: Order) -> bool:
+    """Whether the exchange has entered the order for a called account."""
+    return order.group_id == LIQUIDATION_GROUP and order.cl_ord_id.startswith(LIQUIDATION_PREFIX)
 
 
 def limit_of(order: Order) -> int:

@@ -17,7 +17,7 @@ from oms.accounts.limits import AccountType
 from oms.events import CancelReason, RejectReason
 from oms.price import HIGHEST_PRICE
 from oms.state.exchange_state import ExchangeState
-from oms.state.order_state import Order, limit_of
+from oms.state.order_state import Order, is_liquidation, limit_of
 from oms.state.trading_state import Listing, price_band
 from oms.trading.account_checks import refusal_of_more
 from oms.trading.margin_checks import refusal_of_margin
@@ -129,6 +129,8 @@ def _loss_is_covered(state: ExchangeState, order: Order, price: int) -> bool:
 
 def _objection(state: ExchangeState, order: Order, price: int) -> int:
     """The CancelReason if the rest of an order may not trade at this price, otherwise 0."""
+    if is_liquidation(order):
+        return 0
     quantity, position = order.leaves_qty, order.position
     if _is_too_large(state, order, price):
         return _RISK_LIMIT

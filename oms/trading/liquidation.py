@@ -15,14 +15,14 @@ from oms.accounts.limits import AccountType, Status
 from oms.events import CancelReason, Event, EventKind
 from oms.price import BASIS_POINTS
 from oms.state.exchange_state import ExchangeState
-from oms.state.order_state import LIQUIDATION_GROUP, Order
+from oms.state.order_state import LIQUIDATION_GROUP, LIQUIDATION_PREFIX, Order, is_liquidation
 from oms.state.protection_rules import SECOND_NS
 from oms.state.routing import Child
 from oms.state.sessions import Session
 from oms.state.trading_state import TRADING, Listing, price_band
 from oms.state.work import Cursor, JobKind
 from oms.trading.cancels import start_cancel
-from oms.trading.routing import LIQUIDATION_PREFIX, has_protected_offer, is_liquidation
+from oms.trading.routing import has_protected_offer
 from oms.trading.special_trading import SpecialTrading
 from oms.trading.work import Piece, spend, start_job, step_of
 
@@ -217,8 +217,7 @@ def _close(state: ExchangeState, ledger: Ledger, closing: Closing) -> list[Event
     names = (f"{LIQUIDATION_PREFIX}{number}{f'-{again}' if again else ''}" for again in count())
     name = next(each for each in names if session.names.use(each) is not None)
     order = Order(number, session.name, name, account, symbol, side, LIMIT, _IOC, quantity, price)
-    if state.routing.protects:
-        order.group_id = LIQUIDATION_GROUP
+    order.group_id = LIQUIDATION_GROUP
     session.names.bind(name, order)
     order.position, order.held_price = position, price
     ledger.calls.liquidation_orders += 1

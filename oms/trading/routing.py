@@ -35,10 +35,10 @@ from oms.events.routing import OF_THE_ROUTER
 from oms.state.exchange_state import ExchangeState
 from oms.state.order_state import (
     AUTO_ROUTED_GROUP,
-    LIQUIDATION_GROUP,
     LinkedOrder,
     Order,
     SpecialOrder,
+    is_liquidation,
     terms_of,
 )
 from oms.state.routing import NO_QUOTE, Child, Parent, Venue
@@ -54,8 +54,6 @@ CHILDREN_PER_ORDER: Final = 32
 children that were not filled count."""
 CHILDREN_PER_VENUE: Final = 10_000
 """The most that are open at one venue."""
-LIQUIDATION_PREFIX: Final = "LIQ"
-"""The start of a liquidation's ClOrdID."""
 
 _ROUTABLE: Final = int(Instruction.ROUTABLE)
 _SWEEP: Final = int(Instruction.INTERMARKET_SWEEP)
@@ -74,11 +72,6 @@ class Offer(NamedTuple):
 
 def is_routable(order: Order) -> bool:
     return isinstance(order, SpecialOrder) and order.terms.instructions & _ROUTABLE > 0
-
-
-def is_liquidation(order: Order) -> bool:
-    """Whether the exchange has entered the order under protection, for a called account."""
-    return order.group_id == LIQUIDATION_GROUP and order.cl_ord_id.startswith(LIQUIDATION_PREFIX)
 
 
 def may_route(order: Order) -> bool:

@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import pytest
 from firm_lab import BUY, SECOND_NS, SELL, of_kind
 from margin_lab import Broker
 
@@ -66,3 +67,13 @@ def test_another_position_is_sold_only_when_the_child_is_overdue():
     assert broker.shares("MSFT") == 10
     broker.wait(5)
     assert broker.shares("MSFT") == 0
+
+
+@pytest.mark.parametrize(("bid_here", "children"), [("60.01", 0), ("59.00", 1)])
+def test_the_largest_order_value_of_the_account_does_not_stop_it(bid_here, children):
+    broker = called()
+    broker.do(Kind.CHANGE_ACCOUNTS, (("A", None, 1000_0000),))
+    assert broker.state.accounts["A"].max_order_value == 1000_0000
+    broker.order("X1", BUY, 100, bid_here)
+    assert len(of_kind(liquidate(broker), "ORDER_ROUTED")) == children
+    assert broker.shares() == (100 if children else 66)
