@@ -65,7 +65,7 @@ _MESSAGES: Final[dict[str, str]] = {
     "E": f"{fix44_tables.LIST} 73({_LISTED_ORDER})",
     "K": f"66! {_PARTIES} 60! 229 75 {TEXT}",
     "M": f"66! {TEXT}",
-    "N": f"{fix44_tables.LIST_STATUS} 1385 1386 73(11 37 526 14 39 636 151 84 6 103 {TEXT})",
+    "N": f"{fix44_tables.LIST_STATUS} 1385 1386 73!(11 37 526 14! 39! 636 151! 84! 6! 103 {TEXT})",
     "F": f"{_CANCEL} 1300 1133 100 {_PARTIES} 55! {_INSTRUMENT} {FINANCING}",
     "G": f"{_ORDER} {_REPLACE_ONLY} {STIPULATIONS}",
     "H": f"{_STATUS_REQUEST} 1300 {_PARTIES} 55! {_INSTRUMENT} {FINANCING}",
