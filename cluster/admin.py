@@ -130,14 +130,36 @@ async def exchange_id(address: Address, *, node_id: int | None = None, tls: Tls 
         return ""
 
 
+async def exchange_ids(addresses: Addresses, tls: Tls) -> dict[int, str | Unreachable]:
+    """Return `exchange_id` of each voter, or its error. Observers are asked only if the voters have
+    no majority for an exchange, so one that hangs delays no command."""
+    found: dict[int, str | Unreachable] = {}
+
+    async def ask(node: int) -> None:
+        try:
+            found[node] = await exchange_id(addresses[node], node_id=node, tls=tls)
+        except Unreachable as error:
+            found[node] = error
+
+    voters = voters_among(addresses)
+    await asyncio.gather(*(ask(node) for node in addresses if node in voters))
+    if not exchange_of_majority((one for one in found.values() if type(one) is str), len(voters)):
+        await asyncio.gather(*(ask(node) for node in addresses if node not in found))
+    return dict(sorted(found.items()))
+
+
 async def ask_each(
-    addresses: Addresses, question: str, timeout_s: float, tls: Tls
+    addresses: Addresses, question: str, timeout_s: float, tls: Tls, *, only_voters: bool = False
 ) -> dict[int, Any]:
     """Ask all nodes at once; return the answer of each, or its error. If the answers show that the
     nodes have changed, the new ones are asked, too."""
     ask = partial(query, sink="node", request=(question,), timeout_s=timeout_s, tls=tls)
     answers: dict[int, Any] = {}
-    while nodes := [node for node in addresses if node not in answers]:
+
+    def wanted() -> list[int]:
+        return [node for node in addresses if not only_voters or node in voters_among(addresses)]
+
+    while nodes := [node for node in wanted() if node not in answers]:
         queries = [
             ask(addresses[node], node_id=node, on_members=partial(note_members, addresses, node))
             for node in nodes
@@ -145,7 +167,7 @@ async def ask_each(
         answers.update(
             zip(nodes, await asyncio.gather(*queries, return_exceptions=True), strict=True)
         )
-    return {node: answers[node] for node in addresses}
+    return {node: answers[node] for node in wanted()}
 
 
 async def _statuses(
@@ -153,14 +175,23 @@ async def _statuses(
 ) -> dict[int, dict[str, Any]]:
     """Return the status of the nodes that answer promptly. If none does, wait longer: the machine
     may be busy. Nodes of another exchange than the majority's are left out. Raises Unreachable,
-    with each node's reason, if none answers."""
+    with each node's reason, if none answers.
+
+    Observers are asked only if no voter takes orders, because they may have become the voters. So
+    one that hangs delays nothing while the exchange works."""
     for timeout_s in timeouts_s:
-        answers = await ask_each(addresses, "status", timeout_s, tls)
+        answers = await ask_each(addresses, "status", timeout_s, tls, only_voters=True)
+        if len(answers) < len(addresses) and not any(map(_takes_orders, answers.values())):
+            answers = await ask_each(addresses, "status", timeout_s, tls)
         if found := {node: one for node, one in answers.items() if _is_status(one)}:
             ours = _exchange_in(found, addresses)
             return {node: one for node, one in found.items() if ours in ("", one.get("cluster_id"))}
     problems = "; ".join(map(str, answers.values()))
     raise Unreachable(f"no node answers: is the exchange up? {problems}")
+
+
+def _takes_orders(answer: Any) -> bool:
+    return _is_status(answer) and bool(answer["ready"])
 
 
 def _exchange_in(statuses: dict[int, dict[str, Any]], addresses: Addresses) -> str:
@@ -319,9 +350,7 @@ async def submit_operator_command(
     **options: Any,
 ) -> list[Event]:
     """`submit` with the person and the reason, if the leader runs a release that records them."""
-    asked = (exchange_id(address, node_id=node, tls=tls) for node, address in addresses.items())
-    results = await asyncio.gather(*asked, return_exceptions=True)
-    answers = [one for one in results if type(one) is str]
+    answers = [one for one in (await exchange_ids(addresses, tls)).values() if type(one) is str]
     if "" not in answers or exchange_of_majority(answers, len(voters_among(addresses))):
         commands = tuple((OPERATE, operator, reason, command) for command in commands)
     return await submit(addresses, *commands, tls=tls, **options)
@@ -400,17 +429,35 @@ async def state_hash(
     """(event_seq, state hash) of every node, all taken at the same place of the log; None for a
     node that does not answer or has not come there within `timeout_s`. A node that is computing
     hashes has `hashing_s` more. If a node passes over the mark, a new one is set."""
+    silent = await _silent_observers(addresses, tls)
     give_up_s = time.monotonic() + timeout_s + hashing_s
     for attempt in range(1, _MARKS_MAX + 1):
         mark_id = secrets.token_hex(8)
         await submit(addresses, (MARK_STATE, mark_id), timeout_s=timeout_s, tls=tls)
         wait = partial(_hash_at, addresses, mark_id, timeout_s, hashing_s, tls)
-        nodes = list(addresses)
+        nodes = [node for node in addresses if node not in silent]
         found = dict(zip(nodes, await asyncio.gather(*map(wait, nodes)), strict=True))
         if _PASSED_OVER not in found.values() or time.monotonic() > give_up_s:
             break
         await asyncio.sleep(_AGAIN_S * attempt)
-    return {node: None if mark == _PASSED_OVER else mark for node, mark in found.items()}
+    marks = {node: mark for node, mark in found.items() if mark != _PASSED_OVER}
+    return {node: marks.get(node) for node in addresses}
+
+
+async def _silent_observers(addresses: Addresses, tls: Tls) -> set[int]:
+    """The observers that have no connection to the leader, and do not answer promptly either. One
+    that is only busy keeps its connection."""
+    if len(voters_among(addresses)) == len(addresses):
+        return set()
+    leader: dict[str, Any] = next(
+        filter(_takes_orders, (await _statuses(addresses, tls)).values()), {}
+    )
+    cut_off = [
+        int(node) for node, one in leader.get("observers", {}).items() if not one["connected"]
+    ]
+    asked = {node: address for node, address in addresses.items() if node in cut_off}
+    answers = await ask_each(asked, "ping", _SOON_S, tls)
+    return {node for node, answer in answers.items() if isinstance(answer, Unreachable)}
 
 
 async def _hash_at(

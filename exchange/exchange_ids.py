@@ -117,19 +117,11 @@ def learn_nodes(config: Config, node_id: int) -> Config:
 
 
 async def running_exchanges(config: Config) -> dict[int, str]:
-    """Node -> exchange id, for the nodes that answer at the configured addresses; "" for a node
+    """Node -> exchange id, for the nodes that answer `admin.exchange_ids`; "" for a node
     without an id. Raises Unreachable if none answers, or ConfigError."""
-    tls = any_client_tls(config)
-    asked = dict(node_addresses(config))
-    answers = await asyncio.gather(
-        *(admin.exchange_id(address, node_id=node, tls=tls) for node, address in asked.items()),
-        return_exceptions=True,
-    )
-    found = {node: each for node, each in zip(asked, answers, strict=True) if type(each) is str}
-    for answer in answers:
-        if isinstance(answer, BaseException) and not isinstance(answer, admin.Unreachable):
-            raise answer
+    answers = await admin.exchange_ids(node_addresses(config), any_client_tls(config))
+    found = {node: each for node, each in answers.items() if type(each) is str}
     if not found:
-        problems = "; ".join(str(answer) for answer in answers)
+        problems = "; ".join(str(answer) for answer in answers.values())
         raise admin.Unreachable(f"no node answers: is the exchange up? {problems}")
     return found

@@ -10,6 +10,8 @@ import pytest
 from cluster import admin
 from cluster.admin import Unreachable
 from cluster.codec import FrameKind, FrameReader, Query, decode_client_frame, frame
+from cluster.directory import NodeDirectory
+from cluster.membership import Member, Membership
 from cluster.settings import Address
 
 FACTS = {"node_id": 1, "ready": True, "term": 1, "applied_index": 1}
@@ -48,7 +50,7 @@ def test_a_silent_node_is_named() -> None:
 
 @pytest.mark.parametrize("followed", [1, None])
 def test_a_busy_leader_gets_more_time_if_the_others_follow_it(monkeypatch, followed) -> None:
-    async def ask_each(addresses, question, timeout_s, tls):
+    async def ask_each(addresses, question, timeout_s, tls, only_voters):
         follower = FACTS | {"ready": False, "leader_id": followed}
         return {1: FACTS if timeout_s > 1 else Unreachable("no answer"), 2: follower, 3: follower}
 
@@ -59,3 +61,55 @@ def test_a_busy_leader_gets_more_time_if_the_others_follow_it(monkeypatch, follo
     else:
         with pytest.raises(admin.NoQuorum, match="nodes that answer: 2, 3"):
             asyncio.run(finding)
+
+
+class WithObserver:
+    """Node 1 leads, and node 4 observes. `asked` has the questions that node 4 gets."""
+
+    def __init__(self, monkeypatch, silent: set[int], leader: int = 1) -> None:
+        *voters, observer = (Member(n, *3 * [Address("127.0.0.1", n)]) for n in (1, 2, 3, 4))
+        self.nodes = NodeDirectory(Membership(voters=tuple(voters), observers=(observer,)))
+        self.silent, self.leader, self.is_connected = silent, leader, False
+        self.asked: list[str] = []
+        monkeypatch.setattr(admin, "query", self.query)
+        monkeypatch.setattr(admin, "submit", lambda *_, **__: asyncio.sleep(0))
+
+    async def query(self, address, sink, request, node_id, **_):
+        if node_id == 4:
+            self.asked.append(request[0])
+        if node_id in self.silent:
+            raise Unreachable("no answer")
+        status = FACTS | {"ready": node_id == self.leader}
+        status["observers"] = {"4": {"connected": self.is_connected}}
+        return {"status": status, "exchange": "x", "ping": "pong", "mark": (9, 0, "ab")}[request[0]]
+
+
+async def test_a_command_does_not_wait_for_an_observer(monkeypatch) -> None:
+    cluster = WithObserver(monkeypatch, silent={3, 4})
+    assert await admin.find_leader(cluster.nodes, None) == 1
+    await admin.submit_operator_command(cluster.nodes, (1,), operator="olga")
+    assert cluster.asked == []
+
+
+async def test_an_observer_that_has_become_the_leader_is_found(monkeypatch) -> None:
+    cluster = WithObserver(monkeypatch, silent={1, 2, 3}, leader=4)
+    assert await admin.find_leader(cluster.nodes, None) == 4
+    assert (await admin.exchange_ids(cluster.nodes, None))[4] == "x"
+
+
+@pytest.mark.parametrize(
+    ("silent", "is_connected", "asked", "found"),
+    [
+        ({4}, False, ["ping"], None),
+        (set(), False, ["ping", "mark"], (9, "ab")),
+        (set(), True, ["mark"], (9, "ab")),
+    ],
+    ids=["hangs", "cut from the leader", "works"],
+)
+async def test_hashes_wait_only_for_an_observer_that_runs(
+    monkeypatch, silent, is_connected, asked, found
+) -> None:
+    cluster = WithObserver(monkeypatch, silent)
+    cluster.is_connected = is_connected
+    assert await admin.state_hash(cluster.nodes) == dict.fromkeys((1, 2, 3), (9, "ab")) | {4: found}
+    assert cluster.asked == asked
