@@ -25,6 +25,7 @@ from cluster.sites.messages import Facts, HandOver, Look, Promote, Question, Sea
 
 _POLL_S: Final = 0.1
 _LEADER_POLLS: Final = 300
+_POLLS_PER_REPORT: Final = 30
 _AGAIN: Final = "Run `exchange promote` again"
 
 Step: TypeAlias = Mapping[int, Question] | float
@@ -96,7 +97,7 @@ def promote(
     everyone = _facts(seen, seen)
     highest = max((max(one.fence_epoch, one.epoch) for one in everyone.values()), default=0)
     if _is_active(site, _facts(seen, own), everyone) and not request.forces:
-        return (yield from _await_leader(request, own, is_new=False))
+        return (yield from _await_leader(request, own, say, is_new=False))
     _check_start(request, seen, own)
     confirm(max(_facts(seen, own).values(), key=_completeness))
 
@@ -123,17 +124,17 @@ def promote(
     done = yield {longest: Promote(request.cluster_id, seal.epoch, term, *rest)}
     if problem := _problems(done, [longest]):
         raise NotPromoted(f"{problem}. {_AGAIN}")
-    return (yield from _await_leader(request, own, is_new=True))
+    return (yield from _await_leader(request, own, say, is_new=True))
 
 
-def hand_over(request: Request) -> Generator[Step, Answers, Result]:
+def hand_over(request: Request, say: Callable[[str], None]) -> Generator[Step, Answers, Result]:
     """The steps of a planned promotion, which is a change of the voters. Raises NotPromoted."""
     site, look = request.site, Look(request.cluster_id)
     own = [node for node, name in request.sites.items() if name == site]
     seen = yield dict.fromkeys(request.sites, look)
     everyone = _facts(seen, seen)
     if _is_active(site, _facts(seen, own), everyone):
-        return (yield from _await_leader(request, own, is_new=False))
+        return (yield from _await_leader(request, own, say, is_new=False))
     leaders = [node for node, one in everyone.items() if one.is_ready]
     if not leaders:
         raise NotPromoted(
@@ -144,7 +145,7 @@ def hand_over(request: Request) -> Generator[Step, Answers, Result]:
     done = yield {leader: HandOver(request.cluster_id, site, request.operator, request.reason)}
     if problem := _problems(done, [leader]):
         raise NotPromoted(problem)
-    return (yield from _await_leader(request, own, is_new=True))
+    return (yield from _await_leader(request, own, say, is_new=True))
 
 
 def _is_active(site: str, own: Mapping[int, Facts], everyone: Mapping[int, Facts]) -> bool:
@@ -188,17 +189,36 @@ def _check_start(request: Request, seen: Answers, own: Collection[int]) -> None:
 
 
 def _await_leader(
-    request: Request, own: Collection[int], *, is_new: bool
+    request: Request, own: Collection[int], say: Callable[[str], None], *, is_new: bool
 ) -> Generator[Step, Answers, Result]:
-    for _ in range(_LEADER_POLLS):
+    for poll in range(1, _LEADER_POLLS + 1):
         answers = yield dict.fromkeys(own, Look(request.cluster_id))
         for node, one in _facts(answers, own).items():
             if one.is_ready:
                 return Result(
                     node, one.epoch, one.promotions[-1] if one.promotions else None, is_new
                 )
+        if poll % _POLLS_PER_REPORT == 0:
+            say(f"waiting for a leader at site {request.site}: {_why_no_leader(answers, own)}")
         yield _POLL_S
     raise NotPromoted(
-        f"no node of site {request.site} takes orders yet. `exchange status` shows which site is "
-        "the active one, and what its nodes wait for"
+        f"no node of site {request.site} takes orders yet: {_why_no_leader(answers, own)}. "
+        "`exchange status` shows which site is the active one. It is safe to repeat the command"
     )
+
+
+def _why_no_leader(answers: Answers, own: Collection[int]) -> str:
+    nodes_by_state: dict[str, list[int]] = {}
+    for node, one in _facts(answers, own).items():
+        if not one.is_voter:
+            state = f"site {one.active_site} is still the active one in the log"
+        elif not one.may_lead:
+            state = "no lease from the witness or the other site"
+        else:
+            state = "the election has not ended"
+        nodes_by_state.setdefault(state, []).append(node)
+    found = [
+        f"node{'s' * (len(nodes) > 1)} {listed(tuple(nodes))}: {state}"
+        for state, nodes in nodes_by_state.items()
+    ]
+    return "; ".join(filter(None, [*found, _problems(answers, own)]))

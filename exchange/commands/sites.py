@@ -8,7 +8,7 @@ import secrets
 import sys
 import time
 from collections import Counter
-from collections.abc import Generator, Iterable, Sequence
+from collections.abc import Generator, Iterable, Mapping, Sequence
 from datetime import UTC, datetime
 from pathlib import Path
 from typing import Any, Final
@@ -20,9 +20,9 @@ from cluster.identity import listed
 from cluster.settings import WaitForDisk
 from cluster.sites import promotion
 from cluster.sites.fence import WITNESS, Fence, write_fence
-from cluster.sites.link import Links
+from cluster.sites.link import Links, name_of
 from cluster.sites.losses import Loss, LostEvent, is_complete, most_complete, read_loss
-from cluster.sites.messages import Facts
+from cluster.sites.messages import Facts, Question
 from cluster.storage.disk import RealDisk
 from cluster.storage.segment import JournalError
 from exchange.commands.nodes import operator_name, reason
@@ -57,6 +57,7 @@ _ASK_S: Final = 4.0
 """The lease of a lost site runs out meanwhile, so the silence of its nodes costs no time."""
 _CHANGE_S: Final = 30.0
 """A node that starts the new history first applies the rest of its log."""
+_PROGRESS_S: Final = 3.0
 _SHOWN: Final = {
     EventKind.ORDER_ACCEPTED: "order",
     EventKind.ORDER_REPLACED: "replace",
@@ -132,7 +133,7 @@ def promote(
         say(f"site {site} has the log up to event {longest.event_seq}, of {_time(longest.time_ns)}")
         confirm(yes, f"Promote site {site}? All later events are LOST", "nothing was changed")
 
-    steps = promotion.hand_over(request)
+    steps = promotion.hand_over(request, say)
     if not planned:
         steps = promotion.promote(request, ask_operator, say, secrets.randbelow)
     begun_s = time.monotonic()
@@ -168,13 +169,11 @@ async def _perform(
     try:
         step = next(steps)
         while True:
-            answers = {}
+            answers: promotion.Answers = {}
             if isinstance(step, float):
                 await asyncio.sleep(step)
             else:
-                links = slow if len(step) == 1 else quick
-                asked = (links.ask(target, question) for target, question in step.items())
-                answers = dict(zip(step, await asyncio.gather(*asked), strict=True))
+                answers = await _ask(slow if len(step) == 1 else quick, step)
             step = steps.send(answers)
     except StopIteration as end:
         result: promotion.Result = end.value
@@ -182,6 +181,17 @@ async def _perform(
     finally:
         quick.close()
         slow.close()
+
+
+async def _ask(links: Links, questions: Mapping[int, Question]) -> promotion.Answers:
+    """Ask all targets at once, and name those that take long."""
+    tasks = {to: asyncio.create_task(links.ask(to, each)) for to, each in questions.items()}
+    waiting = set(tasks.values())
+    while waiting:
+        _, waiting = await asyncio.wait(waiting, timeout=_PROGRESS_S)
+        if late := [name_of(target) for target, task in tasks.items() if task in waiting]:
+            say(f"waiting for an answer from {joined(late)}")
+    return {target: task.result() for target, task in tasks.items()}
 
 
 def _time(time_ns: int) -> str:

@@ -265,8 +265,11 @@ class SiteRun:
     def _hand_over(self) -> Script:
         self.world.note("planned: %s takes over", self._other)
         self.world.count("hand-overs of a site")
+        note = partial(self.world.note, "operator: %s")
         yield from self._repeat(
-            lambda _: self._operate(OPERATOR, promotion.hand_over(self._request()), _STEPS_MAX)
+            lambda _: self._operate(
+                OPERATOR, promotion.hand_over(self._request(), note), _STEPS_MAX
+            )
         )
 
     def _disaster(self, plot: Plot) -> Script:
