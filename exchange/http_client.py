@@ -42,10 +42,13 @@ async def get_text(address: Address, path: str, timeout_s: float = 2.0) -> str:
         return await response.text()
 
 
-async def build_of(address: Address, timeout_s: float = 2.0) -> dict[str, str]:
+async def build_of(
+    address: Address, timeout_s: float = 2.0, *, has_https: bool = False
+) -> dict[str, str]:
     """The labels of a process's exchange_build_info; none if it does not show them."""
     with suppress(*CONNECT_ERRORS, ValueError):
-        text = await get_text(address, "/metrics", timeout_s)
+        async with _get(address, "/metrics", timeout_s, "https" if has_https else "http") as answer:
+            text = await answer.text()
         if labels := re.search(r"^exchange_build_info\{(.*)\}", text, re.MULTILINE):
             return dict(re.findall(r'(\w+)="([^"]*)"', labels[1]))
     return {}
@@ -121,7 +124,20 @@ async def node_statuses(
     return {node_id: found for node_id, found in answers if isinstance(found, dict)}
 
 
+def aliases_in(statuses: dict[int, dict[str, Any]]) -> dict[int, int]:
+    """The nodes whose address is a second name for that of another node, each with that node."""
+    ids = {node: each.get("node_id", node) for node, each in statuses.items()}
+    return {node: other for node, other in ids.items() if node != other == ids.get(other)}
+
+
+def without_aliases(statuses: dict[int, dict[str, Any]]) -> dict[int, dict[str, Any]]:
+    """Each status once, under the number of the node that has given it."""
+    aliases = aliases_in(statuses)
+    return {node: each for node, each in statuses.items() if node not in aliases}
+
+
 def leader_of(statuses: dict[int, dict[str, Any]]) -> int | None:
     """The node that reports itself leader in the highest term; None if there is none."""
-    leaders = [(each["term"], node) for node, each in statuses.items() if each["role"] == "leader"]
+    own = without_aliases(statuses)
+    leaders = [(each["term"], node) for node, each in own.items() if each["role"] == "leader"]
     return max(leaders)[1] if leaders else None

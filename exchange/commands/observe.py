@@ -30,7 +30,7 @@ from exchange.commands.options import (
 )
 from exchange.config.file import Config, load
 from exchange.config.keys import ConfigError
-from exchange.http_client import leader_of, node_statuses
+from exchange.http_client import aliases_in, leader_of, node_statuses, without_aliases
 from exchange.output import Table, joined, report, time_text
 from exchange.posttrade_status import post_trade_lines, post_trade_status
 from exchange.traders_status import read_status, status_line
@@ -58,6 +58,13 @@ def status(config: Config) -> int:
     lines = [] if topology.is_plain(members) or not answering else [*topology.lines(members)]
     lines += [facts["problem"]] if facts["problem"] else []
     lines += [f"WARNING: {title}. {text}" for title, text in topology.problems(members)]
+    lines += [
+        f"WARNING: node {node['answered_by']} answers at {node['http']}, the address of node "
+        f"{node['node_id']}. Correct addresses.node_http, or remove node {node['node_id']} with "
+        "`exchange nodes`"
+        for node in facts["nodes"]
+        if "answered_by" in node
+    ]
     answering.sort(key=lambda node: node["node_id"] != facts["leader"])
     for node in answering:
         if node.get("disk_warning") is not None:
@@ -87,7 +94,8 @@ def status(config: Config) -> int:
 
 def _status(config: Config) -> dict[str, Any]:
     addresses = config.node_addresses("node_http")
-    statuses = asyncio.run(node_statuses(addresses))
+    answers = asyncio.run(node_statuses(addresses))
+    statuses, aliases = without_aliases(answers), aliases_in(answers)
     leader = leader_of(statuses)
     hashes: dict[int, tuple[int, str] | None] = {}
     has_quorum, problem = leader is not None, None
@@ -107,6 +115,8 @@ def _status(config: Config) -> dict[str, Any]:
         node: dict[str, Any] = {"node_id": node_id, "reachable": False}
         if found := statuses.get(node_id):
             node = {"reachable": True, **found, "lag": commit_index - found["applied_index"]}
+        elif node_id in aliases:
+            node["answered_by"], hashes[node_id] = aliases[node_id], None
         node["http"] = str(address)
         node["event_seq_of_hash"], node["state_hash"] = hashes.get(node_id) or (None, None)
         nodes.append(node)
