@@ -60,6 +60,9 @@ from marketdata.message_store import MESSAGE_FILES
 from marketdata.publisher import SINK_NAME
 
 _SNAPSHOT_TIMEOUT_S: Final = 600.0
+_ANSWER_S: Final = 2.0
+_LATE_ANSWER_S: Final = 10.0
+"""For a busy node, if no other one can be used."""
 _LOOK_EVERY_S: Final = 0.05
 _CANDLES_PATIENCE_S: Final = 10.0
 """Market data writes once a second. A file that stands still for this long has no writer."""
@@ -182,12 +185,15 @@ async def _choose_node(config: Config, wanted: int | None) -> tuple[int, dict[st
         )
     addresses, tls = node_addresses(config), client_tls(config)
     found, problem = {}, ""
-    for node in here if wanted is None else [wanted]:
-        try:
-            found[node] = await admin.status(addresses[node], node_id=node, tls=tls)
-        except admin.Unreachable as error:
-            problem = str(error)
-    if not found:
+    for timeout_s in (_ANSWER_S, _LATE_ANSWER_S):
+        for node in here if wanted is None else [wanted]:
+            try:
+                found[node] = await admin.status(addresses[node], timeout_s, node_id=node, tls=tls)
+            except admin.Unreachable as error:
+                problem = str(error)
+        if found:
+            break
+    else:
         assert problem, "at least one node was asked"
         raise admin.Unreachable(
             f"{problem}. A backup needs a running node, because only a majority knows which "
@@ -433,7 +439,9 @@ async def _take_snapshot(config: Config, node_id: int) -> int:
             "the nodes have different states (`exchange hash`): see 'State hashes differ' in "
             "docs/runbooks.md"
         )
-    status = functools.partial(admin.status, addresses[node_id], node_id=node_id, tls=tls)
+    status = functools.partial(
+        admin.status, addresses[node_id], _LATE_ANSWER_S, node_id=node_id, tls=tls
+    )
     wanted = (await status())["applied_index"]
     deadline_s = time.monotonic() + _SNAPSHOT_TIMEOUT_S
     while True:
