@@ -20,9 +20,11 @@ from cluster.server.small_files import write_file
 from cluster.server.tls import HANDSHAKE_TIMEOUT_S
 from cluster.sites.link import Links
 from cluster.sites.messages import Facts, Look
+from exchange.active_rules import RulesCheck
 from exchange.config import settings
 from exchange.config.file import Config
 from exchange.config.process_table import DROP_COPY, FIX, Process
+from exchange.config.sites import waiting_text
 
 SITE_EPOCH: Final = "site-epoch"
 """The file in which a FIX gateway notes since which epoch its site has taken orders. Any content
@@ -58,6 +60,8 @@ class AtActiveSite:
         self._polls = [asyncio.create_task(self._poll(node)) for node in self._nodes]
         try:
             await self._wait()
+            # The other site may have finished an upgrade meanwhile.
+            await RulesCheck(self._config, self._process).ask()
             if self._process.kind in (FIX, DROP_COPY):
                 self._note_move(self._newest)
             service = self._make()
@@ -112,7 +116,7 @@ class AtActiveSite:
     async def _wait(self) -> None:
         """Answer health checks until this site takes orders."""
         config, process = self._config, self._process
-        sentence = f"waits until site {config.sites.here} takes orders"
+        sentence = waiting_text(config.sites)
         logger.info("%s %s", process.name, sentence)
 
         async def page(request: web.Request) -> web.Response:

@@ -14,7 +14,7 @@ import logging
 import os
 import resource
 import signal
-from collections.abc import Awaitable, Callable
+from collections.abc import AsyncIterator, Awaitable, Callable
 from functools import partial
 from importlib import metadata
 from pkgutil import resolve_name
@@ -30,6 +30,7 @@ from cluster.errors import NodeRemoved, Superseded
 from cluster.server.small_files import write_file
 from cluster.storage.segment import JournalError
 from exchange import DISTRIBUTION, log, processes, tuning
+from exchange.active_rules import OldProgram, RulesCheck
 from exchange.config import settings
 from exchange.config.differences import DIFFERS, differences
 from exchange.config.exposure import Unsafe, check_exposure
@@ -347,7 +348,7 @@ def _run_until_stopped(
             for warning in warnings:
                 logger.warning("%s", warning)
             uvloop.run(_serve(config, process, make))
-        except (ConfigError, CannotStart) as error:
+        except (ConfigError, CannotStart, OldProgram) as error:
             report(logging.ERROR, f"{name} cannot run: {error}")
             return EXIT_CONFIG
         except NodeRemoved as error:
@@ -377,7 +378,7 @@ def _ignore_signals() -> None:
 async def _serve(config: Config, process: Process, make: Factory) -> None:
     """Run a service until a signal or a failure; recreate it when it returns.
 
-    Raises CannotStart for an unavailable resource, and whatever the service raises later.
+    Raises CannotStart for an unavailable resource, OldProgram, and whatever the service raises.
     """
     loop = asyncio.get_running_loop()
     stop = asyncio.Event()
@@ -385,8 +386,36 @@ async def _serve(config: Config, process: Process, make: Factory) -> None:
         loop.add_signal_handler(number, stop.set)
     for number in _REOPEN:
         loop.add_signal_handler(number, log.reopen)
-    while await _serve_once(config, process, make, stop):
-        logger.info("starting again")
+    async with _under_known_rules(config, process, stop):
+        while await _serve_once(config, process, make, stop):
+            logger.info("starting again")
+
+
+@contextlib.asynccontextmanager
+async def _under_known_rules(
+    config: Config, process: Process, stop: asyncio.Event
+) -> AsyncIterator[None]:
+    """Raise OldProgram before the block. If a leader answers only later, set `stop`, and raise it
+    after the block."""
+    if not process.client_id:
+        yield
+        return
+
+    async def watch() -> None:
+        try:
+            await check.until_answered()
+        except Exception:
+            stop.set()
+            raise
+
+    check = RulesCheck(config, process)
+    await check.ask()
+    watching = asyncio.create_task(watch())
+    try:
+        yield
+    finally:
+        if not watching.cancel():
+            watching.result()
 
 
 async def _serve_once(config: Config, process: Process, make: Factory, stop: asyncio.Event) -> bool:

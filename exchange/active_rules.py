@@ -1,0 +1,76 @@
+"""Whether this program knows the rules under which the exchange runs.
+
+A node finds them in its log. Any other process asks the leader, because it could misread the events
+of newer rules.
+"""
+
+from __future__ import annotations
+
+import asyncio
+from contextlib import suppress
+from typing import Final
+
+from cluster import admin
+from cluster.settings import Address
+from exchange.config.file import Config
+from exchange.config.process_table import Process
+from exchange.config.settings import client_tls, node_addresses
+from exchange.exchange_ids import configured_exchange
+from oms.version import RULES_VERSION
+
+_ANSWER_S: Final = 0.5
+"""Nodes that do not answer delay the start of a process by this time."""
+_LATE_ANSWER_S: Final = 5.0
+_POLL_S: Final = 1.0
+
+
+class OldProgram(Exception):
+    """The exchange runs under rules that this program does not know. The text says what to do."""
+
+
+def require_known(rules: int) -> None:
+    """Raise OldProgram if these active rules are newer than this program."""
+    if rules > RULES_VERSION:
+        raise OldProgram(
+            f"the exchange runs under rules {rules}, and this program knows rules up to "
+            f"{RULES_VERSION}: use the release that the nodes run"
+        )
+
+
+class RulesCheck:
+    """The check of one process. Only a leader's answer counts: a node that waits for the others to
+    be upgraded reports the rules of its own program."""
+
+    def __init__(self, config: Config, process: Process) -> None:
+        self._config, self._tls = config, client_tls(config, process.name)
+        self._cluster_id = configured_exchange(config)
+        self._has_passed = False
+
+    async def ask(self, timeout_s: float = _ANSWER_S) -> None:
+        """Ask the nodes once. Raises OldProgram; without a leader it does nothing."""
+        nodes = node_addresses(self._config).items()  # the process may have learned of new ones
+        tasks = [asyncio.create_task(self._rules_at(*node, timeout_s)) for node in nodes]
+        try:
+            for answer in asyncio.as_completed(tasks):
+                if (rules := await answer) is not None:
+                    require_known(rules)
+                    self._has_passed = True
+                    return
+        finally:
+            for task in tasks:
+                task.cancel()
+
+    async def until_answered(self) -> None:
+        """Ask until a leader has answered, since a process may start before the nodes. Raises
+        OldProgram."""
+        while not self._has_passed:
+            await asyncio.sleep(_POLL_S)
+            await self.ask(_LATE_ANSWER_S)
+
+    async def _rules_at(self, node: int, address: Address, timeout_s: float) -> int | None:
+        """None unless the node leads this exchange; 0 if its release does not report its rules."""
+        with suppress(admin.Unreachable, ValueError):
+            status = await admin.status(address, timeout_s, node_id=node, tls=self._tls)
+            if status["ready"] and self._cluster_id in ("", status.get("cluster_id")):
+                return int(status.get("active_rules", 0))
+        return None
