@@ -3,18 +3,27 @@
 from __future__ import annotations
 
 import shlex
+import signal
 from contextlib import ExitStack, closing
 from pathlib import Path
 
 import click
 
-from exchange.commands.options import FILE, Failed, cli, config_verb, name_exchange, reraised
+from exchange.commands.options import (
+    FILE,
+    ExitWith,
+    Failed,
+    cli,
+    config_verb,
+    name_exchange,
+    reraised,
+)
 from exchange.config.file import Config
 from exchange.output import joined, report, tell, wants_json
 from exchange.roll.compose import Compose
-from exchange.roll.hosts import SYSTEMD, Commanded, Supervised
+from exchange.roll.hosts import Commanded, Supervised, Systemd
 from exchange.roll.kubernetes import Kubernetes
-from exchange.roll.platform import Platform, RollStopped, roll
+from exchange.roll.platform import Platform, RollInterrupted, RollStopped, roll
 from exchange.roll.steps import Steps
 
 
@@ -43,6 +52,7 @@ def _words(ctx: click.Context, param: click.Parameter, text: str | None) -> list
 @click.option("--kubernetes", "release", metavar="RELEASE", help="Evict this Helm release's pods.")
 @click.option("--namespace", default="default", show_default=True, help="That of the release.")
 @click.option("--changed", is_flag=True, help="Only the pods that `helm upgrade` has changed.")
+@click.option("--check-program", is_flag=True, help="One step: fail unless this program can join.")
 @click.option("--prepare", metavar="NAME", help="One step: wait until NAME may stop, hand over.")
 @click.option("--wait-for", metavar="NAME", help="One step: wait until NAME is ready.")
 @click.option(
@@ -66,6 +76,7 @@ def roll_verb(
     release: str | None,
     namespace: str,
     changed: bool,
+    check_program: bool,
     prepare: str | None,
     wait_for: str | None,
     timeout_s: float,
@@ -82,17 +93,21 @@ def roll_verb(
     """
     ways: dict[str, object] = {"--program": program, "--systemd": systemd, "--command": command}
     ways |= {"--compose": compose, "--kubernetes": release}
-    ways |= {"--prepare": prepare, "--wait-for": wait_for}
+    ways |= {"--check-program": check_program, "--prepare": prepare, "--wait-for": wait_for}
     if len(given := [option for option, value in ways.items() if value]) > 1:
         raise click.UsageError(f"{given[0]} and {given[1]} exclude each other")
     if changed and not release:
         raise click.UsageError("--changed needs --kubernetes")
-    if (prepare or wait_for) and (names or has_all or dry_run):
+    if (check_program or prepare or wait_for) and (names or has_all or dry_run):
         raise click.UsageError(f"{given[0]} is one step for one process, and takes no further ones")
     if not (compose or release):
         name_exchange(config)
     with reraised(RollStopped, Failed), ExitStack() as stack:
         platform: Platform
+        if check_program:
+            rules = Steps(config, timeout_s).check_own_program()
+            report({"active_rules": rules}, f"this program can run under the active rules, {rules}")
+            return
         if prepare or wait_for:
             _one_step(Steps(config, timeout_s), prepare, wait_for)
             return
@@ -103,8 +118,10 @@ def roll_verb(
             platform = Kubernetes(release, namespace, timeout_s, only_changed=changed)
         elif compose:
             platform = Compose(timeout_s)
-        elif systemd or command:
-            platform = Commanded(config, timeout_s, command or SYSTEMD)
+        elif systemd:
+            platform = Systemd(config, timeout_s)
+        elif command:
+            platform = Commanded(config, timeout_s, command)
         else:
             platform = stack.enter_context(closing(Supervised(config, timeout_s, program)))
         planned = platform.plan(names, has_all=has_all)
@@ -137,6 +154,8 @@ def _roll(platform: Platform, planned: list[str]) -> None:
             if not wants_json():
                 handed = f"handed over to node {turn.new_leader}, " if turn.new_leader else ""
                 tell(f"{turn.process}: {handed}restarted, ready after {turn.seconds:.1f} s")
+    except RollInterrupted as error:
+        raise ExitWith(128 + signal.SIGINT, str(error)) from error
     finally:
         lines = [] if planned else ["all pods are up to date"]
         report({"planned": planned, "restarted": turns}, *lines)

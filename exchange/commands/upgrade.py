@@ -13,11 +13,11 @@ from cluster.identity import rules_text
 from exchange.commands.nodes import operator_name, reason
 from exchange.commands.options import Failed, acting_verb, cli, confirm, yes_option
 from exchange.config.file import Config
-from exchange.config.process_table import NODE
-from exchange.config.settings import client_tls, node_addresses
-from exchange.http_client import build_of, leader_of
+from exchange.config.process_table import NODE, Process
+from exchange.config.settings import client_tls, has_https, node_addresses
+from exchange.http_client import build_of
 from exchange.output import Table, joined, report, warn
-from exchange.roll.steps import statuses_of
+from exchange.roll.steps import active_rules, statuses_of
 
 _FINISH_S: Final = 10.0
 _POLL_S: Final = 0.05
@@ -62,8 +62,13 @@ def _survey(config: Config) -> tuple[int | None, list[Row]]:
     """The active rules, and a row for each process. Only nodes have a role."""
     statuses, processes = statuses_of(config), config.processes()
 
+    async def labels(process: Process) -> dict[str, str]:
+        if process.kind is NODE and process.number not in statuses:
+            return {}
+        return await build_of(process.http, has_https=has_https(config, process))
+
     async def builds() -> list[dict[str, str]]:
-        return await asyncio.gather(*(build_of(each.http) for each in processes))
+        return await asyncio.gather(*map(labels, processes))
 
     rows = []
     for process, build in zip(processes, asyncio.run(builds()), strict=True):
@@ -74,9 +79,7 @@ def _survey(config: Config) -> tuple[int | None, list[Row]]:
             status = statuses.get(process.number, {})
             known = {"role": status.get("role", "down"), **{key: status.get(key) for key in known}}
         rows.append(row | known)
-    actives = [status["active_rules"] for status in statuses.values() if "active_rules" in status]
-    leading = statuses.get(leader_of(statuses) or 0, {})
-    return leading.get("active_rules", max(actives, default=None)), rows
+    return active_rules(statuses), rows
 
 
 def _shown(row: Row) -> Row:

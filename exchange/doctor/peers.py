@@ -57,7 +57,12 @@ async def _look(machine: Machine) -> Seen:
         asyncio.gather(
             *(is_ready(each.http, TIMEOUT_S, has_https=has_https(config, each)) for each in others)
         ),
-        asyncio.gather(*(build_of(each.http, TIMEOUT_S) for each in config.processes())),
+        asyncio.gather(
+            *(
+                build_of(each.http, TIMEOUT_S, has_https=has_https(config, each))
+                for each in config.processes()
+            )
+        ),
     )
     statuses = {n: one for n, one in answers.items() if isinstance(one, dict) and "role" in one}
     return Seen(

@@ -48,7 +48,7 @@ class File(NamedTuple):
 
 
 def watched(config: Config) -> list[Process]:
-    """The processes that serve /metrics."""
+    """The processes that Prometheus reads. The only port of the operations page is for browsers."""
     return [process for process in config.processes() if process.kind is not OPERATIONS]
 
 

@@ -9,7 +9,7 @@ from collections.abc import Sequence
 from typing import Any, Final
 
 from exchange.output import joined
-from exchange.roll.platform import RollStopped, output_of
+from exchange.roll.platform import CommandFailed, RollStopped, ask_program, output_of
 
 _COMMAND_S: Final = 120.0
 
@@ -33,6 +33,14 @@ class Compose:
         for name in planned:
             self._service(name)
         return planned
+
+    def check_program(self, name: str) -> None:
+        service = self._service(name)
+        start = [*self._compose, "run", "--rm", "--no-deps", "-T", service]
+        ask_program(f"the image of {service}", start, _COMMAND_S)
+
+    def remedy(self, name: str) -> str:
+        return f"`{' '.join(self._compose)} logs {self._service(name)}` shows its log"
 
     def prepare(self, name: str) -> int | None:
         new_leader: int | None = self._step(name, "--prepare", name)["new_leader"]
@@ -67,4 +75,7 @@ class Compose:
                 "docker-compose.yml, or set COMPOSE_FILE and COMPOSE_PROJECT_NAME"
             )
         verb = ("exchange", "roll", "--json", "--timeout", f"{self._timeout_s:g}")
-        return json.loads(self._run("exec", "-T", nodes[0], *verb, *words))
+        try:
+            return json.loads(self._run("exec", "-T", nodes[0], *verb, *words))
+        except CommandFailed as error:
+            raise RollStopped(f"in the container {nodes[0]}: {error.said or error}") from error

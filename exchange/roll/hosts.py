@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import re
 import time
 from collections.abc import Sequence
 from pathlib import Path
@@ -10,11 +11,10 @@ from typing import Any, Final
 from exchange.config.file import Config
 from exchange.processes import find_process, has_started
 from exchange.roll.control import SupervisorLink
-from exchange.roll.platform import RollStopped, output_of
+from exchange.roll.platform import NotRestarted, RollStopped, ask_program, output_of
 from exchange.roll.steps import Steps
 from gateway.control import Refused
 
-SYSTEMD: Final = ("systemctl", "restart", "exchange@{name}")
 _RESTART_S: Final = 60.0
 """`exchange up` kills a child long before."""
 
@@ -24,6 +24,7 @@ class _Direct:
         self._config = config
         self._steps = Steps(config, timeout_s, is_local=is_local)
         self.plan, self.prepare = self._steps.plan, self._steps.prepare
+        self._file = [] if config.source is None else ["--config", str(config.source)]
 
 
 class Supervised(_Direct):
@@ -34,9 +35,6 @@ class Supervised(_Direct):
         super().__init__(config, timeout_s, is_local=True)
         self._program = "" if program is None else str(program.absolute())
         self._pid = 0
-        if program is not None:
-            file = [] if config.source is None else ["--config", str(config.source)]
-            output_of([self._program, "check-config", *file], _RESTART_S)
         try:
             self._link = SupervisorLink(config.data_dir, _RESTART_S)
         except Refused as refusal:
@@ -52,11 +50,24 @@ class Supervised(_Direct):
         """Let another roll start."""
         self._link.close()
 
+    def check_program(self, name: str) -> None:
+        if self._program:
+            output_of([self._program, "check-config", *self._file], _RESTART_S)
+            ask_program(self._program, [self._program], _RESTART_S, *self._file)
+
+    def remedy(self, name: str) -> str:
+        return (
+            f"`exchange up` keeps the last program of {name}: remove the cause, or name another "
+            "program with --program"
+        )
+
     def restart(self, name: str) -> None:
         try:
             self._pid = self._link.restart(name, self._program)
-        except (Refused, OSError) as error:
-            raise RollStopped(f"{name} was not restarted: {error}") from error
+        except Refused as error:
+            raise NotRestarted(f"{name} was not restarted: {error}") from error
+        except OSError as error:
+            raise RollStopped(f"`exchange up` does not answer: {error}") from error
 
     def wait_for(self, name: str) -> None:
         def not_restarted(status: dict[str, Any]) -> str:
@@ -79,6 +90,12 @@ class Commanded(_Direct):
         self._words = words
         self._begun_s = 0.0
 
+    def check_program(self, name: str) -> None:
+        """Only the command knows which program it starts."""
+
+    def remedy(self, name: str) -> str:
+        return f"Check the command, and read log/{name}.log in the data folder of its machine"
+
     def restart(self, name: str) -> None:
         process, words = find_process(self._config, name), list(self._words)
         for key, value in {"name": name, "id": process.number, "host": process.http.host}.items():
@@ -93,3 +110,19 @@ class Commanded(_Direct):
             return ""
 
         self._steps.wait_for(name, not_restarted)
+
+
+class Systemd(Commanded):
+    """The units exchange@NAME of this machine."""
+
+    def __init__(self, config: Config, timeout_s: float) -> None:
+        super().__init__(config, timeout_s, ("systemctl", "restart", "exchange@{name}"))
+
+    def check_program(self, name: str) -> None:
+        """A unit that starts `exchange` through another program is not checked."""
+        line = ("systemctl", "show", "--property=ExecStart", f"exchange@{name}")
+        if found := re.search(r" path=([^;]*/exchange) ;", output_of(line, _RESTART_S)):
+            ask_program(found[1], [found[1]], _RESTART_S, *self._file)
+
+    def remedy(self, name: str) -> str:
+        return f"`journalctl -u exchange@{name}` shows its log"

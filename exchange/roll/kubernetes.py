@@ -62,6 +62,16 @@ class Kubernetes:
                 planned.append(name)
         return planned
 
+    def check_program(self, name: str) -> None:
+        """The image runs only once a pod has been replaced."""
+
+    def remedy(self, name: str) -> str:
+        kubectl = f"kubectl -n {self._namespace}"
+        return (
+            f"`{kubectl} describe pod {name}` and `{kubectl} logs {name}` show the cause, and "
+            "`helm rollback` undoes a change of the release"
+        )
+
     def prepare(self, name: str) -> int | None:
         """The eviction is the step that waits until the pod may stop."""
         self._old_uid = self._pod(name).get("metadata", {}).get("uid", "")
@@ -89,7 +99,7 @@ class Kubernetes:
                 return str(error)
             if not pod or pod["metadata"]["uid"] == self._old_uid:
                 return "there is no new pod"
-            return "" if _is_ready(pod) else f"see kubectl -n {self._namespace} logs {name}"
+            return "" if _is_ready(pod) else "the new pod is not ready"
 
         wait_until(obstacle, f"{name} has not become ready", self._timeout_s, _POLL_S)
 

@@ -17,11 +17,31 @@ class RollStopped(Exception):
     """The roll cannot continue. The text says why, and what to do."""
 
 
+class NotRestarted(RollStopped):
+    """The service manager has not started a new process, so there is none to repair."""
+
+
+class RollInterrupted(Exception):
+    """The operator has ended the roll. The text says how to continue."""
+
+
+class CommandFailed(RollStopped):
+    """A program has ended with an error. `said` is the end of what it has printed."""
+
+    def __init__(self, shown: str, code: int, output: str) -> None:
+        said = " ".join(output.split())[-_LONGEST_QUOTE:].rstrip(".")
+        super().__init__(f"{shown} ended with code {code}{said and ': '}{said}")
+        self.said = said
+
+
 class Platform(Protocol):
     """Every method raises RollStopped."""
 
     def plan(self, names: Sequence[str], *, has_all: bool) -> list[str]:
         """Return the processes to restart, in order: those named, or else the nodes, or all."""
+
+    def check_program(self, name: str) -> None:
+        """Fail if the program that this process would get is known not to fit the exchange."""
 
     def prepare(self, name: str) -> int | None:
         """Wait until the process may stop. Return the new leader, if it has handed over."""
@@ -31,6 +51,9 @@ class Platform(Protocol):
 
     def wait_for(self, name: str) -> None:
         """Wait until the new process is ready."""
+
+    def remedy(self, name: str) -> str:
+        """The sentence for a process that has not returned."""
 
 
 class Turn(NamedTuple):
@@ -42,24 +65,30 @@ class Turn(NamedTuple):
 
 
 def roll(platform: Platform, names: Sequence[str]) -> Iterator[Turn]:
-    """Restart the processes in this order. The first failure ends the roll."""
+    """Restart the processes in this order. The first failure ends the roll. Raises RollStopped, and
+    RollInterrupted after Ctrl-C."""
+    try:
+        if names:
+            platform.check_program(names[0])
+    except RollStopped as error:
+        raise RollStopped(f"{error}. Nothing was restarted") from error
     for place, name in enumerate(names):
+        rest = f"To continue, repeat the roll with these names: {' '.join(names[place:])}"
+        advice = f"The roll has not stopped {name}"
         try:
             new_leader = platform.prepare(name)
-        except RollStopped as error:
-            raise RollStopped(f"{error}.{_left(names[place:])}") from error
-        begun_s = time.monotonic()
-        try:
+            begun_s, advice = time.monotonic(), f"Check whether {name} still runs"
             platform.restart(name)
+            advice = platform.remedy(name)
             platform.wait_for(name)
+        except NotRestarted as error:
+            raise RollStopped(f"{error}. {rest}") from error
         except RollStopped as error:
-            advice = f"Repair {name}, and run the roll again"
-            raise RollStopped(f"{error}. {advice}.{_left(names[place + 1 :])}") from error
+            raise RollStopped(f"{error}. {advice}. {rest}") from error
+        except KeyboardInterrupt:
+            text = f"interrupted at {name}, which may be stopped or starting. {rest}"
+            raise RollInterrupted(text) from None
         yield Turn(name, new_leader, round(time.monotonic() - begun_s, 1))
-
-
-def _left(names: Sequence[str]) -> str:
-    return f" Not restarted: {joined(names)}" if names else ""
 
 
 def wait_until(obstacle: Callable[[], str], what: str, timeout_s: float, poll_s: float) -> None:
@@ -89,9 +118,16 @@ def output_of(words: Sequence[str], timeout_s: float, stdin: str = "") -> str:
     except subprocess.TimeoutExpired as error:
         raise RollStopped(f"{shown} has not ended within {timeout_s:g} s") from error
     if done.returncode:
-        said = " ".join((done.stderr or done.stdout).split())[-_LONGEST_QUOTE:].rstrip(".")
-        raise RollStopped(f"{shown} ended with code {done.returncode}{said and ': '}{said}")
+        raise CommandFailed(shown, done.returncode, done.stderr or done.stdout)
     return done.stdout
+
+
+def ask_program(what: str, start: Sequence[str], timeout_s: float, *options: str) -> None:
+    """Let another installation, which the words `start` run, check that it fits the exchange."""
+    try:
+        output_of([*start, "roll", "--check-program", *options], timeout_s)
+    except CommandFailed as error:
+        raise RollStopped(f"{what} has failed its check: {error.said or error}") from error
 
 
 def chosen(known: Sequence[str], names: Sequence[str]) -> list[str]:

@@ -10,12 +10,15 @@ from typing import Any, Final
 
 from cluster import admin
 from cluster.status import CLOSE_ENTRIES
+from exchange.active_rules import OldProgram, require_known
 from exchange.config.file import Config
 from exchange.config.process_table import MARKET_DATA, NODE, POST_TRADE, Process
-from exchange.config.settings import client_tls, has_https, node_addresses
-from exchange.http_client import leader_of, readiness
+from exchange.config.settings import any_client_tls, client_tls, has_https, node_addresses
+from exchange.config.sites import waiting_text
+from exchange.http_client import leader_of, readiness, without_aliases
 from exchange.processes import find_process
 from exchange.roll.platform import RollStopped, chosen, wait_until
+from oms.version import SHARED_RULES_VERSION
 
 POLL_S: Final = 0.2
 _ANSWER_S: Final = 2.0
@@ -28,10 +31,10 @@ Statuses = dict[int, dict[str, Any]]
 def statuses_of(config: Config) -> Statuses:
     """The status of each node that answers. Raises Unreachable if none does."""
     for timeout_s in (_ANSWER_S, _LATE_ANSWER_S):
-        asking = admin.ask_each(node_addresses(config), "status", timeout_s, client_tls(config))
+        asking = admin.ask_each(node_addresses(config), "status", timeout_s, any_client_tls(config))
         answers = asyncio.run(asking)
         if found := {node: one for node, one in answers.items() if isinstance(one, dict)}:
-            return found
+            return without_aliases(found)
     problems = "; ".join(map(str, answers.values()))
     raise admin.Unreachable(f"no node answers: is the exchange up? {problems}")
 
@@ -44,6 +47,13 @@ def voters_of(statuses: Statuses, configured: Sequence[int]) -> Sequence[int]:
     """The nodes that vote, by the leader's knowledge."""
     voters: Sequence[int] = statuses.get(leader_of(statuses) or 0, {}).get("voters", configured)
     return voters
+
+
+def active_rules(statuses: Statuses) -> int | None:
+    """The rules in force, by the leader's knowledge; None if no node's release reports them."""
+    known = {node: one["active_rules"] for node, one in statuses.items() if "active_rules" in one}
+    rules: int | None = known.get(leader_of(statuses) or 0, max(known.values(), default=None))
+    return rules
 
 
 def obstacle_of(node: int, statuses: Statuses) -> str:
@@ -105,6 +115,21 @@ class Steps:
             return chosen([each.name for each in ordered], names)
         return [each.name for each in ordered if has_all or each.kind is NODE]
 
+    def check_own_program(self) -> int:
+        """Fail unless this program can run under the active rules, and return them."""
+        rules = active_rules(statuses_of(self.config)) or 0
+        try:
+            require_known(rules)
+        except OldProgram as error:
+            raise RollStopped(f"{error}. Only a backup leads back to older rules") from error
+        if rules < SHARED_RULES_VERSION:
+            raise RollStopped(
+                f"this program can join only an exchange under rules {SHARED_RULES_VERSION} or "
+                "later: finish the upgrade to the release before it, or see docs/runbooks.md, "
+                "Upgrade"
+            )
+        return rules
+
     def prepare(self, name: str) -> int | None:
         """Wait until all other voters are ready, and take the leadership from this process."""
         process, new_leader = self._find(name), None
@@ -148,9 +173,14 @@ class Steps:
                 return problem
             if process.kind is NODE:
                 return obstacle_of(process.number, statuses)
-            return asyncio.run(readiness(process.http, has_https=has_https(self.config, process)))
+            why = asyncio.run(readiness(process.http, has_https=has_https(self.config, process)))
+            return "" if why == waiting_text(self.config.sites) and self._site_waits() else why
 
         self._wait(obstacle, f"{name} has not become ready")
+
+    def _site_waits(self) -> bool:
+        statuses, here = statuses_of(self.config), self.config.sites.here
+        return bool(statuses.get(leader_of(statuses) or 0, {}).get("active_site", here) != here)
 
     def _find(self, name: str) -> Process:
         chosen([each.name for each in self.config.processes()], [name])

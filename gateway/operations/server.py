@@ -18,6 +18,7 @@ from typing import Annotated, Any, Final, Literal
 
 from msgspec import Meta, Struct
 
+from cluster import process_metrics
 from cluster.client import ClientRefused, ClusterClient, ConnectionState, EventBatch
 from cluster.codec import Refusal
 from cluster.reader import EventReader
@@ -247,6 +248,7 @@ class OperationsSite:
         logins = Logins(authentication, settings.login, codes, _person, is_secure=is_secure)
         endpoints.register(application, [*routes_of(logins, Person), *self._routes()])
         application.router.add_get("/healthz", _healthz)
+        application.router.add_get("/metrics", _metrics)
         application.router.add_get("/readyz", self._readyz)
         Site(_PAGES).register(application)
         return application
@@ -322,3 +324,8 @@ class OperationsSite:
 
 async def _healthz(_: web.Request) -> web.Response:
     return web.Response(text="ok\n")
+
+
+async def _metrics(_: web.Request) -> web.Response:
+    """`exchange upgrade` reads the build here. It needs no login, so it has no trading figures."""
+    return web.Response(body=process_metrics.page(), content_type="text/plain")

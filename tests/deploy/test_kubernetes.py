@@ -456,6 +456,12 @@ async def test_an_upgrade_adds_a_member_and_restarts_only_changed_pods(venue: Ve
     assert all(" is the leader; " in each for each in hooks), hooks
     assert venue.roll("--changed") == ["all pods are up to date"]
 
+    def all_programs_are_known() -> bool:
+        rows = json.loads(venue.command("node-1", "upgrade", "--json"))["processes"]
+        return sum(bool(row["newest_rules"]) for row in rows) == len(PROCESSES)
+
+    venue.until(all_programs_are_known, "a finish can check each process")
+
     refused = run(venue.plane.folder, *venue.helm_words("upgrade", "node.replicas=5"))
     assert "the exchange has 3 nodes" in refused.stderr
 
@@ -515,7 +521,8 @@ def test_the_network_policies_admit_the_connections_that_were_seen_and_no_strang
     "values",
     [
         "node.replicas=5 fix.replicas=3 web.replicas=0 postTrade.replicas=0 maintenance=true "
-        "certificates.source=existing keysSecretName=keys clientTls.secretName=members",
+        "certificates.source=existing keysSecretName=keys clientTls.secretName=members "
+        "kyc.webhookSecretName=",
         "node.hostNetwork=true networkPolicy.hosts={10.0.0.0/16} image.digest=sha256:0 "
         "image.pullSecrets={registry} defaults.service.type=LoadBalancer "
         "defaults.storage.className=local defaults.nodeSelector.pool=exchange "

@@ -51,7 +51,8 @@ def containers(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> Iterator[Cont
         yield running
     finally:
         running.down()
-        subprocess.run(["docker", "rmi", NAME, f"{NAME}:old"], capture_output=True, check=False)
+        images = (NAME, f"{NAME}:next", f"{NAME}:old")
+        subprocess.run(["docker", "rmi", *images], capture_output=True, check=False)
 
 
 def build_the_next_release(folder: Path) -> None:
@@ -100,8 +101,18 @@ async def test_the_containers_are_upgraded_while_clients_trade(containers, tmp_p
     facts = containers.exchange("node1", "upgrade")
     assert (facts["active_rules"], facts["newest_rules"]) == (RULES_VERSION, NEXT_RULES)
     old = [row["process"] for row in facts["processes"] if row["newest_rules"] == RULES_VERSION]
-    assert "gateway-fix" in old
+    assert {"gateway-fix", "operations"} <= set(old)
     assert sorted(roll(*old)) == sorted(old)
     finished = containers.exchange("node1", "upgrade", "--finish", "--yes")
     assert finished["active_rules"] == NEXT_RULES
     assert containers.exchange("node2", "hash")["equal"]
+
+    run("docker", "tag", NAME, f"{NAME}:next")
+    run("docker", "tag", f"{NAME}:old", NAME)
+    before = [*map(containers.container, NODES)]
+    with pytest.raises(
+        AssertionError, match=f"up to {RULES_VERSION}.* Nothing was restarted"
+    ) as stop:
+        roll()
+    print(stop.value)
+    assert [*map(containers.container, NODES)] == before

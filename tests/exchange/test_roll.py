@@ -5,14 +5,17 @@ from __future__ import annotations
 
 import asyncio
 import json
+import os
 import pickle
 import shlex
 import subprocess
 import sys
 import time
 from collections.abc import Callable
+from functools import partial
 from itertools import pairwise
 from pathlib import Path
+from types import SimpleNamespace
 from typing import Any
 
 import next_release
@@ -22,14 +25,16 @@ from next_release import NEXT_RULES
 
 from cluster.build import run_module
 from cluster.verify import verify
+from exchange.commands import upgrade
 from exchange.commands.options import ExitWith, cli
 from exchange.config.file import load
 from exchange.config.process_table import NODE
 from exchange.new_folder import write_exchange_folder
 from exchange.roll import control, hosts, steps
-from exchange.roll.platform import RollStopped, output_of, roll
+from exchange.roll.platform import RollInterrupted, RollStopped, output_of, roll
 from exchange.service import ExchangeService
 from gateway.control import Refused
+from harness.deadlines import scaled
 from harness.drill import Drill, run_drill
 from harness.local import (
     WITH_OBSERVER,
@@ -39,7 +44,7 @@ from harness.local import (
     wait_for,
 )
 from harness.ports import free_base_port
-from oms.version import RULES_VERSION
+from oms.version import RULES_VERSION, SHARED_RULES_VERSION
 
 
 def node_status(node: int, **facts: Any) -> dict[str, Any]:
@@ -54,6 +59,7 @@ def node_status(node: int, **facts: Any) -> dict[str, Any]:
         "peers_connected": [peer for peer in (1, 2, 3) if peer != node],
         "peers_refused": {},
         "uptime_s": 1e6,
+        "active_rules": RULES_VERSION,
         "newest_rules": RULES_VERSION,
     } | facts
 
@@ -131,8 +137,84 @@ def test_a_command_that_restarts_nothing_stops_the_roll(
 ):
     monkeypatch.setattr(hosts, "output_of", lambda line, timeout_s: output_of(line, 60))
     platform = hosts.Commanded(config, 0, words)
-    with pytest.raises(RollStopped, match=f"{problem}.* Repair node-1.* Not restarted: node-3"):
+    with pytest.raises(RollStopped, match=f"{problem}.* Check .* these names: node-1 node-3$"):
         list(roll(platform, ["node-1", "node-3"]))
+
+
+def test_a_program_joins_only_under_rules_that_it_shares(config, statuses):
+    check = steps.Steps(config, 0).check_own_program
+    assert check() == RULES_VERSION
+    statuses[2]["active_rules"] = NEXT_RULES
+    with pytest.raises(RollStopped, match=f"under rules {NEXT_RULES}, .* up to {RULES_VERSION}"):
+        check()
+    statuses[2]["active_rules"] = SHARED_RULES_VERSION - 1
+    with pytest.raises(RollStopped, match="finish the upgrade to the release before it"):
+        check()
+
+
+def test_a_program_that_cannot_join_is_refused_before_a_node_stops(config, tmp_path, monkeypatch):
+    refuses = '[ "$1" != --check-program ] || { echo too old >&2; exit 1; }'
+    old = command_of(tmp_path / "exchange", "sh", "-c", refuses)
+    command_of(tmp_path / "systemctl", "echo", f"ExecStart={{ path={old} ; argv[]={old} process }}")
+    monkeypatch.setenv("PATH", str(tmp_path), prepend=os.pathsep)
+    monkeypatch.setattr(hosts, "SupervisorLink", lambda data_dir, timeout_s: None)
+    for platform in (hosts.Supervised(config, 0, old), hosts.Systemd(config, 0)):
+        platform.prepare = pytest.fail
+        with pytest.raises(RollStopped) as refusal:
+            list(roll(platform, ["node-1"]))
+        assert str(refusal.value) == f"{old} has failed its check: too old. Nothing was restarted"
+
+
+@pytest.mark.parametrize(
+    ("step", "error", "text"),
+    [
+        ("prepare", RollStopped("why"), "why. The roll has not stopped node-3"),
+        ("restart", Refused("why"), "node-3 was not restarted: why"),
+        ("restart", OSError("why"), "does not answer: why. Check whether node-3 still runs"),
+        ("wait_for", RollStopped("why"), "or name another program with --program"),
+        (
+            "wait_for",
+            KeyboardInterrupt(),
+            "interrupted at node-3, which may be stopped or starting",
+        ),
+    ],
+)
+def test_a_roll_that_ends_early_says_how_to_continue(config, monkeypatch, step, error, text):
+    def take(taken: str, name: str, *_: str) -> None:
+        if (taken, name) == (step, "node-3"):
+            raise error
+
+    link = SimpleNamespace(restart=partial(take, "restart"))
+    monkeypatch.setattr(hosts, "SupervisorLink", lambda data_dir, timeout_s: link)
+    platform = hosts.Supervised(config, 0, None)
+    platform.prepare, platform.wait_for = partial(take, "prepare"), partial(take, "wait_for")
+    with pytest.raises((RollStopped, RollInterrupted)) as end:
+        list(roll(platform, ["node-1", "node-3", "node-2"]))
+    rest = "To continue, repeat the roll with these names: node-3 node-2"
+    assert str(end.value).endswith(f"{text}. {rest}")
+
+
+def test_a_gateway_that_waits_is_ready_only_at_the_waiting_site(statuses, monkeypatch):
+    why = "waits until site west takes orders"
+    monkeypatch.setattr(steps, "readiness", lambda *_, **__: asyncio.sleep(0, why))
+    west = steps.Steps(load(Path(__file__).parents[2] / "deploy" / "two-sites" / "west.toml"), 0)
+    statuses[2]["active_site"] = "east"
+    west.wait_for("gateway-fix")
+    statuses[2]["active_site"] = "west"
+    with pytest.raises(RollStopped, match=why):
+        west.wait_for("gateway-fix")
+
+
+def test_an_old_operations_page_with_https_is_an_obstacle_to_the_finish(tmp_path, monkeypatch):
+    async def build_of(address, has_https):
+        return {"rules": str(RULES_VERSION if has_https else NEXT_RULES)}
+
+    found = {node: node_status(node, newest_rules=NEXT_RULES) for node in (1, 2, 3)}
+    monkeypatch.setattr(upgrade, "statuses_of", lambda config: found)
+    monkeypatch.setattr(upgrade, "build_of", build_of)
+    file = write_exchange_folder(tmp_path, tls=True, for_members=True, with_pages=True)
+    _, rows = upgrade._survey(load(file))
+    assert upgrade._obstacles(rows, NEXT_RULES) == [f"operations knows rules up to {RULES_VERSION}"]
 
 
 async def test_exchange_up_serves_one_roll_at_a_time(tmp_path):
@@ -178,7 +260,7 @@ def under_load(exchange: LocalExchange, story: Callable[[Drill], Any]) -> Drill:
 def test_the_leader_is_rolled_to_the_next_release_and_a_broken_program_stops_the_roll(tmp_path):
     program = next_release.install(tmp_path / "next")
     broken = tmp_path / "broken"
-    broken.write_text('#!/bin/sh\n[ "$1" = check-config ]\n')
+    broken.write_text('#!/bin/sh\n[ "$1" != node ]\n')
     broken.chmod(0o755)
 
     async def story(drill: Drill) -> None:
@@ -186,7 +268,7 @@ def test_the_leader_is_rolled_to_the_next_release_and_a_broken_program_stops_the
         for trader in drill.traders[1:]:
             await trader.stop_trading()
         name = f"node-{await exchange.leader()}"
-        with pytest.raises(ExitWith, match=f"{name} has ended after its start"):
+        with pytest.raises(ExitWith, match=f"{name} has ended after its start.* with --program"):
             await verb(exchange, "roll", name, "--program", broken)
         assert (await verb(exchange, "roll", "--dry-run"))["planned"][0] == name
         await verb(exchange, "roll", name, "--program", program)
@@ -266,10 +348,16 @@ def test_an_upgrade_under_load_loses_and_doubles_nothing(tmp_path, capsys, monke
         await measured(drill, "upgrade", "--finish", "--yes", "--reason", "release day")
         assert await rules_of(exchange) == {(NEXT_RULES, NEXT_RULES)}
         assert "release day" in str(await verb(exchange, "audit", "list"))
-        with pytest.raises(ExitWith, match="node-2 has ended after its start") as refusal:
+        too_old, pid = f"this program knows rules up to {RULES_VERSION}", exchange.pid("node-2")
+        with pytest.raises(ExitWith, match=f"{too_old}.* Nothing was restarted") as refusal:
             await verb(exchange, "roll", "node-2", "--program", earlier)
         print(refusal.value)
-        await verb(exchange, "roll", "node-2", "--program", program)
+        assert exchange.pid("node-2") == pid
+        await exchange.terminate("gateway-ouch-1")
+        line = [str(earlier), "gateway", "ouch", "--config", str(exchange.config.source)]
+        with pytest.raises(RollStopped, match=f"code 2: .*gateway-ouch-1 cannot run: .*{too_old}"):
+            await asyncio.to_thread(output_of, line, scaled(60))
+        await verb(exchange, "roll", "gateway-ouch-1")
         assert await rules_of(exchange) == {(NEXT_RULES, NEXT_RULES)}
 
     monkeypatch.setattr("harness.report.read_journals", read_with_the_next_release)
