@@ -17,6 +17,7 @@ import time
 from collections.abc import AsyncIterator, Iterator
 from itertools import count
 from pathlib import Path
+from typing import Any
 
 import pytest
 
@@ -50,7 +51,7 @@ def net() -> Iterator[Network]:
 
 
 @pytest.fixture(
-    params=[False, pytest.param(True, marks=pytest.mark.services)], ids=["plain", "kafka"]
+    params=[False, pytest.param(True, marks=pytest.mark.services)], ids=["plain", "servers"]
 )
 def broker(request: pytest.FixtureRequest, net: Network, monkeypatch) -> Iterator[str]:
     """The address of a Kafka that both sites reach, or an empty text."""
@@ -63,6 +64,40 @@ def broker(request: pytest.FixtureRequest, net: Network, monkeypatch) -> Iterato
     with contextlib.closing(servers.Kafka()) as server:
         server.start()
         yield server.address
+
+
+@pytest.fixture
+def records(broker: str, tmp_path: Path) -> Iterator[dict[str, str]]:
+    """The keys of archive and store. With Kafka, both sites also share a bucket and a database."""
+    if not broker:
+        yield {"archive.folder": str(tmp_path / "archive")}
+        return
+    from services import servers  # noqa: PLC0415
+
+    with contextlib.closing(servers.S3()) as s3, contextlib.closing(servers.Postgres()) as postgres:
+        with (postgres.folder / "data" / "pg_hba.conf").open("a") as rules:
+            rules.write("host all all samenet scram-sha-256\n")
+        s3.start()
+        postgres.start()
+        (secret := tmp_path / "s3.secret").write_text(s3.secret_key)
+        secret.chmod(0o600)
+        yield {
+            "archive.s3": f"s3://{s3.new_bucket()}/archive",
+            "archive.s3_endpoint": s3.endpoint,
+            "archive.s3_access_key": s3.access_key,
+            "archive.s3_secret_key_file": str(secret),
+            "store.postgres": postgres.url(postgres.new_database(), with_password=False),
+            "store.password_file": str(postgres.password_file),
+        }
+
+
+def open_store(site: Place) -> Any:
+    store = site.config.store
+    if not store.postgres:
+        return sqlite3.connect(site.config.data_dir / "store" / "store.db")
+    import psycopg  # noqa: PLC0415  an extra
+
+    return psycopg.connect(store.postgres, password=store.password_file.read_text().strip())
 
 
 class Member:
@@ -285,10 +320,12 @@ def check_topics(broker: str, kept: dict[int, dict], lost: dict[int, dict]) -> N
     ]
 
 
-def test_the_old_site_rejoins_and_both_hand_over(tmp_path: Path, net: Network, broker: str) -> None:
+def test_the_old_site_rejoins_and_both_hand_over(
+    tmp_path: Path, net: Network, broker: str, records: dict[str, str]
+) -> None:
     changes = SHORT_WAITS | {
         "audit.checkpoint_s": "60",
-        "archive.folder": toml_text(str(tmp_path / "archive")),
+        **{key: toml_text(value) for key, value in records.items()},
         "kafka.brokers": toml_text([broker] if broker else []),
         "addresses.posttrade": '"THIS-SITE:8095"',
     }
@@ -315,6 +352,7 @@ def test_the_old_site_rejoins_and_both_hand_over(tmp_path: Path, net: Network, b
                 await run(east, "rejoin", "--yes")
                 await east.spawn_all()
                 await until_it_follows(east)
+                await run(east, "roll", "--wait-for", "gateway-fix")  # it may keep waiting
                 async with trading_at(east) as third:
                     await run(east, "promote", "--planned")
                     await third.until_it_trades()
@@ -339,13 +377,15 @@ def test_the_old_site_rejoins_and_both_hand_over(tmp_path: Path, net: Network, b
 
             # The store of the old site has had the lost trades.
             for site in (east, west):
-                with contextlib.closing(
-                    sqlite3.connect(site.config.data_dir / "store" / "store.db")
-                ) as store:
+                with contextlib.closing(open_store(site)) as store:
                     assert store.execute("SELECT count(*) FROM restores").fetchone() == (1,)
                     matches = {row[0] for row in store.execute("SELECT match_number FROM trades")}
                 assert matches
                 assert matches <= {row["event"].get("match_number") for row in kept.values()}
+            executed = (
+                row["event"] for row in kept.values() if row["event"]["type"] == "OrderExecuted"
+            )
+            assert matches == {event["match_number"] for event in executed}
             await run(west, "audit", "checkpoint")
             await check_archive(west, kept, lost)
             if broker:
