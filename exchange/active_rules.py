@@ -8,9 +8,10 @@ from __future__ import annotations
 
 import asyncio
 from contextlib import suppress
-from typing import Final
+from typing import Any, Final
 
 from cluster import admin
+from cluster.resolver import Resolver
 from cluster.settings import Address
 from exchange.config.file import Config
 from exchange.config.process_table import Process
@@ -22,6 +23,8 @@ _ANSWER_S: Final = 0.5
 """Nodes that do not answer delay the start of a process by this time."""
 _LATE_ANSWER_S: Final = 5.0
 _POLL_S: Final = 1.0
+_LONGEST_POLL_S: Final = 15.0
+"""Each question costs a node a TLS handshake, and overload may be why none leads."""
 
 
 class OldProgram(Exception):
@@ -44,6 +47,7 @@ class RulesCheck:
     def __init__(self, config: Config, process: Process) -> None:
         self._config, self._tls = config, client_tls(config, process.name)
         self._cluster_id = configured_exchange(config)
+        self._resolver = Resolver()
         self._has_passed = False
 
     async def ask(self, timeout_s: float = _ANSWER_S) -> None:
@@ -63,14 +67,24 @@ class RulesCheck:
     async def until_answered(self) -> None:
         """Ask until a leader has answered, since a process may start before the nodes. Raises
         OldProgram."""
+        pause_s = _POLL_S
         while not self._has_passed:
-            await asyncio.sleep(_POLL_S)
+            await asyncio.sleep(pause_s)
+            pause_s = min(2 * pause_s, _LONGEST_POLL_S)
             await self.ask(_LATE_ANSWER_S)
 
     async def _rules_at(self, node: int, address: Address, timeout_s: float) -> int | None:
         """None unless the node leads this exchange; 0 if its release does not report its rules."""
-        with suppress(admin.Unreachable, ValueError):
-            status = await admin.status(address, timeout_s, node_id=node, tls=self._tls)
-            if status["ready"] and self._cluster_id in ("", status.get("cluster_id")):
+        with suppress(OSError, ValueError):
+            async with asyncio.timeout(timeout_s):
+                status = await self._status(node, address)
+            if status.get("ready") and self._cluster_id in ("", status.get("cluster_id")):
                 return int(status.get("active_rules", 0))
         return None
+
+    async def _status(self, node: int, address: Address) -> dict[str, Any]:
+        for host in await self._resolver.addresses(address.host):
+            with suppress(admin.Unreachable):
+                found = Address(host, address.port)
+                return await admin.status(found, _LATE_ANSWER_S, node_id=node, tls=self._tls)
+        return {}
