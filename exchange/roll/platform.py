@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import re
 import shlex
 import subprocess
 import time
@@ -26,12 +27,14 @@ class RollInterrupted(Exception):
 
 
 class CommandFailed(RollStopped):
-    """A program has ended with an error. `said` is the end of what it has printed."""
+    """A program has ended with an error. `said` is the message of `exchange`, without the lines
+    that Compose adds, or else the end of the output."""
 
     def __init__(self, shown: str, code: int, output: str) -> None:
         said = " ".join(output.split())[-_LONGEST_QUOTE:].rstrip(".")
         super().__init__(f"{shown} ended with code {code}{said and ': '}{said}")
-        self.said = said
+        own = re.findall(r"^exchange: (.+)", output, re.MULTILINE)
+        self.said: str = own[-1].rstrip(".") if own else said
 
 
 class Platform(Protocol):

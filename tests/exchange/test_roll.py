@@ -153,7 +153,7 @@ def test_a_program_joins_only_under_rules_that_it_shares(config, statuses):
 
 
 def test_a_program_that_cannot_join_is_refused_before_a_node_stops(config, tmp_path, monkeypatch):
-    refuses = '[ "$1" != --check-program ] || { echo too old >&2; exit 1; }'
+    refuses = '[ "$1" != --check-program ] || { echo exchange: too old; echo 1; exit 1; }'
     old = command_of(tmp_path / "exchange", "sh", "-c", refuses)
     command_of(tmp_path / "systemctl", "echo", f"ExecStart={{ path={old} ; argv[]={old} process }}")
     monkeypatch.setenv("PATH", str(tmp_path), prepend=os.pathsep)
