@@ -110,7 +110,8 @@ class Pod(threading.Thread):
             files = {}
             for source in [each["secret"] for each in whole.get("sources", ())] or [whole]:
                 secret = secrets.get(source.get("name") or source["secretName"])
-                if secret is None:
+                keys = {item["key"] for item in source.get("items", ())}
+                if secret is None or keys - secret["data"].keys():  # a running pod keeps its files
                     assert volume["name"] in self._published, f"{source} does not exist"
                     break
                 data = secret["data"]
