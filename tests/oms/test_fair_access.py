@@ -45,12 +45,16 @@ def script_for(seed: int, count: int) -> list[tuple[int, tuple]]:
 
 
 def compare_with_the_model(seed: int, monkeypatch) -> None:
+    """A seed whose first commands delay few orders gets a longer run as well."""
     monkeypatch.setattr(fair_access, "ORDERS_PER_FIRM", 3)
-    oracle = NaiveExchange(sessions.CLOSED_ORDERS_KEPT)
-    oracle.delayed_per_firm = 3
-    script = script_for(seed, 500)
-    assert first_difference(ExchangeStateMachine(), oracle, script, 25, restore_each=150) == ""
-    assert sum("came" in order for order in (*oracle.orders, *oracle.past)) > 5
+    for count in (500, 2_000):
+        oracle = NaiveExchange(sessions.CLOSED_ORDERS_KEPT)
+        oracle.delayed_per_firm = 3
+        script = script_for(seed, count)
+        assert first_difference(ExchangeStateMachine(), oracle, script, 25, restore_each=150) == ""
+        if sum("came" in order for order in (*oracle.orders, *oracle.past)) > 5:
+            return
+    pytest.fail("the run has delayed too few orders")
 
 
 @pytest.mark.parametrize("seed", range(1, 7))
