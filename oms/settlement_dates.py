@@ -73,3 +73,9 @@ class Calendar(NamedTuple):
         """The number of settlement days after `first`, up to and including `last`."""
         days = (as_date(last) - as_date(first)).days
         return sum(self.settles_on(plus_days(first, day)) for day in range(1, days + 1))
+
+
+def dividend_note(payment_date: int) -> str:
+    """The note of the booking by which a bust moves an unpaid dividend. The ledger finds the
+    dividend by it, also in archived events, so the text must not change."""
+    return f"dividend payable on {date_text(payment_date)}"

@@ -100,6 +100,7 @@ def date_to_settle(state: ExchangeState, command: Command) -> int:
 def settle(state: ExchangeState, command: Command) -> list[Event]:
     date = date_to_settle(state, command)
     state.clearing.settle(date, state.days_before)
+    state.recent_actions.settle(date)
     return [(int(EventKind.SETTLEMENT_ORDERED), "", date)]
 
 

@@ -19,7 +19,8 @@ def action_rows(state: ExchangeState) -> Iterator[tuple[Any, ...]]:
     recent = state.recent_actions
     for each in recent.applied:
         moment = each.day, each.last_match_number, each.trades_before
-        yield "action", tuple(each.terms), tuple(each.prices), *moment
+        unpaid = (each.payment_date,) if each.payment_date else ()
+        yield "action", tuple(each.terms), tuple(each.prices), *moment, *unpaid
         for whose, held in sorted(each.holdings.items()):
             yield "holding", *whose, stored(held.quantity), stored(held.cost), bytes(held.history)
     for symbol, rights in recent.rights.items():

@@ -67,7 +67,7 @@ class Allocation(NamedTuple):
     ended_by: str = ""  # the id of the allocation that has replaced or canceled it
 
 
-_FLAT: Final = ("penalty_rates", "announced", "paying", "ended_day", "day_before", "references")
+_FLAT: Final = ("penalty_rates", "announced", "ended_day", "day_before", "references")
 _NESTED: Final = ("cycles", "unsettled", "unsettled_shares", "allocated_cash")
 _Key = TypeVar("_Key")
 
@@ -94,7 +94,6 @@ class Clearing:
         self.penalty_rates: dict[str, int] = {}
         self.members: dict[str, Member] = {}
         self.announced: dict[str, int] = {}  # by symbol: the payment date of the next dividend
-        self.paying: dict[str, int] = {}  # the same for the latest action, if it was a dividend
         self.due_dates: set[int] = set()  # those with trades that no run has reached
         self.ended_day: dict[str, int] = {}
         """The settlement dates by symbol ("": all others) of the day that has ended, until the

@@ -20,6 +20,7 @@ class AppliedAction:
     day: int  # ExchangeState.days_before
     last_match_number: int
     trades_before: int  # in the instrument's statistics of the day
+    payment_date: int = 0  # of a dividend, until a settlement run has paid it
     holdings: dict[tuple[str, str], Holding] = field(default_factory=dict)
     """By account and symbol: the positions in both instruments just before the action."""
 
@@ -44,6 +45,11 @@ class RecentActions:
     def since(self, match_number: int) -> list[AppliedAction]:
         """The actions after a trade, in all instruments."""
         return [each for each in self.applied if each.last_match_number >= match_number]
+
+    def settle(self, date: int) -> None:
+        for each in self.applied:
+            if each.payment_date <= date:
+                each.payment_date = 0
 
     def start_day(self, day: int, last_final: int) -> None:
         """Forget what no bust can reach, now that the trades up to match number `last_final` are

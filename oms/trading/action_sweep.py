@@ -49,7 +49,7 @@ def apply_to_accounts(state: ExchangeState, action: AppliedAction) -> list[Event
     state.tasks.adjusted = terms.symbol
     if ledger is None:
         return _end_orders(state, terms)
-    settled_cash.note_action(state, terms)
+    settled_cash.note_action(state, action)
     _change_securities(state, ledger, action)
     events, following = _apply_some(state, terms.symbol, (), room_of_a_command(state))
     if following is not None:
@@ -172,7 +172,7 @@ def _give_entitlement(
     moved = got.cash, security, more, more_cost
     book_it = partial(book, state, account, is_result=terms.ends_instrument, note=note)
     events = book_it(reason, *moved, realized=realized)
-    settled_cash.note_entitlement(state, account.name, terms.symbol, got.cash)
+    settled_cash.note_entitlement(state, account.name, action, got.cash)
     if more:
         changed.append(position)
     if into is not None and got.new_quantity:

@@ -16,10 +16,11 @@ from oms.accounts.entitlements import entitlement, gain
 from oms.accounts.ledger import AccountState, Ledger, Position
 from oms.commands import ExecutedSide
 from oms.events import BookingReason, BustRefusal, Event
+from oms.settlement_dates import dividend_note
 from oms.state.exchange_state import ExchangeState
 from oms.state.recent_actions import AppliedAction
 from oms.trading.bookings import book
-from oms.trading.settled_cash import note_bust
+from oms.trading.settled_cash import note_bust, note_entitlement
 
 
 def refusal_of_reversal(state: ExchangeState, sides: list[ExecutedSide]) -> BustRefusal | None:
@@ -52,6 +53,7 @@ class _Revision:
         self.differences = {side.symbol: (0, 0)}
         """By symbol: the difference in shares and in cost at the start of the next period."""
         self.cash: Counter[str] = Counter()
+        self.unpaid: Counter[AppliedAction] = Counter()  # dividends, which are not in `cash`
         self.paid: Counter[str] = Counter()  # Position.paid, besides the value of the trade
         self.gain = 0  # the part of the change of equity that is no result of a day
         self.since_close: Counter[str] = Counter()
@@ -88,13 +90,17 @@ class _Revision:
             for symbol in (terms.symbol, terms.into)
         )
         got = entitlement(terms, action.prices, held.quantity, held.cost)
-        self.cash[terms.symbol] += sign * (got.cash + got.fraction_cash)
-        self.paid[terms.symbol] -= sign * (got.cash + got.fraction_cash + got.new_cost)
+        cash = got.cash + got.fraction_cash
+        if action.payment_date:
+            self.unpaid[action] += sign * cash
+        else:
+            self.cash[terms.symbol] += sign * cash
+            self.paid[terms.symbol] -= sign * (cash + got.new_cost)
         self.paid[terms.into] += sign * got.new_cost
         if not terms.ends_instrument:
             self.gain += sign * gain(action.prices, held.quantity, got)
         elif terms.symbol in self._ended:
-            self.since_close[""] += sign * (got.cash + got.fraction_cash)
+            self.since_close[""] += sign * cash
             self.since_close[terms.symbol] -= sign * held.quantity
             self.since_close[terms.into] += sign * got.new_quantity
         cost = cost_after(other.quantity, other.cost, got.new_quantity, got.new_cost)
@@ -127,7 +133,7 @@ def reverse_trade(
         moved = Counter(
             {each.security.symbol: revised[each].quantity - each.quantity for each in revised}
         )
-        moved[""] = sign * value + side.fee + revision.cash.total()
+        moved[""] = sign * value + side.fee + revision.cash.total() + revision.unpaid.total()
         moved.subtract(revision.since_close)
         _take_out_of_close(state, account, moved)
     else:
@@ -153,6 +159,19 @@ def reverse_trade(
             reference=number,
         )
         position.history = holding.history
+    for action, amount in revision.unpaid.items():
+        note_entitlement(state, account.name, action, amount)
+        events += book(
+            state,
+            account,
+            BookingReason.BUST_ADJUSTMENT,
+            amount,
+            ledger.securities[action.terms.symbol],
+            realized=amount,
+            is_result=True,
+            reference=number,
+            note=dividend_note(action.payment_date),
+        )
     return events, list(revised)
 
 

@@ -20,6 +20,7 @@ from oms.accounts.limits import AccountType, clamped
 from oms.settlement_dates import LONGEST_CYCLE
 from oms.state.clearing import DATES_KEPT, NEXT_RUN, SETTLED
 from oms.state.exchange_state import ExchangeState
+from oms.state.recent_actions import AppliedAction
 from oms.trading.dates import current_date
 
 _ROWS_PER_UNIT: Final = 8
@@ -222,12 +223,10 @@ def note_allocation(
         allocated[symbol] = clamped(allocated.get(symbol, 0) + amount)
 
 
-def note_action(state: ExchangeState, terms: ActionTerms) -> None:
+def note_action(state: ExchangeState, action: AppliedAction) -> None:
     """A dividend takes the dates that are announced for it."""
-    clearing = state.clearing
-    clearing.paying.pop(terms.symbol, None)
-    if terms.action == ActionKind.DIVIDEND and terms.symbol in clearing.announced:
-        clearing.paying[terms.symbol] = clearing.announced.pop(terms.symbol)
+    if action.terms.action == ActionKind.DIVIDEND:
+        action.payment_date = state.clearing.announced.pop(action.terms.symbol, SETTLED)
 
 
 def note_split(state: ExchangeState, account: str, terms: ActionTerms) -> None:
@@ -238,8 +237,10 @@ def note_split(state: ExchangeState, account: str, terms: ActionTerms) -> None:
             rows[key] = clamped(terms.in_new_shares(abs(shares))) * (1 if shares > 0 else -1)
 
 
-def note_entitlement(state: ExchangeState, account: str, symbol: str, amount: int) -> None:
+def note_entitlement(
+    state: ExchangeState, account: str, action: AppliedAction, amount: int
+) -> None:
     """An announced dividend is unsettled until its payment date."""
     clearing = state.clearing
     if clearing.switches.settled_cash:
-        clearing.add_unsettled(clearing.paying.get(symbol, SETTLED), account, amount)
+        clearing.add_unsettled(action.payment_date, account, amount)

@@ -6,7 +6,7 @@ from sys import intern
 from typing import Final
 
 from oms.events import AccountBooked, BalancesStated, BookingReason
-from posttrade.clearing.dividends import claims_in
+from posttrade.clearing.dividends import claims_for
 from posttrade.clearing.ledger import CASH, Code, Kind
 from posttrade.clearing.state import Difference, Price, State, Stated
 
@@ -21,7 +21,6 @@ _WITH_THE_BANK: Final = frozenset(
 )
 _OF_AN_INPUT: Final = (BookingReason.BUY_IN, BookingReason.PENALTY, BookingReason.ALLOCATION)
 """The event before these has booked them."""
-_OF_A_DIVIDEND: Final = (BookingReason.DIVIDEND, BookingReason.BUST_ADJUSTMENT)
 
 
 def take_booking(state: State, booked: AccountBooked) -> None:
@@ -35,7 +34,7 @@ def take_booking(state: State, booked: AccountBooked) -> None:
         state.members.put(state.member(account)._replace(is_opened=True))
     payer = Kind.BANK if reason in _WITH_THE_BANK else Kind.ISSUER
     source = ledger.book(Kind.FEES if reason == BookingReason.FEE else payer, CASH)
-    claims = claims_in(state, symbol) if reason in _OF_A_DIVIDEND else None
+    claims = claims_for(state, booked)
     ledger.move(code, account, source, claims or ledger.book(Kind.HELD, CASH), booked.amount)
     if not booked.quantity:
         return

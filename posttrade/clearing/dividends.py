@@ -9,6 +9,8 @@ from __future__ import annotations
 
 from oms.accounts.cost import share
 from oms.accounts.entitlements import CASH_PER_UNIT, ActionKind, ActionTerms
+from oms.events import AccountBooked, BookingReason
+from oms.settlement_dates import dividend_note
 from posttrade.clearing.ledger import CASH, Book, Code, Kind
 from posttrade.clearing.state import Dividend, Paying, State
 
@@ -28,10 +30,15 @@ def note_action(state: State, event_seq: int, terms: ActionTerms) -> None:
                 record(state, dividend)
 
 
-def claims_in(state: State, symbol: str) -> Book | None:
-    """The book for the cash of the instrument's latest action, if that is an unpaid dividend."""
-    paying = state.paying.get(symbol)
-    return None if paying is None else state.ledger.book(Kind.DIVIDEND_CLAIM, CASH, *paying)
+def claims_for(state: State, booked: AccountBooked) -> Book | None:
+    """The book for the cash of a booking, if that is part of an unpaid dividend."""
+    if booked.reason == BookingReason.DIVIDEND and (paying := state.paying.get(booked.symbol)):
+        return state.ledger.book(Kind.DIVIDEND_CLAIM, CASH, *paying)
+    if booked.reason == BookingReason.BUST_ADJUSTMENT and booked.note:
+        for each in sorted(state.dividends, reverse=True):
+            if (each.symbol, dividend_note(each.payment_date)) == (booked.symbol, booked.note):
+                return _books(state, each)[0]
+    return None
 
 
 def _books(state: State, dividend: Dividend) -> list[Book]:

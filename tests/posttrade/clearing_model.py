@@ -114,7 +114,11 @@ class Model:
     def on_AccountBooked(self, event) -> None:
         if event.reason in (19, 20, 21):  # of a buy-in, a penalty or an allocation
             return
-        dividend = self.paying.get(event.symbol) if event.reason in (9, 14) else None
+        dividend = self.paying.get(event.symbol) if event.reason == 9 else None
+        if event.reason == 14 and event.note:  # a bust moves a dividend that is not yet paid
+            wanted = event.symbol, int(event.note[-10:].replace("-", ""))
+            unpaid = {(d["terms"].symbol, d["terms"].payment_date): d for d in self.dividends}
+            dividend = unpaid[wanted]
         (dividend["all"] if dividend else self.settled[MONEY])[event.account] += event.amount
         self.settled[event.symbol][event.account] += event.quantity
         self.outside[MONEY] -= event.amount

@@ -5,16 +5,17 @@ from __future__ import annotations
 from random import Random
 
 import pytest
-from clearing_lab import CASH_ACCOUNT, HOUSE, MARGIN, Lab
+from clearing_lab import CASH_ACCOUNT, HOUSE, MARGIN, Lab, money
 
 from matching.types import SELL
+from oms.accounts.entitlements import ActionKind
 from oms.commands import CommandKind, SetClearingRules
 from oms.events import EventKind
 from oms.settlement_dates import plus_days
 from oms.trading.settled_cash import unsettled_cash
 from posttrade.clearing import fails, views
 from posttrade.clearing.house import ClearingHouse
-from posttrade.clearing.inputs import Lend
+from posttrade.clearing.inputs import AnnounceDividend, Lend
 from posttrade.clearing.ledger import CASH
 from posttrade.ledger import fail_statements
 
@@ -65,6 +66,47 @@ def test_settled_cash_is_the_lowest_balance_that_the_ledger_expects(seed):
             lab.settle(date)
         withheld += sum(compare(date))
     assert withheld > 0
+
+
+def with_settled_cash(accounts):
+    lab = Lab(accounts, {"ACME": 10})
+    lab.do(*SetClearingRules(CommandKind.SET_CLEARING_RULES, settled_cash=True))
+    lab.open(MONDAY)
+    return lab
+
+
+@pytest.mark.parametrize("between", ["nothing", "a split", "a dividend", "a run", "the payment"])
+def test_a_bust_moves_an_unpaid_dividend_and_does_not_pay_it(between):
+    lab, friday = (
+        with_settled_cash({"S": (CASH_ACCOUNT, 0), "B": (CASH_ACCOUNT, 1_000)}),
+        MONDAY + 4,
+    )
+
+    def settled():
+        state, held = lab.machine.state, views.settled_balances(lab.house.state)
+        accounts = [state.ledger.accounts[name] for name in "SB"]
+        found = [each.cash - unsettled_cash(state, each) for each in accounts]
+        assert found == [held.get((name, CASH), 0) for name in "SB"]
+        return found
+
+    lab.give("S", 100)
+    trade = lab.trade("S", "B", 40, "10")
+    lab.close()
+    lab.must(AnnounceDividend("ACME", MONDAY + 1, friday))
+    assert lab.action(ActionKind.DIVIDEND, cash="0.50")
+    paid, date = {"a dividend": 20, "the payment": 50}.get(between, 0), MONDAY + 1
+    if between == "a split":
+        assert lab.action(ActionKind.SPLIT, 3, 2)
+    elif between == "a dividend":
+        assert lab.action(ActionKind.DIVIDEND, cash="0.20")
+    elif between != "nothing":
+        lab.settle(date := friday if paid else date)
+    lab.machine = type(lab.machine).restore(list(lab.machine.snapshot_parts()))
+    assert lab.bust(trade)
+    lab.settle(date)
+    assert settled() == [money(paid), money(1_000)]
+    lab.settle(friday)
+    assert settled() == [money(70 if between == "a dividend" else 50), money(1_000)]
 
 
 def test_the_ledgers_fails_restrict_an_account_until_it_has_borrowed(monkeypatch):
