@@ -1699,15 +1699,16 @@ class NoteSurveillance(NamedTuple):
 class StateFails(NamedTuple):
     """The post-trade process states the failed deliveries that its ledger has after event
     `event_seq`, of the accounts from `first_account` to before `end_account` ("": the end). `fails`
-    are rows of (account, symbol, open value, shares that it lacks, close-out date). `session` is
-    OF_THE_LEDGER. Answered by FailsStated if something changes."""
+    are rows of (account, symbol, open value, shares that it lacks, close-out date, shares that it
+    awaits or has lent). `session` is OF_THE_LEDGER. Answered by FailsStated if lacking shares or a
+    date change."""
 
     kind: int
     session: str
     event_seq: int
     first_account: str
     end_account: str
-    fails: tuple[tuple[str, str, int, int, int], ...]
+    fails: tuple[tuple[str, str, int, int, int, int], ...]
 
 
 class AllocateShares(NamedTuple):

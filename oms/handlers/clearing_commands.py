@@ -39,7 +39,8 @@ from oms.trading.account_descriptions import report_positions
 from oms.trading.bookings import book, book_like_a_trade, report_booking
 from oms.trading.dates import current_date, next_run_date, refusal_of_dates, refusal_of_run
 from oms.trading.fails import note_buy_in
-from oms.trading.payouts import refusal_of_deliveries
+from oms.trading.payouts import refusal_by_block, refusal_of_deliveries
+from oms.trading.settled_cash import note_loan
 
 ROWS_TOGETHER: Final = 1_000
 """Most cycles, rates or accounts in one command."""
@@ -232,12 +233,14 @@ def check_loan(state: ExchangeState, command: Command) -> None:
     find("instrument", loan.symbol, ledger.securities)
     if loan.lender == loan.borrower or not 0 < loan.quantity <= HIGHEST_TRANSFER:
         raise RefusedError("a loan needs two accounts and at least 1 share")
+    refuse_if(refusal_by_block(state, loan.lender))
     _check_new(state, command)
 
 
 def lend(state: ExchangeState, command: Command) -> list[Event]:
-    clearing = state.clearing
+    loan, clearing = LendShares(*command), state.clearing
     clearing.remember(*_identity(state, command))
+    note_loan(state, loan.lender, loan.symbol, loan.quantity)
     clearing.progress = clearing.progress._replace(fails_are_current=False)
     return [(int(EventKind.SHARES_LENT), "", *command[1:-1])]
 

@@ -68,7 +68,7 @@ class Allocation(NamedTuple):
 
 
 _FLAT: Final = ("penalty_rates", "announced", "ended_day", "day_before", "references")
-_NESTED: Final = ("cycles", "unsettled", "unsettled_shares", "allocated_cash")
+_NESTED: Final = ("cycles", "unsettled", "unsettled_shares", "allocated_cash", "absent_shares")
 _Key = TypeVar("_Key")
 
 
@@ -107,6 +107,8 @@ class Clearing:
         self.allocated_cash: dict[str, dict[str, int]] = {}
         """By account and symbol: the money that the day's allocations have added."""
         self.fails: dict[str, dict[str, Fail]] = {}  # by account and symbol
+        self.absent_shares: dict[str, dict[str, int]] = {}
+        """By account and symbol: the shares that a run has not brought, or that are lent."""
         self.references: dict[bytes, bytes] = {}  # digests: of the reference, and of the command
         self.allocations: dict[str, dict[str, Allocation]] = {}  # of the day, by account and id
         self.allocated_orders: dict[int, str] = {}  # an index of those that stand

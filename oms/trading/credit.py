@@ -12,7 +12,7 @@ from oms.price import BASIS_POINTS, format_amount, format_due, format_exactly
 from oms.state.exchange_state import ExchangeState
 from oms.trading.account_checks import available_cash
 from oms.trading.margin_checks import credit_of
-from oms.trading.settled_cash import unsettled_cash, unsettled_purchases
+from oms.trading.settled_cash import absent_shares, unsettled_cash, unsettled_purchases
 from oms.version import Rules
 
 _MARGIN: Final = int(AccountType.MARGIN)
@@ -135,6 +135,12 @@ def _refusal_until_paid(state: ExchangeState, position: Position, shares: int) -
         return (
             f"{account.name} has {settled:,} settled {symbol} to spare, and purchases of {due:,} "
             f"have not settled: {shares:,} cannot leave. {_how_to_settle(state)}"
+        )
+    if shares > settled - (absent := absent_shares(state, position)):
+        return (
+            f"{account.name} has {max(settled - absent, 0):,} settled {symbol} to spare, and "
+            f"{absent:,} are lent or not delivered: {shares:,} cannot leave. "
+            f"`exchange clearing balances {account.name}` shows where they are"
         )
     unsettled = 0 if account.account_type == _MARGIN else unsettled_cash(state, account)
     if (spent := min(unsettled, unsettled - account.cash)) > 0:

@@ -31,13 +31,21 @@ def state_fails(state: ExchangeState, command: Command) -> list[Event]:
     is_outdated = event_seq < clearing.progress.stated_seq
     if session != OF_THE_LEDGER or ledger is None or is_outdated:
         return []
-    found: dict[str, dict[str, Fail]] = {
-        name: {} for name in clearing.fails if first <= name and (not end or name < end)
-    }
-    for name, symbol, value, lacking, date in rows[:FAILS_TOGETHER]:
-        is_valid = min(value, lacking) >= 0 and max(value, lacking) <= HIGHEST_VALUE
+
+    def is_in_range(name: str) -> bool:
+        return first <= name and (not end or name < end)
+
+    found: dict[str, dict[str, Fail]] = {name: {} for name in filter(is_in_range, clearing.fails)}
+    for name in [*filter(is_in_range, clearing.absent_shares)]:
+        del clearing.absent_shares[name]
+    for name, symbol, value, lacking, date, absent in rows[:FAILS_TOGETHER]:
+        is_valid = all(0 <= each <= HIGHEST_VALUE for each in (value, lacking, absent))
         is_known = name in ledger.accounts and symbol in ledger.securities
-        if is_valid and is_known and (is_date(date) or not lacking):
+        if not (is_valid and is_known and (is_date(date) or not lacking)):
+            continue
+        if absent:
+            clearing.absent_shares.setdefault(name, {})[symbol] = absent
+        if value or lacking:
             old = clearing.fails.get(name, {}).get(symbol)
             short = old.short_before if old else short_position(ledger.accounts[name], symbol)
             found.setdefault(name, {})[symbol] = Fail(value, lacking, date if lacking else 0, short)

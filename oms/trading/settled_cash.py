@@ -105,6 +105,22 @@ def unsettled_purchases(state: ExchangeState, position: Position) -> int:
     return sum(shares for shares in _shares_due(state, position) if shares > 0)
 
 
+def absent_shares(state: ExchangeState, position: Position) -> int:
+    """The shares of a position that a run has failed to bring, or that are lent. It is 0 while the
+    setting is off."""
+    clearing = state.clearing
+    if not clearing.switches.settled_cash:
+        return 0
+    return clearing.absent_shares.get(position.account.name, {}).get(position.security.symbol, 0)
+
+
+def note_loan(state: ExchangeState, lender: str, symbol: str, shares: int) -> None:
+    """The shares count as lent at once. The ledger's next statement corrects that if it has refused
+    the loan, or if the loan was a return."""
+    absent = state.clearing.absent_shares.setdefault(lender, {})
+    absent[symbol] = clamped(absent.get(symbol, 0) + shares)
+
+
 def _undelivered_value(state: ExchangeState, account: AccountState) -> int:
     """The value of the account's failed deliveries. Until the ledger has confirmed the last run,
     each short position that was due counts as one. A margin account borrows what it lacks."""
@@ -235,6 +251,8 @@ def note_split(state: ExchangeState, account: str, terms: ActionTerms) -> None:
     for rows in state.clearing.unsettled_shares.values():
         if shares := rows.get(key):
             rows[key] = clamped(terms.in_new_shares(abs(shares))) * (1 if shares > 0 else -1)
+    if terms.symbol in (absent := state.clearing.absent_shares.get(account, {})):
+        absent[terms.symbol] = clamped(terms.in_new_shares(absent[terms.symbol]))
 
 
 def note_entitlement(

@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+from collections import Counter
 from typing import Final, NamedTuple
 
 from posttrade.clearing.actions import finish_conversions
@@ -72,6 +73,15 @@ def open_fails(state: State) -> list[OpenFail]:
             deadline = state.calendar.after(fail.since, days)
         price = state.price(symbol)
         found.append(OpenFail(symbol, account, quantity, price, lacking, fail.since, deadline))
+    return found
+
+
+def absent_shares(state: State) -> Counter[tuple[str, str]]:
+    """By account and symbol: the shares that runs have not brought, and those that are lent."""
+    found: Counter[tuple[str, str]] = Counter()
+    for book in state.ledger.books(Kind.OPEN, Kind.LOAN):
+        if (symbol := book.key.asset) != CASH:
+            found.update({(name, symbol): n for name, n in book.balances.items() if n > 0})
     return found
 
 

@@ -1,11 +1,11 @@
 """Puts the ledger's failed deliveries into the log, so that the nodes restrict short sales and
-withhold proceeds without an operator."""
+withhold proceeds and shares without an operator."""
 
 from __future__ import annotations
 
 import asyncio
 import logging
-from collections.abc import Callable, Iterable, Iterator, Sequence
+from collections.abc import Callable, Iterable, Iterator, Mapping, Sequence
 from itertools import groupby
 from operator import itemgetter
 from typing import Final, TypeAlias
@@ -21,7 +21,7 @@ from posttrade.clearing.venues import is_venue
 from posttrade.follower import Follower
 from posttrade.ledger.writer import LedgerWriter
 
-Row: TypeAlias = tuple[str, str, int, int, int]
+Row: TypeAlias = tuple[str, str, int, int, int, int]
 
 ROWS_TOGETHER = 500
 """A command ends with the account that reaches so many rows, so that orders do not wait long."""
@@ -32,13 +32,18 @@ _AGAIN_S: Final = 1.0
 logger = logging.getLogger(__name__)
 
 
-def rows_of(fails: Iterable[OpenFail]) -> list[Row]:
-    """The rows of StateFails: the sellers, by account."""
-    return sorted(
-        (account, symbol, clamped(-quantity * price), clamped(lacking), close_out_date)
+def rows_of(fails: Iterable[OpenFail], absent: Mapping[tuple[str, str], int]) -> list[Row]:
+    """The rows of StateFails, by account."""
+    sellers = {
+        (account, symbol): (clamped(-quantity * price), clamped(lacking), close_out_date)
         for symbol, account, quantity, price, lacking, _, close_out_date in fails
-        if quantity < 0 and not is_venue(account)
-    )
+        if quantity < 0
+    }
+    return [
+        (*key, *sellers.get(key, (0, 0, 0)), clamped(absent.get(key, 0)))
+        for key in sorted(sellers.keys() | absent.keys())
+        if not is_venue(key[0])
+    ]
 
 
 def statements(event_seq: int, rows: Sequence[Row]) -> Iterator[StateFails]:
@@ -65,7 +70,7 @@ class StatingFollower:
         """`connect` takes `on_batch` and `on_state`, and returns a client without events."""
         self.name, self.facts, self.close = follower.name, follower.facts, follower.close
         self._follower, self._ledger, self._connect = follower, ledger, connect
-        self._stated: tuple[int, list[Row]] = 0, []
+        self._stated: tuple[tuple[int, int], list[Row]] = (0, 0), []
         self._problem = ""
 
     @property
@@ -85,13 +90,13 @@ class StatingFollower:
         done = None
         while True:
             await asyncio.sleep(_POLL_S)
-            last_run, found = self._ledger.last_run, self._ledger.open_fails
-            if found is None or found is done or not last_run:
+            found = self._ledger.open_items
+            if found is None or found is done:
                 continue
-            rows = await asyncio.to_thread(rows_of, found[1])
+            rows = await asyncio.to_thread(rows_of, found.fails, found.absent)
             try:
-                if (last_run, rows) != self._stated:
-                    await self._submit(statements(found[0], rows))
+                if (found.causes, rows) != self._stated:
+                    await self._submit(statements(found.event_seq, rows))
             except (ClientRefused, TimeoutError) as error:
                 cause = str(error) or "no leader answers"
                 problem = f"the nodes have not taken the ledger's fails ({cause}): it tries again"
@@ -100,7 +105,7 @@ class StatingFollower:
                 self._problem = problem
                 await asyncio.sleep(_AGAIN_S)
             else:
-                done, self._stated, self._problem = found, (last_run, rows), ""
+                done, self._stated, self._problem = found, (found.causes, rows), ""
 
     async def _submit(self, commands: Iterable[StateFails]) -> None:
         """Each command gets a log entry of its own."""

@@ -3,17 +3,17 @@
 from __future__ import annotations
 
 import logging
-from collections.abc import Iterator, Sequence
+from collections.abc import Iterator, Mapping, Sequence
 from contextlib import contextmanager
 from datetime import UTC, tzinfo
-from typing import Any, Final
+from typing import Any, Final, NamedTuple
 from zoneinfo import ZoneInfo
 
 from cluster.gaps import Gaps
 from cluster.reader import Position, ReadBatch
 from oms.events import EventKind
 from oms.state.snapshot import without_collector
-from posttrade.clearing.fails import OpenFail, open_fails
+from posttrade.clearing.fails import OpenFail, absent_shares, open_fails
 from posttrade.clearing.house import KINDS, ClearingHouse
 from posttrade.clearing.state import Member
 from posttrade.consumer import Consumer, Unavailable
@@ -35,6 +35,15 @@ _EXECUTED: Final = int(EventKind.ORDER_EXECUTED)
 logger = logging.getLogger(__name__)
 
 
+class OpenItems(NamedTuple):
+    """What the nodes must know of the ledger, after a saved event outside of a run."""
+
+    event_seq: int
+    causes: tuple[int, int]  # the events of the last run and loan, which need a confirmation
+    fails: list[OpenFail]
+    absent: Mapping[tuple[str, str], int]
+
+
 class LedgerWriter(Consumer):
     """`zone` is that of a new store. `members` are the accounts of the configuration, for a ledger
     whose first events are deleted. posttrade/store/source.py uses the first three attributes."""
@@ -50,10 +59,9 @@ class LedgerWriter(Consumer):
         self.gaps = Gaps()
         self.lacks_start = False
         self.last_event: tuple[int, int] | None = None
-        self.open_fails: tuple[int, list[OpenFail]] | None = None
-        """A saved event outside of a run, and the fails after it. Any thread may read this."""
-        self.last_run = 0
-        """The event of the latest run up to `open_fails`."""
+        self.open_items: OpenItems | None = None
+        """Any thread may read this."""
+        self._last_loan = 0
         self._location, self._zone, self._members = location, zone, members
         self._database: Database | None = None
         self._store = StoreState(0, "", "")
@@ -107,6 +115,8 @@ class LedgerWriter(Consumer):
                     if event[0] == _EXECUTED:
                         continue
                     self._fails_may_differ = True
+                    if event[0] == EventKind.SHARES_LENT:
+                        self._last_loan = event_seq
                     if house.is_settling:
                         self._settle(self._at(batches, place._replace(number=event_seq), time_ns))
             last = batches[-1]
@@ -202,8 +212,8 @@ class LedgerWriter(Consumer):
                 logger.error("%s", facts["alert"])
         self._facts = facts
         if self._fails_may_differ and not self._house.is_settling:
-            self.open_fails = self._position.event_seq, open_fails(state)
-            self.last_run = state.last_run
+            places = self._position.event_seq, (state.last_run, self._last_loan)
+            self.open_items = OpenItems(*places, open_fails(state), absent_shares(state))
             self._fails_may_differ = False
         ledger = state.ledger
         self.last_event = (ledger.event_seq, ledger.time_ns) if ledger.event_seq else None
@@ -230,6 +240,6 @@ class LedgerWriter(Consumer):
 
     def close(self) -> None:
         database, self._database = self._database, None
-        self._house, self.open_fails = ClearingHouse(), None
+        self._house, self.open_items = ClearingHouse(), None
         if database is not None:
             database.close()

@@ -136,7 +136,7 @@ class Market:
 
     def state_fails(self, *rows, first="", end="", event_seq=0) -> list:
         head = Kind.STATE_FAILS, OF_THE_LEDGER, event_seq or len(self.log)
-        return self.do(*head, first, end, rows)
+        return self.do(*head, first, end, tuple((*row, 0) for row in rows))
 
     def allocate(self, name, alloc_id, orders, shares, replaces="", **claims):
         """`orders` are executions, and `shares` a dict by account. Returns the answer."""

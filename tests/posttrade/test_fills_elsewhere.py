@@ -25,7 +25,7 @@ from oms.events.routing import OF_THE_ROUTER
 from oms.events.table import decode
 from oms.state.identifiers import Identifiers
 from oms.terms import Instruction, Terms
-from posttrade.clearing.fails import open_fails
+from posttrade.clearing.fails import absent_shares, open_fails
 from posttrade.clearing.inputs import SetCredit
 from posttrade.clearing.ledger import CASH, Code, Kind, Transfer
 from posttrade.exports.cat import Cat
@@ -184,7 +184,9 @@ def test_a_venue_waits_for_an_account_that_fails_and_is_not_restricted(lab):
     lab.next_day(TUESDAY)
     fails = open_fails(lab.house.state)
     assert [(each.account, each.lacking > 0) for each in fails] == [("A", True), (NORTH, False)]
-    assert rows_of(fails) == []
+    assert rows_of(fails, absent_shares(lab.house.state)) == [
+        ("A", "ACME", 0, 0, 0, fails[0].quantity)
+    ]
     lab.must(SetCredit("A", money(200_000)))
     lab.next_day(WEDNESDAY)
     assert (lab.book(Kind.HELD), open_fails(lab.house.state)) == ({"A": 20_000}, [])

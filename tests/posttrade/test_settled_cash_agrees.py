@@ -11,6 +11,7 @@ from matching.types import SELL
 from oms.accounts.entitlements import ActionKind
 from oms.commands import CommandKind, SetClearingRules
 from oms.events import EventKind
+from oms.events.kyc import KycState
 from oms.settlement_dates import plus_days
 from oms.trading.settled_cash import unsettled_cash
 from posttrade.clearing import fails, views
@@ -109,6 +110,58 @@ def test_a_bust_moves_an_unpaid_dividend_and_does_not_pay_it(between):
     assert settled() == [money(70 if between == "a dividend" else 50), money(1_000)]
 
 
+def state_fails(lab):
+    state = lab.house.state
+    rows = fail_statements.rows_of(fails.open_fails(state), fails.absent_shares(state))
+    for command in fail_statements.statements(len(lab.log), rows):
+        lab.do(*command)
+
+
+def take_out(lab, name, shares):
+    """The refusal, or ""."""
+    events = lab.give(name, -shares)
+    return "".join(each.problem for each in events if each.kind == EventKind.COMMAND_REFUSED)
+
+
+def test_shares_that_the_seller_has_not_delivered_cannot_leave():
+    lab = with_settled_cash({"S": (HOUSE, 0), "B": (CASH_ACCOUNT, 1_000)})
+    lab.give("S", 60)
+    lab.trade("S", "B", 100, "10")
+    lab.close()
+    lab.settle(MONDAY + 1)
+    state_fails(lab)
+    lab.machine = type(lab.machine).restore(list(lab.machine.snapshot_parts()))
+    assert "has 60 settled ACME to spare, and 40 are lent or not" in take_out(lab, "B", 61)
+    assert lab.action(ActionKind.SPLIT, 2, 1)
+    assert "has 120 settled" in take_out(lab, "B", 121)
+    assert take_out(lab, "B", 120) == ""
+    lab.give("S", 80)
+    lab.settle(MONDAY + 1)
+    state_fails(lab)
+    assert take_out(lab, "B", 80) == ""
+    assert views.settled_balances(lab.house.state) == {("S", CASH): money(1_000)}
+
+
+def test_lent_shares_cannot_leave_until_they_are_returned():
+    lab = with_settled_cash({"L": (CASH_ACCOUNT, 0), "X": (HOUSE, 0)})
+    lab.give("L", 200)
+    lab.must(Lend("L", "X", "ACME", 150))
+    assert "has 50 settled" in take_out(lab, "L", 51)
+    assert lab.apply(Lend("L", "X", "ACME", 150))  # only the ledger refuses it
+    state_fails(lab)
+    assert "has 50 settled" in take_out(lab, "L", 51)
+    lab.must(Lend("X", "L", "ACME", 150))
+    state_fails(lab)
+    assert (take_out(lab, "L", 200), lab.machine.state.clearing.absent_shares) == ("", {})
+
+
+def test_an_account_whose_payouts_are_blocked_lends_nothing():
+    lab = with_settled_cash({"L": (CASH_ACCOUNT, 0), "X": (HOUSE, 0)})
+    lab.give("L", 200)
+    lab.do(CommandKind.SET_KYC_STATES, (("L", KycState.AML_REVIEW),))
+    assert "payouts of L are blocked" in lab.apply(Lend("L", "X", "ACME", 1))
+
+
 def test_the_ledgers_fails_restrict_an_account_until_it_has_borrowed(monkeypatch):
     monkeypatch.setattr(fail_statements, "ROWS_TOGETHER", 1)
     accounts = {
@@ -122,9 +175,7 @@ def test_the_ledgers_fails_restrict_an_account_until_it_has_borrowed(monkeypatch
     lab.give("L", 100)
 
     def restricted():
-        rows = fail_statements.rows_of(fails.open_fails(lab.house.state))
-        for command in fail_statements.statements(len(lab.log), rows):
-            lab.do(*command)
+        state_fails(lab)
         answers = {name: lab.order(name, "ACME", SELL, 1, 12_0000)[0] for name in "XY"}
         return [name for name, each in answers.items() if each.kind == EventKind.ORDER_REJECTED]
 
