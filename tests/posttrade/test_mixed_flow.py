@@ -41,7 +41,10 @@ def history(request):
     random, source = Random(request.param), CountedLists(request.param, 0, 0.2)
     machine, entries, count = ExchangeStateMachine(), [], 0
     start = [*source.start, (Kind.SET_ROUTING, False, 5_000, VENUES)]
-    for number in range(3_000):
+    missing = {EventKind[name] for name in MUST_HAPPEN}
+    for number in range(20_000):
+        if number >= 3_000 and not missing:
+            break
         if number < len(start):
             command = start[number]
         elif number % 500 == 250:
@@ -55,8 +58,8 @@ def history(request):
         while command is not None:
             entries.append(machine.apply(in_a_log(command), source.time_of(number), count + 1))
             count, command = count + len(entries[-1]), machine.continuation()
-    kinds = Counter(EventKind(event[0]).name for events in entries for event in events)
-    assert [name for name in MUST_HAPPEN if not kinds[name]] == []
+            missing -= {event[0] for event in entries[-1]}
+    assert not missing
     return batches_of(entries, 3 * DAY_NS), machine
 
 
