@@ -216,7 +216,7 @@ class Ledger:
     def books(self, *kinds: int, shares: str = "") -> list[Book]:
         """The books of these kinds that are not empty, in the order of their keys. `shares` selects
         those that count the shares of one instrument."""
-        if self._unposted:
+        if self._unposted and {_DUE, _HELD, _FEES}.intersection(kinds):  # the books of a trade
             self._post_trades()
         among = self._share_books[shares].values() if shares else self._books.values()
         found = (book for book in among if book.balances and book.key.kind in kinds)
