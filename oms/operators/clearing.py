@@ -129,6 +129,12 @@ def is_correction_of(waiting: Command, balances: Iterable[tuple[str, str]]) -> b
     return (note.account, note.asset) in balances
 
 
+def corrects_shares_of(waiting: Command, *symbols: str) -> bool:
+    """Whether a proposal closes a break in one of these instruments."""
+    is_note = waiting[0] == CommandKind.NOTE_CLEARING
+    return is_note and NoteClearing(*waiting).asset in filter(None, symbols)
+
+
 def _overtakes_corrections(done: Command, waiting: Command) -> bool:
     """The reference of a statement is the start of those of its source's corrections."""
     note = NoteClearing(*done)

@@ -11,6 +11,7 @@ from oms.commands import Command, CommandKind, ExecutedSide
 from oms.events import OrderExecuted
 from oms.handlers import bust_commands, corporate_actions, rights_commands
 from oms.handlers.account_commands import RefusedError
+from oms.operators.clearing import corrects_shares_of
 from oms.operators.declaration import UNITS_OF_A_LOOK, OperatorCommand, Sender
 from oms.operators.indices import counts_shares_of
 from oms.operators.settings import price_text
@@ -112,8 +113,11 @@ def _check_bust(state: ExchangeState, command: Command) -> None:
 
 
 def _outdates_shares(done: Command, waiting: Command) -> bool:
-    """A split changes the shares of its instrument, and a merger those of the buyer."""
+    """A split changes the shares of its instrument, and a merger those of the buyer. The
+    correction of a break is outdated by each action that moves shares."""
     terms, _ = corporate_actions.terms_in(done)
+    if corrects_shares_of(waiting, terms.symbol, terms.into):
+        return terms.action != ActionKind.DIVIDEND
     if terms.action == ActionKind.MERGER:
         return counts_shares_of(waiting, terms.into)
     return terms.action == ActionKind.SPLIT and counts_shares_of(waiting, terms.symbol)

@@ -213,3 +213,22 @@ def test_a_booking_drops_the_waiting_correction_of_its_balance(asset, booking, i
         bool(refusal(act(market, "bob", Kind.APPROVE_CHANGE, correction.number, True)))
         == is_dropped
     )
+
+
+@pytest.mark.parametrize(
+    ("asset", "terms", "is_dropped"),
+    [
+        ("ACME", (ActionKind.SPLIT, "", 1, 10, 0), True),
+        ("ACME", (ActionKind.EXPIRY, "", 0, 1, 10**9), True),
+        ("ACME", (ActionKind.DIVIDEND, "", 0, 1, 10**6), False),
+        ("", (ActionKind.SPLIT, "", 1, 10, 0), False),
+    ],
+)
+def test_a_corporate_action_drops_the_waiting_corrections_of_its_shares(asset, terms, is_dropped):
+    market = failing()
+    market.do(Kind.END_DAY)
+    market.do(Kind.SET_APPROVALS, 2)
+    (correction,) = act(market, "ann", Kind.NOTE_CLEARING, "bank", ("",), "A", asset, 7, "R7")
+    (action,) = act(market, "ann", Kind.APPLY_CORPORATE_ACTION, "ACME", *terms, True)
+    assert not refusal(act(market, "bob", Kind.APPROVE_CHANGE, action.number, True))
+    assert (correction.number not in market.state.proposals.waiting) == is_dropped
