@@ -30,6 +30,7 @@ from exchange.config.file import Config
 from exchange.config.keys import ConfigError
 from exchange.custodian_file import read_account_names, read_asset_names, read_statement
 from exchange.output import Table, counted, listed, report, say, wants_json, warn
+from oms.accounts.entitlements import ActionKind, ActionTerms
 from oms.commands import CommandKind, NoteClearing
 from oms.events import Event, EventKind
 from oms.price import format_exactly
@@ -197,9 +198,11 @@ def reconcile(
             )
         books.breaks = Breaks()
     ours = books.holdings(statement.date, names)
+    closable = None
     if only_listed:
         in_file = {account for account, _ in statement.balances}
         ours = {key: holding for key, holding in ours.items() if key[0] in in_file}
+        closable = in_file & {each.account for each in books.breaks.open() if each.source == source}
     matched, differences, booked_later = compare(statement, ours)
     _explain_unknown_names(statement, books, names.values() if names else books.accounts)
     covers = statement.has_cash, statement.has_shares
@@ -208,10 +211,11 @@ def reconcile(
         source, statement.date, *covers, matched, owner or operator_name(config), file_name
     )
     if not dry_run:
-        _record(config, compared, differences)
-    outcome = books.breaks.take_statement(compared, differences)
+        _record(config, compared, differences, closable)
+    outcome = books.breaks.take_statement(compared, differences, closable)
     still_open = [books.describe(each) for each in books.breaks.open() if each.source == source]
     counts = {name: len(rows) for name, rows in outcome._asdict().items()}
+    counts["remaining"] = len(still_open) - counts["opened"]  # also those that were not compared
     facts = {"source": source, "date": date_text(statement.date), "is_recorded": not dry_run}
     facts |= {"matched": matched, "booked_later": len(booked_later), **counts, "breaks": still_open}
     later = f" ({len(booked_later):,} by a booking after that date)" if booked_later else ""
@@ -220,11 +224,13 @@ def reconcile(
         f"{counted(counts['opened'], 'new break')}, {counts['remaining']:,} still open, "
         f"{counts['closed']:,} closed{'; nothing was recorded' * dry_run}"
     )
-    report(
-        facts, summary, *([_table(still_open[:TABLE_ROWS], len(still_open))] if still_open else [])
-    )
-    if still_open:
-        raise Failed(f"{counted(len(still_open), 'break', 'is', 'are')} open with {source}")
+    if not still_open:
+        report(facts, summary)
+        return
+    title = "breaks that would be open" if dry_run else "open breaks"
+    report(facts, summary, _table(still_open[:TABLE_ROWS], len(still_open), title))
+    verbs = ("would be", "would be") if dry_run else ("is", "are")
+    raise Failed(f"{counted(len(still_open), 'break', *verbs)} open with {source}")
 
 
 def _explain_unknown_names(statement: Statement, books: _Books, accounts: Iterable[str]) -> None:
@@ -235,14 +241,16 @@ def _explain_unknown_names(statement: Statement, books: _Books, accounts: Iterab
         warn(f"there is no instrument {listed(unknown)}: --assets translates the file's names")
 
 
-def _record(config: Config, compared: Compared, differences: Sequence[Difference]) -> None:
+def _record(
+    config: Config, compared: Compared, differences: Sequence[Difference], closable: set[str] | None
+) -> None:
     """The statement counts only when the log has its last part."""
     if len(differences) > MOST_DIFFERENCES:
         raise Failed(
             f"the file differs in {len(differences):,} balances, and at most {MOST_DIFFERENCES:,} "
             "are recorded: nothing was changed. Check its date and its names with --dry-run"
         )
-    texts = statement_texts(compared, differences)
+    texts = statement_texts(compared, differences, None if closable is None else sorted(closable))
     subject = f"reconcile {compared.source[:100]} {date_text(compared.date)}"
     subject += f": {counted(len(differences), 'difference')}"
     commands = [_note(subject, text, "", "", 0, _tag_of(compared.source)) for text in texts]
@@ -296,7 +304,7 @@ def breaks(config: Config, closed: bool, wants_all: bool, as_csv: bool, **names:
         tables.write_csv(sys.stdout.buffer, columns, map(_in_a_file, rows))
         sys.stdout.buffer.flush()
         return
-    table = _table(rows, head["total"], is_closed=closed)
+    table = _table(rows, head["total"], "closed breaks" if closed else "open breaks")
     report(head | {"breaks": rows}, Table("latest statements", head["sources"]), table)
 
 
@@ -353,6 +361,7 @@ def correct(
             f"{to} is no account that {found.source} keeps as {account}: name one with --to, and "
             "the list of its names with --accounts"
         )
+    _check_same_shares(found, books.ledger)
     _check_still_open(found, books.holdings(found.seen_on, names))
     # Two operators who correct the same break at once book it once.
     booking = to, found.asset, amount, _tag_of(found.source) + digest_of(found[:5], found.since)
@@ -366,6 +375,21 @@ def correct(
     report(
         facts | {"booked_to": to, "amount": amount}, f"booked {what} to {to}: the break is closed"
     )
+
+
+def _check_same_shares(found: Break, ledger: LedgerReader) -> None:
+    """A statement of the very date of a corporate action may count the old or the new shares."""
+    if found.asset == CASH:
+        return
+    if actions := list(ledger.ask("custody_actions", symbol=found.asset, date=found.seen_on)):
+        date, terms = date_text(actions[-1][0]), ActionTerms(*actions[-1][1:])
+        kind = ActionKind(terms.action)
+        name = "rights issue" if kind == ActionKind.RIGHTS else kind.name.lower().replace("_", "-")
+        raise Failed(
+            f"the statement of {date_text(found.seen_on)} may count the shares before the {name} "
+            f"of {terms.symbol} on {date} (holders got {terms.describe()}), so nothing was booked: "
+            f"reconcile a statement of a date after {date}, and correct the breaks that it shows"
+        )
 
 
 def _check_still_open(found: Break, ours: Mapping[Key, Holding]) -> None:
@@ -389,7 +413,7 @@ def _amount_text(asset: str, amount: int) -> str:
     return format_exactly(amount) if asset == CASH else f"{amount:,}"
 
 
-def _table(rows: Sequence[Mapping[str, Any]], total: int, is_closed: bool = False) -> Table:
+def _table(rows: Sequence[Mapping[str, Any]], total: int, title: str = "open breaks") -> Table:
     if total > len(rows) and not wants_json():
         say(
             f"these are {len(rows)} of {total:,} breaks; `exchange clearing breaks --all` lists all"
@@ -399,8 +423,9 @@ def _table(rows: Sequence[Mapping[str, Any]], total: int, is_closed: bool = Fals
         | {name: _amount_text(row["asset"], row[name]) for name in _SHOWN[3:6]}
         for row in rows
     )
+    is_closed = any(row["closed_on"] for row in rows)
     columns = (*_SHOWN, "owner", "note", *(("closed_on", "closed_by") if is_closed else ()))
-    return Table("closed breaks" if is_closed else "open breaks", cells, columns)
+    return Table(title, cells, columns)
 
 
 def _in_a_file(row: Mapping[str, Any]) -> list[Any]:

@@ -7,7 +7,7 @@ transfer or another statement closes a break.
 from __future__ import annotations
 
 from collections import defaultdict
-from collections.abc import Callable, Iterable, Sequence
+from collections.abc import Callable, Container, Iterable, Sequence
 from functools import cache
 from typing import Any, NamedTuple
 
@@ -81,9 +81,14 @@ class Breaks:
         found = (each for of_key in self._closed.values() for each in of_key)
         return sorted(found, key=lambda each: (-each.closed_on, each[:3]))
 
-    def take_statement(self, statement: Compared, differences: Sequence[Difference]) -> Outcome:
+    def take_statement(
+        self,
+        statement: Compared,
+        differences: Sequence[Difference],
+        listed: Container[str] | None = None,
+    ) -> Outcome:
         """The same statement again changes nothing, and neither does one that is older than the
-        latest of its source."""
+        latest of its source. With `listed`, it closes only breaks of these accounts."""
         source, date, outcome = statement.source, statement.date, Outcome([], [], [])
         if source in self.latest and date < self.latest[source].date:
             return outcome
@@ -102,7 +107,9 @@ class Breaks:
                 new = Break(source, *key, ours, theirs, cause, date, statement.owner, seen_on=date)
                 outcome.opened.append(self._put(new))
         for each in absent.values():
-            outcome.closed.append(self._put(each._replace(closed_on=date, closed_by="statement")))
+            if listed is None or each.account in listed:
+                closed = each._replace(closed_on=date, closed_by="statement")
+                outcome.closed.append(self._put(closed))
         return outcome
 
     def _reopened(self, source: str, key: Key, date: int) -> Break | None:

@@ -8,7 +8,7 @@ from __future__ import annotations
 import hashlib
 import json
 from collections.abc import Iterable, Sequence
-from typing import Any, Final
+from typing import Any, Final, NamedTuple
 
 from oms.settlement_dates import is_date
 from posttrade.reconciliation.breaks import Break, Breaks, Compared
@@ -16,7 +16,12 @@ from posttrade.reconciliation.comparison import Difference
 
 VERSION: Final = 1
 PART_CHARACTERS: Final = 30_000
-"""Of differences in one text. With one more row and the head it stays below the command's limit."""
+"""Of the rows in one text. With one more row and the head it stays below the command's limit."""
+
+
+class _Part(NamedTuple):
+    differences: list[Difference]
+    listed: list[str]
 
 
 def _text(kind: str, **values: Any) -> str:
@@ -27,19 +32,26 @@ def digest_of(*values: Any) -> str:
     return hashlib.sha256(json.dumps(values).encode()).hexdigest()[:32]
 
 
-def statement_texts(statement: Compared, differences: Sequence[Difference]) -> list[str]:
-    parts: list[list[Difference]] = [[]]
+def statement_texts(
+    statement: Compared, differences: Sequence[Difference], listed: Sequence[str] | None = None
+) -> list[str]:
+    """`listed` is that of Breaks.take_statement."""
+    lists: dict[str, Sequence[Any]] = {"differences": differences}
+    if listed is not None:
+        lists["listed"] = listed
+    parts: list[dict[str, list[Any]]] = [{name: [] for name in lists}]
     size = 0
-    for each in differences:
-        if size > PART_CHARACTERS:
-            parts.append([])
-            size = 0
-        parts[-1].append(each)
-        size += len(json.dumps(each))
-    head = {"statement": statement, "digest": digest_of(statement, differences)}
+    for name, rows in lists.items():
+        for row in rows:
+            if size > PART_CHARACTERS:
+                parts.append({name: [] for name in lists})
+                size = 0
+            parts[-1][name].append(row)
+            size += len(json.dumps(row)) + 1
+    head = {"statement": statement, "digest": digest_of(statement, *lists.values())}
     return [
-        _text("statement", **head, part=number, parts=len(parts), differences=rows)
-        for number, rows in enumerate(parts, 1)
+        _text("statement", **head, part=number, parts=len(parts), **part)
+        for number, part in enumerate(parts, 1)
     ]
 
 
@@ -53,7 +65,7 @@ def breaks_of(notes: Iterable[tuple[int, str, int]]) -> Breaks:
     part, if all are there. Texts of other programs are skipped. Raises ValueError for one of a
     later release."""
     found = Breaks()
-    unfinished: dict[str, dict[int, list[Difference]]] = {}
+    unfinished: dict[str, dict[int, _Part]] = {}
     for date, text, booked in notes:
         try:
             note = json.loads(text)
@@ -72,15 +84,17 @@ def breaks_of(notes: Iterable[tuple[int, str, int]]) -> Breaks:
 
 
 def _take_part(
-    found: Breaks, unfinished: dict[str, dict[int, list[Difference]]], note: dict[str, Any]
+    found: Breaks, unfinished: dict[str, dict[int, _Part]], note: dict[str, Any]
 ) -> None:
     statement = Compared._make(_typed(note["statement"], str, int, bool, bool, int, str, str))
     rows = [Difference._make(_typed(row, str, str, int, int, str)) for row in note["differences"]]
     parts = unfinished.setdefault(note["digest"], {})
-    parts[note["part"]] = rows
+    parts[note["part"]] = _Part(rows, note.get("listed", []))
     if note["part"] == note["parts"] == len(parts) and is_date(statement.date):
         del unfinished[note["digest"]]
-        found.take_statement(statement, [row for part in sorted(parts) for row in parts[part]])
+        rows = [row for number in sorted(parts) for row in parts[number].differences]
+        listed = {account for part in parts.values() for account in part.listed}
+        found.take_statement(statement, rows, listed if "listed" in note else None)
 
 
 def _typed(values: list[Any], *types: type) -> list[Any]:

@@ -5,8 +5,9 @@ from __future__ import annotations
 import time
 from collections import Counter, defaultdict
 from collections.abc import Iterator
-from typing import Any, Final
+from typing import Any, Final, NamedTuple
 
+from oms.accounts.entitlements import ActionKind, ActionTerms
 from oms.settlement_dates import date_text
 from posttrade.clearing.ledger import Code, Kind
 from posttrade.clearing.venues import is_venue
@@ -14,6 +15,7 @@ from posttrade.ledger import reading
 from posttrade.reconciliation.breaks import Breaks, describer
 from posttrade.reconciliation.comparison import Key
 from posttrade.reconciliation.notes import breaks_of
+from posttrade.reports.entries import NEVER_SEQ
 from posttrade.reports.selection import Store
 
 _SETTLED: Final = (Kind.HELD, Kind.BORROWED)
@@ -26,9 +28,51 @@ def _today(store: Store) -> int:
     return max(store.day_of(max(time.time_ns(), store.state.time_ns)), last_run)
 
 
+class _Action(NamedTuple):
+    """A corporate action that has changed shares, and the date on which it counts."""
+
+    event_seq: int
+    date: int
+    terms: ActionTerms
+
+
+def _actions_from(store: Store, date: int) -> list[_Action]:
+    """Those of this date and of later ones, the oldest first."""
+    rows = store.rows(
+        "SELECT event_seq, day, "
+        "(SELECT max(date) FROM clearing_runs AS r WHERE r.event_seq < a.event_seq), "
+        "symbol, action, into_symbol, new_shares, old_shares, cash_per_share "
+        f"FROM corporate_actions AS a WHERE action <> {ActionKind.DIVIDEND:d} ORDER BY event_seq"
+    )
+    found = (_Action(row[0], max(row[1], row[2] or 0), ActionTerms(*row[3:])) for row in rows)
+    return [each for each in found if each.date >= date]
+
+
+def custody_actions(store: Store, symbol: str, date: int) -> Iterator[list[Any]]:
+    """The date and the fields of the ActionTerms of each action that has changed or distributed
+    the shares of an instrument, from a date on."""
+    for each in _actions_from(store, date):
+        if symbol in (each.terms.symbol, each.terms.into):
+            yield [each.date, *each.terms]
+
+
+def _late_runs(store: Store, date: int, actions: list[_Action]) -> Iterator[int]:
+    """The runs of a date, or of earlier ones, that were ordered on a later day. They end before
+    one that has moved shares of the later `actions`, because those did not exist on that date."""
+    sql = "SELECT event_seq FROM clearing_runs WHERE date <= ? AND event_seq > ? ORDER BY 1"
+    moved = "SELECT 1 FROM clearing_transfers WHERE day > ? AND event_seq = ? AND asset IN (?, ?)"
+    for (run,) in list(store.rows(sql, (date, reading.last_event_of(store.database, date)))):
+        for event_seq, _, terms in actions:
+            asked = date, run, terms.symbol, terms.into or terms.symbol
+            if event_seq < run and store.one(f"{moved} LIMIT 1", asked):
+                return
+        yield run
+
+
 def custody_holdings(store: Store, date: int) -> Iterator[list[Any]]:
-    """Rows of account, asset and the fields of a Holding, at the end of a date. The transfers of a
-    settlement run count on its settlement date, and all others on the day of their event."""
+    """Rows of account, asset and the fields of a Holding, at the end of a date. A settlement run
+    counts on its settlement date. A date ends at midnight, or with the start of a later date's run,
+    because all that follows a run builds on its deliveries."""
     database = store.database
     sums = {True: Counter[Key](), False: Counter[Key]()}
 
@@ -38,7 +82,11 @@ def custody_holdings(store: Store, date: int) -> Iterator[list[Any]]:
 
     for balance in reading.balances(database, _OF_ACCOUNTS):
         add(balance.kind, (balance.account, balance.asset), balance.amount)
-    runs = "SELECT event_seq FROM clearing_runs WHERE date"
+    actions = _actions_from(store, date + 1)
+    splits = {
+        terms.symbol: seq for seq, _, terms in reversed(actions) if terms.action == ActionKind.SPLIT
+    }
+    late_runs = ", ".join(map(str, _late_runs(store, date, actions)))
     from_day = date + 1
     if early_run := store.number("SELECT min(event_seq) FROM clearing_runs WHERE date > ?", date):
         page = reading.page_after(database, early_run - 1)
@@ -47,8 +95,8 @@ def custody_holdings(store: Store, date: int) -> Iterator[list[Any]]:
         )
     later = (
         f"FROM clearing_transfers WHERE day >= {from_day:d} "
-        f"AND event_seq NOT IN ({runs} <= {date:d}) "
-        f"AND (day > {date:d} OR event_seq IN ({runs} > {date:d}))"
+        f"AND event_seq NOT IN ({late_runs or 0}) "
+        f"AND (day > {date:d} OR event_seq >= {early_run or NEVER_SEQ:d})"
     )
     group = f"account, asset, debit_kind, credit_kind, CASE WHEN code > {Code.BOOKING:d}"
     group += " THEN event_seq ELSE 0 END"
@@ -58,7 +106,7 @@ def custody_holdings(store: Store, date: int) -> Iterator[list[Any]]:
     ):
         add(debit, (account, asset), amount)
         add(credit, (account, asset), -amount)
-        if booking:
+        if 0 < booking < splits.get(asset, NEVER_SEQ):  # later ones count other shares
             bookings[account, asset][booking] += amount * (
                 (credit in _SETTLED) - (debit in _SETTLED)
             )

@@ -77,7 +77,7 @@ QUESTIONS.update(
     (name, partial(_of_module, module, name))
     for module, names in (
         ("reports.risk", ("risk", "risk_backtest")),
-        ("reports.custody", ("custody_holdings", "custody_state", "breaks")),
+        ("reports.custody", ("custody_holdings", "custody_actions", "custody_state", "breaks")),
         ("exports.records", ("order_records", "identifiers")),
         ("exports.quality", ("execution_quality",)),
     )

@@ -15,6 +15,7 @@ from exchange.commands.nodes import proposals_in
 from exchange.commands.options import ExitWith
 from exchange.config import file as configuration
 from exchange.store_location import store_location
+from oms.accounts.entitlements import ActionKind
 from oms.commands import CommandKind
 from oms.settlement_dates import Calendar
 from posttrade.reconciliation import notes
@@ -130,7 +131,7 @@ class Desk:
         write_ledger(self.location, self.lab)
         line = ["clearing", *map(str, words), "--config", str(self.config)]
         done = CliRunner().invoke(cli, line, standalone_mode=False)
-        self.has_failed = done.exception is not None
+        self.has_failed, self.problem = done.exception is not None, str(done.exception)
         if self.has_failed and not (done.stdout and isinstance(done.exception, ExitWith)):
             raise done.exception
         return done.stdout
@@ -266,3 +267,67 @@ def test_a_statement_drops_the_waiting_corrections_of_its_source(desk):
     assert "ours 5,000.00, theirs 4,900.00 on 2040-01-02" in proposal.command[1]
     assert desk.reconcile(MONDAY, "A,CASH,5000")["closed"] == 1
     assert not waiting
+
+
+@pytest.mark.parametrize("day", [MONDAY, TUESDAY])
+@pytest.mark.parametrize(
+    ("terms", "named", "symbol"),
+    [
+        ((ActionKind.SPLIT, 1, 10), "split of ACME .* 1 for 10 ACME", "ACME"),
+        ((ActionKind.MERGER, 1, 10, "BOLT"), "merger of ACME .* 1 BOLT for 10 ACME", "BOLT"),
+    ],
+)
+def test_a_correction_needs_a_statement_from_after_a_corporate_action(
+    desk, day, terms, named, symbol
+):
+    desk.lab.list("BOLT", money(100))
+    desk.reconcile(MONDAY, "H,ACME,110")
+    if day != MONDAY:
+        desk.at(day)
+    assert desk.lab.action(*terms)
+    for _ in range(2):
+        with pytest.raises(ExitWith, match=f"{named}.*nothing was booked"):
+            desk.run("correct", "H", "ACME", "--note", "a delivery")
+        desk.reconcile(MONDAY, "H,ACME,110")
+    desk.at(WEDNESDAY)
+    desk.lab.do(CommandKind.ADJUST_CASH, "A", 1)
+    desk.reconcile(WEDNESDAY, f"H,{symbol},11")
+    assert desk.run("correct", "H", symbol, "--note", "a delivery").startswith(f"booked 1 {symbol}")
+    assert desk.breaks() == []
+
+
+def test_new_shares_do_not_explain_a_difference_in_old_ones(desk):
+    desk.at(TUESDAY)
+    assert desk.lab.action(ActionKind.SPLIT, 1, 10)
+    desk.lab.give("H", 10)
+    assert desk.reconcile(MONDAY, "H,ACME,110")["opened"] == 1
+
+
+def test_a_split_after_an_early_run_counts_on_the_date_of_that_run(desk):
+    desk.lab.settle(TUESDAY)
+    assert desk.lab.action(ActionKind.SPLIT, 3, 2)
+    assert desk.reconcile(MONDAY, *BEFORE)["breaks"] == []
+    assert desk.reconcile(TUESDAY, "A,ACME,150")["breaks"] == []
+
+
+def test_a_late_run_does_not_deliver_new_shares_before_their_split(desk):
+    desk.at(WEDNESDAY)
+    assert desk.lab.action(ActionKind.SPLIT, 3, 2)
+    desk.lab.settle(TUESDAY)
+    assert desk.reconcile(TUESDAY, *BEFORE)["breaks"] == []
+    assert desk.reconcile(WEDNESDAY, "A,ACME,150")["breaks"] == []
+
+
+def test_the_breaks_of_accounts_that_are_not_listed_stay_open(desk, monkeypatch):
+    monkeypatch.setattr(notes, "PART_CHARACTERS", 1)
+    desk.reconcile(MONDAY, "A,CASH,4900", "A,ACME,1", "H,ACME,90")
+    for shares, counts in ((1, (1, 2)), (0, (1, 1)), (0, (0, 1))):
+        found = desk.reconcile(MONDAY, "A,CASH,5000", f"A,ACME,{shares}", more=["--only-listed"])
+        assert (found["closed"], found["remaining"]) == counts
+        assert len(desk.breaks()) == found["remaining"]
+    assert desk.breaks() == [("H", "ACME", -10, "amount")]
+
+
+def test_a_dry_run_calls_no_break_open(desk):
+    desk.reconcile(MONDAY, "H,ACME,90", more=["--dry-run"])
+    assert desk.problem == "1 break would be open with custodian"
