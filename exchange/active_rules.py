@@ -48,21 +48,21 @@ class RulesCheck:
         self._config, self._tls = config, client_tls(config, process.name)
         self._cluster_id = configured_exchange(config)
         self._resolver = Resolver()
+        self._questions: list[asyncio.Task[int | None]] = []
+        """They run to their end, because a node warns about a TLS handshake that is broken off."""
         self._has_passed = False
 
-    async def ask(self, timeout_s: float = _ANSWER_S) -> None:
+    async def ask(self, *, is_patient: bool = False) -> None:
         """Ask the nodes once. Raises OldProgram; without a leader it does nothing."""
         nodes = node_addresses(self._config).items()  # the process may have learned of new ones
-        tasks = [asyncio.create_task(self._rules_at(*node, timeout_s)) for node in nodes]
-        try:
-            for answer in asyncio.as_completed(tasks):
+        self._questions = [asyncio.create_task(self._rules_at(*node)) for node in nodes]
+        timeout_s = None if is_patient else _ANSWER_S
+        with suppress(TimeoutError):
+            for answer in asyncio.as_completed(self._questions, timeout=timeout_s):
                 if (rules := await answer) is not None:
                     require_known(rules)
                     self._has_passed = True
                     return
-        finally:
-            for task in tasks:
-                task.cancel()
 
     async def until_answered(self) -> None:
         """Ask until a leader has answered, since a process may start before the nodes. Raises
@@ -71,12 +71,12 @@ class RulesCheck:
         while not self._has_passed:
             await asyncio.sleep(pause_s)
             pause_s = min(2 * pause_s, _LONGEST_POLL_S)
-            await self.ask(_LATE_ANSWER_S)
+            await self.ask(is_patient=True)
 
-    async def _rules_at(self, node: int, address: Address, timeout_s: float) -> int | None:
+    async def _rules_at(self, node: int, address: Address) -> int | None:
         """None unless the node leads this exchange; 0 if its release does not report its rules."""
         with suppress(OSError, ValueError):
-            async with asyncio.timeout(timeout_s):
+            async with asyncio.timeout(_LATE_ANSWER_S):
                 status = await self._status(node, address)
             if status.get("ready") and self._cluster_id in ("", status.get("cluster_id")):
                 return int(status.get("active_rules", 0))

@@ -37,6 +37,7 @@ def leader(config, monkeypatch) -> dict[str, Any]:
 
     monkeypatch.setattr(admin, "status", status)
     monkeypatch.setattr(active_rules, "_POLL_S", 0)
+    monkeypatch.setattr(active_rules, "_ANSWER_S", 600)
     monkeypatch.setattr(wiring, "_STOP", ())
     monkeypatch.setattr(wiring, "_REOPEN", ())
     return found
