@@ -566,7 +566,7 @@ async def test_a_backup_is_restored(venue: Venue) -> None:
     def restart_all(is_maintenance: bool) -> None:
         venue.upgrade(f"maintenance={str(is_maintenance).lower()}")
         line = f"kubectl -n {NAMESPACE} delete pod -l app.kubernetes.io/component!=operator"
-        venue.plane.output(*line.split())
+        venue.plane.output(*line.split(), "--wait=false")  # its wait can hang when a name returns
         venue.wait_until_whole()
 
     venue.command("node-1", "status")
