@@ -14,7 +14,7 @@ from exchange.commands.options import Failed, cli, config_verb, confirm, reraise
 from exchange.config.file import Config
 from exchange.config.keys import ConfigError
 from exchange.config.process_table import POST_TRADE
-from exchange.output import Table, counted, report, say, time_text, warning_if_slow
+from exchange.output import Table, counted, report, say, time_text, warn, warning_if_slow
 
 if TYPE_CHECKING:
     from posttrade.store.database import Location
@@ -138,8 +138,11 @@ def prune(config: Config, before: datetime, yes: bool) -> None:
     """Remove the orders and trades of old days.
 
     Open orders, busts, bookings, balances and positions stay, and so does the store's last day.
+    The removal stops at the first day with a trade that has not settled.
     """
     from posttrade.consumer import Unavailable
+    from posttrade.reports.selection import Store
+    from posttrade.reports.unsettled import first_unsettled
     from posttrade.store.connect import connect, read_store
     from posttrade.store.upkeep import remove_days
 
@@ -148,7 +151,10 @@ def prune(config: Config, before: datetime, yes: bool) -> None:
         with read_store(location) as database:
             query = "SELECT day FROM days JOIN store ON days.event_seq >= first_event_seq"
             days = sorted(day for (day,) in database.rows(query))
-        steps = [(day, later) for day, later in pairwise(days) if day < first_kept]
+            limit, cause = first_unsettled(Store(database), first_kept) or (first_kept, "")
+        if kept := [_date_text(day) for day in days[:-1] if limit <= day < first_kept]:
+            warn(f"the days from {kept[0]} on stay, because {cause}")
+        steps = [(day, later) for day, later in pairwise(days) if day < limit]
         removed = [_date_text(day) for day, _ in steps]
         what = f"the orders and trades of {counted(len(steps), 'day')}"
         if steps:
@@ -160,4 +166,4 @@ def prune(config: Config, before: datetime, yes: bool) -> None:
                 database.begin()
                 remove_days(database, later)
                 database.commit()
-    report({"removed_days": removed}, f"removed {what}")
+    report({"removed_days": removed, "kept_days": kept}, f"removed {what}")

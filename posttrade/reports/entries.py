@@ -11,8 +11,10 @@ from typing import Final, NamedTuple
 
 from matching.types import BUY
 from oms.events import BookingReason, EventKind
+from posttrade.clearing.ledger import Code
 from posttrade.clearing.state import Day
 from posttrade.ledger import reading
+from posttrade.ledger.schema import TRANSFERS
 from posttrade.reports.selection import NEVER_NS, Store, Where
 
 TRADE: Final = "trade"
@@ -84,14 +86,15 @@ class Entries:
         closes: dict[int, int] = dict(store.rows("SELECT number, event_seq FROM closes"))
         self._ends = [closes.get(day.number, 0) if day.day else 0 for day in self._ended]
         """The event that has ended each trading day; 0 if it is older than the store."""
+        self._last_removed_day = store.last_removed_day()
         self._first_trade = cache(self._read_first_trade)
 
     def seqs_of(self, first_day: int, last_day: int) -> range:
-        """The event numbers of these days of the calendar."""
+        """The event numbers of these days of the calendar, without the removed days."""
         starts = [*self._starts, NEVER_SEQ]
-        first = starts[bisect_left(self._dates, first_day)]
+        first = starts[bisect_left(self._dates, max(first_day, self._last_removed_day + 1))]
         stop = starts[bisect_right(self._dates, last_day)]
-        return range(max(first, self._store.state.first_event_seq), stop)
+        return range(first, stop)
 
     def days_of(self, seqs: range) -> list[int]:
         """The days of the calendar that have these events."""
@@ -155,4 +158,20 @@ class Entries:
             )
             sql += " AND event_seq > ? AND event_seq < ? ORDER BY event_seq LIMIT 1"
             seq, date = self._store.one(sql, (self._ends[day - 1], seq)) or (seq, date)
+        if (
+            self._last_removed_day
+            and day
+            and self._ends[day - 1] < self._store.state.first_event_seq
+        ):
+            return min((seq, date), self._first_in_ledger(self._ends[day - 1]))
         return seq, date
+
+    def _first_in_ledger(self, after: int) -> tuple[int, int]:
+        """The event and the day of the next trade. The ledger keeps those of removed days."""
+        store = self._store
+        pages = "SELECT page, day FROM clearing_pages WHERE page >= ? ORDER BY page"
+        sql = f"SELECT min(event_seq) FROM {TRANSFERS.name} WHERE page = ? AND event_seq > ?"
+        for page, day in list(store.rows(pages, (reading.page_after(store.database, after),))):
+            if seq := store.number(f"{sql} AND code = {Code.TRADE:d}", page, after):
+                return seq, day
+        return NEVER_SEQ, 0

@@ -11,13 +11,13 @@ import re
 import time
 from collections import Counter
 from collections.abc import Iterable, Iterator
-from datetime import date
+from datetime import date, timedelta
 from typing import Any, Final, NamedTuple, TypeAlias
 
 from matching.types import BUY
 from oms.accounts.statement import trade_note
 from oms.events import BookingReason
-from oms.settlement_dates import as_number, date_text
+from oms.settlement_dates import as_date, as_number, date_text
 from posttrade.clearing.ledger import CASH, Balance, Code, Kind, Transfer
 from posttrade.ledger import reading
 from posttrade.ledger.schema import CODE_NAMES
@@ -101,7 +101,9 @@ class PeriodStatement:
                 "counts cash and positions"
             )
         self._origin = origin
-        since = store.day_of(origin.time_ns)
+        since, removed = store.day_of(origin.time_ns), store.last_removed_day()
+        if is_pruned := since <= removed:
+            since = as_number(as_date(removed) + timedelta(1))
         if period.last_day < since:
             raise ValueError(f"the statements of {account} start on {date_text(since)}")
         if period.first_day > store.day_of(max(time.time_ns(), store.state.time_ns)):
@@ -115,7 +117,15 @@ class PeriodStatement:
         reached = store.day_of(min(store.state.time_ns, ledger.time_ns))
         is_settling = ledger.is_settling and ledger.event_seq in seqs
         self._is_final = reached > period.last_day and not is_settling
-        self._is_cut = is_stated and period.first_day <= since
+        self._late_start = ""
+        if is_pruned and period.first_day < since:
+            self._late_start = (
+                f"This statement starts on {date_text(since)}: the earlier days were removed."
+            )
+        elif is_stated and not is_pruned and period.first_day <= since:
+            self._late_start = (
+                f"The records of this account start with its balances of {date_text(since)}."
+            )
         self._confirmations = Confirmations(store, self._entries, account, self._at)
         self._opening, self._closing = self._moment(start - 1), self._moment(self._at)
 
@@ -129,9 +139,8 @@ class PeriodStatement:
         remarks = []
         if not self._is_final:
             remarks.append("This statement is provisional: the records end within its period.")
-        if self._is_cut:
-            since = date_text(self._store.day_of(self._origin.time_ns))
-            remarks.append(f"The records of this account start with its balances of {since}.")
+        if self._late_start:
+            remarks.append(self._late_start)
         for name, moment in (("opening", self._opening), ("closing", self._closing)):
             in_ledger = moment.of((*_SETTLED, *_UNSETTLED))
             assets = sorted(in_ledger.keys() | moment.totals.keys())

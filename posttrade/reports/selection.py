@@ -93,6 +93,11 @@ class Store:
         sql = "SELECT day FROM days WHERE day BETWEEN ? AND ? ORDER BY day"
         return [day for (day,) in self.rows(sql, (self.day_of(from_ns), self.day_of(to_ns - 1)))]
 
+    def last_removed_day(self) -> int:
+        """The last day that `exchange store prune` has removed, or 0."""
+        sql = "SELECT max(day) FROM days WHERE event_seq < ?"
+        return self.number(sql, self.state.first_event_seq)
+
     @property
     def has_routes(self) -> bool:
         """False until the post-trade process has brought the store of an earlier release up to

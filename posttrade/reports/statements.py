@@ -57,15 +57,17 @@ class Account:
 
     def origin(self) -> Place | None:
         """The event from which on the store explains the balances: the account's first booking, or
-        else the first balances that it has. None if it has neither."""
-        # Bookings and balances stay when the trades of their days are removed.
+        else the first balances that it has. None if it has neither. After the removal of old days
+        these are their last balances, because the trades that follow them are kept."""
+        sql = "SELECT event_seq, time_ns FROM balances WHERE account = ? AND event_seq < ?"
         asked = self._name, self._store.state.first_event_seq
-        own = "WHERE account = ? AND event_seq >= ?"
-        sql = f"SELECT event_seq, time_ns, reason FROM bookings {own} ORDER BY day, event_seq"
-        first = self._store.one(f"{sql} LIMIT 1", asked)
+        if last := self._store.one(f"{sql} ORDER BY event_seq DESC LIMIT 1", asked):
+            return Place(*last)
+        sql = "SELECT event_seq, time_ns, reason FROM bookings WHERE account = ?"
+        first = self._store.one(f"{sql} ORDER BY day, event_seq LIMIT 1", [self._name])
         if first is None or first[2] != BookingReason.OPENING_CASH:
-            sql = f"SELECT event_seq, time_ns FROM balances {own} ORDER BY event_seq"
-            first = self._store.one(f"{sql} LIMIT 1", asked)
+            sql = "SELECT event_seq, time_ns FROM balances WHERE account = ?"
+            first = self._store.one(f"{sql} ORDER BY event_seq LIMIT 1", [self._name])
         return None if first is None else Place(*first[:2])
 
     def stated(self) -> list[Stated]:

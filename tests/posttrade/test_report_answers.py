@@ -355,7 +355,7 @@ async def test_the_pages_of_a_statement_continue_where_the_journal_starts(log, l
     assert found == events
 
 
-async def test_a_statement_starts_at_the_first_close_after_the_removed_days(unstored):
+async def test_a_statement_keeps_the_trading_day_that_closes_on_the_first_kept_day(unstored):
     log = unstored.store()
     (lines, _), *_ = await statements(log, uses_store=False)
     with closing(connect(log.location, writes=True)) as database:
@@ -365,8 +365,8 @@ async def test_a_statement_starts_at_the_first_close_after_the_removed_days(unst
     asked = {"account": "ACC1", "from_ns": 0, "to_ns": NEVER_NS, "before_seq": NEVER_NS}
     _, page = log.answer("statement_page", **asked, limit=99)
     found = [Line(*line) for event in page["lines"][::-1] for line in event]
-    assert found == [line for line in lines if line.time_ns > ns("2030-01-03")]
-    assert ns("2030-01-02 20:00") < page["since_ns"] < ns("2030-01-03")
+    assert (found[0].reason, found[0].cash) == ("opening_balance", lines[0].cash)
+    assert (found[1:], page["since_ns"]) == (lines[1:], found[0].time_ns)
 
 
 # --- portfolio history ---
