@@ -4,15 +4,23 @@ from __future__ import annotations
 
 import re
 from collections import Counter
-from collections.abc import Collection, Iterable, Iterator, Mapping, Sequence
+from collections.abc import Callable, Collection, Iterable, Iterator, Mapping, Sequence
 from dataclasses import astuple, dataclass, fields
 from datetime import date
 from decimal import Decimal
 from pathlib import Path
 from typing import Annotated, Any, Final
 
-from exchange.config.csv_dates import readings_of
-from exchange.config.csv_file import BALANCE, Member, Warn, read_csv_members
+from exchange.config.csv_dates import IN_A_TEXT, readings_of
+from exchange.config.csv_file import (
+    BALANCE,
+    COLUMN_OPTION,
+    Member,
+    Sheet,
+    Warn,
+    read_csv_members,
+    read_sheet,
+)
 from exchange.config.csv_numbers import CURRENCY_CODES
 from exchange.config.file import read_table
 from exchange.config.keys import LABEL, ConfigError, Kind, matching, several
@@ -28,7 +36,7 @@ _UNIT: Final = 10_000
 _HIGHEST: Final = 10**18
 _SIGNS: Final = {
     **dict.fromkeys(("c", "cr", "crdt", "credit", "l", "long", "+"), 1),
-    **dict.fromkeys(("d", "dr", "dbit", "debit", "s", "short", "-"), -1),
+    **dict.fromkeys(("d", "dr", "db", "dbit", "debit", "s", "shor", "short", "-"), -1),
 }
 _SIGN: Final = Kind(
     matching(f"(?i){'|'.join(map(re.escape, _SIGNS))}", lambda text: _SIGNS[text.casefold()]),
@@ -36,7 +44,13 @@ _SIGN: Final = Kind(
     "CR",
 )
 _CASH: Final = re.compile(r"(?:([A-Z]{3}) )?\$?CASH(?:[ _:-]\(?([A-Z]{3})\)?)?")
-_TOTAL: Final = re.compile(r"(grand |sub-?)?totals?\b.*|sum:?", re.IGNORECASE)
+_SUM: Final = r"(?:(?:grand |sub[- ]?|account )?totals?|sum|summe|gesamt)"
+_TOTAL: Final = re.compile(rf"{_SUM}\b:?(?: for| of)?(?: account)? ?(.*?):?|(.*) {_SUM}:?")
+"""In small letters. The group that matches has the name of what is summed."""
+_DATE_IN_TITLE: Final = re.compile(
+    r"(?:\b(?:(as[ -](?:of|at))|(print|printed|generated|created|run))\b\D{0,12}?)?"
+    f"({IN_A_TEXT})"
+)
 
 
 @dataclass(frozen=True, slots=True)
@@ -56,6 +70,8 @@ class BalanceRow:
     """Cash. In a file without quantities also shares."""
     currency: Annotated[str, LABEL] = ""
     sign: Annotated[int | None, _SIGN] = None
+    side: Annotated[int | None, _SIGN] = None
+    """A file may have one column for the sign of cash, and another for that of shares."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -114,6 +130,7 @@ def read_statement(
     accounts: Iterable[str] = (),
     on_date: int = 0,
     names: Mapping[str, str] | None = None,
+    isins_on: Callable[[int], Mapping[str, str]] = lambda date: {},
     columns: Sequence[str] = (),
     warn: Warn = lambda sentence: None,
 ) -> Statement:
@@ -122,10 +139,16 @@ def read_statement(
     `symbols` are the exchange's instruments; one of them may be called CASH or USD. A name that
     differs from one of `accounts` only by case is that account. `on_date` is the date that the
     operator has named: it selects the lines of a file with several dates.
-    `names` gives the symbol for what the file calls an asset, such as an ISIN.
+    `names` gives the symbol for what the file calls an asset. It goes before `isins_on`, which
+    gives the symbol of each ISIN that the exchange knows on a date.
     """
-    members = read_csv_members(path, BalanceRow, "account", columns, warn, example=_FILE_EXAMPLE)
-    filled = {key for _, table in members for key in table}
+    sheet = read_sheet(
+        path, BalanceRow, "account", columns, warn, example=_FILE_EXAMPLE, is_report=True
+    )
+    _check_for_unread_signs(path, sheet)
+    symbols, exact = frozenset(symbols), {name: name for name in accounts}
+    known = {name.casefold(): name for name in exact}
+    filled = {key for _, table in sheet.members for key in table}
     has_assets = not filled.isdisjoint(_ASSETS)
     shares_key = next((key for key in _QUANTITIES if key in filled), "balance")
     if not has_assets and shares_key != "balance":
@@ -136,20 +159,30 @@ def read_statement(
         raise ConfigError(str(path), problem, _EXAMPLE)
     rows = {
         place: read_table(place, BalanceRow, table)
-        for place, table in _without_totals(members, has_assets, warn)
+        for place, table in _without_totals(sheet, has_assets, known, symbols, warn)
     }
+    if not rows or shares_key not in filled:
+        problem = (
+            "has no quantity and no closing balance of an account: check its lines, or "
+            "choose the column with --column balance=HEADING"
+        )
+        raise ConfigError(str(path), problem, _EXAMPLE)
     day, rows = _of_one_date(path, rows, on_date, warn)
+    if other := _other_date_in(sheet.titles, as_date(day)):
+        warn(
+            f"{path.name}: the title has the date {other}, but the balances are compared with "
+            f"those of {as_date(day)}: check the date"
+        )
+    names = {**isins_on(day), **(names or {})}
     balances: Counter[tuple[str, str]] = Counter()
     currencies: dict[str, str] = {}
     repeated = []
-    symbols, exact = frozenset(symbols), {name: name for name in accounts}
-    known = {name.casefold(): name for name in exact}
     for place, row in rows.items():
         if not row.account:
             raise ConfigError(place, "has no account: fill it in on each line", _EXAMPLE)
         if has_assets and not (row.asset or row.isin or row.cusip or row.currency):
             raise ConfigError(place, "has no asset: write a symbol, or CASH", _EXAMPLE)
-        asset, currency = _asset_of(row, symbols, names or {})
+        asset, currency = _asset_of(row, symbols, names)
         if currency and currencies.setdefault(currency, place) and len(currencies) > 1:
             first = " in ".join(next(iter(currencies.items())))
             problem = f"has cash in {currency}, after {first}. An exchange has one currency"
@@ -177,17 +210,59 @@ def read_statement(
     return Statement(day, dict(balances))
 
 
-def _without_totals(members: list[Member], has_assets: bool, warn: Warn) -> list[Member]:
-    """A line of sums has that word, and lacks the account or the asset, or has the word in place
-    of the asset. In capitals it may be a symbol there."""
+def _check_for_unread_signs(path: Path, sheet: Sheet) -> None:
+    """Without its sign, a debit would agree with a credit. The words alone do not prove a sign:
+    Short is also the holding period of a tax lot."""
+    for heading, cells in sheet.unread.items():
+        words = {cell.casefold() for cell in cells} - {""}
+        negative = sorted(word for word in words if _SIGNS.get(word) == -1)
+        has_only_signs = words <= _SIGNS.keys() and words != {"-"}
+        if negative and (has_only_signs or not words.isdisjoint(("dbit", "debit", "short"))):
+            read, skip = (COLUMN_OPTION.format(f"{key}={heading}") for key in ("sign", "skip"))
+            problem = (
+                f"the column {heading!r} has {negative[-1]!r}, which may be the sign of a balance: "
+                f"read it with {read}, or leave it out with {skip}"
+            )
+            raise ConfigError(str(path), problem, _EXAMPLE)
+
+
+def _other_date_in(titles: Sequence[str], day: date) -> str:
+    """The date that the titles give the balances, unless it may be `day`. One behind "as of" goes
+    first, and that of the printing does not count."""
+    found = [
+        (as_of, text)
+        for as_of, printed, text in _DATE_IN_TITLE.findall("\n".join(titles).casefold())
+        if not printed and readings_of(text)
+    ]
+    texts: list[str] = [text for as_of, text in found if as_of] or [text for _, text in found]
+    return texts[-1] if texts and not any(day in readings_of(text) for text in texts) else ""
+
+
+def _summed(text: str) -> str | None:
+    """The name in the label of a sum, such as "acc4" for "ACC4 Total". None for other texts."""
+    found = _TOTAL.fullmatch(text.casefold().strip("* "))
+    return (found[1] or found[2] or "").strip("- ") if found else None
+
+
+def _without_totals(
+    sheet: Sheet, has_assets: bool, accounts: Collection[str], symbols: Collection[str], warn: Warn
+) -> list[Member]:
+    """In a line that has an account and an asset, the label of a sum is only that word, perhaps
+    with a known name: "Total Return Fund" is an account. `accounts` are in small letters."""
+    of_file = (table.get("account", "") for _, table in sheet.members)
+    names = {"", *accounts, *map(str.casefold, (*symbols, *of_file))}
     kept = []
-    for place, table in members:
-        texts = (table.get(key, "") for key in ("date", "account", *_ASSETS))
-        lacks_one = "account" not in table or (has_assets and table.keys().isdisjoint(_ASSETS))
-        is_named = table.get("asset", "").casefold() in ("total", "subtotal") and not (
-            table["asset"].isupper()
-        )
-        if is_named or (lacks_one and any(map(_TOTAL.fullmatch, texts))):
+    for index, (place, table) in enumerate(sheet.members):
+        account = table.get("account", "")
+        labels = [table.get("date", ""), "" if account.casefold() in accounts else account]
+        assets = [table[key] for key in _ASSETS if key in table]
+        is_whole = account and (assets or not has_assets)
+        # One word in capitals may be a symbol.
+        labels += (each for each in assets if not (is_whole and each.isupper() and each.isalpha()))
+        summed = {_summed(label) for label in labels} - {None}
+        if not is_whole:
+            summed |= names & {_summed(cells[index]) for cells in sheet.unread.values()}
+        if summed and (not is_whole or summed & names):
             warn(f"{place}: skipped a line of sums")
         else:
             kept.append((place, table))
@@ -245,7 +320,8 @@ def _asset_of(
 ) -> tuple[str, str]:
     """The asset, and the currency of cash if the line has one."""
     given = [each for each in (row.asset, row.isin, row.cusip) if each] or [""]
-    name = next((names[each] for each in given if each in names), given[0])
+    spellings = (*given, *map(str.upper, given))
+    name = next((names[each] for each in spellings if each in names), given[0])
     for spelling in (name, name.upper()):
         if spelling in symbols:
             return spelling, ""
@@ -268,9 +344,13 @@ def _amount_of(place: str, row: BalanceRow, asset: str, shares_key: str) -> int:
     place = f"{place}.{key}"
     if number is None:
         raise ConfigError(place, "is missing: each line needs a quantity or a balance", "100")
-    if row.sign == 1 and number < 0:
+    if row.sign and row.side and row.sign != row.side:
+        problem = "has two signs that differ: leave one out with --column skip=HEADING"
+        raise ConfigError(place, problem, "100")
+    sign = row.sign or row.side
+    if sign == 1 and number < 0:
         raise ConfigError(place, f"{number} is marked as a credit or as long", "100")
-    units = (-abs(number) if row.sign == -1 else number) * (_UNIT if asset == CASH else 1)
+    units = (-abs(number) if sign == -1 else number) * (_UNIT if asset == CASH else 1)
     if units != int(units):
         problem = "has more than four decimals" if asset == CASH else f"is a fraction of {asset}"
         raise ConfigError(place, f"{number} {problem}, which no account can hold", "100")

@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import asyncio
 import sys
+from collections import Counter
 from collections.abc import Callable, Iterable, Mapping, Sequence
 from datetime import datetime
 from functools import partial
@@ -35,6 +36,7 @@ from oms.commands import CommandKind, NoteClearing
 from oms.events import Event, EventKind
 from oms.price import format_exactly
 from oms.settlement_dates import Calendar, as_number, date_text
+from oms.state.identifiers import Identifiers
 from posttrade import tables
 from posttrade.clearing.ledger import CASH
 from posttrade.reconciliation.breaks import Break, Breaks, Compared, describer
@@ -109,6 +111,13 @@ class _Books:
     def their_names(self, file: Path | None) -> dict[str, str] | None:
         with reraised(ConfigError, _WrongFile):
             return read_account_names(file, self.accounts, warn) if file else None
+
+    def isins_on(self, date: int) -> dict[str, str]:
+        """The symbol of each ISIN of the reference data. One that instruments share names none."""
+        known = Identifiers(self.ledger.ask("identifiers"))
+        isins = {each: known.value("instrument", each, "isin", date) for each in self.symbols}
+        counts = Counter(isins.values())
+        return {isin: symbol for symbol, isin in isins.items() if isin and counts[isin] == 1}
 
     def holdings(self, date: int, names: Mapping[str, str] | None) -> dict[Key, Holding]:
         """The balances at the end of a date, under the other party's `names` if it has any."""
@@ -186,6 +195,7 @@ def reconcile(
             accounts=names.values() if names else books.accounts,
             on_date=as_number(date) if date else 0,
             names=read_asset_names(assets, books.symbols, warn) if assets else None,
+            isins_on=books.isins_on,
             columns=columns,
             warn=warn,
         )

@@ -46,13 +46,20 @@ _USUAL: Final = {
         "amount holding holdings",
         "their_asset": "isin cusip sedol",
         "currency": "ccy currency_code",
-        "sign": "d/c c/d dr/cr cr/dr debit/credit credit/debit long/short",
+        "sign": "d/c c/d dr/cr cr/dr debit/credit credit/debit dc drcr cdtdbtind "
+        "debit_credit credit_debit d/c_indicator dr/cr_indicator debit/credit_indicator "
+        "credit/debit_indicator debit_credit_indicator credit_debit_indicator debit/credit_mark",
+        "side": "l/s long/short short/long long_short long/short_indicator long_short_indicator "
+        "shrtlngind position_side",
         "team": "teams team_name name group",
     }.items()
 }
 _ONLY_SHOWN: Final = ("name",)
 """Of several columns for such a key the first is read, and a misspelled one is skipped."""
-_OF_OTHERS: Final = ("round_lot_size", "round_lot", "index", "volume", "average", "account_value")
+_OF_OTHERS: Final = (
+    *("round_lot_size", "round_lot", "index", "volume", "average", "account_value"),
+    *("opening_balance", "beginning_balance", "starting_balance", "pending_balance"),
+)
 """Headings of well-known lists that resemble a key and mean something else. A round lot is a unit
 of quotation, whereas `lot_size` would forbid all other quantities."""
 _CURRENCY_AT_END: Final = re.compile(r"_?[(\[](in_)?([$€£¥]|usd|eur|gbp|chf)[)\]]$|_(in_)?usd$")
@@ -135,8 +142,8 @@ def places_of_keys(
         if place not in taken and name not in explained and (near := _near_key(name, missing)):
             read, skip = (option.format(f"{each}={header[place]}") for each in (near, SKIP))
             raise HeaderError(
-                f"there is no column {name!r}, but it resembles {near!r}: rename it, read it as "
-                f"that with {read}, or leave it out with {skip}"
+                f"has the unknown column {name!r}, which resembles {near!r}: rename it, read it "
+                f"as that with {read}, or leave it out with {skip}"
             )
     return {key: places[0] for key, places in found.items()}
 

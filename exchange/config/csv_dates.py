@@ -19,6 +19,13 @@ _ORDINAL: Final = re.compile(r"(?<=\d)(st|nd|rd|th)\b")
 _PARTS: Final = re.compile(r"(\d+|[a-z]+)[-/.,\s]*(\d+|[a-z]+)[-/.,\s]*(\d+)\.?", re.ASCII)
 _SPREADSHEET_EPOCH: Final = date(1899, 12, 30)
 _LONGEST: Final = 60
+_MONTH: Final = f"(?:{'|'.join(name[:3] for name in _MONTHS)})[a-z]{{0,6}}"
+_DAY: Final = r"\d\d?(?:st|nd|rd|th)?"
+IN_A_TEXT: Final = (
+    r"\b(?:\d{1,4}[-/.]\d\d?[-/.]\d{1,4}|\d{8}"
+    rf"|(?:{_DAY}[-. ]{{0,2}}{_MONTH}[-., ]{{0,2}}|{_MONTH}\.? {_DAY},? )\d{{2,4}})(?!\d)"
+)
+"""The pattern of what may be a date within a sentence in small letters."""
 
 
 def readings_of(cell: str) -> set[date]:

@@ -14,7 +14,7 @@ import re
 from collections.abc import Callable, Iterator, Mapping, Sequence
 from decimal import Decimal
 from enum import Enum
-from itertools import islice
+from itertools import islice, takewhile
 from pathlib import Path
 from typing import Any, Final, NamedTuple, TypeAlias
 
@@ -37,7 +37,7 @@ from exchange.config.keys import (
     matching,
     several,
 )
-from exchange.config.text_file import read_text_file
+from exchange.config.text_file import UNREADABLE, read_text_file
 
 Member: TypeAlias = tuple[str, Any]
 """The place of a line, and its table as exchange.toml would have it."""
@@ -55,6 +55,9 @@ _FENCE: Final = "```"
 _RULE: Final = re.compile(":?-{3,}:?")
 """A cell of the line below the header of such a table."""
 _SENTENCE: Final = re.compile(r"#|.*: |\S+ \S+ \S")
+_AS_TEXT: Final = re.compile(r'="([^"]*)"')
+"""The formula with which an export keeps a spreadsheet from dropping leading zeros."""
+_PAGE: Final = re.compile(r"\bpage:? ?\d+( ?(of|/) ?\d+)?|\(?\bcontinued\b\)?", re.IGNORECASE)
 _TEST_ISSUE: Final = "test_issue"
 _THOUSANDS: Final = re.compile(r"[^0-9]{0,4}[0-9]{1,3},[0-9]{3}(\.[0-9]+)?")
 _TOTALS: Final = ("total", "totals", "grand total", "sum", "summe", "gesamt")
@@ -81,6 +84,15 @@ class _Row(NamedTuple):
         return self.cells[place] if place < len(self.cells) else ""
 
 
+class Sheet(NamedTuple):
+    """`titles` are the lines above the header. `unread` has, by heading, the cell of each member in
+    the columns that are neither read nor left out by the user."""
+
+    members: list[Member]
+    titles: list[str]
+    unread: dict[str, list[str]]
+
+
 def read_csv_members(
     path: Path,
     section: type[Any],
@@ -93,9 +105,26 @@ def read_csv_members(
     """The members of a file. `section` declares their keys, and `identity` is the one that every
     line has. `columns` are the user's choices, each KEY=HEADING, and `option` is the format in
     which the user makes one. `example` describes a right file. Raises ConfigError."""
+    return read_sheet(path, section, identity, columns, warn, option, example=example).members
+
+
+def read_sheet(
+    path: Path,
+    section: type[Any],
+    identity: str,
+    columns: Sequence[str],
+    warn: Warn,
+    option: str = COLUMN_OPTION,
+    *,
+    example: str = "",
+    is_report: bool = False,
+) -> Sheet:
+    """The members of read_csv_members, and the text around them.
+    A report comes from another party's program: it may have several pages, any encoding in the
+    cells that are not read, and lines of sums, which the caller must recognize."""
     known = keys_of(section)
     example = example or f'a first line "{",".join(list(known)[:3])}", then one for each entry'
-    text = read_text_file(path, example)
+    text = read_text_file(path, example, is_lenient=is_report)
     where = str(path)
     try:
         chosen = chosen_columns(columns, known)
@@ -116,6 +145,8 @@ def read_csv_members(
             ]
             if len(header.cells) == 1 and header.line > 1:  # it may be a name in a bare list
                 warn(f"{path.name}: line {header.line} is the header, and those above are skipped")
+        above = list(takewhile(lambda row: row.line < header.line, _rows(text, delimiter)))
+        rows, pages = _without_page_heads(rows, [*above, header]) if is_report else (rows, [])
         where = f"{path.name}, line {header.line}"
         places = places_of_keys(header.cells, [row.cells for row in rows], known, chosen, option)
     except csv.Error as error:
@@ -128,15 +159,25 @@ def read_csv_members(
     for row in rows:
         if fault := _row_problem(header.cells, row.cells, skipped, delimiter):
             raise ConfigError(f"{path.name}, line {row.line}", fault, example)
+        for name, at in places.items() if is_report else ():
+            if UNREADABLE in row.cell(at):
+                problem = f"{row.cell(at)!r} is not UTF-8; save the file as UTF-8 in your editor"
+                raise ConfigError(f"{path.name}, line {row.line}.{name}", problem, example)
     if not rows:
         raise ConfigError(str(path), "has a header but no rows", example)
     members = _members(path.name, rows, places, known, delimiter, warn)
-    _check_for_total(members, identity)
+    if not is_report:
+        _check_for_total(members, identity)
     if again := [row.line for row in rows if row.cells == header.cells]:
         warn(f"{path.name}: line {again[0]} equals the header and counts as a row; remove a copy")
-    for sentence in (*_column_notes(header.cells, places, rows), *tests, *left_out):
+    for sentence in (*_column_notes(header.cells, places, rows), *pages, *tests, *left_out):
         warn(f"{path.name}: {sentence}")
-    return members
+    unread = {
+        header.cells[at]: [row.cell(at) for row in rows]
+        for at in sorted(skipped)
+        if spelled(header.cells[at]) not in chosen
+    }
+    return Sheet(members, [" ".join(filter(None, row.cells)) for row in above], unread)
 
 
 # --- header and rows ------------------------------------------------------------------------------
@@ -145,7 +186,27 @@ def read_csv_members(
 def _rows(text: str, delimiter: str) -> Iterator[_Row]:
     reader = csv.reader(io.StringIO(text, newline=""), delimiter=delimiter, strict=True)
     for cells in reader:
-        yield _Row(reader.line_num, [cell.strip().replace("\u00a0", " ") for cell in cells])
+        yield _Row(reader.line_num, [_plain(cell) for cell in cells])
+
+
+def _plain(cell: str) -> str:
+    cell = cell.strip().replace("\u00a0", " ")
+    return found[1].strip() if (found := _AS_TEXT.fullmatch(cell)) else cell
+
+
+def _without_page_heads(rows: list[_Row], head: list[_Row]) -> tuple[list[_Row], list[str]]:
+    """Each page may repeat the titles and the header, and have a number."""
+
+    def words(row: _Row) -> str:
+        return _PAGE.sub("", " ".join(row.cells)).strip("- ")
+
+    repeated = {"", *map(words, head)}
+    kept: list[_Row] = []
+    heads: list[_Row] = []
+    for row in rows:
+        (heads if words(row) in repeated else kept).append(row)
+    lines = several([f"line {row.line}" for row in heads])
+    return kept, [f"skipped page headers and page numbers: {lines}"] if heads else []
 
 
 def _header_of(

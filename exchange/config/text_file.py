@@ -16,6 +16,7 @@ from exchange.config.keys import ConfigError
 
 LARGEST_FILE_BYTES: Final = 32 << 20
 """65,535 instruments with every key written out take half of it."""
+UNREADABLE: Final = "\N{REPLACEMENT CHARACTER}"
 
 _BYTE_ORDER_MARKS: Final = (
     (codecs.BOM_UTF8, "utf-8"),
@@ -33,9 +34,10 @@ _SLIPS: Final = (
 )
 
 
-def read_text_file(path: Path, example: str) -> str:
+def read_text_file(path: Path, example: str, *, is_lenient: bool = False) -> str:
     """Return the text of a file. Raises ConfigError, which ends in `example`, for one that cannot
-    be read, is empty, is too large, or is in another encoding."""
+    be read, is empty, is too large, or is in another encoding. With `is_lenient`, each byte that
+    is not UTF-8 becomes UNREADABLE, and the caller must refuse the values that have one."""
     try:
         with path.open("rb") as file:
             content = file.read(LARGEST_FILE_BYTES + 1)
@@ -51,7 +53,9 @@ def read_text_file(path: Path, example: str) -> str:
         )
         raise ConfigError(str(path), problem, example)
     try:
-        return text_bytes.decode(encoding)
+        return text_bytes.decode(
+            encoding, "replace" if is_lenient and encoding == "utf-8" else "strict"
+        )
     except UnicodeDecodeError as error:
         line = text_bytes[: error.start].decode(encoding, "replace").count("\n") + 1
         found = f"byte 0x{text_bytes[error.start]:02x} is not {encoding.upper()}"

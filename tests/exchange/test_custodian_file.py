@@ -130,3 +130,82 @@ def test_another_currency_gets_a_warning(file, currency, count):
     warnings = []
     read(file(f"{HEAD}2027-01-15,ACC1,{currency},10\n"), warn=warnings.append)
     assert sum("unconverted" in each for each in warnings) == count
+
+
+SHARES = "Account,Symbol,Quantity"
+
+
+def balances(path, **options):
+    return read(path, on_date=2027_01_15, **options).balances
+
+
+@pytest.mark.parametrize(
+    ("heading", "plus", "minus"),
+    [
+        ("Debit/Credit Indicator", "CRDT", "DBIT"),
+        ("CdtDbtInd", "CRDT", "DBIT"),
+        ("Side", "Long", "Short"),
+        ("D/C,Long/Short", "C,", ",S"),
+    ],
+)
+def test_a_column_of_signs_is_read(file, heading, plus, minus):
+    path = file(f"{SHARES},{heading}\nACC1,AAPL,5,{plus}\nACC2,AAPL,7,{minus}\n")
+    assert balances(path) == {("ACC1", "AAPL"): 5, ("ACC2", "AAPL"): -7}
+
+
+def test_doubtful_signs_need_the_operator(file):
+    path = file(f"{SHARES},Term\nACC1,AAPL,5,Short\n")
+    with pytest.raises(ConfigError, match="'Term' has 'short', which may be the sign"):
+        balances(path)
+    assert balances(path, columns=["sign=Term"]) == {("ACC1", "AAPL"): -5}
+    assert balances(path, columns=["skip=Term"]) == {("ACC1", "AAPL"): 5}
+    with pytest.raises(ConfigError, match="two signs that differ"):
+        balances(file(f"{SHARES},Side,D/C\nACC1,AAPL,5,Long,D\n"))
+
+
+@pytest.mark.parametrize(
+    "line",
+    [
+        *("Total,,5", "TOTAL,AAPL,5", "ACC1 Total,,5", "Subtotal for ACC1:,,5", ",AAPL Total,5"),
+        *("ACC1,Account Total,5", "ACC1,,5,Total", "Page 1 of 2", f"{SHARES},Name"),
+        f"\fHoldings,Page 2\n{SHARES},Name",
+    ],
+)
+def test_sums_and_page_headers_are_skipped(file, line):
+    text = f"Holdings,Page 1\n{SHARES},Name\nACC1,AAPL,5\n{line}\nACC2,TOTAL,7,Total\n{line}\n"
+    assert balances(file(text)) == {("ACC1", "AAPL"): 5, ("ACC2", "TOTAL"): 7}
+
+
+def test_a_name_with_the_word_total_is_no_sum(file):
+    path = file("Account,Balance\nTotal Return Fund,1\nACC1,2\nACC1 Total,2\nTotal,3\n")
+    assert balances(path) == {("Total Return Fund", ""): 1_0000, ("ACC1", ""): 2_0000}
+
+
+@pytest.mark.parametrize(
+    ("title", "count"),
+    [
+        ("Holdings as of 2026-12-24", 1),
+        ("As of December 24, 2026; sent 2027-01-15", 1),
+        ("Statement date:,24-Dec-26", 1),
+        ("Holdings as of 15.01.2027", 0),
+        ("From 01/01/2027 to 01/15/2027", 0),
+        ("Client 12345678, printed on 2027-01-16", 0),
+    ],
+)
+def test_a_title_with_another_date_gets_a_warning(file, title, count):
+    warnings = []
+    balances(file(f"{title}\n{SHARES}\nACC1,AAPL,5\n"), warn=warnings.append)
+    assert sum("the title has the date" in each for each in warnings) == count
+
+
+def test_a_file_for_excel_on_windows(file):
+    text = f'Dépôt\n{SHARES},Libellé\n="ACC1","=""AAPL""",="5",Société\n'
+    assert balances(file(text, "cp1252")) == {("ACC1", "AAPL"): 5}
+    with pytest.raises(ConfigError, match=r"line 4.account.*save the file as UTF-8"):
+        balances(file(f"{text}René,AAPL,1\n", "cp1252"))
+
+
+def test_an_opening_balance_is_never_compared(file):
+    assert balances(file(f"{SHARES},Opening Balance\nACC1,AAPL,5,4\n")) == {("ACC1", "AAPL"): 5}
+    with pytest.raises(ConfigError, match="no quantity and no closing balance"):
+        balances(file("Account,Opening Balance\nACC1,4\n"))

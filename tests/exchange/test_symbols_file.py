@@ -76,7 +76,7 @@ def test_a_list_means_the_same_however_it_is_saved(tmp_path: Path, content: byte
         ("symbol;tick_size\nA;1.234", ["line 2.tick_size", "may be 1234 or 1.234"]),
         ("symbol;max_quantity\nA;10,000", ["'10,000' may be 10000 or 10.000"]),
         ("symbol,lot_size\nA,1.5", ["line 2.lot_size: '1.5' is not a whole number 1..999999"]),
-        ("symbol,tick\nA,1", ["line 1: there is no column 'tick'", "tick_size"]),
+        ("symbol,tick\nA,1", ["line 1: has the unknown column 'tick'", "tick_size"]),
         ("symbol,lot_size,lot_size\nA,1,1", ["'lot_size' is there twice"]),
         ("code,tick_size\nA,1", ["has no column 'symbol'"]),
         ("symbol\n", ["has a header but no rows"]),

@@ -331,3 +331,10 @@ def test_the_breaks_of_accounts_that_are_not_listed_stay_open(desk, monkeypatch)
 def test_a_dry_run_calls_no_break_open(desk):
     desk.reconcile(MONDAY, "H,ACME,90", more=["--dry-run"])
     assert desk.problem == "1 break would be open with custodian"
+
+
+def test_the_isins_of_the_reference_data_need_no_list(desk):
+    for date, isin in ((MONDAY, "US0378331005"), (TUESDAY, "US5949181045")):
+        desk.lab.do(CommandKind.SET_IDENTIFIERS, date, (("instrument", "ACME", "isin", isin),))
+    found = desk.reconcile(MONDAY, "H,US0378331005,100")
+    assert (found["matched"], found["breaks"]) == (1, [])
