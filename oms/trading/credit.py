@@ -9,6 +9,8 @@ from typing import Final
 from oms.accounts.ledger import DEFAULT_RATE_BPS, AccountState, Ledger, Position
 from oms.accounts.limits import AccountType
 from oms.price import BASIS_POINTS, format_amount, format_due, format_exactly
+from oms.settlement_dates import date_text
+from oms.state.clearing import NEXT_RUN
 from oms.state.exchange_state import ExchangeState
 from oms.trading.account_checks import available_cash
 from oms.trading.margin_checks import credit_of
@@ -114,10 +116,16 @@ def refusal_of_payout(state: ExchangeState, account: AccountState, amount: int) 
 def _refusal_until_settled(
     state: ExchangeState, account: AccountState, amount: int, settled: int, unsettled: int
 ) -> str:
+    clearing = state.clearing
+    dates = (date for date, due in clearing.unsettled.items() if due.get(account.name, 0) > 0)
+    last = max(dates, default=NEXT_RUN)
+    advice = _how_to_settle(state)
+    if last > max(clearing.due_dates, default=NEXT_RUN):  # a dividend, which outlasts all trades
+        advice = f"Some of them settle in the run of {date_text(last)}"
     return (
         f"{account.name} has {format_exactly(settled)} of settled cash to spare, and "
         f"{format_exactly(unsettled)} of its proceeds have not settled: {format_exactly(amount)} "
-        f"cannot be withdrawn. {_how_to_settle(state)}"
+        f"cannot be withdrawn. {advice}"
     )
 
 

@@ -154,6 +154,7 @@ def test_a_split_changes_no_proceeds_and_an_announced_dividend_waits_for_its_pay
     for _ in range(2):  # the second dividend has no dates
         market.do(Kind.APPLY_CORPORATE_ACTION, "ACME", ActionKind.DIVIDEND, "", 0, 1, 10**8, True)
     market.open(TUE)
+    assert "settle in the run of 2027-01-08" in market.withdraw("A", 1_500)
     left = []
     for date in (TUE, WED, THU, FRI):
         market.settle(date)
