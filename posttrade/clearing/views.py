@@ -27,12 +27,20 @@ def amount_text(asset: str, amount: int) -> str:
     return format_exactly(amount) if asset == CASH else f"{amount:,}"
 
 
+def date_of_corrections(state: State, today: int) -> int:
+    """The first date that the next run can have. Runs may be ahead of the calendar."""
+    return state.calendar.after(max(today, state.run.date if state.run else 0), 0)
+
+
 def settlement_dates(state: State, today: int) -> dict[Batch, int]:
     """The date of each batch. `today` is the trading date of the day that has not ended."""
     cycles, found = state.cycles_on(today), {}
     for batch in state.batches:
-        days = 0 if batch.day == CORRECTIONS else cycles.get(batch.symbol, cycles[""])
-        found[batch] = batch.date or state.calendar.after(today, days)
+        if batch.day == CORRECTIONS:
+            found[batch] = date_of_corrections(state, today)
+        else:
+            days = cycles.get(batch.symbol, cycles[""])
+            found[batch] = batch.date or state.calendar.after(today, days)
     return found
 
 

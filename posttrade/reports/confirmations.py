@@ -11,6 +11,7 @@ from typing import Final, NamedTuple
 
 from posttrade.clearing.ledger import Code, Kind
 from posttrade.clearing.state import CORRECTIONS, Netted
+from posttrade.clearing.views import date_of_corrections
 from posttrade.confirmations.lots import BatchKey, Change, Happening, Step, follow
 from posttrade.ledger import reading
 from posttrade.reports.entries import BUST, TRADE, Entries, Entry
@@ -131,7 +132,8 @@ class Confirmations:
     def _expected_date(self, batch: BatchKey, today: int) -> int:
         state, (day, symbol) = self._state, batch
         if day == CORRECTIONS:
-            return state.calendar.after(max(today, state.run.date if state.run else 0), 0)
+            now = self._store.day_of(reading.position(self._store.database).time_ns)
+            return date_of_corrections(state, max(today, now))
         if (waiting := state.batches.get(day, symbol)) and waiting.date:
             return waiting.date
         cycles = state.cycles_on(date := self._entries.date(day))

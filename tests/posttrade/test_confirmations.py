@@ -173,6 +173,18 @@ def test_an_allocation_settles_with_its_trades_or_in_the_next_run(lab, is_netted
         assert_adds_up(*lab.ask("period_statement", account=account, period="2024-05"))
 
 
+def test_a_bust_of_a_netted_trade_has_one_date_in_all_lists(lab):
+    lab.give("A", 100), lab.open(MONDAY)
+    number = lab.trade("A", "B", 10, "10.00")
+    lab.close(), lab.settle(TUESDAY)
+    assert lab.bust(number)
+    for date in (TUESDAY, WEDNESDAY):
+        _, due = lab.ask("clearing_obligations", account="B")
+        _, record = lab.ask("confirmations", account="B", status=PENDING)
+        assert due["date"] == record["settlement_date"] == date
+        lab.open(WEDNESDAY)
+
+
 def test_a_buy_in_follows_the_runs_that_were_ahead_of_the_calendar(failing):
     failing.settle(WEDNESDAY), failing.settle(THURSDAY)
     failing.must(BuyIn("A", "ACME", 40, money("10.50")))
