@@ -141,7 +141,8 @@ class SharesAllocated(NamedTuple):
     """Trades of `account` on trading day number `day` move to other accounts of its firm. `shares`
     are rows of (account, quantity, amount), which are added to that account's position and cash,
     and taken from those of `account`. A reversal has the opposite signs. An AccountBooked with the
-    reason ALLOCATION follows for each account."""
+    reason ALLOCATION follows for each account. `quantity` and `value` are those of all trades of
+    the orders, and give the average price."""
 
     kind: int
     owner: str
@@ -152,6 +153,8 @@ class SharesAllocated(NamedTuple):
     day: int
     is_reversal: bool
     shares: tuple[tuple[str, int, int], ...]
+    quantity: int = 0
+    value: int = 0
 
 
 class AllocationRefusal(IntEnum):

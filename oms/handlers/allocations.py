@@ -313,7 +313,8 @@ def _book(
     if not rows:
         return []
     facts = alloc_id, source, allocation.order_ids, symbol, state.days_before + 1, sign < 0, rows
-    events: list[Event] = [(int(EventKind.SHARES_ALLOCATED), "", *facts)]
+    totals = sum(row[1] for row in allocation.shares), sum(row[2] for row in allocation.shares)
+    events: list[Event] = [(int(EventKind.SHARES_ALLOCATED), "", *facts, *totals)]
     positions, note = [], alloc_id
     if sign < 0:
         note += f" reversed by {state.clearing.allocations[source][alloc_id].ended_by}"

@@ -6,7 +6,7 @@ import heapq
 from bisect import bisect_left, bisect_right
 from collections.abc import Iterator
 from functools import cache
-from itertools import chain
+from itertools import chain, starmap
 from typing import Final, NamedTuple
 
 from matching.types import BUY
@@ -54,10 +54,11 @@ class Entry(NamedTuple):
     order_id: int
     name: str
     venue: str = ""  # of a fill elsewhere, whose match number is 0
+    allocated_at: int = 0  # the average price of an allocation, from which `amount` is rounded
 
     @property
     def price(self) -> int:
-        return average_price(self.amount, self.quantity)
+        return self.allocated_at or average_price(self.amount, self.quantity)
 
 
 def _first_events(store: Store) -> dict[int, int]:
@@ -120,11 +121,20 @@ class Entries:
             venue = self._store.venue if table == "executions" else "''"
             sql = f"SELECT event_seq, day, time_ns, {_SOURCES[table]}, {venue} "
             sql += f"FROM {table} WHERE {where}"
-            return map(Entry._make, self._store.rows(f"{sql} {order}", where.parameters))
+            return starmap(Entry, self._store.rows(f"{sql} {order}", where.parameters))
 
         days = self.days_of(seqs)[::step] if has_trades else []
         trades = (each for day in days for each in rows("executions", [day]))
-        return heapq.merge(trades, rows("busts"), rows("bookings"), reverse=step < 0)
+        allocations = map(self._with_average, rows("bookings"))
+        return heapq.merge(trades, rows("busts"), allocations, reverse=step < 0)
+
+    def _with_average(self, entry: Entry) -> Entry:
+        """The bookings of an allocation directly follow its event."""
+        if not self._store.has_allocations:
+            return entry
+        sql = "SELECT value, quantity FROM allocations WHERE event_seq < ? ORDER BY event_seq DESC"
+        value, quantity = self._store.one(f"{sql} LIMIT 1", (entry.event_seq,)) or (0, 0)
+        return entry._replace(allocated_at=quantity and average_price(value, quantity))
 
     def trading_day(self, entry: Entry) -> int:
         """The ledger's number of the day of a trade, of a busted trade, or of an allocation."""

@@ -105,6 +105,11 @@ class Store:
         return self.state.version >= 4
 
     @property
+    def has_allocations(self) -> bool:
+        """Like `has_routes`."""
+        return self.state.version >= 5
+
+    @property
     def venue(self) -> str:
         """The SQL for the venue of a row of `executions`."""
         return "venue" if self.has_routes else "''"

@@ -42,7 +42,7 @@ def confirmations(
         is_void = record.entry.kind == BUST and record.status is Status.CANCELED
         if not is_void and status in ("", record.status):
             facts = record.entry._asdict() | record._asdict()
-            del facts["entry"]
+            del facts["entry"], facts["allocated_at"]
             yield facts | {"status": str(record.status), "price": record.entry.price}
 
 

@@ -374,6 +374,10 @@ class Mapper:
         self._drop_summary(at, tables.BOOKINGS)
         self._add(tables.BOOKINGS, *at, *booking[2:])
 
+    def _shares_allocated(self, at: Row, event: e.SharesAllocated) -> None:
+        names = event.account, event.alloc_id, event.symbol
+        self._add(tables.ALLOCATIONS, *at, *names, event.is_reversal, event.quantity, event.value)
+
     def _cash_adjusted(self, at: Row, event: e.CashAdjusted) -> None:
         reason = BookingReason.DEPOSIT if event.amount > 0 else BookingReason.WITHDRAWAL
         booking = 0, event.account, reason, event.amount, "", 0, 0, event.cash, 0, 0, ""
@@ -486,6 +490,7 @@ _OTHERS: Final[dict[int, Callable[[Mapper, Row, Any], None]]] = {
     EventKind.SHARES_CONVERTED: Mapper._shares_converted,
     EventKind.BALANCES_STATED: Mapper._balances_stated,
     EventKind.STATEMENT_ENDED: Mapper._statement_ended,
+    EventKind.SHARES_ALLOCATED: Mapper._shares_allocated,
     EventKind.CLEARING_NOTED: Mapper._clearing_noted,
     EventKind.ACCOUNTS_DEFINED: Mapper._accounts_defined,
     EventKind.SESSIONS_DEFINED: Mapper._sessions_defined,

@@ -184,6 +184,11 @@ ROUTES: Final = _table(
     "order_id",
     "day, kind",
 )
+ALLOCATIONS: Final = _table(
+    "allocations",
+    "event_seq day time_ns account name symbol is_reversal quantity value",
+    "event_seq",
+)
 
 _OF_VERSION_2: Final = (CLOSES, NOTES)
 _OF_VERSION_3: Final = (IDENTIFIERS, ORDER_ATTRIBUTES, PHASES, INDICATIONS)
@@ -193,7 +198,7 @@ OF_EVENTS: Final = (
     *(ORDER_DAYS, EPOCHS, SESSIONS, MARK_RULES),
     *_OF_VERSION_2,
     *_OF_VERSION_3,
-    ROUTES,
+    *(ROUTES, ALLOCATIONS),
 )
 """The tables whose rows come from events. Each has the column event_seq."""
 TABLES: Final = (STORE, CODES, *OF_EVENTS)
@@ -225,7 +230,7 @@ def _first_tables(dialect: Dialect) -> Iterator[str]:
     for table in TABLES:
         if table is EXECUTIONS:
             yield from create_table(replace(table, columns=table.columns[:-1]), dialect)
-        elif table not in (*_OF_VERSION_2, *_OF_VERSION_3, ROUTES):
+        elif table not in (*_OF_VERSION_2, *_OF_VERSION_3, ROUTES, ALLOCATIONS):
             yield from create_table(table, dialect)
 
 
@@ -245,11 +250,16 @@ def _venues_of_version_4(dialect: Dialect) -> Iterator[str]:
     yield from create_table(ROUTES, dialect)
 
 
+def _allocations_of_version_5(dialect: Dialect) -> Iterator[str]:
+    return create_table(ALLOCATIONS, dialect)
+
+
 MIGRATIONS: Final[tuple[Callable[[Dialect], Iterator[str]], ...]] = (
     _first_tables,
     _tables_of_version_2,
     _tables_of_version_3,
     _venues_of_version_4,
+    _allocations_of_version_5,
 )
 """Entry N gives the statements that make version N + 1 of version N. The writer runs the missing
 ones in one transaction, and then creates the views again. The statements of a released entry never

@@ -10,7 +10,7 @@ import pytest
 from clearing_lab import CASH_ACCOUNT, HOUSE, Lab, money, write_ledger
 from test_clearing_runs import ACCOUNTS, Play
 
-from matching.types import BUY, OrderType, TimeInForce
+from matching.types import BUY, SELL, OrderType, TimeInForce
 from oms.accounts.entitlements import ActionKind
 from oms.commands import CommandKind
 from posttrade.clearing.inputs import AnnounceDividend, BuyIn, CollectPenalty, SetCycle, SetHolidays
@@ -183,6 +183,19 @@ def test_a_bust_of_a_netted_trade_has_one_date_in_all_lists(lab):
         _, record = lab.ask("confirmations", account="B", status=PENDING)
         assert due["date"] == record["settlement_date"] == date
         lab.open(WEDNESDAY)
+
+
+def test_an_allocation_has_its_average_price_however_the_amounts_are_rounded(lab):
+    lab.open(MONDAY)
+    (
+        lab.order("A", "ACME", SELL, 10, money("10.00")),
+        lab.order("A", "ACME", SELL, 20, money("10.01")),
+    )
+    lab.order("B", "ACME", BUY, 30, money("10.01"))
+    assert lab.allocate("B", 3, (("C", 1), ("B", 29))) == ""
+    for account, amount in (("B", 10_0066), ("C", -10_0066)):
+        record = lab.ask("confirmations", account=account)[1]
+        assert (record["price"], record["amount"]) == (10_006667, amount)
 
 
 def test_a_buy_in_follows_the_runs_that_were_ahead_of_the_calendar(failing):

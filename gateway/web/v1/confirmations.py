@@ -193,7 +193,7 @@ def _confirmation(record: dict[str, Any]) -> TradeConfirmation:
         side="BUY" if quantity > 0 else "SELL",
         quantity=abs(quantity),
         openQuantity=record["open_quantity"],
-        price=average_text(abs(record["amount"]), abs(quantity)),
+        price=average_text(record["price"], 100),  # millionths are the value of 100 shares
         amount=money_text(record["amount"]),
         fee=money_text(record["fee"]),
         tradeId=str(record["match_number"]) if record["match_number"] else None,
