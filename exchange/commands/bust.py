@@ -117,7 +117,9 @@ def _adjustments(events: list[Any]) -> list[dict[str, Any]]:
 
 
 def _adjustment_text(row: dict[str, Any]) -> str:
-    moved = f"{row['quantity']:+,} shares and {money_text(row['amount'])} in cash"
+    quantity, amount = row["quantity"], row["amount"]
+    shares = [f"{quantity:+,} share{'s' * (abs(quantity) != 1)}"] if quantity else []
+    moved = " and ".join(shares + [f"{money_text(amount)} in cash"] * bool(amount))
     return f"{row['account']}: {moved} for corporate actions of {row['symbol']}"
 
 

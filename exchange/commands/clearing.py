@@ -53,7 +53,9 @@ def status(config: Config) -> None:
     reader = LedgerReader(config)
     facts = reader.one("clearing_status")
     cycles, netting, compared = facts["cycles"], facts["netting"], facts["comparison"]
-    others = f"; {counted(len(cycles) - 1, 'instrument')} with another" * (len(cycles) > 1)
+    others = f"; {counted(len(cycles) - 1, 'instrument', 'has', 'have')} another cycle" * (
+        len(cycles) > 1
+    )
     shown = {
         "last event": facts["event_seq"],
         "last trade date": _date(facts["last_trade_date"]) or "no day has ended",

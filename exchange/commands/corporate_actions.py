@@ -208,7 +208,8 @@ def _apply(config: Config, terms: ActionTerms, *, dry_run: bool, force: bool) ->
     done = next(e for e in events if isinstance(e, CorporateActionApplied) and e.symbol == symbol)
     counts = (e.canceled for e in events if e[:4] == (EventKind.ORDERS_CANCELED, "", "", symbol))
     canceled = next(counts, effect["open_orders"])
-    sentence = f"{done.positions:,} positions; {money_text(done.paid)} paid, net of short ones"
+    positions = counted(done.positions, "position")
+    sentence = f"{positions}; {money_text(done.paid)} paid, net of short ones"
     if terms.action == ActionKind.SPLIT:
         sentence = (
             f"{symbol}: {terms.new_shares} for {terms.old_shares}; "

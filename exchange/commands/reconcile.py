@@ -283,11 +283,6 @@ def _tag_of(source: str) -> str:
     return digest_of(source)[:8]
 
 
-def _subject(verb: str, of: Break, *said: str) -> str:
-    what = f"{of.account} {_asset_name(of.asset)} at {of.source}"
-    return f"{verb} {what}: {'; '.join(filter(None, said))}"
-
-
 @config_verb(clearing, "breaks", "exchange clearing breaks --owner olga")
 @_text_option("--source", "Only those with this custodian or bank.")
 @_text_option("--account", "Only those of this account.")
@@ -333,9 +328,9 @@ def assign(config: Config, account: str, asset: str, source: str, owner: str, no
         raise click.UsageError("name --owner, --note or both")
     books = _Books(config)
     found = books.open_break(source, account, asset)
-    act_or_fail(
-        config, _note(_subject("assign", found, owner, note), break_text(found, owner, note))
-    )
+    said = "; ".join(filter(None, (owner, note)))
+    subject = f"assign {account} {_asset_name(found.asset)} at {found.source}: {said}"
+    act_or_fail(config, _note(subject, break_text(found, owner, note)))
     now = books.describe(found._replace(owner=owner or found.owner, note=note or found.note))
     report(now, _table([now], 1))
 
@@ -377,7 +372,9 @@ def correct(
     booking = to, found.asset, amount, _tag_of(found.source) + digest_of(found[:5], found.since)
     ours, theirs = (_amount_text(found.asset, each) for each in (found.ours, found.theirs))
     shown = f"ours {ours}, theirs {theirs} on {date_text(found.seen_on)}"
-    command = _note(_subject("correct", found, shown, note), break_text(found, "", note), *booking)
+    command = _note(
+        f"{found.account} at {found.source}: {shown}; {note}", break_text(found, "", note), *booking
+    )
     if not any(each[0] == EventKind.CLEARING_NOTED for each in act_or_fail(config, command)):
         raise Failed("this break has been corrected before, so nothing was booked")
     what = f"{_amount_text(found.asset, amount)} {_asset_name(found.asset)}"

@@ -114,10 +114,22 @@ def _collect_text(rows: Any, reference: str) -> str:
     return f"clearing collect{_reference_text(reference)} (accounts: {count:,})"
 
 
-def _note_text(subject: str, _: Any, account: str, asset: str, amount: int, reference: str) -> str:
-    moved = f"{amount:,} {asset}" if asset else money_text(amount)
-    transfer = f": {account} gets {moved}{_reference_text(reference)}" if amount else ""
-    return f"clearing note {subject!r}{transfer}"
+def movement_text(account: str, asset: str, amount: int) -> str:
+    """The amount is added to the account. The asset "" is cash.
+
+    >>> movement_text("A", "", -5_7201), movement_text("A", "AAPL", 3)
+    ('A pays 5.7201', 'A gets 3 AAPL')
+    """
+    verb = "gets" if amount >= 0 else "gives" if asset else "pays"
+    moved = f"{abs(amount):,} {asset}" if asset else money_text(abs(amount))
+    return f"{account} {verb} {moved}"
+
+
+def _note_text(subject: str, _: Any, account: str, asset: str, amount: int, *__: Any) -> str:
+    if not amount:
+        return f"clearing note {subject!r}"
+    moved = movement_text(account, asset, amount)
+    return f"clearing correct {account} {asset or 'cash'}: {moved} ({subject!r})"
 
 
 def is_correction_of(waiting: Command, balances: Iterable[tuple[str, str]]) -> bool:
@@ -204,7 +216,7 @@ COMMANDS: Final = (
         text=_collect_text,
         alone=False,
         check=handlers.check_penalties,
-        rows=lambda _, command: (f"{name} gets {money_text(n)}" for name, n in command[1]),
+        rows=lambda _, command: (movement_text(name, "", n) for name, n in command[1]),
         overtakes=lambda command, waiting: (
             waiting[0] == command[0] and bool(dict(command[1]).keys() & dict(waiting[1]).keys())
         ),

@@ -56,7 +56,8 @@ def _set_routing(state: ExchangeState, command: Command) -> list[Event]:
 def _rules_text(protects: bool, answer_ms: int, venues: Any) -> str:
     count = venues if isinstance(venues, int) else len(venues)
     protection = "on" if protects else "off"
-    return f"apply [routing]: {count} venues, protection {protection}, answers in {answer_ms} ms"
+    named = f"{count} venue{'s' * (count != 1)}"
+    return f"apply [routing]: {named}, protection {protection}, answers in {answer_ms} ms"
 
 
 def _rules_rows(state: ExchangeState, command: Command) -> Iterator[str]:

@@ -7,9 +7,9 @@ from typing import Final
 
 from oms.commands import Command, CommandKind
 from oms.handlers import transfer_commands
-from oms.operators.clearing import is_correction_of
+from oms.operators.clearing import is_correction_of, movement_text
 from oms.operators.declaration import OperatorCommand
-from oms.operators.settings import money_text, price_text
+from oms.operators.settings import price_text
 from oms.state.exchange_state import ExchangeState
 
 
@@ -28,8 +28,8 @@ def _reversed_rows(state: ExchangeState, command: Command) -> Iterator[str]:
     booking = state.bookings.reversible.get(command[1])
     for number in () if booking is None else sorted({booking.number, booking.other_half} - {0}):
         half = state.bookings.reversible[number]
-        moved = f"{-half.quantity:,} {half.symbol}" if half.symbol else money_text(-half.amount)
-        yield f"booking {number}: {half.account} gets {moved}"
+        moved = -half.quantity if half.symbol else -half.amount
+        yield f"booking {number}: {movement_text(half.account, half.symbol, moved)}"
 
 
 def _block_text(account: str, is_blocked: bool, note: str) -> str:

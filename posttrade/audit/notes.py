@@ -104,7 +104,9 @@ class Checkpoint(NamedTuple):
         body, _, rest = text.partition("\n\n")
         *lines, end = rest.split("\n")
         found = _BODY.fullmatch(body)
-        if found is None or end or not 0 < len(lines) <= _SIGNATURES_MAX:
+        if found and end:
+            raise Invalid("its last line does not end with a line feed: add one, or copy it again")
+        if found is None or not 0 < len(lines) <= _SIGNATURES_MAX:
             raise Invalid(
                 "a checkpoint has three lines (origin, size, root), an empty line, and a line for "
                 "each signature"
@@ -147,9 +149,10 @@ class Checkpoint(NamedTuple):
         needed = needed or signers // 2 + 1
         if count < needed:
             names = ", ".join(each.name for each in self.signatures)
+            nodes, have = "node" if signers == 1 else "nodes", "has" if count == 1 else "have"
             raise Invalid(
-                f"the keys are those of {signers} nodes, of which {count} have signed and {needed} "
-                f"must. The checkpoint has signatures of {names}"
+                f"the keys are those of {signers} {nodes}, of which {count} {have} signed and "
+                f"{needed} must. The checkpoint has signatures of {names}"
             )
         return list(dict.fromkeys(signed))
 

@@ -48,8 +48,8 @@ TEXTS: dict[int, tuple[tuple[Any, ...], str]] = {
         "alerts close layering-7",
     ),
     CommandKind.NOTE_CLEARING: (
-        ("bank", ("{}",), "A", "AAPL", -3, ""),
-        "clearing note 'bank': A gets -3 AAPL",
+        ("bank", ("{}",), "A", "AAPL", -3, "b3e1"),
+        "clearing correct A AAPL: A gives 3 AAPL ('bank')",
     ),
     CommandKind.REVERSE_BOOKING: ((7, True), "accounts reverse 7 --force"),
     CommandKind.BLOCK_PAYOUTS: (("A", False, ""), "accounts allow-payouts A"),
@@ -57,7 +57,7 @@ TEXTS: dict[int, tuple[tuple[Any, ...], str]] = {
     CommandKind.SET_KYC_RULES: ((True, None), "apply [kyc] --required yes"),
     CommandKind.SET_ROUTING: (
         (True, 5_000, (("B", 3_000, 0),)),
-        "apply [routing]: 1 venues, protection on, answers in 5000 ms",
+        "apply [routing]: 1 venue, protection on, answers in 5000 ms",
     ),
     CommandKind.RESOLVE_CHILD: ((7, 50, 10_0100), "routes resolve 7 --filled 50 --price 10.01"),
     CommandKind.NOTE_PERSONAL_DATA: (("A", 2), "kyc store A --replace"),

@@ -125,6 +125,8 @@ def test_every_changed_removed_or_added_byte_of_a_file_is_found():
     for file in new, inclusion, proofs.Consistency(3, tree.consistency_path(3), new):
         content = str(file).encode()
         check(content)
+        with pytest.raises(Invalid, match="last line does not end with a line feed"):
+            check(content[:-1])
         # The signatures of all three files are the same, and slow to check.
         for at in range(len(content) if file is new else content.index("\N{EM DASH}".encode())):
             byte = content[at : at + 1]
@@ -150,7 +152,7 @@ def test_a_majority_of_the_nodes_must_have_signed_and_each_counts_once():
     assert signed(tree, 1).signed_by(KEYS[2:]) == KEYS[2:]
     assert signed(tree, 1, [second_key, *SIGNERS[1:]]).signed_by(KEYS) == KEYS[1:]
     for signers, needed in ([SIGNERS[0]] * 2, 0), ([SIGNERS[0], second_key], 0), (SIGNERS[:2], 3):
-        with pytest.raises(Invalid, match="have signed and"):
+        with pytest.raises(Invalid, match=r"(1 has|[02-9] have) signed and"):
             signed(tree, 1, signers).signed_by([*KEYS, second_key.key], needed)
 
 
