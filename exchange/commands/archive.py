@@ -35,6 +35,9 @@ if TYPE_CHECKING:
     from posttrade.audit.notes import Key
 
 _LOOK_EVERY_S: Final = 0.1
+_FLUSH_S: Final = 120
+_SILENCE_S: Final = 10
+"""A flush waits so long for a post-trade process that does not answer, because it may restart."""
 
 location_argument = click.argument("location", metavar="[ARCHIVE]", default="")
 archive_key_option = click.option(
@@ -274,12 +277,11 @@ def _check_signed(found: Archive, verifier: Verifier, lists: list[list[Key]], ne
 @click.option(
     "--timeout",
     type=click.IntRange(1),
-    default=120,
-    show_default=True,
     metavar="SECONDS",
-    help="How long to wait for the archive.",
+    help=f"How long to wait for the archive.  [default: {_FLUSH_S}; {_SILENCE_S} if the "
+    "post-trade process does not answer]",
 )
-def flush(config: Config, timeout: int) -> None:
+def flush(config: Config, timeout: int | None) -> None:
     """Archive all events now, and wait until that is done.
 
     Run it before a reset, or before the exchange stops for good.
@@ -295,10 +297,13 @@ def flush(config: Config, timeout: int) -> None:
     report({"event_seq": event_seq}, f"the archive has all events up to {event_seq}")
 
 
-async def _flush(config: Config, timeout_s: int) -> int:
+async def _flush(config: Config, timeout_s: int | None) -> int:
     from exchange.archive_location import archive_client
+    from exchange.posttrade_status import post_trade_status
 
-    nodes, deadline_s = archive_client(config), time.monotonic() + timeout_s
+    watched = None if timeout_s else config.addresses.posttrade
+    timeout_s, answered_s = timeout_s or _FLUSH_S, time.monotonic()
+    nodes, deadline_s = archive_client(config), answered_s + timeout_s
     try:
         wanted = (await nodes.holdings())[0].last
         while (archived := await nodes.flush(wanted)) < wanted:
@@ -306,6 +311,14 @@ async def _flush(config: Config, timeout_s: int) -> int:
                 raise Failed(
                     f"after {timeout_s} s the nodes know the archive up to event {archived} of "
                     f"{wanted}. `exchange status` shows whether the post-trade process waits"
+                )
+            if watched is None or (await post_trade_status(watched, wanted))["reachable"]:
+                answered_s = time.monotonic()
+            elif time.monotonic() - answered_s >= _SILENCE_S:
+                raise Failed(
+                    f"the post-trade process, which writes the archive, does not answer at "
+                    f"{watched}, and the archive ends at event {archived} of {wanted}: start the "
+                    "process, or wait with --timeout if it runs where this machine cannot reach it"
                 )
             await asyncio.sleep(_LOOK_EVERY_S)
     finally:
