@@ -20,7 +20,9 @@ from posttrade.store.upkeep import remove_days
 DAY_NS = 86_400 * 10**9
 
 
-@pytest.fixture(params=["sqlite", pytest.param("postgres", marks=pytest.mark.services)])
+@pytest.fixture(
+    params=["sqlite", pytest.param("postgres", marks=[pytest.mark.services, pytest.mark.long])]
+)
 def lab(request, tmp_path, monkeypatch):
     """On Monday A has 100 shares, and sells 10 to B."""
     location = Location(tmp_path / "store.db")
