@@ -112,12 +112,28 @@ def _check_bust(state: ExchangeState, command: Command) -> None:
         )
 
 
+def _names_shares_of(waiting: Command, symbol: str) -> bool:
+    """Whether a proposal moves or locates a number of shares of the instrument."""
+    match waiting:
+        case CommandKind.ADJUST_POSITIONS, rows:
+            return any(row[1] == symbol for row in rows)
+        case (
+            (CommandKind.BUY_IN | CommandKind.LOCATE_SHARES, _, named, *_)
+            | (CommandKind.LEND_SHARES, _, _, named, *_)
+            | (CommandKind.TRANSFER_ASSETS, _, _, _, named, *_)
+        ):
+            return bool(named == symbol)
+    return False
+
+
 def _outdates_shares(done: Command, waiting: Command) -> bool:
     """A split changes the shares of its instrument, and a merger those of the buyer. The
     correction of a break is outdated by each action that moves shares."""
     terms, _ = corporate_actions.terms_in(done)
     if corrects_shares_of(waiting, terms.symbol, terms.into):
         return terms.action != ActionKind.DIVIDEND
+    if _names_shares_of(waiting, terms.symbol):
+        return terms.action == ActionKind.SPLIT or terms.ends_instrument
     if terms.action == ActionKind.MERGER:
         return counts_shares_of(waiting, terms.into)
     return terms.action == ActionKind.SPLIT and counts_shares_of(waiting, terms.symbol)

@@ -232,3 +232,25 @@ def test_a_corporate_action_drops_the_waiting_corrections_of_its_shares(asset, t
     (action,) = act(market, "ann", Kind.APPLY_CORPORATE_ACTION, "ACME", *terms, True)
     assert not refusal(act(market, "bob", Kind.APPROVE_CHANGE, action.number, True))
     assert (correction.number not in market.state.proposals.waiting) == is_dropped
+
+
+@pytest.mark.parametrize("split", ["ACME", "BOLT"])
+@pytest.mark.parametrize(
+    "command",
+    [
+        (Kind.ADJUST_POSITIONS, (("B", "ACME", 5, 0),)),
+        (Kind.TRANSFER_ASSETS, "A", "B", 0, "ACME", 5, ""),
+        (Kind.LEND_SHARES, "A", "X", "ACME", 5, ""),
+        (Kind.LOCATE_SHARES, "M", "ACME", 5),
+        (Kind.BUY_IN, "X", "ACME", 5, money(10), ""),
+    ],
+)
+def test_a_split_drops_the_proposals_that_count_its_old_shares(command, split):
+    market = failing()
+    market.do(Kind.END_DAY)
+    market.do(Kind.SET_APPROVALS, 2)
+    (proposal,) = act(market, "ann", *command)
+    terms = split, ActionKind.SPLIT, "", 1, 10, 0, True
+    (action,) = act(market, "ann", Kind.APPLY_CORPORATE_ACTION, *terms)
+    assert not refusal(act(market, "bob", Kind.APPROVE_CHANGE, action.number, True))
+    assert (proposal.number in market.state.proposals.waiting) == (split == "BOLT")
