@@ -3,6 +3,9 @@
 The store has a child's message, and with it the highest child_id, before the socket has. A child up
 to that number may have been sent, so the router only asks about it. The same holds for all open
 children after a lost store. No resend repeats an order: a gap fill takes its place.
+
+The end of a child gives its order the next turn, which needs the venue's next price. A final report
+therefore waits until the venue's prices show its result, and later reports wait behind it.
 """
 
 from __future__ import annotations
@@ -15,11 +18,12 @@ from dataclasses import dataclass
 from fractions import Fraction
 from itertools import islice
 from pathlib import Path
-from typing import Annotated, Final
+from typing import Annotated, Final, NamedTuple
 
 from gateway.fix.session_layer.settings import FixVersion
 from gateway.fix.session_layer.store import Numbering, SessionStore, StoredMessage
 from gateway.router.initiator import Initiator
+from gateway.router.prices import VenuePrices
 from gateway.router.settings import VenueSettings
 from oms.commands import Command, CommandKind
 from oms.events.routing import OF_THE_ROUTER, child_prefix
@@ -28,6 +32,8 @@ from protocols.fix import FixMessage, format_utc_timestamp, parse_fix_price, par
 from protocols.fix_validation import printable
 
 ASK_EVERY_NS: Final = 10**9
+PRICE_WITHIN_NS: Final = 250 * 10**6
+"""The longest wait for the next price. A fill of hidden shares changes no price at all."""
 _ASKED_TOGETHER: Final = 20
 _KEPT_DAYS: Final = 7
 _LONGEST_EXEC_ID: Final = 200
@@ -63,6 +69,25 @@ class Child:
     is_canceling: bool = False
     asked_ns: int = 0  # the time of the last message about it
     seq: int = 0  # the MsgSeqNum of its order, if this process has sent it
+    offer: tuple[int, int] | None = None  # the venue's price and shares when it was routed
+
+
+class Report(NamedTuple):
+    """The commands of one message of a venue. `ended` is the child whose final report it is."""
+
+    seq: int
+    until_ns: int
+    commands: list[Command]
+    ended: Child | None
+    is_filled: bool
+
+    def is_ahead_of(self, prices: VenuePrices) -> bool:
+        """Whether the venue still displays the shares that the child has taken, or the price at
+        which it has found no more."""
+        if (child := self.ended) is None:
+            return False
+        offer = prices.offer_to(child.symbol, child.side)
+        return offer == child.offer if self.is_filled else offer[0] == child.price
 
 
 class OrderStore(SessionStore):
@@ -102,7 +127,9 @@ class VenueChildren:
         self._venue, self._submit, self._counters = venue, submit, counters
         self._send_within_ns = answer_ms * 10**6 // 2
         """A later order could reach the venue after an operator has ended its child."""
+        self._price_within_ns = min(PRICE_WITHIN_NS, answer_ms * 10**6 // 4)
         self._prefix = ""
+        self._reports: deque[Report] = deque()  # not submitted yet
         self._unanswered: deque[tuple[int, int]] = deque()
         """(number of a command, MsgSeqNum of the report that has caused it)."""
 
@@ -121,6 +148,7 @@ class VenueChildren:
         """The store says nothing about the past any more, so each open child may have been sent."""
         self.store.reset(max(self.open, default=0), Numbering(str(self._venue.version)))
         self.store.never_arrived.clear()
+        self.submit_reports(len(self._reports))
         self._unanswered.clear()
         self._counters.session_resets += 1
         for child in self.open.values():
@@ -146,8 +174,21 @@ class VenueChildren:
         while self._unanswered and self._unanswered[0][0] <= number:
             self._unanswered.popleft()
 
-    def _report(self, kind: CommandKind, child_id: int, *values: int | str) -> int:
-        return self._submit((int(kind), OF_THE_ROUTER, self._venue.name, child_id, *values))
+    def ready_reports(self, prices: VenuePrices, now_ns: int) -> Iterator[Report]:
+        """The oldest reports, up to the first one that waits for a price."""
+        for report in self._reports:
+            is_recent = 0 < report.until_ns - now_ns <= self._price_within_ns
+            if is_recent and report.is_ahead_of(prices):
+                return
+            yield report
+
+    def submit_reports(self, count: int) -> None:
+        for _ in range(count):
+            report = self._reports.popleft()
+            self._unanswered.extend((self._submit(each), report.seq) for each in report.commands)
+
+    def _command(self, kind: CommandKind, child_id: int, *values: int | str) -> Command:
+        return int(kind), OF_THE_ROUTER, self._venue.name, child_id, *values
 
     # --- to the venue -----------------------------------------------------------------------------
 
@@ -169,7 +210,7 @@ class VenueChildren:
         is_late = now_ns - child.routed_ns > self._send_within_ns
         if child.is_recalled or is_late or not self.initiator.is_active:
             self._counters.children_returned += 1
-            self._report(CommandKind.END_CHILD, child.child_id, 0, 0)
+            self._submit(self._command(CommandKind.END_CHILD, child.child_id, 0, 0))
             del self.open[child.child_id]
             return
         fields = [(11, self._name(child)), *self._account(), (21, 1), *_about(child)]
@@ -202,7 +243,8 @@ class VenueChildren:
             self.initiator.send("H", ((11, self._name(child)), *_about(child)), now_ns)
             self._counters.status_requests += 1
         if self.initiator.is_active:
-            first = self._unanswered[0][1] if self._unanswered else self.initiator.session.next_in
+            first = self._reports[0].seq if self._reports else self.initiator.session.next_in
+            first = self._unanswered[0][1] if self._unanswered else first
             if first - 1 > self.store.received_through:
                 self.store.append_received(first - 1)
         self.store.tidy(_KEPT_DAYS, self.store.next_out)
@@ -211,15 +253,20 @@ class VenueChildren:
 
     def received(self, message: FixMessage, now_ns: int) -> None:
         if message.msg_type == "8":
-            numbers = self._of_report(message)
+            commands = self._of_report(message)
         elif message.msg_type in ("3", "j"):
-            numbers = self._of_rejection(message)
+            commands = self._of_rejection(message)
         else:
             return
-        seq = int(message.get(34) or 0)
-        self._unanswered.extend((number, seq) for number in numbers)
+        if not commands:
+            return
+        kind, _, _, child_id, cum_qty, *_ = commands[-1]
+        ended = self.open.get(child_id) if kind == CommandKind.END_CHILD else None
+        is_filled = ended is not None and cum_qty == ended.quantity
+        seq, until_ns = int(message.get(34) or 0), now_ns + self._price_within_ns
+        self._reports.append(Report(seq, until_ns, commands, ended, is_filled))
 
-    def _of_rejection(self, message: FixMessage) -> list[int]:
+    def _of_rejection(self, message: FixMessage) -> list[Command]:
         """An order that the venue's session has refused has not traded."""
         seq = int(message.get(45) or 0)
         child = next((each for each in self.open.values() if each.seq == seq > 0), None)
@@ -227,9 +274,9 @@ class VenueChildren:
             return []
         why = printable(message.get(58) or "")
         logger.warning("%s refuses child %d: %s", self._venue.name, child.child_id, why)
-        return [self._report(CommandKind.END_CHILD, child.child_id, 0, 0)]
+        return [self._command(CommandKind.END_CHILD, child.child_id, 0, 0)]
 
-    def _of_report(self, message: FixMessage) -> list[int]:
+    def _of_report(self, message: FixMessage) -> list[Command]:
         get = message.get
         name = get(41) or get(11) or ""
         digits = name.removeprefix(self._prefix)
@@ -241,17 +288,17 @@ class VenueChildren:
         transaction = get(20) if is_old_version else None
         is_status = get(150) == "I" or transaction == "3"
         is_correction = get(150) in _CORRECTIONS or transaction in ("1", "2")
-        numbers = []
+        commands = []
         if is_correction or (get(150) in _FILLS and not is_status):
             # The state machine refuses a fill without shares, and that calls an operator.
             shares = 0 if is_correction else self._shares_of(child_id, message)
             fill = (get(17) or "")[:_LONGEST_EXEC_ID], shares, parse_fix_price(get(31) or "") or 0
-            numbers.append(self._report(CommandKind.FILL_CHILD, child_id, *fill))
+            commands.append(self._command(CommandKind.FILL_CHILD, child_id, *fill))
             self._counters.fills += 1
         if cum_qty is None or is_correction or not self._is_final(child_id, message, is_status):
-            return numbers
+            return commands
         value = _value_of(cum_qty, get(6) or "") if is_status else 0
-        return [*numbers, self._report(CommandKind.END_CHILD, child_id, cum_qty, value)]
+        return [*commands, self._command(CommandKind.END_CHILD, child_id, cum_qty, value)]
 
     def _shares_of(self, child_id: int, message: FixMessage) -> int:
         """0 for a fill without an ExecID, or of another instrument or side than its child."""

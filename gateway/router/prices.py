@@ -8,6 +8,7 @@ from itertools import islice
 from typing import Final, TypeAlias
 
 from gateway.router.initiator import Initiator
+from matching.types import BUY
 from oms.state.reference_data import HIGHEST_STOCK_LOCATE, is_symbol
 from oms.submissions import QUOTES_TOGETHER
 from protocols.fix import FixMessage, parse_fix_price, parse_quantity
@@ -84,10 +85,17 @@ class VenuePrices:
 
     def take_changes(self) -> tuple[Row, ...]:
         """The present prices of the next instruments that have changed."""
-        symbols = list(islice(self.changed, QUOTES_TOGETHER))
-        for symbol in symbols:
-            del self.changed[symbol]
-        return tuple(map(self._row, symbols))
+        return tuple(map(self.take, list(islice(self.changed, QUOTES_TOGETHER))))
+
+    def take(self, symbol: str) -> Row:
+        """The present prices of an instrument, which then count as reported."""
+        self.changed.pop(symbol, None)
+        return self._row(symbol)
+
+    def offer_to(self, symbol: str, side: int) -> tuple[int, int]:
+        """The price and the shares that an order of this side can take."""
+        row = self._row(symbol)
+        return row[3:] if side == BUY else row[1:3]
 
     def _row(self, symbol: str) -> Row:
         sides = self._levels.get(symbol)

@@ -9,7 +9,7 @@ from typing import Any, Final
 
 from gateway.router.children import Child, Counters, VenueChildren
 from gateway.router.initiator import Initiator, NoStore
-from gateway.router.prices import VenuePrices
+from gateway.router.prices import Row, VenuePrices
 from gateway.router.settings import RouterSettings, VenueSettings
 from oms.commands import Command, CommandKind
 from oms.events import ChildEnded, ChildRecalled, Event, OrderRouted, VenueReportRefused
@@ -65,7 +65,8 @@ class Venue:
     def on_event(self, event: Any, time_ns: int, now_ns: int) -> None:
         if isinstance(event, OrderRouted):
             asked = event.symbol, event.side, event.quantity, event.price
-            self.children.routed(Child(event.child_id, *asked, time_ns), now_ns)
+            offer = self.prices.offer_to(event.symbol, event.side)
+            self.children.routed(Child(event.child_id, *asked, time_ns, offer=offer), now_ns)
             self._taken.add(event.symbol)
         elif isinstance(event, ChildRecalled):
             self.children.recalled(event.child_id, now_ns)
@@ -81,6 +82,16 @@ class Venue:
             self.for_prices.on_time(now_ns)
 
     def report(self, answered: int, now_ns: int) -> None:
+        """Submit prices, and the venue's reports. The end of a child follows the present prices of
+        its instrument, also while other prices are under way."""
+        self._report_prices(answered, now_ns)
+        ready = list(self.children.ready_reports(self.prices, now_ns))
+        if self.is_up:
+            for symbol in dict.fromkeys(each.ended.symbol for each in ready if each.ended):
+                self._submit_prices((self.prices.take(symbol),))
+        self.children.submit_reports(len(ready))
+
+    def _report_prices(self, answered: int, now_ns: int) -> None:
         """Submit the changed prices, or a sign of life. One report is under way at a time, so a
         slow cluster gets fewer prices instead of older ones."""
         sessions = self.for_orders, self.for_prices
@@ -94,9 +105,12 @@ class Venue:
         if is_due:  # not sooner: the venue's prices may not show the children yet
             self.prices.changed |= dict.fromkeys(sorted(self._taken))
             self._taken, self._reported_ns = set(), now_ns
-        self.is_up, rows = is_up, self.prices.take_changes() if is_up else ()
+        self.is_up = is_up
+        self._report_number = self._submit_prices(self.prices.take_changes() if is_up else ())
+
+    def _submit_prices(self, rows: tuple[Row, ...]) -> int:
         head = int(CommandKind.REPORT_VENUE), OF_THE_ROUTER, self.settings.name
-        self._report_number = self._submit((*head, is_up, self.for_orders.latency_ns // 1000, rows))
+        return self._submit((*head, self.is_up, self.for_orders.latency_ns // 1000, rows))
 
 
 class Router:

@@ -172,7 +172,7 @@ class RouterServer:
             connection.transport.abort()
 
     def flush(self) -> None:
-        """Submit changed prices, and write what the sessions have stored."""
+        """Submit changed prices and reports, and write what the sessions have stored."""
         now_ns = time.time_ns()
         if self._tasks and not self._stopped.done():
             self.router.report(now_ns)

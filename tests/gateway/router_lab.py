@@ -101,9 +101,9 @@ class Lab:
         self._answered = answered or getattr(self, "_answered", 0)
         self._batches.append((own, self._answered, self.now_ns))
 
-    def buy(self, quantity: int) -> None:
+    def buy(self, quantity: int, limit: int = 100_0100) -> None:
         terms = tuple(Terms(instructions=int(Instruction.ROUTABLE)))
-        self.apply((Kind.ENTER_ORDER, "S", 1, "", "A1", "AAPL", 1, 2, 3, quantity, 100_0100, terms))
+        self.apply((Kind.ENTER_ORDER, "S", 1, "", "A1", "AAPL", 1, 2, 3, quantity, limit, terms))
 
     def of_type(self, name: str) -> list:
         return [each for each in self.events if type(each).__name__ == name]
@@ -165,6 +165,11 @@ class Lab:
         else:
             return False
         return True
+
+    def deliver(self) -> None:
+        """Move all that the venue has sent, and all that follows from it. No time passes."""
+        self._to_router.append(self.venue.session.data_to_send(self.now_ns))
+        self.run(0)
 
     def run(self, seconds: int) -> None:
         for _ in range(2 * seconds):

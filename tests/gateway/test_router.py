@@ -8,6 +8,7 @@ from itertools import count
 import pytest
 from router_lab import Lab
 
+from gateway.router.children import PRICE_WITHIN_NS
 from oms.commands import CommandKind as Kind
 from oms.events import OrdStatus
 from oms.operators.routing import routing_metrics
@@ -150,3 +151,65 @@ def test_prices_follow_increments_and_halts(lab):
     assert quote_after("X", (268, 3), *gone, *offer, *bid, (271, 7)) == (99_0000, 7, 100_0200, 5)
     assert quote_after("f", (55, "AAPL"), (326, 2)) is None
     assert quote_after("f", (55, "AAPL"), (326, 17)) == (99_0000, 7, 100_0200, 5)
+
+
+def offer(lab: Lab, shares: int, price: str) -> None:
+    lab.venue.send("W", ((55, "AAPL"), (268, 1), (269, 1), (270, price), (271, shares)), lab.now_ns)
+    lab.deliver()
+
+
+def take_the_offer(lab: Lab) -> None:
+    lab.venue.is_mute = True
+    lab.buy(100, 101_0000)
+    lab.deliver()
+
+
+def end_first_child(lab: Lab, filled: int) -> None:
+    name = f"exchange-{lab.of_type('OrderRouted')[0].child_id}"
+    lab.venue.filled[name] = filled
+    if filled:
+        status = "2" if filled == 60 else "1"
+        lab.venue.report(name, "F", status, lab.now_ns, (32, filled), (31, "100.01"))
+    if filled < 60:
+        lab.venue.report(name, "4", "4", lab.now_ns)
+    lab.deliver()
+
+
+def children(lab: Lab) -> list[tuple[int, int]]:
+    return [(each.quantity, each.price) for each in lab.of_type("OrderRouted")]
+
+
+@pytest.mark.parametrize("filled", [60, 20, 0])
+@pytest.mark.parametrize("first", ["report", "price", "price behind an unanswered one"])
+def test_an_order_goes_on_to_the_next_price_whichever_message_is_first(lab, first, filled):
+    take_the_offer(lab)
+    if first == "report":
+        end_first_child(lab, filled)
+    elif first != "price":
+        lab.has_leader = False
+        offer(lab, 10, "100.01")
+    offer(lab, 1_000, "100.02")
+    if first != "report":
+        end_first_child(lab, filled)
+    lab.has_leader = True
+    lab.deliver()
+    assert children(lab) == [(60, 100_0100), (100 - filled, 100_0200)]
+
+
+def test_a_price_that_a_fill_does_not_change_counts_again_after_the_wait(lab):
+    take_the_offer(lab)
+    end_first_child(lab, 60)
+    assert not lab.of_type("OrderExecutedAway")
+    lab.now_ns += PRICE_WITHIN_NS
+    lab.deliver()
+    assert children(lab) == [(60, 100_0100), (40, 100_0100)]
+
+
+def test_the_next_router_gets_a_report_that_has_waited_for_a_price(lab):
+    take_the_offer(lab)
+    end_first_child(lab, 60)
+    lab.router.on_time(lab.now_ns)
+    lab.deliver()
+    lab.kill_router()
+    lab.run(1)
+    assert [each.last_qty for each in lab.of_type("OrderExecutedAway")] == [60]
