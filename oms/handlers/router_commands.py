@@ -158,21 +158,22 @@ def _book(state: ExchangeState, child: Child) -> list[Event]:
         head = int(EventKind.CHILD_ENDED), OF_THE_ROUTER, child.child_id, child.venue
         trading.events.append((*head, order.order_id, child.filled_qty, returned_qty))
         if returned_qty:
-            _note_miss(state, child)
+            routing.parents[child.order_id].missed.append((child.venue, child.price))
+        _drop_used_price(state, child)
         if order.position is not None:
             order.position.account.review_after_trade()  # a call may have waited for this
         trading.continue_parent(order)
     return trading.settle()
 
 
-def _note_miss(state: ExchangeState, child: Child) -> None:
-    """The venue does not have the shares that it has displayed at this price. An odd lot does
-    not show that, so the price then stays protected against other orders."""
-    state.routing.parents[child.order_id].missed.append((child.venue, child.price))
+def _drop_used_price(state: ExchangeState, child: Child) -> None:
+    """Forget the price of an ended child if the venue has no more shares there. A returned odd lot
+    does not show that, so the price then stays protected against other orders."""
     quotes = state.routing.venues[child.venue].quotes
     quote = quotes.get(child.symbol, NO_QUOTE)
+    price, shares = quote.offer_to(child.side)
     is_round = child.quantity >= state.listings[child.symbol].lot_size
-    if is_round and quote.offer_to(child.side)[0] == child.price:
+    if price == child.price and (not shares or (is_round and child.filled_qty < child.quantity)):
         quotes[child.symbol] = quote.with_offer(child.side, 0, 0)
         state.note_away_prices(state.listings[child.symbol])
 

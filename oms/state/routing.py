@@ -20,7 +20,8 @@ NO_END: Final = -1
 
 
 class Quote(NamedTuple):
-    """The best prices of a venue in one instrument. A side without shares has the price 0."""
+    """The best prices of a venue in one instrument. A side without shares has the price 0,
+    unless an open child has taken them."""
 
     bid: int = 0
     bid_qty: int = 0
@@ -32,7 +33,7 @@ class Quote(NamedTuple):
         return (self.ask, self.ask_qty) if side == BUY else (self.bid, self.bid_qty)
 
     def with_offer(self, side: int, price: int, shares: int) -> Quote:
-        offer = (price, shares) if shares else (0, 0)
+        offer = price, shares
         return Quote(*self[:2], *offer) if side == BUY else Quote(*offer, *self[2:])
 
 

@@ -63,7 +63,7 @@ _OF_THE_CLIENT: Final = (CancelReason.USER, CancelReason.MASS_CANCEL, CancelReas
 
 
 class Offer(NamedTuple):
-    """Shares that a venue displays."""
+    """Shares that a venue displays; 0 at a price that open children have taken."""
 
     venue: Venue
     price: int
@@ -147,10 +147,23 @@ def has_protected_offer(state: ExchangeState, listing: Listing, side: int, limit
     return any(each.price != limit and is_within(each.price, side, limit) for each in offers)
 
 
-def _untried_offers(state: ExchangeState, listing: Listing, order: Order) -> list[Offer]:
+def _taken_offers(state: ExchangeState, listing: Listing, side: int) -> Iterator[Offer]:
+    """The best prices of live venues that open children have taken. The next price of such a venue
+    is not known yet."""
+    routing = state.routing
+    for venue in routing.venues.values():
+        price, shares = venue.quotes.get(listing.symbol, NO_QUOTE).offer_to(side)
+        is_taken = price and not shares and listing.band_low <= price <= listing.band_high
+        if is_taken and routing.is_usable(venue, state.last_time_ns):
+            yield Offer(venue, price, 0)
+
+
+def _untried_offers(
+    state: ExchangeState, listing: Listing, order: Order, *, are_taken: bool = False
+) -> list[Offer]:
     parent = state.routing.parents.get(order.order_id)
     missed = parent.missed if parent else ()
-    offers = _offers(state, listing, order.side)
+    offers = (_taken_offers if are_taken else _offers)(state, listing, order.side)
     return [each for each in offers if (each.venue.name, each.price) not in missed]
 
 
@@ -159,16 +172,19 @@ def _cost(side: int, price: int, fee: Rate) -> int:
     return (price if side == BUY else -price) * MILLION + fee.of_a_share(price)
 
 
-def best_offers(state: ExchangeState, listing: Listing, order: Order, limit: int) -> list[Offer]:
+def best_offers(
+    state: ExchangeState, listing: Listing, order: Order, limit: int, *, are_taken: bool = False
+) -> list[Offer]:
     """The offers to which an order may send a child, the best first: by price after fees, then by
-    latency. Under protection the price before fees decides first."""
+    latency. Under protection the price before fees decides first. With `are_taken`, return the
+    prices that other children have taken, and behind which the limit leaves room."""
     routing, side = state.routing, order.side
     parent, is_asked = routing.parents.get(order.order_id), is_routable(order)
     if parent and (parent.sent if is_asked else len(parent.missed)) >= CHILDREN_PER_ORDER:
         return []
-    if not is_asked:
-        if not routing.protects:
-            return []
+    if not (is_asked or routing.protects):
+        return []
+    if are_taken or not is_asked:
         limit += -1 if side == BUY else 1  # it may trade and rest here at a venue's price
     if side == Side.SELL_SHORT and listing.short_sale_days:
         return []  # a child would sell at a best bid
@@ -178,7 +194,7 @@ def best_offers(state: ExchangeState, listing: Listing, order: Order, limit: int
         first = _cost(side, price, Rate()) if routing.protects else 0
         return first, _cost(side, price, venue.fee), venue.latency_us, venue.name
 
-    offers = _untried_offers(state, listing, order)
+    offers = _untried_offers(state, listing, order, are_taken=are_taken)
     offers = [each for each in offers if len(each.venue.children) < CHILDREN_PER_VENUE]
     return sorted((each for each in offers if is_within(each.price, side, limit)), key=rank)
 
@@ -244,7 +260,7 @@ def send_child(
     """Move round lots to a child, or else the odd lot, and take them off the venue's quote. Return
     OrderRouted."""
     routing, (venue, price, shares) = state.routing, offer
-    quantity = min(free_qty, shares) // listing.lot_size * listing.lot_size or free_qty
+    quantity = min(free_qty, shares or free_qty) // listing.lot_size * listing.lot_size or free_qty
     child_id, symbol, side = state.take_order_number(), listing.symbol, order.side
     whose, asked = (order.owner, order.order_id), (symbol, side, quantity, price)
     when = state.last_time_ns, (venue.fee.per_share, venue.fee.per_value)
@@ -252,8 +268,7 @@ def send_child(
     parent = routing.parents.setdefault(order.order_id, Parent())
     parent.children.append(child_id)
     parent.sent += 1
-    venue.quotes[symbol] = venue.quotes[symbol].with_offer(side, price, shares - quantity)
-    state.note_away_prices(listing)
+    venue.quotes[symbol] = venue.quotes[symbol].with_offer(side, price, max(shares - quantity, 0))
     head = int(EventKind.ORDER_ROUTED), OF_THE_ROUTER, child_id, venue.name
     return [(*head, *whose, order.account, *asked)]
 

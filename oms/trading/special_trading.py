@@ -894,7 +894,10 @@ class SpecialTrading:
             offer = next((each for each in offers if routing.is_covered(state, order, each)), None)
             if offer is None:
                 self._protect(turn)
-                return self._sweep(turn, turn.covered, out_qty)
+                is_done = self._sweep(turn, turn.covered, out_qty)
+                if is_done and listing.routed and not out_qty and order.leaves_qty >= least_qty:
+                    self._follow_other_children(turn)
+                return is_done
             limit = routing.protected_limit(state, listing, order, turn.covered)
             limit = routing.tighter(order.side, limit, routing.limit_before(state, order, offer))
             if not self._sweep(turn, limit, out_qty):
@@ -904,6 +907,18 @@ class SpecialTrading:
                 self._room -= _ROUTE_UNITS
                 self.events += routing.send_child(state, listing, order, offer, free_qty)
         return True
+
+    def _follow_other_children(self, turn: Turn) -> None:
+        """Send the rest of an order to a venue whose best price other orders have just taken. It
+        returns with the venue's next price, instead of ending or resting across that."""
+        state, listing, order = self.state, self.listing, turn.order
+        if listing.trading_state != TRADING:
+            return
+        for offer in routing.best_offers(state, listing, order, turn.covered, are_taken=True):
+            if routing.is_covered(state, order, offer):
+                self._room -= _ROUTE_UNITS
+                self.events += routing.send_child(state, listing, order, offer, order.leaves_qty)
+                return
 
     def continue_parent(self, order: Order) -> None:
         """Go on with an order after one of its children has ended."""

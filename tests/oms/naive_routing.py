@@ -10,6 +10,7 @@ from dataclasses import dataclass, field
 from fractions import Fraction
 
 HERE = ""
+TAKEN = None  # in place of the shares of a quote, while a child has them all
 
 
 @dataclass(eq=False)
@@ -82,7 +83,15 @@ class NaiveRouting:
             self._take(order, *share, taken.count(share))
         if self._children_of(order) or not order.left:
             return
-        if bound != order.limit or order.is_ioc:
+        emptied = [
+            (venue, price, None)
+            for (venue, taker), (price, count) in self.quotes.items()
+            if taker == sign and count is TAKEN and (venue, price) not in order.missed
+            if sign * price < sign * order.limit
+        ]
+        if emptied and (order.how == "routable" or (order.how == "auto" and self.protects)):
+            self._take(order, *min(emptied, key=rank), order.left)
+        elif bound != order.limit or order.is_ioc:
             self._end(order)
         else:
             order.missed = []
@@ -92,7 +101,8 @@ class NaiveRouting:
     def _take(self, order, venue, price, resting, count) -> None:
         order.left -= count
         if resting is None:
-            self.quotes[venue, order.sign] = price, self.quotes[venue, order.sign][1] - count
+            _, shown = self.quotes[venue, order.sign]
+            self.quotes[venue, order.sign] = price, (shown and shown - count) or TAKEN
             self.children.append(NaiveChild(order, venue, count, price))
             self.told.append(("routed", venue, count, price))
             return
@@ -118,6 +128,8 @@ class NaiveRouting:
             order.missed.append((child.venue, child.price))
             if self.quotes[child.venue, order.sign][0] == child.price:
                 self.quotes[child.venue, order.sign] = 0, 0
+        if self.quotes[child.venue, order.sign] == (child.price, TAKEN):
+            self.quotes[child.venue, order.sign] = 0, 0
         if not order.is_canceling:
             self.turn(order)
         elif order.left and not self._children_of(order):
