@@ -309,23 +309,7 @@ class SpecialTrading:
         self.follow(order)
         if isinstance(order, LinkedOrder):  # its exits take part in an auction that is being called
             self.collect_triggered(2 * len(self.listing.triggered))
-            if delays.has_rule(self.listing) and self.listing.trading_state == TRADING:
-                self._activate_like_new_orders(order)
         return self.settle()
-
-    def _activate_like_new_orders(self, entry: LinkedOrder) -> None:
-        """Let the exits of an entry that a replace has filled wait if they could trade. Their owner
-        chooses this moment, and could otherwise take a quote at once."""
-        for order in others_of(self.state, entry):
-            if order.link.is_held and order.leaves_qty:
-                self.listing.take_out(order)
-                take_profit = self._activate(order)
-                if order.leaves_qty and delays.must_wait(order, self.listing):
-                    if take_profit is None:
-                        self.listing.take_out(order)
-                    self._delay(order)
-                elif take_profit is not None:
-                    self._place(order)
 
     def _take_out(self, order: Order) -> int | None:
         """Remove an order from its container. Return its reference number if it was displayed."""
@@ -830,7 +814,8 @@ class SpecialTrading:
             self.listing.trigger(order)
 
     def _activate(self, order: LinkedOrder) -> LinkedOrder | None:
-        """Let the exit of a filled entry arrive. Return a take-profit that may trade now."""
+        """Let the exit of a filled entry arrive. Return a take-profit that may trade now. Under fair
+        access it waits like a new order, because its owner can choose the moment of the fill."""
         listing, is_stop = self.listing, order.is_waiting_stop
         if not is_stop and listing.is_out_of_band(order.side, order.price):
             order.price = order.limit = edge_of_band(order, listing)
@@ -841,6 +826,9 @@ class SpecialTrading:
         order.link = order.link._replace(is_held=0)
         order.order_reference_number = self.state.take_order_number()
         self.report(reports.order_event(EventKind.ORDER_ACTIVATED, order), order)
+        if delays.must_wait(order, listing):
+            self._delay(order)
+            return None
         if is_stop:
             self._queue_or_wait(order)
         return None if is_stop else order
