@@ -59,7 +59,7 @@ class CancelReason(IntEnum):
     FEES_RAISED = 40  # a purchase whose new fees the cash does not cover
     TRADING_STOPPED = 46  # continuous trading ended while the order waited for its release
     TOO_MANY_WAITING = 47  # its firm has too many waiting orders, or its account too many pegged
-    LINKED = 55  # another order of its list has been filled, triggered or canceled
+    LINKED = 55  # another order of its list has been filled, triggered, canceled or busted
     TRADE_THROUGH = 50  # it would have traded through, or crossed, a price of another venue
 
 

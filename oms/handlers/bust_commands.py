@@ -24,7 +24,9 @@ from oms.trading.account_descriptions import report_positions
 from oms.trading.action_checks import price_after
 from oms.trading.bust_reversal import refusal_of_reversal, reverse_trade
 from oms.trading.day_prices import Counted, DayPrices, count_further
+from oms.trading.links import exits_of
 from oms.trading.past_prices import correct_past_prices
+from oms.trading.special_trading import SpecialTrading
 
 _EXECUTION_BUSTED: Final = int(EventKind.EXECUTION_BUSTED)
 _BUST_REFUSED: Final = int(EventKind.BUST_REFUSED)
@@ -52,7 +54,7 @@ def bust_trade(state: ExchangeState, command: Command) -> list[Event]:
     _take_off_statistics(state, listing, sides[0])
     (counted,) = _surveyed(state) or _count(state, [_nothing_of(listing.symbol)])
     _correct_prices(state, listing, counted.prices)
-    return events + correct_past_prices(state, sides[:1])
+    return events + correct_past_prices(state, sides[:1]) + _reduce_exits(state, sides)
 
 
 def bust_trades(state: ExchangeState, command: Command) -> list[Event]:
@@ -73,7 +75,7 @@ def bust_trades(state: ExchangeState, command: Command) -> list[Event]:
             events.append((_BUST_REFUSED, "", match_number, int(refusal)))
             continue
         events += _bust(state, sides, reason)
-        busted.append(sides[0])
+        busted += sides
         listing = state.listings[sides[0].symbol]
         if match_number > last_uncounted and listing.day.trade_count > 0:
             _take_off_statistics(state, listing, sides[0])
@@ -90,7 +92,26 @@ def bust_trades(state: ExchangeState, command: Command) -> list[Event]:
             _correct_prices(state, listing, kept.prices)
         elif all(0 <= price <= HIGHEST_PRICE for price in given.prices[1:]):
             _correct_prices(state, listing, day)
-    return events + correct_past_prices(state, busted, earlier)
+    return events + correct_past_prices(state, busted[::2], earlier) + _reduce_exits(state, busted)
+
+
+def _reduce_exits(state: ExchangeState, sides: Iterable[ExecutedSide]) -> list[Event]:
+    """Let the exits of busted entries follow, or they would close shares that are gone. Other
+    orders get their turns only afterwards."""
+    events: list[Event] = []
+    unsettled: dict[str, SpecialTrading] = {}
+    for side in sides:
+        exits = exits_of(state, side.owner, side.order_id)
+        if exits and exits[0].symbol == side.symbol:
+            if side.symbol not in unsettled:
+                unsettled[side.symbol] = SpecialTrading(state, state.listings[side.symbol])
+            trading = unsettled[side.symbol]
+            trading.follow_bust(exits, side.last_qty)
+            events += trading.events
+            trading.events = []
+    for trading in unsettled.values():
+        events += trading.settle()
+    return events
 
 
 def survey_prices(

@@ -12,7 +12,7 @@ from typing import Final
 
 from matching.types import BUY, DAY, LIMIT, SALES, SELL, STOPS, TimeInForce
 from oms.events import CancelReason, RejectReason
-from oms.links import LinkRole
+from oms.links import LinkRole, OrderClass
 from oms.price import format_price
 from oms.state.exchange_state import ExchangeState
 from oms.state.order_state import LinkedOrder, Order, limit_of, terms_of
@@ -29,6 +29,14 @@ def others_of(state: ExchangeState, order: LinkedOrder) -> list[LinkedOrder]:
     open_orders = state.sessions[order.owner].open_orders
     found = (open_orders.get(each) for each in order.link.order_ids if each != order.order_id)
     return [each for each in found if isinstance(each, LinkedOrder) and each.leaves_qty]
+
+
+def exits_of(state: ExchangeState, owner: str, entry_id: int) -> list[LinkedOrder]:
+    """The open exits of an order if it is an entry, which may be closed and forgotten."""
+    found = map(state.sessions[owner].open_orders.get, (entry_id + 1, entry_id + 2))
+    linked = (each for each in found if isinstance(each, LinkedOrder))
+    own = (each for each in linked if each.link.first_order_id == entry_id)
+    return [each for each in own if each.link.order_class != OrderClass.OCO]
 
 
 def count_with_lists(state: ExchangeState, orders: Sequence[Order]) -> int:

@@ -800,6 +800,21 @@ class SpecialTrading:
         if has_ended:
             self.events += list_status.end_list(self.state, order)
 
+    def follow_bust(self, exits: Sequence[LinkedOrder], busted_qty: int) -> None:
+        """Take the shares that an entry has lost off its exits. A child cannot be reduced, so
+        the exits end if they would keep fewer shares than are at other venues."""
+        first = exits[0]
+        entry = self.state.sessions[first.owner].open_orders.get(first.link.first_order_id)
+        if entry is not None:
+            self.follow(entry)
+        elif first.leaves_qty - busted_qty >= max(self.state.routing.out_qty(first.order_id), 1):
+            self._reduce_exit(first, busted_qty)
+            self.follow(first)
+        else:
+            for order in exits:
+                self._cancel_one(order, _LINKED)
+            self.follow(first)
+
     def _reduce_exit(self, order: LinkedOrder, canceled_qty: int) -> None:
         unshown_qty = self.reduce(order, order.quantity - canceled_qty)
         self.report(reports.order_event(EventKind.ORDER_REDUCED, order, canceled_qty), order)
@@ -814,8 +829,8 @@ class SpecialTrading:
             self.listing.trigger(order)
 
     def _activate(self, order: LinkedOrder) -> LinkedOrder | None:
-        """Let the exit of a filled entry arrive. Return a take-profit that may trade now. Under fair
-        access it waits like a new order, because its owner can choose the moment of the fill."""
+        """Let the exit of a filled entry arrive. Return a take-profit that may trade now. Under
+        fair access it waits like a new order, because its owner can time the entry's fill."""
         listing, is_stop = self.listing, order.is_waiting_stop
         if not is_stop and listing.is_out_of_band(order.side, order.price):
             order.price = order.limit = edge_of_band(order, listing)

@@ -217,10 +217,7 @@ class NaiveLinks(NaiveExchange):
                 continue
             too_many = self.leaves(other) - (order["quantity"] if is_entry else self.leaves(order))
             if other["role"] != ENTRY and too_many > 0:
-                unshown = self.shorten(other, too_many)
-                events.append((8, *self.fields(other), too_many, *self.lasting(other, ())))
-                locate = self.instruments[other["symbol"]]["locate"]
-                events += [(31, "", locate, other["ref"], unshown)] * (unshown > 0)
+                self.lower_exit(other, too_many, events)
             if is_released:
                 self.trigger(other)
 
@@ -254,6 +251,36 @@ class NaiveLinks(NaiveExchange):
     def after_trade(self, parties, events):
         for party in parties:
             self.follow(party, events)
+
+    def bust(self, *asked):
+        return self.after_busts(super().bust(*asked))
+
+    def bust_many(self, *asked):
+        return self.after_busts(super().bust_many(*asked))
+
+    def after_busts(self, events):
+        symbols = {}
+        for busted in [event for event in events if event[0] == 64]:
+            entry = next(o for o in self.orders + self.past if o["id"] == busted[3])
+            if entry.get("role") != ENTRY or not (exits := self.others(entry)):
+                continue
+            symbols[entry["symbol"]] = None
+            if entry["status"] in LIVE:
+                self.follow(entry, events)
+            elif self.leaves(exits[0]) <= busted[16]:
+                events += self.take_out(exits[0], exits[0]["name"], "", LINKED)
+            else:
+                for each in exits:
+                    self.lower_exit(each, busted[16], events)
+        for symbol in symbols:
+            self.settle(symbol, events)
+        return events
+
+    def lower_exit(self, order, shares, events):
+        unshown = self.shorten(order, shares)
+        events.append((8, *self.fields(order), shares, *self.lasting(order, ())))
+        locate = self.instruments[order["symbol"]]["locate"]
+        events += [(31, "", locate, order["ref"], unshown)] * (unshown > 0)
 
     # Activation
 

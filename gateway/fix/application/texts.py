@@ -67,7 +67,7 @@ CANCEL_TEXTS: Final[dict[int, str]] = {
         "The firm has too many delayed orders in this instrument, or the account too many pegged "
         "ones. Send fewer orders at a time"
     ),
-    CancelReason.LINKED: "Another order of its list has been filled, triggered or canceled",
+    CancelReason.LINKED: "Another order of its list has been filled, triggered, canceled or busted",
     CancelReason.TRADE_THROUGH: (
         "Another venue displays a better price. Send the order with ExDestination(100) SMART, or "
         "with a limit up to that price"
