@@ -301,9 +301,12 @@ class Journal:
             self._rows.append(row)
 
     def _take_pending_cancel(self, seq: int, time_ns: int, event: Event) -> None:
-        """Keep what shows that a mass cancel has counted an order that can still fill."""
+        """Mark the order, and keep what shows that a mass cancel has counted it."""
         account = self.orders.of_session.get(event[1])
-        if account is not None and event[1] == web_session(account.name):
+        if account is None:
+            return
+        self._rows += self.orders.note_pending_cancel(seq, time_ns, decode(event))
+        if event[1] == web_session(account.name):
             self._rows.append(NamedAnswer(seq, time_ns, account.name, tables.PENDING_CANCEL, event))
 
     def _store(self, connection: sqlite3.Connection, rows: list[Row]) -> None:

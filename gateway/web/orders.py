@@ -17,6 +17,7 @@ from msgspec.structs import replace
 from matching.types import BUY, PEGGED
 from oms.events import (
     AccountDescribed,
+    CancelPending,
     Event,
     EventKind,
     OrderAccepted,
@@ -123,6 +124,8 @@ class Order(Struct, frozen=True, array_like=True, gc=False):
     """The fields of a Link, if it belongs to a bracket, an OCO or an OTO."""
     notional: int = 0
     """The amount from which the exchange has derived the quantity; 0 for none."""
+    is_canceling: bool = False
+    """Its cancel has had to wait for other venues."""
 
     @property
     def is_held(self) -> bool:
@@ -146,7 +149,8 @@ class Change(Struct, frozen=True, gc=False):
     seq: int
     time_ns: int
     event: Event
-    """() if the order was closed because the exchange no longer lists it."""
+    """() if the order was closed because the exchange no longer lists it, or if its cancel has
+    become pending. Neither is an update of the order stream."""
     order: Order
     before: Order | None
     fill_ns: int = 0
@@ -261,7 +265,7 @@ class Orders:
             key, account.name, session, name, symbol, side, order_type, tif, quantity, price,
             cum_qty, leaves_qty, cum_value, status, terms, reason, seq, own_ns,
             entered_seq, entered_ns, version, version_seq, version_ns, replaces, 0, is_adopted,
-            first_id, link, notional,
+            first_id, link, notional, before is not None and before.is_canceling,
         )  # fmt: skip
         if status in _OPEN:
             account.open_orders[key] = order
@@ -277,6 +281,14 @@ class Orders:
             shares = event[_LAST_QTY] if side == BUY else -event[_LAST_QTY]
             position = positions[symbol] = positions.get(symbol, 0) + shares
         return Change(seq, time_ns, event, order, before, fill_ns, position)
+
+    def note_pending_cancel(self, seq: int, time_ns: int, pending: CancelPending) -> list[Change]:
+        """Mark an open order whose cancel waits for other venues."""
+        open_orders = self.of_session[pending.owner].open_orders
+        if (before := open_orders.get(pending.order_id)) is None:
+            return []
+        order = open_orders[before.key] = replace(before, is_canceling=True)
+        return [Change(seq, time_ns, (), order, before)]
 
     def close_unlisted(self, seq: int, time_ns: int, session: str, keys: set[int]) -> list[Change]:
         """Close the open orders of a session that are not among `keys`, the exchange's list."""

@@ -8,7 +8,7 @@ from __future__ import annotations
 
 import asyncio
 import time
-from collections.abc import Callable
+from collections.abc import Callable, Sequence
 from typing import Any, Final, NamedTuple
 
 from gateway.http.errors import ApiError, Code
@@ -123,6 +123,10 @@ class Closed(ApiError):
     def __init__(self, order: Order) -> None:
         super().__init__(Code.NOT_CANCELABLE, order_id=order.order_id)
         self.order = order
+
+
+class AwaitsVenues(Unanswered):
+    """The exchange has accepted a cancel, which is pending while the order has children."""
 
 
 class Trading:
@@ -296,7 +300,7 @@ class Trading:
         return (await self.lookup.with_present_stops(account, [order]))[0]
 
     async def cancel(self, account: str, key: int) -> Order:
-        """Cancel what is left of an order. Raises Closed if nothing is left."""
+        """Cancel what is left of an order. Raises Closed if nothing is left, and AwaitsVenues."""
         name, kind = new_name(), int(CommandKind.CANCEL_ORDER_BY_ID)
         command = CancelOrderById(kind, web_session(account), 0, name, key)
         try:
@@ -311,7 +315,7 @@ class Trading:
             return request.changes[0].order
         answer = decode(request.events[0][1])
         if answer.kind == EventKind.CANCEL_PENDING or answer.reason == RejectReason.ORDER_IS_ROUTED:
-            raise Unanswered(name, "the order ends when the other venues have answered")
+            raise AwaitsVenues(name, "the order ends when the other venues have answered")
         raise await self._refusal(account, key, answer)
 
     async def _refusal(self, account: str, key: int, refused: CancelRejected) -> ApiError:
@@ -368,6 +372,15 @@ class Trading:
             return await result(answer.canceled, seq, orders.copy())
         finally:
             self.entry.on_changes.remove(collect)
+
+    async def still_open(self, account: str, orders: Sequence[Order], wait_s: float) -> list[Order]:
+        """Wait for the end of these orders. Return those that are open after `wait_s`."""
+        open_orders, until_s = self._orders.accounts[account].open_orders, time.monotonic() + wait_s
+        while True:
+            left = [each for each in orders if each.key in open_orders]
+            if not left or time.monotonic() >= until_s:
+                return left
+            await asyncio.sleep(_POLL_S)
 
     async def _canceled_before(
         self, account: str, name: str, symbol: str, request: Request | None

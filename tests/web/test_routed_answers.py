@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import asyncio
 import json
 from types import SimpleNamespace
 
@@ -10,6 +11,8 @@ import pytest
 from order_lab import BID, in_lab, over_fix
 
 from gateway.web.alpaca import orders as alpaca
+from gateway.web.alpaca import positions
+from gateway.web.alpaca.ids import order_uuid
 from gateway.web.alpaca.models import NewOrder as AlpacaOrder
 from gateway.web.order_entry import Unanswered
 from gateway.web.trading import OrderChange
@@ -134,5 +137,70 @@ def test_an_order_of_v2_and_the_closing_of_its_position_take_protected_prices(tm
         assert await filled_at_b(3) == ("FILLED", 6 * 101_0000 + 4 * 105_0000)
         closing = await trading.close_position("ACC1", "AAPL")
         assert await filled_at_b(closing.order.key) == ("FILLED", 6 * 99_0000 + 4 * 95_0000)
+
+    in_lab(tmp_path, run)
+
+
+async def sale_with_a_child(lab, trading):
+    """ACC1 has 10 shares and offers them; 4 are at B. Return the order and its child's id."""
+    lab.nodes.apply(over_fix(BID._replace(side=SELL), "FIX2"))
+    await trading.enter("ACC1", BID, "bought")
+    lab.nodes.apply(
+        over_fix(BID, "FIX2"),
+        (Kind.SET_ROUTING, False, 5_000, (("B", 0, 0),)),
+        (Kind.REPORT_VENUE, OF_THE_ROUTER, "B", True, 0, (("AAPL", 101_0000, 4, 0, 0),)),
+    )
+    wanted = request_of(msgspec.json.decode(BODY, type=NewOrder))._replace(side=SELL, quantity=10)
+    order = (await trading.enter("ACC1", wanted, "sale")).order
+    (child_id,) = lab.nodes.machine.state.routing.children
+    return order, child_id
+
+
+def call_of_acc1(**parts):
+    return SimpleNamespace(identity=SimpleNamespace(user=SimpleNamespace(account="ACC1")), **parts)
+
+
+def test_v2_accepts_a_cancel_and_shows_it_as_pending_until_the_child_ends(tmp_path):
+    async def run(lab):
+        trading = (await lab.start()).trading
+        order, child_id = await sale_with_a_child(lab, trading)
+        call = call_of_acc1(path=lambda _: order_uuid(order.version))
+
+        async def status():
+            await trading.entry.catch_up("ACC1")
+            return (await alpaca.OrderHandlers(trading, None, None, None).show(call))["status"]
+
+        for _ in range(2):
+            await alpaca.OrderHandlers(trading, None, None, None).cancel(call)
+            assert await status() == "pending_cancel"
+        trading = (await lab.start()).trading
+        lab.nodes.apply((Kind.FILL_CHILD, OF_THE_ROUTER, "B", child_id, "E", 1, 101_0000))
+        assert await status() == "pending_cancel"
+        lab.nodes.apply((Kind.END_CHILD, OF_THE_ROUTER, "B", child_id, 1, 0))
+        assert await status() == "canceled"
+
+    in_lab(tmp_path, run)
+
+
+def test_closing_all_positions_waits_for_a_pending_cancel(tmp_path, monkeypatch):
+    async def run(lab):
+        trading = (await lab.start()).trading
+        _, child_id = await sale_with_a_child(lab, trading)
+        handlers = positions.PositionHandlers(trading, SimpleNamespace(memo=lambda _: b""), None)
+        call = call_of_acc1(query=positions.CloseAllQuery(cancel_orders=True))
+        monkeypatch.setattr(positions, "VENUES_WITHIN_S", 0)
+        (row,) = (await handlers.close_all(call)).value
+        assert row["status"] == 403
+        assert "shares at another venue" in row["body"]["message"]
+
+        def filled_during_the_wait(*asked, still_open=trading.still_open):
+            fill = Kind.FILL_CHILD, OF_THE_ROUTER, "B", child_id, "E", 4, 101_0000
+            asyncio.get_running_loop().call_soon(lab.nodes.apply, fill)
+            return still_open(*asked)
+
+        monkeypatch.setattr(positions, "VENUES_WITHIN_S", 600)
+        monkeypatch.setattr(trading, "still_open", filled_during_the_wait)
+        (row,) = (await handlers.close_all(call)).value
+        assert (row["status"], row["body"]["filled_qty"]) == (200, "6")
 
     in_lab(tmp_path, run)

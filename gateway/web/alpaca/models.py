@@ -150,6 +150,7 @@ def order_answer(order: Order, legs: Sequence[Order] = ()) -> Json:
     """One version of an order, with the other orders of its list if they are given."""
     status = "replaced" if order.replaced_by else STATUS_NAMES[order.status]
     status = "held" if order.link and order.is_held else status
+    status = "pending_cancel" if order.is_canceling and order.is_open else status
     submitted, updated = (
         time_text(order.version_ns),
         time_text(max(order.time_ns, order.version_ns)),

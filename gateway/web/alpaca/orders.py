@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+from contextlib import suppress
 from datetime import tzinfo
 from typing import Annotated, Final, Literal
 
@@ -27,7 +28,7 @@ from gateway.web.order_entry import NotKnown, new_name
 from gateway.web.orders import Order
 from gateway.web.portfolio import report_account
 from gateway.web.sources import OrderSources
-from gateway.web.trading import OrderRequest, Trading, of_another_session
+from gateway.web.trading import AwaitsVenues, OrderRequest, Trading, of_another_session
 from matching.types import Side
 from oms.accounts.limits import AccountType
 from oms.links import Link
@@ -212,7 +213,7 @@ class OrderHandlers:
         """DELETE /v2/orders/{order_id}. The id of a replaced order cancels its latest successor,
         because the client may not have the answer to its replace yet."""
         order = await self._version(call, call.path("order_id"))
-        with in_alpacas_terms():
+        with in_alpacas_terms(), suppress(AwaitsVenues):
             await self._trading.cancel(order.account, order.key)
 
     async def cancel_all(self, call: Call) -> Answer:
@@ -223,7 +224,7 @@ class OrderHandlers:
         bodies = map(order_answer, canceled.orders)
         rows = [{"id": body["id"], "status": 200, "body": body} for body in bodies]
         for order in canceled.routed:
-            shown = order_answer(order) | ({"status": "pending_cancel"} if order.is_open else {})
+            shown = order_answer(order)
             rows.append({"id": shown["id"], "status": 202 if order.is_open else 422, "body": shown})
         for order in self._trading.open_elsewhere(account):
             error = of_another_session(order)

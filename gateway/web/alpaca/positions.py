@@ -26,6 +26,8 @@ from oms.commands import WHOLE_POSITION
 from oms.state.reference_data import is_symbol
 from oms.trading.public_facts import ListingFacts
 
+VENUES_WITHIN_S = 5.0
+"""The longest wait for pending cancels before all positions are closed."""
 _PERCENTAGE: Final = re.compile(r"([0-9]{1,3})(?:\.([0-9]{0,9}))?")
 _CLOSED_AT_ONCE: Final = 100
 _IN_ONE_CURRENCY: Final = dict.fromkeys(("swap_rate", "avg_entry_swap_rate", "usd"))
@@ -106,11 +108,20 @@ class PositionHandlers:
     async def close_all(self, call: Call) -> Answer:
         """DELETE /v2/positions."""
         account, memo = call.identity.user.account, self._sources.memo(call)
+        routed: list[str] = []
         if call.query.cancel_orders:
-            await self._trading.cancel_all(account)
+            canceled = await self._trading.cancel_all(account)
+            pending = await self._trading.still_open(account, canceled.routed, VENUES_WITHIN_S)
+            routed = [order.symbol for order in pending]
 
         async def close(symbol: str) -> Json:
             try:
+                if symbol in routed:
+                    raise ApiError(
+                        Code.BUYING_POWER,
+                        f"an order in {symbol} has shares at another venue, so its cancel is "
+                        "pending and the position was not closed: send this request again",
+                    )
                 order = await self._close(account, symbol, 0, 0, memo)
             except ApiError as error:
                 body = {"code": int(error.code), "message": error.detail, "symbol": symbol}
@@ -118,7 +129,7 @@ class PositionHandlers:
             return {"symbol": symbol, "status": 200, "order_id": order["id"], "body": order}
 
         rows = map(Held._make, (await report_account(self._trading.entry, account)).positions)
-        symbols = [each.symbol for each in rows if each.quantity]
+        symbols = list(dict.fromkeys([each.symbol for each in rows if each.quantity] + routed))
         closed: list[Json] = []
         for first in range(0, len(symbols), _CLOSED_AT_ONCE):
             closed += await asyncio.gather(*map(close, symbols[first : first + _CLOSED_AT_ONCE]))
