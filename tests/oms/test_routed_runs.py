@@ -249,6 +249,29 @@ def test_lists_keep_their_promise_and_their_exits_under_protection(seed, small_e
     assert CancelReason.TRADE_THROUGH not in reasons
 
 
+@pytest.mark.parametrize("seed", range(2))
+def test_lists_under_protection_with_delays_and_busts(seed, small_entries):
+    random, machine = Random(seed), Machine()
+    start = (
+        (Kind.LOAD_REFERENCE_DATA, INSTRUMENTS[:1], (("A", "F", 999, 10**15),), ((WEB, "A"),)),
+        (Kind.SET_ROUTING, True, 5_000, VENUES),
+        (Kind.SET_ACCESS_RULES, (("AAPL", 3, 0),)),
+        (Kind.RESUME_TRADING, "", ""),
+    )
+    events = [*machine.apply_all(start, 1)]
+    for number in range(2, 600):
+        command = around_lists(random, machine.state, number)
+        if number % 10 == 0:
+            command = Kind.BUST_TRADE, machine.state.match_numbers.last, "wrong"
+        commands = (Kind.RELEASE_ORDERS, b"", False), in_a_log(command), (Kind.CONTINUE_WORK,)
+        events += machine.apply_all(commands, number * 10**6, len(events) + 1)
+        if number % 20 == 0:
+            machine.check_invariants()
+            machine = Machine.restore(machine.snapshot_parts())
+    met, wanted = check_promise(events), "ORDER_EXECUTED_AWAY ORDER_DELAYED EXECUTION_BUSTED"
+    assert [what for what in wanted.split() if not met[what]] == []
+
+
 @pytest.mark.long
 @pytest.mark.parametrize("seed", range(3, 11))
 def test_lists_under_protection_among_all_other_commands(seed, request):
