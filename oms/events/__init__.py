@@ -615,10 +615,12 @@ class TradingDayEnded(NamedTuple):
 
 @_named_tuple
 class OrderStatusReported(OrderFields):
-    """Answer to QueryOrder. order_id 0 and ord_status REJECTED for an unknown order."""
+    """Answer to QueryOrder. order_id 0 and ord_status REJECTED for an unknown order.
+    `is_waiting_stop_loss` is 1 for the open stop-loss of a list until it is triggered."""
 
     terms: tuple[Any, ...] = ()
     link: tuple[Any, ...] = ()
+    is_waiting_stop_loss: int = 0
 
 
 @_named_tuple
@@ -635,6 +637,7 @@ class OrderListed(OrderFields):
     remaining: int
     terms: tuple[Any, ...] = ()
     link: tuple[Any, ...] = ()
+    is_waiting_stop_loss: int = 0
 
 
 class NumbersReported(NamedTuple):

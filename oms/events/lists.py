@@ -25,15 +25,15 @@ class ListMember(NamedTuple):
     cum_qty: int = 0
     leaves_qty: int = 0
     cum_value: int = 0
-    is_held: int = 0
+    is_waiting: int = 0  # an exit, for its entry or its trigger
     is_canceling: int = 0
 
 
 class ListReported(NamedTuple):
     """The orders of a list, each as (cl_ord_id, ord_status, quantity, cum_qty, leaves_qty,
-    cum_value, is_held, is_canceling); none if the list is not known. `occasion` is 1 for its entry,
-    2 for its end, 3 for a query, 4 for a cancel that has not ended it, and 5 for a second list with
-    its id. `msg_seq_num` is that of the request, or 0."""
+    cum_value, is_waiting, is_canceling); none if the list is not known. `occasion` is 1 for its
+    entry, 2 for its end, 3 for a query, 4 for a cancel that has not ended it, and 5 for a second
+    list with its id. `msg_seq_num` is that of the request, or 0."""
 
     kind: int
     owner: str

@@ -24,7 +24,7 @@ from oms.trading.account_checks import (
     refusal_of_session,
 )
 from oms.trading.cancels import cancel_open_orders
-from oms.trading.links import invalid_link, refusal_of_list
+from oms.trading.links import invalid_link, refusal_of_list, refusal_of_times
 from oms.trading.list_status import list_reported, member_of, open_orders_of
 from oms.trading.risk import Refusal, price_to_hold
 from oms.trading.special_trading import SpecialTrading
@@ -157,7 +157,7 @@ def _refusal_of_request(
             return RejectReason.UNKNOWN_ACCOUNT, leg.account, account
         if leg.symbol not in state.listings:
             return RejectReason.UNKNOWN_SYMBOL, leg.symbol, ""
-    return None
+    return refusal_of_times(leg.time_in_force for leg in legs)
 
 
 def _refusal_of_orders(

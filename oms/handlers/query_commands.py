@@ -86,8 +86,7 @@ def charge(state: ExchangeState, units: int) -> None:
 
 
 def _described(kind: EventKind, order: Order, *more: Any) -> Event:
-    terms = reports.terms_and_link(order)
-    return reports.order_event(kind, order, *more, *terms)
+    return reports.order_event(kind, order, *more, *reports.end_of_status(order))
 
 
 def in_parts(head: Event, rows: Sequence[Any], size: int) -> list[Event]:

@@ -10,7 +10,7 @@ from matching.stop_orders import Trail
 from matching.types import BUY, FOR_AUCTIONS, PEGGED, STOPS, BookOrder, TimeInForce
 from oms.accounts.ledger import Position
 from oms.events import CancelReason, OrdStatus
-from oms.links import Link
+from oms.links import Link, LinkRole
 from oms.terms import NO_TERMS, Instruction, Terms, as_terms
 
 
@@ -350,6 +350,10 @@ class LinkedOrder(SpecialOrder):
     @property
     def is_plain_at_rest(self) -> bool:
         return False
+
+    @property
+    def is_waiting_stop_loss(self) -> bool:
+        return self.link.role == LinkRole.STOP_LOSS and self.leaves_qty > 0 and self.is_waiting_stop
 
     def hold(self, quantity: int, price: int) -> None:
         super().hold(0 if self.holds_nothing else quantity, price)

@@ -7,7 +7,7 @@ If the take-profit has shares at other venues, the stop waits for their result.
 
 from __future__ import annotations
 
-from collections.abc import Sequence
+from collections.abc import Iterable, Sequence
 from typing import Final
 
 from matching.types import BUY, DAY, LIMIT, SALES, SELL, STOPS, TimeInForce
@@ -64,11 +64,16 @@ def invalid_link(rule: str) -> Refusal:
     return RejectReason.INVALID_LINK, rule, ""
 
 
+def refusal_of_times(times: Iterable[int]) -> Refusal | None:
+    """Reject a time in force that no list can have, whatever the type of its order allows."""
+    if all(each in _TIMES for each in times):
+        return None
+    return invalid_link("linked orders must be Day or GTC orders")
+
+
 def refusal_of_list(orders: Sequence[LinkedOrder], listing: Listing, held: int) -> Refusal | None:
     """Reject valid orders that do not fit together. `held` is the account's position."""
     first = orders[0]
-    if first.time_in_force not in _TIMES:
-        return invalid_link("linked orders must be Day or GTC orders")
     if len({(each.symbol, each.time_in_force, each.quantity) for each in orders}) > 1:
         return invalid_link("linked orders must have the same symbol, time in force and quantity")
     entry = first if first.link.role == LinkRole.ENTRY else None
@@ -92,6 +97,8 @@ def refusal_of_list(orders: Sequence[LinkedOrder], listing: Listing, held: int) 
             f"an entry must open or increase a position, and the account holds {held:,} shares: "
             "close the position with a plain order or an OCO"
         )
+    if refusal := _refusal_of_take_profit(entry, exits.get(LinkRole.TAKE_PROFIT)):
+        return refusal
     stop = exits.get(LinkRole.STOP_LOSS)
     if stop is None:
         return None
@@ -109,6 +116,18 @@ def _beyond_prices(terms: Terms) -> Terms:
     return terms._replace(stop_price=0, self_trade_group=0, self_trade_action=0)
 
 
+def _refusal_of_take_profit(entry: Order | None, profit: Order | None) -> Refusal | None:
+    """A take-profit that sells lies above the limit of its entry, and one that buys below."""
+    if entry is None or profit is None or not (limit := limit_of(entry)):
+        return None
+    if profit.price > limit if entry.side == BUY else profit.price < limit:
+        return None
+    return invalid_link(
+        f"the take-profit at {format_price(profit.price)} must be "
+        f"{'above' if entry.side == BUY else 'below'} the entry's limit, {format_price(limit)}"
+    )
+
+
 def _refusal_of_stop_price(side: int, stop_price: int, bounds: dict[str, int]) -> Refusal | None:
     """A stop-loss that sells lies below each bound other than 0, and one that buys above."""
     for name, bound in bounds.items():
@@ -122,7 +141,7 @@ def _refusal_of_stop_price(side: int, stop_price: int, bounds: dict[str, int]) -
 
 def refusal_of_change(state: ExchangeState, order: LinkedOrder, changed: Order) -> Refusal | None:
     """Reject a replace that would make `changed` of a linked order. Only its prices may change, and
-    its quantity may fall. A stop-loss may pass the entry's limit once the entry is filled."""
+    its quantity may fall. An exit may pass the entry's limit once the entry is filled."""
     is_same_side = changed.side == order.side or {changed.side, order.side} <= set(SALES)
     kinds = {(each.order_type, each.time_in_force) for each in (order, changed)}
     rest = {terms_of(each)._replace(stop_price=0) for each in (order, changed)}
@@ -133,6 +152,10 @@ def refusal_of_change(state: ExchangeState, order: LinkedOrder, changed: Order) 
         )
     by_role: dict[int, Order] = {each.link.role: each for each in others_of(state, order)}
     by_role[order.link.role] = changed
+    if order.link.role != LinkRole.STOP_LOSS and limit_of(changed) != limit_of(order):
+        entry, profit = by_role.get(LinkRole.ENTRY), by_role.get(LinkRole.TAKE_PROFIT)
+        if refusal := _refusal_of_take_profit(entry, profit):
+            return refusal
     stop = by_role.pop(LinkRole.STOP_LOSS, None)
     if stop is None:
         return None

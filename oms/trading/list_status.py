@@ -12,7 +12,8 @@ from oms.trading.links import others_of
 
 def member_of(state: ExchangeState, order: LinkedOrder) -> ListMember:
     progress = order.quantity, order.cum_qty, order.leaves_qty, order.cum_value
-    waits = order.link.is_held, int(state.routing.is_canceling(order.order_id))
+    is_waiting = order.link.is_held or order.is_waiting_stop_loss
+    waits = int(is_waiting), int(state.routing.is_canceling(order.order_id))
     return ListMember(
         order.cl_ord_id, order.ord_status, *progress, *(waits if order.leaves_qty else (0, 0))
     )

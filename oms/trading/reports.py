@@ -173,7 +173,13 @@ def order_event(kind: int, order: Order, *more: Any) -> Event:
 def order_listed_to(owner: str, order: Order, *more: Any) -> Event:
     """OrderListed for any session of the order's account, with the limit and the current terms."""
     event = order_event(EventKind.ORDER_LISTED, order, *more)
-    return (event[0], owner, *event[2:10], limit_of(order), *event[11:], *terms_and_link(order))
+    return (event[0], owner, *event[2:10], limit_of(order), *event[11:], *end_of_status(order))
+
+
+def end_of_status(order: Order) -> tuple[Any, ...]:
+    """The last fields of OrderStatusReported and OrderListed."""
+    end = terms_and_link(order)
+    return (*end, 1) if isinstance(order, LinkedOrder) and order.is_waiting_stop_loss else end
 
 
 def terms_and_link(order: Order) -> tuple[Any, ...]:

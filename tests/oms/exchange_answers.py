@@ -36,7 +36,7 @@ def describe(event: tuple) -> str:
     with `feed`."""
     kind = EventKind(event[0])
     if link := getattr(decode(event), "link", ()) if kind in _OF_ORDERS else ():
-        return describe(event[:-1]) + linking(Link(*link))
+        return describe(event[: decode(event)._fields.index("link")]) + linking(Link(*link))
     place = len(BEFORE_TERMS.get(kind, event))
     terms, fee = (*event[place:], (), ())[:2]
     text = DESCRIPTIONS[kind](*event[1:place]) + (wanting(terms) if terms else "")

@@ -18,6 +18,7 @@ class TermsOfALeg(tuple):
     """Terms that remember the link of their order, which follows them in an event."""
 
     link: tuple
+    is_waiting_stop_loss = False
 
 
 class NaiveLinks(NaiveExchange):
@@ -33,7 +34,8 @@ class NaiveLinks(NaiveExchange):
     def with_link(self, event):
         if not isinstance(event[-1], TermsOfALeg):
             return event
-        return (*event, *[0] * (event[0] in (2, 64)), event[-1].link)
+        waits = [1] * (event[0] in (7, 18) and event[-1].is_waiting_stop_loss)
+        return (*event, *[0] * (event[0] in (2, 64)), event[-1].link, *waits)
 
     def carry_out(self, command):
         return self.enter_list(*command[1:]) if command[0] == 180 else super().carry_out(command)
@@ -45,6 +47,8 @@ class NaiveLinks(NaiveExchange):
             return super().terms_now(order)
         terms = TermsOfALeg(super().terms_now(order))
         terms.link = (*order["class"], order["role"], order["list"][0]["id"], order["is_held"])
+        is_open_stop = order["role"] == LOSS and order["status"] in LIVE
+        terms.is_waiting_stop_loss = is_open_stop and not order["triggered"]
         return terms
 
     def lasting_of(self, terms, *between):
@@ -85,6 +89,8 @@ class NaiveLinks(NaiveExchange):
         for order, role in zip(orders, roles, strict=True):
             order.update(role=role, is_held=int(order_class != OCO and role != ENTRY))
         refusal = self.session_refusal(owner, first["symbol"], first["side"], first["quantity"])
+        if any(order["tif"] not in (0, 1) for order in orders):
+            refusal = refusal or BROKEN_RULE
         self.asks_account = False
         for leg in legs:
             refusal = refusal or self.entry_refusal(owner, *leg[2:9])
@@ -135,7 +141,7 @@ class NaiveLinks(NaiveExchange):
                 return BROKEN_RULE
         unwanted = [name for name in TERMS if name not in ("stop", "group", "action")]
         fits = (
-            first["tif"] in (0, 1)
+            self.profit_fits(orders)
             and all(o[w] == first[w] for o in orders for w in ("symbol", "tif", "quantity"))
             and all(o["side"] == side for o in exits)
             and all(o["kind"] in ((2,) if o["role"] == PROFIT else (3, 4)) for o in exits)
@@ -143,11 +149,19 @@ class NaiveLinks(NaiveExchange):
         )
         return None if fits and self.stop_fits(orders, bounds) else BROKEN_RULE
 
+    def profit_fits(self, orders):
+        """An entry that is filled at its limit gains at that of its take-profit."""
+        paid = [
+            self.limit_in(o) * (1 if o["side"] == 1 else -1) for o in orders if o["role"] != LOSS
+        ]
+        return len(paid) < 2 or 0 in paid or sum(paid) < 0
+
+    def limit_in(self, order):
+        return order["limit"] if order["kind"] == 80 else order["price"]
+
     def stop_fits(self, orders, bounds):
         """A stop that sells lies below the limits of the others and these prices."""
-        limits = [
-            o["limit"] if o["kind"] == 80 else o["price"] for o in orders if o["role"] != LOSS
-        ]
+        limits = [self.limit_in(o) for o in orders if o["role"] != LOSS]
         return all(
             (self.term(o, "stop") - bound) * (1 if o["side"] == 1 else -1) > 0
             for o in orders
@@ -179,6 +193,8 @@ class NaiveLinks(NaiveExchange):
         is_alike = all(said[name] == order["terms"][name] for name in TERMS[1:])
         changed = order | {"price": price, "limit": price, "terms": said}
         fits = quantity <= order["quantity"] and is_alike
+        if order["role"] != LOSS and price != self.limit_in(order):
+            fits = fits and self.profit_fits([changed, *self.others(order)])
         return None if fits and self.stop_fits([changed, *self.others(order)], []) else BROKEN_RULE
 
     def place(self, order, events, old=None):

@@ -236,6 +236,12 @@ def _not_working(event: Event, dialect: Dialect) -> str:
     return f"{dialect.optional(636, 'N')}58=The order is held until the entry is filled\x01"
 
 
+def _waiting_exit(order: OrderStatusReported | OrderListed, dialect: Dialect) -> str:
+    """Like `_not_working`, and also for an active stop-loss that is not triggered."""
+    waits = dialect.optional(636, "N") if order.is_waiting_stop_loss else ""
+    return _not_working(order, dialect) or waits
+
+
 def _plain(dialect: Dialect) -> str:
     return _NEW_MESSAGE if dialect.exec_trans_type else ""
 
@@ -430,7 +436,7 @@ def _status_reported(event: Event, at: _Occasion) -> Message:
     order = OrderStatusReported(*event)
     name = order.cl_ord_id
     if order.order_id:
-        more = terms_text(order.terms, at.dialect) + _not_working(event, at.dialect)
+        more = terms_text(order.terms, at.dialect) + _waiting_exit(order, at.dialect)
         body = _status(event, at, more)
     else:
         text = f"ClOrdID(11) {name} matches no order that this session can still query"
@@ -446,7 +452,7 @@ def _listed(event: Event, at: _Occasion) -> Message:
     more = f"584={listed.request_id}\x01911={listed.total}\x01912={is_last}\x01"
     if listed.order_id:
         if listed.terms:
-            more = terms_text(listed.terms, at.dialect) + _not_working(event, at.dialect) + more
+            more = terms_text(listed.terms, at.dialect) + _waiting_exit(listed, at.dialect) + more
         return EXECUTION_REPORT, _status(event, at, more)
     more += "58=No open order of this session matches the request\x01"
     return EXECUTION_REPORT, _no_order(listed, at, "", more)
@@ -527,9 +533,9 @@ def _list_status(event: Event, at: _Occasion) -> Message:
 
 def _list_member(order: ListMember, dialect: Dialect) -> str:
     status = _PENDING_CANCEL if order.is_canceling else status_text(order.ord_status)
-    held = dialect.optional(636, "N") if order.is_held else ""
+    waits = dialect.optional(636, "N") if order.is_waiting else ""
     return (
-        f"11={order.cl_ord_id}\x0114={order.cum_qty}\x0139={status}\x01{held}"
+        f"11={order.cl_ord_id}\x0114={order.cum_qty}\x0139={status}\x01{waits}"
         f"151={order.leaves_qty}\x0184={order.quantity - order.cum_qty - order.leaves_qty}\x01"
         f"6={average_price(order.cum_value, order.cum_qty)}\x01"
     )
