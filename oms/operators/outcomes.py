@@ -23,13 +23,16 @@ from oms.events import (
     TaskProgressed,
     TradeBusted,
 )
+from oms.events.table import decode
 from oms.events.tasks import TaskStage
+from oms.links import Link
 from oms.trading.consequences import breach_in, move_lines
 
 _BUSTS_NAMED: Final = 10
 _TASK_PROGRESSED: Final = int(EventKind.TASK_PROGRESSED)
 _BOUNDS: Final = frozenset({int(EventKind.OPERATOR_ACTED), _TASK_PROGRESSED})
 """The events that separate those of two commands."""
+_LOWERINGS: Final = EventKind.ORDER_REDUCED, EventKind.ORDER_CANCELED, EventKind.CANCEL_PENDING
 _VERDICTS: Final = (
     EventKind.COMMAND_REFUSED,
     EventKind.BUST_REFUSED,
@@ -165,7 +168,7 @@ def result_of(events: Iterable[Event]) -> Result:
     if outcome == Outcome.CARRIED_OUT:
         notes[:0] = _consequences(events, is_approval=change > 0)
     if busted:
-        notes.append(_busted_text(busted))
+        notes += _busted_text(busted), *_exits_texts(events)
     return Result(outcome, problem, change, proposed_by, tuple(notes))
 
 
@@ -203,6 +206,19 @@ def _overtaken_text(ended: ChangeEnded) -> str:
 def _busted_text(numbers: list[int]) -> str:
     more = f" and {len(numbers) - _BUSTS_NAMED:,} more" if len(numbers) > _BUSTS_NAMED else ""
     return f"busted: {', '.join(f'trade {each}' for each in numbers[:_BUSTS_NAMED])}{more}"
+
+
+def _exits_texts(events: Sequence[Event]) -> Iterator[str]:
+    """A sentence about the exits that have followed their busted entries, if there are any."""
+    busted = {decode(each).order_id for each in events if each[0] == EventKind.EXECUTION_BUSTED}
+    changed = (decode(each) for each in events if each[0] in _LOWERINGS)
+    exits = {
+        each.order_id for each in changed if each.link and Link(*each.link).first_order_id in busted
+    }
+    if numbers := sorted(exits - busted):
+        more = f" and {len(numbers) - _BUSTS_NAMED:,} more" if len(numbers) > _BUSTS_NAMED else ""
+        named = ", ".join(f"order {each}" for each in numbers[:_BUSTS_NAMED])
+        yield f"exits that are reduced or canceled: {named}{more}"
 
 
 def _not_busted_text(refused: list[BustRefused]) -> str:

@@ -11,6 +11,7 @@ from matching.types import LIMIT, OrderType, TimeInForce
 from oms.commands import CommandKind
 from oms.events import CancelReason, EventKind, TradingState
 from oms.links import OrderClass
+from oms.operators.outcomes import result_of
 from oms.state import cancels, work
 from oms.terms import Terms
 
@@ -152,3 +153,12 @@ def test_exits_that_the_closing_auction_has_left_held_outlast_a_call_at_the_clos
     assert story(broker.open()) == ["profit activated", "stop activated"]
     broker.order("X1", BUY, 100)
     assert story(broker.wait(3_600)) == [f"profit {CALL}", f"stop {CALL}", "LIQ trades 17"]
+
+
+def test_the_bust_of_a_whole_entry_ends_its_exits_and_names_them():
+    broker = called_with_active_exits()
+    profit, stop = broker.state.sessions["A1"].open_orders
+    events = broker.do(CommandKind.BUST_TRADE, 1, "wrong")
+    assert story(events)[:2] == ["profit LINKED", "stop LINKED"]
+    named = f"exits that are reduced or canceled: order {profit}, order {stop}"
+    assert result_of(events).notes[-1] == named
