@@ -134,6 +134,7 @@ class ClientSession:
     def take(self, connection: Connection, request: LoginRequest) -> None:
         """Apply the user's settings and the Login Request to a connection."""
         connection.username = self.settings.username
+        connection.names_session = bool(request.session)
         connection.requested = request.sequence_number
         connection.silence_ms = self.settings.silence_ms or connection.silence_ms
         if request.heartbeat_timeout_ms:  # a client may only shorten the timeout
@@ -173,8 +174,8 @@ class ClientSession:
         if self.connection is not None:
             self.connection.finish("the exchange cannot serve this session; contact the operator")
 
-    def begin_day(self, now_ns: int) -> None:
-        """Start a new SoupBinTCP session; the current one ends once its client has read it.
+    def begin_day(self, ended: str, now_ns: int) -> None:
+        """Start a new SoupBinTCP session; the session `ended` ends once its client has read it.
         Messages older than the previous day are deleted."""
         connection, self.connection = self.connection, None
         reader, self.reader = self.reader, None
@@ -183,12 +184,18 @@ class ClientSession:
         if connection is not None:
             self.close_pending = True
             self.close_due_ns = now_ns + RECONNECT_GRACE_NS
-            if connection.state is ConnectionState.OPENING:
-                text = "a new trading day has started"
-                connection.reject(LoginRejectReason.SESSION_NOT_AVAILABLE, text)
-            else:
+            if connection.state is not ConnectionState.OPENING:
                 self.reader = connection
                 connection.end_session()
+            elif connection.names_session and not self.is_partial:
+                # After a rejection the client would give up the rest of that session.
+                self.reader = connection
+                connection.enter(ConnectionState.READING, now_ns)
+                connection.begin(ended, self.stream)
+                connection.drain()
+            else:
+                text = "a new trading day has started"
+                connection.reject(LoginRejectReason.SESSION_NOT_AVAILABLE, text)
         self.day += 1
         if self.previous_stream is not None:
             self.previous_stream.close()

@@ -120,6 +120,8 @@ class Connection(TcpConnection):
         self.since_ns = 0
         """When the current state was entered."""
         self.last_received_ns = 0
+        self.names_session = False
+        """Whether the session of its Login Request is not blank."""
         self.requested = 0
         """Sequence number of the Login Request."""
         self.silence_ms = gateway.settings.silence_ms

@@ -582,7 +582,7 @@ class OuchOrderEntry(BaseOrderEntry[OuchGatewaySettings]):
             self._send(session)
             self._days.note_start(session.day + 1, event_seq)
             self.counters.disconnects += session.connection is not None
-            session.begin_day(self.clock_ns())
+            session.begin_day(self._name_of_day(session.day), self.clock_ns())
             session.stream.add(session.outbound.begin_day(timestamp))
         elif event[0] == EventKind.SESSION_RESTORED:
             restored = decode(event)

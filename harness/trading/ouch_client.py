@@ -56,6 +56,8 @@ class OuchClient:
         """How often the session was not available."""
         self.days_ended = 0
         self._asks_for_any = False
+        self._is_day_over = False
+        """A blank login has shown a later session, so the next rejection is final."""
         self.last_debug = ""
         """The gateway's latest Debug packet."""
         self._addresses = list(addresses)
@@ -170,6 +172,7 @@ class OuchClient:
     def _begin_day(self) -> None:
         """Start a new session; the previous one is read completely or no longer available."""
         self.session, self.next_number = "", 1
+        self._asks_for_any = self._is_day_over = False
         self._unanswered.clear()
         self.days_ended += 1
 
@@ -180,8 +183,11 @@ class OuchClient:
             self._on_message(number, payload)
         elif kind == soupbintcp.LOGIN_ACCEPTED:
             accepted = soupbintcp.decode_login_accepted(payload)
+            was_blank, self._asks_for_any = self._asks_for_any, False
             if self.session not in ("", accepted.session):
-                self._begin_day()
+                self._is_day_over = True
+                if not was_blank:  # else an outage may have caused the rejection: ask once more
+                    self._begin_day()
                 raise SoupBinTCPError(f"a new day has started: {accepted.session}")
             self.session = accepted.session
             if self.next_number not in (0, accepted.sequence_number):
@@ -201,6 +207,8 @@ class OuchClient:
                 raise LoginRejected(f"{self.username}: reason {reason}; {self.last_debug}")
             self.rejections += 1
             self._asks_for_any = not self._asks_for_any  # the own session may have expired
+            if self._is_day_over:
+                self._begin_day()
             raise SoupBinTCPError("the session is not available here at the moment")
         elif kind == soupbintcp.END_OF_SESSION:
             self._begin_day()
