@@ -66,8 +66,9 @@ USER exchange
 WORKDIR /etc/exchange
 VOLUME /data
 STOPSIGNAL SIGTERM
-HEALTHCHECK --interval=10s --timeout=4s --retries=3 --start-period=20s \
-  CMD ["python", "-m", "exchange.healthcheck"]
+# A process has 2 s for its answer. The rest of the timeout is for starting Python on a busy host.
+HEALTHCHECK --interval=10s --timeout=10s --retries=3 --start-period=20s \
+  CMD ["python", "-m", "exchange.healthcheck", "--remember", "/tmp/health"]
 
 ENTRYPOINT ["exchange"]
 CMD ["--help"]

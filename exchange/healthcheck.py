@@ -2,15 +2,20 @@
 
 python -m exchange.healthcheck                                  the processes of this container
 python -m exchange.healthcheck http://127.0.0.1:7201/healthz    one address
+python -m exchange.healthcheck --remember FILE                  the first form, with a cache
 """
 
 from __future__ import annotations
 
+import contextlib
 import ssl
 import sys
+import time
 import urllib.request
+from pathlib import Path
 
 TIMEOUT_S = 2.0
+REMEMBERED_S = 300.0
 
 
 def check(url: str, timeout_s: float = TIMEOUT_S) -> str:
@@ -47,9 +52,30 @@ def own_urls() -> list[str]:
     return found
 
 
+def check_all(urls: list[str]) -> str:
+    """A line with the answer of each URL. Raises like check()."""
+    return "\n".join(f"{url}: {check(url)}" for url in urls)
+
+
+def check_own(cache: Path) -> str:
+    """Check the processes that run here. Loading the configuration costs several times as much as
+    the check, so their URLs are kept in `cache` until it is old or one of them fails."""
+    with contextlib.suppress(OSError, ValueError):
+        is_recent = abs(time.time() - cache.stat().st_mtime) < REMEMBERED_S
+        if is_recent and (urls := cache.read_text().split()):
+            return check_all(urls)
+    urls = own_urls()
+    with contextlib.suppress(OSError):  # a container may have no writable /tmp
+        cache.write_text("\n".join(urls))
+    return check_all(urls)
+
+
 if __name__ == "__main__":
     try:
-        for address in sys.argv[1:] or own_urls():
-            print(f"{address}: {check(address)}")
+        match sys.argv[1:]:
+            case ["--remember", file]:
+                print(check_own(Path(file)))
+            case given:
+                print(check_all(given or own_urls()))
     except (OSError, ValueError) as error:
         sys.exit(f"unhealthy: {error}")

@@ -79,10 +79,10 @@ class Containers:
         line = ("docker", "exec", self.container(service), "exchange", *words, "--json")
         return json.loads(run(*line))
 
-    def health(self, service: str) -> str:
-        """healthy, unhealthy or starting."""
-        template = "{{.State.Health.Status}}"
-        return run("docker", "inspect", "-f", template, self.container(service)).strip()
+    def health(self, service: str) -> dict[str, Any]:
+        """The Status (healthy, unhealthy or starting), and the Log of the last checks."""
+        template = "{{json .State.Health}}"
+        return json.loads(run("docker", "inspect", "-f", template, self.container(service)))
 
     def read(self, service: str, *paths: str) -> str:
         """The first of these files that the service's container has."""

@@ -236,9 +236,15 @@ def test_the_host_reaches_no_node_without_a_certificate(containers: Containers) 
 
 def test_every_container_becomes_healthy(containers: Containers) -> None:
     def all_healthy() -> bool:
-        return {containers.health(service) for service in SERVICES} == {"healthy"}
+        return all(containers.health(service)["Status"] == "healthy" for service in SERVICES)
 
-    asyncio.run(wait_for(all_healthy, "every container is healthy", 60.0, poll_s=0.5))
+    try:
+        asyncio.run(wait_for(all_healthy, "every container is healthy", 60.0, poll_s=0.5))
+    except LocalExchangeError as error:
+        for service in SERVICES:
+            error.add_note(f"{service}: {containers.health(service)['Log'][-1:]}")
+        raise
+    assert containers.read("node1", "/tmp/health") == "http://127.0.0.1:7201/healthz"
 
 
 def test_the_store_follows_the_nodes(containers: Containers) -> None:

@@ -13,6 +13,7 @@ from http.server import BaseHTTPRequestHandler, ThreadingHTTPServer
 from pathlib import Path
 from threading import Thread
 from typing import Any
+from unittest.mock import Mock
 
 import click
 import pytest
@@ -24,6 +25,7 @@ from cluster.codec import ClientFrame, encode_batch, pack_commands
 from cluster.server.admission.passwords import PasswordHash
 from cluster.storage.disk import RealDisk
 from cluster.storage.journal import Journal
+from exchange import healthcheck
 from exchange.cli import cli
 from exchange.commands import tape
 from exchange.commands.options import ExitWith
@@ -268,6 +270,31 @@ def test_the_check_of_a_container_uses_no_proxy() -> None:
         )
         server.shutdown()
     assert (done.returncode, done.stdout) == (0, f"{url}: ok\n"), done.stderr
+
+
+def test_the_check_of_a_container_remembers_addresses_that_answer(tmp_path, monkeypatch):
+    cache = tmp_path / "health"
+    with ThreadingHTTPServer(("127.0.0.1", 0), Healthy) as server:
+        Thread(target=server.serve_forever, daemon=True).start()
+        url = f"http://127.0.0.1:{server.server_port}/healthz"
+        own_urls = Mock(return_value=[url])
+        monkeypatch.setattr(healthcheck, "own_urls", own_urls)
+
+        def loads(path=cache):
+            own_urls.reset_mock()
+            assert healthcheck.check_own(path) == f"{url}: ok"
+            return own_urls.called
+
+        assert [loads(), loads()] == [True, False]
+        for wrong in (b"", b"\xff", url[:-1].encode()):
+            cache.write_bytes(wrong)
+            assert [loads(), loads()] == [True, False]
+        os.utime(cache, (0, 0))
+        assert loads()
+        assert loads(tmp_path / "no folder" / "health")
+        server.shutdown()
+    with pytest.raises(OSError, match="refused"):
+        healthcheck.check_own(cache)
 
 
 @pytest.mark.parametrize("arguments", ["node --id 1", "node --id=1", "node --config x --id=1"])
