@@ -11,7 +11,8 @@ from test_roles import verb
 from exchange.config.file import load
 from exchange.http_client import get_json, get_text, is_ready
 from harness.fix_subscriber import FixSubscriber, subscription
-from harness.local import WITH_FIX_MARKET_DATA, local_exchange, wait_for
+from harness.local import WITH_FIX_MARKET_DATA, LocalExchangeError, local_exchange, wait_for
+from harness.report import settle
 from harness.trading.traders import Trader
 from protocols.fix_dictionary import VERSIONS
 
@@ -63,8 +64,9 @@ async def has_the_books_of_the_feed(local, client, *, has_all_trades):
 
     try:
         await wait_for(agrees, "the books are equal", 20)
-    finally:
+    except LocalExchangeError:
         assert await differences() == []
+        raise
     assert client.problems == []
 
 
@@ -92,6 +94,7 @@ async def test_subscribers_keep_the_books_of_the_feed_while_processes_are_killed
         await local.leader()
         await trades_go_on()
         await asyncio.gather(*(trader.stop_trading() for trader in traders))
+        await settle([trader.ledger for trader in traders])
         for client in clients:
             await has_the_books_of_the_feed(local, client, has_all_trades=True)
             assert len(client.matching("35=W")) == 4

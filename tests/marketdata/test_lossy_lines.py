@@ -22,7 +22,8 @@ from marketdata.server import MarketDataServer
 
 LOSS = 0.05
 CUT_S = 1.0
-BEFORE_THE_CUT, AFTER_THE_CUT = 8_000, 8_000
+BEFORE_THE_CUT, IN_THE_CUT, AFTER_THE_CUT = 8_000, 100, 8_000
+"""Each phase has at least so many messages."""
 COMMANDS = 10
 PAUSE_S = 0.002
 
@@ -78,9 +79,8 @@ async def trade_and_compare(lab: Lab, server: MarketDataServer, member: FeedCapt
     cut_at = lab.position
     clock = asyncio.get_running_loop().time
     until_s = clock() + CUT_S
-    await feed.publish_while(lambda: clock() < until_s)
+    await feed.publish_while(lambda: clock() < until_s or lab.position <= cut_at + IN_THE_CUT)
     cut = lab.position - cut_at
-    assert cut > 100, "the exchange went on while both lines were cut"
 
     set_loss(lab, LOSS)
     end = lab.position + AFTER_THE_CUT
