@@ -11,7 +11,7 @@ import signal
 import socket
 import sys
 import uuid
-from collections.abc import Callable, Iterator
+from collections.abc import Callable, Generator, Iterator
 from pathlib import Path
 from typing import TYPE_CHECKING, Any
 
@@ -23,6 +23,7 @@ from hypothesis import settings
 from stories import Story, rewrite_story
 
 import native
+from exchange.loading import loading
 
 if TYPE_CHECKING:
     from client_certificates import ClientCertificates
@@ -54,6 +55,13 @@ def pytest_addoption(parser: pytest.Parser) -> None:
     parser.addoption("--seeds", type=int, help="run each random test with only so many seeds")
     parser.addoption("--no-forks", action="store_true", help="start each process as a new one")
     parser.addoption("--core", type=Path, help="fail unless this file is the compiled core in use")
+
+
+@pytest.hookimpl(wrapper=True)
+def pytest_collection() -> Generator[None, object, object]:
+    """Scanning the collected tests for garbage would stop a test for a third of a second of CPU."""
+    with loading():
+        return (yield)
 
 
 @pytest.hookimpl(tryfirst=True)  # before -m selects and pytest-xdist reads the groups
@@ -151,8 +159,8 @@ def few_descriptors_are_left() -> Iterator[None]:
     """Descriptors that stay open break later tests: select() takes no number above 1,023."""
     before = len(os.listdir("/dev/fd"))
     yield
-    if len(os.listdir("/dev/fd")) - before > DESCRIPTORS_LEFT_MAX:
-        gc.collect()
+    gc.collect()
+    gc.freeze()  # as after the collection: what is left now lasts
     left = len(os.listdir("/dev/fd")) - before
     assert left <= DESCRIPTORS_LEFT_MAX, (
         f"the tests of this file have left {left} descriptors open: close them, or use the "

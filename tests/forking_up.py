@@ -3,6 +3,7 @@
 Loading takes each process most of a second, which is more than most tests ask of it. A fork is a
 child with its own session, command line and environment, and runs the same main(). It differs
 from a new process in two ways: it has its parent's hash seed, and malloc uses no huge pages.
+A node's first process for HTTP is a fork of that node.
 Processes that start later are new ones. docs/testing.md says which tests use no forks.
 """
 
@@ -13,9 +14,11 @@ import importlib
 import json
 import os
 import signal
+import socket
+import subprocess
 import sys
 from pathlib import Path
-from typing import Any, BinaryIO
+from typing import Any, BinaryIO, NoReturn
 
 ROOM = " " * 2_000
 """An argument that makes room for the command lines of the forks."""
@@ -26,7 +29,7 @@ LOADED = (
     "exchange.service",
     "exchange.tracing.requests",
     "cluster.node",
-    "cluster.server.http_server",
+    "cluster.pages",
     "marketdata.publisher",
     "gateway.fix.server",
 )
@@ -72,7 +75,7 @@ class Fork:
 
 def adopt(line: list[str]) -> None:
     """Make this the command line of the process, for Python and in /proc."""
-    sys.orig_argv, sys.argv = line, line[line.index("exchange") :]
+    sys.orig_argv, sys.argv = line, line[line.index("-m") + 1 :]
     start, end = map(int, Path("/proc/self/stat").read_text().rpartition(")")[2].split()[45:47])
     text = b"\0".join(map(os.fsencode, line))
     assert len(text) < end - start, "the command line needs more ROOM"
@@ -124,6 +127,52 @@ def start_forks_first(forks: list[Fork], program: list[str]) -> None:
     asyncio.create_subprocess_exec = start
 
 
+class PagesFork:
+    """A node's process for HTTP, which replaces the first Popen of cluster/http.py."""
+
+    DEVNULL = subprocess.DEVNULL
+
+    def __init__(self) -> None:
+        self._has_ended = False
+        self._orders, theirs = socket.socketpair(socket.AF_UNIX, socket.SOCK_SEQPACKET)
+        self.pid = os.fork()
+        if self.pid == 0:
+            self._orders.close()
+            serve_pages(theirs)
+        theirs.close()
+        sys.modules["cluster.http"].subprocess = self
+
+    def Popen(self, line: list[str], stdin: int, pass_fds: list[int], **_: Any) -> PagesFork:
+        sys.modules["cluster.http"].subprocess = subprocess
+        with self._orders:
+            socket.send_fds(self._orders, [json.dumps(line).encode()], [stdin, *pass_fds])
+        return self
+
+    def kill(self) -> None:
+        if not self._has_ended:
+            os.kill(self.pid, signal.SIGKILL)
+
+    def wait(self) -> None:
+        if not self._has_ended:
+            os.waitpid(self.pid, 0)
+        self._has_ended = True
+
+
+def serve_pages(orders: socket.socket) -> NoReturn:
+    """In a fork: wait for the node's socket and port, or end if the node ends first."""
+    with open(os.devnull, "wb") as nowhere:
+        os.dup2(nowhere.fileno(), 1)
+    with orders:
+        order, descriptors, _, _ = socket.recv_fds(orders, len(ROOM), 2)
+    if order:
+        node, port = descriptors
+        os.dup2(node, 0)
+        os.close(node)
+        adopt(json.loads(order))
+        sys.modules["cluster.pages"]._main(str(port), *sys.argv[2:])
+    os._exit(0)
+
+
 def main() -> None:
     from cluster.build import run_module  # noqa: PLC0415  conftest.py needs only COMMAND
     from exchange import cli, loading  # noqa: PLC0415
@@ -141,6 +190,8 @@ def main() -> None:
         count = 0
     if forks := make_forks(count):
         start_forks_first(forks, program)
+    elif sys.argv[1] == "node":
+        PagesFork()
     cli.main()
 
 
