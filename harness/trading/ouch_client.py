@@ -92,7 +92,7 @@ class OuchClient:
     async def stop(self) -> None:
         """Log out."""
         self._stopping = True
-        if self._writer is not None:
+        if self._writer is not None and not self._writer.is_closing():
             with contextlib.suppress(OSError):
                 self._writer.write(soupbintcp.LOGOUT_REQUEST_PACKET)
                 self._writer.close()
@@ -165,7 +165,7 @@ class OuchClient:
                     self._received(kind, payload)
             elif now_s - heard_s > _SILENCE_S:
                 return
-            if now_s - self._sent_s >= _HEARTBEAT_S:
+            if now_s - self._sent_s >= _HEARTBEAT_S and not writer.is_closing():
                 writer.write(soupbintcp.CLIENT_HEARTBEAT_PACKET)
                 self._sent_s = now_s
 

@@ -1,6 +1,7 @@
 """The OUCH client of the harness, against a server that answers its logins from a list."""
 
 import asyncio
+from contextlib import closing
 
 import pytest
 
@@ -40,3 +41,20 @@ async def test_an_outage_over_night_loses_no_message_that_the_gateway_still_has(
         running.cancel()
     assert asked[:5] == [("", 1), ("DAY1", 2), ("", 2), ("DAY1", 2), ("", 1)]
     assert received == ([b"a", b"b", b"c"] if is_kept else [b"a", b"c"])
+
+
+@pytest.mark.parametrize("turns", range(4))
+async def test_the_client_stops_at_any_moment_after_its_connection_broke(turns):
+    async def answer(reader, writer):
+        with closing(writer):
+            writer.write(accepted("DAY1", 1))
+            await reader.read()
+
+    async with await asyncio.start_server(answer, "127.0.0.1", 0) as server:
+        client = OuchClient([Address(*server.sockets[0].getsockname())], "U", print)
+        await client.start()
+        client.move()
+        for _ in range(turns):
+            await asyncio.sleep(0)
+        await client.stop()
+    assert not client.is_logged_in
