@@ -40,9 +40,10 @@ async def check_metrics(exchange: LocalExchange) -> None:
     leader = exchange.node_http[await exchange.leader()]
 
     async def has_timings() -> bool:  # they may be a second old
-        return (await get_json(leader, "/status"))["fsyncs"] > 0
+        status = await get_json(leader, "/status")
+        return status["fsyncs"] > 0 and status["executed_commands"] > 0
 
-    await wait_for(has_timings, "the first fsyncs are known", 20)
+    await wait_for(has_timings, "the first fsyncs and commands are known", 20)
     page = await get_text(leader, "/metrics")
     status = await get_json(leader, "/status")
     assert status.keys() >= set(KEYS_OF_TOOLS.split())

@@ -144,7 +144,7 @@ async def run(exchange: LocalExchange) -> None:
         assert not day.fills("OPEN")
 
         await day.reached("TRADING")
-        await wait_for(lambda: day.fills("SELL"), "the trades of the opening auction", 20.0)
+        await wait_for(lambda: all(map(day.fills, ("SELL", "OPEN", "DAY"))), "the opening", 20.0)
         assert day.fills("OPEN") == [(30, 100_0000)]
         assert day.fills("DAY") == [(30, 100_0000)]
         buyer.enter("MORE", "AAPL", "1", 7, "99.00")
@@ -155,6 +155,7 @@ async def run(exchange: LocalExchange) -> None:
 
         await day.reached("CLOSING_AUCTION")
         await wait_for(lambda: day.reports("MORE", "C"), "the end of the day", 60.0)
+        await wait_for(lambda: day.reports("DAY", "C"), "the other expiry", 20.0)
         await wait_for(lambda: day.fills("CLOSE"), "the trade of the closing auction", 20.0)
         assert day.fills("CLOSE") == [(10, 100_0000)]
         assert day.fills("DAY") == [(30, 100_0000), (10, 100_0000)]

@@ -9,6 +9,7 @@ import pytest
 from web_lab import WebLab
 
 from cluster.server.http_library import aiohttp
+from exchange.http_client import get_text
 from harness.local import WITH_WEB, local_exchange, wait_for
 from harness.trading.fix_client import FixClient, new_order_single
 
@@ -74,8 +75,11 @@ async def test_every_interface_reports_a_call_and_the_liquidation(tmp_path: Path
         (listed,) = (await lab.verb("risk", "calls"))["calls"]
         assert (listed["account"], listed["amount"]) == ("ACC1", 3_200_0000)
         leader = exchange.config.addresses.node_http[await exchange.leader() - 1]
-        async with http.get(f"http://{leader.host}:{leader.port}/metrics") as metrics:
-            assert "\nexchange_node_open_calls 1\n" in await metrics.text()
+
+        async def counts_the_call():  # the page may be a second old
+            return "\nexchange_node_open_calls 1\n" in await get_text(leader, "/metrics", 20)
+
+        await wait_for(counts_the_call, "the leader's metrics have the call", 10)
 
         # Below half of the margin the exchange sells at once.
         await lab.verb("instruments", "change", "AAPL", "--margin-bps", "12500")
