@@ -6,7 +6,9 @@ Each archive was written by the release that it names, and is never changed or r
 from __future__ import annotations
 
 import asyncio
+import functools
 import json
+import os
 import re
 import sys
 import tarfile
@@ -38,11 +40,29 @@ Message = dict[str, str]
 """The values of a FIX message by tag, without FRAMING."""
 
 
+@functools.cache
+def members_of(archive: str) -> list[tuple[tarfile.TarInfo, bytes]]:
+    """Each folder and file, without the zeros at its end: the journals have 193 MB of them."""
+    with tarfile.open(RELEASES / f"{archive}.tar.xz") as files:
+        return [
+            (each, b"" if each.isdir() else files.extractfile(each).read().rstrip(b"\0"))
+            for each in files
+        ]
+
+
 def unpacked(archive: str, folder: Path) -> Path:
     """Unpack an archive into `folder`, and return the one folder that it contains."""
-    with tarfile.open(RELEASES / f"{archive}.tar.xz") as files:
-        files.extractall(folder)
-        return folder / files.getnames()[0]
+    members = members_of(archive)
+    for member, content in members:
+        path = folder / member.name
+        if member.isdir():
+            path.mkdir(parents=True, exist_ok=True)
+        else:
+            path.write_bytes(content)
+            os.truncate(path, member.size)
+            os.utime(path, (member.mtime, member.mtime))
+        path.chmod(member.mode)
+    return folder / members[0][0].name
 
 
 def on_free_ports(path: Path) -> Config:
