@@ -19,7 +19,7 @@ import forking_up
 import pytest
 import uvloop
 from child_processes import OWNER, end_leftovers, starts_an_exchange
-from hypothesis import settings
+from hypothesis import HealthCheck, settings
 from stories import Story, rewrite_story
 
 import native
@@ -33,6 +33,10 @@ pytest_plugins = ["services.fixtures"]
 PROCESSES = "processes"
 MAY_START_AN_EXCHANGE = {PROCESSES, "chaos", "docker", "interop", "services"}
 NO_FORKS = {"no_forks", "chaos", "interop"}
+CALM = {"cluster.heartbeat_ms": "50", "cluster.suspect_after_ms": "400"}
+"""With the default heartbeats, nodes that wait would use a sixth of the suite's CPU time."""
+NEVER_CALM = {"cluster", "sites", "views"}
+"""Folders whose subject is the failure of nodes."""
 DESCRIPTORS_NEEDED = 4_096
 """Some tests open more than the 1,024 that many systems allow by default."""
 DESCRIPTORS_LEFT_MAX = 100
@@ -40,7 +44,9 @@ SEGMENT_BYTES = 1 << 20
 """Of the journals. With the default, each exchange would reserve 193 MB."""
 
 # No deadline: the time of one example says more about the machine's other work than about ours.
-settings.register_profile("exchange", deadline=None, max_examples=50)
+settings.register_profile(
+    "exchange", deadline=None, suppress_health_check=[HealthCheck.too_slow], max_examples=50
+)
 settings.load_profile("exchange")
 
 CheckStory = Callable[[Story, Callable[[list[str]], list[str]]], None]
@@ -210,11 +216,16 @@ def priority_stays() -> Iterator[None]:
 
 @pytest.fixture(scope="module", autouse=True)
 def forked_processes(request: pytest.FixtureRequest) -> None:
-    """Chooses for each file how the exchanges of harness/local.py start (forking_up.py)."""
+    """Chooses for each file how the exchanges of harness/local.py start (forking_up.py), and how
+    often their leaders send heartbeats."""
     if local := sys.modules.get("harness.local"):
         is_new = request.config.getoption("--no-forks") or sys.platform != "linux"
         is_new = is_new or any(each.name in NO_FORKS for each in request.node.iter_markers())
         local.UP_COMMAND[:] = [] if is_new else forking_up.COMMAND
+        for key in CALM:
+            local.COMMON_CHANGES.pop(key, None)
+        if not is_new and request.path.parent.name not in NEVER_CALM:
+            local.COMMON_CHANGES.update(CALM)
 
 
 @pytest.fixture(scope="session")
