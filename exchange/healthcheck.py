@@ -59,7 +59,8 @@ def check_all(urls: list[str]) -> str:
 
 def check_own(cache: Path) -> str:
     """Check the processes that run here. Loading the configuration costs several times as much as
-    the check, so their URLs are kept in `cache` until it is old or one of them fails."""
+    the check, so their URLs are kept in `cache` until it is old or one of them fails. After such a
+    failure they are looked up and asked once more."""
     with contextlib.suppress(OSError, ValueError):
         is_recent = abs(time.time() - cache.stat().st_mtime) < REMEMBERED_S
         if is_recent and (urls := cache.read_text().split()):
