@@ -13,8 +13,8 @@
 #include "listings.h"
 #include "reports.h"
 
-/* The only rules that the core carries out (oms/version.py). Python replays entries of others. */
-enum { RULES_VERSION = 5 };
+/* The newest rules that the core carries out (oms/version.py). */
+enum { RULES_VERSION = 6 };
 
 typedef enum {
     RAISED,
