@@ -8,7 +8,7 @@ from collections import Counter
 from collections.abc import Iterable
 from typing import Final
 
-from harness.bench.flow import CYCLE, Answer, Kind, Step
+from harness.bench.flow import CYCLE, Answer, Kind, Step, Sweeps
 from harness.bench.session import LoadSession
 
 _ANSWER_TO: Final = {
@@ -30,7 +30,8 @@ class Audit:
     """
 
     def __init__(self, sessions: Iterable[LoadSession], begun_ns: int, ended_ns: int) -> None:
-        """Read all answers. The figures cover those sent, or answered, in [begun_ns, ended_ns)."""
+        """Read all answers. The figures cover those sent, or answered, in [begun_ns, ended_ns).
+        The requests of Sweeps are checked, but count in no rate, latency or mix."""
         self.latencies_ns = array("q")
         """Of the requests that were sent in that time."""
         self.sent_offsets_ns = array("q")
@@ -38,6 +39,7 @@ class Audit:
         self.answered = 0
         """Requests that were answered in that time, whenever sent."""
         self.all_answered = 0
+        self.sweeps = 0
         self.lost = 0
         self.duplicated = 0
         self.mix: Counter[str] = Counter()
@@ -100,7 +102,8 @@ class Audit:
                 f"and {incoming} off incoming ones"
             )
         for place, step in enumerate(session.flow.steps):
-            self.mix[step.kind.value] += len(range(place, session.sent, CYCLE))
+            if not isinstance(session.flow, Sweeps):
+                self.mix[step.kind.value] += len(range(place, session.sent, CYCLE))
             if step.kind is Kind.CROSS:
                 self.unfilled += sum(shares < step.quantity for shares in filled[place::CYCLE])
 
@@ -111,6 +114,9 @@ class Audit:
             self._problem(f"{session.name}: request {number}, {step}, was answered {answer}")
         elif step.quantity and answer.quantity != step.quantity:
             self._problem(f"{session.name}: request {number}, {step}: other terms in {answer}")
+        if isinstance(session.flow, Sweeps):
+            self.sweeps += step.kind is Kind.CROSS
+            return
         sent_ns = session.sent_ns[number]
         if self._begun_ns <= time_ns < self._ended_ns:
             self.answered += 1

@@ -13,6 +13,7 @@ from dataclasses import dataclass
 from typing import Any, Final
 
 from harness.bench.figures import NS_PER_S
+from harness.bench.flow import SWEEP_EVERY_NS, Sweeps
 from harness.bench.session import Connection, LoadError, LoadSession
 
 TICK_NS: Final = 500_000
@@ -52,9 +53,17 @@ class Schedule:
 class Driver:
     """Sends and receives for several sessions in the calling thread."""
 
-    def __init__(self, sessions: Sequence[LoadSession], readers: Sequence[Connection] = ()) -> None:
-        """`readers` only receive."""
+    def __init__(
+        self,
+        sessions: Sequence[LoadSession],
+        readers: Sequence[Connection] = (),
+        sweepers: Sequence[LoadSession] = (),
+    ) -> None:
+        """`readers` only receive. `sweepers` send their rounds by the clock, in either loop."""
         self.sessions = sessions
+        self._sweepers = sweepers
+        self._senders = [*sessions, *sweepers]
+        self._sweep_ns = 0
         self._readers = readers
         self.lags_ns = array("q")
         """At a rate: how late the first request of each group left. Large values mean that this
@@ -66,8 +75,21 @@ class Driver:
         for session in self.sessions:
             self._send_now(session, window)
         while not until():
-            for session, answered in self._exchange(_LONGEST_WAIT_NS):
-                self._send_now(session, answered)
+            for session, answered in self._exchange(self._sweep()):
+                if session not in self._sweepers:
+                    self._send_now(session, answered)
+
+    def _sweep(self) -> int:
+        """Send the sweepers' round if it is due; returns the time until the next one. A round that
+        this process has missed altogether is left out."""
+        if not self._sweepers:
+            return _LONGEST_WAIT_NS
+        now_ns = time.perf_counter_ns()
+        if now_ns >= self._sweep_ns:
+            self._sweep_ns = (now_ns // SWEEP_EVERY_NS + 1) * SWEEP_EVERY_NS
+            for session in self._sweepers:
+                self._send_now(session, Sweeps.round_at(session.sent))
+        return self._sweep_ns - now_ns
 
     @staticmethod
     def _send_now(session: LoadSession, count: int) -> None:
@@ -86,7 +108,7 @@ class Driver:
             while (now_ns := time.perf_counter_ns()) < until_ns:
                 due = schedule.due(now_ns)
                 self._send_due(schedule, due, now_ns)
-                wait_ns = schedule.due_ns(due) - time.perf_counter_ns()
+                wait_ns = min(self._sweep(), schedule.due_ns(due) - time.perf_counter_ns())
                 self._exchange(min(wait_ns, until_ns - now_ns))
         except LoadError:
             self._fill_in_due_times()
@@ -133,13 +155,13 @@ class Driver:
         return self._wait(lambda _: all(one.scanner.settled for one in self._readers), timeout_s)
 
     def _ask_all(self) -> bool:
-        for session in self.sessions:
+        for session in self._senders:
             session.ask_whether_that_is_all()
         return self._wait(lambda session: session.scanner.settled, _QUESTION_TIMEOUT_S)
 
     def _wait(self, is_done: Callable[[LoadSession], bool], timeout_s: float) -> bool:
         deadline_ns = time.perf_counter_ns() + int(timeout_s * NS_PER_S)
-        while not all(map(is_done, self.sessions)):
+        while not all(map(is_done, self._senders)):
             self._exchange(_LONGEST_WAIT_NS)
             if time.perf_counter_ns() > deadline_ns:
                 return False
@@ -147,15 +169,15 @@ class Driver:
 
     def _exchange(self, wait_ns: int) -> list[tuple[LoadSession, int]]:
         """Wait at most `wait_ns` for sockets; returns the number of new answers of each session."""
-        full = [session for session in self.sessions if session.wants_to_write]
+        full = [session for session in self._senders if session.wants_to_write]
         wait_s = max(0, min(wait_ns, _LONGEST_WAIT_NS)) / NS_PER_S
-        inputs: list[Any] = [*self.sessions, *self._readers]
+        inputs: list[Any] = [*self._senders, *self._readers]
         readable, writable, _ = select.select(inputs, full, (), wait_s)
         for session in writable:
             session.flush()
         answers = [(session, count) for session in readable if (count := session.receive())]
         if not readable:
             now_ns = time.perf_counter_ns()
-            for session in self.sessions:
+            for session in self._senders:
                 session.stay_alive(now_ns, _IDLE_NS)
         return answers

@@ -27,7 +27,6 @@ from harness.bench.figures import Facts, host_facts
 from harness.bench.flow import STYLES
 from harness.bench.state_machine_load import (
     CLIENTS,
-    PER_CALL,
     measure_flow,
     prepare,
     python_commands,
@@ -40,6 +39,7 @@ from oms.accounts.limits import AccountType
 from oms.commands import Command, CommandKind
 from oms.events import EventKind
 from oms.state_machine import ExchangeStateMachine
+from oms.version import RULES_VERSION
 
 T = TypeVar("T")
 
@@ -48,6 +48,8 @@ SPREAD_OVER_INSTRUMENTS: Final = (1, 100, 10_000)
 SPREAD_OVER_OPEN_ORDERS: Final = (1_000, 100_000, 1_000_000)
 _BLOCK: Final = 20_000
 _PIECE: Final = 1_000
+_PER_CALL: Final = 100
+"""Commands that the state machine gets at a time."""
 _ROUNDS: Final = 25
 _LIMIT: Final = int(OrderType.LIMIT)
 _DAY: Final = int(TimeInForce.DAY)
@@ -56,12 +58,19 @@ _CANCEL: Final = int(MessageKind.CANCEL)
 _EXECUTED: Final = int(EventKind.ORDER_EXECUTED)
 
 
-def run_flows(flows: Iterable[str], entry: str, commands: int, *, fees: bool = False) -> Facts:
+def run_flows(
+    flows: Iterable[str],
+    entry: str,
+    commands: int,
+    *,
+    fees: bool = False,
+    rules: int = RULES_VERSION,
+) -> Facts:
     """Measure flows of `exchange bench throughput`, each in a process of its own."""
     found = {}
     for flow in flows:
         say(f"state machine: {commands} commands of the flow {flow} over {entry}")
-        found[flow] = in_new_process(measure_flow, flow, entry, commands, CLIENTS, fees)
+        found[flow] = in_new_process(measure_flow, flow, entry, commands, CLIENTS, fees, rules)
     return {"flows": found, "host": host_facts()}
 
 
@@ -170,14 +179,14 @@ def measure_commands(commands: int, open_orders: int, instruments: int) -> Facts
     flow = CommandFlow(instruments, open_orders)
     machine = ExchangeStateMachine()
     now_ns = prepare(machine, flow.opening(), 1)
-    for call in _pieces(flow.filling(), PER_CALL):
+    for call in _pieces(flow.filling(), _PER_CALL):
         timed(machine, pack_commands(call), now_ns)
     costs_us: list[float] = []
     events = executions = applied = 0
     in_python = python_commands(machine, applied)
     while len(costs_us) * _PIECE < commands:
-        block = [pack_commands(call) for call in _pieces(flow.trading(_BLOCK), PER_CALL)]
-        for piece in _pieces(block, _PIECE // PER_CALL):
+        block = [pack_commands(call) for call in _pieces(flow.trading(_BLOCK), _PER_CALL)]
+        for piece in _pieces(block, _PIECE // _PER_CALL):
             spent_s, count = 0.0, 0
             for packed in piece:
                 count += len(unpack_commands(packed))
@@ -261,6 +270,6 @@ def measure_memory(open_orders: int) -> int:
     now_ns = prepare(machine, flow.opening(), 1)
     gc.collect()
     before = resident_bytes(os.getpid())
-    for call in _pieces(flow.resting(), PER_CALL):
+    for call in _pieces(flow.resting(), _PER_CALL):
         timed(machine, pack_commands(call), now_ns)
     return round((resident_bytes(os.getpid()) - before) / open_orders)

@@ -32,6 +32,8 @@ _DEEPEST_TICKS: Final = 20
 _ICEBERG_PARTS: Final = 3
 _GROUPS: Final = (1, 2)
 """Self-trade groups of a session. With two, even a single session trades."""
+SWEPT_ORDERS: Final = 100
+SWEEP_EVERY_NS: Final = 100_000_000
 BUY, SELL, SELL_SHORT = "125"
 """FIX Side(54)."""
 
@@ -55,6 +57,8 @@ class Style(NamedTuple):
     """Limit-up-limit-down bands and volatility halts are configured."""
     has_standing_orders: bool = False
     """An iceberg, a stop and a pegged order stay in each book (standing_orders.py)."""
+    has_sweeps: bool = False
+    """One further member sends Sweeps."""
 
 
 STYLES: Final = {
@@ -70,6 +74,7 @@ STYLES: Final = {
         has_protection=True,
         has_standing_orders=True,
     ),
+    "sweeps": Style(has_sweeps=True),
 }
 
 
@@ -242,3 +247,27 @@ class Flow:
         place = number % CYCLE
         canceled_by = self._canceled_by.get(place)
         return None if canceled_by is None else number - place + canceled_by
+
+
+class Sweeps(Flow):
+    """Rounds of SWEPT_ORDERS sales of one share at the middle price, and a purchase of them all.
+    The last round of a cycle is shorter.
+
+    Another session's crossing order may take some of these shares. It then leaves as many at the
+    next price, so the purchase has that price as its limit and is always filled.
+    """
+
+    def __init__(self, symbol: str) -> None:
+        self.steps, self._canceled_by = [], {}
+        while (first := len(self.steps)) < CYCLE:
+            last = first + self.round_at(first) - 1
+            sales = (Step(Kind.NEW, n, symbol, SELL, 1, MIDDLE_PRICE) for n in range(first, last))
+            self.steps += [
+                *sales,
+                Step(Kind.CROSS, last, symbol, BUY, last - first, priced(SELL, 1)),
+            ]
+
+    @staticmethod
+    def round_at(number: int) -> int:
+        """The number of requests in the round that starts with request `number`."""
+        return min(SWEPT_ORDERS + 1, CYCLE - number % CYCLE)

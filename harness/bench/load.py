@@ -20,7 +20,7 @@ from harness.bench.driver import Driver
 from harness.bench.drop_copy import LAST_REPORT, READER, DropCopy
 from harness.bench.figures import NS_PER_US, Facts, host_facts, percentiles
 from harness.bench.fix_load import DEFAULT_VERSION, FIX_REQUESTS_MAX
-from harness.bench.flow import STYLES, Flow, Style
+from harness.bench.flow import STYLES, Flow, Style, Sweeps
 from harness.bench.rig import hashes_equal, temporary_exchange, with_durability
 from harness.bench.session import SERVER_NAME, LoadError, LoadSession
 from harness.bench.standing_orders import KEEPER, Keeper, standing_orders
@@ -30,6 +30,7 @@ from harness.trading.fix_client import FixClientError
 SYMBOLS_MAX: Final = 100
 CLIENTS_MAX: Final = 64
 GATEWAYS_MAX: Final = 4
+SWEEPER: Final = "SWEEP"
 _PORTS: Final = {
     "fix": (9001, 9011, 9012, 9013),
     "fix_http": (9201, 9221, 9222, 9223),
@@ -96,12 +97,18 @@ class Market:
         return [f"LOAD{number}" for number in range(1, self.clients + 1)]
 
     @property
+    def sweeper_names(self) -> list[str]:
+        return [SWEEPER] if self.style.has_sweeps else []
+
+    @property
     def symbol_names(self) -> list[str]:
         samples = () if self.style.has_protection else DEFAULT_SYMBOLS  # which have none
         further = (f"S{number}" for number in range(len(samples) + 1, self.symbols + 1))
         return [*samples, *further][: self.symbols]
 
     def flow_of(self, client: str, seed: int) -> Flow:
+        if client == SWEEPER:
+            return Sweeps(self.symbol_names[0])
         return Flow(f"{seed}/{client}", self.symbol_names, self.style)
 
     def changes(self) -> dict[str, str]:
@@ -125,7 +132,7 @@ class Market:
         protection = _PROTECTION if self.style.has_protection else {}
         further = [symbol for symbol in self.symbol_names if symbol not in DEFAULT_SYMBOLS]
         tables = [_table("instruments", symbol=symbol, **protection) for symbol in further]
-        for number, name in enumerate(self.client_names):
+        for number, name in enumerate(self.client_names + self.sweeper_names):
             account, gateway = f"BENCH{number + 1}", number % self.gateways + 1
             terms = dict(_MARGIN) if self.style.has_margin else {}
             if self.style.self_trade:  # which applies within a firm
@@ -141,7 +148,8 @@ class Market:
             tables.append(_table("accounts", account=KEEPER))
             tables.append(_table("fix_sessions", comp_id=KEEPER, account=KEEPER))
         if self.drop_copy:
-            read = {"sessions": [*self.client_names, KEEPER], "version": self.fix_version}
+            sessions = [*self.client_names, *self.sweeper_names, KEEPER]
+            read = {"sessions": sessions, "version": self.fix_version}
             tables.append(_table("drop_copy_sessions", comp_id=READER, **read))
         return "".join(tables) + (_FEES if self.has_fees else "")
 
@@ -160,12 +168,16 @@ class Setup:
         authority, folder, version = config.tls.authority, config.data_dir, market.fix_version
         self.market = market
         self.exchange = exchange
-        self.sessions = [
-            LoadSession(market.entry, name, market.flow_of(name, seed), folder, requests, version)
-            for name in market.client_names
-        ]
+
+        def session(name: str, count: int) -> LoadSession:
+            flow = market.flow_of(name, seed)
+            return LoadSession(market.entry, name, flow, folder, count, version)
+
+        self.sessions = [session(name, requests) for name in market.client_names]
+        sweepers = [session(name, FIX_REQUESTS_MAX) for name in market.sweeper_names]
+        self._senders = self.sessions + sweepers
         self._copies = [DropCopy(folder, version)] if market.drop_copy else []
-        self.driver = Driver(self.sessions, self._copies)
+        self.driver = Driver(self.sessions, self._copies, sweepers)
         self._tls = None if authority is None else ssl.create_default_context(cafile=authority)
         self._fix_tls = self._tls if market.entry == "fix" else None
         orders = list(standing_orders(market.style, market.symbol_names))
@@ -179,7 +191,7 @@ class Setup:
             await self._keeper.enter()
         for reader in self._copies:
             await asyncio.to_thread(reader.connect, addresses.drop_copy, self._fix_tls)
-        for number, session in enumerate(self.sessions):
+        for number, session in enumerate(self._senders):
             await asyncio.to_thread(session.connect, gateways[number % len(gateways)], self._tls)
 
     async def drive(self, send: Callable[[], None], timeout_s: float = 30.0) -> list[str]:
@@ -215,7 +227,7 @@ class Setup:
         loads share. The figures cover [begun_ns, ended_ns)."""
         market, config = self.market, self.exchange.config
         problems = problems + await self._finish()
-        audit = await asyncio.to_thread(Audit, self.sessions, begun_ns, ended_ns)
+        audit = await asyncio.to_thread(Audit, self._senders, begun_ns, ended_ns)
         problems += audit.problems
         if audit.unfilled:
             problems.append(f"{audit.unfilled} crossing orders were not filled")
@@ -233,6 +245,7 @@ class Setup:
             "flow": market.flow,
             "fees": market.has_fees,
             "prevented": audit.prevented,
+            "sweeps": audit.sweeps,
             "standing_orders": len(self._keeper.orders),
             "drop_copy": copies,
             "program": None if market.program is None else str(market.program),
@@ -244,7 +257,7 @@ class Setup:
         }
 
     async def aclose(self) -> None:
-        for connection in (*self.sessions, *self._copies):
+        for connection in (*self._senders, *self._copies):
             connection.close()
         await self._keeper.client.stop()
 

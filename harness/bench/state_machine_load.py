@@ -1,7 +1,8 @@
 """The flows of `exchange bench throughput` in one process, for `exchange bench engine`.
 
 The state machine starts from the same configuration, and the gateways' own code translates the
-requests. Only the state machine is timed.
+requests. They arrive in log entries as under full load, with the leader's own commands among them.
+Only the state machine is timed.
 """
 
 from __future__ import annotations
@@ -11,7 +12,7 @@ import time
 from collections import Counter
 from collections.abc import Iterable, Iterator, Sequence
 from datetime import UTC
-from itertools import islice
+from itertools import cycle, islice
 from random import Random
 from statistics import median
 from typing import Final
@@ -21,35 +22,34 @@ from cluster.codec import pack_commands, unpack_commands
 from exchange.config import file as configuration
 from exchange.config.settings import node_settings
 from exchange.new_folder import write_exchange_folder
+from exchange.service import ExchangeService
 from gateway.fix.application import requests as fix_requests
 from gateway.fix.application.dialects import DIALECTS
 from gateway.fix.application.open_requests import Notes
 from gateway.ouch.translate import translate as translate_ouch
 from harness.bench.figures import NS_PER_S, Facts
 from harness.bench.fix_load import DEFAULT_VERSION, FixFrames
-from harness.bench.flow import CYCLE, Flow, Kind, Step
+from harness.bench.flow import CYCLE, SWEEP_EVERY_NS, Flow, Kind, Step, Sweeps
 from harness.bench.load import Market
 from harness.bench.ouch_load import ouch_request
 from harness.bench.rig import temporary_folder
 from harness.bench.standing_orders import KEEPER, standing_orders
 from harness.trading.fix_client import BEGIN_STRING, TARGET_COMP_ID
 from native.events import PackedEvents
-from oms.commands import Command, CommandKind
+from oms.commands import Command
 from oms.events import Event, EventKind
-from oms.handlers.market_commands import clock_is_due
 from oms.state_machine import ExchangeStateMachine
+from oms.version import RULES, RULES_VERSION
 from protocols import ouch50
 from protocols.fix import FixDecoder, FixEncoder, encode_body, format_utc_timestamp
 
 CLIENTS, SYMBOLS = 8, 100
-PER_CALL: Final = 100
-"""Commands that the state machine gets at a time: as many as a log entry has under load."""
 _PIECE: Final = 1_000
+"""Requests in one log entry, as under full load."""
 _LONGEST_TURN: Final = 100
 """Requests of one client in a row."""
 _NS_PER_COMMAND: Final = 10_000
 _START_NS: Final = 1_700_000_000 * NS_PER_S
-_TICK: Final = pack_commands([(int(CommandKind.CLOCK_TICK),)])
 _REFUSALS: Final = (EventKind.ORDER_REJECTED, EventKind.CANCEL_REJECTED, EventKind.NUMBER_REJECTED)
 
 
@@ -110,23 +110,32 @@ def _client_commands(entry: str, session: str, account: str, flow: Flow) -> Iter
 
 
 def _in_turns(market: Market, accounts: dict[str, str]) -> Iterator[tuple[Step, Command]]:
-    """The requests of all clients, in turns of random length."""
-    chooser = Random(1)
-    clients = []
-    for name in market.client_names:
+    """The requests of all clients, in turns of random length, and between them the sweeps."""
+
+    def requests_of(name: str) -> Iterator[tuple[Step, Command]]:
         flow = market.flow_of(name, seed=1)
         commands = _client_commands(market.entry, name, accounts[name], flow)
-        clients.append((flow, enumerate(commands)))
-    while True:
-        for flow, numbered in clients:
-            for number, command in islice(numbered, chooser.randint(1, _LONGEST_TURN)):
-                yield flow.step(number), command
+        return zip(cycle(flow.steps), commands)
+
+    chooser = Random(1)
+    sweepers = [requests_of(name) for name in market.sweeper_names]
+    swept = since_sweep_ns = 0
+    for client in cycle([requests_of(name) for name in market.client_names]):
+        turn = chooser.randint(1, _LONGEST_TURN)
+        yield from islice(client, turn)
+        since_sweep_ns += turn * _NS_PER_COMMAND
+        if since_sweep_ns >= SWEEP_EVERY_NS:
+            size = Sweeps.round_at(swept)
+            for sweeper in sweepers:
+                yield from islice(sweeper, size)
+            swept += size
+            since_sweep_ns += size * _NS_PER_COMMAND - SWEEP_EVERY_NS
 
 
 class Node:
-    """The state machine of a market, with a clock that ticks once a second as the leader's does."""
+    """The state machine of a market, with the log that a leader would make for it."""
 
-    def __init__(self, market: Market) -> None:
+    def __init__(self, market: Market, rules: int = RULES_VERSION) -> None:
         with temporary_folder() as folder:
             config = configuration.load(
                 write_exchange_folder(folder, changes=market.changes(), more=market.members())
@@ -135,54 +144,53 @@ class Node:
         accounts |= {each.username: each.account for each in config.ouch_users}
         self.requests = _in_turns(market, accounts)
         self.machine = ExchangeStateMachine()
+        self.machine.state.rules = RULES[rules]
         self.applied = 0
+        self.most_waiting = 0
+        """The most commands that waited at the end of an entry."""
         self.events: Counter[int] = Counter()
+        settings = node_settings(config, 1)
+        self._due_commands = ExchangeService(self.machine).due_commands
+        self._tick_ns = settings.clock_tick_ms * NS_PER_S // 1_000
         self._now_ns = _START_NS
-        self.apply(node_settings(config, 1).first_commands)
+        self.complete(settings.first_commands)
         encoder = FixEncoder(BEGIN_STRING, KEEPER, TARGET_COMP_ID)
         now = format_utc_timestamp(_START_NS)
         for seq, order in enumerate(standing_orders(market.style, market.symbol_names), 2):
             frame = encoder.encode("D", encode_body(order.fields()), seq, now)
-            self.apply(list(_fix_commands(KEEPER, KEEPER, frame)))
+            self.complete(list(_fix_commands(KEEPER, KEEPER, frame)))
 
     @property
     def in_python(self) -> int:
         return python_commands(self.machine, self.applied)
 
-    def apply(self, commands: Sequence[Command]) -> float:
-        """Apply one log entry and those that continue it; returns the CPU seconds."""
-        self._now_ns += len(commands) * _NS_PER_COMMAND
-        return self._apply(pack_commands(list(commands)), len(commands))
-
-    def tick(self) -> float:
-        """Apply a ClockTick if a second has started and something is due; returns the CPU
-        seconds."""
-        is_new_second = self._now_ns % NS_PER_S < PER_CALL * _NS_PER_COMMAND
-        is_due = is_new_second and clock_is_due(self.machine.state, self._now_ns)
-        return self._apply(_TICK, 1) if is_due else 0.0
-
-    def _apply_entry(self, packed: bytes, count: int) -> float:
+    def apply(self, requests: Sequence[Command]) -> float:
+        """Apply one log entry, and return the CPU seconds. Before the requests it has the commands
+        that are due if the leader's clock has ticked, and behind them at most one ContinueWork."""
+        last_tick = self._now_ns // self._tick_ns
+        self._now_ns += len(requests) * _NS_PER_COMMAND or 1  # each time stamp has its own budget
+        has_ticked = self._now_ns // self._tick_ns > last_tick
+        commands = [*(self._due_commands(self._now_ns) if has_ticked else ()), *requests]
+        if (following := self.machine.continuation()) is not None:
+            commands.append(following)
+        packed = pack_commands(commands)
         events, cpu_s = timed(self.machine, packed, self._now_ns, self.events.total() + 1)
-        self.applied += count
+        self.applied += len(commands)
+        self.most_waiting = max(self.most_waiting, self.machine.state.waiting.count)
         self.events.update(event[0] for event in events)
         return cpu_s
 
-    def _apply(self, packed: bytes, count: int) -> float:
-        cpu_s = self._apply_entry(packed, count)
-        while (following := self.machine.continuation()) is not None:
-            self._now_ns += 1
-            cpu_s += self._apply_entry(pack_commands([following]), 1)
-        return cpu_s
+    def complete(self, requests: Sequence[Command] = ()) -> None:
+        """Apply one log entry, and further ones until no work is left."""
+        self.apply(requests)
+        while self.machine.continuation() is not None:
+            self.apply(())
 
     def play(self, count: int) -> list[float]:
-        """Apply the next requests; returns the CPU us per command of each piece."""
+        """Apply the next requests; returns the CPU us per request of each entry."""
         commands = [command for _, command in islice(self.requests, count)]
-        costs_us = []
-        for first in range(0, count, _PIECE):
-            piece = commands[first : first + _PIECE]
-            calls = (piece[at : at + PER_CALL] for at in range(0, len(piece), PER_CALL))
-            costs_us.append(1e6 * sum(self.apply(c) + self.tick() for c in calls) / len(piece))
-        return costs_us
+        entries = (commands[first : first + _PIECE] for first in range(0, count, _PIECE))
+        return [1e6 * self.apply(entry) / len(entry) for entry in entries]
 
 
 def _label(step: Step) -> str:
@@ -197,7 +205,12 @@ def _label(step: Step) -> str:
 
 
 def measure_flow(
-    flow: str, entry: str, commands: int, clients: int = CLIENTS, fees: bool = False
+    flow: str,
+    entry: str,
+    commands: int,
+    clients: int = CLIENTS,
+    fees: bool = False,
+    rules: int = RULES_VERSION,
 ) -> Facts:
     """CPU time per command of a flow, after one cycle of each client.
 
@@ -205,7 +218,7 @@ def measure_flow(
     of request, its commands that left the core as a share of all commands.
     """
     gc.disable()
-    node = Node(Market(entry=entry, clients=clients, symbols=SYMBOLS, flow=flow, fees=fees))
+    node = Node(Market(entry=entry, clients=clients, symbols=SYMBOLS, flow=flow, fees=fees), rules)
     cycles = clients * CYCLE
     node.play(cycles)
     applied, in_python, events = node.applied, node.in_python, node.events.copy()
@@ -213,12 +226,13 @@ def measure_flow(
     for first in range(0, commands, cycles):
         costs_us += node.play(min(cycles, commands - first))
     share = (node.in_python - in_python) / (node.applied - applied)
-    events = node.events - events
+    events, most_waiting = node.events - events, node.most_waiting
+    node.complete()
     by_kind: Counter[str] = Counter()
     sample = min(cycles, commands)
     for step, command in islice(node.requests, sample):
         before = node.in_python
-        node.apply([command])
+        node.complete([command])
         by_kind[_label(step)] += node.in_python - before
     node.machine.check_invariants()
     refused = sum(node.events[kind] for kind in _REFUSALS)
@@ -227,10 +241,13 @@ def measure_flow(
         "orders_per_s": round(1e6 / median(costs_us)),
         "us_per_command": round(median(costs_us), 3),
         "us_per_command_mean": round(sum(costs_us) / len(costs_us), 3),
+        "us_per_command_max": round(max(costs_us), 3),
+        "most_waiting": most_waiting,
         "python_share": round(share, 4),
         "python_by_kind": {kind: round(n / sample, 4) for kind, n in by_kind.most_common() if n},
         "commands": commands,
         "executions": events[EventKind.ORDER_EXECUTED] // 2,
         "entry": entry,
         "fees": fees,
+        "rules": rules,
     }

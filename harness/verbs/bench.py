@@ -25,6 +25,7 @@ from exchange.commands.options import (
     verb,
 )
 from exchange.output import print_json, print_table, say
+from oms.version import RULES_VERSION, SHARED_RULES_VERSION
 
 Facts = dict[str, Any]
 Run = Coroutine[Any, Any, Facts]
@@ -65,7 +66,7 @@ window_option = _number("--window", 100, 1, 5_000, "Unanswered requests per clie
 _PROGRAM = click.Path(path_type=Path, exists=True, dir_okay=False, executable=True)
 _PROGRAM_IS = "the `exchange` command of another installation, such as old/.venv/bin/exchange"
 _VERSION_TIMEOUT_S = 60
-_FLOWS = click.Choice(["plain", "self-trade", "mixed"])
+_FLOWS = click.Choice(["plain", "self-trade", "mixed", "sweeps"])
 _COMPARABLE = ["throughput", "latency", "fanout"]
 
 
@@ -110,7 +111,8 @@ def market_options(function: Function) -> Function:
             show_default=True,
             help="plain: limit orders. self-trade: each with self-trade prevention. mixed: margin "
             "accounts, price protection, market orders, post-only, self-trade prevention, "
-            "icebergs, stops and pegs.",
+            "icebergs, stops and pegs. sweeps: plain, and one more member that ten times a second "
+            "trades 100 small orders with one.",
         ),
     ):
         function = option(function)
@@ -172,8 +174,9 @@ def _run(run: Run, title: str) -> Facts:
 @click.option("--flow", type=_FLOWS, help="Measure only this flow of `exchange bench throughput`.")
 @entry_option
 @fees_option
+@_number("--rules", RULES_VERSION, SHARED_RULES_VERSION, RULES_VERSION, "Version of the rules.")
 def engine(
-    messages: int, orders: int, spread: bool, flow: str | None, entry: str, fees: bool
+    messages: int, orders: int, spread: bool, flow: str | None, entry: str, fees: bool, rules: int
 ) -> Facts:
     """Matching and the state machine alone.
 
@@ -185,9 +188,10 @@ def engine(
     from harness.bench.engine import run_engine, run_flows
 
     if flow is not None:
-        return run_flows([flow], entry, messages, fees=fees)
-    if fees:
-        raise click.UsageError("--fees needs a flow, such as --flow mixed")
+        return run_flows([flow], entry, messages, fees=fees, rules=rules)
+    if fees or rules != RULES_VERSION:
+        option = "--fees" if fees else "--rules"
+        raise click.UsageError(f"{option} needs a flow, such as --flow mixed")
     return run_engine(messages, orders, spread=spread, entry=entry)
 
 

@@ -17,7 +17,18 @@ from harness.bench import state_machine_load
 from harness.bench.audit import Audit
 from harness.bench.drop_copy import DropCopy
 from harness.bench.fix_load import FlowScanner, fix_answers, fix_name
-from harness.bench.flow import BUY, CYCLE, MIDDLE_PRICE, MIX, STYLES, TICK, Answer, Flow, Kind
+from harness.bench.flow import (
+    BUY,
+    CYCLE,
+    MIDDLE_PRICE,
+    MIX,
+    STYLES,
+    TICK,
+    Answer,
+    Flow,
+    Kind,
+    Sweeps,
+)
 from harness.bench.load import Market
 from harness.bench.standing_orders import KEEPER, Keeper, standing_orders
 from oms.events import EventKind
@@ -97,6 +108,31 @@ def test_a_flow_is_measured_with_its_share_in_python():
     assert sum(facts["python_by_kind"].values()) == pytest.approx(facts["python_share"])
 
 
+def test_a_sweep_trades_the_orders_of_its_round():
+    flow, first, sizes = Sweeps("AAPL"), 0, Counter()
+    while first < 2 * CYCLE:
+        *sales, purchase = map(flow.step, range(first, first + flow.round_at(first)))
+        assert {(step.kind, step.quantity) for step in sales} == {(Kind.NEW, 1)}
+        assert (purchase.kind, purchase.quantity) == (Kind.CROSS, len(sales))
+        sizes[len(sales)] += 1
+        first += len(sales) + 1
+    assert sizes == {100: 98, 50: 2}
+
+
+@pytest.mark.parametrize("entry", ["fix", "ouch"])
+def test_under_rules_5_a_sweep_makes_the_other_clients_wait(entry):
+    node = state_machine_load.Node(
+        Market(entry=entry, clients=2, symbols=5, flow="sweeps"), rules=5
+    )
+    node.play(9_000)
+    assert node.most_waiting == 0
+    node.play(3_000)
+    assert node.most_waiting > 100
+    node.complete()
+    assert node.machine.state.waiting.count == 0
+    assert node.events[EventKind.ORDER_REJECTED] + node.events[EventKind.NUMBER_REJECTED] == 0
+
+
 # ---- the audit ----
 
 
@@ -133,6 +169,12 @@ def test_a_crossing_order_must_lose_all_its_shares(flow):
     audit = audit_of(flow, Answer("prevented", cross, 100), Answer("prevented", resting, 100))
     assert (audit.prevented, audit.unfilled, audit.problems) == (2, 1, [])
     assert audit_of(flow, Answer("prevented", cross, 300)).unfilled == 0
+
+
+def test_sweeps_are_reconciled_but_count_in_no_rate():
+    audit = audit_of(Sweeps("AAPL"))
+    assert (audit.all_answered, audit.sweeps, audit.unfilled) == (101, 1, 1)
+    assert (audit.answered, len(audit.latencies_ns), audit.mix.total()) == (0, 0, 0)
 
 
 def test_a_prevented_self_trade_needs_two_sides_with_a_group(flow):
