@@ -19,11 +19,10 @@ from cluster.build import run_module
 from cluster.settings import Address
 from exchange.config import file as configuration
 from exchange.config.file import Config
-from exchange.config.keys import keys_of
-from exchange.config.risk import Risk
 from exchange.config.settings import client_tls, has_https, node_addresses
 from exchange.http_client import is_ready, leader_of, node_statuses
-from exchange.new_folder import RETENTIONS, write_exchange_folder
+from exchange.new_folder import write_exchange_folder
+from exchange.output import say
 from exchange.processes import (
     command_line,
     find_process,
@@ -73,6 +72,7 @@ UP_COMMAND: list[str] = []
 """What runs `up` instead of `exchange`, if not empty. The tests set one that starts sooner."""
 CLOSE_BEHIND = 50
 """Log entries that a follower may be behind and still count as caught up."""
+_UNKNOWN_KEY = re.compile(r"configuration: (\S+): there is no such key")
 
 Statuses = dict[int, dict[str, Any]]
 """/status by node id."""
@@ -113,6 +113,8 @@ class LocalExchange:
         self.program = program
         self.up_options: list[str] = []
         """Further options of `exchange up`."""
+        self.python_path: Path | None = None
+        """The PYTHONPATH of its processes, if they need one of their own."""
         self.ready: dict[str, Any] = {}
         """The line {"event": "ready", ...}."""
         self.exited: list[dict[str, Any]] = []
@@ -158,8 +160,9 @@ class LocalExchange:
         its working directory or on its PYTHONPATH."""
         options: dict[str, Any] = {"start_new_session": True}
         if self.program is not None:
-            environment = {key: value for key, value in os.environ.items() if key != "PYTHONPATH"}
-            options |= {"cwd": self.config.data_dir, "env": environment}
+            options |= {"cwd": self.config.data_dir, "env": _without_our_modules()}
+        if self.python_path is not None:
+            options["env"] = os.environ | {"PYTHONPATH": str(self.python_path)}
         return options
 
     async def _read_events(self, lines: asyncio.StreamReader, all_ready: asyncio.Event) -> None:
@@ -397,12 +400,14 @@ def new_local_exchange(
     more: str = "",
     program: Path | None = None,
     with_prices: bool = False,
+    with_pages: bool = False,
 ) -> LocalExchange:
     """Write an exchange.toml on free ports into `folder` (which may exist, but not hold one).
 
     `changes`: key -> TOML text, with dotted keys such as {"cluster.durability": '"memory"'}.
     `tls`: with certificates of a development authority. `more`: TOML of further members.
     `program`: as for LocalExchange. `with_prices`: those of `exchange init`, not 100.00 for all.
+    `with_pages`: with all processes of `exchange init`.
     """
     changes = COMMON_CHANGES | (changes or {})
     named = " ".join(text for key, text in changes.items() if key.startswith("addresses."))
@@ -411,25 +416,56 @@ def new_local_exchange(
     except NoFreePorts as error:
         raise LocalExchangeError(str(error)) from error
     path = write_exchange_folder(
-        folder, base_port, changes, tls=tls, more=more, with_prices=with_prices
+        folder,
+        base_port,
+        changes,
+        tls=tls,
+        more=more,
+        with_prices=with_prices,
+        with_pages=with_pages,
     )
     if program is not None:
-        _omit_newer_keys(path, program)
+        _omit_newer_keys(path, program, more)
     return LocalExchange(configuration.load(path), program)
 
 
-def _omit_newer_keys(path: Path, program: Path) -> None:
-    """An older installation runs with its one margin rate, and without the retentions."""
-    known = subprocess.run([program, "settings"], capture_output=True, text=True, check=False)
-    unknown = [key for key in keys_of(Risk) if key not in known.stdout]
-    unknown += [key.partition(".")[2] for key in RETENTIONS]
-    unknown += [] if "checkpoint_s" in known.stdout else ["[audit]\n", "checkpoint_s"]
-    unknown += [] if "one_in" in known.stdout else ["[trace]\n", "one_in"]
-    text = path.read_text()
-    if "[surveillance]" not in known.stdout:
-        text = re.sub(r"(?m)^\[surveillance\]\n.*\n", "", text)
-    lines = text.splitlines(keepends=True)
-    path.write_text("".join(line for line in lines if line.partition(" = ")[0] not in unknown))
+def _omit_newer_keys(path: Path, program: Path, more: str) -> None:
+    """Take each key that the other program does not know out of the file. Raises LocalExchangeError
+    if it is the address of a process, or a key of the members in `more`."""
+    omitted: list[str] = []
+    used = [key for each in configuration.load(path).processes() for key in each.addresses]
+    while found := _UNKNOWN_KEY.search(_output(program, "check-config", "--config", str(path))):
+        key = re.sub(r"\[\d+\]", "", found[1])
+        is_needed = key.removeprefix("addresses.") in used or _without(key, more) != more
+        if is_needed or key in omitted:
+            raise LocalExchangeError(f"{program} cannot run this load: it has no setting {key}")
+        omitted.append(key)
+        path.write_text(_without(key, path.read_text()))
+    if omitted:
+        say(f"{program} runs without these settings, which it does not have: {', '.join(omitted)}")
+
+
+def _without(key: str, text: str) -> str:
+    """TOML without the lines of a dotted key, or of a table."""
+    kept, table = [], ""
+    for line in text.splitlines(keepends=True):
+        if line.startswith("["):
+            table = line.partition("]")[0].lstrip("[")
+        if key not in (table, f"{table}.{line.partition(' = ')[0]}".removeprefix(".")):
+            kept.append(line)
+    return "".join(kept)
+
+
+def _output(program: Path, *words: str) -> str:
+    """What another installation prints on both streams."""
+    done = subprocess.run(
+        [program, *words], capture_output=True, text=True, env=_without_our_modules(), check=False
+    )
+    return done.stdout + done.stderr
+
+
+def _without_our_modules() -> dict[str, str]:
+    return {key: value for key, value in os.environ.items() if key != "PYTHONPATH"}
 
 
 @asynccontextmanager
@@ -440,9 +476,14 @@ async def local_exchange(
     tls: bool = False,
     more: str = "",
     program: Path | None = None,
+    with_pages: bool = False,
+    python_path: Path | None = None,
 ) -> AsyncIterator[LocalExchange]:
     """A running exchange in `folder`, stopped at the end whatever happens."""
-    exchange = new_local_exchange(folder, changes, tls=tls, more=more, program=program)
+    exchange = new_local_exchange(
+        folder, changes, tls=tls, more=more, program=program, with_pages=with_pages
+    )
+    exchange.python_path = python_path
     try:
         await exchange.start()
         yield exchange

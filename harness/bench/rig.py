@@ -32,16 +32,11 @@ def with_durability(durability: str) -> dict[str, str]:
 
 @asynccontextmanager
 async def temporary_exchange(
-    changes: dict[str, str],
-    *,
-    tls: bool = False,
-    more: str = "",
-    parent: Path | None = None,
-    program: Path | None = None,
+    changes: dict[str, str], *, parent: Path | None = None, **options: Any
 ) -> AsyncIterator[LocalExchange]:
-    """A local_exchange() in a temporary folder. Raises LocalExchangeError."""
+    """A local_exchange() with these options in a temporary folder. Raises LocalExchangeError."""
     with temporary_folder(parent) as folder:
-        async with local_exchange(folder, changes, tls=tls, more=more, program=program) as exchange:
+        async with local_exchange(folder, changes, **options) as exchange:
             yield exchange
 
 

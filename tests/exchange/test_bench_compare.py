@@ -13,6 +13,7 @@ import native
 from harness.bench.compare import compared
 from harness.bench.usage import by_role, cpu_of_children
 from harness.deadlines import scaled
+from harness.local import WITH_WEB, LocalExchangeError, new_local_exchange
 
 BUSY = "import time\nwhile time.process_time() < 0.2: pass\nprint(flush=True); input()"
 
@@ -62,6 +63,34 @@ def script(path, text):
     path.write_text(f"#!/bin/sh\n{text}\n")
     path.chmod(0o755)
     return path
+
+
+OLDER = """
+grep -q '^\\[risk]' "$3" && key=risk
+grep -q '^name = ' "$3" && key='instruments[1].name'
+grep -q '^web = ' "$3" && key=addresses.web
+[ -z "$key" ] || echo "exchange: configuration: $key: there is no such key; did you mean" >&2
+"""
+
+
+def test_each_key_that_the_other_program_lacks_is_omitted(tmp_path):
+    other = new_local_exchange(tmp_path / "a", program=script(tmp_path / "older", OLDER)).config
+    this = new_local_exchange(tmp_path / "b").config
+    assert (this.risk.enabled, other.risk.enabled) == (True, False)
+    assert (this.instruments[0].name, other.instruments[0].name) == ("Apple Inc.", "")
+    assert (other.accounts, other.fix) == (this.accounts, this.fix)
+
+
+@pytest.mark.parametrize(
+    ("key", "load"),
+    [
+        ("addresses.web", {"changes": WITH_WEB}),
+        ("instruments.name", {"more": '[[instruments]]\nsymbol = "NEW"\nname = "New"\n'}),
+    ],
+)
+def test_a_key_that_the_load_needs_is_not_omitted(key, load, tmp_path):
+    with pytest.raises(LocalExchangeError, match=f"cannot run this load: it has no setting {key}"):
+        new_local_exchange(tmp_path, program=script(tmp_path / "older", OLDER), **load)
 
 
 @pytest.mark.long
