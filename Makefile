@@ -51,7 +51,7 @@ LOCK := uv pip compile --quiet --no-config --universal --python-version 3.11 --g
   --custom-compile-command "make lock"
 
 .DEFAULT_GOAL := help
-.PHONY: help install compiled .compiler .project .dependencies wheels demo test-quick test test-python test-compiled .sanitized test-sanitized test-views test-backups test-guides test-money fuzz test-browser check bench bench-report bench-smoke bench-stalls bench-peers simulate mutation chaos soak docker-test interop lock audit clean
+.PHONY: help install compiled .compiler .project .dependencies wheels demo test-quick test test-python test-compiled .sanitized test-sanitized test-views test-backups test-guides test-money fuzz test-browser check bench bench-report bench-smoke bench-guard bench-stalls bench-peers simulate mutation chaos soak docker-test interop lock audit clean
 
 help:  ## list the targets
 	@awk -F':[^#]*## +' '/^[a-z-]+:[^#]*## /{printf "  make %-14s %s\n", $$1, $$2}' $(MAKEFILE_LIST)
@@ -258,10 +258,12 @@ bench: $(VENV)/.runtime  ## every measurement, and a line in HISTORY (TRIALS=20)
 bench-report: $(VENV)/.bench  ## the last run of HISTORY as a page with plots: bench.html
 	$(BIN)/exchange bench report $(HISTORY) --html bench.html
 
-bench-smoke: $(VENV)/.runtime  ## a second over each protocol, and each expensive command: is anything lost?
-	$(BIN)/exchange bench all --smoke
+bench-smoke: $(VENV)/.runtime  ## a small exchange grows, and each expensive command runs once
 	$(BIN)/exchange bench growth --orders 100
 	$(BIN)/exchange bench stalls --orders 10000 --limit-ms 250
+
+bench-guard: $(VENV)/.runtime  ## each flow at full load: is anything lost, in Python, or waiting?
+	$(BIN)/exchange bench guard $(ARGS)
 
 bench-stalls: $(VENV)/.runtime  ## a million open orders: no command may make others wait for 25 ms
 	$(BIN)/exchange bench stalls $(ARGS)

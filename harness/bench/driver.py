@@ -63,6 +63,7 @@ class Driver:
         self.sessions = sessions
         self._sweepers = sweepers
         self._senders = [*sessions, *sweepers]
+        self.sweep_clock_ns: Callable[[], int] = time.perf_counter_ns
         self._sweep_ns = 0
         self._readers = readers
         self.lags_ns = array("q")
@@ -84,7 +85,7 @@ class Driver:
         this process has missed altogether is left out."""
         if not self._sweepers:
             return _LONGEST_WAIT_NS
-        now_ns = time.perf_counter_ns()
+        now_ns = self.sweep_clock_ns()
         if now_ns >= self._sweep_ns:
             self._sweep_ns = (now_ns // SWEEP_EVERY_NS + 1) * SWEEP_EVERY_NS
             for session in self._sweepers:

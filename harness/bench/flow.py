@@ -34,6 +34,8 @@ _GROUPS: Final = (1, 2)
 """Self-trade groups of a session. With two, even a single session trades."""
 SWEPT_ORDERS: Final = 100
 SWEEP_EVERY_NS: Final = 100_000_000
+NS_PER_REQUEST: Final = 10_000
+"""The pace of a full load, for a clock that counts requests."""
 BUY, SELL, SELL_SHORT = "125"
 """FIX Side(54)."""
 

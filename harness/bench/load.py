@@ -31,6 +31,8 @@ SYMBOLS_MAX: Final = 100
 CLIENTS_MAX: Final = 64
 GATEWAYS_MAX: Final = 4
 SWEEPER: Final = "SWEEP"
+BOTH: Final = "both"
+"""The entry of a market whose clients use FIX and OUCH in turns."""
 _PORTS: Final = {
     "fix": (9001, 9011, 9012, 9013),
     "fix_http": (9201, 9221, 9222, 9223),
@@ -52,7 +54,7 @@ _HASH_TIMEOUT_S: Final = 60.0
 class Market:
     """An exchange under load. Client n has its own account and uses gateway n modulo `gateways`."""
 
-    entry: str  # "fix" or "ouch"
+    entry: str  # "fix", "ouch" or BOTH
     clients: int
     symbols: int
     gateways: int = 1
@@ -68,6 +70,8 @@ class Market:
     """audit.checkpoint_s; None: its default."""
     trace_one_in: int | None = None
     """trace.one_in; None: its default."""
+    whole: bool = False
+    """All processes of `exchange init` run."""
     program: Path | None = None
     """The `exchange` command of another installation, which is measured instead of this one."""
 
@@ -106,6 +110,10 @@ class Market:
         further = (f"S{number}" for number in range(len(samples) + 1, self.symbols + 1))
         return [*samples, *further][: self.symbols]
 
+    def entry_of(self, number: int) -> str:
+        """The protocol of a client, counted from 0."""
+        return ("fix", "ouch")[number % 2] if self.entry == BOTH else self.entry
+
     def flow_of(self, client: str, seed: int) -> Flow:
         if client == SWEEPER:
             return Sweeps(self.symbol_names[0])
@@ -114,7 +122,7 @@ class Market:
     def changes(self) -> dict[str, str]:
         """The keys that differ from the default configuration."""
         changes = with_durability(self.durability)
-        for key in (self.entry, f"{self.entry}_http"):
+        for key in () if self.entry == BOTH else (self.entry, f"{self.entry}_http"):
             addresses = [f"127.0.0.1:{port}" for port in _PORTS[key][: self.gateways]]
             changes[f"addresses.{key}"] = toml_text(addresses)
         if self.checkpoint_s is not None:
@@ -138,7 +146,7 @@ class Market:
             if self.style.self_trade:  # which applies within a firm
                 terms["firm"] = account
             tables.append(_table("accounts", account=account, **terms))
-            if self.entry == "ouch":
+            if self.entry_of(number) == "ouch":
                 tables.append(_table("ouch_users", username=name, account=account))
             else:
                 tables.append(
@@ -168,14 +176,16 @@ class Setup:
         authority, folder, version = config.tls.authority, config.data_dir, market.fix_version
         self.market = market
         self.exchange = exchange
-
-        def session(name: str, count: int) -> LoadSession:
-            flow = market.flow_of(name, seed)
-            return LoadSession(market.entry, name, flow, folder, count, version)
-
-        self.sessions = [session(name, requests) for name in market.client_names]
-        sweepers = [session(name, FIX_REQUESTS_MAX) for name in market.sweeper_names]
-        self._senders = self.sessions + sweepers
+        self._senders = []
+        for number, name in enumerate(market.client_names + market.sweeper_names):
+            count, flow = (
+                FIX_REQUESTS_MAX if name == SWEEPER else requests,
+                market.flow_of(name, seed),
+            )
+            self._senders.append(
+                LoadSession(market.entry_of(number), name, flow, folder, count, version)
+            )
+        self.sessions, sweepers = self._senders[: market.clients], self._senders[market.clients :]
         self._copies = [DropCopy(folder, version)] if market.drop_copy else []
         self.driver = Driver(self.sessions, self._copies, sweepers)
         self._tls = None if authority is None else ssl.create_default_context(cafile=authority)
@@ -186,20 +196,23 @@ class Setup:
     async def connect(self) -> None:
         """Log every client on, and enter the standing orders. Raises LoadError, OSError."""
         addresses = self.exchange.config.addresses
-        gateways = addresses.ouch if self.market.entry == "ouch" else addresses.fix
         if self.market.has_keeper:
             await self._keeper.enter()
         for reader in self._copies:
             await asyncio.to_thread(reader.connect, addresses.drop_copy, self._fix_tls)
         for number, session in enumerate(self._senders):
+            gateways = addresses.ouch if self.market.entry_of(number) == "ouch" else addresses.fix
             await asyncio.to_thread(session.connect, gateways[number % len(gateways)], self._tls)
 
-    async def drive(self, send: Callable[[], None], timeout_s: float = 30.0) -> list[str]:
-        """Run `send` in a thread and wait for the last answer; returns the problems."""
+    async def drive(
+        self, send: Callable[[], None], timeout_s: float = 30.0, *, is_last: bool = True
+    ) -> list[str]:
+        """Run `send` in a thread and wait for the last answer; returns the problems. Nothing can
+        be sent after the last call."""
 
         def run() -> bool:
             send()
-            return self.driver.settle(timeout_s)
+            return (self.driver.settle if is_last else self.driver.drain)(timeout_s)
 
         try:
             is_settled = await asyncio.to_thread(run)
@@ -264,12 +277,21 @@ class Setup:
 
 @asynccontextmanager
 async def set_up(
-    market: Market, requests: int = FIX_REQUESTS_MAX, *, seed: int = 1
+    market: Market,
+    requests: int = FIX_REQUESTS_MAX,
+    *,
+    seed: int = 1,
+    python_path: Path | None = None,
 ) -> AsyncIterator[Setup]:
     """Start an exchange and log its clients on. Each ends after `requests`; the default is beyond
     the reach of any run. Raises LocalExchangeError."""
     async with temporary_exchange(
-        market.changes(), tls=market.tls, more=market.members(), program=market.program
+        market.changes(),
+        tls=market.tls,
+        more=market.members(),
+        program=market.program,
+        with_pages=market.whole,
+        python_path=python_path,
     ) as exchange:
         setup = Setup(market, exchange, requests, seed)
         async with aclosing(setup):

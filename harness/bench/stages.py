@@ -53,7 +53,10 @@ async def read_clocks(exchange: LocalExchange, entry: str) -> Clocks:
     https = addresses.ouch_http if entry == "ouch" else addresses.fix_http
     pages = [await get_text(http, "/metrics") for http in https]
     gateways = [
-        Sum(_total(pages, f"{name}_seconds_count"), 1e6 * _total(pages, f"{name}_seconds_sum"))
+        Sum(
+            metric_total(pages, f"{name}_seconds_count"),
+            1e6 * metric_total(pages, f"{name}_seconds_sum"),
+        )
         for name in (f"exchange_{entry}_answer", "exchange_gateway_cluster", "exchange_gateway_out")
     ]
     nodes = {
@@ -97,7 +100,7 @@ async def stages_us(exchange: LocalExchange, entry: str, before: Clocks) -> Fact
     }
 
 
-def _total(pages: list[str], name: str) -> float:
+def metric_total(pages: list[str], name: str) -> float:
     """The sum of an unlabelled sample over pages of Prometheus text."""
     lines = [line for page in pages for line in page.splitlines() if line.startswith(f"{name} ")]
     if len(lines) != len(pages):

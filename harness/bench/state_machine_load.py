@@ -29,7 +29,7 @@ from gateway.fix.application.open_requests import Notes
 from gateway.ouch.translate import translate as translate_ouch
 from harness.bench.figures import NS_PER_S, Facts
 from harness.bench.fix_load import DEFAULT_VERSION, FixFrames
-from harness.bench.flow import CYCLE, SWEEP_EVERY_NS, Flow, Kind, Step, Sweeps
+from harness.bench.flow import CYCLE, NS_PER_REQUEST, SWEEP_EVERY_NS, Flow, Kind, Step, Sweeps
 from harness.bench.load import Market
 from harness.bench.ouch_load import ouch_request
 from harness.bench.rig import temporary_folder
@@ -48,7 +48,6 @@ _PIECE: Final = 1_000
 """Requests in one log entry, as under full load."""
 _LONGEST_TURN: Final = 100
 """Requests of one client in a row."""
-_NS_PER_COMMAND: Final = 10_000
 _START_NS: Final = 1_700_000_000 * NS_PER_S
 _REFUSALS: Final = (EventKind.ORDER_REJECTED, EventKind.CANCEL_REJECTED, EventKind.NUMBER_REJECTED)
 
@@ -123,13 +122,13 @@ def _in_turns(market: Market, accounts: dict[str, str]) -> Iterator[tuple[Step, 
     for client in cycle([requests_of(name) for name in market.client_names]):
         turn = chooser.randint(1, _LONGEST_TURN)
         yield from islice(client, turn)
-        since_sweep_ns += turn * _NS_PER_COMMAND
+        since_sweep_ns += turn * NS_PER_REQUEST
         if since_sweep_ns >= SWEEP_EVERY_NS:
             size = Sweeps.round_at(swept)
             for sweeper in sweepers:
                 yield from islice(sweeper, size)
             swept += size
-            since_sweep_ns += size * _NS_PER_COMMAND - SWEEP_EVERY_NS
+            since_sweep_ns += size * NS_PER_REQUEST - SWEEP_EVERY_NS
 
 
 class Node:
@@ -168,7 +167,7 @@ class Node:
         """Apply one log entry, and return the CPU seconds. Before the requests it has the commands
         that are due if the leader's clock has ticked, and behind them at most one ContinueWork."""
         last_tick = self._now_ns // self._tick_ns
-        self._now_ns += len(requests) * _NS_PER_COMMAND or 1  # each time stamp has its own budget
+        self._now_ns += len(requests) * NS_PER_REQUEST or 1  # each time stamp has its own budget
         has_ticked = self._now_ns // self._tick_ns > last_tick
         commands = [*(self._due_commands(self._now_ns) if has_ticked else ()), *requests]
         if (following := self.machine.continuation()) is not None:

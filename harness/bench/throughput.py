@@ -15,6 +15,7 @@ from exchange.output import say
 from exchange.processes import cpu_seconds
 from harness.bench.figures import NS_PER_S, NS_PER_US, Facts, over_time, percentiles
 from harness.bench.flow import MIX
+from harness.bench.followed import count_checkpoints, fallen_behind, followed, places
 from harness.bench.load import Market, Setup, set_up
 from harness.bench.rig import feed_facts
 from harness.bench.stages import read_clocks, stages_us
@@ -62,7 +63,10 @@ async def _measure(setup: Setup, load: Load) -> Facts:
         send = partial(driver.opened, load.rate, ended_ns)
     driving = asyncio.create_task(setup.drive(send))
     try:
-        watched = await _watch(exchange, load, begun_ns, ended_ns)
+        watched, checkpoints = await asyncio.gather(
+            _watch(exchange, load, begun_ns, ended_ns),
+            count_checkpoints(exchange, ended_ns if load.whole else 0),
+        )
     finally:
         problems = await driving
     if load.kill_leader:
@@ -72,6 +76,12 @@ async def _measure(setup: Setup, load: Load) -> Facts:
     say("reconciling")
     feed = await feed_facts(exchange)
     audit, shared = await setup.reconcile(begun_ns, ended_ns, problems + feed.pop("problems"))
+    kept_up = None
+    if watched.readers is not None and load.rate is not None:
+        behind = fallen_behind(watched.readers, load.rate, audit.answered, load.seconds)
+        shared["problems"] += behind
+        kept_up = not behind
+        say("\n".join(behind) or f"all readers have kept up with {load.rate:,} requests/s")
     sent = audit.mix.total()
     facts: Facts = {
         "orders_per_s": round(audit.answered / load.seconds),
@@ -91,6 +101,10 @@ async def _measure(setup: Setup, load: Load) -> Facts:
         "warm_up_s": load.warm_up_s,
         **_cpu_figures(watched, audit.answered),
         "snapshots": snapshots,
+        "checkpoints": checkpoints if load.whole else None,
+        "whole": load.whole,
+        "followed": watched.readers,
+        "kept_up": kept_up,
         "stages_us": stages,
         "feed": feed,
         "killed_after_s": watched.killed_after_s,
@@ -105,6 +119,7 @@ class _Watched(NamedTuple):
     python_share: float | None
     leader_id: int
     killed_after_s: float | None
+    readers: Facts | None
 
 
 async def _watch(exchange: LocalExchange, load: Load, begun_ns: int, ended_ns: int) -> _Watched:
@@ -116,6 +131,7 @@ async def _watch(exchange: LocalExchange, load: Load, begun_ns: int, ended_ns: i
     await _sleep_until(begun_ns)
     before, killed_after_s = used_s(), None
     counts = await count_commands(exchange, follower_id)
+    first_places = await places(exchange, follower_id) if load.whole else None
     if load.kill_leader:
         leader = f"node-{leader_id}"
         await _sleep_until((begun_ns + ended_ns) // 2)
@@ -129,7 +145,10 @@ async def _watch(exchange: LocalExchange, load: Load, begun_ns: int, ended_ns: i
         await exchange.restart(leader)
     await _sleep_until(ended_ns)
     cpu_s = {name: round(used - before[name], 3) for name, used in used_s().items()}
-    return _Watched(cpu_s, await python_share(exchange, counts), leader_id, killed_after_s)
+    readers = None
+    if first_places is not None:
+        readers = followed(first_places, await places(exchange, follower_id), load.seconds)
+    return _Watched(cpu_s, await python_share(exchange, counts), leader_id, killed_after_s, readers)
 
 
 async def _sleep_until(time_ns: int) -> None:

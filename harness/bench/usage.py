@@ -79,12 +79,14 @@ async def count_commands(exchange: LocalExchange, node_id: int | None = None) ->
     if node_id is None:
         leader = await exchange.leader()
         node_id = next(each for each in exchange.config.node_ids if each != leader)
-    status = await _status(exchange, node_id)
+    status = await node_status(exchange, node_id)
     counts = (status.get(key, 0) for key in ("executed_commands", "python_commands"))
     return CommandCounts(node_id, *counts)
 
 
-async def _status(exchange: LocalExchange, node_id: int) -> dict[str, Any]:
+async def node_status(exchange: LocalExchange, node_id: int) -> dict[str, Any]:
+    """The present status of a node; that of its HTTP page is up to a second old. Raises
+    LocalExchangeError."""
     address, tls = node_addresses(exchange.config)[node_id], client_tls(exchange.config)
     try:
         return await admin.status(address, _STATUS_TIMEOUT_S, node_id=node_id, tls=tls)
@@ -96,7 +98,7 @@ async def snapshot_figures(exchange: LocalExchange, cpu_s: Mapping[str, float]) 
     """What snapshots have cost, from the CPU time of each process during a load. The time errs on
     the high side: it has all NODE_CHILDREN, and each fork counts as the longest one of its node.
     Raises LocalExchangeError."""
-    nodes = [await _status(exchange, node_id) for node_id in exchange.config.node_ids]
+    nodes = [await node_status(exchange, node_id) for node_id in exchange.config.node_ids]
     forks_ms = [(node.get("forks", 0), node.get("longest_fork_ms", 0.0)) for node in nodes]
     used_s = cpu_s[NODE_CHILDREN] + sum(count * ms for count, ms in forks_ms) / 1000
     of_exchange_s = sum(used for name, used in cpu_s.items() if name != "clients")

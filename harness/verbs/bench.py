@@ -280,16 +280,24 @@ def growth(orders: int) -> Run:
     type=click.IntRange(1, 1_000_000),
     help="Requests per second of all clients together, regardless of answers: an open loop.",
 )
-@_number("--seconds", 8.0, 0.1, 3_600)
+@click.option(
+    "--seconds", type=click.FloatRange(0.1, 3_600), help="[default: 8, and 70 with --whole]"
+)
 @_number("--warm-up", 2.0, 0, 60)
 @_number("--gateways", 1, 1, 4)
+@click.option(
+    "--whole",
+    is_flag=True,
+    help="Run all processes of `exchange init`, and report how far each reader has followed. "
+    "With --rate, exit 1 if one falls behind.",
+)
 @click.option("--kill-leader", is_flag=True, help="Send SIGKILL to the leader halfway through.")
 @entry_option
 @durability_option
 @tls_option
 @fix_options
 @market_options
-def throughput(warm_up: float, **options: Any) -> Run:
+def throughput(warm_up: float, seconds: float | None, **options: Any) -> Run:
     """Requests answered per second, or latency at a rate.
 
     Each session keeps a window of unanswered requests full, unless there is a --rate: then
@@ -298,7 +306,33 @@ def throughput(warm_up: float, **options: Any) -> Run:
     """
     from harness.bench.throughput import Load, run_throughput
 
-    return run_throughput(Load(warm_up_s=warm_up, **options))
+    seconds = seconds or (70.0 if options["whole"] else 8.0)  # the first checkpoint is due at 60 s
+    return run_throughput(Load(warm_up_s=warm_up, seconds=seconds, **options))
+
+
+@verb(bench, "guard", "exchange bench guard --flow mixed --json")
+@click.option("--flow", "flows", type=_FLOWS, multiple=True, help="Repeatable.  [default: all]")
+@click.option("--program", type=_PROGRAM, callback=_installation, help=f"Measure {_PROGRAM_IS}.")
+@json_option
+def guard(flows: tuple[str, ...], program: Path | None, as_json: bool) -> int:
+    """Count what makes an exchange slow, without timing it.
+
+    Runs each flow of `exchange bench throughput` over FIX and OUCH with a full window. Exit 1 if
+    the share of commands in Python, the waiting commands or the Python calls per request exceed
+    their bounds, or if anything was lost, duplicated or unequal.
+    """
+    from harness.bench.guard import BOUNDS, run_guard
+
+    facts = _run(run_guard(flows or _FLOWS.choices, program), "guard")
+    if as_json:
+        print_json(facts)
+    else:
+        counts = {**facts["flows"], "bound": BOUNDS}
+        rows = [[name, *(str(each[key]) for key in BOUNDS)] for name, each in counts.items()]
+        print_table("guard", ["flow", *BOUNDS], rows)
+    for problem in facts["problems"]:
+        say(problem)
+    return EXIT_PROBLEM if facts["problems"] else EXIT_OK
 
 
 @_measurement("latency", "--orders 2000 --json")

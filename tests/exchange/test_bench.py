@@ -227,6 +227,13 @@ def test_a_flow_with_special_orders_trades_and_reconciles(options: str) -> None:
 
 @pytest.mark.long
 @pytest.mark.processes
+def test_the_smoke_run_loads_each_protocol() -> None:
+    results = bench("all", "--smoke")["results"]
+    assert [each["entry"] for each in results.values() if each["acked"]] == ["ouch", "fix"]
+
+
+@pytest.mark.long
+@pytest.mark.processes
 def test_throughput_at_a_rate_counts_from_when_a_request_was_due() -> None:
     facts = bench(
         "throughput", "--rate", "300", "--seconds", "1", "--warm-up", "0.5", "--entry", "fix",

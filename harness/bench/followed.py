@@ -1,0 +1,83 @@
+"""How far the readers of a whole exchange have followed its events during a load."""
+
+from __future__ import annotations
+
+import asyncio
+import time
+from typing import Final, NamedTuple
+
+from exchange.config.process_table import FIX_MARKET_DATA, MARKET_DATA, POST_TRADE
+from exchange.http_client import CONNECT_ERRORS, get_json, get_text
+from harness.bench.figures import NS_PER_S, Facts
+from harness.bench.rig import ask_node
+from harness.bench.stages import metric_total
+from harness.bench.usage import node_status
+from harness.local import LocalExchange, LocalExchangeError
+
+BEHIND_S_MAX: Final = 2.0
+"""Readers collect events for up to a second before they write them."""
+_TIMEOUT_S: Final = 20.0
+
+
+class Place(NamedTuple):
+    """The last event or feed message that a reader has, and the last that exists."""
+
+    read: int
+    last: int
+
+
+async def places(exchange: LocalExchange, node_id: int) -> dict[str, Place]:
+    """The place of each reader, against the numbers of this node. Raises LocalExchangeError."""
+    last_event = (await node_status(exchange, node_id))["event_seq"]
+    last_message = int(await ask_node(exchange, node_id, "itch", "position")) - 1
+    found = {}
+    for process in exchange.config.processes(POST_TRADE, MARKET_DATA, FIX_MARKET_DATA):
+        try:
+            if process.kind is FIX_MARKET_DATA:
+                page = await get_text(process.http, "/metrics", _TIMEOUT_S)
+                read = metric_total([page], "exchange_fix_market_data_feed_sequence")
+                found[process.name] = Place(int(read), last_message)
+                continue
+            status = await get_json(process.http, "/status", _TIMEOUT_S)
+        except CONNECT_ERRORS as error:
+            raise LocalExchangeError(f"{process.name} does not answer: {error!r}") from error
+        if process.kind is MARKET_DATA:
+            found[process.name] = Place(status["sequence"], last_message)
+        for name, part in status.get("parts", {}).items():
+            if "event_seq" in part:
+                found[name] = Place(part["event_seq"], last_event)
+    return found
+
+
+async def count_checkpoints(exchange: LocalExchange, until_ns: int) -> int:
+    """The checkpoints that all nodes sign until that time, looked for once a second."""
+    seen = set()
+    while (left_ns := until_ns - time.perf_counter_ns()) > 0:
+        await asyncio.sleep(min(1, left_ns / NS_PER_S))
+        statuses = await exchange.statuses()
+        seen |= {(node, status.get("signed_event_seq")) for node, status in statuses.items()}
+    return sum(bool(event_seq) for _, event_seq in seen)
+
+
+def followed(before: dict[str, Place], after: dict[str, Place], seconds: float) -> Facts:
+    """For each reader: the `share` of the new events that it has read in these seconds, and the
+    seconds of load by which it is behind at their end."""
+    facts = {}
+    for name, (read, last) in after.items():
+        new = max(1, last - before[name].last)
+        facts[name] = {
+            "share": round(min(1, (read - before[name].read) / new), 3),
+            "behind_s": round(max(0, last - read) / new * seconds, 2),
+        }
+    return facts
+
+
+def fallen_behind(readers: Facts, rate: int, answered: int, seconds: float) -> list[str]:
+    """A sentence for each reader that has not kept up with a rate, and one for the answers."""
+    behind_s = {name: each["behind_s"] for name, each in readers.items()}
+    behind_s["order entry"] = seconds - answered / rate
+    return [
+        f"{name} does not keep up with {rate:,} requests/s: it is {late_s:.1f} s behind"
+        for name, late_s in behind_s.items()
+        if late_s > BEHIND_S_MAX
+    ]

@@ -1,0 +1,110 @@
+"""`exchange bench guard`: counts that show a slow exchange on any machine, and their bounds."""
+
+from __future__ import annotations
+
+import json
+import shutil
+import time
+from collections.abc import Iterable, Mapping
+from itertools import islice
+from pathlib import Path
+from typing import Any, Final
+
+from exchange.output import say
+from harness.bench import counters
+from harness.bench.figures import Facts
+from harness.bench.flow import CYCLE, NS_PER_REQUEST
+from harness.bench.load import BOTH, Market, Setup, set_up
+from harness.bench.rig import feed_facts, temporary_folder
+from harness.bench.usage import count_commands, python_share
+from harness.local import LocalExchange, wait_for
+
+BOUNDS: Final = {"python_share": 0.001, "most_waiting": 200, "calls_per_request": 0.3}
+CLIENTS, SYMBOLS, WINDOW = 8, 100, 400
+LEAST_REQUESTS: Final = 50_000
+LEAST_S: Final = 3.2
+"""Three ticks of the leader's clock, and the work that follows the last one."""
+FREQUENT: Final = 0.1
+"""Calls per request from one function to another. Rarer ones belong to a batch, a heartbeat or a
+tick, and their share depends on the speed of the machine."""
+_CALLS_SHOWN: Final = 10
+_TIMEOUT_S: Final = 120.0
+
+
+async def run_guard(flows: Iterable[str], program: Path | None) -> Facts:
+    """Count each flow on an exchange of its own. Raises LocalExchangeError."""
+    found, problems = {}, []
+    for flow in flows:
+        say(f"{flow}: {CLIENTS} sessions over FIX and OUCH, window {WINDOW}")
+        market = Market(entry=BOTH, clients=CLIENTS, symbols=SYMBOLS, flow=flow, program=program)
+        with temporary_folder() as folder:
+            shutil.copy(counters.__file__, folder / "sitecustomize.py")
+            async with set_up(market, python_path=folder) as setup:
+                found[flow] = facts = await _count(setup, folder)
+        problems += [f"{flow}: {each}" for each in facts.pop("problems") + excesses(facts)]
+    return {"flows": found, "bounds": BOUNDS, "problems": problems}
+
+
+async def _count(setup: Setup, folder: Path) -> Facts:
+    exchange, driver = setup.exchange, setup.driver
+
+    def sent() -> int:
+        return sum(session.sent for session in setup.sessions)
+
+    # The share of the sweeps must not grow on a slow machine.
+    driver.sweep_clock_ns = lambda: sent() * NS_PER_REQUEST
+
+    def warm_up() -> None:
+        driver.closed(WINDOW, lambda: all(each.sent >= CYCLE for each in setup.sessions))
+
+    problems = await setup.drive(warm_up, _TIMEOUT_S, is_last=False)
+    await _signal_all(exchange, folder, 1)
+    counts, before, end_s = await count_commands(exchange), sent(), time.monotonic() + LEAST_S
+
+    def is_done() -> bool:
+        return time.monotonic() > end_s and sent() - before >= LEAST_REQUESTS
+
+    problems += await setup.drive(lambda: driver.closed(WINDOW, is_done), _TIMEOUT_S)
+    counted = await _signal_all(exchange, folder, 2)
+    share, requests = await python_share(exchange, counts), sent() - before
+    feed = await feed_facts(exchange)
+    _, shared = await setup.reconcile(0, 0, problems + feed["problems"])
+    calls = {name: frequent_calls(each["calls"], requests) for name, each in counted.items()}
+    busiest = max(calls, key=lambda name: sum(calls[name].values()))
+    return {
+        "requests": requests,
+        "python_share": share,
+        "most_waiting": max(each["most_waiting"] for each in counted.values()),
+        "calls_per_request": round(sum(calls[busiest].values()), 2),
+        "frequent_calls": {busiest: dict(islice(calls[busiest].items(), _CALLS_SHOWN))},
+        "all_calls_per_request": {
+            name: round(sum(each["calls"].values()) / requests, 2) for name, each in counted.items()
+        },
+        "problems": shared["problems"] + ([] if shared["hash_equal"] else ["the nodes differ"]),
+    }
+
+
+async def _signal_all(exchange: LocalExchange, folder: Path, signals: int) -> dict[str, Any]:
+    """Start or stop the counters; returns what each process has counted."""
+    paths = {}
+    for process in exchange.config.processes():
+        exchange.signal(process.name, counters.SIGNAL)
+        paths[process.name] = counters.answer_path(folder, exchange.pid(process.name) or 0, signals)
+    what = "each process has written its counts"
+    await wait_for(lambda: all(path.exists() for path in paths.values()), what, _TIMEOUT_S)
+    return {name: json.loads(path.read_text()) for name, path in paths.items()}
+
+
+def frequent_calls(calls: Mapping[str, int], requests: int) -> dict[str, float]:
+    """The calls per request of each pair of functions that is FREQUENT, the most frequent first."""
+    shares = sorted(((count / requests, pair) for pair, count in calls.items()), reverse=True)
+    return {pair: round(share, 2) for share, pair in shares if share >= FREQUENT}
+
+
+def excesses(facts: Facts) -> list[str]:
+    """A sentence for each count that is missing or exceeds its bound."""
+    return [
+        f"{key} is {json.dumps(facts[key])}, and at most {bound} is allowed"
+        for key, bound in BOUNDS.items()
+        if facts[key] is None or facts[key] > bound
+    ]

@@ -1,0 +1,50 @@
+"""The counts of the speed guard, and their bounds. `make bench-guard` runs its flows."""
+
+from __future__ import annotations
+
+import cProfile
+
+import pytest
+
+from harness.bench.counters import calls_of
+from harness.bench.guard import BOUNDS, excesses, frequent_calls
+from harness.bench.load import BOTH, Market
+
+
+def of_request():
+    pass
+
+
+def of_batch():
+    pass
+
+
+def serve(requests, batch_size):
+    for number in range(requests):
+        of_request()
+        abs(number)
+        if number % batch_size == 0:
+            of_batch()
+
+
+@pytest.mark.parametrize("batch_size", [20, 1_000])
+def test_calls_per_request_do_not_depend_on_the_size_of_the_batches(batch_size):
+    profile = cProfile.Profile()
+    profile.runcall(serve, 2_000, batch_size)
+    assert frequent_calls(calls_of(profile), 2_000) == {
+        "test_bench_guard.py:serve calls test_bench_guard.py:of_request": 1,
+        "test_bench_guard.py:serve calls <built-in method builtins.abs>": 1,
+    }
+
+
+@pytest.mark.parametrize("key", BOUNDS)
+def test_a_count_above_its_bound_or_a_missing_one_is_a_problem(key):
+    assert excesses(BOUNDS) == []
+    for wrong in (BOUNDS[key] * 1.01, None):
+        (sentence,) = excesses(BOUNDS | {key: wrong})
+        assert sentence.startswith(key)
+
+
+def test_half_of_the_clients_use_each_protocol():
+    members = Market(entry=BOTH, clients=8, symbols=1).members()
+    assert (members.count("[[fix_sessions]]"), members.count("[[ouch_users]]")) == (4, 4)
