@@ -12,6 +12,7 @@ import json
 import os
 import signal
 import sys
+from contextlib import suppress
 from pathlib import Path
 from types import CodeType
 from typing import Any, Final
@@ -43,7 +44,8 @@ def _name(code: CodeType | str) -> str:
 class _Counters:
     def __init__(self) -> None:
         self._profile = cProfile.Profile()
-        self._signals = self._most_waiting = 0
+        self._signals = 0
+        self._most_waiting: int | None = None
 
     def watch_waiting(self) -> None:
         """Look at the waiting commands after each log entry."""
@@ -53,7 +55,8 @@ class _Counters:
 
         def watched(machine: ExchangeStateMachine, *arguments: Any) -> None:
             apply_packed(machine, *arguments)
-            self._most_waiting = max(self._most_waiting, machine.state.waiting.count)
+            with suppress(AttributeError):  # an older program, whose count stays None
+                self._most_waiting = max(self._most_waiting or 0, machine.state.waiting.count)
 
         setattr(ExchangeStateMachine, "apply_packed", watched)  # noqa: B010
 
@@ -65,7 +68,7 @@ class _Counters:
         path.with_suffix(".new").write_text(json.dumps(counts))
         path.with_suffix(".new").rename(path)
         if self._signals == 1:
-            self._most_waiting = 0
+            self._most_waiting = None
             self._profile.enable()
 
 

@@ -65,8 +65,9 @@ def followed(before: dict[str, Place], after: dict[str, Place], seconds: float) 
     facts = {}
     for name, (read, last) in after.items():
         new = max(1, last - before[name].last)
+        start = min(before[name])  # a reader is asked after the node, and may be ahead by then
         facts[name] = {
-            "share": round(min(1, (read - before[name].read) / new), 3),
+            "share": round(min(1, (read - start) / new), 3),
             "behind_s": round(max(0, last - read) / new * seconds, 2),
         }
     return facts

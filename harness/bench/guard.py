@@ -70,11 +70,12 @@ async def _count(setup: Setup, folder: Path) -> Facts:
     feed = await feed_facts(exchange)
     _, shared = await setup.reconcile(0, 0, problems + feed["problems"])
     calls = {name: frequent_calls(each["calls"], requests) for name, each in counted.items()}
+    waiting = (each["most_waiting"] for each in counted.values())
     busiest = max(calls, key=lambda name: sum(calls[name].values()))
     return {
         "requests": requests,
         "python_share": share,
-        "most_waiting": max(each["most_waiting"] for each in counted.values()),
+        "most_waiting": max((count for count in waiting if count is not None), default=None),
         "calls_per_request": round(sum(calls[busiest].values()), 2),
         "frequent_calls": {busiest: dict(islice(calls[busiest].items(), _CALLS_SHOWN))},
         "all_calls_per_request": {
