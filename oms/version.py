@@ -23,6 +23,7 @@ class Rules:
         self.version = version
         since_4 = version >= 4
         since_5 = version >= 5
+        since_6 = version >= 6
 
         # Orders
         self.replace_can_fill = since_4
@@ -49,6 +50,8 @@ class Rules:
         """A ReplaceOrder with SAME_TIME_IN_FORCE keeps the order's time in force."""
         self.routes_orders = since_5
         """An order may be routable, or an intermarket sweep."""
+        self.trails_leave_a_stop_price = since_6
+        """A trailing sale is rejected if its stop price would not be above 0."""
 
         # Accounts
         self.describes_accounts = since_5

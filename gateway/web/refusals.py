@@ -140,9 +140,14 @@ def _text(reason: RejectReason, found: int | str, limit: int | str, symbol: str)
 
 
 def _stop_text(found: str, limit: int | str) -> str:
-    """`limit` is the tick size, or the last price for a stop price that is reached."""
+    """`limit` is the tick size, or the price that a trail was measured against."""
     if found == "triggered":
         return "the order has been triggered, so its stop price cannot change"
+    if found == "too_wide":
+        return (
+            f"this trail leaves no stop price above 0, because it counts down from "
+            f"{_money(limit)}: choose a smaller one"
+        )
     what, _, value = found.rpartition(" ")
     if what == "reached":
         return (

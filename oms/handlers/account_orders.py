@@ -44,6 +44,7 @@ from oms.trading.cancels import cancel_open_order
 from oms.trading.risk import Refusal
 from oms.trading.routing import refusal_while_routed
 from oms.trading.special_trading import SpecialTrading
+from oms.trading.terms_checks import trail_too_wide
 from oms.trading.turn_rules import only_reduces
 
 _BY_PERCENT: Final = int(Instruction.TRAIL_PERCENT)
@@ -119,12 +120,26 @@ def _change(state: ExchangeState, order: Order, asked: ChangeOrder) -> list[Even
         session.names.rename(order, name, key)
         replaced = reports.order_replaced(order, order.leaves_qty, before, price)
         return [reports.with_end(replaced, order, asked.memo)]
-    refusal = refusal_of_replace(state, order, quantity, price, terms, kind)
+    refusal = _refusal_of_wider_trail(state, order, terms, asked)
+    refusal = refusal or refusal_of_replace(state, order, quantity, price, terms, kind)
     if refusal is None and terms is not None and moves_stop:
         refusal = _refusal_of_trail(state, order, terms, asked)
     return refusal or replace_open_order(
         state, order, name, quantity, price, terms, asked.memo, key, kind
     )
+
+
+def _refusal_of_wider_trail(
+    state: ExchangeState, order: Order, terms: Terms | None, asked: ChangeOrder
+) -> Refusal | None:
+    """A new trail amount must leave a sale a stop price above 0 (see `_terms_after`)."""
+    if terms is None or order.side == BUY or not state.rules.trails_leave_a_stop_price:
+        return None
+    now = terms_of(order)
+    is_derived = not (now.instructions & _BY_PERCENT or "stop_price" in said_in(asked.terms))
+    if now.trail_amount and is_derived and terms.stop_price <= 0:
+        return trail_too_wide(now.stop_price + now.trail_amount)
+    return None
 
 
 def _refusal_of_trail(

@@ -150,7 +150,7 @@ def refusal_of_order(
     refusal = first_refusal(checks_for(CHECKS, state, order), order, listing, account)
     refusal = refusal or refusal_of_worst_value(order, listing, account, state.rules)
     if isinstance(order, SpecialOrder):
-        refusal = refusal or refusal_of_terms(order, listing, now_ns)
+        refusal = refusal or refusal_of_terms(order, listing, now_ns, state.rules)
         refusal = refusal or refusal_of_routing(state, order)
     return refusal or refusal_of_arrival(order, listing, now_ns, state.rules)
 

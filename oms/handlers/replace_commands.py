@@ -139,7 +139,10 @@ def refusal_of_replace(
         changed = make_special(changed, terms or terms_of(order), account.firm)
         if terms is None and changed.trails_by_percent:  # its stop price is not the client's
             changed.terms = changed.terms._replace(stop_price=0)
-        changed.is_triggered = isinstance(order, SpecialOrder) and order.is_triggered
+        if isinstance(order, SpecialOrder):
+            changed.is_triggered = order.is_triggered
+            if order.trails_by_percent and changed.trails_by_percent:
+                changed.best_price = order.best_trade
     changed.cum_qty, changed.cum_value = order.cum_qty, order.cum_value
     changed.leaves_qty = max(0, quantity - order.cum_qty)
     now_ns, reduces = state.last_time_ns, only_reduces(order, quantity, price, terms)
@@ -153,7 +156,7 @@ def refusal_of_replace(
         if checks is not REDUCE_CHECKS:
             refusal = refusal or refusal_of_worst_value(changed, listing, account, state.rules)
         if (terms is not None or changes_kind) and isinstance(changed, SpecialOrder):
-            refusal = refusal or refusal_of_terms(changed, listing, now_ns)
+            refusal = refusal or refusal_of_terms(changed, listing, now_ns, state.rules)
             refusal = refusal or refusal_of_routing(state, changed)
     if refusal is None and isinstance(order, LinkedOrder):
         refusal = refusal_of_change(state, order, changed)

@@ -59,7 +59,8 @@ class Row(NamedTuple):
     special: tuple[Any, ...]  # Order.special_values
 
 
-_Special: TypeAlias = tuple[tuple[int, ...], Count, Count, Count, bool]
+_Special: TypeAlias = tuple[tuple[int, ...], Count, Count, int, bool]
+"""Under rules 3 to 5, a trail can leave a stop price below 0."""
 _OfLink: TypeAlias = tuple[tuple[bytes, Count, Count, Count, Count], bool]
 _SPECIAL_FIELDS: Final = 5
 

@@ -8,7 +8,7 @@ from __future__ import annotations
 
 from typing import Final
 
-from matching.stop_orders import WHOLE_TRAIL
+from matching.stop_orders import WHOLE_TRAIL, trail_distance
 from matching.types import (
     MARKET,
     PEGGED,
@@ -18,6 +18,7 @@ from matching.types import (
     OrderType,
     PegType,
     SelfTradeAction,
+    Side,
     TimeInForce,
 )
 from oms.events import RejectReason, TradingState
@@ -57,12 +58,15 @@ _BEFORE_THE_OPENING: Final = (int(TradingState.PRE_OPEN), int(TradingState.OPENI
 _ONLY_WHILE_TRADING: Final = Instruction.POST_ONLY | Instruction.ALL_OR_NONE
 
 
-def refusal_of_terms(order: SpecialOrder, listing: Listing, now_ns: int) -> Refusal | None:
+def refusal_of_terms(
+    order: SpecialOrder, listing: Listing, now_ns: int, rules: Rules
+) -> Refusal | None:
     """Reject invalid terms, or return None. The checks of type, time in force and quantity in
     oms.trading.risk must have passed."""
     return (
         _refusal_of_times(order, now_ns)
         or _refusal_of_stop(order, listing)
+        or _refusal_of_first_stop(order, listing, rules)
         or _refusal_of_instructions(order)
         or _refusal_of_display(order, listing)
         or _refusal_of_min_qty(order)
@@ -163,6 +167,21 @@ def _refusal_of_stop(order: SpecialOrder, listing: Listing) -> Refusal | None:
     if trail_amount and order.order_type != OrderType.STOP:
         return RejectReason.INVALID_STOP_PRICE, f"trail_amount {trail_amount}", ""
     return None
+
+
+def _refusal_of_first_stop(order: SpecialOrder, listing: Listing, rules: Rules) -> Refusal | None:
+    """Require that `start_trailing` gives a sale a stop price above 0. From there it only rises."""
+    starts = order.trail_amount and not order.terms.stop_price
+    if starts and order.side != Side.BUY and rules.trails_leave_a_stop_price:
+        price = order.best_price or listing.auction_reference
+        if trail_distance(price, order.trail_amount, order.trails_by_percent) >= price:
+            return trail_too_wide(price)
+    return None
+
+
+def trail_too_wide(best_price: int) -> Refusal:
+    """The refusal of a trail that leaves no stop price above 0 when it counts from this price."""
+    return RejectReason.INVALID_STOP_PRICE, "too_wide", best_price
 
 
 def _refusal_of_instructions(order: SpecialOrder) -> Refusal | None:

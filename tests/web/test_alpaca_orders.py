@@ -401,6 +401,9 @@ def test_oco_oto_notional_and_percentages_in_both_interfaces(site: Site) -> None
         path = f"/v1/orders/{row['orderId']}"
         assert (await ann.ok("PATCH", path, {"trailPercent": 4}))["stopPrice"] == "96.00"
         assert "keeps its unit" in (await ann.ask("PATCH", path, {"trailAmount": 4})).body["detail"]
+        too_wide = "no stop price above 0, because it counts down from 100.00: choose a smaller one"
+        wide = sale | {"type": "trailing_stop", "trail_price": 100}
+        assert too_wide in await ann.refusal("POST", "/v2/orders", wide)
 
         entry = {"symbol": "BOTH", "side": "BUY", "quantity": 5, "price": 99}
         oto = await ann.ok(

@@ -141,6 +141,11 @@ def _amount(found: int | str) -> str:
 
 
 def _stop_price(facts: Facts) -> str:
+    if facts.found == "too_wide":
+        return (
+            f"PegOffsetValue(211) leaves no stop price above 0, because it counts down from "
+            f"{money(facts.limit)}. Send a smaller one"
+        )
     if facts.limit == "":
         text = f"StopPx(99) {_amount(facts.found)} is not valid for this OrdType(40)"
         return f"{text}: it must be above 0 for 3 and 4 and absent otherwise; only 3 may trail"
