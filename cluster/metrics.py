@@ -24,6 +24,10 @@ _GAUGES: Final = {
     "durable_index": ("durable_index", "Last index covered by a finished fdatasync"),
     "event_seq": ("event_seq", "Number of the last event"),
     "snapshot_index": ("snapshot_index", "Log index of the newest snapshot"),
+    "snapshot_unloadable": (
+        "snapshot_unloadable",
+        "1 from a snapshot that does not load until the next good one",
+    ),
     "may_vote": ("may_vote", "1 when the node may vote"),
     "is_leader": ("is_leader", "1 on the leader"),
     "is_observer": ("is_observer", "1 on an observer"),

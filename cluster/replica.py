@@ -39,7 +39,7 @@ from cluster.interface import AppliedBatch
 from cluster.membership import Membership, membership_of, summary_of
 from cluster.new_history import Loss
 from cluster.node_plans import added_member, planned
-from cluster.service import Command, Event, Operation, Part, Service
+from cluster.service import Command, Event, NewerSnapshot, Operation, Part, Service
 from native.events import PackedEvents
 
 CLIENTS_MAX: Final = 1024
@@ -238,14 +238,16 @@ class Replica:
     def restore(cls, service: type[Service], parts: Iterable[Part]) -> Replica:
         """Return a replica that continues from `parts`; lists are accepted for tuples.
 
-        Raises ValueError for another version or invalid content.
+        Raises NewerSnapshot for another version, and ValueError for invalid content.
         """
         parts = iter(parts)
         replica = cls(service())
         try:
             version, *fields = tuple(next(parts, ()))
             if version not in range(1, SNAPSHOT_VERSION + 1):
-                raise ValueError(f"it has version {version}; this program reads {SNAPSHOT_VERSION}")
+                raise NewerSnapshot(
+                    f"it has version {version}; this program reads {SNAPSHOT_VERSION}"
+                )
             if len(fields) > _FIELDS_WITHOUT_GAPS + 1:
                 row, replica.membership_index = fields.pop()
                 replica.membership = membership_of(row)
@@ -264,7 +266,8 @@ class Replica:
             for name, value in zip(_COUNTERS, counters, strict=True):
                 setattr(replica, name, value)
         except (TypeError, ValueError) as error:
-            raise ValueError(f"the replica cannot be restored: {error}") from error
+            kind = NewerSnapshot if isinstance(error, NewerSnapshot) else ValueError
+            raise kind(f"the replica cannot be restored: {error}") from error
         replica._restored_commands = replica.applied_commands
         replica.service = service.restore(parts)
         replica.service.follow_grants(replica.grants)
@@ -274,7 +277,7 @@ class Replica:
     def _restore_rules(self) -> None:
         announced = 0 if self.membership is None else self.membership.rules
         if announced > (known := self.service.rules_version):
-            raise ValueError(f"it has rules {announced}; this program has rules {known}")
+            raise NewerSnapshot(f"it has rules {announced}; this program has rules {known}")
         if self.last_time_ns:
             self.rules = max(announced, self.service.followed_rules())
 
@@ -415,11 +418,6 @@ class Replica:
     def _grant(self, name: str, role: str, sessions: tuple[str, ...]) -> None:
         self.grants = self.grants | {name: Grant(role, sessions)}
         self.service.follow_grants(self.grants)
-
-
-def stored_identity(first_part: Part) -> Identity:
-    """Return the identity in the first part of a replica's snapshot."""
-    return _identity_of(first_part[4]) if first_part[0] > 1 else Identity()
 
 
 def _identity_of(value: Sequence[Any]) -> Identity:

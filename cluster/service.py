@@ -24,6 +24,10 @@ Part: TypeAlias = Sequence[Any]
 """One part of a snapshot: plain values in a tuple or, after decoding, in a list."""
 
 
+class NewerSnapshot(ValueError):
+    """A snapshot has a version or rules that only another program reads."""
+
+
 class Operation(NamedTuple):
     """A command of an operator, with what the cluster knows about it."""
 
@@ -185,8 +189,8 @@ class Service(ABC):
     @classmethod
     @abstractmethod
     def restore(cls, parts: Iterable[Part]) -> Self:
-        """Return an instance that continues from `parts`. Raises ValueError for another version or
-        invalid content."""
+        """Return an instance that continues from `parts`. Raises NewerSnapshot for another version,
+        and ValueError for invalid content."""
 
     @abstractmethod
     def state_hash(self) -> str:

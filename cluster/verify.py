@@ -16,7 +16,7 @@ from pathlib import Path
 from typing import Any, NamedTuple
 
 from cluster.service import Service
-from cluster.snapshots.store import SnapshotError, decode_snapshot, restore, snapshot_index
+from cluster.snapshots.store import SnapshotError, decode_snapshot, restore_exactly, snapshot_index
 from cluster.storage import segment
 from cluster.storage.disk import RealDisk
 from cluster.storage.replay import LogReplay, ReplayError
@@ -184,7 +184,7 @@ def _verify_journal(directory: Path, report: NodeReport) -> LogReplay:
 def _verify_snapshots(
     service: type[Service], directory: Path, replay: LogReplay, report: NodeReport
 ) -> None:
-    """Read every snapshot to its end, and check that the journal continues one of them."""
+    """Load every snapshot, and check that the journal continues one of them."""
     try:
         names = _DISK.list_directory(directory)
     except OSError:
@@ -196,7 +196,7 @@ def _verify_snapshots(
         path = directory / name
         try:
             snapshot = decode_snapshot(_DISK.read(path), path)
-            restore(service, snapshot)
+            restore_exactly(service, snapshot)
             if snapshot.header.log_index != index:
                 raise SnapshotError(f"{path}: it belongs to entry {snapshot.header.log_index}")
         except (SnapshotError, OSError) as error:

@@ -7,7 +7,16 @@ from functools import partial
 from operator import attrgetter
 from typing import Any, Final
 
-from cluster.service import Command, Event, Operated, Operation, Part, Secrets, Service
+from cluster.service import (
+    Command,
+    Event,
+    NewerSnapshot,
+    Operated,
+    Operation,
+    Part,
+    Secrets,
+    Service,
+)
 from exchange.user_access import UserAccess
 from oms import credentials
 from oms.commands import (
@@ -33,7 +42,7 @@ from oms.operators.outcomes import Outcome
 from oms.operators.records import Record, begin_record
 from oms.state.exchange_state import ExchangeState
 from oms.state.replicated_configuration import replicated_configuration
-from oms.state.snapshot import hashed_parts, without_secrets
+from oms.state.snapshot import UnknownVersion, hashed_parts, without_secrets
 from oms.state_machine import ExchangeStateMachine
 from oms.submissions import OPERATOR_COMMANDS, SUBMITTED_COMMANDS
 from oms.trading.account_facts import (
@@ -172,7 +181,10 @@ class ExchangeService(Service):
 
     @classmethod
     def restore(cls, parts: Iterable[Part]) -> ExchangeService:
-        return cls(ExchangeStateMachine.restore(parts))
+        try:
+            return cls(ExchangeStateMachine.restore(parts))
+        except UnknownVersion as error:
+            raise NewerSnapshot(str(error)) from error
 
     def state_hash(self) -> str:
         return self._machine.state_hash()

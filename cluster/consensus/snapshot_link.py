@@ -91,6 +91,7 @@ class SnapshotLink:
             runtime.background,
             on_received,
             is_needed=lambda index: not self._core.is_leader and index > self._core.commit_index,
+            refused_index=storage.refused_index,
         )
 
     def rebind(self, core: RaftCore, timer: ElectionTimer) -> None:

@@ -8,6 +8,7 @@ A crash at any moment leaves either the old files or all the new ones.
 from __future__ import annotations
 
 import re
+from collections.abc import Callable
 from contextlib import closing
 from pathlib import Path
 from typing import Final, NamedTuple
@@ -106,9 +107,14 @@ def received_names(disk: Disk, directory: Path) -> list[str]:
 
 
 def install_received(
-    disk: Disk, directory: Path, snapshots: SnapshotStore, folders: dict[str, Path]
+    disk: Disk,
+    directory: Path,
+    snapshots: SnapshotStore,
+    folders: dict[str, Path],
+    loads: Callable[[Path, int], bool] = lambda path, index: True,
 ) -> int | None:
-    """When a node starts: put a complete snapshot in place, if one has arrived; returns its index.
+    """When a node starts: put a complete snapshot in place, if one has arrived and it `loads`;
+    returns its index.
 
     May be interrupted anywhere and is then done again. Raises OSError, JournalError."""
     disk.make_directory(directory)
@@ -117,6 +123,12 @@ def install_received(
     index, files = _decode_marker(disk.read(directory / MARKER), directory / MARKER)
     good = (known for known in reversed(snapshots.indexes()) if snapshots.is_good(known))
     if index > next(good, 0):
+        path = directory / files[-1].arrives_as
+        if path.name in disk.list_directory(directory) and not loads(path, index):
+            disk.remove(directory / MARKER)
+            disk.sync_directory(directory)
+            snapshots.keep_for_analysis(path, index)
+            return None
         _move_into_place(disk, directory, files, folders | {SNAPSHOTS: snapshots.directory})
     for folder in (*folders.values(), snapshots.directory):  # covers an earlier attempt, too
         disk.make_directory(folder)

@@ -1,8 +1,9 @@
 """Decides when a node takes a snapshot, has it made, and trims the journal afterwards.
 
 A snapshot is due when the journal has grown by a set size since the last one. A forked child writes
-it as a draft. The node publishes the draft once its own journal has that entry on disk, so a
-snapshot is never ahead of the log, the term or the vote.
+it as a draft, and loads it again. The node publishes the draft once its own journal has that entry
+on disk, so a snapshot is never ahead of the log, the term or the vote. Older snapshots and log
+entries go only after that, so a draft that does not load costs none of them.
 """
 
 from __future__ import annotations
@@ -18,7 +19,7 @@ from typing import Any, Final, NamedTuple
 from cluster.codec import NO_ROOM
 from cluster.replica import Replica
 from cluster.runtime import Runtime
-from cluster.snapshots.maker import Draft, snapshot_bytes, write_draft
+from cluster.snapshots.maker import Draft, snapshot_bytes, write_and_load
 from cluster.snapshots.node_storage import NodeStorage
 from cluster.snapshots.turns import Turns
 from cluster.storage.day_files import UnsyncedDayFiles
@@ -85,8 +86,10 @@ class SnapshotKeeper:
         """Log index of the newest snapshot; 0 before the first."""
         self.last_made: SnapshotMade | None = None
         self.taken = self.failed = 0
-        self.problem: str | None = None
+        self.problem = self.storage.unloadable
         """Why the last snapshot failed; None if it succeeded."""
+        self.is_unloadable = self.problem is not None
+        """Whether a snapshot has failed to load, and the node has made no good one since."""
         self.is_running = self._is_checking = self._closed = False
 
     def close(self) -> None:
@@ -122,7 +125,7 @@ class SnapshotKeeper:
         self.runtime.fork(
             "snapshot",
             lambda: snapshot_bytes(self.replica, entry, self.derived()),
-            partial(write_draft, self.storage, index),
+            partial(write_and_load, self.storage, index),
             partial(self._drafted, index),
         )
         return index
@@ -176,6 +179,7 @@ class SnapshotKeeper:
             "snapshots_taken": self.taken,
             "snapshots_failed": self.failed,
             "snapshot_problem": self.problem,
+            "snapshot_unloadable": self.is_unloadable,
             "snapshot_running": self.is_running,
             "journal_bytes_since_snapshot": self.bytes_since,
         }
@@ -208,6 +212,11 @@ class SnapshotKeeper:
             self.runtime.background(discard, lambda *_: self._failed(index, error))
         elif draft.unsynced:
             self.on_fatal(UnsyncedDayFiles(draft.unsynced))
+        elif draft.unloadable:
+            self.is_unloadable, snapshots = True, self.storage.snapshots
+            path = snapshots.path(index, TEMPORARY_SUFFIX)
+            keep = partial(snapshots.keep_for_analysis, path, index)
+            self.runtime.background(keep, lambda *_: self._failed(index, draft.unloadable))
         else:
             self._publish_when_durable(index, draft)
 
@@ -236,7 +245,7 @@ class SnapshotKeeper:
             return
         self.is_running = False
         self.taken += 1
-        self.problem = None
+        self.problem, self.is_unloadable = None, False
         self.last_made = SnapshotMade(index, size, round(self.runtime.time() - self._begun_s, 3))
         self.last_index = index
         self._bytes_before = -self._begun_at_bytes
@@ -245,7 +254,7 @@ class SnapshotKeeper:
         self.on_taken()
         logger.info("snapshot after entry %d: %d bytes", index, size)
 
-    def _failed(self, index: int, error: BaseException | None) -> None:
+    def _failed(self, index: int, error: object) -> None:
         self.is_running = False
         text = f"the snapshot after entry {index} was not made: {error}"
         self._came_to_nothing(f"{text}; trading continues and the journal is kept")

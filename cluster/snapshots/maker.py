@@ -7,9 +7,17 @@ from typing import Any, NamedTuple
 
 from cluster.replica import Replica
 from cluster.snapshots.node_storage import NodeStorage
-from cluster.snapshots.store import SnapshotHeader, encode_snapshot
+from cluster.snapshots.store import (
+    DAMAGED_SUFFIX,
+    SnapshotError,
+    SnapshotHeader,
+    decode_snapshot,
+    encode_snapshot,
+    restore_exactly,
+)
 from cluster.storage.day_files import UnsyncedDayFiles, sync_files
 from cluster.storage.replay import Entry
+from cluster.storage.segment import TEMPORARY_SUFFIX
 
 
 class Draft(NamedTuple):
@@ -20,6 +28,8 @@ class Draft(NamedTuple):
     """The newest of the earlier snapshots that is good."""
     unsynced: str = ""
     """The text of an UnsyncedDayFiles: there is no draft, and the node must stop."""
+    unloadable: str = ""
+    """Why the draft does not load: it must not be published."""
 
 
 def snapshot_bytes(replica: Replica, entry: Entry, derived: dict[str, Any]) -> Iterator[bytes]:
@@ -49,3 +59,16 @@ def write_draft(storage: NodeStorage, index: int, pieces: Iterable[bytes]) -> Dr
         return Draft(0, None, str(error))
     snapshots = storage.snapshots
     return Draft(snapshots.write_draft(index, pieces), snapshots.newest_good())
+
+
+def write_and_load(storage: NodeStorage, index: int, pieces: Iterable[bytes]) -> Draft:
+    """Write a draft, and load it from its file as a start would. Raises OSError."""
+    draft, snapshots = write_draft(storage, index, pieces), storage.snapshots
+    if not draft.unsynced:
+        data = storage.disk.read(snapshots.path(index, TEMPORARY_SUFFIX))
+        try:  # an error names the file in which the node will keep the draft
+            snapshot = decode_snapshot(data, snapshots.path(index, DAMAGED_SUFFIX))
+            restore_exactly(type(storage.replica.service), snapshot)
+        except SnapshotError as error:
+            return draft._replace(unloadable=str(error))
+    return draft

@@ -8,13 +8,23 @@ from __future__ import annotations
 
 import logging
 from contextlib import suppress
+from functools import partial
 from pathlib import Path
 
 from cluster.identity import NO_IDENTITY, Identity, check_identity
 from cluster.replica import Replica
 from cluster.service import Service
 from cluster.snapshots.install import install_received
-from cluster.snapshots.store import SnapshotStore, restore
+from cluster.snapshots.store import (
+    DAMAGED_SUFFIX,
+    DamagedSnapshot,
+    SnapshotHeader,
+    SnapshotStore,
+    UnloadableSnapshot,
+    decode_snapshot,
+    restore,
+    restore_exactly,
+)
 from cluster.storage.day_files import COMMAND_FILES, MAX_BYTES
 from cluster.storage.disk import Disk
 from cluster.storage.epoch_entries import is_void
@@ -72,7 +82,10 @@ def log_fits_snapshot(log: Journal, *, index: int, term: int, commit_index: int)
 
 class NodeStorage:
     """The opened storage. `base` is the header of the snapshot from which the state comes, or None,
-    and `base_index` its log index, or 0. `replica` is that state; the journal continues it."""
+    and `base_index` its log index, or 0. `replica` is that state; the journal continues it.
+
+    A snapshot that does not load is set aside if the node can start without it. `unloadable` then
+    says why, and `refused_index` is its log index if it came from another node."""
 
     def __init__(
         self,
@@ -91,6 +104,9 @@ class NodeStorage:
         (SnapshotError) with a sentence that says what to do, OSError."""
         self.disk = disk
         self.folders = folders
+        self.unloadable: str | None = None
+        self.refused_index = 0
+        self._received: tuple[SnapshotHeader, Replica] | None = None
         older = folders.for_archive if has_archive else None
         self.snapshots = SnapshotStore(disk, folders.snapshots, older)
         self.journal = Journal(folders.wal, segment_bytes=segment_bytes, disk=disk)
@@ -103,14 +119,15 @@ class NodeStorage:
             if older is not None:
                 disk.make_directory(older)
             self.snapshots.remove_all(TEMPORARY_SUFFIX)
-            self.installed = install_received(disk, folders.incoming, self.snapshots, folders.day)
+            loads = partial(self._load_received, service)
+            self.installed = install_received(
+                disk, folders.incoming, self.snapshots, folders.day, loads
+            )
             # An unsynced name might vanish in a power loss, while the journal that restarts on that
             # snapshot would not.
             disk.sync_directory(folders.snapshots)
-            snapshot = self.snapshots.newest()
-            self.base = None if snapshot is None else snapshot.header
+            self.base, self.replica = self._received or self._load_newest(service)
             self.base_index = 0 if self.base is None else self.base.log_index
-            self.replica = Replica(service()) if snapshot is None else restore(service, snapshot)
             self._check_identity(self.replica.identity, configured)
             self._join_journal()
             next_seq = self.replica.next_event_seq
@@ -124,6 +141,46 @@ class NodeStorage:
         except BaseException:
             self.journal._destroy()
             raise
+
+    def _load_received(self, service: type[Service], path: Path, index: int) -> bool:
+        """Load another node's snapshot before it replaces the files and the journal of this one."""
+        try:
+            snapshot = decode_snapshot(self.disk.read(path), path)
+            named = snapshot._replace(path=self.snapshots.path(index, DAMAGED_SUFFIX))
+            self._received = snapshot.header, restore_exactly(service, named)
+        except DamagedSnapshot as error:
+            logger.error("%s; it is fetched again", error)
+        except UnloadableSnapshot as error:
+            self.unloadable = f"the snapshot that was fetched is not used: {error}"
+            self.refused_index = index
+            logger.error("%s", self.unloadable)
+        return self._received is not None
+
+    def _load_newest(self, service: type[Service]) -> tuple[SnapshotHeader | None, Replica]:
+        """Load the newest snapshot, or an older one if the journal has all entries between them."""
+        journal, failed = self.journal, dict[int, UnloadableSnapshot]()
+        snapshot = self.snapshots.newest()
+        while snapshot is not None:
+            try:
+                replica = restore(service, snapshot)
+                break
+            except UnloadableSnapshot as error:
+                index, term = snapshot.header.log_index, snapshot.header.term
+                failed[index] = error
+                snapshot = self.snapshots.newest(skipped=failed)
+                needed = 1 if snapshot is None else snapshot.header.log_index
+                if journal.first_index > needed or journal.term_at(index) != term:
+                    raise
+        else:
+            replica = Replica(service())
+        for index, failure in reversed(failed.items()):
+            self.snapshots.keep_for_analysis(self.snapshots.path(index), index)
+            self.unloadable = (
+                f"{failure}. It now has the suffix {DAMAGED_SUFFIX}, and the node has started on "
+                "the journal before it"
+            )
+            logger.error("%s", self.unloadable)
+        return None if snapshot is None else snapshot.header, replica
 
     def drop_files_for_archive(self) -> None:
         """Remove what the node has kept for an archive that is no longer configured."""

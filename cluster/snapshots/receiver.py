@@ -38,6 +38,8 @@ class SnapshotReceiver:
     on_complete: Callable[[int], None]
     """Gets the index of a snapshot that is ready to be put in place, if that still `is_needed`."""
     is_needed: Callable[[int], bool] = lambda _: True
+    refused_index: int = 0
+    """A snapshot that has arrived before and did not load. It is not fetched again."""
 
     def __post_init__(self) -> None:
         self._source: int | None = None
@@ -65,7 +67,7 @@ class SnapshotReceiver:
     def offered(self, peer_id: int, message: Message, now_s: float) -> None:
         """Start or continue a transfer."""
         self._term, self._seen_s = message["term"], now_s
-        if self._busy:
+        if self._busy or message["index"] == self.refused_index:
             return
         if message["source"] != self._source:
             self._begin(peer_id, message["source"], message["index"])

@@ -7,8 +7,8 @@
 All integers are little-endian. The header is a SnapshotHeader as a msgpack array; the frames after
 it are the parts of cluster.replica.Replica.snapshot_parts. A file is written under a temporary
 name, synced, renamed, and the folder synced: a name that ends in `.snapshot` was once complete. Two
-good ones are kept, in case the newer one is damaged later; one that is found damaged is set aside
-under the name `.damaged`.
+good ones are kept, in case the newer one is damaged later; one that is found damaged, or that does
+not load, is set aside under the name `.damaged`.
 """
 
 from __future__ import annotations
@@ -25,7 +25,7 @@ from crc32c import crc32c
 
 from cluster.codec import CodecError, pack, unpack
 from cluster.replica import Replica
-from cluster.service import Service
+from cluster.service import NewerSnapshot, Service
 from cluster.storage.disk import Disk, number_in
 from cluster.storage.segment import TEMPORARY_SUFFIX, JournalError
 
@@ -55,6 +55,16 @@ class DamagedSnapshot(SnapshotError):
 
     def __init__(self, path: Path, what: str) -> None:
         super().__init__(f"{path}: damaged: {what}")
+
+
+class UnloadableSnapshot(SnapshotError):
+    """The file is as it was written, and does not give the state from which it was made."""
+
+    def __init__(self, path: Path, what: str) -> None:
+        super().__init__(
+            f"{path} does not load: {what}. Keep this file, and follow 'A snapshot does not load' "
+            "in docs/runbooks.md"
+        )
 
 
 class SnapshotHeader(NamedTuple):
@@ -152,11 +162,24 @@ def _frames(data: bytes, path: Path) -> Iterator[Any]:
 
 
 def restore(service: type[Service], snapshot: Snapshot) -> Replica:
-    """The state that a snapshot holds. Raises SnapshotError when it is of a newer program."""
+    """The state that a snapshot holds. Raises UnloadableSnapshot, or another SnapshotError when it
+    is of a newer program."""
     try:
         return Replica.restore(service, snapshot.parts)
-    except ValueError as error:
+    except NewerSnapshot as error:
         raise SnapshotError(f"{snapshot.path}: {error}") from error
+    except ValueError as error:
+        raise UnloadableSnapshot(snapshot.path, str(error)) from error
+
+
+def restore_exactly(service: type[Service], snapshot: Snapshot) -> Replica:
+    """Like `restore`, but the state must also have the hash that it had when it was written. Only a
+    snapshot that has passed here may replace older snapshots or log entries."""
+    replica = restore(service, snapshot)
+    found, written = replica.service.state_hash(), snapshot.header.state_hash
+    if found != written:
+        raise UnloadableSnapshot(snapshot.path, f"its state has the hash {found}, not {written}")
+    return replica
 
 
 class SnapshotStore:
@@ -182,9 +205,9 @@ class SnapshotStore:
         indexes = self.indexes()
         return self._disk.file_size(self.path(indexes[-1])) if indexes else 0
 
-    def path(self, index: int) -> Path:
-        """Where the snapshot after a log entry is."""
-        return self.directory / snapshot_name(index)
+    def path(self, index: int, suffix: str = SUFFIX) -> Path:
+        """Where the snapshot after a log entry is, or with a suffix its draft or its remains."""
+        return (self.directory / snapshot_name(index)).with_suffix(suffix)
 
     def write(self, header: SnapshotHeader, parts: Iterable[Any]) -> int:
         """Write a snapshot atomically and durably, and prune; return its size in bytes."""
@@ -196,7 +219,7 @@ class SnapshotStore:
     def write_draft(self, index: int, pieces: Iterable[bytes]) -> int:
         """Write and sync the result of `encode_snapshot` under a temporary name; return its size.
         A draft does not count, and a start of the node removes it."""
-        temporary = self.path(index).with_suffix(TEMPORARY_SUFFIX)
+        temporary = self.path(index, TEMPORARY_SUFFIX)
         file = self._disk.create(temporary)
         size = 0
         try:
@@ -216,8 +239,7 @@ class SnapshotStore:
 
     def publish(self, index: int) -> None:
         """Give a draft its name, durably."""
-        path = self.path(index)
-        self._disk.rename(path.with_suffix(TEMPORARY_SUFFIX), path)
+        self._disk.rename(self.path(index, TEMPORARY_SUFFIX), self.path(index))
         self._disk.sync_directory(self.directory)
 
     def prune(self, known_good: Container[int | None] = ()) -> list[int]:
@@ -279,11 +301,14 @@ class SnapshotStore:
             self.load(index)
 
     def put_aside(self, index: int, damage: DamagedSnapshot) -> None:
-        """Set a damaged snapshot aside. The latest one is kept for analysis."""
+        """Set a damaged snapshot aside, and log why."""
         logger.error("%s; the file is set aside", damage)
-        path = self.path(index)
+        self.keep_for_analysis(self.path(index), index)
+
+    def keep_for_analysis(self, path: Path, index: int) -> None:
+        """Give the file of a useless snapshot the name `.damaged`. Only the latest one is kept."""
         self.remove_all(DAMAGED_SUFFIX)
-        self._disk.rename(path, path.with_suffix(DAMAGED_SUFFIX))
+        self._disk.rename(path, self.path(index, DAMAGED_SUFFIX))
         self._disk.sync_directory(self.directory)
 
     def load(self, index: int) -> Snapshot:
@@ -309,16 +334,18 @@ class SnapshotStore:
             raise DamagedSnapshot(path, f"the header has {len(fields)} fields")
         return SnapshotHeader(*fields)
 
-    def newest(self, upto_event_seq: int | None = None) -> Snapshot | None:
+    def newest(
+        self, upto_event_seq: int | None = None, skipped: Container[int] = ()
+    ) -> Snapshot | None:
         """The newest good snapshot, None if there is none at all; with `upto_event_seq` the newest
-        that holds no later event.
+        that holds no later event. Those with a log index in `skipped` do not count.
 
         A damaged one is skipped with an error in the log, as long as an older one is good: the
         journal reaches back to it. Raises SnapshotError when all are damaged, or when one is of a
         newer program."""
         failure: DamagedSnapshot | None = None
         passed_over = False
-        for index in reversed(self.indexes()):
+        for index in (each for each in reversed(self.indexes()) if each not in skipped):
             try:
                 snapshot = self.load(index)
             except DamagedSnapshot as error:

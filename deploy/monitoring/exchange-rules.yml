@@ -140,6 +140,15 @@ groups:
         annotations:
           summary: "The clock of {{ $labels.process }} is {{ $value | humanizeDuration }} off."
           runbook_url: "docs/runbooks.md#a-clock-is-wrong"
+      - alert: ExchangeSnapshotDoesNotLoad
+        expr: |-
+          exchange_node_snapshot_unloadable == 1
+        for: 0s
+        labels:
+          severity: page
+        annotations:
+          summary: "A snapshot of {{ $labels.process }} does not load, so its journal grows."
+          runbook_url: "docs/runbooks.md#a-snapshot-does-not-load"
       - alert: ExchangeSnapshotsFail
         expr: |-
           increase(exchange_node_snapshot_failures_total[1h]) > 0

@@ -25,10 +25,9 @@ from typing import Any, Final, NamedTuple
 from cluster import admin
 from cluster.interface import NodeRole
 from cluster.new_history import SECOND
-from cluster.replica import stored_identity
 from cluster.rescue import partial_of
 from cluster.snapshots.node_storage import EVENTS
-from cluster.snapshots.store import SnapshotStore, snapshot_name
+from cluster.snapshots.store import SnapshotStore, restore_exactly, snapshot_name
 from cluster.status import CLOSE_ENTRIES
 from cluster.storage.copying import Copied, copy_database, copy_file
 from cluster.storage.database import NewerFormat, is_damage, open_to_read
@@ -55,6 +54,7 @@ from exchange.config.settings import client_tls, node_addresses
 from exchange.data_files import KINDS, Backup, Format, files_of, is_top_name, unknown_files
 from exchange.exchange_ids import FILE_NAME as ID_NAME
 from exchange.exchange_ids import configured_exchange, noted_exchange
+from exchange.service import ExchangeService
 from marketdata.candle_store import file_name, last_message
 from marketdata.message_store import MESSAGE_FILES
 from marketdata.publisher import SINK_NAME
@@ -382,9 +382,11 @@ class _Copier:
         index = asyncio.run(_take_snapshot(self._config, node_id))
         node, made_at_s = _node_folder(self._config, node_id), int(time.time())
         copies = SnapshotStore(_DISK, self._container.scratch)
-        copy_file(_DISK, node / "snapshots" / snapshot_name(index), copies.path(index))
-        snapshot = copies.load(index)
-        header, identity = snapshot.header, stored_identity(next(snapshot.parts))
+        original = node / "snapshots" / snapshot_name(index)
+        copy_file(_DISK, original, copies.path(index))
+        # The node may run an earlier release, which does not load its snapshots.
+        snapshot = copies.load(index)._replace(path=original)
+        header, identity = snapshot.header, restore_exactly(ExchangeService, snapshot).identity
         name = f"{NODE}/snapshots/{snapshot_name(index)}"
         self._files[name] = self._container.move(copies.path(index), name)
         next_message = int(header.derived[SINK_NAME]["next_sequence_number"])

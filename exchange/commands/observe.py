@@ -67,8 +67,8 @@ def status(config: Config) -> int:
     ]
     answering.sort(key=lambda node: node["node_id"] != facts["leader"])
     for node in answering:
-        if node.get("disk_warning") is not None:
-            lines.append(f"WARNING: node {node['node_id']}: {node['disk_warning']}")
+        for sentence in filter(None, map(node.get, ("disk_warning", "snapshot_problem"))):
+            lines.append(f"WARNING: node {node['node_id']}: {sentence}")
     for node in answering[:1]:  # all have the same warnings; the leader knows most about the others
         lines += [f"WARNING: {sentence}" for sentence in node.get("warnings", ())]
     lines += [

@@ -125,6 +125,11 @@ ALERTS: Final = (
         "abs(exchange_node_clock_error_seconds) > 0.001",
     ),
     Alert(
+        "ExchangeSnapshotDoesNotLoad", PAGE, "0s", "a-snapshot-does-not-load",
+        "A snapshot of {{ $labels.process }} does not load, so its journal grows.",
+        "exchange_node_snapshot_unloadable == 1",
+    ),
+    Alert(
         "ExchangeSnapshotsFail", TICKET, "0s", "snapshots-or-checks-fail",
         "{{ $labels.process }} could not take a snapshot or finish a replay check.",
         """

@@ -244,9 +244,9 @@ def _between(first: Mapping[float, float], last: Mapping[float, float]) -> Facts
 
 def _warnings(nodes: Mapping[int, Facts], leader: Facts | None) -> list[str]:
     """The leader knows most about the other nodes."""
-    of_disks = [
-        f"node {node_id}: {status['disk_warning']}"
+    of_each = [
+        f"node {node_id}: {sentence}"
         for node_id, status in nodes.items()
-        if status["disk_warning"]
+        for sentence in filter(None, map(status.get, ("disk_warning", "snapshot_problem")))
     ]
-    return [*of_disks, *(leader or next(iter(nodes.values()), {})).get("warnings", ())]
+    return [*of_each, *(leader or next(iter(nodes.values()), {})).get("warnings", ())]

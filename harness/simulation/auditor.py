@@ -1,5 +1,5 @@
 """An operator who compares state hashes and asks for replay checks, and a kernel that kills the
-nodes' children."""
+nodes' children. Some children write a snapshot that does not load."""
 
 from __future__ import annotations
 
@@ -50,9 +50,12 @@ class Auditor:
             with contextlib.suppress(ValueError):
                 member.core.raft.snapshots.check.begin()
         else:
+            runtime = member.runtime
+            runtime.spoils_snapshots = chance > 0.96
             member.take_snapshot()
+            runtime.spoils_snapshots = False
             if chance < 0.9:
-                member.runtime.kill_children()
+                runtime.kill_children()
 
     def _compare(self) -> None:
         for mark_id in self._marks[-_MARKS_WATCHED:]:

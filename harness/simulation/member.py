@@ -20,7 +20,7 @@ from cluster.interface import AppliedBatch
 from cluster.settings import NodeSettings
 from cluster.snapshots.node_storage import NodeStorage
 from cluster.snapshots.replay_process import Replayed, replay
-from cluster.snapshots.store import SnapshotStore
+from cluster.snapshots.store import SnapshotStore, decode_snapshot, encode_snapshot
 from cluster.storage.day_files import UnsyncedDayFiles
 from cluster.storage.event_store import EventStore, EventStoreError
 from cluster.storage.journal import FlushDone, FlushJob, Journal
@@ -311,6 +311,8 @@ class Member:
         publish = snapshots.publish
 
         def watched(index: int) -> None:
+            if self.runtime is not None and index in self.runtime.spoiled:
+                raise Violation(f"node {self.node_id} counts a snapshot that does not load")
             self.watch.publishes_snapshot(self, index)
             publish(index)
             self._report("snapshots taken", f" took the snapshot after {index}")
@@ -479,6 +481,10 @@ class MemberRuntime(Life):
         self.jobs: list[Callable[[], object]] = []
         """Work beside the loop that is not done yet; a crash may come in the middle of it."""
         self._kills = 0
+        self.spoils_snapshots = False
+        """Whether the children write snapshots that have valid checksums and do not load."""
+        self.spoiled: set[int] = set()
+        """The log indexes at which the last draft is such a snapshot."""
 
     def flusher(self, journal: Journal, done: FlushDone) -> _DiskThread:
         self.disk_thread = _DiskThread(self._member, self, journal, done)
@@ -517,6 +523,13 @@ class MemberRuntime(Life):
     ) -> None:
         """The state is read at once, because there is no copy of the memory."""
         values, kills = list(read()), self._kills
+        if purpose == "snapshot":
+            snapshot = decode_snapshot(b"".join(values), FOLDERS.snapshots)
+            self.spoiled.discard(snapshot.header.log_index)
+            if self.spoils_snapshots:
+                self._world.count("snapshots spoiled")
+                self.spoiled.add(snapshot.header.log_index)
+                values = list(encode_snapshot(snapshot.header, list(snapshot.parts)[:-1]))
 
         def child() -> Any:
             if self._kills == kills:

@@ -445,6 +445,13 @@ SNAPSHOTS = (
         edited("if self.storage.journal.durable_index < index:", "if False:"),
     ),
     Mutation(
+        "snapshot is loaded first",
+        "a snapshot that does not load replaces the older ones, and the log before it is gone",
+        SnapshotKeeper,
+        "_drafted",
+        edited("elif draft.unloadable:", "elif False:"),
+    ),
+    Mutation(
         "day files are synced once",
         "a sync of day files that failed is tried again, and the log before it is gone",
         SnapshotKeeper,

@@ -108,6 +108,10 @@ _OF_INVALID_DATA: Final = (
 _encode: Final = msgspec.msgpack.Encoder().encode
 
 
+class UnknownVersion(ValueError):
+    """A snapshot has a version or rules that this program does not know."""
+
+
 class _Fields:
     """Attributes that a snapshot stores as they are, in this order."""
 
@@ -218,8 +222,8 @@ def _first_part(state: ExchangeState, rows: _Rows) -> Part:
 def restore_parts(parts: Iterable[Part]) -> ExchangeState:
     """Return the state that the parts describe. Consumes only the parts of this snapshot.
 
-    Raises ValueError with an explanation for another version or for invalid data. The state
-    follows the rules under which the snapshot was made.
+    Raises UnknownVersion, or ValueError with an explanation for invalid data. The state follows the
+    rules under which the snapshot was made.
     """
 
     def all_parts() -> Iterator[Part]:
@@ -232,7 +236,8 @@ def restore_parts(parts: Iterable[Part]) -> ExchangeState:
     except EOFError as error:
         raise ValueError("the snapshot ends too early") from error
     except _OF_INVALID_DATA as error:
-        raise ValueError(f"the snapshot cannot be restored: {error}") from error
+        kind = UnknownVersion if isinstance(error, UnknownVersion) else ValueError
+        raise kind(f"the snapshot cannot be restored: {error}") from error
 
 
 def _restore(parts: Iterator[Part]) -> ExchangeState:
@@ -284,12 +289,12 @@ def restore_without_orders(first_part: Part) -> ExchangeState:
     version, *head = first_part
     if version not in (_RELEASED_VERSION, SNAPSHOT_VERSION):
         known = f"{_RELEASED_VERSION} and {SNAPSHOT_VERSION}"
-        raise ValueError(f"it has version {version}; this program reads {known}")
+        raise UnknownVersion(f"it has version {version}; this program reads {known}")
     counters, accounts, listings, sessions, protection, *later = head
     if version != _RELEASED_VERSION:
         rules, *counters = counters
         if rules not in RULES:
-            raise ValueError(f"it has rules {rules}; this program has rules {RULES_VERSION}")
+            raise UnknownVersion(f"it has rules {rules}; this program has rules {RULES_VERSION}")
     state = ExchangeState()
     _, _, risk, *_ = *later, (), ()
     state.proposals = Proposals(*risk[1][:1] if risk else ())  # whether commands wait

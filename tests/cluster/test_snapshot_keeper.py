@@ -404,6 +404,7 @@ def test_status_tells_what_the_metrics_need():
         "snapshots_taken": 0,
         "snapshots_failed": 0,
         "snapshot_problem": None,
+        "snapshot_unloadable": False,
         "snapshot_running": False,
         "journal_bytes_since_snapshot": 0,
     }

@@ -181,7 +181,8 @@ class Leader:
         command, _, term = story.entries[index]
         header = header_of(index, term=term, last_event=story.next_event_seqs[index] - 1)
         parts = [unpack(part) for part in story.live[index]]
-        self.snapshots.write(header._replace(entry=command), parts)
+        state_hash = Replica.restore(ExchangeService, parts).service.state_hash()
+        self.snapshots.write(header._replace(entry=command, state_hash=state_hash), parts)
 
 
 class Follower:
@@ -358,7 +359,7 @@ def test_a_day_file_that_goes_while_the_maker_syncs_does_not_spoil_the_snapshot(
     story.write(storage.journal, 1, 20)
     for number in (1, 2):
         disk.put(FOLDERS.events / f"events-{number:020d}.evt", b"x")
-    assert write_draft(storage, 20, [b"state"]) == (5, None, "")
+    assert write_draft(storage, 20, [b"state"]) == (5, None, "", "")
 
 
 def test_a_snapshot_that_does_not_fit_on_the_disk_gives_the_space_back(story: Story):

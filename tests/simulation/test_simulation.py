@@ -151,6 +151,7 @@ def test_work_was_done_meanwhile(campaign: dict):
         "power losses in a call",
         "replay checks",
         "snapshots installed",
+        "snapshots spoiled",
         "snapshots taken",
         "torn writes",
         "transfers",
