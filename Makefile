@@ -182,6 +182,10 @@ test-routing: $(VENV)/.test  ## three exchanges and QuickFIX/J route orders whil
 test-money: $(VENV)/.test  ## the search for free money: 100 seeds of 5,000 commands (SEED=1)
 	PYTHONPATH=. $(BIN)/python tests/money/free_money.py $(or $(ARGS),$(SEED) 100)
 
+.PHONY: test-edges
+test-edges: $(VENV)/.test  ## 1,000 random days with fields at their edges restore (3 minutes)
+	PYTHONPATH=.:tests $(BIN)/python tests/oms/edge_days.py $(or $(ARGS),1 1000)
+
 fuzz: .sanitized  ## the gateways' core against Python, with the same checks (20 minutes)
 	$(SANITIZED) -m fix_twins $(or $(ARGS),1 24 300)
 	$(SANITIZED) -m ouch_twins $(or $(ARGS),1 24 300)

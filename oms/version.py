@@ -67,6 +67,9 @@ class Rules:
         self.limits_use_the_worst_price = since_5
         """A sale counts at the highest price at which it can trade, and is held again when that
         rises. The value of an order includes its executions at their prices."""
+        self.moved_limits_count_at_once = since_6
+        """A triggered sale whose limit moves into the band needs the margin of its new limit at
+        once, as it does after a restore, and not only when it trades or rests."""
         self.only_market_trades_move_marks = since_5
         """Trades within a firm, and small ones, do not move the price at which positions count."""
         self.closing_passes_limits = since_5

@@ -185,6 +185,8 @@ def adjust_cash(state: ExchangeState, command: Command) -> list[Event]:
 
 def adjust_positions(state: ExchangeState, command: Command) -> list[Event]:
     _, rows = command
+    if state.rules.explains_balances:
+        ledger_of(state)  # refuses a command without rows, too
     changes: list[tuple[Position, int, int]] = []
     for name, symbol, quantity, cost in rows:
         account, security = _account(state, name), _security(state, symbol)

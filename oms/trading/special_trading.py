@@ -712,6 +712,8 @@ class SpecialTrading:
             listing.special.discard(order)
         if order.price and listing.is_out_of_band(order.side, order.price):
             order.price = edge_of_band(order, listing)
+            if self.state.rules.moved_limits_count_at_once:
+                order.hold(order.leaves_qty, order.held_price)
         self.report(reports.order_event(EventKind.ORDER_TRIGGERED, order), order)
         return order
 

@@ -10,7 +10,7 @@ import pytest
 from replayed_snapshots import make_snapshot
 from snapshot_lab import Story
 
-from cluster.snapshots.store import snapshot_name
+from cluster.snapshots.store import SnapshotStore, snapshot_name
 from cluster.storage.disk import RealDisk
 from cluster.storage.journal import Journal, JournalError
 from cluster.storage.segment import MARK_BYTES
@@ -243,6 +243,17 @@ def test_a_lost_last_mark_is_a_torn_tail_of_nothing(tmp_path: Path) -> None:
     report = verify(ExchangeService, [node])
     assert report.ok
     assert (report.nodes[0].entries, report.nodes[0].torn_tail_bytes) == (4, 0)
+
+
+def test_a_snapshot_that_restores_to_another_hash_is_found(tmp_path: Path):
+    journal, store = Journal(tmp_path / "wal"), SnapshotStore(RealDisk(), tmp_path / "snapshots")
+    Story(1, 20).write(journal, 1, 20)
+    journal._destroy()
+    store.directory.mkdir()
+    header = make_snapshot(RealDisk(), tmp_path / "wal", store.directory, 15)
+    store.write(header._replace(state_hash="other"), store.load(15).parts)
+    (problem,) = verify(ExchangeService, [tmp_path]).problems
+    assert f"does not load: its state has the hash {header.state_hash}, not other" in problem.what
 
 
 def test_a_snapshot_under_the_name_of_another_entry_is_found(tmp_path: Path):

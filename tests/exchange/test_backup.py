@@ -17,6 +17,7 @@ from click.testing import CliRunner
 
 from cluster.storage.disk import RealDisk
 from cluster.storage.marker import counts_as_voter, find_marker
+from exchange.backups import make
 from exchange.backups.make import make_sure_of_room
 from exchange.backups.manifest import BackupError, Manifest, read_manifest
 from exchange.cli import cli
@@ -25,6 +26,7 @@ from exchange.config.file import load
 from exchange.config.sections import Addresses
 from exchange.http_client import get_json
 from exchange.new_folder import write_exchange_folder
+from exchange.service import ExchangeService
 from gateway.fix.session_layer.store import SessionStore
 from harness.deadlines import scaled
 from harness.drill import Drill, run_drill
@@ -401,6 +403,26 @@ def test_nodes_restored_one_by_one_are_one_cluster_and_refuse_one_that_was_left_
     asyncio.run(with_it())
     verified = CliRunner().invoke(cli, ["verify", str(data)], standalone_mode=False)
     assert verified.return_value == 0, verified.output
+
+
+def test_a_snapshot_that_does_not_load_makes_no_backup(
+    production: Production, tmp_path: Path, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    """The node of an earlier release reports such a snapshot as taken."""
+    manifest = production.manifest
+
+    async def node(*_: object) -> tuple[int, dict[str, int]]:
+        return manifest.node_id, {"journal_bytes_since_snapshot": 0}
+
+    async def snapshot(*_: object) -> int:
+        return manifest.log_index
+
+    monkeypatch.setattr(make, "_choose_node", node)
+    monkeypatch.setattr(make, "_take_snapshot", snapshot)
+    monkeypatch.setattr(ExchangeService, "restore", lambda parts: ExchangeService())
+    with pytest.raises(BackupError, match=r"was not created: .*snapshot does not load: .*runbooks"):
+        make.make_backup(load(production.config), tmp_path / "backup", None)
+    assert list(tmp_path.iterdir()) == []
 
 
 def test_a_disk_without_room_is_refused_with_the_figure(

@@ -9,6 +9,7 @@ import re
 import signal
 from datetime import datetime, timedelta
 from types import SimpleNamespace
+from unittest import mock
 from urllib.parse import urlencode
 
 import pytest
@@ -20,6 +21,7 @@ from harness.deadlines import scaled
 from matching.types import Side
 from oms.accounts.ledger import Ledger, Security
 from oms.commands import CommandKind
+from oms.version import CURRENT_RULES
 
 
 async def pages(desk: Desk, path: str, size: int, following) -> list[dict]:
@@ -404,6 +406,10 @@ def test_oco_oto_notional_and_percentages_in_both_interfaces(site: Site) -> None
         too_wide = "no stop price above 0, because it counts down from 100.00: choose a smaller one"
         wide = sale | {"type": "trailing_stop", "trail_price": 100}
         assert too_wide in await ann.refusal("POST", "/v2/orders", wide)
+        with mock.patch.object(CURRENT_RULES, "trails_leave_a_stop_price", False):  # as in rules 5
+            wide = await ann.ok("POST", "/v2/orders", wide | {"trail_price": 150, "qty": 1})
+        assert (wide["trail_price"], wide["stop_price"], wide["hwm"]) == ("150.00", None, "100.00")
+        await ann.ask("DELETE", f"/v2/orders/{wide['id']}")
 
         entry = {"symbol": "BOTH", "side": "BUY", "quantity": 5, "price": 99}
         oto = await ann.ok(

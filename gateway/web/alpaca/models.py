@@ -193,7 +193,7 @@ def order_answer(order: Order, legs: Sequence[Order] = ()) -> Json:
         "position_intent": None,
         "time_in_force": TIME_NAMES[order.time_in_force],
         "limit_price": price_text(order.price) if has_limit else None,
-        "stop_price": price_text(stop_price) if stop_price else None,
+        "stop_price": price_text(stop_price) if stop_price > 0 else None,
         "trail_price": price_text(trail) if trail and not by_percent else None,
         "trail_percent": price_text(trail) if by_percent else None,
         "hwm": price_text(best_price) if trail and stop_price and best_price > 0 else None,
