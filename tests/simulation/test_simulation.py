@@ -67,6 +67,7 @@ NOTICED_BY = {
     "durable_index goes back": 77,
     "next entry": 81,
     "room before the disk": 237,
+    "snapshot is loaded first": 4,
     "snapshot is synced": 10,
     "sync before a new segment": 22,
     "sync before rename": 49,

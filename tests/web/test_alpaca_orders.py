@@ -9,19 +9,20 @@ import re
 import signal
 from datetime import datetime, timedelta
 from types import SimpleNamespace
-from unittest import mock
 from urllib.parse import urlencode
 
 import pytest
 from alpaca_lab import NEW_YORK, Desk
+from msgspec import structs
 from web_lab import Site
 
 from gateway.web.alpaca.day_costs import DayCosts, DayPosition
+from gateway.web.alpaca.models import order_answer
+from gateway.web.orders import Order
 from harness.deadlines import scaled
 from matching.types import Side
 from oms.accounts.ledger import Ledger, Security
 from oms.commands import CommandKind
-from oms.version import CURRENT_RULES
 
 
 async def pages(desk: Desk, path: str, size: int, following) -> list[dict]:
@@ -403,13 +404,9 @@ def test_oco_oto_notional_and_percentages_in_both_interfaces(site: Site) -> None
         path = f"/v1/orders/{row['orderId']}"
         assert (await ann.ok("PATCH", path, {"trailPercent": 4}))["stopPrice"] == "96.00"
         assert "keeps its unit" in (await ann.ask("PATCH", path, {"trailAmount": 4})).body["detail"]
-        too_wide = "no stop price above 0, because it counts down from 100.00: choose a smaller one"
+        too_wide = "no stop_price above 0, because it counts down from 100.00: choose a smaller one"
         wide = sale | {"type": "trailing_stop", "trail_price": 100}
         assert too_wide in await ann.refusal("POST", "/v2/orders", wide)
-        with mock.patch.object(CURRENT_RULES, "trails_leave_a_stop_price", False):  # as in rules 5
-            wide = await ann.ok("POST", "/v2/orders", wide | {"trail_price": 150, "qty": 1})
-        assert (wide["trail_price"], wide["stop_price"], wide["hwm"]) == ("150.00", None, "100.00")
-        await ann.ask("DELETE", f"/v2/orders/{wide['id']}")
 
         entry = {"symbol": "BOTH", "side": "BUY", "quantity": 5, "price": 99}
         oto = await ann.ok(
@@ -432,6 +429,7 @@ def test_oco_oto_notional_and_percentages_in_both_interfaces(site: Site) -> None
         assert [each["reason"] for each in rejected["orders"]] == [
             "NOTIONAL_TOO_SMALL",
             "INVALID_LINK",
+            "INVALID_STOP_PRICE",
         ]
         assert (await ann.ok("DELETE", "/v1/orders?symbol=BOTH"))["canceled"] == 5
         await bob.ok("DELETE", "/v1/orders?symbol=BOTH")
@@ -520,3 +518,10 @@ def test_the_cost_of_the_day_is_the_ledger_s_if_old_shares_cost_the_last_close(s
         assert await costs.of("A", "X", position._replace(traded=10**6)) is None
 
     asyncio.run(run())
+
+
+def test_an_order_of_rules_5_with_a_stop_price_below_0_is_shown_without_one() -> None:
+    fields = {each.name: 0 for each in structs.fields(Order) if each.required}
+    fields |= {"symbol": "INTC", "side": 2, "order_type": 3}
+    shown = order_answer(Order(**fields | {"terms": (-26_0000, 50_0000)}))
+    assert (shown["stop_price"], shown["trail_price"], shown["hwm"]) == (None, "50.00", "24.00")
