@@ -50,6 +50,8 @@ class Rules:
         """A ReplaceOrder with SAME_TIME_IN_FORCE keeps the order's time in force."""
         self.routes_orders = since_5
         """An order may be routable, or an intermarket sweep."""
+        self.trails_by_percent = since_5
+        """The trail of a stop order may be a percentage."""
         self.trails_leave_a_stop_price = since_6
         """A trailing sale is rejected if its stop price would not be above 0."""
 
@@ -76,6 +78,8 @@ class Rules:
         """An order that only closes a position passes the limits of the day."""
         self.sales_use_up_locates = since_5
         """A locate covers the short sales of its day, whatever the position."""
+        self.limits_the_day_loss = since_5
+        """A SetLimits may have a limit on the loss of the day."""
 
         # Corporate actions and busts
         self.keeps_position_history = since_5
@@ -85,7 +89,8 @@ class Rules:
         self.busts_correct_the_close = since_5
         """A bust after the close corrects its prices, and the base of the next day's result."""
         self.checks_corporate_actions = since_5
-        """An action is refused with its cause, divides the cost, and books each holder's change."""
+        """An action is refused with its cause, divides the cost, and books each holder's change.
+        The state records it, so that old prices can be adjusted."""
         self.marks_ended_instruments = since_5
         """A delisted, merged or expired instrument gives no credit, and does not open."""
         self.assigns_exercises = since_5
@@ -123,8 +128,8 @@ class Rules:
         """Trades of the previous day can be busted, so a bust checks that it is still possible."""
         self.breakers_compare_exactly = since_4
         """Circuit breakers compare the index without rounding."""
-        self.records_adjustments = version >= 5
-        """The state records splits, dividends and spin-offs, so that old prices can be adjusted."""
+        self.restricts_short_sales = since_4
+        """A SetProtection may have the decline that restricts short sales."""
         self.changes_market_in_pieces = since_5
         """Large auctions, phases, ticks and the change of day continue in later entries."""
 
@@ -144,6 +149,8 @@ class Rules:
         """The hashes of a user go only to the kind of process at which the user logs in."""
         self.reports_revocations = since_5
         """Readers learn that a user with an account is revoked, and can erase its data."""
+        self.has_risk_and_compliance_users = since_5
+        """A user may have one of these two roles."""
 
         # The state
         self.hashes_the_snapshot = since_5

@@ -212,7 +212,8 @@ def adjust_positions(state: ExchangeState, command: Command) -> list[Event]:
 def set_limits(state: ExchangeState, command: Command) -> list[Event]:
     _, setter, scope, name, values = command
     ledger = ledger_of(state)
-    if setter not in tuple(Setter) or len(values) not in LIMIT_COUNTS:
+    counts = LIMIT_COUNTS if state.rules.limits_the_day_loss else LIMIT_COUNTS[:1]
+    if setter not in tuple(Setter) or len(values) not in counts:
         raise RefusedError("the limits come from a program of another release")
     if problems := limit_problems(scope, values):
         raise RefusedError("; ".join(problems))

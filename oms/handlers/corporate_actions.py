@@ -150,7 +150,7 @@ def _lowest_terms(new: int, old: int) -> tuple[int, int]:
 
 def _record_adjustments(state: ExchangeState, terms: ActionTerms, prices: ActionPrices) -> None:
     """Record the ratios by which market data adjusts earlier prices."""
-    if terms.ends_instrument or not state.rules.records_adjustments:
+    if terms.ends_instrument:
         return
     ratios = [(AdjustmentKind.SPLIT, terms.old_shares, terms.new_shares)]
     if terms.action != ActionKind.SPLIT:

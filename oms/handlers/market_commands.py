@@ -11,7 +11,7 @@ from oms.events import CancelReason, Event, EventKind, TradingState
 from oms.events.codes import DELISTING_REASON
 from oms.handlers.account_commands import RefusedError
 from oms.state.exchange_state import ExchangeState
-from oms.state.protection_rules import protection_problems
+from oms.state.protection_rules import NO_PROTECTION, protection_problems
 from oms.state.reference_data import Account, Instrument, reference_data_problems
 from oms.state.trading_day import TradingDay
 from oms.state.trading_state import AUCTIONS, NO_ENTRY, TRADING, Listing
@@ -169,6 +169,8 @@ def set_protection(state: ExchangeState, command: Command) -> list[Event]:
     the nodes."""
     _, values, rows = command
     if not state.is_loaded or protection_problems(values, rows):
+        return []
+    if len(values) == len(NO_PROTECTION) and not state.rules.restricts_short_sales:
         return []
     return _follow_operator(state, protection_stages(values, rows))
 

@@ -206,10 +206,10 @@ def mass_cancel(state: ExchangeState, command: Command) -> list[Event]:
     session = _use_up(state, owner, channel, number)
     if session is None:
         return not_served(state.sessions.get(owner), command, number, memo)
-    # In entries of rules 3 SELL means every kind of sale, and group 0 all orders.
+    # In entries of rules 3 SELL means every kind of sale, group 0 all orders, and ALL_GROUPS none.
     is_exact = state.rules.mass_cancel_is_exact and side in SALES
-    if group_id == 0 and not state.rules.mass_cancel_is_exact:
-        group_id = ALL_GROUPS
+    if not state.rules.mass_cancel_is_exact:
+        group_id = {0: ALL_GROUPS, ALL_GROUPS: ALL_GROUPS - 1}.get(group_id, group_id)
     if refusal:
         return number_rejected(command, number, gateways_refusal(refusal, found), memo)
     refused = refusal_of_choice(state, symbol, SELL if is_exact else side)

@@ -188,7 +188,7 @@ def active_user(state: ExchangeState, name: str) -> User:
 
 def _checked(state: ExchangeState, user: User) -> User:
     """Refuse an invalid user. At most one key, the last, is new."""
-    if problem := user_problem(user):
+    if problem := user_problem(user, state.rules):
         raise RefusedError(problem)
     if user.keys and state.users.owner_of(key_id := user.keys[-1][0]) is not None:
         raise RefusedError(f"key {key_id} exists already: ids of keys are unique")

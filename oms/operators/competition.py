@@ -97,7 +97,8 @@ def _check_users(state: ExchangeState, asked: AddTeams) -> None:
     if len({row[3].casefold() for row in asked.teams}) < len(asked.teams):
         raise RefusedError("two teams have the same user")
     for _, name, account, role, (password, key_id, digest) in _users_of(asked):
-        if problem := user_problem(User(name, account, role, 0, password, ((key_id, digest),))):
+        user = User(name, account, role, 0, password, ((key_id, digest),))
+        if problem := user_problem(user, state.rules):
             raise RefusedError(problem)
         if state.users.get(name) is not None:
             raise RefusedError(f"there is or was a user {name}, and a team needs a new one")

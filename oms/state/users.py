@@ -9,6 +9,7 @@ from typing import Any, Final, NamedTuple
 from oms.commands import as_tuples
 from oms.events.users import TO_OPERATIONS_PAGES, TO_WEB_GATEWAYS, UserRole
 from oms.state.spellings import Spellings
+from oms.version import Rules
 
 USERS_MAX: Final = 100_000
 """Includes revoked users, whose names are kept so that an old login cannot match a new user."""
@@ -145,11 +146,14 @@ class Users:
         return tuple(map(User.row, self))
 
 
-def user_problem(user: User) -> str:
+def user_problem(user: User, rules: Rules) -> str:
     """Return a sentence that describes the error in a user, or ""."""
     name = user.name
     if not (1 <= len(name) <= LONGEST_NAME and name.isascii() and name.isprintable()):
         return f"a user name has 1 to {LONGEST_NAME} printable ASCII characters"
+    first_roles = UserRole.VIEWER, UserRole.TRADER, UserRole.OPERATOR
+    if user.role not in first_roles and not rules.has_risk_and_compliance_users:
+        return f"role {user.role} is unknown: 1 is a viewer, 2 a trader, 3 an operator"
     if user.role == UserRole.RISK:
         if user.account or not user.firm:
             return f"{name} is a risk user, who needs a firm and has no account to trade for"

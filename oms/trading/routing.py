@@ -95,8 +95,6 @@ def refusal_of_routing(state: ExchangeState, order: Order) -> Refusal | None:
     said = terms.instructions & (_ROUTABLE | _SWEEP)
     if not said:
         return None
-    if not state.rules.routes_orders:
-        return RejectReason.INVALID_INSTRUCTION, f"instructions {terms.instructions}", 7
     if not said & _ROUTABLE:
         if state.routing.venues and order.order_type == LIMIT and order.time_in_force in _TIMES:
             return None

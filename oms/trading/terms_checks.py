@@ -65,9 +65,9 @@ def refusal_of_terms(
     oms.trading.risk must have passed."""
     return (
         _refusal_of_times(order, now_ns)
-        or _refusal_of_stop(order, listing)
+        or _refusal_of_stop(order, listing, rules)
         or _refusal_of_first_stop(order, listing, rules)
-        or _refusal_of_instructions(order)
+        or _refusal_of_instructions(order, rules)
         or _refusal_of_display(order, listing)
         or _refusal_of_min_qty(order)
         or _refusal_of_peg(order, listing)
@@ -150,10 +150,10 @@ def _refusal_of_times(order: SpecialOrder, now_ns: int) -> Refusal | None:
     return None if is_right else (RejectReason.INVALID_EXPIRE_TIME, expire_time_ns, now_ns)
 
 
-def _refusal_of_stop(order: SpecialOrder, listing: Listing) -> Refusal | None:
+def _refusal_of_stop(order: SpecialOrder, listing: Listing, rules: Rules) -> Refusal | None:
     """Require a stop price on the tick grid for a stop order. A trailing stop may omit it."""
     stop_price, trail_amount = order.terms.stop_price, order.terms.trail_amount
-    by_percent = order.trails_by_percent
+    by_percent = order.trails_by_percent and rules.trails_by_percent
     if by_percent and not 0 < trail_amount < WHOLE_TRAIL:
         return RejectReason.INVALID_STOP_PRICE, f"trail_percent {trail_amount}", ""
     if by_percent and stop_price:
@@ -184,10 +184,12 @@ def trail_too_wide(best_price: int) -> Refusal:
     return RejectReason.INVALID_STOP_PRICE, "too_wide", best_price
 
 
-def _refusal_of_instructions(order: SpecialOrder) -> Refusal | None:
+def _refusal_of_instructions(order: SpecialOrder, rules: Rules) -> Refusal | None:
     """Require known instructions, on a limit order that can rest."""
     said = order.terms.instructions
-    if said & ~(_KNOWN_INSTRUCTIONS | _OF_ROUTING | int(Instruction.TRAIL_PERCENT)) or said < 0:
+    known = _KNOWN_INSTRUCTIONS | (_OF_ROUTING if rules.routes_orders else 0)
+    known |= int(Instruction.TRAIL_PERCENT) if rules.trails_by_percent else 0
+    if said & ~known or said < 0:
         return RejectReason.INVALID_INSTRUCTION, f"instructions {said}", _KNOWN_INSTRUCTIONS
     for instruction, types in (
         (Instruction.HIDDEN, (*WITH_LIMIT, OrderType.PEGGED)),
