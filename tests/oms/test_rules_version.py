@@ -1,50 +1,12 @@
-"""The same commands lead to the same events and the same state, from release to release.
+"""Examples of what differs between versions of the rules. recorded/ covers every switch."""
 
-rules.commands has random commands of all kinds of rules 3. When this test fails, entries that a
-release wrote have another effect now: nodes with the old and the new program would drift apart on
-one log. If the change is meant, raise RULES_VERSION (once between two releases), let only entries
-of that version have the new effect, and add their digests here.
-"""
+from operator_lab import Operators
 
-import hashlib
-
-import pytest
-from random_commands import stored_commands
-
-from oms.commands import SAME_TIME_IN_FORCE
-from oms.events import RejectReason
+from oms.commands import SAME_TIME_IN_FORCE, CommandKind
+from oms.events import EventKind, RejectReason, TradingState
 from oms.events.table import decode
 from oms.state_machine import ExchangeStateMachine
-from oms.version import OLDEST_RULES_VERSION, RULES, RULES_VERSION
-
-DIGESTS = {
-    3: (
-        "210a2d28e4d69477d0f1193b415458ab016505f7580c8731d21ffbc3624bc6ee",
-        "5d8aaf27ea83919ac5bea04fe60f9eeab23cbd920463b8c3456df764f8254a0f",
-    ),
-    4: (
-        "e9b8384ac77dfc7ad2ed99301273a127c315f578f5caf96792c3f98e1e9f40da",
-        "b8abcfd7a8cecd71407cf12a20b001341597baba6e9b9e8f112a8d8e36a7b452",
-    ),
-    5: (
-        "be207ff75417d982543cbf478b9310e7921d8112ca08e95cf67509a2b4809509",
-        "8ca10f06153c2db04f10b0c8f742a8439184c45f4044de9ffac3b8eb7e9a5c33",
-    ),
-}
-
-
-@pytest.mark.parametrize("version", range(OLDEST_RULES_VERSION, RULES_VERSION + 1))
-def test_the_rules_are_those_of_their_version(version):
-    machine = ExchangeStateMachine()
-    machine.state.rules = RULES[version]
-    digest = hashlib.sha256()
-    kinds = set()
-    for now_s, command in enumerate(stored_commands()):
-        events = machine.apply(command, now_s * 1_000_000_000)
-        kinds |= {event[0] for event in events}
-        digest.update(ascii(events).encode())
-    assert len(kinds) > 30, "the commands make too little happen"
-    assert (digest.hexdigest(), machine.state_hash()) == DIGESTS[version]
+from oms.version import RULES
 
 
 def test_auctions_are_indicated_in_each_second_since_rules_4():
@@ -110,3 +72,44 @@ def test_a_replace_may_omit_the_time_in_force_since_rules_5():
         answers[version] = decode(machine.apply(change, 4)[0])
     assert answers[4].reason == RejectReason.ORDER_MISMATCH
     assert (answers[5].time_in_force, answers[5].quantity) == (1, 30)
+
+
+def test_a_breaker_does_not_trip_a_tick_above_its_level_since_rules_4():
+    """The level is 7 % below 1,000.0000, and the trade is at 930.0001."""
+    trips = {}
+    for version in (3, 4):
+        machine = ExchangeStateMachine()
+        machine.state.rules = RULES[version]
+        market = ((("AAPL", 1, 1, 1, 1000_0000, 1_000, 1_000),), (("A", "", 1_000, 10**12),))
+        machine.apply((30, *market, (("BOTH", "A"),)), 1)
+        rules = (300, 15, 300, 60, 0, 0, 700, 1_300, 2_000, 900, 21_300)
+        machine.apply((40, rules, (("AAPL", 0, 0, 1),)), 2)
+        machine.apply((31, "", 2, ""), 3)
+        for side in (1, 2):
+            machine.apply((1, "BOTH", side, "A", str(side), "AAPL", side, 2, 0, 1, 930_0001), 4)
+        kinds = [event[0] for event in machine.apply((20,), 5)]
+        trips[version] = EventKind.CIRCUIT_BREAKER_TRIPPED in kinds
+    assert trips == {3: True, 4: False}
+
+
+def test_an_odd_lot_closes_a_position_since_rules_5():
+    answers = {}
+    for version in (4, 5):
+        machine = ExchangeStateMachine()
+        machine.state.rules = RULES[version]
+        market = ((("AAPL", 1, 100, 10, 100_0000, 1_000, 1_000),), (("A", "", 1_000, 10**12),))
+        machine.apply((30, *market, (("SELLER", "A"),)), 1)
+        machine.apply((45, 10**9, (("A", 1, 0),)), 2)
+        machine.apply((48, (("A", "AAPL", 5, 500_0000),)), 3)
+        machine.apply((31, "", 2, ""), 4)
+        sale = (1, "SELLER", 1, "A", "a", "AAPL", 2, 2, 0, 5, 100_0000)
+        answers[version] = machine.apply(sale, 5)[0][0]
+    assert answers == {4: EventKind.ORDER_REJECTED, 5: EventKind.ORDER_ACCEPTED}
+
+
+def test_an_instrument_opens_while_its_split_waits_under_rules_4():
+    exchange = Operators(rules=4)
+    exchange.act("ann", CommandKind.SPLIT_SHARES, "AAPL", 2, 1, certificate="")
+    assert exchange.events[-1][0] == EventKind.CHANGE_PROPOSED
+    exchange.act("ann", CommandKind.SET_TRADING_STATE, "", TradingState.TRADING, "", certificate="")
+    assert exchange.state.listings["AAPL"].trading_state == TradingState.TRADING
