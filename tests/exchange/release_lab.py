@@ -37,7 +37,7 @@ FRAMING = {9, 10, 43, 52, 122}
 """Tags that differ when a FIX message is sent again."""
 
 Message = dict[str, str]
-"""The values of a FIX message by tag, without FRAMING."""
+"""The values of a FIX message by tag, without FRAMING. A repeated tag has its first value."""
 
 
 @functools.cache
@@ -108,6 +108,10 @@ class ExchangeAtDate(SeparateExchange):
         line = super().command_line(name)
         return [sys.executable, str(LAB), str(self._clock), *line[line.index("exchange") + 1 :]]
 
+    def time_s(self) -> int:
+        """The time of the exchange, in seconds since the epoch."""
+        return int(time.time()) + self._ahead_s
+
     def timestamp(self) -> str:
         """The time of the exchange, for FIX."""
         return format_utc_timestamp(time.time_ns() + self._ahead_s * SECOND_NS)
@@ -152,7 +156,7 @@ class FixMember:
                 data = await self._reader.read(1 << 16)
                 assert data, "the gateway has closed the connection"
                 self._inbox += [
-                    {str(tag): value for tag, value in message.fields if tag not in FRAMING}
+                    {str(tag): value for tag, value in message.fields[::-1] if tag not in FRAMING}
                     for message in self._decoder.feed(data)
                 ]
         return self._inbox.pop(0)

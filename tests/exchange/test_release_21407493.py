@@ -1,0 +1,398 @@
+"""The data folder and the backups of release 21407493 open whole, and trading continues.
+
+The folder is of an exchange with all processes that was killed on its third trading day. A sweep,
+an auction and a mass cancel lie behind its snapshots, each in several log entries. ABOUT.txt in the
+archive describes expected.json, which holds the release's last answers.
+
+A correction that changes a value must be listed in `read_folder`, with its reason.
+"""
+
+from __future__ import annotations
+
+import asyncio
+import gzip
+import json
+import shutil
+import sqlite3
+from base64 import b32decode
+from collections import Counter
+from collections.abc import AsyncIterator
+from contextlib import AsyncExitStack, asynccontextmanager, closing
+from hashlib import sha256
+from pathlib import Path
+from typing import Any
+
+import pytest
+from click.testing import CliRunner
+from release_lab import (
+    BOTH_BUILDS,
+    SECOND_NS,
+    ExchangeAtDate,
+    FixMember,
+    assert_keeps,
+    on_free_ports,
+    unpacked,
+    use_core,
+)
+from web_lab import Key, WebLab
+
+import native
+from cluster.codec import batch_payload
+from cluster.replica import Replica
+from cluster.server.http_library import aiohttp, web
+from cluster.storage.disk import RealDisk
+from cluster.storage.replay import recover
+from exchange.cli import cli
+from exchange.http_client import get_json
+from exchange.service import ExchangeService
+from gateway.login.codes import code_at
+from harness.capture import capture_of
+from harness.deadlines import scaled
+from harness.local import wait_for
+from harness.trading.ouch_client import OuchClient
+from marketdata.feed import ItchFeed
+from oms.events.schema import as_json
+from oms.state.users import STEP_S
+from oms.version import RULES_VERSION
+from posttrade.notifications.webhooks import signature
+from protocols import ouch50
+from protocols.ouch50_messages import AccountQuery, AccountQueryResponse, EnterOrder
+
+RULES = 5
+LATER_NS = 2 * 3_600 * SECOND_NS
+"""From the kill to the start, on the same day. The waiting notification is due by then."""
+WEBHOOK_HOST = "http://127.0.0.1:29900"
+
+
+def read_folder(tmp_path: Path) -> tuple[Path, Any]:
+    folder = unpacked("21407493-killed", tmp_path)
+    expected = json.loads((folder / "expected.json").read_text())
+    # The verb shows the path from exchange.toml, which these tests name by its absolute path.
+    expected["verbs"]["archive list --day 2025-03-03"]["archive"] = str(folder / "archive")
+    return folder, expected
+
+
+def output_of(*words: object) -> str:
+    """Run a verb in this process."""
+    done = CliRunner().invoke(cli, list(map(str, words)), env={"LOGNAME": "first"})
+    assert done.exit_code == 0, f"{words}: {done.output} {done.exception!r}"
+    return done.stdout
+
+
+def json_of(*words: object) -> Any:
+    return json.loads(output_of(*words, "--json"))
+
+
+class Opened:
+    """The running exchange, and the checks of what the release has stored."""
+
+    def __init__(self, exchange: ExchangeAtDate, http: aiohttp.ClientSession, expected: Any):
+        self.exchange, self.config, self.expected = exchange, exchange.config, expected
+        self.web, self.users = WebLab(exchange, http), expected["users"]
+        self.ann = Key(*(self.users["ann"][each] for each in Key._fields))
+        self.webhooks: list[tuple[Any, bytes]] = []
+        """The headers and the body of each notification that has arrived."""
+
+    async def check_all_that_is_read(self) -> None:
+        """These checks change nothing, so they can be repeated."""
+        await self.check_verbs(self.expected["verbs"])
+        await self.check_events()
+        await self.check_feed()
+        await self.check_pages()
+        await self.check_history()
+        await self.check_ouch_messages()
+        await self.check_rules(RULES)
+
+    async def check_rules(self, rules: int) -> None:
+        async def are_active() -> bool:
+            statuses = (await self.exchange.statuses()).values()
+            return [each["active_rules"] for each in statuses] == [rules] * 3
+
+        await wait_for(are_active, f"all nodes follow rules {rules}", 20, 0.2)
+        assert (await self.exchange.verb("hash"))["equal"]
+
+    async def check_verbs(self, answers: dict[str, Any]) -> None:
+        """Accounts, orders, fees, indices, clearing, alerts, KYC, the archive and operators."""
+        for words, answer in answers.items():
+            if words.startswith("audit verify"):  # it takes no exchange.toml
+                assert_keeps(json_of(*words.split()), answer, words)
+            else:
+                assert_keeps(await self.exchange.verb(*words.split()), answer, words)
+
+    async def check_events(self) -> None:
+        categories = (f"--category={each}" for each in ("business", "market", "answer"))
+        lines = await asyncio.to_thread(output_of, "events", "read", *categories)
+        expected = self.expected["events"]
+        assert_keeps([*map(json.loads, lines.splitlines()[: len(expected)])], expected, "events")
+
+    async def check_feed(self) -> None:
+        """A new receiver gets all ITCH messages of the three days."""
+        messages, capture = self.expected["feed"]["messages"], capture_of(self.config)
+        assert self.config.marketdata.feed_session == self.expected["feed"]["session"]
+        await capture.start()
+        try:
+            await wait_for(lambda: len(capture.messages) >= len(messages), "the feed is read", 30)
+        finally:
+            await capture.close()
+        assert [message.hex() for message in capture.messages[: len(messages)]] == messages
+
+    async def check_pages(self) -> None:
+        """Market data, the web gateway, the operations page and the compliance view."""
+        pages, addresses = self.expected["pages"], self.config.addresses
+        for path, page in pages["marketdata"].items():
+            assert_keeps(await get_json(addresses.marketdata_http, path, scaled(20)), page, path)
+        for path, page in pages["web"].items():
+            assert_keeps((await self.web.ask(self.ann, "GET", path)).body, page, path)
+        url = f"http://{addresses.operations[0]}"
+        for view, user in (("operations", "olga"), ("compliance", "cora")):
+            login = {"user": user, "password": self.users[user]["password"]}
+            headers = {"Origin": url}
+            async with self.web.http.post(f"{url}/v1/login", json=login, headers=headers) as answer:
+                assert answer.status == 200
+                headers["Cookie"] = answer.headers["Set-Cookie"].partition(";")[0]
+            for path, page in pages[view].items():
+                async with self.web.http.get(url + path, headers=headers) as answer:
+                    assert_keeps(await answer.json(), page, path)
+
+    async def check_history(self) -> None:
+        for files in self.expected["history"].values():
+            for name, digest in files.items():
+                url = self.web.url(f"/v1/days/files/{name}")
+                async with self.web.http.get(url, headers=self.ann.headers) as answer:
+                    content = await answer.read()
+                assert answer.status == 200, content
+                content = gzip.decompress(content) if name.endswith(".gz") else content
+                assert sha256(content).hexdigest() == digest, name
+
+    async def check_ouch_messages(self) -> None:
+        """The day is sent again, and a used UserRefNum makes no order."""
+        expected, messages = self.expected["ouch"]["messages"], []
+        last = self.expected["ouch"]["last_number"]
+        client = OuchClient(self.config.addresses.ouch, "OUCH5", lambda _, m: messages.append(m))
+        await client.start()
+        client.send(EnterOrder(last, "B", 1, "AAPL", 95_0000, "0", "Y", "A", "N", "N", "again"))
+        client.send(AccountQuery())
+        await wait_for(lambda: len(messages) > len(expected), "the query is answered", 20)
+        await client.stop()
+        assert [message.hex() for message in messages[: len(expected)]] == expected
+        answer = ouch50.decode_outbound(messages[len(expected)])
+        assert isinstance(answer, AccountQueryResponse), "the used UserRefNum has made an order"
+        assert answer.next_user_ref_num == last + 1
+
+    def rows_of(self, table: str, columns: list[str]) -> list[list[Any]]:
+        path = self.config.data_dir / "store" / "store.db"
+        with closing(sqlite3.connect(f"file:{path}?mode=ro", uri=True)) as store:
+            return [*map(list, store.execute(f"SELECT {', '.join(columns)} FROM {table}"))]
+
+    def check_tables(self) -> None:
+        """The store and the ledger. The lost sessions may have been closed since."""
+        for table, stored in self.expected["sql"].items():
+            found = Counter(map(repr, self.rows_of(table, stored["columns"])))
+            expected = Counter(map(repr, stored["rows"]))
+            assert not expected - found, f"{table} has lost rows"
+            assert table == "logons" or not found - expected, f"{table} has gained rows"
+
+    async def check_second_factor(self) -> None:
+        """A password alone and a used recovery code fail. The app and another code pass."""
+        tom = self.users["tom"]
+        of_the_app = code_at(b32decode(tom["totp"]), self.exchange.time_s() // STEP_S)
+        used, unused = tom["recovery_codes"][:2]
+        for code, status in ((None, 401), (used, 401), (unused, 200), (of_the_app, 200)):
+            login = {"user": "tom", "password": tom["password"]} | ({"code": code} if code else {})
+            assert (await self.web.ask(None, "POST", "/v1/login", login)).status == status, code
+
+    async def check_kyc(self) -> None:
+        """A provider's delivery is not taken twice, and erased personal data stay erased."""
+        delivery, now_s = self.expected["kyc_result"], self.exchange.time_s()
+        body = delivery["body"].encode()
+        secret = self.config.source.with_name("kyc.secret").read_text().strip()
+        headers = {"webhook-id": delivery["id"], "webhook-timestamp": str(now_s)}
+        headers["webhook-signature"] = signature([secret], delivery["id"], now_s, body)
+        answer = await self.web.ask(None, "POST", "/v1/kyc/webhook", data=body, headers=headers)
+        assert answer.status == 409, answer.body
+        erased = await self.exchange.verb("kyc", "person", "ACC8")
+        assert (erased["fields"], erased["erased_by"]) == ({}, "first")
+
+    async def check_notification(self) -> None:
+        """The one that waited is delivered, and signed with the stored secret."""
+        headers, body = (await wait_for(lambda: self.webhooks, "the webhook is called", 30))[0]
+        stored = self.expected["webhook"]
+        assert_keeps(json.loads(body), stored["waits"], "the notification")
+        time_s = int(headers["webhook-timestamp"])
+        signed = signature([stored["secret"]], stored["waits"]["id"], time_s, body)
+        assert headers["webhook-signature"] == signed
+
+    async def continue_fix_sessions(self, stack: AsyncExitStack) -> dict[str, FixMember]:
+        """Each client logs on with its next number, and gets all stored messages again."""
+        members = {}
+        for name, session in self.expected["fix"].items():
+            member = members[name] = FixMember(self.exchange, name, session)
+            logon = await member.log_on()
+            stack.callback(member.close)
+            waiting = int(name == "CLIENT4")  # its order has traded while it was disconnected
+            assert (logon["35"], int(logon["34"])) == ("A", session["next_out"] + waiting), name
+            messages = await member.sent_again(int(logon["34"]) - 1)
+            if waiting:
+                fill = messages.pop(str(session["next_out"]))
+                assert [fill[tag] for tag in ("11", "32", "151")] == ["away", "4", "6"]
+            assert messages == session["messages"], name
+        return members
+
+    async def check_open_orders_and_names(self, client3: FixMember) -> None:
+        client3.send("AF", [(584, "all"), (585, 7)])
+        for order in self.expected["fix"]["CLIENT3"]["open_orders"]:
+            assert_keeps(await client3.receive(), order, order["11"])
+        for name in ("old-entry", "free"):
+            answer = await client3.enter(name, "AAPL", 1, 1, "95.00")
+            assert (answer["11"], answer["150"], answer.get("103")) == (name, "8", "6")
+
+    async def check_trading(self, members: dict[str, FixMember]) -> None:
+        """Stored bids trade in their priority, and the store goes on. The last shares of a stored
+        bracket's entry activate its exits."""
+        seller = members["CLIENT1"]
+        accepted = await seller.enter("later", "AMZN", 5, 16, "178.00")
+        assert accepted["150"] == "0", accepted.get("58")
+        assert int(accepted["37"]) > 2197, "an order number is used again"
+        for session, *fill in (
+            ("CLIENT4", "away", "6", "184.00"),
+            ("CLIENT2", "behind", "5", "179.00"),
+            ("CLIENT3", "free", "5", "178.00"),
+        ):
+            bought, sold = await members[session].receive(), await seller.receive()
+            assert [bought[tag] for tag in ("11", "32", "31")] == fill
+            assert [sold[tag] for tag in ("32", "31")] == fill[1:]
+        assert (await seller.enter("last", "MSFT", 5, 40, "419.00"))["150"] == "0"
+        reports = [await members["CLIENT3"].receive() for _ in range(3)]
+        assert (reports[0]["11"], reports[0]["39"]) == ("old-entry", "2")
+        assert {each["11"] for each in reports[1:]} == {"old-profit", "old-stop"}
+        trades = len(self.expected["sql"]["trades"]["rows"]) + 4
+        await wait_for(lambda: len(self.rows_of("trades", ["1"])) == trades, "they are stored", 30)
+
+    async def check_proofs(self) -> None:
+        """The nodes continue the signed tree, and the archive its chain of manifests."""
+        old, keys = "proofs/checkpoint.txt", "proofs/keys.txt"
+        await self.exchange.verb("audit", "checkpoint", "--since", old, "-o", "later.txt")
+        output_of("audit", "consistency", old, "later.txt", "--key", keys)
+        await self.exchange.verb("archive", "flush")
+        head = "--head", self.expected["archive_head"]
+        await self.exchange.verb("archive", "verify", "--replay", "--node-key", keys, *head)
+
+
+@asynccontextmanager
+async def running(folder: Path, expected: Any) -> AsyncIterator[Opened]:
+    """Start the exchange in the working directory. Its webhook leads to a port of this test."""
+
+    async def receive(request: web.Request) -> web.Response:
+        opened.webhooks.append((request.headers, await request.read()))
+        return web.Response()
+
+    async with AsyncExitStack() as stack:
+        await (receiver := web.ServerRunner(web.Server(receive))).setup()
+        stack.push_async_callback(receiver.cleanup)
+        await web.TCPSite(receiver, "127.0.0.1", 0).start()
+        host, file = f"http://127.0.0.1:{receiver.addresses[0][1]}", folder / "exchange.toml"
+        file.write_text(file.read_text().replace(WEBHOOK_HOST, host))
+        with closing(sqlite3.connect(folder / "data/notifications/notifications.db")) as db, db:
+            db.execute(
+                "UPDATE destinations SET address = replace(address, ?, ?)", (WEBHOOK_HOST, host)
+            )
+
+        killed_at_ns = expected["replay"]["data/node-1"]["time_ns"]
+        exchange = ExchangeAtDate(on_free_ports(file), killed_at_ns + LATER_NS)
+        http = aiohttp.ClientSession(cookie_jar=aiohttp.DummyCookieJar())
+        opened = Opened(exchange, await stack.enter_async_context(http), expected)
+        stack.push_async_callback(exchange.stop)
+        await exchange.start()
+        yield opened
+
+
+@BOTH_BUILDS
+def test_a_replay_gives_each_event_its_number_and_entry_and_reaches_the_same_state(
+    is_compiled: bool, tmp_path: Path, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    """So the sweep, the auction and the mass cancel stop where they did, and the same commands
+    wait. The running exchange cannot show that, because it has stored most of these events."""
+    use_core(is_compiled, monkeypatch)
+    monkeypatch.setattr(native, "IS_COMPILED", is_compiled)
+    folder, expected = read_folder(tmp_path)
+    replica, feed, events, messages = Replica(ExchangeService()), ItchFeed(), {}, []
+    assert (replica.service.apply_packed is not None) == is_compiled
+    for entry, index, term in recover(RealDisk(), folder / "data/node-3/wal").replay.entries:
+        if (payload := batch_payload(entry)) is not None:
+            batch = replica.apply(index, term, payload)
+            messages += [message.hex() for message in feed.messages(batch)]
+            for seq, event in enumerate(batch.events, batch.first_event_seq):
+                events[seq] = index, batch.time_ns, event
+    for row in expected["events"]:
+        index, time_ns, event = events[row["event_seq"]]
+        assert (index, time_ns) == (row["log_index"], row["time_ns"]), row
+        assert_keeps(json.loads(json.dumps(as_json(event))), row["event"], str(row["event_seq"]))
+    assert messages == expected["feed"]["messages"]
+
+    states = expected["replay"]
+    for node, state in states.items():
+        assert_keeps(json_of("replay", folder / node), state, node)
+    of_node_2 = json_of("replay", folder / "data/node-2")
+    assert of_node_2["state_hash"] == states["data/node-1"]["state_hash"]
+    first_entries = [work["log_indexes"][0] for work in expected["long_work"].values()]
+    assert 0 < of_node_2["snapshot_index"] < min(first_entries)
+
+
+@pytest.mark.long_variants
+@pytest.mark.processes
+@BOTH_BUILDS
+async def test_the_folder_opens_whole_and_trades_after_the_upgrade(
+    is_compiled: bool, tmp_path: Path, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    use_core(is_compiled, monkeypatch)
+    folder, expected = read_folder(tmp_path)
+    monkeypatch.chdir(folder)
+    shutil.rmtree("data/history/files/2025-03-04")  # this program writes them again
+    async with running(folder, expected) as opened, AsyncExitStack() as stack:
+        await opened.check_all_that_is_read()
+        opened.check_tables()
+        await opened.check_notification()
+        await opened.check_second_factor()
+        await opened.check_kyc()
+        members = await opened.continue_fix_sessions(stack)
+
+        await opened.exchange.verb("upgrade", "--finish", "--yes")
+        await opened.check_open_orders_and_names(members["CLIENT3"])
+        await opened.check_trading(members)
+        await opened.check_rules(RULES_VERSION)
+        await opened.exchange.verb("snapshot", "--check")
+        await opened.check_proofs()
+
+
+def test_the_backups_and_the_archive_pass_their_checks(
+    tmp_path: Path, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    folder, expected = read_folder(tmp_path)
+    monkeypatch.chdir(folder)
+    output_of("verify", "backup")
+    output_of("verify", "backup.age", "--key", "backup.key")
+    checks = "--replay", "--node-key", "proofs/keys.txt", "--head", expected["archive_head"]
+    output_of("archive", "verify", *checks)
+
+
+@pytest.mark.long
+@pytest.mark.processes
+@pytest.mark.parametrize(
+    ("backup", "is_compiled"), [(["backup"], True), (["backup.age", "--key=backup.key"], False)]
+)
+async def test_a_backup_is_restored_without_the_personal_data_that_were_erased_later(
+    backup: list[str], is_compiled: bool, tmp_path: Path, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    use_core(is_compiled, monkeypatch)
+    folder, expected = read_folder(tmp_path)
+    monkeypatch.chdir(folder)
+    on_free_ports(folder / "exchange.toml")
+    await asyncio.to_thread(output_of, "reset", "--for-restore", "--yes")
+    await asyncio.to_thread(output_of, "restore", *backup, "--yes")
+    async with running(folder, expected) as opened:
+        await opened.check_verbs(expected["backup"])
+        assert (await opened.exchange.verb("kyc", "person", "ACC8"))["fields"] == {}
+        await opened.exchange.verb("upgrade", "--finish", "--yes")
+        order = {"symbol": "GOOG", "side": "BUY", "quantity": 1, "price": "160.00"}
+        assert (await opened.web.ask(opened.ann, "POST", "/v1/orders", order)).status == 201
+        await opened.check_rules(RULES_VERSION)
