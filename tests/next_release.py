@@ -16,7 +16,7 @@ from pathlib import Path
 
 import oms
 from exchange.installation import PACKAGES
-from oms.version import RULES_VERSION
+from oms.version import RULES_VERSION, SHARED_RULES_VERSION
 
 NEXT_RULES = RULES_VERSION + 1
 ROOT = Path(oms.__file__).parents[1]
@@ -29,9 +29,13 @@ def _edit(path: Path, old: str, new: str) -> None:
 
 
 def raise_rules(root: Path) -> None:
-    """Turn the packages in this folder into the next release."""
-    line = "\nRULES_VERSION: Final = {}\n".format
-    _edit(root / "oms" / "version.py", line(RULES_VERSION), line(NEXT_RULES))
+    """Turn the packages in this folder into the next release, which shares this one's rules."""
+    line, path = "\n{}: Final = {}\n".format, root / "oms" / "version.py"
+    for name, old, new in (
+        ("RULES_VERSION", RULES_VERSION, NEXT_RULES),
+        ("SHARED_RULES_VERSION", SHARED_RULES_VERSION, RULES_VERSION),
+    ):
+        _edit(path, line(name, old), line(name, new))
     with (root / "native" / "__init__.py").open("a") as file:
         file.write(f"\nif IS_COMPILED:\n    core.RULES_VERSION = {NEXT_RULES}\n")
 

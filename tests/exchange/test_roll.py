@@ -27,7 +27,7 @@ from cluster.build import run_module
 from cluster.verify import verify
 from exchange.commands import upgrade
 from exchange.commands.options import ExitWith, cli
-from exchange.config.file import load
+from exchange.config.file import Config, load
 from exchange.config.process_table import NODE
 from exchange.new_folder import write_exchange_folder
 from exchange.roll import control, hosts, steps
@@ -406,19 +406,73 @@ def test_each_release_takes_the_snapshots_of_the_other_and_all_go_back(tmp_path,
     under_load(new_local_exchange(tmp_path / "exchange", changes), story)
 
 
+def program_of(commit: str, tmp_path: Path) -> Path:
+    """The `exchange` of a release from the repository, without its compiled core."""
+    source = subprocess.run(
+        ["git", "archive", commit], cwd=next_release.ROOT, capture_output=True, check=False
+    )
+    if source.returncode:
+        pytest.skip(f"this copy of the repository lacks commit {commit}")
+    (folder := tmp_path / commit).mkdir()
+    subprocess.run(["tar", "-xC", folder], input=source.stdout, check=True)
+    words = ("env", f"PYTHONPATH={folder}", "EXCHANGE_PYTHON_ONLY=1", sys.executable, "-P", "-m")
+    return command_of(tmp_path / "released", *words, "exchange")
+
+
+def initialized_by(program: Path, tmp_path: Path) -> Config:
+    init = [program, "init", tmp_path / "exchange", "--base-port", str(free_base_port())]
+    subprocess.run(init, check=True, capture_output=True)
+    config = load(tmp_path / "exchange" / "exchange.toml")
+    config.data_dir.mkdir(exist_ok=True)
+    return config
+
+
+@pytest.mark.long
+@pytest.mark.processes
+def test_an_upgrade_from_21407493_under_load_loses_and_doubles_nothing(tmp_path, capsys):
+    """Each release leads the other, and a node goes back on a snapshot of this program."""
+    released = program_of("21407493", tmp_path)
+    # The release's `exchange up` passes its environment on.
+    own_environment = "env", "-u", "PYTHONPATH", "-u", "EXCHANGE_PYTHON_ONLY"
+    program = command_of(tmp_path / "current", *own_environment, *run_module("exchange"))
+    old, mixed, new = (5, 5), (5, RULES_VERSION), (RULES_VERSION, RULES_VERSION)
+
+    async def story(drill: Drill) -> None:
+        exchange = drill.exchange
+        assert await rules_of(exchange) == {old}
+        await measured(drill, "roll", "node-1", "--program", program)
+        for leader in (2, 1):
+            if await exchange.leader() != leader:
+                await verb(exchange, "transfer", "--to", leader)
+            await drill.more_reports(500)
+            assert await rules_of(exchange) == {old, mixed}
+        with pytest.raises(ExitWith, match="node-2 knows rules up to 5"):
+            await verb(exchange, "upgrade", "--finish", "--yes")
+        await verb(exchange, "snapshot", "--node", 1)
+        await measured(drill, "roll", "node-1", "--program", released)
+        assert await rules_of(exchange) == {old}
+
+        await measured(drill, "roll", "--program", program)
+        await measured(drill, "upgrade")
+        assert await rules_of(exchange) == {mixed}
+        others = [each.name for each in exchange.config.processes() if each.kind is not NODE]
+        await measured(drill, "roll", *others, "--program", program)
+        await measured(drill, "upgrade", "--finish", "--yes")
+        await drill.more_reports(500)
+        assert await rules_of(exchange) == {new}
+        with pytest.raises(ExitWith, match=r"knows rules up to 5.* Nothing was restarted"):
+            await verb(exchange, "roll", "node-2", "--program", released)
+
+    with capsys.disabled():
+        drill = under_load(LocalExchange(initialized_by(released, tmp_path), released), story)
+        print(f"{drill.requests:,} requests, none lost or doubled")
+
+
 @pytest.mark.long
 @pytest.mark.processes
 def test_the_pause_of_an_upgrade_from_d73f73d(tmp_path, capsys):
     """The steps of the runbook, with the program of that commit from the repository."""
-    source = subprocess.run(
-        ["git", "archive", "d73f73d"], cwd=next_release.ROOT, capture_output=True, check=False
-    )
-    if source.returncode:
-        pytest.skip("this copy of the repository lacks commit d73f73d")
-    (folder := tmp_path / "d73f73d").mkdir()
-    subprocess.run(["tar", "-xC", folder], input=source.stdout, check=True)
-    words = ("env", f"PYTHONPATH={folder}", "EXCHANGE_PYTHON_ONLY=1", sys.executable, "-P", "-m")
-    released = command_of(tmp_path / "released", *words, "exchange")
+    released = program_of("d73f73d", tmp_path)
 
     async def story(drill: Drill) -> None:
         exchange = drill.exchange
@@ -442,11 +496,7 @@ def test_the_pause_of_an_upgrade_from_d73f73d(tmp_path, capsys):
         await exchange.wait_until_whole()
         await drill.more_reports(100)
         print(f"\npause: {longest_gap_ms(drill, begun_ns, time.perf_counter_ns()):.0f} ms")
-        assert await rules_of(exchange) == {(RULES_VERSION, RULES_VERSION)}
+        assert await rules_of(exchange) == {(SHARED_RULES_VERSION, RULES_VERSION)}
 
-    init = [released, "init", tmp_path / "exchange", "--base-port", str(free_base_port())]
-    subprocess.run(init, check=True, capture_output=True)
-    config = load(tmp_path / "exchange" / "exchange.toml")
-    config.data_dir.mkdir(exist_ok=True)
     with capsys.disabled():
-        under_load(SeparateExchange(config, released), story)
+        under_load(SeparateExchange(initialized_by(released, tmp_path), released), story)
