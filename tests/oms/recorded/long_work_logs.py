@@ -17,6 +17,7 @@ from matching.types import OrderType, PegType, Side, TimeInForce
 from oms.commands import CHANNEL_BITS
 from oms.commands import CommandKind as Kind
 from oms.events import EventKind, OrderAccepted, TradingState
+from oms.events.routing import OF_THE_ROUTER
 from oms.terms import Instruction, Terms
 
 BUY, SELL = int(Side.BUY), int(Side.SELL)
@@ -474,3 +475,16 @@ def commands_of_the_cluster_and_of_surveillance(market: Market) -> None:
     market.do((Kind.CHANGE_NODES, 7, [(4, "127.0.0.1", 7004, 7104, 7204, "")], (), False))
     market.do((Kind.NOTE_SURVEILLANCE, "parameter", "layering.cancel_ms", "60000"))
     market.do((Kind.NOTE_SURVEILLANCE, "weather", "", ""))
+
+
+@scenario()
+def routed_sale_whose_limit_moves_into_the_band(market: Market) -> None:
+    """Its margin shows in the answers to queries while a venue has the order."""
+    market.do((Kind.SET_ACCOUNT_TYPES, [("OTHER", MARGIN)]))
+    market.do(market.order("MAKER", SELL, 5, PRICE), market.order("TAKER", BUY, 5, PRICE))
+    market.do((Kind.SET_ROUTING, True, 5_000, [("B", 0, 0)]))
+    market.do((Kind.REPORT_VENUE, OF_THE_ROUTER, "B", True, 5, [("S0", PRICE, 10, 2 * PRICE, 10)]))
+    stop = {"stop_price": PRICE + TICK, "instructions": Instruction.ROUTABLE}
+    market.do(market.order("OTHER", Side.SELL_SHORT, 10, TICK, kind=OrderType.STOP_LIMIT, **stop))
+    market.do(market.request(Kind.QUERY_ACCOUNT, "OTHER"))
+    market.do(market.request(Kind.QUERY_POSITIONS, "OTHER", ""))

@@ -62,7 +62,8 @@ def test_the_logs_have_every_kind_of_command_of_their_release(rules):
 
 @pytest.mark.parametrize("flip", [each for each in FLIPS if str(each) not in UNREACHABLE], ids=str)
 def test_flipping_a_switch_changes_a_digest(flip):
-    assert noticing_log(recording_of(flip.rules).logs, flip), (
+    is_noticed = bool(noticing_log(recording_of(flip.rules).logs, flip))
+    assert is_noticed, (
         f"no log of rules {flip.rules} notices {flip}. Record commands whose result depends on "
         f"this switch: name a test that gives them, or add a scenario to long_work_logs.py, and "
         f"run `python tests/oms/recorded/record.py RELEASE_PYTHON [TEST]` with the release of "
