@@ -447,9 +447,14 @@ class InstrumentBooks(Generic[O]):
         self.minimum_quantity.note_change()
         self._uncrossed.clear()
 
+    def forget_searches(self) -> None:
+        """Discard the results and sums of `find_waiting`, after the compiled core has traded."""
+        self.minimum_quantity.forget_offers()
+        self.invalidate_search()
+
     def drop_unused_counts(self) -> None:
         """Forget the counts of self-trade groups if no recent command has needed them. Call this
-        after each command. The compiled core does not count, so it waits until they are gone."""
+        after each command that runs in Python."""
         if self.groups.has_aged():
             self.groups.forget()
             self.invalidate_search()  # its results rely on the counts to report a change

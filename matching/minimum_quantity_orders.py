@@ -9,7 +9,7 @@ from __future__ import annotations
 from bisect import bisect_right
 from collections.abc import Callable, Hashable
 from heapq import merge
-from typing import Final, Generic
+from typing import Any, Final, Generic
 
 from matching.order_book import O, OrderBook
 from matching.order_pool import OrderPool
@@ -81,6 +81,18 @@ class MinimumQuantityOrders(OrderPool[O]):
         super().reduce(order, quantity)
         self.note_change()  # its minimum quantity may be lower
 
+    def move(self, order: O, price: int, parked: Any) -> None:
+        """Put a pegged order last at a new price. Without a price its level is `parked`."""
+        number = order.order_reference_number
+        if order.price:
+            del self._orders[number]
+            order.level.unlink(order)
+        order.price, order.level = price, parked
+        if price:
+            self._orders[number] = order
+            (self._bids if order.side == BUY else self._asks).append(order)
+        self._fewest.clear()
+
     def note_change(self) -> None:
         """Invalidate the caches after an order in this pool has changed. It may now be able to
         trade, or no longer block orders of the other side."""
@@ -98,8 +110,7 @@ class MinimumQuantityOrders(OrderPool[O]):
             return
         self._noted += 1
         if self._noted > _NOTED_MAX:
-            self._offered.clear()
-            self._searched.clear()
+            self.forget_offers()
             return
         side = opposite_side(order.side)
         price = order.price
@@ -112,6 +123,11 @@ class MinimumQuantityOrders(OrderPool[O]):
                 self._offered[number] = limit, shares + quantity
                 if quantity > 0 and shares + quantity >= waiting.least_qty:
                     self.note_chance(side)
+
+    def forget_offers(self) -> None:
+        """Drop the available quantities, so that the next search counts them again."""
+        self._offered.clear()
+        self._searched.clear()
 
     def accept(self, side: int, quantity: int) -> bool:
         """Whether any order of a side accepts a trade this small. O(orders) after a change."""

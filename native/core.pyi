@@ -69,19 +69,36 @@ class Store:
         commands: bytes,
         events: Events,
         next_event_seq: int,
-        bounds: tuple[int, int, int, int],
-        carry_out: Callable[[Any, int, bytes], None],
-        finish: Callable[[Any, int, int, int, Any, Any], None],
+        bounds: tuple[int, ...],
+        calls: tuple[
+            Callable[[Any, int, bytes], None],
+            Callable[[Any, int, bool], None],
+            Callable[[Any, int, Any, Any, int], None],
+        ],
         /,
     ) -> None:
-        """Carry out a msgpack array of commands and append their events.
+        """Carry out a msgpack array of commands and append their events. `bounds` is the result of
+        oms.compiled.core_bounds, and `calls` has three functions:
 
         `carry_out(events, event_seq, command)` gets each command that the core leaves to Python.
-        `finish(events, event_seq, place, last_match_number, session, listing)` ends a command after
-        which a meter must be read, or its events count against the budget, or other orders of
-        `listing` (else None) may take turns. Its events start at `place`, and its trades behind
-        that match number. `bounds` are CLOSED_ORDERS_KEPT, FEW_ORDERS, FEW_PEGS and FEW_EVENTS.
+        `serve(events, event_seq, is_counted)` does the same for the oldest waiting command.
+        `finish(events, place, session, listing, way)` ends a command after which a meter must be
+        read, or its events count against the budget, or other orders of `listing` (else None) may
+        take turns. Its events start at `place`.
         """
+
+    def sweep(
+        self,
+        state: Any,
+        events: Events,
+        bounds: tuple[int, ...],
+        order: Any,
+        limit: int,
+        most: int,
+        now_ns: int,
+        /,
+    ) -> None:
+        """See oms.compiled.sweep_in_core."""
 
     def add_session(self, session: Any, /) -> int: ...
     def add_book(self, listing: Any, /) -> int: ...
@@ -176,6 +193,7 @@ class Store:
     ) -> int: ...
     def end_load(self) -> None:
         """Open the named orders that are not closed, and sort the sets by reference number."""
+    def add_reserves(self, order_set: int, is_buy: bool, sums: dict[int, int], /) -> None: ...
     def member_count_of(self, order_set: int, account: str, /) -> int: ...
     def moving_pegs(self, order_set: int, after: int, bid: int, ask: int, /) -> list[Any]: ...
 

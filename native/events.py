@@ -34,7 +34,10 @@ class _Packed(Events, Sequence[Any]):
     __slots__ = ()
 
     def _items(self, start: int, stop: int) -> Sequence[Any]:
-        items: Sequence[Any] = unpack(self.packed(start, stop))
+        # A caller outside a log may have given the state machine names that are not UTF-8.
+        items: Sequence[Any] = msgpack.unpackb(
+            self.packed(start, stop), use_list=False, unicode_errors="surrogatepass"
+        )
         return items
 
     @overload

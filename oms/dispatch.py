@@ -2,9 +2,9 @@
 
 Commands run in the order of the log, with two exceptions that keep one client's large work from
 delaying the others. A command for a busy instrument waits in that instrument's line. A session that
-has caused much work in an entry whose budget is used up waits for the next entry. See
-docs/state-machine.md, "Long work". A command that would change a delayed order waits in the same
-way, in a line of that order.
+has caused more than its share of the work waits for a later entry. See docs/state-machine.md,
+"Long work". A command that would change a delayed order waits in the same way, in a line of that
+order.
 """
 
 from __future__ import annotations
@@ -13,9 +13,10 @@ from collections.abc import Callable, Mapping
 from operator import itemgetter
 from typing import Any, Final, TypeAlias
 
+from matching.types import LIMIT, MARKET, TimeInForce
 from oms import commands as c
 from oms.commands import HIGHEST_CHANNEL, Command, CommandKind
-from oms.events import Event, EventKind
+from oms.events import CancelRejected, Event, EventKind, OrderRejected, RejectReason
 from oms.handlers.account_commands import RefusedError
 from oms.handlers.allocations import symbol_of_allocation
 from oms.handlers.early_cancels import cancel_early, cancels_an_open_order
@@ -26,6 +27,7 @@ from oms.state import waiting, work
 from oms.state.exchange_state import ExchangeState
 from oms.state.order_state import Order
 from oms.state.sessions import Session
+from oms.state.trading_state import COLLECTING
 from oms.state.waiting import Waiter
 from oms.state.work import JobKind
 from oms.trading.blocks import watch_limits
@@ -36,7 +38,12 @@ from oms.trading.work import continue_jobs, finish_instrument, room_left, spend
 _EVENT_UNITS: Final = 3
 """The cost of each event of a large command, whether the compiled core or Python has made it."""
 _COMMANDS_TOGETHER: Final = 100
-"""Waiting commands that one ContinueWork carries out."""
+"""Waiting commands that follow released orders, and under rules 5 one ContinueWork."""
+_ORDINARY_UNITS: Final = 2
+_COMMAND_UNITS: Final = 30
+"""The cost of a waiting command of a kind that the compiled core has, and of any other."""
+_NEWCOMER_UNITS: Final = 8 * _ORDINARY_UNITS
+"""Each command that joins a free line lets so much go ahead, so a line shrinks under any load."""
 
 _SymbolOf: TypeAlias = Callable[[Session, Command], str]
 
@@ -115,6 +122,36 @@ _OF_SESSIONS: Final[dict[int, _SymbolOf]] = {
 """The commands that keep the order of their session, each with the way to its instrument. Kill
 switches and limits of risk users are not among them: they never wait."""
 
+_FREQUENT: Final = (
+    *(CommandKind.ENTER_ORDER, CommandKind.REPLACE_ORDER, CommandKind.CANCEL_ORDER),
+    *(CommandKind.ENTER_NUMBERED_ORDER, CommandKind.REPLACE_NUMBERED_ORDER),
+    CommandKind.REDUCE_NUMBERED_ORDER,
+)
+_FREQUENT_TIMES: Final = (TimeInForce.DAY, TimeInForce.GTC, TimeInForce.IOC, TimeInForce.FOK)
+_FREQUENT_REASONS: Final = (RejectReason.TOO_LATE, RejectReason.POST_ONLY_WOULD_TRADE)
+_REASONS: Final[dict[int, int]] = {
+    EventKind.ORDER_REJECTED: OrderRejected._fields.index("reason"),
+    EventKind.CANCEL_REJECTED: CancelRejected._fields.index("reason"),
+}
+_ASKED: Final = itemgetter(
+    *map(OrderRejected._fields.index, ("symbol", "order_type", "time_in_force"))
+)
+
+
+def _is_ordinary(state: ExchangeState, command: Command, events: list[Event]) -> bool:
+    """Whether a command that has made these events was of a cheap kind. That must hold for all that
+    the compiled core carries out, and may not depend on whether it did."""
+    if not command or command[0] not in _FREQUENT:
+        return False
+    if not events or (kind := events[0][0]) in (EventKind.ORDER_CANCELED, EventKind.ORDER_REDUCED):
+        return True
+    if kind not in (EventKind.ORDER_ACCEPTED, EventKind.ORDER_REPLACED):
+        return kind in _REASONS and events[0][_REASONS[kind]] in _FREQUENT_REASONS
+    symbol, order_type, time_in_force = _ASKED(events[0])
+    is_collected = state.listings[symbol].trading_state in COLLECTING
+    return order_type in (LIMIT, MARKET) and time_in_force in _FREQUENT_TIMES and not is_collected
+
+
 _CONTINUE_WORK: Final = int(CommandKind.CONTINUE_WORK)
 _GATEWAY_LOST: Final = int(CommandKind.GATEWAY_LOST)
 _CLOSE_SESSION: Final = int(CommandKind.CLOSE_SESSION)
@@ -171,19 +208,37 @@ class Dispatcher:
         self._charge(session, event_count)
         return [(_SESSION_WAITS, name)] if name in state.waiting.queues else []
 
-    def _charge(self, session: Session, event_count: int) -> None:
+    def _charge(self, session: Session, event_count: int, *, ends_job: bool = False) -> None:
+        """`ends_job` marks the end of a command that a job has continued."""
         state = self._state
         if event_count > work.FEW_EVENTS:
             spend(state, _EVENT_UNITS * event_count)
-        if state.work.recent and room_left(state) <= 0:
+        if (state.work.recent or ends_job) and self._has_used_its_share(session):
             state.waiting.pause(session.name, state.last_time_ns)
+            if state.rules.drains_lines:
+                state.waiting.leave_lines(session.name, state.listings)
         state.waiting.go_on(session.name, state.last_time_ns, state.work.unfinished)
         session.waits = state.waiting.has(session.name)
 
-    def end_pauses(self) -> None:
-        """Let the paused sessions go on, if another entry has begun."""
+    def _has_used_its_share(self, session: Session) -> bool:
+        """Add the units of the current command to the debts, and judge them."""
         state = self._state
-        for name in state.waiting.end_pauses(state.last_time_ns):
+        debts, units = state.debts, state.work.recent
+        if not state.rules.rations_work:
+            return units > 0 and room_left(state) <= 0
+        debts.of_entry += units
+        debts.add(session.account, units - _EVENT_UNITS * work.FEW_EVENTS)
+        is_entry_full = units > 0 and debts.of_entry >= work.UNITS_TOGETHER
+        return is_entry_full or debts.is_too_high(session.account)
+
+    def end_pauses(self, *, of_all: bool = False) -> None:
+        """Let the paused sessions go on, if another entry has begun and their firms owe little."""
+        state = self._state
+
+        def lasts(name: str) -> bool:
+            return not of_all and state.debts.is_too_high(state.sessions[name].account)
+
+        for name in state.waiting.end_pauses(-1 if of_all else state.last_time_ns, lasts):
             state.sessions[name].waits = state.waiting.has(name)
 
     # --- commands that wait -----------------------------------------------------------------------
@@ -197,7 +252,8 @@ class Dispatcher:
             return None
         symbol = self._symbol_for(session, command)
         is_busy = self._is_busy(symbol)
-        if is_busy and symbol not in state.waiting.lines:
+        may_join = not (state.rules.drains_lines and session.name in state.waiting.paused)
+        if is_busy and may_join and symbol not in state.waiting.lines:
             state.work.prefer(JobKind.CHANGE_INSTRUMENT, symbol)  # thousands may await their phase
         has_line = is_busy or symbol in state.waiting.lines
         of_order = awaited_line(state, session, command)
@@ -205,11 +261,12 @@ class Dispatcher:
             return None
         if not (has_line or of_order) and cancels_an_open_order(state, session, command):
             return self._run(command)
-        events = self._queue(session, symbol if has_line else of_order, command)
+        events = self._queue(session, symbol if has_line and may_join else of_order, command)
         if not has_line:
             events += self._cancel_early(session, command)
-        # Each newcomer lets one command go ahead, or a line could grow faster than it is served.
-        if not is_busy:
+        if not is_busy and state.rules.drains_lines:
+            state.waiting.owed = _NEWCOMER_UNITS
+        elif not is_busy:
             events += self._serve(1)
         while state.waiting.count > waiting.WAITING_MAX:
             events += self._make_room()
@@ -273,15 +330,38 @@ class Dispatcher:
             if (taken := state.waiting.take(self._busy_symbol)) is None:
                 break
             name, waiter = taken
-            state.work.start_command()
-            made = self._run(waiter.command) if waiter.command else []
-            self._charge(state.sessions[name], len(made))
-            events += made
-            if name not in state.waiting.queues:
-                events.append((_SESSION_CONTINUES, name))
+            made = self._start(command := waiter.command)
+            events += made + self._end(name, len(made), ends_job=not command)
             if name in state.waiting.paused:
                 break
         return events
+
+    def serve_first(self) -> list[Event]:
+        """Carry out the oldest waiting command if it may run, and take its cost off `owed`."""
+        state = self._state
+        if (taken := state.waiting.take_first(self._busy_symbol)) is None:
+            return []
+        name, waiter = taken
+        made = self._start(command := waiter.command)
+        units = _ORDINARY_UNITS if _is_ordinary(state, command, made) else _COMMAND_UNITS
+        return made + self.end_served(name, len(made), units, ends_job=not command)
+
+    def end_served(
+        self, name: str, event_count: int, units: int = _ORDINARY_UNITS, *, ends_job: bool = False
+    ) -> list[Event]:
+        """The end of `serve_first`, also for a command that the compiled core has started."""
+        events = self._end(name, event_count, ends_job=ends_job)
+        self._state.waiting.owed -= units + self._state.work.recent
+        return events
+
+    def _start(self, command: Command) -> list[Event]:
+        self._state.work.start_command()
+        return self._run(command) if command else []
+
+    def _end(self, name: str, event_count: int, *, ends_job: bool) -> list[Event]:
+        state = self._state
+        self._charge(state.sessions[name], event_count, ends_job=ends_job)
+        return [] if name in state.waiting.queues else [(_SESSION_CONTINUES, name)]
 
     def _make_room(self) -> list[Event]:
         """Carry out one waiting command, however long that takes."""
@@ -293,8 +373,7 @@ class Dispatcher:
                 events += release_until(state, 2**64, b"")
             for _, symbol in state.work.of_instruments():
                 events += finish_instrument(state, symbol)
-            for name in state.waiting.end_pauses(-1):
-                state.sessions[name].waits = state.waiting.has(name)
+            self.end_pauses(of_all=True)
         return events
 
     def _release_orders(self, state: ExchangeState, command: Command) -> list[Event]:
@@ -308,9 +387,13 @@ class Dispatcher:
         return any(not access.holds_line(name, queue[0].symbol) for name, queue in queues.items())
 
     def _continue_work(self, state: ExchangeState, command: Command) -> list[Event]:
-        """The mass cancels, the commands that wait, and the jobs each take their share."""
+        """The mass cancels, the jobs and the commands that wait each take their share."""
         (_,) = command
-        events = continue_cancels(state, is_owed=True) + self._serve(_COMMANDS_TOGETHER)
+        events = continue_cancels(state, is_owed=True)
+        if state.rules.drains_lines:
+            state.waiting.owed = work.UNITS_TOGETHER
+        else:
+            events += self._serve(_COMMANDS_TOGETHER)
         busy = state.work.busy
         events += continue_jobs(state)
         if state.work.busy < busy:  # orders that are being canceled must not meet those that wait

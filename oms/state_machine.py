@@ -16,6 +16,7 @@ from typing import Final
 import native
 from native.events import PackedEvents, unpack
 from oms.commands import Command, CommandKind, ContinueWork
+from oms.compiled import core_bounds
 from oms.dispatch import Dispatcher
 from oms.events import Event
 from oms.handlers import (
@@ -46,7 +47,6 @@ from oms.operators.approvals import with_overtaking
 from oms.operators.declaration import Handler
 from oms.operators.table import DECLARED
 from oms.operators.turns import in_turn
-from oms.state import sessions, work
 from oms.state.clearing import UNNUMBERED
 from oms.state.exchange_state import ExchangeState
 from oms.state.invariants import check_invariants
@@ -59,6 +59,9 @@ from oms.trading.fails import state_fails
 from oms.trading.records import state_opening
 from oms.trading.special_trading import SpecialTrading
 from oms.version import SHARED_RULES_VERSION
+
+_AT_ONCE, _AHEAD, _AFTER_WAITING = range(3)
+"""The ways on which the compiled core has come to a command (native/src/run.h)."""
 
 
 def _of_risk_user(handler: Handler) -> Handler:
@@ -182,25 +185,28 @@ class ExchangeStateMachine:
             self.python_commands += len(unpacked)
             events.extend(self._carry_out(unpacked, first_event_seq))
             return
-        bounds = sessions.CLOSED_ORDERS_KEPT, work.FEW_ORDERS, work.FEW_PEGS, work.FEW_EVENTS
-        carry_out = self._carry_out_packed
-        state.store.apply(state, commands, events, first_event_seq, bounds, carry_out, self._finish)
+        calls = self._carry_out_packed, self._serve_packed, self._finish
+        state.store.apply(state, commands, events, first_event_seq, core_bounds(state), calls)
 
     def _carry_out_packed(self, events: PackedEvents, event_seq: int, command: bytes) -> None:
         self.python_commands += 1
-        events.extend(self._carry_out((unpack(command),), event_seq))
+        state = self.state
+        traded = state.match_numbers.last
+        events.extend(self._note(self._dispatcher.dispatch(unpack(command)), event_seq, traded))
+        state.operator = state.certificate = state.reason = ""
+
+    def _serve_packed(self, events: PackedEvents, event_seq: int, is_counted: bool) -> None:
+        """Without `is_counted` the core has queued the command."""
+        traded = self.state.match_numbers.last
+        if made := self._dispatcher.serve_first():
+            self.python_commands += not is_counted
+            events.extend(self._note(made, event_seq, traded))
 
     def _finish(
-        self,
-        events: PackedEvents,
-        event_seq: int,
-        place: int,
-        traded: int,
-        session: Session,
-        listing: Listing | None,
+        self, events: PackedEvents, place: int, session: Session, listing: Listing | None, way: int
     ) -> None:
-        """Finish a command of the compiled core as `_carry_out` does. In `listing`, other orders
-        may have to take turns."""
+        """Finish a command of the compiled core, whose events start at `place`, as the dispatcher
+        does. In `listing`, other orders may have to take turns."""
         self.python_commands += 1
         state = self.state
         state.work.start_command()
@@ -208,13 +214,17 @@ class ExchangeStateMachine:
             events.extend(SpecialTrading(state, listing).settle())
         if state.ledger is not None:
             events.extend(watch_limits(state))
-        events.extend(self._dispatcher.charge(session.name, len(events) - place))
-        if state.match_numbers.last != traded:
-            state.trades.remember(event_seq, events[place:], state.match_numbers.last)
+        if way == _AT_ONCE:
+            events.extend(self._dispatcher.charge(session.name, len(events) - place))
+        elif way == _AFTER_WAITING:
+            events.extend(self._dispatcher.end_served(session.name, len(events) - place))
 
     def _set_time(self, now_ns: int) -> None:
         state = self.state
-        state.last_time_ns = max(state.last_time_ns, now_ns)
+        if now_ns > state.last_time_ns:
+            if state.debts.of_entry or state.debts.of_firms:
+                state.debts.start_entry(now_ns - state.last_time_ns)
+            state.last_time_ns = now_ns
         if state.retired_names:
             state.free_retired_names()
         if state.waiting.paused:
@@ -224,18 +234,26 @@ class ExchangeStateMachine:
         state = self.state
         dispatch = self._dispatcher.dispatch
         events: list[Event] = []
-        match_numbers, clearing = state.match_numbers, state.clearing
-        traded = match_numbers.last
+        match_numbers, lines = state.match_numbers, state.waiting
         for command in commands:
-            made = dispatch(command)
-            if clearing.progress.unconfirmed_seq == UNNUMBERED:
-                run_seq = first_event_seq + len(events)
-                clearing.progress = clearing.progress._replace(unconfirmed_seq=run_seq)
-            if match_numbers.last != traded:
-                traded = match_numbers.last
-                state.trades.remember(first_event_seq + len(events), made, traded)
-            events += made
+            traded = match_numbers.last
+            events += self._note(dispatch(command), first_event_seq + len(events), traded)
+            while lines.owed and lines.is_owed_more:
+                traded, made = match_numbers.last, self._dispatcher.serve_first()
+                events += self._note(made, first_event_seq + len(events), traded)
+            lines.owed = 0
         state.operator = state.certificate = state.reason = ""
+        return events
+
+    def _note(self, events: list[Event], first_event_seq: int, traded: int) -> list[Event]:
+        """Record what depends on the numbers of a command's events, and return them. `traded` was
+        the last match number before it."""
+        state = self.state
+        clearing = state.clearing
+        if clearing.progress.unconfirmed_seq == UNNUMBERED:
+            clearing.progress = clearing.progress._replace(unconfirmed_seq=first_event_seq)
+        if state.match_numbers.last != traded:
+            state.trades.remember(first_event_seq, events, state.match_numbers.last)
         return events
 
     def continuation(self) -> Command | None:

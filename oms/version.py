@@ -133,6 +133,19 @@ class Rules:
         self.changes_market_in_pieces = since_5
         """Large auctions, phases, ticks and the change of day continue in later entries."""
 
+        # Long work
+        self.completes_instruments = since_6
+        """A tick or a phase that reaches an instrument gives it enough room for routine work."""
+        self.drains_lines = since_6
+        """Waiting commands follow the command that lets them go ahead, and count by their cost.
+        A paused session leaves the lines of instruments."""
+        self.sweeps_plain_orders = since_6
+        """A trade of two plain orders costs what it costs in the compiled core."""
+        self.moves_many_pegs = since_6
+        """A command moves four times as many pegged orders without waiting."""
+        self.rations_work = since_6
+        """A session is paused while its firm has caused more than its share of costly work."""
+
         # Operators
         self.lists_what_passes_alone = since_5
         """With two operators, each command waits unless its declaration lets it pass alone. A

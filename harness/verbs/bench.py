@@ -195,6 +195,23 @@ def engine(
     return run_engine(messages, orders, spread=spread, entry=entry)
 
 
+@_measurement("members", "--only pegs --json")
+@_number("--requests", 100_000, 1_000, 10_000_000, "Of the other members.")
+@click.option("--only", multiple=True, metavar="NAME", help="Measure this member; repeatable.")
+@_number("--rules", RULES_VERSION, SHARED_RULES_VERSION, RULES_VERSION, "Version of the rules.")
+def members(requests: int, only: tuple[str, ...], rules: int) -> Facts:
+    """What one member's costly orders and queries add for all others.
+
+    CPU time of the state machine for each request of the mixed flow, beside a member that keeps
+    special orders in the books, or sends one request for each hundred of the others.
+    """
+    from harness.bench.costly_members import MEMBERS, measure_members
+
+    if unknown := [name for name in only if name not in MEMBERS]:
+        raise click.UsageError(f"no member is named {unknown[0]}: choose from {', '.join(MEMBERS)}")
+    return measure_members(only or list(MEMBERS), requests, rules)
+
+
 @_measurement("revaluation", "--accounts 100000 --json")
 @_number("--accounts", 100_000, 1, 1_000_000)
 def revaluation(accounts: int) -> Facts:

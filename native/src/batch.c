@@ -6,7 +6,8 @@
 /* So many commands are read, and their memory is fetched, before the first one is carried out. */
 enum { COMMANDS_AHEAD = 32 };
 
-static void load(Run *run)
+/* Returns true. */
+static bool load(Run *run)
 {
     bool fits = true;
     PyObject *state = run->state, *ledger = FIELD(state, ExchangeState, ledger);
@@ -15,13 +16,10 @@ static void load(Run *run)
     run->last_reference = (uint64_t)NUMBER(state, ExchangeState, last_order_reference_number);
     run->last_match =
         (uint64_t)NUMBER(FIELD(state, ExchangeState, match_numbers), MatchNumbers, last);
-    PyObject *work = FIELD(state, ExchangeState, work);
-    PyObject *waiting = FIELD(state, ExchangeState, waiting);
-    run->lines = FIELD(waiting, Waiting, lines);
-    run->some_wait = NUMBER(work, Work, busy) || NUMBER(waiting, Waiting, count) ||
-                     HAS_ITEMS(waiting, Waiting, paused);
+    run->some_wait = some_wait(state);
     run->touched = ledger == Py_None ? NULL : FIELD(ledger, Ledger, touched);
     run->fits = fits && run->last_reference < HIGHEST_REFERENCE - UINT32_MAX;
+    return true;
 }
 
 /* Trades.remember_all for the commands in `traded`, which is empty afterwards. */
@@ -45,13 +43,18 @@ static bool remember_traded(Run *run)
     return ok && PyList_SetSlice(run->traded, 0, PY_SSIZE_T_MAX, NULL) == 0;
 }
 
-static bool save(Run *run)
+static void save_counters(Run *run)
 {
     if (run->fits) {
         SET_NUMBER(run->state, ExchangeState, last_order_reference_number, run->last_reference);
         SET_NUMBER(FIELD(run->state, ExchangeState, match_numbers), MatchNumbers, last,
                    run->last_match);
     }
+}
+
+static bool save(Run *run)
+{
+    save_counters(run);
     return PyList_GET_SIZE(run->traded) == 0 || remember_traded(run);
 }
 
@@ -62,15 +65,18 @@ static bool is_execution(const Events *events, size_t place)
     return read_unsigned(&reader) == ORDER_EXECUTED;
 }
 
-/* Note what Trades.remember keeps of a command that has made so many trades: its executions as
+/* Note what Trades.remember keeps of a command that has traded: its executions as
  * ((place, event), ...). */
-static void remember_trades(Run *run, size_t first_event, size_t trades)
+static void remember_trades(Run *run, size_t first_event)
 {
     const Events *events = run->events;
+    size_t executions = 0;
+    for (size_t i = first_event; i < events->count; i++)
+        executions += is_execution(events, i);
     size_t most = events_between(events, first_event, events->count).size +
-                  (2 + 2 * trades) * (1 + LONGEST_HEAD);
+                  (2 + executions) * (1 + LONGEST_HEAD);
     uint8_t few[4096], *packed = most <= sizeof few ? few : allocated(PyMem_Malloc(most));
-    uint8_t *at = write_array(packed, 2 * trades);
+    uint8_t *at = write_array(packed, executions);
     for (size_t i = first_event; i < events->count; i++) {
         if (!is_execution(events, i))
             continue;
@@ -88,34 +94,70 @@ static void remember_trades(Run *run, size_t first_event, size_t trades)
         PyMem_Free(packed);
 }
 
+/* Call Python between `save` and `load`. */
+#define CALL_PYTHON(run, function, ...)                                                            \
+    (save(run) && returned(PyObject_CallFunction((run)->function, __VA_ARGS__)) && load(run))
+
+/* Where a command has started. */
+typedef struct {
+    size_t event;
+    uint64_t last_match;
+} Start;
+
+static unsigned long long next_event_seq(const Run *run)
+{
+    return run->first_event_seq + run->events->count;
+}
+
+/* End a command that the core has carried out. Python does that if a meter must be read, other
+ * orders may take turns, or the events count against the budget. */
+static bool finish(Run *run, const Command *command, Start start, Outcome outcome, Way way)
+{
+    bool ok, is_touched = run->touched && PyList_GET_SIZE(run->touched) > 0;
+    if (outcome == DONE && run->events->count - start.event <= run->few_events &&
+        (!is_touched || accounts_are_below_alert(run->touched)))
+        ok = (!is_touched || PyList_SetSlice(run->touched, 0, PY_SSIZE_T_MAX, NULL) == 0) &&
+             (way != AFTER_WAITING || end_waiter(run, command));
+    else
+        ok = CALL_PYTHON(run, finish, "OnOOi", run->events, (Py_ssize_t)start.event,
+                         run->store->sessions[command->session]->object,
+                         outcome == UNSETTLED ? run->market.book->object : Py_None, (int)way);
+    if (ok && run->last_match != start.last_match)
+        remember_trades(run, start.event);
+    return ok;
+}
+
+/* Carry out the waiting commands that the last command has let go ahead. */
+static bool serve(Run *run)
+{
+    bool ok = true;
+    for (PyObject *name, *waiter; ok && (waiter = first_waiter(run, &name)); Py_DECREF(waiter)) {
+        Command command;
+        Start start = {run->events->count, run->last_match};
+        Outcome outcome = start_waiter(run, name, waiter, &command);
+        if (outcome == LEFT_TO_PYTHON)
+            ok = CALL_PYTHON(run, serve, "OKi", run->events, next_event_seq(run),
+                             !PyBytes_Check(FIELD(waiter, Waiter, request)));
+        else
+            ok = outcome != RAISED && finish(run, &command, start, outcome, AFTER_WAITING);
+    }
+    return ok;
+}
+
 static bool carry_out(Run *run, const Command *command)
 {
-    size_t first_event = run->events->count;
-    uint64_t last_match = run->last_match;
-    Outcome outcome =
-        command->kind != FOR_PYTHON && run->fits ? handle(run, command) : LEFT_TO_PYTHON;
-    if (outcome == RAISED)
+    Start start = {run->events->count, run->last_match};
+    Way way = AT_ONCE;
+    Outcome outcome = command->kind == FOR_PYTHON || !run->fits ? LEFT_TO_PYTHON
+                      : run->some_wait ? queue_if_needed(run, command, &way)
+                                       : handle(run, command);
+    if (outcome == DONE || outcome == UNSETTLED)
+        return finish(run, command, start, outcome, way);
+    if (outcome == LEFT_TO_PYTHON && !CALL_PYTHON(run, carry_out, "OKy#", run->events,
+                                                  next_event_seq(run), command->bytes.at,
+                                                  (Py_ssize_t)command->bytes.size))
         return false;
-    bool is_touched = run->touched && PyList_GET_SIZE(run->touched) > 0;
-    if (outcome == DONE && run->events->count - first_event <= run->few_events &&
-        (!is_touched || accounts_are_below_alert(run->touched))) {
-        if (run->last_match != last_match)
-            remember_trades(run, first_event, run->last_match - last_match);
-        return !is_touched || PyList_SetSlice(run->touched, 0, PY_SSIZE_T_MAX, NULL) == 0;
-    }
-    if (!save(run))
-        return false;
-    unsigned long long event_seq = run->first_event_seq + first_event;
-    PyObject *result =
-        outcome != LEFT_TO_PYTHON
-            ? PyObject_CallFunction(run->finish, "OKnKOO", run->events, event_seq,
-                                    (Py_ssize_t)first_event, (unsigned long long)last_match,
-                                    run->store->sessions[command->session]->object,
-                                    outcome == UNSETTLED ? run->market.book->object : Py_None)
-            : PyObject_CallFunction(run->carry_out, "OKy#", run->events, event_seq,
-                                    command->bytes.at, (Py_ssize_t)command->bytes.size);
-    load(run);
-    return returned(result);
+    return outcome != RAISED && serve(run);
 }
 
 static bool carry_out_all(Run *run, Reader *reader)
@@ -140,23 +182,35 @@ static bool carry_out_all(Run *run, Reader *reader)
     return !PyErr_Occurred();
 }
 
+/* oms.compiled.core_bounds. False: Python has raised. */
+static bool read_bounds(Run *run, PyObject *bounds)
+{
+    Py_ssize_t closed_kept, few_orders, few_pegs, few_events;
+    int sweeps_plain_orders;
+    if (!PyArg_ParseTuple(bounds, "nnnnnp", &closed_kept, &few_orders, &few_pegs, &few_events,
+                          &run->most_waiting, &sweeps_plain_orders))
+        return false;
+    if (run->events->numbers || (closed_kept | few_orders | few_pegs | few_events) < 0)
+        return PyErr_Format(PyExc_ValueError, "the events have numbers, or a bound is below 0");
+    run->closed_kept = (size_t)closed_kept;
+    run->few_orders = (size_t)few_orders;
+    run->few_pegs = (size_t)few_pegs;
+    run->few_events = (size_t)few_events;
+    run->sweeps_plain_orders = sweeps_plain_orders;
+    return true;
+}
+
 PyObject *store_apply(Store *store, PyObject *args)
 {
     Run run = {.store = store};
-    PyObject *commands;
+    PyObject *commands, *bounds;
     unsigned long long first_event_seq;
-    Py_ssize_t closed_kept, few_orders, few_pegs, few_events;
-    if (!PyArg_ParseTuple(args, "O!SO!K(nnnn)OO", layout.ExchangeState, &run.state, &commands,
-                          &EventsType, &run.events, &first_event_seq, &closed_kept, &few_orders,
-                          &few_pegs, &few_events, &run.carry_out, &run.finish))
+    if (!PyArg_ParseTuple(args, "O!SO!KO!(OOO)", layout.ExchangeState, &run.state, &commands,
+                          &EventsType, &run.events, &first_event_seq, &PyTuple_Type, &bounds,
+                          &run.carry_out, &run.serve, &run.finish) ||
+        !read_bounds(&run, bounds))
         return NULL;
-    if (run.events->numbers || (closed_kept | few_orders | few_pegs | few_events) < 0)
-        return PyErr_Format(PyExc_ValueError, "the events have numbers, or a bound is below 0");
     run.first_event_seq = first_event_seq - run.events->count;
-    run.closed_kept = (size_t)closed_kept;
-    run.few_orders = (size_t)few_orders;
-    run.few_pegs = (size_t)few_pegs;
-    run.few_events = (size_t)few_events;
     run.traded = allocated(PyList_New(0));
     load(&run);
     RESERVE(run.events->bytes, run.events->room,
@@ -166,4 +220,24 @@ PyObject *store_apply(Store *store, PyObject *args)
     Py_DECREF(run.traded);
     free(run.reserves);
     return ok ? Py_NewRef(Py_None) : NULL;
+}
+
+PyObject *store_sweep(Store *store, PyObject *args)
+{
+    Run run = {.store = store};
+    PyObject *bounds, *order;
+    long long limit, now_ns;
+    Py_ssize_t most;
+    if (!PyArg_ParseTuple(args, "O!O!O!O!LnL", layout.ExchangeState, &run.state, &EventsType,
+                          &run.events, &PyTuple_Type, &bounds, layout.Order, &order, &limit, &most,
+                          &now_ns) ||
+        !read_bounds(&run, bounds))
+        return NULL;
+    load(&run);
+    run.now_ns = now_ns;
+    bool can_run = run.fits && most > 0 && limit > 0 && limit <= UINT32_MAX;
+    if (can_run && !sweep_for_python(&run, order, (uint32_t)limit, (size_t)most))
+        return NULL;
+    save_counters(&run);
+    Py_RETURN_NONE;
 }

@@ -6,33 +6,42 @@ static uint32_t best_of_side(PyObject *side, bool *fits)
     return level == Py_None ? 0 : price_or_zero(FIELD(level, PriceLevel, price), fits);
 }
 
-/* Whether InstrumentBooks.find_waiting needs no search to find nothing. */
+/* Whether InstrumentBooks._find_crossing needs no search to find nothing. */
 static bool is_uncrossed(const Market *market)
 {
     for (int is_hidden = 0; is_hidden < 2; is_hidden++) {
         const Pool *pool = &market->book->pools[is_hidden], *hidden = &market->book->pools[true];
-        uint32_t bid = best_price_of(pool, true), ask = best_price_of(pool, false);
-        if (are_crossed(bid, market->with_minimum[false]) ||
-            are_crossed(market->with_minimum[true], ask) ||
-            are_crossed(bid, best_price_of(hidden, false)) ||
-            are_crossed(best_price_of(hidden, true), ask))
+        if (are_crossed(best_price_of(pool, true), best_price_of(hidden, false)) ||
+            are_crossed(best_price_of(hidden, true), best_price_of(pool, false)))
             return false;
     }
     return true;
+}
+
+void read_prices(const Book *book, Market *market)
+{
+    bool fits = true;
+    PyObject *listing = book->object, *protection = FIELD(listing, Listing, protection);
+    PyObject *groups = FIELD(FIELD(listing, Listing, books), InstrumentBooks, groups);
+    *market = (Market){.book = book,
+                       .groups = IS_TRUE(groups, SelfTradeGroups, is_known)
+                                     ? FIELD(groups, SelfTradeGroups, _sizes)
+                                     : NULL,
+                       .protection = protection == Py_None ? NULL : protection,
+                       .stock_locate = (uint64_t)NUMBER(listing, Listing, stock_locate)};
 }
 
 bool read_market(const Book *book, Market *market)
 {
     bool fits = true;
     PyObject *listing = book->object;
-    *market = (Market){.book = book,
-                       .is_plain = IS_TRUE(listing, Listing, is_plain),
-                       .stock_locate = (uint64_t)NUMBER(listing, Listing, stock_locate)};
-    if (market->is_plain)
+    if (IS_TRUE(listing, Listing, is_plain)) {
+        uint64_t stock_locate = (uint64_t)NUMBER(listing, Listing, stock_locate);
+        *market = (Market){.book = book, .is_plain = true, .stock_locate = stock_locate};
         return true;
-    PyObject *protection = FIELD(listing, Listing, protection);
+    }
+    read_prices(book, market);
     PyObject *books = FIELD(listing, Listing, books);
-    market->protection = protection == Py_None ? NULL : protection;
     if (HAS_ITEMS(FIELD(listing, Listing, minimum_quantity), OrderSet, _orders)) {
         PyObject *pool = FIELD(books, InstrumentBooks, minimum_quantity);
         market->with_minimum[true] = best_of_side(FIELD(pool, OrderPool, _bids), &fits);
@@ -40,8 +49,7 @@ bool read_market(const Book *book, Market *market)
     }
     return NUMBER(listing, Listing, trading_state) == TRADING &&
            FIELD(listing, Listing, access) == Py_None && !HAS_ITEMS(listing, Listing, leaving) &&
-           !IS_TRUE(FIELD(books, InstrumentBooks, groups), SelfTradeGroups, is_known) && fits &&
-           is_uncrossed(market);
+           fits && is_uncrossed(market);
 }
 
 bool has_luld(PyObject *listing, bool *fits)

@@ -9,13 +9,17 @@ typedef struct {
     const Book *book;
     bool is_plain;        /* else the reference goes through SpecialTrading */
     PyObject *protection; /* NULL for none */
+    PyObject *groups;     /* SelfTradeGroups._sizes; NULL unless they are being counted */
     uint64_t stock_locate;
     uint32_t with_minimum[2]; /* the best prices of minimum-quantity orders by is_buy; 0 for none */
 } Market;
 
 /* False: the core cannot serve the instrument now. It collects orders for an auction, is halted
- * with special orders, or has orders that could trade with each other. */
+ * with special orders, or has hidden orders that an auction has left crossed. */
 bool read_market(const Book *book, Market *market);
+
+/* The part of it that trades need, also in the middle of a command that Python leads. */
+void read_prices(const Book *book, Market *market);
 
 /* Whether an order with this limit may trade at a price. */
 static inline bool is_within(uint32_t price, bool is_buy, uint32_t limit)
@@ -27,6 +31,12 @@ static inline bool is_within(uint32_t price, bool is_buy, uint32_t limit)
 static inline bool are_crossed(uint32_t bid, uint32_t ask)
 {
     return ask && bid >= ask;
+}
+
+/* The more eager of two prices of a side; 0 is no price. */
+static inline uint32_t better_of(uint32_t one, uint32_t other, bool is_buy)
+{
+    return !one || (other && rank_of(is_buy, other) > rank_of(is_buy, one)) ? other : one;
 }
 
 static inline uint32_t price_or_zero(PyObject *price, bool *fits)

@@ -2,6 +2,9 @@
  * nothing, so Python can still carry out the command. */
 #include "run.h"
 
+/* matching.instrument_books._FEW_ORDERS */
+enum { OWN_ORDERS_PASSED = 500 };
+
 /* The orders of the other side within a limit, in the order in which they trade. */
 typedef struct {
     uint32_t slots[2]; /* the next ones by is_hidden */
@@ -57,9 +60,10 @@ static Meeting would_take(Run *run, const Arrival *arrival)
     int64_t left = arrival->quantity;
     size_t met = 0;
     for (Queue queue = queue_for(run, arrival); queue.slot; advance(store, arrival, &queue)) {
-        if (++met > run->few_orders || !is_compact(store, queue.slot))
+        if (!is_compact(store, queue.slot))
             return MEETS_PYTHON;
-        if (!is_of_own_group(store, arrival->session, arrival->terms, queue.slot))
+        if (++met > OWN_ORDERS_PASSED ||
+            !is_of_own_group(store, arrival->session, arrival->terms, queue.slot))
             return WOULD_TAKE;
         int action = arrival->terms->self_trade_action;
         if (action == DECREMENT)
@@ -70,6 +74,14 @@ static Meeting would_take(Run *run, const Arrival *arrival)
     return MEETS_NOTHING;
 }
 
+/* Whether the order may come upon minimum-quantity orders without meeting them. A fill-or-kill
+ * order would count each of them as work. */
+static bool passes_over(const Run *run, const Arrival *arrival)
+{
+    return !arrival->is_fill_or_kill &&
+           passes_over_minimums(&run->market, arrival->is_buy, arrival->limit, arrival->quantity);
+}
+
 /* `with_minimum` is the best price of the minimum-quantity orders within the limit, or 0. */
 static Meeting walk(Run *run, const Arrival *arrival, uint32_t with_minimum)
 {
@@ -78,8 +90,8 @@ static Meeting walk(Run *run, const Arrival *arrival, uint32_t with_minimum)
     int action = arrival->terms->self_trade_action;
     int64_t left = arrival->quantity, reserves = 0;
     uint32_t last_price = 0;
-    bool prevents = false;
-    size_t met = 0;
+    bool prevents = false, may_be_plain = run->sweeps_plain_orders && !arrival->is_fill_or_kill;
+    size_t units = 0; /* at least what SpecialTrading would take off the command's room */
     for (Queue queue = queue_for(run, arrival); queue.slot; advance(store, arrival, &queue)) {
         /* Reserves trade after the displayed shares of their price, and before all else. */
         if (reserves && (queue.is_hidden || queue.price != last_price)) {
@@ -89,10 +101,21 @@ static Meeting walk(Run *run, const Arrival *arrival, uint32_t with_minimum)
                 break;
         }
         last_price = queue.price;
-        if ((with_minimum && !is_within(queue.price, arrival->is_buy, with_minimum)) ||
-            ++met > run->few_orders || !is_compact(store, queue.slot))
+        if (with_minimum && !is_within(queue.price, arrival->is_buy, with_minimum)) {
+            if (!passes_over(run, arrival))
+                return MEETS_PYTHON;
+            with_minimum = 0;
+            may_be_plain = false;
+        }
+        if (!is_compact(store, queue.slot))
             return MEETS_PYTHON;
-        if (is_of_own_group(store, arrival->session, arrival->terms, queue.slot)) {
+        bool is_own = is_of_own_group(store, arrival->session, arrival->terms, queue.slot);
+        bool is_plain =
+            may_be_plain && !is_own && is_plain_at_rest(&special_at(store, queue.slot)->terms);
+        run->met++;
+        if ((units += is_plain ? PLAIN_UNITS : ORDER_UNITS) > run->few_orders * ORDER_UNITS)
+            return MEETS_PYTHON;
+        if (is_own) {
             prevents = true;
             if (action == CANCEL_OLDEST)
                 continue;
@@ -107,7 +130,7 @@ static Meeting walk(Run *run, const Arrival *arrival, uint32_t with_minimum)
             break;
     }
     left -= reserves;
-    if (left > 0 && with_minimum)
+    if (left > 0 && with_minimum && !passes_over(run, arrival))
         return MEETS_PYTHON;
     return prevents ? MEETS_OWN_GROUP : left > 0 ? MEETS_TOO_FEW : MEETS_ENOUGH;
 }
@@ -115,15 +138,17 @@ static Meeting walk(Run *run, const Arrival *arrival, uint32_t with_minimum)
 Meeting look_ahead(Run *run, const Arrival *arrival)
 {
     bool is_buy = arrival->is_buy;
+    run->met = 0;
     const Pool *pools = run->market.book->pools;
     uint32_t with_minimum = run->market.with_minimum[!is_buy];
     if (with_minimum && !is_within(with_minimum, is_buy, arrival->limit))
         with_minimum = 0;
     if (!ladder_is_within(&pools[false].sides[!is_buy], !is_buy, arrival->limit) &&
         !ladder_is_within(&pools[true].sides[!is_buy], !is_buy, arrival->limit))
-        return with_minimum ? MEETS_PYTHON : MEETS_NOTHING;
+        return with_minimum && !passes_over(run, arrival) ? MEETS_PYTHON : MEETS_NOTHING;
     if (arrival->terms->instructions & POST_ONLY) {
-        Meeting meeting = with_minimum ? MEETS_PYTHON : would_take(run, arrival);
+        Meeting meeting =
+            with_minimum && !passes_over(run, arrival) ? MEETS_PYTHON : would_take(run, arrival);
         if (meeting != MEETS_NOTHING)
             return meeting;
     }

@@ -101,6 +101,7 @@ static void enter_book(Run *run, uint32_t slot)
         special_place(store, slot)->shown_qty = next_display(run, terms, leaves_of(order));
     if (!is_plain_at_rest(terms))
         join_set(store, order->book, SPECIAL_SET, slot);
+    count_group(run, slot, 1);
     add_to_book(store, order->book, is_hidden(terms), slot, order->side == BUY, order->price,
                 leaves_of(order));
 }
@@ -137,16 +138,19 @@ static void refresh(Run *run, uint32_t slot)
 
 /* InstrumentBooks.take_from, before the order itself changes. An iceberg that shows nothing
  * afterwards leaves the book. Returns whether it is such an iceberg, with a reserve. */
-static bool take_from(Store *store, uint32_t slot, uint32_t quantity)
+static bool take_from(Run *run, uint32_t slot, uint32_t quantity)
 {
+    Store *store = run->store;
     const Record *order = record_at(store, slot);
     uint32_t leaves_qty = leaves_of(order), shown_qty = shown_of(store, slot);
     if (special_at(store, slot)->shown_qty)
         special_place(store, slot)->shown_qty -= Py_MIN(quantity, shown_qty);
-    if (quantity < shown_qty)
+    if (quantity < shown_qty) {
         store->levels.all[order->level].quantity -= quantity;
-    else
+    } else {
+        count_group(run, slot, -1);
         remove_from_book(store, slot, leaves_qty);
+    }
     return quantity >= shown_qty && quantity < leaves_qty;
 }
 
@@ -292,7 +296,7 @@ static bool meet(Run *run, Sweep *sweep, uint32_t slot)
     int action = sweep->terms->self_trade_action;
     if (is_own && action != DECREMENT)
         taken_qty = action == CANCEL_NEWEST ? 0 : leaves_of(resting.order);
-    if (taken_qty && take_from(store, slot, taken_qty)) {
+    if (taken_qty && take_from(run, slot, taken_qty)) {
         RESERVE(run->reserves, run->reserves_room, sweep->end + 1);
         run->reserves[sweep->end++] = slot;
     }
@@ -338,4 +342,54 @@ bool sweep(Run *run, const Party *incoming, uint32_t limit)
     for (size_t i = sweep.first; i < sweep.end; i++)
         refresh(run, run->reserves[i]);
     return ok && (sweep.trades.count == 0 || record_trades(run->market.book, sweep.trades));
+}
+
+/* --- a part of a sweep that Python leads ------------------------------------------------------ */
+
+/* Let a compact order meet up to `most` plain orders, while their prices are quiet. */
+static bool sweep_plain(Run *run, const Party *incoming, uint32_t limit, size_t most)
+{
+    Store *store = run->store;
+    const Record *order = incoming->order;
+    const Pool *pools = run->market.book->pools;
+    bool is_buy = order->side == BUY, ok = true;
+    QuietPrices quiet = quiet_prices_of(&run->market);
+    Sweep sweep = {incoming, &special_at(store, incoming->slot)->terms, 0, 0, {0}};
+    while (ok && leaves_of(order) && sweep.trades.count < most) {
+        uint32_t slot = first_of_side(store, &pools[false], !is_buy);
+        uint32_t price = best_price_of(&pools[false], !is_buy);
+        if (slot == NO_SLOT || !is_within(price, is_buy, limit) ||
+            hidden_is_first(store, slot, first_of_side(store, &pools[true], !is_buy)) ||
+            !is_compact(store, slot) || !is_plain_at_rest(&special_at(store, slot)->terms) ||
+            is_of_own_group(store, order->session, sweep.terms, slot) ||
+            !note_quiet_trade(&quiet, price))
+            break;
+        ok = meet(run, &sweep, slot);
+    }
+    return ok && (sweep.trades.count == 0 || record_trades(run->market.book, sweep.trades));
+}
+
+bool sweep_for_python(Run *run, PyObject *order, uint32_t limit, size_t most)
+{
+    bool fits = true, ok = true;
+    Store *store = run->store;
+    uint32_t slot = copy_to_record(store, order);
+    if (slot == NO_SLOT)
+        return true;
+    Record *copy = record_at(store, slot);
+    PyObject *position = FIELD(order, Order, position);
+    wide held_qty = NUMBER(order, Order, held_qty), held_price = NUMBER(order, Order, held_price);
+    position = position == Py_None ? NULL : position;
+    Party party = {slot, copy, position, (uint32_t)held_price, held_qty != 0, copy->price};
+    if (fits && party.held_price == held_price && (!party.is_held || held_qty == leaves_of(copy))) {
+        read_prices(store->books[copy->book], &run->market);
+        ok = sweep_plain(run, &party, limit, most);
+        SET_NUMBER(order, Order, cum_qty, copy->cum_qty);
+        SET_NUMBER(order, Order, cum_value, cum_value_at(store, slot));
+        SET_NUMBER(order, Order, leaves_qty, leaves_of(copy));
+        SET_NUMBER(order, Order, held_qty, party.is_held ? leaves_of(copy) : 0);
+        SET_NUMBER(order, Order, ord_status, copy->status);
+    }
+    release(store, slot, 0);
+    return ok;
 }

@@ -248,50 +248,86 @@ static bool rests_as_a_record(const Store *store, PyObject *order, Record *recor
            NUMBER(order, Order, held_price) == (position ? held_price : 0) && fits;
 }
 
+/* All that a compact order consists of. */
+typedef struct {
+    Record record;
+    Special special;
+    uint64_t cum_value;
+    bool has_terms;
+} Fields;
+
+/* Read the Order of a materialized record. False: a record cannot hold it. */
+static bool read_fields(const Store *store, uint32_t slot, Fields *fields)
+{
+    bool fits = true;
+    *fields = (Fields){.record = *record_at(store, slot)};
+    Record *record = &fields->record;
+    PyObject *order = materialized_order(store, record);
+    fields->has_terms = Py_IS_TYPE(order, layout.SpecialOrder);
+    if (!(record->flags & NAMED) || !(fields->has_terms || Py_IS_TYPE(order, layout.Order)))
+        return false;
+    const SessionOrders *session = store->sessions[record->session];
+    PyObject *firm = FIELD(FIELD(session->object, Session, account), Account, firm);
+    if (fields->has_terms && !copy_special_fields(order, firm, &fields->special))
+        return false;
+    COPY(record->order_id, order, Order, order_id);
+    COPY(record->reference, order, Order, order_reference_number);
+    COPY(record->price, order, Order, price);
+    COPY(record->quantity, order, Order, quantity);
+    COPY(record->cum_qty, order, Order, cum_qty);
+    COPY(record->group_id, order, Order, group_id);
+    COPY(record->side, order, Order, side);
+    COPY(record->order_type, order, Order, order_type);
+    COPY(record->time_in_force, order, Order, time_in_force);
+    COPY(record->status, order, Order, ord_status);
+    COPY(fields->cum_value, order, Order, cum_value);
+    return fits && !fields->cum_value == !record->cum_qty &&
+           find_book(store, FIELD(order, Order, symbol), record) &&
+           str_is(FIELD(order, Order, cl_ord_id), name_of(&session->names, record->name)) &&
+           str_is(FIELD(order, Order, owner), session->name) &&
+           str_is(FIELD(order, Order, account), session->account);
+}
+
+static void write_fields(Store *store, uint32_t slot, const Fields *fields, int flags)
+{
+    *record_at(store, slot) = fields->record;
+    record_at(store, slot)->flags = (uint16_t)(flags | (fields->has_terms ? WITH_TERMS : 0));
+    if (fields->cum_value)
+        *cum_value_place(store, slot) = fields->cum_value;
+    if (fields->has_terms)
+        *special_place(store, slot) = fields->special;
+}
+
+uint32_t copy_to_record(Store *store, PyObject *order)
+{
+    bool fits = true;
+    Fields fields;
+    uint32_t slot = find_slot(store, order);
+    if (slot == NO_SLOT || !read_fields(store, slot, &fields) ||
+        NUMBER(order, Order, leaves_qty) != leaves_of(&fields.record))
+        return NO_SLOT;
+    slot = new_slot(store);
+    write_fields(store, slot, &fields, 0);
+    return slot;
+}
+
 bool make_compact(Store *store, uint32_t slot)
 {
     bool fits = true;
-    Record record = *record_at(store, slot);
-    PyObject *order = materialized_order(store, &record);
-    bool has_terms = Py_IS_TYPE(order, layout.SpecialOrder), is_open = record.flags & OPEN;
-    if (Py_REFCNT(order) != 1 || !(has_terms || Py_IS_TYPE(order, layout.Order)) ||
-        (is_open ? !(record.flags & NAMED) : (record.flags & IN_USE) != (NAMED | CLOSED)))
-        return false;
-    const SessionOrders *session = store->sessions[record.session];
-    PyObject *firm = FIELD(FIELD(session->object, Session, account), Account, firm);
-    Special special = {0};
-    if (has_terms && !copy_special_fields(order, firm, &special))
-        return false;
-    uint64_t cum_value;
-    COPY(record.order_id, order, Order, order_id);
-    COPY(record.reference, order, Order, order_reference_number);
-    COPY(record.price, order, Order, price);
-    COPY(record.quantity, order, Order, quantity);
-    COPY(record.cum_qty, order, Order, cum_qty);
-    COPY(record.group_id, order, Order, group_id);
-    COPY(record.side, order, Order, side);
-    COPY(record.order_type, order, Order, order_type);
-    COPY(record.time_in_force, order, Order, time_in_force);
-    COPY(record.status, order, Order, ord_status);
-    COPY(cum_value, order, Order, cum_value);
-    if (!fits || !cum_value != !record.cum_qty ||
-        !find_book(store, FIELD(order, Order, symbol), &record) ||
-        !str_is(FIELD(order, Order, cl_ord_id), name_of(&session->names, record.name)) ||
-        !str_is(FIELD(order, Order, owner), session->name) ||
-        !str_is(FIELD(order, Order, account), session->account))
+    Fields fields;
+    const Record *before = record_at(store, slot);
+    PyObject *order = materialized_order(store, before);
+    bool is_open = before->flags & OPEN;
+    if (Py_REFCNT(order) != 1 || (!is_open && (before->flags & IN_USE) != (NAMED | CLOSED)) ||
+        !read_fields(store, slot, &fields))
         return false;
     /* No rule reads the position of a closed order: a snapshot does not keep it either. */
-    if (is_open ? record.book != record_at(store, slot)->book ||
-                      !rests_as_a_record(store, order, &record, &special)
+    if (is_open ? fields.record.book != before->book ||
+                      !rests_as_a_record(store, order, &fields.record, &fields.special)
                 : NUMBER(order, Order, leaves_qty) != 0 || FIELD(order, Order, level) != Py_None)
         return false;
     drop_materialized(store, slot);
-    record.flags = (uint16_t)((record.flags & ~MATERIALIZED) | (has_terms ? WITH_TERMS : 0));
-    *record_at(store, slot) = record;
-    if (cum_value)
-        *cum_value_place(store, slot) = cum_value;
-    if (has_terms)
-        *special_place(store, slot) = special;
+    write_fields(store, slot, &fields, fields.record.flags & ~MATERIALIZED);
     return true;
 }
 

@@ -39,7 +39,7 @@ static PyModuleDef definition = {
 
 PyMODINIT_FUNC PyInit_core(void)
 {
-    PyObject *module = draw_hash_key() ? PyModule_Create(&definition) : NULL;
+    PyObject *module = draw_hash_key() && prepare_waiting() ? PyModule_Create(&definition) : NULL;
     if (module &&
         (PyModule_AddIntMacro(module, RULES_VERSION) < 0 ||
          PyModule_AddType(module, &EventsType) < 0 || PyModule_AddType(module, &StoreType) < 0 ||

@@ -86,3 +86,14 @@ PyObject *new_wide_number(wide value)
     Py_DECREF(shifted);
     return number;
 }
+
+void add_to_count(PyObject *counter, PyObject *key, int change)
+{
+    bool fits = true;
+    PyObject *before = PyDict_GetItem(counter, key);
+    wide count = (before ? number_of(before, &fits) : 0) + change;
+    PyObject *after = new_number(count);
+    if ((count ? PyDict_SetItem(counter, key, after) : PyDict_DelItem(counter, key)) < 0)
+        allocated(NULL);
+    Py_DECREF(after);
+}

@@ -14,7 +14,7 @@
     X(MarkRules)                                                                                   \
     X(Order) X(OrderPool) X(OrderSet) X(Position) X(PriceLevel) X(PriceProtection) X(Row)          \
     X(Security) X(SelfTradeGroups) X(Session) X(SessionGuard) X(SpecialOrder) X(StopOrders)        \
-    X(Terms) X(Trades) X(Waiting) X(Work)
+    X(Terms) X(Trades) X(Waiting) X(Work) X(Waiter) X(FairAccess) X(MinimumQuantityOrders)
 
 #define SLOTS(X)                                                                                   \
     X(AccountState, account_type) X(AccountState, cash) X(AccountState, equity)                    \
@@ -51,7 +51,9 @@
     X(Listing, stock_locate) X(Listing, stops) X(Listing, symbol) X(Listing, tick_size)            \
     X(Listing, trading_state) X(Listing, busy_jobs) X(Session, waits)                             \
     X(ExchangeState, waiting) X(ExchangeState, work) X(Waiting, count) X(Waiting, lines)           \
-    X(Waiting, paused) X(Work, busy)                                                               \
+    X(Waiting, paused) X(Work, busy) X(Waiting, queues) X(Waiting, owed) X(Waiting, _ready)        \
+    X(Waiting, _last_number) X(Waiting, _stopped) X(ExchangeState, listings)                       \
+    X(ExchangeState, fair_access) X(FairAccess, of_sessions)                                       \
     X(ExchangeState, mark_rules) X(Listing, kept_price) X(MarkRules, min_value)                    \
     X(Position, sold_short) X(Listing, access)                                                     \
     X(Listing, away_ask) X(Listing, away_bid) X(Listing, routed)                                   \
@@ -64,7 +66,7 @@
     X(Order, position) X(Order, price) X(Order, quantity) X(Order, record) X(Order, side)          \
     X(Order, symbol) X(Order, time_in_force)                                                       \
     X(OrderPool, _asks) X(OrderPool, _bids) X(OrderPool, _orders)                                  \
-    X(OrderSet, _orders)                                                                           \
+    X(OrderSet, _orders) X(MinimumQuantityOrders, _offered) X(MinimumQuantityOrders, _searched)    \
     X(Position, account) X(Position, cost) X(Position, exposure) X(Position, located)              \
     X(Position, need) X(Position, open_buy) X(Position, open_sell) X(Position, paid)               \
     X(Position, quantity) X(Position, security) X(Position, traded_qty)                            \
@@ -79,7 +81,7 @@
     X(Row, count) X(Row, high) X(Row, low) X(Row, total)                                           \
     X(Security, is_hard_to_borrow) X(Security, mark) X(Security, rate_bps) X(Position, sector)     \
     X(Security, volume)                                                                            \
-    X(SelfTradeGroups, is_known)                                                                   \
+    X(SelfTradeGroups, is_known) X(SelfTradeGroups, _sizes)                                        \
     X(Session, account) X(Session, cancel_on_disconnect) X(Session, guard) X(Session, is_open)     \
     X(Session, last_msg_seq_num) X(Session, last_numbers) X(Session, name)                         \
     X(Session, is_short_of_disk)                                                                   \
@@ -100,6 +102,7 @@
     X(Limits, max_concentration_bps) X(Limits, max_orders_per_s) X(Limits, max_repeats)            \
     X(Limits, max_sector_bps) X(Limits, max_volume_bps)                                            \
     X(Rate, per_share) X(Rate, per_value)                                                          \
+    X(Waiter, number) X(Waiter, request) X(Waiter, symbol) X(Waiter, time_ns)                      \
     X(Terms, display_qty) X(Terms, display_range) X(Terms, expire_time_ns) X(Terms, instructions)  \
     X(Terms, min_qty) X(Terms, peg) X(Terms, peg_offset) X(Terms, self_trade_action)               \
     X(Terms, self_trade_group) X(Terms, stop_price) X(Terms, trail_amount)
@@ -221,6 +224,9 @@ static inline void set_number(PyObject **field, wide value)
 #endif
     Py_XSETREF(*field, new_number(value));
 }
+
+/* Add to a value of a Counter that keeps no zeros. */
+void add_to_count(PyObject *counter, PyObject *key, int change);
 
 /* Python's //, for a divisor above 0. */
 static inline wide floor_divide(wide value, int64_t divisor)

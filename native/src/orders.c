@@ -71,14 +71,6 @@ static bool takes_orders(const SessionOrders *session, const Book *book)
     return !applies;
 }
 
-/* Whether commands for this instrument must wait. */
-static bool has_line(const Run *run, const Book *book)
-{
-    bool fits = true;
-    return run->some_wait && (NUMBER(book->object, Listing, busy_jobs) != 0 ||
-                              PyDict_GetItem(run->lines, FIELD(book->object, Listing, symbol)));
-}
-
 static const Text *memo_of(const Command *command)
 {
     return command->is_numbered || command->memo.size > 0 ? &command->memo : NULL;
@@ -203,7 +195,7 @@ static Outcome enter(Run *run, const Command *command)
         return LEFT_TO_PYTHON;
     Meeting meeting =
         look_ahead(run, &(Arrival){command->session, checked.limit, (uint32_t)command->quantity,
-                                   command->side == BUY, terms});
+                                   command->side == BUY, terms, time_in_force == FOK});
     if (meeting == MEETS_PYTHON || (meeting == MEETS_OWN_GROUP && time_in_force == FOK))
         return LEFT_TO_PYTHON;
     if (meeting == WOULD_TAKE && !command->is_numbered) {
@@ -228,8 +220,9 @@ static Outcome enter(Run *run, const Command *command)
     /* SpecialTrading lets the position hold an order before it trades, match_new_order after.
      * A sale that holds a higher bid returns to its limit before it rests, so that is left out. */
     uint32_t held_price = command->price ? (uint32_t)command->price : checked.held_price;
-    Party party = {slot, record_at(store, slot), position, held_price,
-                   command->has_terms || !run->market.is_plain, (uint32_t)command->price};
+    bool is_special = command->has_terms || !run->market.is_plain || run->met > run->few_orders;
+    Party party = {slot,       record_at(store, slot), position,
+                   held_price, is_special,             (uint32_t)command->price};
     if ((position && !count_order(position)) || !hold_more(&party, party.order->quantity))
         return RAISED;
     return take_turn(run, &party, command->name, checked.limit, meeting, 0);
@@ -239,12 +232,15 @@ static Outcome enter(Run *run, const Command *command)
 
 /* Take an open order out of its book. Returns the reference number under which it was displayed,
  * or 0. */
-static uint64_t take_out(Store *store, uint32_t slot)
+static uint64_t take_out(Run *run, uint32_t slot)
 {
+    Store *store = run->store;
     const Record *order = record_at(store, slot);
     int place = order->flags & (BOOKED | BOOKED_HIDDEN);
-    if (place)
+    if (place) {
+        count_group(run, slot, -1);
         remove_from_book(store, slot, leaves_of(order));
+    }
     return place == BOOKED ? order->reference : 0;
 }
 
@@ -252,7 +248,7 @@ static uint64_t take_out(Store *store, uint32_t slot)
 static Outcome cancel(Run *run, uint32_t slot, Text name, Text original)
 {
     Party party = party_of(run->store, slot);
-    uint64_t displayed = take_out(run->store, slot);
+    uint64_t displayed = take_out(run, slot);
     if (!cancel_rest(run, &party, name, original, CANCELED_BY_USER, NULL))
         return RAISED;
     if (displayed)
@@ -327,7 +323,7 @@ static Outcome move(Run *run, const Command *command, Party *party, const Terms 
            position_hold(party->position, is_buy, 0, more_value) && update_need(party->position))))
         return RAISED;
     party->limit = (uint32_t)command->price;
-    uint64_t displayed = take_out(store, party->slot);
+    uint64_t displayed = take_out(run, party->slot);
     order->reference = ++run->last_reference;
     order->quantity = (uint32_t)command->quantity;
     order->price = party->held_price = (uint32_t)command->price;
@@ -369,8 +365,8 @@ static Outcome replace(Run *run, const Command *command, uint32_t slot)
         cum_value_at(store, slot) + (wide)leaves_qty * checked.highest_price > checked.most_value ||
         (has_terms && !terms_pass(&terms, true, leaves_qty, checked.lot_size)))
         return LEFT_TO_PYTHON;
-    Meeting meeting = look_ahead(
-        run, &(Arrival){command->session, checked.limit, leaves_qty, order->side == BUY, &terms});
+    Meeting meeting = look_ahead(run, &(Arrival){command->session, checked.limit, leaves_qty,
+                                                 order->side == BUY, &terms, false});
     if (meeting == MEETS_PYTHON)
         return LEFT_TO_PYTHON;
     if (meeting == WOULD_TAKE && !command->is_numbered) {
@@ -421,8 +417,6 @@ static Outcome change(Run *run, const Command *command)
         return LEFT_TO_PYTHON;
     if (slot >= FIRST_SLOT && !is_compact(store, slot))
         return LEFT_TO_PYTHON;
-    if (slot >= FIRST_SLOT && has_line(run, store->books[record_at(store, slot)->book]))
-        return LEFT_TO_PYTHON;
     if (slot < FIRST_SLOT || record_at(store, slot)->flags & CLOSED) {
         if (command->is_numbered)
             return DONE;
@@ -446,10 +440,5 @@ static Outcome change(Run *run, const Command *command)
 
 Outcome handle(Run *run, const Command *command)
 {
-    const Store *store = run->store;
-    bool names_a_book = !command->is_numbered || !has_original(command);
-    if (run->some_wait && (IS_TRUE(store->sessions[command->session]->object, Session, waits) ||
-                           (names_a_book && has_line(run, store->books[command->book]))))
-        return LEFT_TO_PYTHON;
     return has_original(command) ? change(run, command) : enter(run, command);
 }

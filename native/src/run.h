@@ -1,9 +1,11 @@
 /* The steps by which the core carries out a command.
  *
  *     batch.c       reads the commands of a log entry, and calls Python for those that need it
+ *     waiting.c     commands that wait for a busy instrument or for their session
  *     orders.c      enter, replace and cancel: the checks, then the change
  *     look_ahead.c  which orders an incoming order would meet; it changes nothing
  *     matching.c    trades, self-trade prevention, icebergs, resting and closing
+ *     minimums.c    whether an order with a minimum quantity could trade
  *     settle.c      the end of a command: pegged orders and price protection
  *
  * Each handler first finds out, without changing anything, whether the command passes all checks
@@ -21,27 +23,59 @@ typedef enum {
     DONE,
     UNSETTLED, /* done, but other orders may take turns: Python settles the instrument */
     LEFT_TO_PYTHON,
+    QUEUED,
 } Outcome;
+
+/* How a command has come to its turn. A cancel goes AHEAD of its session's waiting commands. */
+typedef enum { AT_ONCE, AHEAD, AFTER_WAITING } Way;
+
+/* Units of work, as in oms/dispatch.py and oms/trading/special_trading.py. */
+enum { ORDINARY_UNITS = 2, NEWCOMER_UNITS = 16, PLAIN_UNITS = 4, ORDER_UNITS = 56 };
 
 /* One call of Store.apply. The counters are copies: `save` writes them back before Python runs. */
 typedef struct {
     Store *store;
     Events *events;
-    PyObject *state, *carry_out, *finish;
+    PyObject *state, *carry_out, *serve, *finish;
     uint64_t first_event_seq; /* of the first one in `events` */
     size_t closed_kept;
     size_t few_orders, few_pegs, few_events; /* oms.state.work.FEW_ORDERS and the others */
+    Py_ssize_t most_waiting;                 /* 0: Python queues all commands that must wait */
+    bool sweeps_plain_orders;
     bool fits;
     int64_t now_ns;
     uint64_t days_before, last_reference, last_match;
     PyObject *touched;  /* the ledger's, borrowed; NULL without a ledger */
     bool some_wait;     /* an instrument is busy, or a session waits */
-    PyObject *lines;    /* Waiting.lines, borrowed */
+    size_t met;         /* the orders that the last `look_ahead` has found */
     PyObject *traded;   /* a list for `remember_traded` */
     Market market;      /* of the command at hand */
     uint32_t *reserves; /* room for the icebergs that a sweep has taken out of the book */
     size_t reserves_room;
 } Run;
+
+/* --- waiting.c -------------------------------------------------------------------------------- */
+
+enum { WAITER_FIELDS = 4 };
+
+/* Call this once. False: Python has raised. */
+bool prepare_waiting(void);
+
+/* Whether an instrument is busy, or a session waits. */
+bool some_wait(PyObject *state);
+
+/* Dispatcher._queue_if_needed, and `handle` for a command that need not wait. */
+Outcome queue_if_needed(Run *run, const Command *command, Way *way);
+
+/* The oldest Waiter as a new reference, with the name of its session, if Waiting.is_owed_more.
+ * Otherwise NULL, and nothing is owed any more. */
+PyObject *first_waiter(Run *run, PyObject **name);
+
+/* Dispatcher.serve_first up to `end_served`. `command` then points into the waiter. */
+Outcome start_waiter(Run *run, PyObject *name, PyObject *waiter, Command *command);
+
+/* Dispatcher.end_served, for a command that has spent no units. */
+bool end_waiter(Run *run, const Command *command);
 
 /* --- orders.c --------------------------------------------------------------------------------- */
 
@@ -54,6 +88,7 @@ typedef struct {
     uint32_t session, limit, quantity;
     bool is_buy;
     const Terms *terms;
+    bool is_fill_or_kill;
 } Arrival;
 
 typedef enum {
@@ -114,6 +149,9 @@ bool hold_more(const Party *party, int64_t shares);
  * obstacle. Self-trade prevention may leave it CANCELED; the caller closes it. */
 bool sweep(Run *run, const Party *incoming, uint32_t limit);
 
+/* oms.compiled.sweep_in_core. The Order has just traded, so its hold is up to date. */
+bool sweep_for_python(Run *run, PyObject *order, uint32_t limit, size_t most);
+
 /* Put an order last in its level, and publish it. `replaced` is the reference number under which it
  * is still published, or 0. */
 void rest(Run *run, uint32_t slot, uint64_t replaced);
@@ -124,6 +162,30 @@ bool cancel_rest(Run *run, const Party *party, Text name, Text original, int rea
 
 /* SpecialTrading.close, also for an order that has never rested. */
 void close_order(Run *run, uint32_t slot);
+
+/* --- minimums.c ------------------------------------------------------------------------------- */
+
+/* InstrumentBooks.minimum_quantity, borrowed. */
+PyObject *minimums_of(const Book *book);
+
+/* Whether an incoming order is too small for all minimum-quantity orders within its limit. */
+bool passes_over_minimums(const Market *market, bool is_buy, uint32_t limit, wide quantity);
+
+/* Whether no minimum-quantity order of a side can trade, even if so many more shares are offered
+ * at `more_price` (0: none) or worse. */
+bool minimums_stay(const Run *run, bool is_buy, uint32_t more_price, wide more_shares);
+
+/* SelfTradeGroups.count, for an order that comes to rest (1) or leaves (-1). */
+void count_known_group(const Run *run, uint32_t slot, int change);
+
+static inline void count_group(const Run *run, uint32_t slot, int change)
+{
+    if (unlikely(run->market.groups))
+        count_known_group(run, slot, change);
+}
+
+/* MinimumQuantityOrders.forget_offers: the core does not keep those sums up to date. */
+void forget_offers(const Book *book);
 
 /* --- settle.c --------------------------------------------------------------------------------- */
 

@@ -15,29 +15,60 @@ static int64_t less_eager(int64_t price, bool is_buy, int64_t bound)
     return is_buy ? Py_MIN(price, bound) : Py_MAX(price, bound);
 }
 
-/* oms.trading.turn_rules.price_of_peg */
-static int64_t price_of_peg(const Special *special, bool is_buy, const PegPrices *prices)
+/* A pegged order. One with an expire time or a minimum quantity is an `object`. */
+typedef struct {
+    uint32_t slot;
+    PyObject *object; /* NULL for a compact order */
+    bool is_buy, has_minimum;
+    int64_t peg, offset, limit, price, leaves_qty;
+} Peg;
+
+/* False: only Python can move this order. */
+static bool read_peg(Store *store, uint32_t slot, Peg *peg)
 {
+    bool fits = true;
+    if (is_compact(store, slot)) {
+        const Record *order = record_at(store, slot);
+        const Special *special = special_at(store, slot);
+        *peg = (Peg){slot, NULL, order->side == BUY, false, special->terms.peg,
+                     special->terms.peg_offset, special->limit, order->price, leaves_of(order)};
+        return true;
+    }
+    PyObject *order = materialized_order(store, record_at(store, slot));
+    if (!Py_IS_TYPE(order, layout.SpecialOrder))
+        return false;
+    PyObject *terms = FIELD(order, SpecialOrder, terms);
+    *peg = (Peg){slot,
+                 order,
+                 NUMBER(order, Order, side) == BUY,
+                 IS_TRUE(order, SpecialOrder, has_minimum_qty),
+                 (int64_t)NUMBER(terms, Terms, peg),
+                 (int64_t)NUMBER(terms, Terms, peg_offset),
+                 (int64_t)NUMBER(order, SpecialOrder, limit),
+                 (int64_t)NUMBER(order, Order, price),
+                 (int64_t)NUMBER(order, Order, leaves_qty)};
+    return fits && magnitude(peg->offset) <= INT32_MAX && peg->leaves_qty <= UINT32_MAX &&
+           (NUMBER(terms, Terms, instructions) & ~(HIDDEN | ALL_OR_NONE)) == 0;
+}
+
+/* oms.trading.turn_rules.price_of_peg */
+static int64_t price_of_peg(const Peg *peg, const PegPrices *prices)
+{
+    bool is_buy = peg->is_buy;
     int64_t own = prices->best[is_buy], other = prices->best[!is_buy];
-    int64_t followed = special->terms.peg == PRIMARY_PEG ? own : other;
-    if (special->terms.peg == MIDPOINT_PEG)
+    int64_t followed = peg->peg == PRIMARY_PEG ? own : other;
+    if (peg->peg == MIDPOINT_PEG)
         followed = own && other ? (own + other + !is_buy) / 2 : 0;
     if (followed == 0)
         return 0;
-    int64_t price = followed + special->terms.peg_offset;
-    if (special->limit)
-        price = less_eager(price, is_buy, special->limit);
+    int64_t price = followed + peg->offset;
+    if (peg->limit)
+        price = less_eager(price, is_buy, peg->limit);
     if (prices->edges[true])
         price = less_eager(price, is_buy, prices->edges[is_buy]);
     if (other)
         price = less_eager(price, is_buy, other + (is_buy ? -1 : 1) * prices->tick_size);
     return Py_MAX(price, 0);
-}
-
-/* The more eager of two prices of a side; 0 is no price. */
-static uint32_t better_of(uint32_t one, uint32_t other, bool is_buy)
-{
-    return !one || (other && rank_of(is_buy, other) > rank_of(is_buy, one)) ? other : one;
 }
 
 /* The best price of the hidden orders that are not pegged, or 0. */
@@ -50,69 +81,122 @@ static uint32_t best_unpegged(const Store *store, const Book *book, bool is_buy)
 }
 
 /* Whether oms.trading.holds.hold_for_turn has nothing to do for a pegged order at a new price. */
-static bool is_covered(const Store *store, uint32_t slot, int64_t price)
+static bool is_covered(const Store *store, const Peg *peg, int64_t price)
 {
     bool fits = true;
-    const Record *order = record_at(store, slot);
-    if (order->flags & COUNTED) {
-        if (price > held_price_of(store, slot))
+    const Record *order = record_at(store, peg->slot);
+    if (peg->object ? FIELD(peg->object, Order, position) != Py_None : order->flags & COUNTED) {
+        if (price > (peg->object ? NUMBER(peg->object, Order, held_price)
+                                 : held_price_of(store, peg->slot)))
             return false;
-        if (order->side == BUY || special_at(store, slot)->limit || price == 0)
+        if (peg->is_buy || peg->limit || price == 0)
             return true;
         /* _loss_is_covered; all open sales are at least those without a limit. */
-        PyObject *position = party_of(store, slot).position;
+        PyObject *position = peg->object ? FIELD(peg->object, Order, position)
+                                         : party_of(store, peg->slot).position;
         int64_t shares = (int64_t)NUMBER(position, Position, open_sell);
         return fits && margin_passes(position, false, held_at(false, shares, 0, 0),
                                      held_at(false, shares, 0, price));
     }
     PyObject *account = FIELD(store->sessions[order->session]->object, Session, account);
-    wide value = cum_value_at(store, slot) + (wide)leaves_of(order) * price;
-    return value <= NUMBER(account, Account, max_order_value) && fits;
+    wide value =
+        peg->object ? NUMBER(peg->object, Order, cum_value) : cum_value_at(store, peg->slot);
+    return value + (wide)peg->leaves_qty * price <= NUMBER(account, Account, max_order_value) &&
+           fits;
 }
 
-/* Whether all pegged orders are compact and covered, few of them move, and none reaches another
- * order at its new price. */
+/* SpecialTrading._is_barred, for an order with a minimum quantity. */
+static bool is_barred(const Market *market, const Peg *peg)
+{
+    bool fits = true;
+    return NUMBER(peg->object, Order, side) == SELL_SHORT &&
+           NUMBER(market->book->object, Listing, short_sale_days) != 0;
+}
+
+/* Whether all pegged orders are covered, few of them move, and no order can trade afterwards. */
 static bool pegs_move_freely(Run *run, const PegPrices *prices)
 {
     Store *store = run->store;
     const Market *market = &run->market;
-    uint32_t hidden[2];
+    uint32_t hidden[2], with_minimum[2] = {0}; /* best new prices; the latter of moving orders */
+    wide moving_shares[2] = {0};
     size_t moving = 0;
     for (int is_buy = 0; is_buy < 2; is_buy++)
         hidden[is_buy] = best_unpegged(store, market->book, is_buy);
     for (uint32_t slot = market->book->sets[PEG_SET].first; slot != NO_SLOT;
          slot = links_at(store, slot, PEG_SET)->after) {
-        if (!is_compact(store, slot))
+        Peg peg;
+        if (!read_peg(store, slot, &peg))
             return false;
-        bool is_buy = record_at(store, slot)->side == BUY;
-        int64_t price = price_of_peg(special_at(store, slot), is_buy, prices);
+        int64_t price = price_of_peg(&peg, prices);
+        bool is_buy = peg.is_buy, moves = price != peg.price;
         if (price >= UINT32_MAX ||
-            (price != record_at(store, slot)->price &&
-             (++moving > run->few_pegs || !is_covered(store, slot, price))))
+            (moves && (++moving > run->few_pegs || !is_covered(store, &peg, price))))
             return false;
-        hidden[is_buy] = better_of(hidden[is_buy], (uint32_t)price, is_buy);
+        if (!peg.has_minimum)
+            hidden[is_buy] = better_of(hidden[is_buy], (uint32_t)price, is_buy);
+        if (moves && price == 0 && market->groups)
+            return false; /* its self-trade group may have kept another order from trading */
+        if (!moves || price == 0)
+            continue;
+        if (peg.has_minimum && is_barred(market, &peg))
+            return false;
+        if (peg.has_minimum)
+            with_minimum[is_buy] = better_of(with_minimum[is_buy], (uint32_t)price, is_buy);
+        else if (passes_over_minimums(market, is_buy, (uint32_t)price, peg.leaves_qty))
+            moving_shares[is_buy] += peg.leaves_qty;
+        else
+            return false;
+    }
+    uint32_t any[2];
+    for (int is_buy = 0; is_buy < 2; is_buy++) {
+        if (!minimums_stay(run, is_buy, hidden[!is_buy], moving_shares[!is_buy]))
+            return false;
+        any[is_buy] = better_of(with_minimum[is_buy], market->with_minimum[is_buy], is_buy);
+        any[is_buy] = better_of(any[is_buy], hidden[is_buy], is_buy);
     }
     return !are_crossed(hidden[true], hidden[false]) &&
-           !are_crossed(hidden[true], market->with_minimum[false]) &&
-           !are_crossed(market->with_minimum[true], hidden[false]);
+           !are_crossed(with_minimum[true], any[false]) &&
+           !are_crossed(any[true], with_minimum[false]);
 }
 
-static void move_pegs(Run *run, const PegPrices *prices)
+/* Give a pegged order its new price. False: Python has raised. */
+static bool move_peg(Run *run, const Peg *peg, uint32_t price)
+{
+    Store *store = run->store;
+    const Book *book = run->market.book;
+    Record *order = record_at(store, peg->slot);
+    PyObject *parked = FIELD(book->object, Listing, pegs);
+    if (peg->price == 0)
+        count_group(run, peg->slot, 1);
+    if (peg->has_minimum)
+        return returned(
+            PyObject_CallMethod(minimums_of(book), "move", "OIO", peg->object, price, parked));
+    if (order->flags & BOOKED)
+        remove_from_book(store, peg->slot, (uint32_t)peg->leaves_qty);
+    if (price)
+        add_to_book(store, book->number, true, peg->slot, peg->is_buy, price,
+                    (uint32_t)peg->leaves_qty);
+    order->price = price;
+    if (peg->object) {
+        SET_NUMBER(peg->object, Order, price, price);
+        SET_OBJECT(peg->object, Order, level, price ? (PyObject *)store : parked);
+    }
+    return true;
+}
+
+static bool move_pegs(Run *run, const PegPrices *prices)
 {
     Store *store = run->store;
     for (uint32_t slot = run->market.book->sets[PEG_SET].first; slot != NO_SLOT;
          slot = links_at(store, slot, PEG_SET)->after) {
-        Record *order = record_at(store, slot);
-        bool is_buy = order->side == BUY;
-        uint32_t price = (uint32_t)price_of_peg(special_at(store, slot), is_buy, prices);
-        if (price == order->price)
-            continue;
-        if (order->flags & BOOKED)
-            remove_from_book(store, slot, leaves_of(order));
-        order->price = price;
-        if (price)
-            add_to_book(store, order->book, true, slot, is_buy, price, leaves_of(order));
+        Peg peg;
+        read_peg(store, slot, &peg);
+        uint32_t price = (uint32_t)price_of_peg(&peg, prices);
+        if (price != peg.price && !move_peg(run, &peg, price))
+            return false;
     }
+    return true;
 }
 
 static PyObject *price_or_none(uint32_t price)
@@ -144,13 +228,10 @@ PyObject *pegs_that_may_move(Store *store, const Book *book, uint64_t after, uin
          slot != NO_SLOT && PyList_GET_SIZE(orders) < TOGETHER;
          slot = links_at(store, slot, PEG_SET)->after) {
         const Record *record = record_at(store, slot);
-        bool is_object = record->flags & MATERIALIZED;
-        wide reference =
-            is_object ? NUMBER(materialized_order(store, record), Order, order_reference_number)
-                      : record->reference;
-        if (reference <= after ||
-            (!is_object && knows_prices &&
-             record->price == price_of_peg(special_at(store, slot), record->side == BUY, &prices)))
+        Peg peg;
+        if (NUMBER_OF_ORDER(record, reference, order_reference_number) <= after ||
+            (knows_prices && read_peg(store, slot, &peg) &&
+             peg.price == price_of_peg(&peg, &prices)))
             continue;
         PyObject *order = materialize(store, slot);
         if (order == NULL) {
@@ -162,8 +243,15 @@ PyObject *pegs_that_may_move(Store *store, const Book *book, uint64_t after, uin
     return orders;
 }
 
-/* A round of SpecialTrading._continue_pegs. False: nothing has changed, and Python must do it. */
-static bool reprice_pegs(Run *run)
+/* Whether InstrumentBooks.find_waiting finds no minimum-quantity order. */
+static Outcome check_minimums(const Run *run)
+{
+    return minimums_stay(run, true, 0, 0) && minimums_stay(run, false, 0, 0) ? DONE : UNSETTLED;
+}
+
+/* A round of SpecialTrading._continue_pegs, and then `check_minimums`. UNSETTLED: nothing has
+ * changed. */
+static Outcome reprice_pegs(Run *run)
 {
     bool fits = true;
     const Book *book = run->market.book;
@@ -172,16 +260,17 @@ static bool reprice_pegs(Run *run)
     uint32_t ask = best_price_of(&book->pools[false], false);
     if (pegged_to != Py_None && price_or_zero(PyTuple_GET_ITEM(pegged_to, 0), &fits) == bid &&
         price_or_zero(PyTuple_GET_ITEM(pegged_to, 1), &fits) == ask)
-        return fits;
+        return fits ? check_minimums(run) : UNSETTLED;
     PegPrices prices = peg_prices_of(listing, bid, ask, &fits);
     if (!fits || !pegs_move_freely(run, &prices))
-        return false;
-    move_pegs(run, &prices);
+        return UNSETTLED;
+    if (!move_pegs(run, &prices))
+        return RAISED;
     pegged_to = allocated(PyTuple_New(2));
     PyTuple_SET_ITEM(pegged_to, 0, price_or_none(bid));
     PyTuple_SET_ITEM(pegged_to, 1, price_or_none(ask));
     Py_SETREF(FIELD(listing, Listing, pegged_to), pegged_to);
-    return true;
+    return DONE;
 }
 
 /* Listing.note_limit_state, and the trades that `find_waiting` drops from the window when it asks
@@ -208,14 +297,19 @@ Outcome settle_special(Run *run)
 {
     bool fits = true;
     const Book *book = run->market.book;
-    if (book->sets[PEG_SET].count > 0 && !reprice_pegs(run))
-        return UNSETTLED;
+    if (run->market.with_minimum[true] || run->market.with_minimum[false])
+        forget_offers(book);
+    Outcome outcome = book->sets[PEG_SET].count > 0 ? reprice_pegs(run) : check_minimums(run);
+    if (outcome != DONE)
+        return outcome;
     if (run->market.protection)
         return settle_protection(run) ? DONE : RAISED;
     bool is_plain =
         book->sets[SPECIAL_SET].count == 0 && NUMBER(book->object, Listing, short_sale_days) == 0 &&
         NUMBER(book->object, Listing, away_bid) == 0 &&
         NUMBER(book->object, Listing, away_ask) == 0 && !HAS_ITEMS(book->object, Listing, routed);
+    if (is_plain && run->market.groups)
+        return UNSETTLED; /* Python stops counting them */
     SET_OBJECT(book->object, Listing, is_plain, is_plain ? Py_True : Py_False);
     return DONE;
 }

@@ -110,6 +110,7 @@ typedef struct {
     PyObject *object; /* the Listing */
     PyObject *keeper;
     Text symbol;
+    uint32_t number; /* its place in Store.books */
     OrderSet sets[SETS];
     Pool pools[2]; /* by is_hidden */
 } Book;
@@ -280,6 +281,10 @@ void drop_materialized(Store *store, uint32_t slot);
 /* False: a record cannot hold the order, or Python still holds it. */
 bool make_compact(Store *store, uint32_t slot);
 
+/* A further record with the fields of an Order that is in its turn; NO_SLOT if none can hold them.
+ * It stands nowhere, and the caller releases it. */
+uint32_t copy_to_record(Store *store, PyObject *order);
+
 void compact_all(Store *store);
 
 static inline bool is_compact(Store *store, uint32_t slot)
@@ -290,3 +295,4 @@ static inline bool is_compact(Store *store, uint32_t slot)
 /* --- batch.c ---------------------------------------------------------------------------------- */
 
 PyObject *store_apply(Store *store, PyObject *args);
+PyObject *store_sweep(Store *store, PyObject *args);

@@ -107,7 +107,7 @@ static PyObject *add_session(Store *store, PyObject *object)
 
 static PyObject *add_book(Store *store, PyObject *object)
 {
-    Book book = {0};
+    Book book = {.number = (uint32_t)store->symbols.count};
     if (!is_instance(object, layout.Listing) ||
         !copy_text(FIELD(object, Listing, symbol), &book.symbol, &book.keeper))
         return NULL;
@@ -666,6 +666,32 @@ OF_SET(members, 1)
     return orders;
 }
 
+OF_SET(add_reserves, 2)
+{
+    bool fits = true;
+    if (!PyDict_CheckExact(args[1]))
+        return PyErr_Format(PyExc_TypeError, "a dict is needed");
+    int place = BOOKED | (args[0] == Py_True ? BOOKED_AS_BID : 0);
+    for (uint32_t slot = set->first; slot != NO_SLOT;
+         slot = links_at(store, slot, (int)(number % 2))->after) {
+        const Record *record = record_at(store, slot);
+        if ((record->flags & (BOOKED | BOOKED_AS_BID | BOOKED_HIDDEN)) != place)
+            continue;
+        PyObject *order = record->flags & MATERIALIZED ? materialized_order(store, record) : NULL;
+        wide shown_qty =
+            order ? NUMBER(order, SpecialOrder, shown_qty) : special_at(store, slot)->shown_qty;
+        wide leaves_qty = order ? NUMBER(order, Order, leaves_qty) : leaves_of(record);
+        PyObject *price = new_unsigned(store->levels.all[record->level].price);
+        PyObject *sum = shown_qty ? PyDict_GetItem(args[1], price) : NULL;
+        sum = sum ? new_number(number_of(sum, &fits) + leaves_qty - shown_qty) : NULL;
+        if (sum && PyDict_SetItem(args[1], price, sum) < 0)
+            allocated(NULL);
+        Py_XDECREF(sum);
+        Py_DECREF(price);
+    }
+    Py_RETURN_NONE;
+}
+
 OF_SET(member_count_of, 1)
 {
     size_t count = 0;
@@ -860,6 +886,7 @@ PyTypeObject StoreType = {
     .tp_dealloc = (destructor)store_dealloc,
     .tp_methods = (PyMethodDef[]){
         {"apply", METHOD(store_apply), METH_VARARGS, NULL},
+        {"sweep", METHOD(store_sweep), METH_VARARGS, NULL},
         {"add_session", METHOD(add_session), METH_O, NULL},
         {"add_book", METHOD(add_book), METH_O, NULL},
         {"free_some_names", METHOD(free_some_names), METH_NOARGS, NULL},
@@ -878,7 +905,7 @@ PyTypeObject StoreType = {
         FAST(join), FAST(leave), FAST(is_member), FAST(members), FAST(member_count),
         FAST(resting_parts), FAST(closed_parts), FAST(load_resting), FAST(load_closed),
         {"end_load", METHOD(end_load), METH_NOARGS, NULL},
-        FAST(group_sizes), FAST(member_count_of), FAST(moving_pegs),
+        FAST(group_sizes), FAST(member_count_of), FAST(moving_pegs), FAST(add_reserves),
         {0},
     },
 };

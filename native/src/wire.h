@@ -24,6 +24,8 @@ enum {
     BOOK_DELETED = 32,
     BOOK_REPLACED = 33,
     ORDER_RESTATED = 41,
+    SESSION_WAITS = 140,
+    SESSION_CONTINUES = 141,
 };
 
 /* Number of fields with which every event about an order starts. */

@@ -54,7 +54,7 @@ def _ends_with_cancels(state: ExchangeState, session: Session, gateway_id: str) 
     """Whether this gateway holds the session, and no logon waits that would change that."""
     if not (session.is_open and session.cancel_on_disconnect and session.gateway_id == gateway_id):
         return False
-    kinds = (each.command[:1] for each in state.waiting.queues[session.name])
+    kinds = (each.request[:1] for each in state.waiting.queues[session.name])
     return (CommandKind.OPEN_SESSION,) not in kinds
 
 

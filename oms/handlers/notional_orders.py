@@ -10,6 +10,7 @@ from oms.commands import Command, CommandKind, EnterNotionalOrder, EnterOrder
 from oms.events import Event, RejectReason
 from oms.handlers.account_orders import with_names
 from oms.handlers.order_commands import enter_late_order, enter_order, refuse_order
+from oms.handlers.query_commands import charge, units_of_depth
 from oms.state.exchange_state import ExchangeState
 from oms.state.trading_state import TRADING, Listing
 from oms.terms import as_terms
@@ -27,6 +28,7 @@ def enter_notional_order(state: ExchangeState, command: Command) -> list[Event]:
         if price > 0:
             quantity = amount // price
         else:
+            charge(state, units_of_depth(state, listing))
             quantity, price = _shares_at_market(listing, asked.side, amount)
         quantity -= quantity % listing.lot_size
     head = int(CommandKind.ENTER_ORDER), asked.session, asked.msg_seq_num, "", asked.cl_ord_id

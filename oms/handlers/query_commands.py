@@ -18,6 +18,7 @@ from oms.events import Event, EventKind, TradingState
 from oms.state.exchange_state import ExchangeState
 from oms.state.order_state import Order
 from oms.state.sessions import VISITS_PER_UNIT
+from oms.state.trading_state import Listing
 from oms.trading import reports
 from oms.trading.work import spend
 
@@ -36,6 +37,7 @@ POSITION_UNITS: Final = 2
 _WINDOW: Final = 2_048
 _SMALL_UNITS: Final = 200
 _LISTINGS_PER_UNIT: Final = 5
+_SPECIAL_PER_UNIT: Final = 15
 
 
 def query_order(state: ExchangeState, command: Command) -> list[Event]:
@@ -83,6 +85,11 @@ def charge(state: ExchangeState, units: int) -> None:
     """Count the work for an answer, unless it is small. The dispatcher counts its events."""
     if units > _SMALL_UNITS and state.rules.bounds_queries:
         spend(state, units)
+
+
+def units_of_depth(state: ExchangeState, listing: Listing) -> int:
+    """The work of Listing.depth that does not depend on the levels."""
+    return len(listing.special) // _SPECIAL_PER_UNIT if state.rules.rations_work else 0
 
 
 def _described(kind: EventKind, order: Order, *more: Any) -> Event:
@@ -149,5 +156,5 @@ def query_book(state: ExchangeState, command: Command) -> list[Event]:
         return [(*head, False, 0, (), (), ())]
     levels = min(depth, BOOK_LEVELS_MAX) if depth > 0 else BOOK_LEVELS_MAX
     bids, asks = listing.depth(BUY, levels), listing.depth(SELL, levels)
-    charge(state, len(bids) + len(asks))
+    charge(state, len(bids) + len(asks) + units_of_depth(state, listing))
     return [(*head, True, listing.last_price, tuple(bids), tuple(asks), listing.day.values())]

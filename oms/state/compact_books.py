@@ -240,6 +240,11 @@ class CompactOrderSet(OrderSet):
     def count_of(self, account: str) -> int:
         return self._store.member_count_of(self._set, account)
 
+    def reserves(self, book: OrderBook[Order], is_buy: bool, prices: list[int]) -> dict[int, int]:
+        reserves = dict.fromkeys(prices, 0)
+        self._store.add_reserves(self._set, is_buy, reserves)
+        return reserves
+
     def may_move(self, after: int, bid: int | None, ask: int | None) -> Iterator[SpecialOrder]:
         while orders := self._store.moving_pegs(self._set, after, bid or 0, ask or 0):
             after = orders[-1].order_reference_number

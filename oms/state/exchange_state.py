@@ -11,6 +11,7 @@ from typing import TYPE_CHECKING, Final
 
 import native
 from matching.instrument_books import InstrumentBooks
+from matching.minimum_quantity_orders import MinimumQuantityOrders
 from matching.order_book import BookSide, MatchNumbers, OrderBook, PriceLevel
 from matching.order_pool import OrderPool
 from matching.self_trade_groups import SelfTradeGroups
@@ -34,6 +35,7 @@ from oms.state.closes import Closes
 from oms.state.compact import CompactSession
 from oms.state.compact_books import CompactBook, CompactOrderSet, CompactPool
 from oms.state.competition import Competition
+from oms.state.debts import Debts
 from oms.state.expiries import Expiries
 from oms.state.fair_access import FairAccess
 from oms.state.firm_actions import FirmActions
@@ -61,7 +63,7 @@ from oms.state.trades import Trades
 from oms.state.trading_day import TradingDay
 from oms.state.trading_state import Containers, DayStatistics, Listing
 from oms.state.users import Users
-from oms.state.waiting import Waiting
+from oms.state.waiting import Waiter, Waiting
 from oms.state.watchlists import Watchlists
 from oms.state.work import JobKind, Work
 from oms.terms import Terms
@@ -110,6 +112,7 @@ class ExchangeState:
     cancels: Cancels = field(default_factory=Cancels)
     work: Work = field(default_factory=Work)
     waiting: Waiting = field(default_factory=Waiting)
+    debts: Debts = field(default_factory=Debts)
     ledger: Ledger | None = None  # None while cash and positions are not tracked
     statuses: Statuses = field(default_factory=Statuses)
     proposals: Proposals = field(default_factory=Proposals)
@@ -409,7 +412,7 @@ if native.IS_COMPILED:
         *(Listing, Instrument, DayStatistics, PriceProtection, Row, OrderSet, MarkRules),
         *(InstrumentBooks, OrderPool, BookSide, PriceLevel, SelfTradeGroups, StopOrders),
         *(Ledger, SessionGuard, Security, Limits, DaySums, AccountState, Position, Meter),
-        *(Rates, Waiting, Work),
+        *(FairAccess, MinimumQuantityOrders, Rates, Waiter, Waiting, Work),
     )
     native.core.learn_classes(
         {each.__name__: each for each in _READ_BY_THE_CORE}, GROSS_VALUE, NET_VALUE, DAY_LOSS

@@ -5,6 +5,8 @@ from __future__ import annotations
 from collections.abc import Iterator
 from itertools import dropwhile
 
+from matching.order_book import OrderBook
+from matching.types import BUY
 from oms.state.order_state import Order, SpecialOrder
 
 
@@ -30,6 +32,15 @@ class OrderSet:
     def count_of(self, account: str) -> int:
         """The number of an account's orders. O(orders)."""
         return sum(order.account == account for order in self._orders.values())
+
+    def reserves(self, book: OrderBook[Order], is_buy: bool, prices: list[int]) -> dict[int, int]:
+        """The shares that the icebergs of one side of a book do not show, at these prices."""
+        reserves = dict.fromkeys(prices, 0)
+        for order in self._orders.values():
+            is_iceberg = order.display_qty and (order.side == BUY) == is_buy
+            if is_iceberg and order.price in reserves and order in book:
+                reserves[order.price] += order.leaves_qty - order.shown_qty
+        return reserves
 
     def may_move(self, after: int, bid: int | None, ask: int | None) -> Iterator[SpecialOrder]:
         """Of pegged orders: yield those after a reference number, except some that stay where they

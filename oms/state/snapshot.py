@@ -54,6 +54,7 @@ from oms.state.cancels import Cancels
 from oms.state.clearing import Clearing
 from oms.state.closes import Closes
 from oms.state.competition import Competition
+from oms.state.debts import Debts
 from oms.state.exchange_state import ExchangeState
 from oms.state.fair_access import FairAccess
 from oms.state.fee_snapshot import fee_values, restore_fees
@@ -144,6 +145,7 @@ SECTIONS: Final[dict[str, Callable[[Iterable[Part]], Any]]] = {
     "kyc": Kyc,
     "routing": Routing,
     "lists": OrderLists,
+    "debts": Debts,
 }
 """Fields of ExchangeState that store themselves: `rows()` yields tuples of plain values, none while
 the field has its initial value, and the class takes these rows back (with lists for tuples)."""

@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from collections import Counter, OrderedDict, deque
+from collections import OrderedDict, deque
 from collections.abc import Callable, Iterator, Sequence
 from dataclasses import InitVar, dataclass, field
 from functools import lru_cache
@@ -220,11 +220,8 @@ class Listing:
         depth = self.book.depth(side, levels)
         if self.is_plain:
             return depth
-        reserves: Counter[int] = Counter()
-        for order in self.special:
-            if order.display_qty and (order.side == BUY) == (side == BUY) and order in self.book:
-                reserves[order.price] += order.leaves_qty - order.shown_qty
-        return [(price, quantity - reserves[price], count) for price, quantity, count in depth]
+        reserves = self.special.reserves(self.book, side == BUY, [level[0] for level in depth])
+        return [(price, shares - reserves[price], count) for price, shares, count in depth]
 
     def places(self) -> tuple[Orders, ...]:
         """The open orders: displayed, hidden, with a minimum quantity, waiting stops, triggered

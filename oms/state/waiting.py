@@ -3,15 +3,17 @@
 A command waits while its instrument is busy, or while its session has used up its share of the
 current log entry. The later commands of that session wait behind it, because a session's requests
 build on each other. oms/dispatch.py decides what waits; see docs/state-machine.md, "Long work".
+The compiled core adds and takes the frequent commands in the same fields (native/src/waiting.c).
 """
 
 from __future__ import annotations
 
 from collections import Counter, deque
-from collections.abc import Callable, Iterable, Iterator, Sequence
+from collections.abc import Callable, Container, Iterable, Iterator, Sequence
 from heapq import heapify, heappop, heappush
 from typing import Any, NamedTuple, TypeAlias
 
+from native.events import unpack
 from oms.commands import Command, as_tuples
 
 WAITING_MAX = 200_000
@@ -27,7 +29,14 @@ class Waiter(NamedTuple):
     time_ns: int
     symbol: str
     """The instrument in whose line it stands; "" if it only waits for its session."""
-    command: Command
+    request: Command | bytes
+    """The compiled core leaves the command as msgpack."""
+
+    @property
+    def command(self) -> Command:
+        request = self.request
+        command: Command = unpack(request) if isinstance(request, bytes) else request
+        return command
 
 
 _First: TypeAlias = tuple[int, str]
@@ -52,6 +61,7 @@ class Waiting:
         "canceled_early",
         "count",
         "lines",
+        "owed",
         "paused",
         "queues",
     )
@@ -71,6 +81,8 @@ class Waiting:
         self.lines: Counter[str] = Counter()
         """The number of commands in the line of each instrument that has any."""
         self.count = 0
+        self.owed = 0
+        """The units of waiting commands that follow the current command. 0 between commands."""
         for session, *fields in rest:
             self._append(session, Waiter(*as_tuples(fields)))
         self._ready: list[_First] = [(each[0].number, name) for name, each in self.queues.items()]
@@ -92,7 +104,7 @@ class Waiting:
                 early,
             )
             for session, queue in self.queues.items():
-                yield from ((session, *each) for each in queue)
+                yield from ((session, *each[:-1], each.command) for each in queue)
 
     def has(self, session: str) -> bool:
         """Whether a new command of this session must wait, whatever its instrument."""
@@ -120,26 +132,45 @@ class Waiting:
         """Remove and return the next command with its session, or None if none may run.
         `busy_symbol` returns a command's instrument if that is busy. `go_on` must follow."""
         while self._ready:
-            number, session = first = heappop(self._ready)
-            waiter = self.queues[session][0]
-            if session in self.paused and waiter.command:
-                if waiter.symbol:
-                    self._stopped[waiter.symbol] = min(
-                        number, self._stopped.get(waiter.symbol, number)
-                    )
-                self._resting.append(first)
-            elif self._stopped.get(waiter.symbol, number) < number:
-                self._resting.append(first)
-            elif symbol := busy_symbol(session, waiter):
-                # It stays in this line even if its order ends meanwhile.
-                self._count(waiter, -1)
-                self.queues[session][0] = waiter = waiter._replace(symbol=symbol)
-                self._count(waiter, 1)
-                self._blocked.setdefault(symbol, []).append(first)
-            else:
-                self._count(self.queues[session].popleft(), -1)
-                return session, waiter
+            if (taken := self.take_first(busy_symbol)) is not None:
+                return taken
         return None
+
+    def take_first(self, busy_symbol: Callable[[str, Waiter], str]) -> tuple[str, Waiter] | None:
+        """One step of `take`: if the oldest command may not run, set its session aside."""
+        number, session = first = heappop(self._ready)
+        waiter = self.queues[session][0]
+        if session in self.paused and waiter.request:
+            if waiter.symbol:
+                self._stopped[waiter.symbol] = min(number, self._stopped.get(waiter.symbol, number))
+            self._resting.append(first)
+        elif self._stopped.get(waiter.symbol, number) < number:
+            self._resting.append(first)
+        elif symbol := busy_symbol(session, waiter):
+            # It stays in this line even if its order ends meanwhile.
+            self._count(waiter, -1)
+            self.queues[session][0] = waiter = waiter._replace(symbol=symbol)
+            self._count(waiter, 1)
+            self._blocked.setdefault(symbol, []).append(first)
+        else:
+            self._count(self.queues[session].popleft(), -1)
+            return session, waiter
+        return None
+
+    @property
+    def is_owed_more(self) -> bool:
+        """Whether `take_first` is due before the next command of the log."""
+        return self.owed > 0 and bool(self._ready)
+
+    def leave_lines(self, session: str, symbols: Container[str]) -> None:
+        """Take the commands of a session out of the lines of these instruments, so that they hold
+        up nobody else. They keep their order in the session."""
+        if self.lines and any(each.symbol for each in self.queues.get(session, ())):
+            queue, self.queues[session] = self.queues[session], deque()
+            for waiter in queue:
+                self._count(waiter, -1)
+                leaves = waiter.request and waiter.symbol in symbols
+                self._append(session, waiter._replace(symbol="") if leaves else waiter)
 
     def go_on(self, session: str, time_ns: int, unfinished: str) -> None:
         """Note that a session's command has run. If it has left work in the instrument
@@ -163,11 +194,14 @@ class Waiting:
         self.paused[session] = None
         self._paused_ns = now_ns
 
-    def end_pauses(self, now_ns: int) -> Iterable[str]:
-        """Return the sessions that were paused in an entry before this time."""
+    def end_pauses(self, now_ns: int, lasts: Callable[[str], bool]) -> Iterable[str]:
+        """End the pauses of an entry before this time, except for the sessions whose pause `lasts`.
+        Return all sessions that were paused."""
         if now_ns == self._paused_ns:
             return ()
-        ended, self.paused = self.paused, {}
+        ended, self.paused = self.paused, dict.fromkeys(filter(lasts, self.paused))
+        if self.paused:
+            self._paused_ns = now_ns
         for first in self._resting:
             heappush(self._ready, first)
         self._resting, self._stopped = [], {}

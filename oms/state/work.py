@@ -19,11 +19,11 @@ UNITS_TOGETHER = 3_000
 Steps count units and never measure time, because every node must stop at the same place."""
 
 FEW_ORDERS = 32
-FEW_PEGS = 250
+FEW_PEGS = 1_000
 FEW_EVENTS = 24
 """A command that meets so many orders and moves so many pegged ones is always done in one piece,
-and one with so many events does not count against the budget. The compiled core has no budget, so
-it leaves all larger commands to Python."""
+and one with so many events does not count against the budget. Fourteen plain orders count as one.
+The compiled core cannot stop within a command, so it leaves the larger ones to Python."""
 
 Cursor: TypeAlias = tuple[Any, ...]
 """Where a job continues: plain values that a snapshot can carry. () is the start."""

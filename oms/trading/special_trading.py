@@ -30,6 +30,7 @@ from matching.types import (
     is_within,
     opposite_side,
 )
+from oms.compiled import few_pegs, sweep_in_core, trades_plainly
 from oms.events import (
     CancelReason,
     Event,
@@ -89,6 +90,7 @@ stop orders that these trigger, can change the best prices again."""
 
 _TURN_UNITS: Final = 40
 _MEETING_UNITS: Final = 25
+_PLAIN_UNITS: Final = 4
 _RESERVE_UNITS: Final = 12
 _PEG_UNITS: Final = 12
 _TRIGGER_UNITS: Final = 6
@@ -115,7 +117,10 @@ class SpecialTrading:
     """One command in one instrument. `events` holds its events so far. `settle` must follow each
     method that does not return the events."""
 
-    __slots__ = ("_free_pegs", "_progress", "_room", "books", "events", "listing", "state")
+    __slots__ = (
+        *("_counted", "_free_pegs", "_plain_units", "_progress", "_room"),
+        *("books", "events", "listing", "state"),
+    )
 
     def __init__(self, state: ExchangeState, listing: Listing) -> None:
         is_interrupted = listing.busy_jobs and state.work.has(JobKind.SETTLE, listing.symbol)
@@ -126,7 +131,7 @@ class SpecialTrading:
         self.events: list[Event] = []
         self._progress = Progress(state.last_time_ns)
         self._room = _room_of_a_command(state)
-        self._free_pegs = 0
+        self._free_pegs = self._counted = self._plain_units = 0
 
     def accept(
         self,
@@ -327,7 +332,10 @@ class SpecialTrading:
         is_done = False
         if self._progress.turn is None:
             # The compiled core may have made the command's own turn, so its cost must not matter.
-            self._room, self._free_pegs = room, 2 * work.FEW_PEGS
+            # Only Python makes a count of shares that is this long.
+            if self._counted > 2 * work.FEW_ORDERS and state.rules.rations_work:
+                spend(state, _COUNT_UNITS * self._counted)
+            self._room, self._free_pegs = room, 2 * few_pegs(state)
             is_done = self._advance()
         if self._room < room and state.rules.works_in_pieces:
             spend(state, room - self._room)
@@ -341,9 +349,13 @@ class SpecialTrading:
         self._progress = progress = Progress.at(self.state, cursor)
         if progress.turn is not None and progress.turn.stage != _PROBE:
             self.listing.in_turn.popleft().level = None
-        self._room = room
+        self._room, turn = room, progress.turn
         is_done = self._advance()
         spend(self.state, room - self._room)
+        if turn is not None and self.state.rules.rations_work:
+            # Somebody has entered each plain order that trades, so this work cannot be repeated.
+            account = self.state.sessions[turn.order.owner].account
+            self.state.debts.add(account, room - self._room - self._plain_units)
         return None if is_done else self._interrupt()
 
     def _interrupt(self) -> Cursor:
@@ -593,6 +605,7 @@ class SpecialTrading:
             if shares is None:
                 return False
             turn.counted += 1
+            self._counted += 1
             self._room -= _COUNT_UNITS
             if shares >= needed:
                 return True
@@ -601,18 +614,53 @@ class SpecialTrading:
 
     def _sweep(self, turn: Turn, limit: int, out_qty: int = 0) -> bool:
         """Trade, except for `out_qty` shares. Return whether the order has met all that it can."""
-        listing, progress = self.listing, self._progress
+        while (is_done := self._meet_orders(turn, limit, out_qty)) is None:
+            most, now_ns = -(-self._room // _PLAIN_UNITS), self._progress.now_ns
+            reach = self._plain_reach(turn.order, limit)
+            if self.listing.in_turn:  # these reserves trade before the next price
+                reach = routing.tighter(turn.order.side, reach, self.listing.in_turn[0].price)
+            made = sweep_in_core(self.state, self.listing, turn.order, reach, most, now_ns)
+            self._spend_on_plain(len(made) // 2)
+            self.events += made
+        return is_done
+
+    def _plain_reach(self, order: Order, limit: int) -> int:
+        """The price up to which no minimum-quantity order is ahead of the displayed ones."""
+        price = self.books.minimum_quantity.best_price(opposite_side(order.side))
+        return limit if price is None else routing.tighter(order.side, limit, price)
+
+    def _is_plain(self, trade: Executed) -> bool:
+        """Whether the compiled core could have made the trade that was reported last."""
+        order, resting = cast(Order, trade.incoming), cast(Order, trade.resting)
+        if resting.is_hidden or resting.display_qty or self._progress.price_to_trigger:
+            return False
+        return trades_plainly(resting) and self._plain_reach(order, trade.price) == trade.price
+
+    def _spend_on_plain(self, trades: int) -> None:
+        self._room -= _PLAIN_UNITS * trades
+        self._plain_units += _PLAIN_UNITS * trades
+
+    def _meet_orders(self, turn: Turn, limit: int, out_qty: int) -> bool | None:
+        """Like `_sweep`. Return None after a plain trade, so that the compiled core can go on."""
+        state, listing, progress = self.state, self.listing, self._progress
         free_range = listing.free_range_at(progress.now_ns)
         steps = self.books.sweep(turn.order, limit, listing.in_turn, free_range, _barred_in(turn))
         if out_qty:
             steps = routing.beside_children(steps, turn.order, out_qty)
+        may_be_plain = state.rules.sweeps_plain_orders and not (out_qty or turn.leaving)
+        may_be_plain, was_plain = may_be_plain and trades_plainly(turn.order), False
         for event in steps:
             if event is None:
                 if (progress.price_to_trigger and not self._trigger_stops()) or self._room <= 0:
                     return False
+                if was_plain and state.store is not None:
+                    return None
             elif isinstance(event, Executed):
-                self._room -= _MEETING_UNITS
                 self._report_execution(event, _ADDED_HIDDEN if event.resting.is_hidden else _ADDED)
+                if was_plain := may_be_plain and self._is_plain(event):
+                    self._spend_on_plain(1)
+                else:
+                    self._room -= _MEETING_UNITS
             elif isinstance(event, ReserveExecuted):
                 self._room -= _RESERVE_UNITS
                 self._report_execution(event.trade, _ADDED_RESERVE)

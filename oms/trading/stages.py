@@ -38,6 +38,8 @@ SMALL_BOOKS = 200
 """An exchange with at most so many instruments, accounts and sessions together, and so many open
 orders, completes each change within its command."""
 
+_INSTRUMENT_SHARE: Final = 3
+"""An instrument that a turn reaches gets at least this fraction of an entry's budget."""
 _STAGE_UNITS: Final = 5
 _COPIED_TOGETHER: Final = 32
 
@@ -195,8 +197,12 @@ class Turn:
         self.events += _submit(self.state, kind, "", stages, None if self.is_whole else self._end)
 
     def submit_for(self, listing: Listing, stages: Stages) -> None:
-        """Append stages to the list of an instrument, as part of this turn."""
+        """Append stages to the list of an instrument, as part of this turn. The turn does not end
+        in the middle of routine work, because that would leave the instrument busy."""
         end = None if self.is_whole else self._end
+        if end is not None and self.state.rules.completes_instruments:
+            spent = self.state.work.spent(self.state.last_time_ns)
+            end = max(end, spent + work.UNITS_TOGETHER // _INSTRUMENT_SHARE)
         self.events += _submit(self.state, JobKind.CHANGE_INSTRUMENT, listing.symbol, stages, end)
 
     def submit_for_each(self, listings: Collection[Listing], stages: Stages) -> None:

@@ -71,7 +71,8 @@ class Market:
         protection depend."""
         for state in self._states():
             state.work.spend(self.now_ns - 1, 0)
-            for name in state.waiting.end_pauses(-1):
+            state.debts.start_entry(10**12)
+            for name in state.waiting.end_pauses(-1, lambda name: False):
                 state.sessions[name].waits = state.waiting.has(name)
             state.cancels.count(self.now_ns - 1, 0, 0)
         events = self.machine.apply_all(commands, self.now_ns, len(self.events) + 1)

@@ -158,6 +158,7 @@ def test_new_cancels_that_use_all_room_do_not_stop_a_waiting_one():
     market.rest("B", 400)
     market.do(market.cancel("B"))
     for _ in range(4):
+        market.now_ns += 10**9  # C has paid for its last mass cancel
         market.rest("C", 200)
         market.do(market.cancel("C"), MORE)
     assert (market.open("B"), market.open("C")) == (0, 0)

@@ -153,7 +153,7 @@ def test_a_restricted_short_sale_above_the_best_bid_stays_in_the_core():
     assert market.order("B", SHORT, 10, 99.99) == ["ACCEPTED", "CANCELED"]
 
 
-def test_the_core_returns_after_a_count_of_all_self_trade_groups():
+def test_the_core_goes_on_while_a_self_trade_group_holds_an_order_up():
     market = Market()
     market.protect(500, 0)
     group = {"self_trade_group": 1, "self_trade_action": 1}
@@ -168,12 +168,36 @@ def test_the_core_returns_after_a_count_of_all_self_trade_groups():
         market.apply((Kind.CONTINUE_WORK,))
     market.order("A", SELL, 1, 100)  # enough for it, but its group has an order on that side
     assert market.twins.compiled.state.listings["AAPL"].books.groups.is_known
-    market.twins.apply((Kind.CANCEL_ORDERS, "B", 1, "ALL", "", 0), SECOND_NS)
     before = market.twins.compiled.python_commands
     bids = [(*order[:4], f"B{order[4]}", "AAPL", BUY, LIMIT, 0, 1, cents(99)) for order in orders]
     market.twins.apply_all(bids, SECOND_NS)
-    assert 0 < market.twins.compiled.python_commands - before < 50
-    market.twins.check_invariants()
+    assert market.twins.compiled.python_commands == before
+    market.order("B", SELL, 1, 100.06, **group)
+    assert not market.in_python
+    ends = [(Kind.CANCEL_ORDER, "B", 1, f"C{n}", f"N{n}", "AAPL", SELL) for n in (5, 8)]
+    assert market.apply(ends[0]) == ["CANCELED", "DELETED"]
+    assert not market.in_python
+    assert market.apply(ends[1])[-1] == "WAITS", "the last of the group has left, so it trades"
+
+
+@pytest.mark.parametrize("terms", [{"min_qty": 100}, {"tif": GTD, "expire_time_ns": 2**62}])
+def test_pegged_orders_that_are_objects_follow_in_the_core(terms):
+    market = Market()
+    market.order("A", BUY, 100, kind=PEGGED, peg=1, **terms)
+    market.order("B", BUY, 100, 100.00)
+    assert not market.in_python
+    (peg,) = market.twins.compiled.state.listings["AAPL"].pegs
+    assert peg.price == cents(100)
+
+
+def test_a_large_minimum_across_the_market_leaves_the_core_only_to_trade():
+    market = Market()
+    market.order("A", BUY, 500, 100.05, min_qty=500)
+    assert market.order("B", SELL, 150, 99.99) == ["ACCEPTED", "EXECUTED", "EXECUTED", "ADDED"]
+    assert not market.in_python
+    assert market.order("B", SELL, 249, 100.03) == ["ACCEPTED", "ADDED"]
+    assert not market.in_python
+    assert market.order("B", SELL, 1, 100.05).count("EXECUTED") == 10
 
 
 def test_orders_with_frequent_terms_are_no_python_objects():

@@ -189,10 +189,10 @@ def test_a_large_batch_continues_in_later_entries_in_the_sequence_of_its_first_d
 
 def test_a_cancel_that_came_in_time_wins_although_the_instrument_was_busy():
     market = Market(delay_ms=3)
-    for _ in range(300):
+    for _ in range(1_000):
         market.enter("BIG0", 1, 1, 99_0000)
     (quote, _) = market.enter("MAKER", 2, 10)
-    market.enter("BIG1", 2, 300, 99_0000)
+    market.enter("BIG1", 2, 1_000, 99_0000)
     market.now_ns += 2 * MS
     market.enter("ONE", 1, 10, tif=3)
     market.release(1)

@@ -1,84 +1,35 @@
 """Large sweeps, chains of stops and moves of pegs go in pieces, and only their commands wait."""
 
-from itertools import count
 from random import Random
 
 import pytest
-from twins import Twins, difference, in_a_log, script_of
+from twins import difference, in_a_log, script_of
+from waiting_lab import (
+    BUY,
+    CONTINUE,
+    EVENTS_PER_ENTRY,
+    MANY,
+    PRICE,
+    SELL,
+    TICK,
+    Market,
+    bought,
+    is_pending,
+    new_machine,
+    of_kind,
+)
 
-import native
-from matching.types import OrderType, PegType, SelfTradeAction, Side, TimeInForce
+from matching.types import OrderType, PegType, SelfTradeAction, TimeInForce
 from oms.accounts.limits import Scope, Setter
 from oms.commands import ALL_GROUPS
 from oms.commands import CommandKind as Kind
 from oms.events import CancelReason, EventKind, RejectReason
-from oms.events.table import decode
 from oms.operators.limits import limits_change
 from oms.state import waiting, work
+from oms.state.debts import Debts
 from oms.state_machine import ExchangeStateMachine
-from oms.terms import Instruction, Terms
+from oms.terms import Instruction
 from oms.trading import stages, terms_checks
-
-BUY, SELL, PRICE, TICK = int(Side.BUY), int(Side.SELL), 100_0000, 100
-CONTINUE = (int(Kind.CONTINUE_WORK),)
-OF_WAITING = (EventKind.SESSION_WAITS, EventKind.SESSION_CONTINUES)
-MANY = 1_000
-EVENTS_PER_ENTRY = 700
-
-
-def new_machine():
-    return Twins() if native.IS_COMPILED else ExchangeStateMachine()
-
-
-def is_pending(machine) -> bool:
-    return ExchangeStateMachine(machine.state).continuation() is not None
-
-
-class Market:
-    """Two open instruments and the sessions A to E, with and without the compiled core."""
-
-    def __init__(self):
-        self.machine, self.now_ns, self._names = new_machine(), 0, count()
-        listed = [(name, n, TICK, 1, PRICE, 5_000, 10**6) for n, name in enumerate("XY", 1)]
-        members = [(name, f"F{name}", 10**6, 10**15) for name in "ABCDE"]
-        self.do((Kind.LOAD_REFERENCE_DATA, listed, members, [(name, name) for name in "ABCDE"]))
-        self.do((Kind.SET_TRADING_STATE, "", 2, ""))
-
-    def order(self, session, side, quantity, price, symbol="X", kind=None, tif=None, **terms):
-        kind = kind or (OrderType.LIMIT if price else OrderType.MARKET)
-        head = Kind.ENTER_ORDER, session, 0, "", f"N{next(self._names)}", symbol
-        command = *head, side, kind, TimeInForce.DAY if tif is None else tif, quantity, price
-        return (*command, tuple(Terms(**terms))) if terms else command
-
-    def offer(self, orders=MANY, per_level=10, **terms):
-        """Sales of A, of ten shares each."""
-        prices = (PRICE + number // per_level * TICK for number in range(orders))
-        self.do(*(self.order("A", SELL, 10, price, **terms) for price in prices))
-
-    def do(self, *commands):
-        self.now_ns += 1
-        return [decode(each) for each in self.machine.apply_all(list(commands), self.now_ns)]
-
-    def finish(self, restores=False):
-        """Continue until nothing waits. No entry may do much."""
-        events = []
-        while is_pending(self.machine):
-            if restores and self.now_ns % 4 == 0:
-                self.machine.check_invariants()
-                self.machine = type(self.machine).restore(list(self.machine.snapshot_parts()))
-            piece = self.do(CONTINUE)
-            assert len(piece) <= EVENTS_PER_ENTRY
-            events += piece
-        self.machine.check_invariants()
-        return events
-
-
-def of_kind(events, kind, owner=None):
-    return [each for each in events if each.kind == kind and owner in (None, each.owner)]
-
-
-def bought(events, owner):
-    return sum(each.last_qty for each in of_kind(events, EventKind.ORDER_EXECUTED, owner))
 
 
 @pytest.mark.parametrize("price", [2 * PRICE // 3 * 2 // TICK * TICK, 0], ids=["limit", "market"])
@@ -87,7 +38,7 @@ def test_a_large_sweep_goes_in_pieces_while_another_instrument_trades(price, ter
     market = Market()
     market.offer(**terms)
     first = market.do(market.order("B", BUY, 10 * MANY, price))
-    assert 0 < bought(first, "B") < MANY
+    assert 0 < bought(first, "B") < (MANY if terms else 5 * MANY)
     assert first[-1] == (EventKind.SESSION_WAITS, "B")
     other = market.do(market.order("C", SELL, 1, PRICE, "Y"), market.order("D", BUY, 1, PRICE, "Y"))
     assert bought(other, "D") == 1
@@ -161,9 +112,9 @@ def test_a_chain_of_stops_goes_in_pieces(step):
     assert [each.order_id for each in fills] == sorted(each.order_id for each in fills)
 
 
-@pytest.mark.parametrize(("pegs", "waits"), [(work.FEW_PEGS, False), (MANY, True)])
+@pytest.mark.parametrize(("pegs", "waits"), [(work.FEW_PEGS, False), (2 * work.FEW_PEGS, True)])
 def test_many_pegged_orders_move_in_pieces(monkeypatch, pegs, waits):
-    monkeypatch.setattr(terms_checks, "PEGS_PER_ACCOUNT", MANY)
+    monkeypatch.setattr(terms_checks, "PEGS_PER_ACCOUNT", pegs)
     market = Market()
     market.do(market.order("A", BUY, 1, PRICE))
     peg = {"kind": OrderType.PEGGED, "peg": PegType.PRIMARY}
@@ -334,6 +285,8 @@ def trades_of_each_command(script):
             pieces += machine.state.work.busy
             # A new budget at the same time, because the display sizes of icebergs depend on it.
             machine.state.work.spend(now_ns, -machine.state.work.spent(now_ns))
+            machine.state.debts = Debts()
+            machine.state.waiting.end_pauses(-1, lambda name: False)
             events += machine.apply(CONTINUE, now_ns)
         yield [each for each in events if each[0] == EventKind.ORDER_EXECUTED]
     yield pieces
@@ -374,7 +327,7 @@ def play_with_interruptions(seed: int, count: int) -> int:
 @pytest.mark.parametrize("seed", [0, 1, 4])
 def test_random_commands_between_tiny_pieces(monkeypatch, seed):
     monkeypatch.setattr(stages, "SMALL_MARKET", 0)
-    set_pieces(monkeypatch, 1, 100)
+    set_pieces(monkeypatch, 1, 30)
     assert play_with_interruptions(seed, 800) > 10
 
 

@@ -109,11 +109,11 @@ def script_of(seed: int, count: int) -> list[tuple[int, tuple]]:
     return list(islice((PlainCommands if seed % 8 < 4 else MixedCommands)(seed), count))
 
 
-def play(seed: int, count: int) -> tuple[int, int]:
+def play(seed: int, count: int, script=None) -> tuple[int, int]:
     """Play a script in batches of random size. Now and then the states are compared, and sometimes
     both go on from the core's snapshot. Returns how many commands there were, and how many of them
     the core has left to Python."""
-    random, script = Random(seed), script_of(seed, count)
+    random, script = Random(seed), script or script_of(seed, count)
     twins, event_seq, at, left = Twins(), 1, 0, 0
     while at < len(script):
         batch = script[at : at + random.choice((1, 1, 2, 5, 20, 70))]

@@ -1,0 +1,97 @@
+"""Waiting commands, large sweeps and special orders that stay: the core agrees with Python."""
+
+from itertools import islice
+from random import Random
+
+import pytest
+from mixed_commands import MixedCommands
+from plain_commands import STEP_NS, TICKS
+from twins import Twins, in_a_log
+
+import native
+from oms.commands import CommandKind as Kind
+from oms.events import EventKind
+from oms.state import waiting, work
+from oms.terms import Terms
+from oms.trading import stages
+from oms.version import RULES
+
+pytestmark = pytest.mark.skipif(not native.IS_COMPILED, reason=native.WHY_NOT)
+CONTINUE = (int(Kind.CONTINUE_WORK),)
+
+
+class CostlyCommands(MixedCommands):
+    """Adds large orders, pegged orders that are objects, and large minimums across the market."""
+
+    def __init__(self, seed):
+        super().__init__(seed)
+        kinds = ("sweep", "odd_peg", "crossing")
+        self._shares |= {kind: self._random.choice((0, 0.005, 0.03)) for kind in kinds}
+
+    def _quantity(self):
+        return 10_000 if self._has("sweep") else super()._quantity()
+
+    def _kind(self, symbol, side, tif, price):
+        random, tick = self._random, TICKS[symbol]
+        terms = self._terms(False)
+        if self._has("odd_peg"):
+            offset = tick * random.choice((0, 1, 3)) * (-1 if side == 1 else 1)
+            terms = terms._replace(peg=random.randint(1, 3), peg_offset=offset)
+            if random.random() < 0.5:
+                return 80, 6, 0, terms._replace(expire_time_ns=(self._count + 900) * STEP_NS)
+            least = random.choice(({"min_qty": 100}, {"min_qty": 1}, {"instructions": 4}))
+            return 80, 0, random.choice((0, price)), terms._replace(**least)
+        if self._has("crossing"):
+            across = tick * random.randint(0, 2 * self._width) * (1 if side == 1 else -1)
+            return 2, 0, price + across, terms._replace(instructions=4)
+        return super()._kind(symbol, side, tif, price)
+
+    def _enter(self):
+        command = super()._enter()
+        terms = command[-1]
+        is_all_or_none = isinstance(terms, tuple) and len(terms) > 5 and Terms(*terms)[5] == 4
+        if is_all_or_none and command[0] == Kind.ENTER_ORDER:
+            return *command[:9], self._random.choice((1_000, 3_000, 10_000)), *command[10:]
+        return command
+
+
+def play(seed, count, version):
+    """Entries as a leader makes them. Returns how many commands have waited, and how many
+    commands Python has run in the machine with the core."""
+    random, script = Random(seed), list(islice(CostlyCommands(seed), count))
+    twins, event_seq, in_python, waits = Twins(), 1, 0, 0
+    twins.reference.state.rules = twins.compiled.state.rules = RULES[version]
+    while script:
+        size = random.choice((1, 2, 5, 20, 70))
+        (now_ns, _), commands = script[0], [in_a_log(each) for _, each in script[:size]]
+        del script[:size]
+        commands += [CONTINUE] * random.choice((0, 1, 1, 9)) * bool(twins.reference.continuation())
+        events = twins.apply_all(commands, now_ns, event_seq)
+        event_seq += len(events)
+        waits += sum(each[0] == EventKind.SESSION_WAITS for each in events)
+        if random.random() < 0.1:
+            twins.check_invariants()
+        if random.random() < 0.02:
+            in_python += twins.compiled.python_commands
+            twins = Twins.restore(twins.snapshot_parts())
+    twins.check_invariants()
+    return waits, in_python + twins.compiled.python_commands
+
+
+@pytest.mark.parametrize("version", [5, 6])
+@pytest.mark.parametrize("seed", range(4))
+def test_the_core_agrees_with_python_beside_costly_orders(seed, version):
+    _, in_python = play(seed, 2_000, version)
+    assert in_python < 2_000
+
+
+@pytest.mark.parametrize(("few", "most_waiting"), [(1, 200_000), (1, 30)])
+@pytest.mark.parametrize("seed", range(10, 14))
+def test_the_core_agrees_with_python_in_lines(monkeypatch, seed, few, most_waiting):
+    monkeypatch.setattr(stages, "SMALL_MARKET", 0)
+    monkeypatch.setattr(waiting, "WAITING_MAX", most_waiting)
+    for name, value in ("FEW_ORDERS", few), ("FEW_PEGS", 4), ("FEW_EVENTS", 5):
+        monkeypatch.setattr(work, name, value)
+    monkeypatch.setattr(work, "UNITS_TOGETHER", 150)
+    waits, _ = play(seed, 1_500, 6)
+    assert waits > 10

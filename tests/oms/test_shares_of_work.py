@@ -1,0 +1,179 @@
+"""Routine work makes no order wait, lines are cheap, and no firm gets more than its share."""
+
+import pytest
+from waiting_lab import BUY, CONTINUE, MANY, PRICE, SELL, TICK, Market, bought, is_pending, of_kind
+
+import native
+from matching.types import OrderType, TimeInForce
+from oms.commands import CommandKind as Kind
+from oms.events import EventKind
+from oms.state import work
+from oms.state.protection_rules import SECOND_NS, ProtectionRules
+from oms.state_machine import ExchangeStateMachine
+from oms.terms import Terms
+from oms.trading import stages
+from oms.version import RULES
+
+needs_the_core = pytest.mark.skipif(not native.IS_COMPILED, reason=native.WHY_NOT)
+ROOM = 448
+"""The plain orders that one command can sweep."""
+
+
+def in_python(market):
+    return market.machine.compiled.python_commands
+
+
+def busy_after_a_tick(version, instruments):
+    """The most instruments that a tick leaves busy, if each has a band and a stop order."""
+    machine, symbols = ExchangeStateMachine(), [f"S{n}" for n in range(instruments)]
+    machine.state.rules = RULES[version]
+    listed = [(name, n, TICK, 1, PRICE, 5_000, 10**6) for n, name in enumerate(symbols, 1)]
+    rows = tuple((name, 500, 1_000, 0) for name in symbols)
+    stop = BUY, OrderType.STOP, 0, 1, 0, tuple(Terms(stop_price=PRICE + 99 * TICK))
+    steps = [
+        [(Kind.LOAD_REFERENCE_DATA, listed, [("A", "F", 10**6, 10**15)], [("A", "A")])],
+        [(Kind.SET_PROTECTION, tuple(ProtectionRules()), rows)],
+        [(Kind.SET_TRADING_STATE, "", 2, "")],
+        [(Kind.ENTER_ORDER, "A", 0, "", name, name, *stop) for name in symbols],
+        [(Kind.CLOCK_TICK,)],
+    ]
+    for second, commands in enumerate(steps, 1):
+        machine.apply_all(commands, now_ns := second * SECOND_NS)
+        busy = machine.state.work.busy
+        while machine.continuation():
+            machine.apply(CONTINUE, now_ns := now_ns + 1)
+            busy = max(busy, machine.state.work.busy)
+    return busy
+
+
+def test_a_tick_leaves_no_instrument_busy_wherever_its_budget_ends(monkeypatch):
+    monkeypatch.setattr(stages, "SMALL_MARKET", 0)
+    found = {5: [], 6: []}
+    for units in range(300, 340):  # an instrument takes 39
+        monkeypatch.setattr(work, "UNITS_TOGETHER", units)
+        for version, busy in found.items():
+            busy.append(busy_after_a_tick(version, 20))
+    assert (any(found[5]), any(found[6])) == (True, False)
+
+
+@pytest.mark.parametrize(("orders", "waits"), [(100, False), (ROOM, False), (ROOM + 1, True)])
+def test_a_sweep_of_some_hundred_plain_orders_makes_nobody_wait(orders, waits):
+    market = Market()
+    market.offer(orders)
+    events = market.do(market.order("B", BUY, 10 * orders, 0), market.order("C", BUY, 1, TICK))
+    assert bool(of_kind(events, EventKind.SESSION_WAITS)) is waits
+    assert bought(events + market.finish(), "B") == 10 * orders
+
+
+@needs_the_core
+@pytest.mark.parametrize("orders", [ROOM, 5 * MANY])
+def test_the_core_makes_the_trades_of_a_sweep(orders):
+    market = Market()
+    market.offer(orders)
+    market.do(market.order("B", BUY, 10 * orders, 0))
+    compiled = market.machine.compiled
+    objects = compiled.state.store.record_counts()[1]
+    while is_pending(market.machine):
+        market.do(CONTINUE)
+        objects = max(objects, compiled.state.store.record_counts()[1])
+    assert not market.machine.state.listings["X"].book
+    assert objects < 20
+
+
+def line_of(market, count, **asked):
+    """Orders of C and D that wait for a sweep."""
+    market.offer()
+    market.do(market.order("B", BUY, 10 * MANY, 0))
+    market.do(*(market.order("CD"[n % 2], BUY, 1, TICK, **asked) for n in range(count)))
+    assert market.machine.state.waiting.count == count + 1
+
+
+@needs_the_core
+def test_the_core_queues_and_runs_waiting_commands():
+    market = Market()
+    line_of(market, 2)
+    before = in_python(market)
+    market.do(*(market.order("CDE"[n % 3], BUY, 1, TICK) for n in range(3_000)))
+    assert len(of_kind(market.do(CONTINUE) + market.do(CONTINUE), EventKind.ORDER_ACCEPTED)) > 2_900
+    market.do(CONTINUE)
+    assert not is_pending(market.machine)
+    assert in_python(market) - before == 3, "only the three ContinueWork"
+
+
+@pytest.mark.parametrize(
+    ("asked", "of_work", "of_newcomer"),
+    [({}, 1_485, 8), ({"tif": TimeInForce.GTD, "expire_time_ns": 2**62}, 99, 1)],
+    ids=["ordinary", "slow"],
+)
+def test_a_line_is_served_by_the_cost_of_its_commands(asked, of_work, of_newcomer):
+    market = Market()
+    line_of(market, 2_000, **asked)
+    assert len(of_kind(market.do(CONTINUE), EventKind.ORDER_ACCEPTED)) == of_work
+    newcomer = market.do(market.order("E", BUY, 1, TICK))
+    assert len(of_kind(newcomer, EventKind.ORDER_ACCEPTED)) == of_newcomer
+
+
+def test_a_trade_of_a_waiting_command_is_remembered_under_its_event_numbers():
+    market = Market()
+    market.offer(MANY + 1)
+    market.do(market.order("B", BUY, 10 * MANY, 0), market.order("C", BUY, 1, 0))
+    events = market.do(CONTINUE)
+    last = of_kind(events, EventKind.ORDER_EXECUTED, "C")[0]
+    found = market.machine.state.trades.find(last.match_number)
+    assert [events[seq - 1].owner for seq, _ in found] == ["A", "C"]
+    market.machine.check_invariants()
+
+
+def queries(session, count):
+    return [(Kind.QUERY_ORDERS, session, 0, f"Q{n}", "", 0, 0) for n in range(count)]
+
+
+def killed_orders(market, count):
+    return [market.order("A", BUY, 10 * MANY + 1, 0, tif=TimeInForce.FOK) for _ in range(count)]
+
+
+@pytest.mark.parametrize(
+    ("orders", "requests", "answer", "units"),
+    [
+        (500, lambda market: queries("A", 20), EventKind.ORDER_LISTED, 3 * 500),
+        (500, lambda market: killed_orders(market, 20), EventKind.ORDER_CANCELED, 3 * 500),
+        (MANY, lambda market: killed_orders(market, 20), EventKind.ORDER_CANCELED, 3 * MANY),
+    ],
+    ids=["queries", "fill or kill", "fill or kill in pieces"],
+)
+def test_a_firm_gets_a_tenth_of_each_entry_for_costly_commands(orders, requests, answer, units):
+    market = Market()
+    market.offer(orders, per_level=1)
+    events, entries = market.do(*requests(market)), 0
+    while is_pending(market.machine):
+        events += market.do(CONTINUE)
+        entries += 1
+        if entries % 25 == 0:
+            market.machine = type(market.machine).restore(list(market.machine.snapshot_parts()))
+    assert len(of_kind(events, answer)) % 20 == 0 < len(of_kind(events, answer))
+    assert 0.75 < entries * (work.UNITS_TOGETHER // 10) / (20 * units) < 1.05
+
+
+def test_time_pays_a_debt_off():
+    market = Market()
+    market.offer(500)
+    assert of_kind(market.do(*queries("A", 3)), EventKind.SESSION_WAITS)
+    market.finish()
+    market.now_ns += SECOND_NS
+    assert not of_kind(market.do(*queries("A", 1)), EventKind.SESSION_WAITS)
+
+
+def test_a_paused_session_holds_up_no_line_and_can_cancel():
+    market = Market()
+    market.offer()
+    market.do(market.order("A", SELL, 1, PRICE, "Y"))
+    market.do(market.order("B", BUY, 10 * (MANY - 500), 0))
+    market.do(market.order("A", BUY, 1, TICK), *queries("A", 30), market.order("A", BUY, 1, TICK))
+    market.do(market.order("C", BUY, 1, TICK))
+    events = market.do(CONTINUE) + market.do(CONTINUE)
+    assert "A" in market.machine.state.waiting.paused
+    assert (EventKind.SESSION_CONTINUES, "C") in events
+    assert market.do(market.order("D", BUY, 1, TICK))[0].kind == EventKind.ORDER_ACCEPTED
+    cancel = (Kind.CANCEL_ORDER, "A", 0, "OUT", f"N{MANY}", "Y", SELL)
+    assert market.do(cancel)[0].kind == EventKind.ORDER_CANCELED
+    assert len(of_kind(market.finish(restores=True), EventKind.ORDER_ACCEPTED, "A")) == 1
