@@ -80,9 +80,9 @@ NOTICED_BY = {
     "upgrade: commands of clients": 827,
     "upgrade: commands of the leader": 810,
     "upgrade: hello": 850,
-    "upgrade: new exchange": 810,
+    "upgrade: new exchange": 1180,
     "upgrade: snapshots keep the rules": 810,
-    "upgrade: the finish stops old programs": 1097,
+    "upgrade: the finish stops old programs": 1140,
     "written anew": 20,
 }
 """The seed that is tried first, because it was the first to notice when this was written."""

@@ -71,6 +71,14 @@ def test_flipping_a_switch_changes_a_digest(flip):
     )
 
 
+@pytest.mark.skipif(not native.IS_COMPILED, reason="the compiled core is not in use")
+def test_only_the_compiled_replay_gives_commands_to_the_core():
+    log, nodes = recording_of(5).logs["plain-2"], (Node(5), python_node(5))
+    assert [first_difference(log, node) for node in nodes] == ["", ""]
+    compiled, python = (node.replica.python_commands for node in nodes)
+    assert compiled < python / 2
+
+
 def test_a_replay_names_the_first_hundred_that_differs():
     log = recording_of(5).logs["money-11"]
     entries = list(log.entries)
