@@ -49,7 +49,7 @@ NOTICED_BY = {
     "disk first, abstain": 352,
     "disk first, hear all": 561,
     "next entry, own term": 81,
-    "removed in order": 238,
+    "removed in order": 270,
     "disk first, vote": 19,
     "copies of all folders": 35,
     "snapshot's folder is synced": 12,
