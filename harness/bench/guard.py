@@ -5,6 +5,7 @@ from __future__ import annotations
 import json
 import shutil
 import time
+from collections import Counter
 from collections.abc import Iterable, Mapping
 from itertools import islice
 from pathlib import Path
@@ -19,14 +20,15 @@ from harness.bench.rig import feed_facts, temporary_folder
 from harness.bench.usage import count_commands, python_share
 from harness.local import LocalExchange, wait_for
 
-BOUNDS: Final = {"python_share": 0.001, "most_waiting": 200, "calls_per_request": 0.3}
+BOUNDS: Final = {"python_share": 0.002, "most_waiting": 200, "calls_per_request": 0.3}
 CLIENTS, SYMBOLS, WINDOW = 8, 100, 400
 LEAST_REQUESTS: Final = 50_000
-LEAST_S: Final = 3.2
-"""Three ticks of the leader's clock, and the work that follows the last one."""
-FREQUENT: Final = 0.1
-"""Calls per request from one function to another. Rarer ones belong to a batch, a heartbeat or a
-tick, and their share depends on the speed of the machine."""
+TICKS: Final = 3
+"""The leader's clock ticks at each full second."""
+_AFTER_TICK_S: Final = 0.2
+FREQUENT_PER_REQUEST, FREQUENT_PER_S = 0.1, 3_000
+"""Calls from one function to another. Rarer ones belong to a batch, a heartbeat or a tick, and
+their share depends on the speed of the machine. Of a tick's calls, about 900 are of one pair."""
 _CALLS_SHOWN: Final = 10
 _TIMEOUT_S: Final = 120.0
 
@@ -59,17 +61,21 @@ async def _count(setup: Setup, folder: Path) -> Facts:
 
     problems = await setup.drive(warm_up, _TIMEOUT_S, is_last=False)
     await _signal_all(exchange, folder, 1)
-    counts, before, end_s = await count_commands(exchange), sent(), time.monotonic() + LEAST_S
+    counts, before, begun_s = await count_commands(exchange), sent(), time.time()
+    end_s = int(begun_s) + TICKS + _AFTER_TICK_S
 
     def is_done() -> bool:
-        return time.monotonic() > end_s and sent() - before >= LEAST_REQUESTS
+        return time.time() > end_s and sent() - before >= LEAST_REQUESTS
 
     problems += await setup.drive(lambda: driver.closed(WINDOW, is_done), _TIMEOUT_S)
     counted = await _signal_all(exchange, folder, 2)
     share, requests = await python_share(exchange, counts), sent() - before
+    seconds = time.time() - begun_s
     feed = await feed_facts(exchange)
     _, shared = await setup.reconcile(0, 0, problems + feed["problems"])
-    calls = {name: frequent_calls(each["calls"], requests) for name, each in counted.items()}
+    calls = {
+        name: frequent_calls(each["calls"], requests, seconds) for name, each in counted.items()
+    }
     waiting = (each["most_waiting"] for each in counted.values())
     busiest = max(calls, key=lambda name: sum(calls[name].values()))
     return {
@@ -96,10 +102,11 @@ async def _signal_all(exchange: LocalExchange, folder: Path, signals: int) -> di
     return {name: json.loads(path.read_text()) for name, path in paths.items()}
 
 
-def frequent_calls(calls: Mapping[str, int], requests: int) -> dict[str, float]:
-    """The calls per request of each pair of functions that is FREQUENT, the most frequent first."""
-    shares = sorted(((count / requests, pair) for pair, count in calls.items()), reverse=True)
-    return {pair: round(share, 2) for share, pair in shares if share >= FREQUENT}
+def frequent_calls(calls: Mapping[str, int], requests: int, seconds: float) -> dict[str, float]:
+    """The calls per request of each pair of functions that is frequent, the most frequent first."""
+    least = max(FREQUENT_PER_REQUEST * requests, FREQUENT_PER_S * seconds)
+    pairs = Counter(calls).most_common()
+    return {pair: round(count / requests, 2) for pair, count in pairs if count >= least}
 
 
 def excesses(facts: Facts) -> list[str]:

@@ -31,10 +31,15 @@ def serve(requests, batch_size):
 def test_calls_per_request_do_not_depend_on_the_size_of_the_batches(batch_size):
     profile = cProfile.Profile()
     profile.runcall(serve, 2_000, batch_size)
-    assert frequent_calls(calls_of(profile), 2_000) == {
+    assert frequent_calls(calls_of(profile), 2_000, seconds=0.02) == {
         "test_bench_guard.py:serve calls test_bench_guard.py:of_request": 1,
         "test_bench_guard.py:serve calls <built-in method builtins.abs>": 1,
     }
+
+
+def test_the_calls_of_ticks_do_not_count_on_a_slow_machine():
+    calls = {"of a tick": 900 * 10, "of a request": 50_000}
+    assert frequent_calls(calls, requests=50_000, seconds=10) == {"of a request": 1}
 
 
 @pytest.mark.parametrize("key", BOUNDS)
