@@ -8,7 +8,7 @@ from __future__ import annotations
 
 import gc
 from collections.abc import Callable, Iterable, Iterator, Sequence
-from itertools import count, islice
+from itertools import chain, count, islice
 from typing import Any, Final, NamedTuple
 
 from harness.bench.figures import Facts
@@ -35,6 +35,7 @@ _OWN_SYMBOL: Final = f"S{SYMBOLS + 1}"
 _BUY, _SELL = int(Side.BUY), int(Side.SELL)
 _GROUP: Final = {"self_trade_group": 1, "self_trade_action": int(SelfTradeAction.CANCEL_OLDEST)}
 _GTD: Final = {"time_in_force": TimeInForce.GTD, "expire_time_ns": _NEVER_NS}
+_ALL_OR_NONE: Final[dict[str, Any]] = {"instructions": Instruction.ALL_OR_NONE}
 _names: Final = (f"M{number}" for number in count())
 
 
@@ -70,13 +71,32 @@ def _buys(quantity: int, **terms: Any) -> Iterator[Command]:
     return (_order(_OWN_SYMBOL, _BUY, quantity, 450, **terms) for _ in count())
 
 
+def _in_each(orders_of: Callable[[str], Iterable[Command]]) -> Member:
+    """A member with the same orders in each instrument of the others."""
+    return Member(lambda symbols: chain.from_iterable(map(orders_of, symbols)))
+
+
 def _everywhere(orders: int, *order: Any, **terms: Any) -> Member:
-    """So many purchases in each instrument of the others."""
-    return Member(
-        lambda symbols: (
-            _order(symbol, _BUY, *order, **terms) for symbol in symbols for _ in range(orders)
-        )
-    )
+    return _in_each(lambda symbol: (_order(symbol, _BUY, *order, **terms) for _ in range(orders)))
+
+
+def _across_many_prices(symbol: str) -> Iterator[Command]:
+    yield from (_order(symbol, _SELL, 1, ticks) for ticks in range(30, 230))
+    yield _order(symbol, _BUY, 9_000, 230, **_ALL_OR_NONE)
+
+
+def _held_up(symbol: str) -> Iterator[Command]:
+    """The purchase has enough shares, but its self-trade group also sells."""
+    yield _order(symbol, _SELL, 1, 99, **_GROUP)
+    yield _order(symbol, _BUY, 9_000, 29, **_ALL_OR_NONE, **_GROUP)
+    yield from (_order(symbol, _SELL, 5_000, 29) for _ in range(2))
+
+
+def _crossing_pegs(symbol: str) -> Iterator[Command]:
+    """They follow the midpoint together, and their sizes keep them from trading."""
+    for side, quantity in ((_BUY, 9_000), (_SELL, 8_000)):
+        peg = {"peg": PegType.MIDPOINT, **_ALL_OR_NONE}
+        yield _order(symbol, side, quantity, None, OrderType.PEGGED, **peg)
 
 
 def _pegs(orders: int, **terms: Any) -> Member:
@@ -130,19 +150,11 @@ MEMBERS: Final = {
     "gtd-pegs": _pegs(PEGS_PER_ACCOUNT - 1, **_GTD),
     "minimum-quantity-pegs": _pegs(MINIMUM_QUANTITY_ORDERS_PER_ACCOUNT, min_qty=100),
     "crossing-all-or-none": _everywhere(
-        MINIMUM_QUANTITY_ORDERS_PER_ACCOUNT, 9_000, 30, instructions=Instruction.ALL_OR_NONE
+        MINIMUM_QUANTITY_ORDERS_PER_ACCOUNT, 9_000, 30, **_ALL_OR_NONE
     ),
-    "all-or-none-in-a-group": Member(
-        lambda symbols: (
-            order
-            for symbol in symbols
-            for order in (
-                _order(symbol, _SELL, 1, 99, **_GROUP),
-                _order(symbol, _BUY, 9_000, 29, instructions=Instruction.ALL_OR_NONE, **_GROUP),
-                *(_order(symbol, _SELL, 5_000, 29) for _ in range(2)),
-            )
-        )
-    ),
+    "all-or-none-across-many-prices": _in_each(_across_many_prices),
+    "all-or-none-in-a-group": _in_each(_held_up),
+    "all-or-none-pegs-that-cross": _in_each(_crossing_pegs),
     "gtd-at-the-best-price": _everywhere(1, 9_000, 0, **_GTD),
     "trailing-stops": _everywhere(100, 1, None, OrderType.STOP, trail_amount=300 * TICK),
 }

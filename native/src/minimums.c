@@ -2,9 +2,6 @@
  * that none of them can trade: matching/instrument_books.py is the reference. */
 #include "run.h"
 
-/* So many price levels are added up for one order. Python adds up more. */
-enum { LEVELS_MAX = 64 };
-
 PyObject *minimums_of(const Book *book)
 {
     return FIELD(FIELD(book->object, Listing, books), InstrumentBooks, minimum_quantity);
@@ -55,21 +52,17 @@ bool passes_over_minimums(const Market *market, bool is_buy, uint32_t limit, wid
     return true;
 }
 
-/* AvailableQuantity.within for an order of this side, or more. */
+/* AvailableQuantity.within for an order of this side. O(levels within the limit). */
 static wide offered(const Store *store, const Book *book, bool is_buy, uint32_t limit)
 {
     wide shares = 0;
-    size_t levels = 0;
+    uint32_t worst_rank = rank_of(!is_buy, limit);
     for (int is_hidden = 0; is_hidden < 2; is_hidden++) {
         const Ladder *ladder = &book->pools[is_hidden].sides[!is_buy];
-        for (uint32_t number = ladder->best; number != NO_LEVEL;) {
-            const Level *level = &store->levels.all[number];
-            if (!is_within(level->price, is_buy, limit))
-                break;
-            if (++levels > LEVELS_MAX)
-                return INT64_MAX;
-            shares += level->quantity;
-            number = ladder_behind(ladder, !is_buy, level->price);
+        for (size_t place = ladder->count, left = 0; left == 0 && place-- > 0;) {
+            const Block *block = ladder->blocks[place];
+            for (left = block->count; left > 0 && block->ranks[left - 1] >= worst_rank; left--)
+                shares += store->levels.all[block->levels[left - 1]].quantity;
         }
     }
     return shares;

@@ -16,6 +16,7 @@ from oms.state import sessions, snapshot
 from oms.state.protection_rules import NO_PROTECTION
 from oms.state.snapshot import SNAPSHOT_VERSION
 from oms.state_machine import HANDLERS, ExchangeStateMachine
+from oms.version import RULES
 
 EXITS = (
     ("L2", "", "AAPL", 2, 2, 0, 10, 110_0000, (), b""),
@@ -591,6 +592,7 @@ class TestSnapshot:
     def test_the_hash_is_known(self):
         """A change of this value means that replicas of two versions cannot be compared."""
         machine = open_exchange()
+        machine.state.rules = RULES[5]
         machine.apply(enter("A1"), 3)
         machine.apply(enter("B1", side=2, session="S2", quantity=3), 4)
         assert machine.state_hash() == KNOWN_HASH

@@ -488,3 +488,13 @@ def routed_sale_whose_limit_moves_into_the_band(market: Market) -> None:
     market.do(market.order("OTHER", Side.SELL_SHORT, 10, TICK, kind=OrderType.STOP_LIMIT, **stop))
     market.do(market.request(Kind.QUERY_ACCOUNT, "OTHER"))
     market.do(market.request(Kind.QUERY_POSITIONS, "OTHER", ""))
+
+
+@scenario()
+def pegs_of_several_accounts(market: Market) -> None:
+    """More pegged orders follow the best bid than one command moves at no cost."""
+    market.do(market.order("MAKER", BUY, 10, PRICE - 20 * TICK))
+    peg = {"kind": OrderType.PEGGED, "peg": PegType.PRIMARY, "peg_offset": -TICK}
+    for session in ("MAKER", "OTHER", "FIX3", "FIX4"):
+        market.in_entries(market.order(session, BUY, 1, 0, **peg) for _ in range(100))
+    market.amid(market.order("TAKER", BUY, 10, PRICE - 10 * TICK))
