@@ -11,12 +11,13 @@ from oms.state.order_state import Order, SpecialOrder
 from oms.state.trading_state import Listing
 
 
-def core_bounds(state: ExchangeState) -> tuple[int, int, int, int, int, bool]:
+def core_bounds(state: ExchangeState) -> tuple[int, ...]:
     """The limits and rules that the core follows (`read_bounds` in native/src/batch.c)."""
     rules = state.rules
     few = work.FEW_ORDERS, few_pegs(state), work.FEW_EVENTS
     most_waiting = waiting.WAITING_MAX if rules.drains_lines else 0
-    return sessions.CLOSED_ORDERS_KEPT, *few, most_waiting, rules.sweeps_plain_orders
+    switches = rules.sweeps_plain_orders, rules.moves_many_pegs
+    return sessions.CLOSED_ORDERS_KEPT, *few, most_waiting, *switches
 
 
 def few_pegs(state: ExchangeState) -> int:

@@ -142,7 +142,8 @@ class Rules:
         self.sweeps_plain_orders = since_6
         """A trade of two plain orders costs what it costs in the compiled core."""
         self.moves_many_pegs = since_6
-        """A command moves four times as many pegged orders without waiting."""
+        """A command moves four times as many pegged orders at no cost, and their counts of shares
+        are part of that."""
         self.rations_work = since_6
         """A session is paused while its firm has caused more than its share of costly work."""
 

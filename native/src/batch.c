@@ -186,9 +186,9 @@ static bool carry_out_all(Run *run, Reader *reader)
 static bool read_bounds(Run *run, PyObject *bounds)
 {
     Py_ssize_t closed_kept, few_orders, few_pegs, few_events;
-    int sweeps_plain_orders;
-    if (!PyArg_ParseTuple(bounds, "nnnnnp", &closed_kept, &few_orders, &few_pegs, &few_events,
-                          &run->most_waiting, &sweeps_plain_orders))
+    int sweeps_plain_orders, counts_for_free;
+    if (!PyArg_ParseTuple(bounds, "nnnnnpp", &closed_kept, &few_orders, &few_pegs, &few_events,
+                          &run->most_waiting, &sweeps_plain_orders, &counts_for_free))
         return false;
     if (run->events->numbers || (closed_kept | few_orders | few_pegs | few_events) < 0)
         return PyErr_Format(PyExc_ValueError, "the events have numbers, or a bound is below 0");
@@ -197,6 +197,7 @@ static bool read_bounds(Run *run, PyObject *bounds)
     run->few_pegs = (size_t)few_pegs;
     run->few_events = (size_t)few_events;
     run->sweeps_plain_orders = sweeps_plain_orders;
+    run->counts_for_free = counts_for_free;
     return true;
 }
 
@@ -219,6 +220,7 @@ PyObject *store_apply(Store *store, PyObject *args)
     bool ok = carry_out_all(&run, &reader);
     Py_DECREF(run.traded);
     free(run.reserves);
+    free(run.pegs);
     return ok ? Py_NewRef(Py_None) : NULL;
 }
 

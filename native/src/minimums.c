@@ -7,36 +7,47 @@ PyObject *minimums_of(const Book *book)
     return FIELD(FIELD(book->object, Listing, books), InstrumentBooks, minimum_quantity);
 }
 
-/* A minimum-quantity order of one side that would trade at a price. */
+void forget_offers(const Book *book)
+{
+    PyObject *pool = minimums_of(book);
+    PyDict_Clear(FIELD(pool, MinimumQuantityOrders, _offered));
+    PyDict_Clear(FIELD(pool, MinimumQuantityOrders, _searched));
+}
+
+/* SpecialOrder.least_qty */
+static wide least_qty_of(PyObject *order)
+{
+    bool fits = true;
+    wide wanted = NUMBER(order, SpecialOrder, _wanted_qty);
+    wide leaves_qty = NUMBER(order, Order, leaves_qty);
+    return fits ? Py_MIN(wanted, leaves_qty) : 0;
+}
+
+/* The minimum-quantity orders of one side that would trade at a price. */
 typedef struct {
     PyObject *orders;
     Py_ssize_t place;
-    bool is_buy;
+    bool is_buy, skips_pegs;
     uint32_t at_price;
-    PyObject *order; /* the one at hand, with its price and SpecialOrder.least_qty */
+    PyObject *order; /* the one at hand */
     uint32_t price;
-    wide least_qty;
 } Scan;
 
-static Scan scan_of(const Book *book, bool is_buy, uint32_t at_price)
+static Scan scan_of(const Book *book, bool is_buy, uint32_t at_price, bool skips_pegs)
 {
     PyObject *orders = FIELD(minimums_of(book), OrderPool, _orders);
-    return (Scan){.orders = orders, .is_buy = is_buy, .at_price = at_price};
+    return (Scan){orders, 0, is_buy, skips_pegs, at_price, NULL, 0};
 }
 
 static bool scan_next(Scan *scan)
 {
     bool fits = true;
-    for (PyObject *order; PyDict_Next(scan->orders, &scan->place, NULL, &order);) {
-        scan->price = (uint32_t)NUMBER(order, Order, price);
-        if ((NUMBER(order, Order, side) == BUY) != scan->is_buy ||
-            !is_within(scan->at_price, scan->is_buy, scan->price))
-            continue;
-        wide wanted = NUMBER(order, SpecialOrder, _wanted_qty);
-        wide leaves_qty = NUMBER(order, Order, leaves_qty);
-        scan->order = order;
-        scan->least_qty = fits ? Py_MIN(wanted, leaves_qty) : 0;
-        return true;
+    while (PyDict_Next(scan->orders, &scan->place, NULL, &scan->order)) {
+        scan->price = (uint32_t)NUMBER(scan->order, Order, price);
+        if ((NUMBER(scan->order, Order, side) == BUY) == scan->is_buy &&
+            is_within(scan->at_price, scan->is_buy, scan->price) &&
+            !(scan->skips_pegs && NUMBER(scan->order, Order, order_type) == PEGGED))
+            return true;
     }
     return false;
 }
@@ -46,27 +57,13 @@ bool passes_over_minimums(const Market *market, bool is_buy, uint32_t limit, wid
     uint32_t best = market->with_minimum[!is_buy];
     if (best == 0 || !is_within(best, is_buy, limit))
         return true;
-    for (Scan scan = scan_of(market->book, !is_buy, limit); scan_next(&scan);)
-        if (quantity >= scan.least_qty)
+    for (Scan scan = scan_of(market->book, !is_buy, limit, false); scan_next(&scan);)
+        if (quantity >= least_qty_of(scan.order))
             return false;
     return true;
 }
 
-/* AvailableQuantity.within for an order of this side. O(levels within the limit). */
-static wide offered(const Store *store, const Book *book, bool is_buy, uint32_t limit)
-{
-    wide shares = 0;
-    uint32_t worst_rank = rank_of(!is_buy, limit);
-    for (int is_hidden = 0; is_hidden < 2; is_hidden++) {
-        const Ladder *ladder = &book->pools[is_hidden].sides[!is_buy];
-        for (size_t place = ladder->count, left = 0; left == 0 && place-- > 0;) {
-            const Block *block = ladder->blocks[place];
-            for (left = block->count; left > 0 && block->ranks[left - 1] >= worst_rank; left--)
-                shares += store->levels.all[block->levels[left - 1]].quantity;
-        }
-    }
-    return shares;
-}
+/* --- self-trade groups ------------------------------------------------------------------------ */
 
 /* A key of SelfTradeGroups._sizes, as a new reference. */
 static PyObject *key_of(bool is_buy, PyObject *group)
@@ -98,37 +95,125 @@ void count_known_group(const Run *run, uint32_t slot, int change)
 }
 
 /* Whether the other side has an order of this one's self-trade group, as far as that is known. */
-static bool is_held_up(const Market *market, const Scan *scan)
+static bool is_held_up(const Market *market, PyObject *order, bool is_buy)
 {
-    PyObject *group = FIELD(scan->order, SpecialOrder, self_trade_group);
+    PyObject *group = FIELD(order, SpecialOrder, self_trade_group);
     if (market->groups == NULL || group == Py_None)
         return false;
-    PyObject *key = key_of(!scan->is_buy, group);
+    PyObject *key = key_of(!is_buy, group);
     bool has_orders = PyDict_GetItem(market->groups, key) != NULL;
     Py_DECREF(key);
     return has_orders;
 }
 
-bool minimums_stay(const Run *run, bool is_buy, uint32_t more_price, wide more_shares)
+/* --- the shares that an order could get ------------------------------------------------------- */
+
+typedef struct {
+    wide shares;
+    size_t orders;
+} Offers;
+
+/* AvailableQuantity.within for an order of this side, once the pegged orders have moved. O(levels
+ * within the limit, and pegged orders). */
+static Offers offers_within(const Run *run, const PegRound *round, bool is_buy, uint32_t limit)
 {
-    const Book *book = run->market.book;
-    uint32_t limit = run->market.with_minimum[is_buy];
-    uint32_t best = better_of(best_price_of(&book->pools[false], !is_buy),
-                              best_price_of(&book->pools[true], !is_buy), !is_buy);
-    best = better_of(best, more_price, !is_buy);
-    if (limit == 0 || best == 0 || !is_within(best, is_buy, limit))
-        return true;
-    wide most = offered(run->store, book, is_buy, limit) + more_shares;
-    for (Scan scan = scan_of(book, is_buy, best); scan_next(&scan);)
-        if (most >= scan.least_qty && !is_held_up(&run->market, &scan) &&
-            offered(run->store, book, is_buy, scan.price) + more_shares >= scan.least_qty)
-            return false;
-    return true;
+    Offers offers = {0};
+    uint32_t worst_rank = rank_of(!is_buy, limit);
+    for (int is_hidden = 0; is_hidden < 2; is_hidden++) {
+        const Ladder *ladder = &run->market.book->pools[is_hidden].sides[!is_buy];
+        for (size_t place = ladder->count, left = 0; left == 0 && place-- > 0;) {
+            const Block *block = ladder->blocks[place];
+            for (left = block->count; left > 0 && block->ranks[left - 1] >= worst_rank; left--) {
+                const Level *level = &run->store->levels.all[block->levels[left - 1]];
+                offers.shares += level->quantity;
+                offers.orders += level->count;
+            }
+        }
+    }
+    for (const Peg *peg = round->pegs; peg != round->end; peg++) {
+        if (peg->is_buy == is_buy || peg->has_minimum)
+            continue;
+        int change = (peg->after && is_within(peg->after, is_buy, limit)) -
+                     (peg->price && is_within((uint32_t)peg->price, is_buy, limit));
+        offers.shares += change * peg->leaves_qty;
+        offers.orders += (size_t)change;
+    }
+    return offers;
 }
 
-void forget_offers(const Book *book)
+/* Whether InstrumentBooks.find_waiting passes an order by. */
+static bool stays(const Run *run, const PegRound *round, PyObject *order, bool is_buy,
+                  uint32_t price)
 {
-    PyObject *pool = minimums_of(book);
-    PyDict_Clear(FIELD(pool, MinimumQuantityOrders, _offered));
-    PyDict_Clear(FIELD(pool, MinimumQuantityOrders, _searched));
+    return offers_within(run, round, is_buy, price).shares < least_qty_of(order) ||
+           is_held_up(&run->market, order, is_buy);
+}
+
+/* At least what InstrumentBooks.count_shares finds in the turn of a pegged order. In a turn, the
+ * orders with a minimum count, too. */
+static Offers offers_in_turn(const Run *run, const PegRound *round, const Peg *own)
+{
+    bool fits = true;
+    Offers offers = offers_within(run, round, own->is_buy, own->after);
+    for (const Peg *peg = round->pegs; peg != round->end; peg++) {
+        if (peg->is_buy == own->is_buy || !peg->has_minimum || !peg->after ||
+            !is_within(peg->after, own->is_buy, own->after))
+            continue;
+        offers.shares += own->leaves_qty >= least_qty_of(peg->object) ? peg->leaves_qty : 0;
+        offers.orders++;
+    }
+    for (Scan scan = scan_of(run->market.book, !own->is_buy, own->after, true); scan_next(&scan);) {
+        if (own->leaves_qty >= least_qty_of(scan.order))
+            offers.shares += NUMBER(scan.order, Order, leaves_qty);
+        offers.orders++;
+    }
+    return offers;
+}
+
+/* Whether the turn of a pegged order with a minimum only lets it rest, and costs no units. */
+static bool moves_freely(const Run *run, PegRound *round, const Peg *peg)
+{
+    uint32_t best = round->best[!peg->is_buy];
+    if (best == 0 || !is_within(best, peg->is_buy, peg->after))
+        return true;
+    Offers offers = offers_in_turn(run, round, peg);
+    if (offers.shares == 0)
+        return true;
+    round->free_steps -= (wide)offers.orders;
+    return run->counts_for_free && round->free_steps >= 0 &&
+           offers.shares < least_qty_of(peg->object) &&
+           is_within_away_prices(&run->market, peg->is_buy, peg->after) &&
+           (peg->is_buy || peg_is_covered(run->store, peg, best));
+}
+
+bool minimums_stay(const Run *run, PegRound *round)
+{
+    const Market *market = &run->market;
+    uint32_t offered[2]; /* the best prices of the orders without a minimum, or better ones */
+    for (int is_buy = 0; is_buy < 2; is_buy++) {
+        offered[is_buy] = better_of(best_price_of(&market->book->pools[false], is_buy),
+                                    best_price_of(&market->book->pools[true], is_buy), is_buy);
+        offered[is_buy] = better_of(offered[is_buy], round->hidden[is_buy], is_buy);
+    }
+    for (int is_buy = 0; is_buy < 2; is_buy++) {
+        uint32_t limit = market->with_minimum[is_buy], best = offered[!is_buy];
+        if (limit == 0 || best == 0 || !is_within(best, is_buy, limit))
+            continue;
+        wide most = offers_within(run, round, is_buy, limit).shares;
+        Scan scan = scan_of(market->book, is_buy, best, round->pegs != round->end);
+        while (scan_next(&scan))
+            if (most >= least_qty_of(scan.order) &&
+                !stays(run, round, scan.order, is_buy, scan.price))
+                return false;
+    }
+    for (const Peg *peg = round->pegs; peg != round->end; peg++) {
+        uint32_t best = offered[!peg->is_buy];
+        if (!peg->has_minimum || !peg->after)
+            continue;
+        if (peg->after != peg->price ? !moves_freely(run, round, peg)
+                                     : best && is_within(best, peg->is_buy, peg->after) &&
+                                           !stays(run, round, peg->object, peg->is_buy, peg->after))
+            return false;
+    }
+    return true;
 }

@@ -32,6 +32,23 @@ typedef enum { AT_ONCE, AHEAD, AFTER_WAITING } Way;
 /* Units of work, as in oms/dispatch.py and oms/trading/special_trading.py. */
 enum { ORDINARY_UNITS = 2, NEWCOMER_UNITS = 16, PLAIN_UNITS = 4, ORDER_UNITS = 56 };
 
+/* A pegged order. One with an expire time or a minimum quantity is an `object`. */
+typedef struct {
+    uint32_t slot;
+    PyObject *object; /* NULL for a compact order */
+    bool is_buy, has_minimum;
+    int64_t peg, offset, limit, price, leaves_qty;
+    uint32_t after; /* its price after the round at hand */
+} Peg;
+
+/* The pegged orders of an instrument before they follow new best prices. */
+typedef struct {
+    Peg *pegs, *end;
+    uint32_t hidden[2], best[2]; /* by is_buy: the best hidden prices afterwards, without and with
+                                    the minimum-quantity orders; `best` may be too good */
+    wide free_steps;             /* what is left of SpecialTrading._free_pegs */
+} PegRound;
+
 /* One call of Store.apply. The counters are copies: `save` writes them back before Python runs. */
 typedef struct {
     Store *store;
@@ -41,7 +58,7 @@ typedef struct {
     size_t closed_kept;
     size_t few_orders, few_pegs, few_events; /* oms.state.work.FEW_ORDERS and the others */
     Py_ssize_t most_waiting;                 /* 0: Python queues all commands that must wait */
-    bool sweeps_plain_orders;
+    bool sweeps_plain_orders, counts_for_free;
     bool fits;
     int64_t now_ns;
     uint64_t days_before, last_reference, last_match;
@@ -52,6 +69,8 @@ typedef struct {
     Market market;      /* of the command at hand */
     uint32_t *reserves; /* room for the icebergs that a sweep has taken out of the book */
     size_t reserves_room;
+    Peg *pegs; /* room for a PegRound */
+    size_t pegs_room;
 } Run;
 
 /* --- waiting.c -------------------------------------------------------------------------------- */
@@ -171,9 +190,8 @@ PyObject *minimums_of(const Book *book);
 /* Whether an incoming order is too small for all minimum-quantity orders within its limit. */
 bool passes_over_minimums(const Market *market, bool is_buy, uint32_t limit, wide quantity);
 
-/* Whether no minimum-quantity order of a side can trade, even if so many more shares are offered
- * at `more_price` (0: none) or worse. */
-bool minimums_stay(const Run *run, bool is_buy, uint32_t more_price, wide more_shares);
+/* Whether no minimum-quantity order can trade during and after a round, which may be empty. */
+bool minimums_stay(const Run *run, PegRound *round);
 
 /* SelfTradeGroups.count, for an order that comes to rest (1) or leaves (-1). */
 void count_known_group(const Run *run, uint32_t slot, int change);
@@ -188,6 +206,9 @@ static inline void count_group(const Run *run, uint32_t slot, int change)
 void forget_offers(const Book *book);
 
 /* --- settle.c --------------------------------------------------------------------------------- */
+
+/* Whether oms.trading.holds.hold_for_turn has nothing to do for a pegged order at this price. */
+bool peg_is_covered(const Store *store, const Peg *peg, int64_t price);
 
 /* SpecialTrading.settle, as far as no other order takes a turn in which it could trade. */
 Outcome settle_special(Run *run);

@@ -15,14 +15,6 @@ static int64_t less_eager(int64_t price, bool is_buy, int64_t bound)
     return is_buy ? Py_MIN(price, bound) : Py_MAX(price, bound);
 }
 
-/* A pegged order. One with an expire time or a minimum quantity is an `object`. */
-typedef struct {
-    uint32_t slot;
-    PyObject *object; /* NULL for a compact order */
-    bool is_buy, has_minimum;
-    int64_t peg, offset, limit, price, leaves_qty;
-} Peg;
-
 /* False: only Python can move this order. */
 static bool read_peg(Store *store, uint32_t slot, Peg *peg)
 {
@@ -31,7 +23,7 @@ static bool read_peg(Store *store, uint32_t slot, Peg *peg)
         const Record *order = record_at(store, slot);
         const Special *special = special_at(store, slot);
         *peg = (Peg){slot, NULL, order->side == BUY, false, special->terms.peg,
-                     special->terms.peg_offset, special->limit, order->price, leaves_of(order)};
+                     special->terms.peg_offset, special->limit, order->price, leaves_of(order), 0};
         return true;
     }
     PyObject *order = materialized_order(store, record_at(store, slot));
@@ -46,7 +38,8 @@ static bool read_peg(Store *store, uint32_t slot, Peg *peg)
                  (int64_t)NUMBER(terms, Terms, peg_offset),
                  (int64_t)NUMBER(order, SpecialOrder, limit),
                  (int64_t)NUMBER(order, Order, price),
-                 (int64_t)NUMBER(order, Order, leaves_qty)};
+                 (int64_t)NUMBER(order, Order, leaves_qty),
+                 0};
     return fits && magnitude(peg->offset) <= INT32_MAX && peg->leaves_qty <= UINT32_MAX &&
            (NUMBER(terms, Terms, instructions) & ~(HIDDEN | ALL_OR_NONE)) == 0;
 }
@@ -80,8 +73,7 @@ static uint32_t best_unpegged(const Store *store, const Book *book, bool is_buy)
     return slot == NO_SLOT ? 0 : store->levels.all[record_at(store, slot)->level].price;
 }
 
-/* Whether oms.trading.holds.hold_for_turn has nothing to do for a pegged order at a new price. */
-static bool is_covered(const Store *store, const Peg *peg, int64_t price)
+bool peg_is_covered(const Store *store, const Peg *peg, int64_t price)
 {
     bool fits = true;
     const Record *order = record_at(store, peg->slot);
@@ -105,64 +97,55 @@ static bool is_covered(const Store *store, const Peg *peg, int64_t price)
            fits;
 }
 
-/* SpecialTrading._is_barred, for an order with a minimum quantity. */
-static bool is_barred(const Market *market, const Peg *peg)
+/* The checks of one order that gets another price. It leaves the book, and it returns. */
+static bool may_move(const Run *run, PegRound *round, const Peg *peg)
 {
     bool fits = true;
-    return NUMBER(peg->object, Order, side) == SELL_SHORT &&
-           NUMBER(market->book->object, Listing, short_sale_days) != 0;
+    const Market *market = &run->market;
+    if ((round->free_steps -= 2) < 0 || !peg_is_covered(run->store, peg, peg->after))
+        return false;
+    if (peg->after == 0) /* its self-trade group may have kept another order from trading */
+        return market->groups == NULL;
+    if (!peg->has_minimum)
+        return passes_over_minimums(market, peg->is_buy, peg->after, peg->leaves_qty);
+    return NUMBER(peg->object, Order, side) != SELL_SHORT || /* SpecialTrading._is_barred */
+           NUMBER(market->book->object, Listing, short_sale_days) == 0;
 }
 
-/* Whether all pegged orders are covered, few of them move, and no order can trade afterwards. */
-static bool pegs_move_freely(Run *run, const PegPrices *prices)
+/* Read all pegged orders with their new prices. Returns whether they are covered, few of them move,
+ * and no order can trade afterwards. */
+static bool plan_round(Run *run, const PegPrices *prices, PegRound *round)
 {
     Store *store = run->store;
     const Market *market = &run->market;
-    uint32_t hidden[2], with_minimum[2] = {0}; /* best new prices; the latter of moving orders */
-    wide moving_shares[2] = {0};
-    size_t moving = 0;
-    for (int is_buy = 0; is_buy < 2; is_buy++)
-        hidden[is_buy] = best_unpegged(store, market->book, is_buy);
+    RESERVE(run->pegs, run->pegs_room, market->book->sets[PEG_SET].count);
+    *round = (PegRound){.pegs = run->pegs, .end = run->pegs, .free_steps = 2 * run->few_pegs};
+    for (int is_buy = 0; is_buy < 2; is_buy++) {
+        round->hidden[is_buy] = best_unpegged(store, market->book, is_buy);
+        round->best[is_buy] =
+            better_of(round->hidden[is_buy], market->with_minimum[is_buy], is_buy);
+    }
     for (uint32_t slot = market->book->sets[PEG_SET].first; slot != NO_SLOT;
          slot = links_at(store, slot, PEG_SET)->after) {
-        Peg peg;
-        if (!read_peg(store, slot, &peg))
+        Peg *peg = round->end++;
+        if (!read_peg(store, slot, peg))
             return false;
-        int64_t price = price_of_peg(&peg, prices);
-        bool is_buy = peg.is_buy, moves = price != peg.price;
-        if (price >= UINT32_MAX ||
-            (moves && (++moving > run->few_pegs || !is_covered(store, &peg, price))))
+        int64_t price = price_of_peg(peg, prices);
+        bool is_buy = peg->is_buy;
+        peg->after = (uint32_t)price;
+        if (price >= UINT32_MAX || (price != peg->price && !may_move(run, round, peg)))
             return false;
-        if (!peg.has_minimum)
-            hidden[is_buy] = better_of(hidden[is_buy], (uint32_t)price, is_buy);
-        if (moves && price == 0 && market->groups)
-            return false; /* its self-trade group may have kept another order from trading */
-        if (!moves || price == 0)
-            continue;
-        if (peg.has_minimum && is_barred(market, &peg))
-            return false;
-        if (peg.has_minimum)
-            with_minimum[is_buy] = better_of(with_minimum[is_buy], (uint32_t)price, is_buy);
-        else if (passes_over_minimums(market, is_buy, (uint32_t)price, peg.leaves_qty))
-            moving_shares[is_buy] += peg.leaves_qty;
-        else
-            return false;
+        round->best[is_buy] = better_of(round->best[is_buy], peg->after, is_buy);
+        if (!peg->has_minimum)
+            round->hidden[is_buy] = better_of(round->hidden[is_buy], peg->after, is_buy);
     }
-    uint32_t any[2];
-    for (int is_buy = 0; is_buy < 2; is_buy++) {
-        if (!minimums_stay(run, is_buy, hidden[!is_buy], moving_shares[!is_buy]))
-            return false;
-        any[is_buy] = better_of(with_minimum[is_buy], market->with_minimum[is_buy], is_buy);
-        any[is_buy] = better_of(any[is_buy], hidden[is_buy], is_buy);
-    }
-    return !are_crossed(hidden[true], hidden[false]) &&
-           !are_crossed(with_minimum[true], any[false]) &&
-           !are_crossed(any[true], with_minimum[false]);
+    return !are_crossed(round->hidden[true], round->hidden[false]) && minimums_stay(run, round);
 }
 
 /* Give a pegged order its new price. False: Python has raised. */
-static bool move_peg(Run *run, const Peg *peg, uint32_t price)
+static bool move_peg(Run *run, const Peg *peg)
 {
+    uint32_t price = peg->after;
     Store *store = run->store;
     const Book *book = run->market.book;
     Record *order = record_at(store, peg->slot);
@@ -181,20 +164,6 @@ static bool move_peg(Run *run, const Peg *peg, uint32_t price)
     if (peg->object) {
         SET_NUMBER(peg->object, Order, price, price);
         SET_OBJECT(peg->object, Order, level, price ? (PyObject *)store : parked);
-    }
-    return true;
-}
-
-static bool move_pegs(Run *run, const PegPrices *prices)
-{
-    Store *store = run->store;
-    for (uint32_t slot = run->market.book->sets[PEG_SET].first; slot != NO_SLOT;
-         slot = links_at(store, slot, PEG_SET)->after) {
-        Peg peg;
-        read_peg(store, slot, &peg);
-        uint32_t price = (uint32_t)price_of_peg(&peg, prices);
-        if (price != peg.price && !move_peg(run, &peg, price))
-            return false;
     }
     return true;
 }
@@ -246,7 +215,8 @@ PyObject *pegs_that_may_move(Store *store, const Book *book, uint64_t after, uin
 /* Whether InstrumentBooks.find_waiting finds no minimum-quantity order. */
 static Outcome check_minimums(const Run *run)
 {
-    return minimums_stay(run, true, 0, 0) && minimums_stay(run, false, 0, 0) ? DONE : UNSETTLED;
+    bool has_any = run->market.with_minimum[true] || run->market.with_minimum[false];
+    return !has_any || minimums_stay(run, &(PegRound){0}) ? DONE : UNSETTLED;
 }
 
 /* A round of SpecialTrading._continue_pegs, and then `check_minimums`. UNSETTLED: nothing has
@@ -262,10 +232,12 @@ static Outcome reprice_pegs(Run *run)
         price_or_zero(PyTuple_GET_ITEM(pegged_to, 1), &fits) == ask)
         return fits ? check_minimums(run) : UNSETTLED;
     PegPrices prices = peg_prices_of(listing, bid, ask, &fits);
-    if (!fits || !pegs_move_freely(run, &prices))
+    PegRound round;
+    if (!fits || !plan_round(run, &prices, &round))
         return UNSETTLED;
-    if (!move_pegs(run, &prices))
-        return RAISED;
+    for (const Peg *peg = round.pegs; peg != round.end; peg++)
+        if (peg->after != peg->price && !move_peg(run, peg))
+            return RAISED;
     pegged_to = allocated(PyTuple_New(2));
     PyTuple_SET_ITEM(pegged_to, 0, price_or_none(bid));
     PyTuple_SET_ITEM(pegged_to, 1, price_or_none(ask));

@@ -600,13 +600,17 @@ class SpecialTrading:
             next(islice(counting, turn.counted, turn.counted), None)  # after a restore
         listing.shares_counted = None
         needed = order.least_qty if turn.stage == _PROBE else _needed_qty(order)
+        is_of_round = self._progress.peg_round is not None and self.state.rules.moves_many_pegs
         while self._room > 0:
             shares = next(counting, None)
             if shares is None:
                 return False
             turn.counted += 1
             self._counted += 1
-            self._room -= _COUNT_UNITS
+            if self._free_pegs and is_of_round:
+                self._free_pegs -= 1
+            else:
+                self._room -= _COUNT_UNITS
             if shares >= needed:
                 return True
         listing.shares_counted = counting

@@ -39,7 +39,9 @@ class CostlyCommands(MixedCommands):
             terms = terms._replace(peg=random.randint(1, 3), peg_offset=offset)
             if random.random() < 0.5:
                 return 80, 6, 0, terms._replace(expire_time_ns=(self._count + 900) * STEP_NS)
-            least = random.choice(({"min_qty": 100}, {"min_qty": 1}, {"instructions": 4}))
+            least = random.choice(
+                ({"min_qty": 100}, {"min_qty": 450}, {"min_qty": 1}, {"instructions": 4})
+            )
             return 80, 0, random.choice((0, price)), terms._replace(**least)
         if self._has("crossing"):
             across = tick * random.randint(0, 2 * self._width) * (1 if side == 1 else -1)
