@@ -119,7 +119,7 @@ class Replica:
         self._rules_version = 0
         self.rules = 0
         """The newest rules version that an entry has had or has announced; 0 before the first."""
-        service.follow_rules(service.oldest_shared_rules())  # for a snapshot of an empty log
+        service.follow_rules(service.empty_rules_version or service.rules_version)
         self.identity = Identity()
         self.membership: Membership | None = None
         """None while the nodes are those of the configuration."""

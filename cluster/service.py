@@ -137,6 +137,9 @@ class Service(ABC):
     shared_rules_version: ClassVar[int | None] = None
     """Under this and all later versions, this program can run in one cluster with any other that
     knows the version (cluster/upgrades.py). None: only under `rules_version`."""
+    empty_rules_version: ClassVar[int | None] = None
+    """The version of the state before the first entry. It is the same in all releases, because they
+    compare the hashes and snapshots of that state, too. None: `rules_version`."""
     new_commands: ClassVar[Mapping[int, NewCommand]] = {}
     """By kind: the commands that have changed after `shared_rules_version`."""
     commands: ClassVar[Sequence[type]]

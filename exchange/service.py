@@ -94,6 +94,7 @@ class ExchangeService(Service):
     rules_version = RULES_VERSION
     oldest_rules_version = OLDEST_RULES_VERSION
     shared_rules_version = SHARED_RULES_VERSION
+    empty_rules_version = 5  # the first under which releases share a cluster
     commands = SUBMITTED_COMMANDS
     operator_commands = OPERATOR_COMMANDS
     queries = {

@@ -129,3 +129,10 @@ def test_the_formats_are_those_that_every_program_of_the_shared_rules_reads():
     files = (store.FORMAT_VERSION, segment.FORMAT_VERSION, day_files.FORMAT_VERSION)
     formats = (codec.PROTOCOL_VERSION, codec.BATCH_VERSION, snapshot.SNAPSHOT_VERSION, *files)
     assert formats == {5: (1, 2, 5, 1, 1, 2)}[SHARED_RULES_VERSION]
+
+
+def test_all_releases_have_the_same_state_before_the_first_entry():
+    """A node that changes its program in that state checks its journal against its own hash."""
+    ours, following = (Replica(each()).hashed_parts() for each in (ExchangeService, NextRelease))
+    assert (ours[0], list(ours[1])) == (following[0], list(following[1]))
+    assert Replica(ExchangeService()).service.followed_rules() == 5
