@@ -262,7 +262,8 @@ bench: $(VENV)/.runtime  ## every measurement, and a line in HISTORY (TRIALS=20)
 bench-report: $(VENV)/.bench  ## the last run of HISTORY as a page with plots: bench.html
 	$(BIN)/exchange bench report $(HISTORY) --html bench.html
 
-bench-smoke: $(VENV)/.runtime  ## a small exchange grows, and each expensive command runs once
+bench-smoke: $(VENV)/.runtime  ## a second over each protocol, and each expensive command: is anything lost?
+	$(BIN)/exchange bench all --smoke
 	$(BIN)/exchange bench growth --orders 100
 	$(BIN)/exchange bench stalls --orders 10000 --limit-ms 250
 
