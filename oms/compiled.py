@@ -1,14 +1,34 @@
-"""The rules' side of the compiled core: its bounds, and its part in a sweep that Python leads."""
+"""The rules' side of the compiled core: its bounds, the work that counts as cheap because the core
+can do it, and its part in a sweep that Python leads."""
 
 from __future__ import annotations
 
-from matching.types import LIMIT, MARKET
+from operator import itemgetter
+from typing import Final
+
+from matching.types import LIMIT, MARKET, TimeInForce
 from native.events import PackedEvents
-from oms.events import Event
+from oms.commands import Command, CommandKind
+from oms.events import CancelRejected, Event, EventKind, OrderRejected, RejectReason
 from oms.state import sessions, waiting, work
 from oms.state.exchange_state import ExchangeState
 from oms.state.order_state import Order, SpecialOrder
-from oms.state.trading_state import Listing
+from oms.state.trading_state import COLLECTING, Listing
+
+_FREQUENT: Final = (
+    *(CommandKind.ENTER_ORDER, CommandKind.REPLACE_ORDER, CommandKind.CANCEL_ORDER),
+    *(CommandKind.ENTER_NUMBERED_ORDER, CommandKind.REPLACE_NUMBERED_ORDER),
+    CommandKind.REDUCE_NUMBERED_ORDER,
+)
+_FREQUENT_TIMES: Final = (TimeInForce.DAY, TimeInForce.GTC, TimeInForce.IOC, TimeInForce.FOK)
+_FREQUENT_REASONS: Final = (RejectReason.TOO_LATE, RejectReason.POST_ONLY_WOULD_TRADE)
+_REASONS: Final[dict[int, int]] = {
+    EventKind.ORDER_REJECTED: OrderRejected._fields.index("reason"),
+    EventKind.CANCEL_REJECTED: CancelRejected._fields.index("reason"),
+}
+_ASKED: Final = itemgetter(
+    *map(OrderRejected._fields.index, ("symbol", "order_type", "time_in_force"))
+)
 
 
 def core_bounds(state: ExchangeState) -> tuple[int, ...]:
@@ -23,6 +43,20 @@ def core_bounds(state: ExchangeState) -> tuple[int, ...]:
 def few_pegs(state: ExchangeState) -> int:
     """The pegged orders that one command moves at no cost."""
     return work.FEW_PEGS if state.rules.moves_many_pegs else work.FEW_PEGS // 4
+
+
+def is_ordinary(state: ExchangeState, command: Command, events: list[Event]) -> bool:
+    """Whether a command that has made these events was of a cheap kind. That must hold for all that
+    the compiled core carries out, and may not depend on whether it did."""
+    if not command or command[0] not in _FREQUENT:
+        return False
+    if not events or (kind := events[0][0]) in (EventKind.ORDER_CANCELED, EventKind.ORDER_REDUCED):
+        return True
+    if kind not in (EventKind.ORDER_ACCEPTED, EventKind.ORDER_REPLACED):
+        return kind in _REASONS and events[0][_REASONS[kind]] in _FREQUENT_REASONS
+    symbol, order_type, time_in_force = _ASKED(events[0])
+    is_collected = state.listings[symbol].trading_state in COLLECTING
+    return order_type in (LIMIT, MARKET) and time_in_force in _FREQUENT_TIMES and not is_collected
 
 
 def trades_plainly(order: Order) -> bool:

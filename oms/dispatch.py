@@ -13,10 +13,10 @@ from collections.abc import Callable, Mapping
 from operator import itemgetter
 from typing import Any, Final, TypeAlias
 
-from matching.types import LIMIT, MARKET, TimeInForce
 from oms import commands as c
 from oms.commands import HIGHEST_CHANNEL, Command, CommandKind
-from oms.events import CancelRejected, Event, EventKind, OrderRejected, RejectReason
+from oms.compiled import is_ordinary
+from oms.events import Event, EventKind
 from oms.handlers.account_commands import RefusedError
 from oms.handlers.allocations import symbol_of_allocation
 from oms.handlers.early_cancels import cancel_early, cancels_an_open_order
@@ -27,7 +27,6 @@ from oms.state import waiting, work
 from oms.state.exchange_state import ExchangeState
 from oms.state.order_state import Order
 from oms.state.sessions import Session
-from oms.state.trading_state import COLLECTING
 from oms.state.waiting import Waiter
 from oms.state.work import JobKind
 from oms.trading.blocks import watch_limits
@@ -121,36 +120,6 @@ _OF_SESSIONS: Final[dict[int, _SymbolOf]] = {
 }
 """The commands that keep the order of their session, each with the way to its instrument. Kill
 switches and limits of risk users are not among them: they never wait."""
-
-_FREQUENT: Final = (
-    *(CommandKind.ENTER_ORDER, CommandKind.REPLACE_ORDER, CommandKind.CANCEL_ORDER),
-    *(CommandKind.ENTER_NUMBERED_ORDER, CommandKind.REPLACE_NUMBERED_ORDER),
-    CommandKind.REDUCE_NUMBERED_ORDER,
-)
-_FREQUENT_TIMES: Final = (TimeInForce.DAY, TimeInForce.GTC, TimeInForce.IOC, TimeInForce.FOK)
-_FREQUENT_REASONS: Final = (RejectReason.TOO_LATE, RejectReason.POST_ONLY_WOULD_TRADE)
-_REASONS: Final[dict[int, int]] = {
-    EventKind.ORDER_REJECTED: OrderRejected._fields.index("reason"),
-    EventKind.CANCEL_REJECTED: CancelRejected._fields.index("reason"),
-}
-_ASKED: Final = itemgetter(
-    *map(OrderRejected._fields.index, ("symbol", "order_type", "time_in_force"))
-)
-
-
-def _is_ordinary(state: ExchangeState, command: Command, events: list[Event]) -> bool:
-    """Whether a command that has made these events was of a cheap kind. That must hold for all that
-    the compiled core carries out, and may not depend on whether it did."""
-    if not command or command[0] not in _FREQUENT:
-        return False
-    if not events or (kind := events[0][0]) in (EventKind.ORDER_CANCELED, EventKind.ORDER_REDUCED):
-        return True
-    if kind not in (EventKind.ORDER_ACCEPTED, EventKind.ORDER_REPLACED):
-        return kind in _REASONS and events[0][_REASONS[kind]] in _FREQUENT_REASONS
-    symbol, order_type, time_in_force = _ASKED(events[0])
-    is_collected = state.listings[symbol].trading_state in COLLECTING
-    return order_type in (LIMIT, MARKET) and time_in_force in _FREQUENT_TIMES and not is_collected
-
 
 _CONTINUE_WORK: Final = int(CommandKind.CONTINUE_WORK)
 _GATEWAY_LOST: Final = int(CommandKind.GATEWAY_LOST)
@@ -343,7 +312,7 @@ class Dispatcher:
             return []
         name, waiter = taken
         made = self._start(command := waiter.command)
-        units = _ORDINARY_UNITS if _is_ordinary(state, command, made) else _COMMAND_UNITS
+        units = _ORDINARY_UNITS if is_ordinary(state, command, made) else _COMMAND_UNITS
         return made + self.end_served(name, len(made), units, ends_job=not command)
 
     def end_served(

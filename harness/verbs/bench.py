@@ -200,7 +200,7 @@ def engine(
 @click.option("--only", multiple=True, metavar="NAME", help="Measure this member; repeatable.")
 @_number("--rules", RULES_VERSION, SHARED_RULES_VERSION, RULES_VERSION, "Version of the rules.")
 def members(requests: int, only: tuple[str, ...], rules: int) -> Facts:
-    """What one member's costly orders and queries add for all others.
+    """What one member's costly orders add for the others.
 
     CPU time of the state machine for each request of the mixed flow, beside a member that keeps
     special orders in the books, or sends one request for each hundred of the others.

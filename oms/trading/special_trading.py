@@ -349,13 +349,9 @@ class SpecialTrading:
         self._progress = progress = Progress.at(self.state, cursor)
         if progress.turn is not None and progress.turn.stage != _PROBE:
             self.listing.in_turn.popleft().level = None
-        self._room, turn = room, progress.turn
+        self._room = room
         is_done = self._advance()
         spend(self.state, room - self._room)
-        if turn is not None and self.state.rules.rations_work:
-            # Somebody has entered each plain order that trades, so this work cannot be repeated.
-            account = self.state.sessions[turn.order.owner].account
-            self.state.debts.add(account, room - self._room - self._plain_units)
         return None if is_done else self._interrupt()
 
     def _interrupt(self) -> Cursor:
@@ -373,7 +369,7 @@ class SpecialTrading:
             if progress.price_to_trigger and not self._trigger_stops():
                 return False
             if progress.turn is not None:
-                if not self._continue_turn(progress.turn):
+                if not self._resume_turn(progress.turn):
                     return False
                 continue
             if listing.in_turn and not self._refresh():
@@ -500,6 +496,16 @@ class SpecialTrading:
             self._protect(turn)
         self._progress.turn = turn
         self._continue_turn(turn)
+
+    def _resume_turn(self, turn: Turn) -> bool:
+        """Continue a turn at the expense of its order's firm. Trades with plain orders are free,
+        because somebody must enter a new order for each."""
+        state, before = self.state, self._room + self._plain_units
+        has_ended = self._continue_turn(turn)
+        if state.rules.rations_work:
+            units = before - self._room - self._plain_units
+            state.debts.add(state.sessions[turn.order.owner].account, units)
+        return has_ended
 
     def _continue_turn(self, turn: Turn) -> bool:
         """Return whether the turn has ended."""

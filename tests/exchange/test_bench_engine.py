@@ -9,8 +9,10 @@ from random import Random
 
 import pytest
 
+import native
 from harness.bench.book_flow import BookFlow, Message, MessageKind
 from harness.bench.command_flow import CommandFlow
+from harness.bench.costly_members import measure_members
 from harness.bench.engine import measure_commands, measure_kinds, measure_matching, play
 from matching.order_book import MatchNumbers, OrderBook
 from matching.types import BookOrder, TimeInForce
@@ -107,3 +109,16 @@ def test_everything_is_measured():
     costs = measure_kinds()
     assert list(costs) == ["rest", "replace", "trade", "cancel"]
     assert all(cost > 0 for cost in costs.values())
+
+
+@pytest.mark.parametrize(
+    "name", ["crossing-all-or-none", "all-or-none-in-a-group", "all-or-none-pegs-that-cross"]
+)
+def test_the_orders_that_a_member_leaves_in_the_books_keep_the_others_in_the_core(name):
+    facts = measure_members([name], 2_000)[name]
+    assert facts["python_share"] < 0.01 if native.IS_COMPILED else facts["python_share"] >= 1
+
+
+def test_a_member_that_asks_too_much_gets_few_answers():
+    answered = measure_members(["order-queries"], 10_000)["order-queries"]["answered"]
+    assert 3 <= answered <= 6, "of 100: three at once, and then one in five entries"

@@ -26,7 +26,7 @@ class CostlyCommands(MixedCommands):
     def __init__(self, seed):
         super().__init__(seed)
         kinds = ("sweep", "odd_peg", "crossing")
-        self._shares |= {kind: self._random.choice((0, 0.005, 0.03)) for kind in kinds}
+        self._shares |= {kind: self._random.choice((0, 0.005, 0.03, 0.1)) for kind in kinds}
 
     def _quantity(self):
         return 10_000 if self._has("sweep") else super()._quantity()

@@ -177,3 +177,16 @@ def test_a_paused_session_holds_up_no_line_and_can_cancel():
     cancel = (Kind.CANCEL_ORDER, "A", 0, "OUT", f"N{MANY}", "Y", SELL)
     assert market.do(cancel)[0].kind == EventKind.ORDER_CANCELED
     assert len(of_kind(market.finish(restores=True), EventKind.ORDER_ACCEPTED, "A")) == 1
+
+
+def test_neither_a_large_sweep_nor_the_stops_that_it_triggers_make_a_lasting_debt():
+    market = Market()
+    market.offer(6 * MANY)
+    stop = {"kind": OrderType.STOP, "stop_price": PRICE + TICK}
+    market.do(*(market.order("C", BUY, 10, 0, **stop) for _ in range(MANY)))
+    events, debts = market.do(market.order("B", BUY, 50 * MANY, 0)), []
+    while is_pending(market.machine):
+        debts += market.machine.state.debts.of_firms.values()
+        events += market.do(CONTINUE)
+    assert (bought(events, "B"), bought(events, "C")) == (50 * MANY, 10 * MANY)
+    assert max(debts) < 2 * work.UNITS_TOGETHER
