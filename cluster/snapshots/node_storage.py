@@ -18,6 +18,7 @@ from cluster.snapshots.install import install_received
 from cluster.snapshots.store import (
     DAMAGED_SUFFIX,
     DamagedSnapshot,
+    SnapshotError,
     SnapshotHeader,
     SnapshotStore,
     UnloadableSnapshot,
@@ -158,21 +159,18 @@ class NodeStorage:
 
     def _load_newest(self, service: type[Service]) -> tuple[SnapshotHeader | None, Replica]:
         """Load the newest snapshot, or an older one if the journal has all entries between them."""
-        journal, failed = self.journal, dict[int, UnloadableSnapshot]()
-        snapshot = self.snapshots.newest()
-        while snapshot is not None:
+        base: SnapshotHeader | None = None
+        replica, failed = Replica(service()), dict[int, SnapshotError]()
+        for index in reversed(self.snapshots.indexes()):
             try:
-                replica = restore(service, snapshot)
+                snapshot = self.snapshots.load(index)
+                replica, base = restore(service, snapshot), snapshot.header
                 break
-            except UnloadableSnapshot as error:
-                index, term = snapshot.header.log_index, snapshot.header.term
+            except (DamagedSnapshot, UnloadableSnapshot) as error:
                 failed[index] = error
-                snapshot = self.snapshots.newest(skipped=failed)
-                needed = 1 if snapshot is None else snapshot.header.log_index
-                if journal.first_index > needed or journal.term_at(index) != term:
-                    raise
-        else:
-            replica = Replica(service())
+        for index, failure in failed.items():
+            if not self._can_do_without(index, failure, base):
+                raise failure
         for index, failure in reversed(failed.items()):
             self.snapshots.keep_for_analysis(self.snapshots.path(index), index)
             self.unloadable = (
@@ -180,7 +178,16 @@ class NodeStorage:
                 "the journal before it"
             )
             logger.error("%s", self.unloadable)
-        return None if snapshot is None else snapshot.header, replica
+        return base, replica
+
+    def _can_do_without(self, index: int, why: SnapshotError, base: SnapshotHeader | None) -> bool:
+        """Whether the journal leads from `base` to a snapshot that failed. If the journal ends
+        before a damaged one, the node can still start on `base` and fetch the rest."""
+        journal = self.journal
+        reaches_back = journal.first_index <= (1 if base is None else base.log_index)
+        if isinstance(why, DamagedSnapshot):
+            return base is not None or (reaches_back and journal.last_index >= index)
+        return reaches_back and journal.term_at(index) == self.snapshots.header(index).term
 
     def drop_files_for_archive(self) -> None:
         """Remove what the node has kept for an archive that is no longer configured."""

@@ -334,18 +334,16 @@ class SnapshotStore:
             raise DamagedSnapshot(path, f"the header has {len(fields)} fields")
         return SnapshotHeader(*fields)
 
-    def newest(
-        self, upto_event_seq: int | None = None, skipped: Container[int] = ()
-    ) -> Snapshot | None:
+    def newest(self, upto_event_seq: int | None = None) -> Snapshot | None:
         """The newest good snapshot, None if there is none at all; with `upto_event_seq` the newest
-        that holds no later event. Those with a log index in `skipped` do not count.
+        that holds no later event.
 
         A damaged one is skipped with an error in the log, as long as an older one is good: the
         journal reaches back to it. Raises SnapshotError when all are damaged, or when one is of a
         newer program."""
         failure: DamagedSnapshot | None = None
         passed_over = False
-        for index in (each for each in reversed(self.indexes()) if each not in skipped):
+        for index in reversed(self.indexes()):
             try:
                 snapshot = self.load(index)
             except DamagedSnapshot as error:

@@ -78,6 +78,20 @@ def test_a_start_goes_back_to_what_loads(snapshots, first, spoiled, base, left):
     assert "30.snapshot does not load" in lab.keeper.status()["snapshot_problem"]
 
 
+@pytest.mark.parametrize("size", [0, 100, -1])
+@pytest.mark.parametrize(
+    ("snapshots", "left"), [((30,), ["30.damaged"]), ((15, 30), ["15.snapshot", "30.damaged"])]
+)
+def test_a_damaged_snapshot_is_set_aside_at_a_start_and_raises_the_alert(snapshots, left, size):
+    disk = disk_with(*snapshots, first=1)
+    path = SnapshotStore(disk, SNAPSHOTS).path(30)
+    disk.set_content(path.as_posix(), disk.read(path)[:size])
+    lab = Lab(disk)
+    assert (files(disk), lab.keeper.status()["snapshot_unloadable"]) == (left, True)
+    lab.grow(LENGTH)
+    assert lab.storage.replica.service.state_hash() == STORY.hashes[LENGTH]
+
+
 @pytest.mark.parametrize(("first", "last"), [(20, LENGTH), (15, 25)])
 def test_a_start_changes_nothing_if_the_journal_cannot_replace_the_snapshot(first, last):
     disk = MemoryDisk()
