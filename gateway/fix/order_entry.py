@@ -101,6 +101,7 @@ _SESSION_RESTORED: Final = int(EventKind.SESSION_RESTORED)
 _TRADING_DAY_STARTED: Final = int(EventKind.TRADING_DAY_STARTED)
 _NOT_REACHED: Final = "the exchange is unavailable"
 """The logged reason for disconnecting a client whose Logon the cluster does not answer."""
+_STILL_WAITS: Final = "earlier requests of the session still wait for their turn"
 _UNAVAILABLE: Final = "The exchange is temporarily unavailable"
 _REFUSED: Final = f"{_UNAVAILABLE}; the request was not entered. Send it again later"
 _CLOSED_BY_THE_EXCHANGE: Final = (
@@ -719,7 +720,7 @@ class OrderEntry(BaseOrderEntry[FixGatewaySettings]):
         ended = fix.on_time(now_ns)
         timeout_ns = self.settings.logon_timeout_s * NS_PER_SECOND
         if fix.state is SessionState.OPENING and now_ns - session.opening_since_ns > timeout_ns:
-            ended = fix.turn_away(_NOT_REACHED)
+            ended = fix.turn_away(_STILL_WAITS if session.waits else _NOT_REACHED)
         self._act(session, ended, now_ns)
         self._flush(session, now_ns)
 

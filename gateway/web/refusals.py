@@ -13,6 +13,7 @@ from gateway.http.errors import ApiError, Code
 from matching.types import OrderType, TimeInForce
 from oms.accounts.limits import Status
 from oms.events import CancelRejected, OrderRejected, OrdersCanceled, RejectReason, TradingState
+from oms.price import HIGHEST_PRICE
 from oms.terms import Instruction
 
 _NOT_TRADING: Final = "{symbol} is {found_state}: wait until it trades"
@@ -161,6 +162,8 @@ def _stop_text(found: str, limit: int | str) -> str:
     if what == "beside_percent":
         return "an order that trails by a percentage takes no stop price"
     what = "trail amount" if what else "stop price"
+    if limit != "" and value.isdigit() and int(value) > HIGHEST_PRICE:
+        return f"{what} {_money(value)} must be at most {_money(HIGHEST_PRICE)}: send a lower one"
     if limit != "":
         return f"{what} {_money(value)} must be above 0 and a multiple of {_money(limit)}"
     if (what, value) == ("trail amount", "0"):

@@ -75,7 +75,8 @@ async def stages_us(exchange: LocalExchange, entry: str, before: Clocks) -> Fact
 
     `gateway_in` is from the bytes of the oldest message of a batch to the frame that takes it on,
     `wire` the way to the leader and back, `gateway_out` from events to the sockets; `fsync` (write
-    and fdatasync of the leader's journal) is a part of `replicate`.
+    and fdatasync of the leader's journal) is a part of `replicate`. `gateway_in` is what the other
+    means leave of the total, and at least 0.
     """
     after = await read_clocks(exchange, entry)
     leader = await exchange.leader()
@@ -89,7 +90,7 @@ async def stages_us(exchange: LocalExchange, entry: str, before: Clocks) -> Fact
     )
     in_leader = sum(stages[name].mean_us for name in LEADER_STAGES)
     return {
-        "gateway_in": {"mean_us": round(answers - cluster - out, 1)},
+        "gateway_in": {"mean_us": round(max(answers - cluster - out, 0.0), 1)},
         "wire": {"mean_us": round(cluster - in_leader, 1)},
         **{
             name: {"mean_us": found.mean_us, "count": int(found.times)}

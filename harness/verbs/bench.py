@@ -187,6 +187,8 @@ def engine(
     """
     from harness.bench.engine import run_engine, run_flows
 
+    if flow is not None and spread:
+        raise click.UsageError("--spread measures the whole engine: leave out --flow")
     if flow is not None:
         return run_flows([flow], entry, messages, fees=fees, rules=rules)
     if fees or rules != RULES_VERSION:
@@ -197,13 +199,14 @@ def engine(
 
 @_measurement("members", "--only pegs --json")
 @_number("--requests", 100_000, 1_000, 10_000_000, "Of the other members.")
-@click.option("--only", multiple=True, metavar="NAME", help="Measure this member; repeatable.")
+@click.option("--only", multiple=True, metavar="NAME", help="Measure only this row; repeatable.")
 @_number("--rules", RULES_VERSION, SHARED_RULES_VERSION, RULES_VERSION, "Version of the rules.")
 def members(requests: int, only: tuple[str, ...], rules: int) -> Facts:
     """What one member's costly orders add for the others.
 
     CPU time of the state machine for each request of the mixed flow, beside a member that keeps
-    special orders in the books, or sends one request for each hundred of the others.
+    special orders in the books, or sends one request for each hundred of the others. Compare each
+    member's `us_per_request` with that of `none`. `answered` counts the member's own requests.
     """
     from harness.bench.costly_members import MEMBERS, measure_members
 

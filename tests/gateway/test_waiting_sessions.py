@@ -6,7 +6,7 @@ from ouch_script import OuchScriptPlayer
 from matching.types import DAY, LIMIT, SELL
 from oms.commands import CommandKind
 
-ORDERS = 300
+ORDERS = 600
 FIX_BUY = "35=D|11={name}|55=AAPL|54=1|38={quantity}|40=2|44=100|60=20240102-09:30:00"
 OUCH_BUY = "EnterOrder user_ref_num={number} side=B quantity={quantity} symbol=AAPL price=100.00"
 
@@ -55,6 +55,13 @@ def test_a_fix_logon_at_a_restarted_gateway_waits_for_the_session(tmp_path):
     finish(player)
     assert len(received(player, "35=A")) == 2
     assert not received(player, "35=5")
+
+
+def test_a_fix_logon_that_waits_too_long_is_logged_with_that_reason(tmp_path, caplog):
+    player = fix_sweep(tmp_path)
+    with caplog.at_level("INFO"):
+        player.play(["kill", "-> 35=A|34=3|98=0|108=30", "advance 11"])
+    assert "earlier requests of the session still wait" in caplog.text
 
 
 def ouch_sweep(tmp_path):

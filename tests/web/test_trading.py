@@ -491,6 +491,7 @@ def test_accounts_and_sessions_that_are_added_later_are_followed_with_their_posi
         ({"order_type": OrderType.STOP, "price": 0}, {}, "a stop order needs a stop price above 0"),
         ({}, {"stop_price": 99_0000}, "only a stop order takes a stop price"),
         ({}, {"trail_amount": 1}, "trail amount 0.0001 must be above 0 and a multiple of 0.01"),
+        ({}, {"trail_amount": 2 * 10**9}, "must be at most 199999.99"),
         ({"time_in_force": TimeInForce.AT_THE_OPEN}, {}, "no order with time in force AT_THE_OPEN"),
         ({"time_in_force": TimeInForce.IOC}, {"instructions": 1}, "hidden with time in force IOC"),
         ({"order_type": MARKET, "price": 0}, {"instructions": 2}, "postOnly with type MARKET is"),
