@@ -28,6 +28,14 @@ def unpack(data: bytes) -> Any:
     return msgpack.unpackb(data, use_list=False, raw=False)
 
 
+def count_of(array: bytes) -> int:
+    """The number of items of a msgpack array."""
+    unpacker = msgpack.Unpacker(read_size=8, max_buffer_size=8)
+    unpacker.feed(array[:5])
+    count: int = unpacker.read_array_header()
+    return count
+
+
 class _Packed(Events, Sequence[Any]):
     """A sequence whose items are unpacked whenever they are read."""
 

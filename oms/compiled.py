@@ -6,11 +6,12 @@ from __future__ import annotations
 from operator import itemgetter
 from typing import Final
 
-from matching.types import LIMIT, MARKET, TimeInForce
+from matching.types import LIMIT, MARKET, TimeInForce, is_within, opposite_side
 from native.events import PackedEvents
 from oms.commands import Command, CommandKind
 from oms.events import CancelRejected, Event, EventKind, OrderRejected, RejectReason
 from oms.state import sessions, waiting, work
+from oms.state.compact_books import CompactBook, CompactPool
 from oms.state.exchange_state import ExchangeState
 from oms.state.order_state import Order, SpecialOrder
 from oms.state.trading_state import COLLECTING, Listing
@@ -68,6 +69,22 @@ def trades_plainly(order: Order) -> bool:
         if order.terms.min_qty or order.terms.expire_time_ns:
             return False
     return order.order_type in (LIMIT, MARKET)
+
+
+def shares_within(listing: Listing, order: Order, limit: int) -> tuple[int, int]:
+    """The shares without a minimum that an order could meet up to `limit`, and the number of their
+    price levels. The count stops when it has enough for the order."""
+    side, shares, levels = opposite_side(order.side), 0, 0
+    for place in (listing.book, listing.books.hidden):
+        if isinstance(place, CompactBook | CompactPool):
+            more, more_levels = place.shares_within(side, limit, order.leaves_qty - shares)
+            shares, levels = shares + more, levels + more_levels
+            continue
+        for price, quantity, _ in place.levels(side):
+            if shares >= order.leaves_qty or not is_within(price, order.side, limit):
+                break
+            shares, levels = shares + quantity, levels + 1
+    return shares, levels
 
 
 def sweep_in_core(

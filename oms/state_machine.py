@@ -14,7 +14,7 @@ from functools import partial
 from typing import Final
 
 import native
-from native.events import PackedEvents, unpack
+from native.events import PackedEvents, count_of, unpack
 from oms.commands import Command, CommandKind, ContinueWork
 from oms.compiled import core_bounds
 from oms.dispatch import Dispatcher
@@ -169,6 +169,8 @@ class ExchangeStateMachine:
         the first number as `first_event_seq`, because a bust refers to the events that reported the
         trade."""
         self._set_time(now_ns)
+        if self.state.debts.of_firms:
+            self.state.debts.count(len(commands := list(commands)))
         return self._carry_out(commands, first_event_seq)
 
     def apply_packed(
@@ -179,6 +181,8 @@ class ExchangeStateMachine:
         the rest."""
         state = self.state
         self._set_time(now_ns)
+        if state.debts.of_firms:
+            state.debts.count(count_of(commands))
         version = state.rules.version
         if state.store is None or not SHARED_RULES_VERSION <= version <= native.core.RULES_VERSION:
             unpacked = unpack(commands)

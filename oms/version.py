@@ -140,7 +140,8 @@ class Rules:
         """Waiting commands follow the command that lets them go ahead, and count by their cost.
         A paused session leaves the lines of instruments."""
         self.sweeps_plain_orders = since_6
-        """A trade of two plain orders costs what it costs in the compiled core."""
+        """A trade of two plain orders, and a count of shares by price levels, cost what they cost
+        in the compiled core."""
         self.moves_many_pegs = since_6
         """A command moves four times as many pegged orders at no cost, and their counts of shares
         are part of that."""

@@ -126,3 +126,19 @@ PyObject *level_totals(const Levels *levels, uint32_t level)
     const Level *found = &levels->all[level];
     return Py_BuildValue("IKI", found->price, (unsigned long long)found->quantity, found->count);
 }
+
+Totals ladder_totals(const Ladder *ladder, const Levels *levels, uint32_t worst_rank,
+                     uint64_t enough)
+{
+    Totals totals = {0};
+    for (size_t place = ladder->count; place-- > 0;) {
+        const Block *block = ladder->blocks[place];
+        for (size_t at = block->count; at-- > 0; totals.levels++) {
+            if (block->ranks[at] < worst_rank || totals.shares >= enough)
+                return totals;
+            totals.shares += levels->all[block->levels[at]].quantity;
+            totals.orders += levels->all[block->levels[at]].count;
+        }
+    }
+    return totals;
+}

@@ -72,6 +72,15 @@ static inline uint32_t ladder_behind(const Ladder *ladder, bool is_buy, uint32_t
     return rank ? ladder_at_most(ladder, rank - 1) : NO_LEVEL;
 }
 
+typedef struct {
+    uint64_t shares;
+    size_t orders, levels;
+} Totals;
+
+/* Add up the best levels down to a rank, until they have `enough` shares. */
+Totals ladder_totals(const Ladder *ladder, const Levels *levels, uint32_t worst_rank,
+                     uint64_t enough);
+
 /* The level of a price; an empty one is made if there is none. `levels->all` may move. */
 uint32_t ladder_get(Ladder *ladder, Levels *levels, bool is_buy, uint32_t price);
 

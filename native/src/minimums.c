@@ -121,14 +121,9 @@ static Offers offers_within(const Run *run, const PegRound *round, bool is_buy, 
     uint32_t worst_rank = rank_of(!is_buy, limit);
     for (int is_hidden = 0; is_hidden < 2; is_hidden++) {
         const Ladder *ladder = &run->market.book->pools[is_hidden].sides[!is_buy];
-        for (size_t place = ladder->count, left = 0; left == 0 && place-- > 0;) {
-            const Block *block = ladder->blocks[place];
-            for (left = block->count; left > 0 && block->ranks[left - 1] >= worst_rank; left--) {
-                const Level *level = &run->store->levels.all[block->levels[left - 1]];
-                offers.shares += level->quantity;
-                offers.orders += level->count;
-            }
-        }
+        Totals totals = ladder_totals(ladder, &run->store->levels, worst_rank, UINT64_MAX);
+        offers.shares += totals.shares;
+        offers.orders += totals.orders;
     }
     for (const Peg *peg = round->pegs; peg != round->end; peg++) {
         if (peg->is_buy == is_buy || peg->has_minimum)

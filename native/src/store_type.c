@@ -513,6 +513,17 @@ static bool as_level(const Pool *pool, PyObject *const *args, bool is_behind, ui
     return true;
 }
 
+OF_POOL(shares_within, 3)
+{
+    uint64_t limit, enough;
+    if (!as_number(args[1], UINT32_MAX, &limit) || !as_number(args[2], INT64_MAX, &enough))
+        return NULL;
+    bool is_buy = args[0] == Py_True;
+    uint32_t worst_rank = rank_of(is_buy, (uint32_t)limit);
+    Totals totals = ladder_totals(&pool->sides[is_buy], &store->levels, worst_rank, enough);
+    return Py_BuildValue("Kn", (unsigned long long)totals.shares, (Py_ssize_t)totals.levels);
+}
+
 OF_POOL(level_behind, 2)
 {
     uint32_t level;
@@ -901,7 +912,7 @@ PyTypeObject StoreType = {
         FAST(closed_count),
         FAST(rest), FAST(take_out), FAST(lower), FAST(rests), FAST(resting_count), FAST(best_price),
         FAST(level_behind), FAST(first_order), FAST(order_behind), FAST(slots_by_arrival),
-        FAST(resting_order),
+        FAST(resting_order), FAST(shares_within),
         FAST(join), FAST(leave), FAST(is_member), FAST(members), FAST(member_count),
         FAST(resting_parts), FAST(closed_parts), FAST(load_resting), FAST(load_closed),
         {"end_load", METHOD(end_load), METH_NOARGS, NULL},

@@ -57,6 +57,10 @@ class _Levels(CompactOrders):
             yield level
             price = level[0]
 
+    def shares_within(self, side: int, limit: int, enough: int) -> tuple[int, int]:
+        """See oms.compiled.shares_within."""
+        return self._store.shares_within(self._pool, side == BUY, limit, max(enough, 0))
+
     def orders_at(self, side: int, price: int) -> Iterator[Order]:
         return takewhile(lambda order: order.price == price, self._from(side, price))
 

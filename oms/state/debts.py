@@ -14,24 +14,29 @@ from oms.state.reference_data import Account
 
 _ENTRIES_PER_BUDGET: Final = 10
 _NS_PER_UNIT: Final = 20_000
-"""An entry pays off a tenth of its budget, or a twentieth of the time since the entry before."""
+_UNITS_OF_A_COMMAND: Final = 10
+"""An entry pays off what its commands leave of its budget, and at least a tenth. It pays a
+twentieth of the time since the entry before if that is more."""
+_UNKNOWN: Final = -1
 
 
 class Debts:
     """Units (oms.state.work) by firm, and those of all firms in the latest entry."""
 
-    __slots__ = ("of_entry", "of_firms")
+    __slots__ = ("commands", "of_entry", "of_firms")
 
     def __init__(self, rows: Iterable[Sequence[Any]] = ()) -> None:
         """Restore from the result of `rows`."""
         rest = iter(rows)
         self.of_entry: int
-        (self.of_entry,) = next(rest, (0,))
+        self.commands: int
+        """Those of the latest entry, if it has started with debts."""
+        self.of_entry, self.commands = next(rest, (0, _UNKNOWN))
         self.of_firms: dict[str, int] = {firm: units for firm, units in rest}  # noqa: C416
 
     def rows(self) -> Iterator[tuple[Any, ...]]:
         if self.of_entry or self.of_firms:
-            yield (self.of_entry,)
+            yield self.of_entry, self.commands
             yield from self.of_firms.items()
 
     def add(self, account: Account, units: int) -> None:
@@ -44,9 +49,17 @@ class Debts:
         return self.of_firms.get(_firm_of(account), 0) > work.UNITS_TOGETHER
 
     def start_entry(self, elapsed_ns: int) -> None:
-        paid = max(work.UNITS_TOGETHER // _ENTRIES_PER_BUDGET, elapsed_ns // _NS_PER_UNIT, 1)
-        self.of_entry = 0
+        """Let the latest entry pay."""
+        budget = work.UNITS_TOGETHER
+        left = 0 if self.commands == _UNKNOWN else budget - _UNITS_OF_A_COMMAND * self.commands
+        paid = max(left, budget // _ENTRIES_PER_BUDGET, elapsed_ns // _NS_PER_UNIT, 1)
         self.of_firms = {firm: owed - paid for firm, owed in self.of_firms.items() if owed > paid}
+        self.of_entry, self.commands = 0, 0 if self.of_firms else _UNKNOWN
+
+    def count(self, commands: int) -> None:
+        """Note commands of the latest entry."""
+        if self.commands != _UNKNOWN:
+            self.commands += commands
 
 
 def _firm_of(account: Account) -> str:

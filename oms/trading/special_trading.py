@@ -30,7 +30,7 @@ from matching.types import (
     is_within,
     opposite_side,
 )
-from oms.compiled import few_pegs, sweep_in_core, trades_plainly
+from oms.compiled import few_pegs, shares_within, sweep_in_core, trades_plainly
 from oms.events import (
     CancelReason,
     Event,
@@ -95,6 +95,8 @@ _RESERVE_UNITS: Final = 12
 _PEG_UNITS: Final = 12
 _TRIGGER_UNITS: Final = 6
 _COUNT_UNITS: Final = 3
+_LEVELS_PER_COUNT: Final = 100
+"""The compiled core adds up so many price levels in the time of one step of a count."""
 _ROUTE_UNITS: Final = 30
 _ORDER_UNITS: Final = 1 + _MEETING_UNITS + 2 * _RESERVE_UNITS + 2 * _COUNT_UNITS
 """More than one resting order can cost a turn: counted, met, and its reserve met and refreshed."""
@@ -602,6 +604,11 @@ class SpecialTrading:
             reach = self.books.reach(order, turn.covered, free_range)
             if reach is None:
                 return False
+            if self._may_count_at_once(turn, reach):
+                offered, levels = shares_within(listing, order, reach)
+                is_enough = offered >= _needed_qty(order)
+                self._counted += 0 if is_enough else levels // _LEVELS_PER_COUNT
+                return is_enough
             counting = self.books.count_shares(order, reach, free_range, _barred_in(turn))
             next(islice(counting, turn.counted, turn.counted), None)  # after a restore
         listing.shares_counted = None
@@ -621,6 +628,16 @@ class SpecialTrading:
                 return True
         listing.shares_counted = counting
         return None
+
+    def _may_count_at_once(self, turn: Turn, reach: int) -> bool:
+        """Whether the totals of the price levels decide about an arriving order, so that the
+        compiled core can add them up."""
+        order = turn.order
+        if not self.state.rules.sweeps_plain_orders or turn.stage == _PROBE or turn.leaving:
+            return False
+        price = self.books.minimum_quantity.best_price(opposite_side(order.side))
+        meets_minimums = price is not None and is_within(price, order.side, reach)
+        return order.self_trade_group is None and not meets_minimums
 
     def _sweep(self, turn: Turn, limit: int, out_qty: int = 0) -> bool:
         """Trade, except for `out_qty` shares. Return whether the order has met all that it can."""

@@ -128,30 +128,44 @@ def queries(session, count):
     return [(Kind.QUERY_ORDERS, session, 0, f"Q{n}", "", 0, 0) for n in range(count)]
 
 
-def killed_orders(market, count):
-    return [market.order("A", BUY, 10 * MANY + 1, 0, tif=TimeInForce.FOK) for _ in range(count)]
+def killed_orders(market, count, **terms):
+    asked = {"tif": TimeInForce.FOK, **terms}
+    return [market.order("B", BUY, 10 * MANY + 1, 0, **asked) for _ in range(count)]
+
+
+def killed_in_a_group(market):
+    return killed_orders(market, 20, self_trade_group=1, self_trade_action=1)
+
+
+def test_fill_or_kill_orders_across_a_thousand_prices_neither_wait_nor_cost():
+    market = Market()
+    market.offer(per_level=1)
+    events = market.do(*killed_orders(market, 500))
+    killed = [EventKind.ORDER_ACCEPTED, EventKind.ORDER_CANCELED]
+    assert [each.kind for each in events] == killed * 500
 
 
 @pytest.mark.parametrize(
     ("orders", "requests", "answer", "units"),
     [
         (500, lambda market: queries("A", 20), EventKind.ORDER_LISTED, 3 * 500),
-        (500, lambda market: killed_orders(market, 20), EventKind.ORDER_CANCELED, 3 * 500),
-        (MANY, lambda market: killed_orders(market, 20), EventKind.ORDER_CANCELED, 3 * MANY),
+        (500, killed_in_a_group, EventKind.ORDER_CANCELED, 3 * 500),
+        (MANY, killed_in_a_group, EventKind.ORDER_CANCELED, 3 * MANY),
     ],
     ids=["queries", "fill or kill", "fill or kill in pieces"],
 )
-def test_a_firm_gets_a_tenth_of_each_entry_for_costly_commands(orders, requests, answer, units):
+@pytest.mark.parametrize(("others", "paid"), [(270, 300), (150, 1_490)])
+def test_a_firm_gets_what_others_leave_of_an_entry(orders, requests, answer, units, others, paid):
     market = Market()
     market.offer(orders, per_level=1)
     events, entries = market.do(*requests(market)), 0
     while is_pending(market.machine):
-        events += market.do(CONTINUE)
+        events += market.do(*[(Kind.REDUCE_NUMBERED_ORDER, "E", 0, 1, 0)] * others, CONTINUE)
         entries += 1
         if entries % 25 == 0:
             market.machine = type(market.machine).restore(list(market.machine.snapshot_parts()))
     assert len(of_kind(events, answer)) % 20 == 0 < len(of_kind(events, answer))
-    assert 0.75 < entries * (work.UNITS_TOGETHER // 10) / (20 * units) < 1.05
+    assert 0.75 < entries * paid / (20 * units) < 1.1
 
 
 def test_time_pays_a_debt_off():
@@ -176,7 +190,9 @@ def test_a_paused_session_holds_up_no_line_and_can_cancel():
     assert market.do(market.order("D", BUY, 1, TICK))[0].kind == EventKind.ORDER_ACCEPTED
     cancel = (Kind.CANCEL_ORDER, "A", 0, "OUT", f"N{MANY}", "Y", SELL)
     assert market.do(cancel)[0].kind == EventKind.ORDER_CANCELED
-    assert len(of_kind(market.finish(restores=True), EventKind.ORDER_ACCEPTED, "A")) == 1
+    while is_pending(market.machine):
+        events += market.do(CONTINUE)
+    assert len(of_kind(events, EventKind.ORDER_ACCEPTED, "A")) == 2
 
 
 def test_neither_a_large_sweep_nor_the_stops_that_it_triggers_make_a_lasting_debt():

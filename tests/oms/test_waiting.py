@@ -92,10 +92,10 @@ def test_fill_or_kill_is_all_or_nothing(terms, more, expected):
     market.offer(per_level=1)
     order = market.order("B", BUY, 10 * MANY + more, 0, tif=TimeInForce.FOK, **terms)
     first = market.do(order)
-    assert not bought(first, "B")  # it is still counting
+    assert bought(first, "B") < (1 if terms else 10 * MANY)  # with a group it is still counting
     cancel = (Kind.CANCEL_ORDERS, "A", 0, "ALL", "", 0)
     events = market.do(cancel) + market.finish(restores=True)
-    assert bought(events, "B") == expected
+    assert bought(first + events, "B") == expected
     assert len(of_kind(events, EventKind.ORDER_CANCELED, "A")) == (0 if expected else MANY)
 
 
