@@ -127,7 +127,7 @@ _CANCEL_ALL: Final = _asks(CommandKind.CANCEL_ORDERS, "S1", _SELL)
 MEMBERS: Final = {
     "none": Member(),
     "sweeps": _sweeps(100),
-    "large-sweeps": _sweeps(1_000),
+    "large-sweeps": _sweeps(600),
     "sweeps-of-gtd-orders": _sweeps(100, **_GTD),
     "sweeps-of-icebergs": _sweeps(100, display_qty=1),
     "fill-or-kill": Member(lambda _: _offers(_MANY), lambda: _buys(_MANY + 1, **_FOK)),
