@@ -107,6 +107,7 @@ class NodeStorage:
         self.folders = folders
         self.unloadable: str | None = None
         self.refused_index = 0
+        self._failed: dict[int, SnapshotError] = {}
         self._received: tuple[SnapshotHeader, Replica] | None = None
         older = folders.for_archive if has_archive else None
         self.snapshots = SnapshotStore(disk, folders.snapshots, older)
@@ -131,6 +132,7 @@ class NodeStorage:
             self.base_index = 0 if self.base is None else self.base.log_index
             self._check_identity(self.replica.identity, configured)
             self._join_journal()
+            self._set_failed_aside()
             next_seq = self.replica.next_event_seq
             self.events = EventStore(
                 folders.events,
@@ -160,7 +162,7 @@ class NodeStorage:
     def _load_newest(self, service: type[Service]) -> tuple[SnapshotHeader | None, Replica]:
         """Load the newest snapshot, or an older one if the journal has all entries between them."""
         base: SnapshotHeader | None = None
-        replica, failed = Replica(service()), dict[int, SnapshotError]()
+        replica, failed = Replica(service()), self._failed
         for index in reversed(self.snapshots.indexes()):
             try:
                 snapshot = self.snapshots.load(index)
@@ -171,14 +173,17 @@ class NodeStorage:
         for index, failure in failed.items():
             if not self._can_do_without(index, failure, base):
                 raise failure
-        for index, failure in reversed(failed.items()):
+        return base, replica
+
+    def _set_failed_aside(self) -> None:
+        """Call this once the start is certain, because a refused start changes no file."""
+        for index, failure in reversed(self._failed.items()):
             self.snapshots.keep_for_analysis(self.snapshots.path(index), index)
             self.unloadable = (
                 f"{failure}. It now has the suffix {DAMAGED_SUFFIX}, and the node has started on "
                 "the journal before it"
             )
             logger.error("%s", self.unloadable)
-        return base, replica
 
     def _can_do_without(self, index: int, why: SnapshotError, base: SnapshotHeader | None) -> bool:
         """Whether the journal leads from `base` to a snapshot that failed. If the journal ends
