@@ -6,7 +6,7 @@ PYTHON ?= python3
 COMPILED ?=
 VENV   := $(if $(COMPILED),.venv-compiled,.venv)
 BIN    := $(VENV)/bin
-PACKAGES := native matching oms protocols cluster gateway marketdata posttrade exchange harness
+PACKAGES := native matching oms protocols cluster gateway marketdata posttrade exchange replicated_exchange harness
 INSTALL := EXCHANGE_COMPILED=$(COMPILED) $(BIN)/python -m pip install --quiet $(if $(COMPILED),,--editable)
 INSTALL_LISTED = $(BIN)/python -c 'import tomllib; print(*tomllib.load(open("pyproject.toml", "rb"))["project"]$(1), sep="\n")' | \
   $(BIN)/python -m pip install --quiet --disable-pip-version-check --requirement /dev/stdin

@@ -36,7 +36,7 @@ TEMPORARY: Final = -1
 do not know this value ignore the frame, as they do a former leader's refusal."""
 MARK_STATE: Final = 0
 """Kind of the cluster command (MARK_STATE, mark_id): every node computes its state hash at this
-position of the log (cluster/marks.py)."""
+position of the log (cluster/hash_points.py)."""
 
 IDENTIFY: Final = -1
 """Kind of the cluster command (IDENTIFY, cluster_id, members), with which the first leader records

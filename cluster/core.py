@@ -21,10 +21,10 @@ from cluster.clock import steady_clock_ns
 from cluster.consensus.epochs import Site
 from cluster.consensus.member import Consensus
 from cluster.gaps import Gaps
+from cluster.hash_points import StateHashes
 from cluster.identity import Identity, Introductions, check_identity, listed
 from cluster.interface import EventSink, LeaderTask, NodeRole
 from cluster.leadership import Clients, Leadership
-from cluster.marks import StateHashes
 from cluster.member_changes import MemberChanges
 from cluster.member_view import MemberView
 from cluster.membership import Membership

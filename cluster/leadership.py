@@ -18,9 +18,9 @@ from cluster.applier import RECENT_COMMITS, Applier
 from cluster.clock import LeaderClock
 from cluster.codec import GRANT, IDENTIFY, RENUMBER, STOP, ClientFrame, pack_commands
 from cluster.consensus.member import Consensus
+from cluster.hash_points import MarkGate, StateHashes
 from cluster.identity import new_cluster_id
 from cluster.interface import AppliedBatch, LeaderTask
-from cluster.marks import MarkGate, StateHashes
 from cluster.membership import Membership, change_command, membership_of
 from cluster.new_history import unrecorded_loss
 from cluster.runtime import Runtime, Timer

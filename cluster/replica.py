@@ -49,7 +49,7 @@ ACTIONS_MAX: Final = 1_000
 SNAPSHOT_VERSION: Final = 3
 """Version 1 has no identity, grants or operator actions. In version 2 no action has a
 certificate or a record, and the marks have hashes. Version 3 has no marks: a node computes their
-hashes beside the log, so they are not replicated (cluster/marks.py)."""
+hashes beside the log, so they are not replicated (cluster/hash_points.py)."""
 
 _COUNTERS: Final = (
     "next_event_seq",

@@ -43,6 +43,7 @@ COPY gateway gateway
 COPY marketdata marketdata
 COPY posttrade posttrade
 COPY exchange exchange
+COPY replicated_exchange replicated_exchange
 COPY harness harness
 RUN if [ -z "$COMPILED" ]; then echo "as asked: no compiler is fetched"; \
     elif command -v cc || { apt-get update && apt-get install -y --no-install-recommends gcc libc6-dev; }; \

@@ -3,7 +3,7 @@
 exchange backtest examples/backtest_quoter.py
 """
 
-from harness.backtest import Order, Strategy
+from replicated_exchange.backtest import Order, Strategy
 
 
 class Quoter(Strategy):

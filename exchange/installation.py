@@ -15,7 +15,7 @@ from typing import Final
 DISTRIBUTION: Final = "replicated-exchange"
 PACKAGES: Final = (
     *("cluster", "exchange", "gateway", "harness", "marketdata", "matching", "native", "oms"),
-    *("posttrade", "protocols"),
+    *("posttrade", "protocols", "replicated_exchange"),
 )
 _MARK: Final = f'DISTRIBUTION = "{DISTRIBUTION}"'.encode()
 """A line in the __init__.py of each of them. It is read as text, so that no foreign code runs."""

@@ -16,7 +16,7 @@ from cluster.snapshots.rebuild import Rebuilt
 from cluster.storage.disk import RealDisk
 from cluster.storage.replay import recover
 from cluster.verify import verify
-from exchange.service import ExchangeService
+from exchange.service.replicated import ExchangeService
 from matching.order_book import OrderBook
 from matching.types import Side
 from oms.events import EventKind, OrderAccepted

@@ -22,7 +22,7 @@ from exchange.config.keys import ConfigError
 from exchange.config.settings import client_tls, feed_settings, node_addresses
 from exchange.node_queries import configuration
 from exchange.processes import running_pid
-from exchange.service import ExchangeService
+from exchange.service.replicated import ExchangeService
 from marketdata.message_store import stored_session
 from oms.commands import CONFIGURATION_COMMANDS
 from oms.state.replicated_configuration import ReplicatedConfiguration, replicated_configuration

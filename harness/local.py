@@ -33,8 +33,8 @@ from exchange.processes import (
 from exchange.traders_status import NAME as TRADERS
 from exchange.tuning import environment_of
 from harness.deadlines import scaled
-from harness.ports import NoFreePorts, free_base_port
-from harness.trading.tasks import wait_until_set
+from replicated_exchange.clients.tasks import wait_until_set
+from replicated_exchange.embedded.ports import NoFreePorts, free_base_port
 
 READY_TIMEOUT_S = 60.0
 STOP_TIMEOUT_S = 30.0
@@ -148,7 +148,7 @@ class LocalExchange:
         assert self.up.stdout is not None
         all_ready = asyncio.Event()
         self._reader = asyncio.create_task(self._read_events(self.up.stdout, all_ready))
-        if not await wait_until_set(all_ready, self._reader, READY_TIMEOUT_S):
+        if not await wait_until_set(all_ready, self._reader, scaled(READY_TIMEOUT_S)):
             raise LocalExchangeError(f"not ready; exited: {self.exited}; {self.log_tails()}")
         return self.ready
 

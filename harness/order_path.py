@@ -20,8 +20,8 @@ from types import FrameType
 from unittest.mock import patch
 
 from harness.local import local_exchange
-from harness.trading.fix_client import FixClient, new_order_single
 from protocols.fix import FixMessage
+from replicated_exchange.clients.fix_client import FixClient, new_order_single
 
 ROOT = Path(__file__).resolve().parent.parent
 PACKAGES = (

@@ -22,8 +22,8 @@ from harness.local import (
     new_local_exchange,
     wait_for,
 )
-from harness.trading.fix_client import FixClient, new_order_single
 from protocols.fix import FixMessage
+from replicated_exchange.clients.fix_client import FixClient, new_order_single
 
 HERE: Final = "HOME"
 SYMBOL: Final = "AAPL"

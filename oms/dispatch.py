@@ -29,8 +29,8 @@ from oms.state.order_state import Order
 from oms.state.sessions import Session
 from oms.state.waiting import Waiter
 from oms.state.work import JobKind
-from oms.trading.blocks import watch_limits
 from oms.trading.cancels import continue_cancels
+from oms.trading.kill_switch import watch_limits
 from oms.trading.list_status import open_orders_of
 from oms.trading.work import continue_jobs, finish_instrument, room_left, spend
 

@@ -54,8 +54,8 @@ from oms.state.parts import Part
 from oms.state.sessions import Session
 from oms.state.snapshot import hash_state, restore_parts, snapshot_parts
 from oms.state.trading_state import Listing
-from oms.trading.blocks import watch_limits
 from oms.trading.fails import state_fails
+from oms.trading.kill_switch import watch_limits
 from oms.trading.records import state_opening
 from oms.trading.special_trading import SpecialTrading
 from oms.version import SHARED_RULES_VERSION

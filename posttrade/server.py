@@ -38,7 +38,7 @@ class Part(Protocol):
 
 
 class PostTradeServer:
-    """The service of exchange/wiring.py. `routes` are further pages of its port, and
+    """The service of exchange/wiring/services.py. `routes` are further pages of its port, and
     `collectors` have further metrics."""
 
     def __init__(

@@ -1,7 +1,7 @@
 """The interface between a FIX acceptor that stores nothing and the application behind it.
 
 gateway/fix/unstored has the acceptor, and marketdata/fix the application. These packages do not
-import each other; exchange/wiring.py joins them. All calls run on one event loop.
+import each other; exchange/wiring/services.py joins them. All calls run on one event loop.
 """
 
 from __future__ import annotations

@@ -18,15 +18,15 @@ from typing import TYPE_CHECKING, Any
 import forking_up
 import pytest
 import uvloop
-from child_processes import OWNER, end_leftovers, starts_an_exchange
 from hypothesis import HealthCheck, settings
-from stories import Story, rewrite_story
+from support.child_processes import OWNER, end_leftovers, starts_an_exchange
+from support.stories import Story, rewrite_story
 
 import native
 from exchange.loading import loading
 
 if TYPE_CHECKING:
-    from client_certificates import ClientCertificates
+    from support.client_certificates import ClientCertificates
 
 pytest_plugins = ["services.fixtures"]
 
@@ -231,7 +231,7 @@ def forked_processes(request: pytest.FixtureRequest) -> None:
 @pytest.fixture(scope="session")
 def lab(tmp_path_factory: pytest.TempPathFactory) -> ClientCertificates:
     """Certificates of a port and of its clients."""
-    from client_certificates import ClientCertificates  # noqa: PLC0415  it takes long to load
+    from support.client_certificates import ClientCertificates  # noqa: PLC0415  it takes long to load
 
     return ClientCertificates(tmp_path_factory.mktemp("certificates"))
 

@@ -25,8 +25,8 @@ ROOM = " " * 2_000
 COMMAND = [sys.executable, "-P", __file__, ROOM]
 LOADED = (
     "exchange.commands.run",
-    "exchange.wiring",
-    "exchange.service",
+    "exchange.wiring.services",
+    "exchange.service.replicated",
     "exchange.tracing.requests",
     "cluster.node",
     "cluster.pages",

@@ -6,8 +6,8 @@ import asyncio
 import tempfile
 from pathlib import Path
 
-from browser_lab import log_in, opened
-from compliance_lab import compliance_lab
+from support.browser_lab import log_in, opened
+from support.compliance_lab import compliance_lab
 
 PICTURE = Path(__file__).resolve().parents[1] / "docs" / "images" / "operations-compliance.png"
 

@@ -11,8 +11,8 @@ import sys
 import tempfile
 from pathlib import Path
 
-from browser_lab import expect, log_in, opened
-from operations_lab import operations_lab
+from support.browser_lab import expect, log_in, opened
+from support.operations_lab import operations_lab
 
 PICTURE = Path(__file__).resolve().parents[1] / "docs" / "images" / "operations-page.png"
 

@@ -14,7 +14,7 @@ from pathlib import Path
 import matplotlib
 import pyte
 from PIL import Image, ImageDraw, ImageFont
-from terminal_lab import Terminal
+from support.terminal_lab import Terminal
 
 from harness.local import local_exchange
 

@@ -10,7 +10,7 @@ import sys
 from pathlib import Path
 from typing import Any
 
-from browser_lab import expect, log_in, opened
+from support.browser_lab import expect, log_in, opened
 
 from harness.deadlines import scaled
 

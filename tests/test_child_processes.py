@@ -7,7 +7,7 @@ import sys
 import uuid
 
 import pytest
-from child_processes import OWNER, end_leftovers, starts_an_exchange
+from support.child_processes import OWNER, end_leftovers, starts_an_exchange
 
 
 @pytest.mark.parametrize(

@@ -21,6 +21,7 @@ _LAYERS = {
     "posttrade": {"cluster", "protocols", "oms", "matching"},
 }
 _LAYERS["exchange"] = set(_LAYERS) - {"native"}
+_LAYERS["replicated_exchange"] = set(_LAYERS) - {"native"}
 _LAYERS["harness"] = set(_LAYERS) - {"native"}
 _LAYERS["bench"] = set(_LAYERS) - {"native"}
 MAY_IMPORT = {

@@ -15,8 +15,11 @@ from cluster.settings import Address
 from marketdata.glimpse_client import BooksFromSnapshot
 from marketdata.settings import LineSettings
 
+_BACKTEST = "Fill Order Quote Result Settings Strategy StrategyError Trade backtest"
 NAMES = {
-    "harness.backtest": "Fill Order Quote Result Settings Strategy StrategyError Trade backtest",
+    "replicated_exchange.backtest": _BACKTEST,
+    "harness.backtest": _BACKTEST,
+    "harness.market.offline": "OfflineMarket",
     "protocols.itch50": """
         MAX_MESSAGE_LENGTH NS_PER_DAY ItchError LayoutError LENGTHS MESSAGE_CLASSES MESSAGE_TYPES
         stock_field encode decode decode_by_table body_decoder timestamp_of stock_locate_of order_of

@@ -21,7 +21,7 @@ from harness.bench.fix_load import FIX_REQUESTS_MAX
 from harness.bench.load import SYMBOLS_MAX, Market, set_up
 from harness.bench.session import LoadError, LoadSession
 from harness.bench.usage import cpu_by_process
-from harness.trading.fix_client import BEGIN_STRING, TARGET_COMP_ID
+from replicated_exchange.clients.fix_client import BEGIN_STRING, TARGET_COMP_ID
 
 _QUICKFIXJ_SETTINGS: Final = {
     "ConnectionType": "acceptor",

@@ -14,7 +14,7 @@ from dataclasses import KW_ONLY, dataclass
 from functools import partial
 from typing import Any, Final
 
-from cluster.marks import hash_beside_loop
+from cluster.hash_points import hash_beside_loop
 from cluster.replica import StateMark
 from cluster.runtime import Runtime
 from cluster.snapshots.node_storage import NodeStorage

@@ -51,7 +51,7 @@ from exchange.backups.scratch import scratch_folder
 from exchange.data_files import KINDS, Format, files_of, is_top_name, kind_of, unknown_files
 from exchange.exchange_ids import check_noted_exchange
 from exchange.personal_data import Key, PersonalDataError, Record, read_file
-from exchange.service import ExchangeService
+from exchange.service.replicated import ExchangeService
 from gateway.fix.session_layer.store import ProgressFile, check_store
 from gateway.http.tokens import read_or_make_key
 from gateway.ouch.client_session import check_positions, check_session

@@ -54,7 +54,7 @@ from exchange.config.settings import client_tls, node_addresses
 from exchange.data_files import KINDS, Backup, Format, files_of, is_top_name, unknown_files
 from exchange.exchange_ids import FILE_NAME as ID_NAME
 from exchange.exchange_ids import configured_exchange, noted_exchange
-from exchange.service import ExchangeService
+from exchange.service.replicated import ExchangeService
 from marketdata.candle_store import file_name, last_message
 from marketdata.message_store import MESSAGE_FILES
 from marketdata.publisher import SINK_NAME

@@ -24,7 +24,7 @@ from cluster.snapshots.store import SnapshotHeader, SnapshotStore, restore
 from cluster.storage.copying import Copied, describe_file
 from cluster.storage.disk import RealDisk
 from cluster.storage.segment import JournalError
-from exchange.service import ExchangeService
+from exchange.service.replicated import ExchangeService
 
 FILE_NAME: Final = "manifest.json"
 NODE: Final = "node"

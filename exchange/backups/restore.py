@@ -48,7 +48,7 @@ from exchange.backups.process_folders import clear_the_way, not_created, stage, 
 from exchange.config.file import Config
 from exchange.config.settings import any_client_tls, node_addresses, node_settings
 from exchange.processes import running_pid, unfinished_restore
-from exchange.service import ExchangeService
+from exchange.service.replicated import ExchangeService
 from marketdata.publisher import SINK_NAME
 from protocols import moldudp64
 

@@ -18,7 +18,6 @@ import click
 from cluster.admin import tool_name
 from cluster.errors import ClientRefused, NoQuorum, Unreachable
 from cluster.reader import EventReader
-from exchange.alert_reader import AlertReader
 from exchange.commands.archive import archive_key_option, location_argument, opened
 from exchange.commands.nodes import act, act_or_fail, end_if_waiting, proposals_in, reason
 from exchange.commands.options import (
@@ -35,7 +34,8 @@ from exchange.config.file import Config
 from exchange.config.keys import ConfigError
 from exchange.exchange_ids import configured_exchange
 from exchange.output import Table, counted, report, say, time_text, warn
-from exchange.store_location import store_zone
+from exchange.records.alert_reader import AlertReader
+from exchange.records.store_location import store_zone
 from oms.commands import NoteSurveillance
 from oms.price import format_amount, format_price
 from posttrade.consumer import Unavailable
@@ -361,7 +361,7 @@ def run(
     in the exchange. ARCHIVE is a folder or s3://BUCKET/PREFIX; the default is that of
     exchange.toml.
     """
-    from exchange import alert_runs
+    from exchange.records import alert_runs
 
     days = _date(config, "--from", start), _date(config, "--to", end or start)
     if days[1] < days[0]:

@@ -56,7 +56,7 @@ signatures_option = click.option(
 @contextmanager
 def opened(config: Config | None, location: str, key: Path | None) -> Iterator[Archive]:
     """Yield the archive of an argument, or else the configured one. Its errors end the verb."""
-    from exchange.archive_location import open_archive
+    from exchange.records.archive_location import open_archive
     from posttrade.consumer import Unavailable
 
     if location and not location.startswith("s3://") and not is_archive(Path(location)):
@@ -210,8 +210,8 @@ def verify(config: Config, location: str, key: Path | None, **options: Any) -> i
     rewritten or cut short as a whole. The events are hashed again and compared with the checkpoints
     that the nodes have signed. Exit code 1 means a problem.
     """
-    from exchange.audit_sources import read_keys
-    from exchange.service import ExchangeService
+    from exchange.records.audit_sources import read_keys
+    from exchange.service.replicated import ExchangeService
     from posttrade.archive.verify import Verifier
 
     first, last = _day(config, "--from", options["first"]), _day(config, "--to", options["last"])
@@ -254,7 +254,7 @@ def verify(config: Config, location: str, key: Path | None, **options: Any) -> i
 def _check_signed(found: Archive, verifier: Verifier, lists: list[list[Key]], needed: int) -> int:
     """Add the findings about the trees, and return the number of checkpoints that hold. With
     keys, a part without a checkpoint is a problem: anybody can remove all of them."""
-    from exchange.audit_sources import archived_parts
+    from exchange.records.audit_sources import archived_parts
     from posttrade.audit.archive_check import check_parts
 
     findings, keys = verifier.findings, [key for one in lists for key in one]
@@ -298,8 +298,8 @@ def flush(config: Config, timeout: int | None) -> None:
 
 
 async def _flush(config: Config, timeout_s: int | None) -> int:
-    from exchange.archive_location import archive_client
-    from exchange.posttrade_status import post_trade_status
+    from exchange.records.archive_location import archive_client
+    from exchange.records.posttrade_status import post_trade_status
 
     watched = None if timeout_s else config.addresses.posttrade
     timeout_s, answered_s = timeout_s or _FLUSH_S, time.monotonic()
@@ -333,7 +333,7 @@ def replayed(found: Archive, at: int | None, moment: str | None) -> dict[str, An
     """The facts of `exchange replay` at an event, at a time, or else at the archive's end."""
     from exchange.commands.records import time_option
     from exchange.journals import describe
-    from exchange.service import ExchangeService
+    from exchange.service.replicated import ExchangeService
     from posttrade.archive.history import counting
     from posttrade.archive.replay import NEVER, replay
 

@@ -73,9 +73,15 @@ def _reaching_back(
 ) -> list[Action]:
     from cluster.errors import ClientRefused
     from cluster.gaps import Gaps
-    from exchange.audit_list import KINDS, Selection, archived_actions, end_of, recent_actions
     from exchange.commands.events import event_reader
-    from exchange.own_records import confirm_archive
+    from exchange.records.audit_list import (
+        KINDS,
+        Selection,
+        archived_actions,
+        end_of,
+        recent_actions,
+    )
+    from exchange.records.own_records import confirm_archive
     from posttrade.archive.actions import with_details
 
     wanted, location = Selection(*selection), options["archive"]

@@ -332,7 +332,7 @@ def rebuild(config: Config, force: bool, yes: bool) -> None:
     no longer be read from the archive or the nodes.
     """
     from exchange.commands.store import check_readable
-    from exchange.store_location import store_location
+    from exchange.records.store_location import store_location
     from posttrade.consumer import Unavailable
     from posttrade.ledger import reading, saving
     from posttrade.store.connect import read_store

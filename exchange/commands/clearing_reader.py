@@ -18,7 +18,7 @@ from exchange.config.keys import ConfigError
 from exchange.config.settings import client_tls, node_addresses
 from exchange.exchange_ids import configured_exchange
 from exchange.output import counted, warn
-from exchange.store_reader import StoreReader
+from exchange.records.store_reader import StoreReader
 from posttrade.consumer import Unavailable
 
 if TYPE_CHECKING:

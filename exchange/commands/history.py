@@ -34,8 +34,8 @@ from exchange.commands.options import (
 from exchange.config.file import Config, unicast_addresses
 from exchange.config.keys import ConfigError
 from exchange.config.settings import line_settings
-from exchange.history_client import HistoryError, download, list_days
 from exchange.output import Table, report, say, warn
+from exchange.records.history_client import HistoryError, download, list_days
 from marketdata import replay as replays
 from marketdata.settings import LineSettings
 

@@ -32,7 +32,7 @@ from exchange.config.file import Config, load
 from exchange.config.keys import ConfigError
 from exchange.http_client import aliases_in, leader_of, node_statuses, without_aliases
 from exchange.output import Table, joined, report, time_text
-from exchange.posttrade_status import post_trade_lines, post_trade_status
+from exchange.records.posttrade_status import post_trade_lines, post_trade_status
 from exchange.traders_status import read_status, status_line
 from oms.price import format_price
 
@@ -240,7 +240,7 @@ def _replay_node(folder: Path, at: int | None, moment: str | None) -> dict[str, 
     from cluster.storage.disk import RealDisk
     from cluster.storage.segment import JournalError
     from exchange.journals import describe
-    from exchange.service import ExchangeService
+    from exchange.service.replicated import ExchangeService
 
     disk, wal = RealDisk(), folder / "wal"
     if not wal.is_dir():

@@ -162,7 +162,7 @@ def rescue(config: Config, folder: Path, node_id: int, to: Path | None, yes: boo
     """
     from cluster.rescue import RescueError, check_target, inspect, make_member, stopped
     from exchange.backups.process_folders import folders_ahead, is_rescued
-    from exchange.service import ExchangeService
+    from exchange.service.replicated import ExchangeService
 
     check_nodes(config, "--as", node_id)
     target = to or config.data_dir / f"node-{node_id}"

@@ -63,7 +63,7 @@ def show_keys(config: Config) -> None:
 
     Give them to those who check proofs. A node makes its key when it first needs it.
     """
-    from exchange.audit_sources import witnesses
+    from exchange.records.audit_sources import witnesses
 
     with _refusals():
         keys, missing = witnesses(config).keys()
@@ -83,7 +83,7 @@ def checkpoint(config: Config, since: Path | None, key: Path | None, output: Pat
     It discloses only the number of events. Publish it: from then on nobody can change these events
     unnoticed, not even with all keys.
     """
-    from exchange.audit_sources import configured_parts, witnesses
+    from exchange.records.audit_sources import configured_parts, witnesses
     from posttrade.audit.proofs import checkpoint_in
     from posttrade.audit.prover import Prover
 
@@ -109,7 +109,7 @@ def prove(
     The proof has this one event, and nothing of any other. For an event that the nodes have deleted
     it is made from the archive.
     """
-    from exchange.audit_sources import all_parts, configured_parts, witnesses
+    from exchange.records.audit_sources import all_parts, configured_parts, witnesses
     from posttrade.audit.leaves import read_leaf
     from posttrade.audit.prover import Prover
 
@@ -178,8 +178,8 @@ def _is_wanted(order_id: int, match_number: int, side: str, event: Event) -> boo
 
 def _event_on_exchange(config: Config, order_id: int, match_number: int, side: str) -> int:
     """Look in the store, which reaches further back, and then in the nodes' events."""
-    from exchange.own_records import confirm_store
-    from exchange.store_location import store_location
+    from exchange.records.own_records import confirm_store
+    from exchange.records.store_location import store_location
     from posttrade.consumer import Unavailable
     from posttrade.store.connect import read_store
 
@@ -255,7 +255,7 @@ def verify(file: Path, keys: Sequence[str], signatures: int | None) -> None:
 
     It needs neither the exchange nor a configuration. The exit code is 1 if the file is false.
     """
-    from exchange.audit_sources import read_keys
+    from exchange.records.audit_sources import read_keys
     from posttrade.audit.proofs import Consistency, Inclusion, checkpoint_in
 
     trusted, found = read_keys(keys), _read(file)
@@ -290,7 +290,7 @@ def consistency(old: Path, new: Path, keys: Sequence[str], signatures: int | Non
     OLD is a checkpoint or a proof, and NEW the result of `exchange audit checkpoint --since OLD`.
     It needs neither the exchange nor a configuration. The exit code is 1 if the check fails.
     """
-    from exchange.audit_sources import read_keys
+    from exchange.records.audit_sources import read_keys
     from posttrade.audit.notes import Invalid
     from posttrade.audit.proofs import Consistency, checkpoint_in
 

@@ -29,8 +29,8 @@ from exchange.commands.options import (
 )
 from exchange.config.file import Config
 from exchange.config.keys import ConfigError
-from exchange.custodian_file import read_account_names, read_asset_names, read_statement
 from exchange.output import Table, counted, listed, report, say, wants_json, warn
+from exchange.records.custodian_file import read_account_names, read_asset_names, read_statement
 from oms.accounts.entitlements import ActionKind, ActionTerms
 from oms.commands import CommandKind, NoteClearing
 from oms.events import Event, EventKind

@@ -164,7 +164,7 @@ def _run(work: Coroutine[Any, Any, Any]) -> Any:
 
 
 def _search(config: Config) -> LogSearch:
-    from exchange.store_reader import store_asker
+    from exchange.records.store_reader import store_asker
 
     def on_away(sentence: str) -> None:
         warn(f"only the events of the nodes are searched: {sentence}")

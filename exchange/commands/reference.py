@@ -18,7 +18,7 @@ from exchange.config.csv_file import read_csv_members
 from exchange.config.file import Config, read_table
 from exchange.config.keys import LABEL, SYMBOL, ConfigError
 from exchange.output import Table, counted, joined, report, warn
-from exchange.store_location import store_zone
+from exchange.records.store_location import store_zone
 from oms.commands import CommandKind, SetIdentifiers
 from oms.identifiers import CAPACITIES, FIELDS, INSTRUMENT_KINDS, value_problem
 from oms.operators.identifiers import ROWS_MAX

@@ -30,7 +30,7 @@ from exchange.commands.records import time_option
 from exchange.config.file import Config
 from exchange.config.keys import ConfigError
 from exchange.output import counted, say, tell, time_text, wants_json, warn
-from exchange.store_reader import StoreReader
+from exchange.records.store_reader import StoreReader
 from oms.local_time import local_time_ns
 from posttrade import tables
 from posttrade.consumer import Unavailable

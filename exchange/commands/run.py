@@ -140,7 +140,7 @@ def _add_process(kind: ProcessKind) -> None:
     @config_option
     @_supervised_option
     def run(config: Config, supervised: int | None, number: int = 1) -> int:
-        from exchange.wiring import run_process
+        from exchange.wiring.services import run_process
 
         if kind is NODE and number not in config.node_ids:
             config = learn_nodes(config, number)

@@ -19,7 +19,7 @@ from exchange.commands.nodes import act_or_fail
 from exchange.commands.options import COUNT, Failed, acting_verb, config_verb, reraised
 from exchange.config.file import Config
 from exchange.output import Table, report, say, time_text, wants_json, warn
-from exchange.statements import Excerpt, read_excerpt
+from exchange.records.statements import Excerpt, read_excerpt
 from oms import commands
 from oms.accounts.statement import CASH, KINDS, UNEXPLAINED, Line, Statement
 from oms.commands import CommandKind
@@ -134,7 +134,7 @@ def statement(
 
 
 async def _read(config: Config, excerpt: Excerpt, *, uses_store: bool) -> None:
-    from exchange.store_reader import StoreReader
+    from exchange.records.store_reader import StoreReader
 
     name, of_all = excerpt.statement.account, event_reader(config, None)
     end, balances = await of_all.ask("balances", name)

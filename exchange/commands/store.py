@@ -29,7 +29,7 @@ def store() -> None:
 
 
 def _location(config: Config) -> Location:
-    from exchange.store_location import store_location
+    from exchange.records.store_location import store_location
 
     if not config.store.enabled:
         raise ConfigError("store.enabled", "is false, so this exchange has no store", "true")
@@ -80,7 +80,7 @@ def rebuild(config: Config, force: bool, yes: bool) -> None:
     The post-trade process notices it within five seconds or at its next start, and reads the events
     from the archive and the nodes. Exit 1 if the oldest events of the store can no longer be read.
     """
-    from exchange.store_location import store_zone
+    from exchange.records.store_location import store_zone
     from posttrade.consumer import Unavailable
     from posttrade.ledger import reading, saving
     from posttrade.store.connect import read_store
@@ -107,7 +107,7 @@ async def check_readable(config: Config, first_seq: int, what: str) -> None:
     from cluster.admin import Unreachable
     from cluster.errors import ClientRefused
     from cluster.reader import Position
-    from exchange.posttrade_parts import event_source, store_writer
+    from exchange.wiring.posttrade_parts import event_source, store_writer
 
     source = event_source(config, config.process(POST_TRADE), store_writer(config))
     remedy = f"--force discards {what} all the same"

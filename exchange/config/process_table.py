@@ -2,7 +2,7 @@
 
 The verbs, `exchange up`, certificates, roles, the checks of ports and passwords, health checks and
 messages read this table. To add a process, add an entry, the function that makes its service (see
-exchange/wiring.py), its ports in [addresses] and its section (sections.py).
+exchange/wiring/services.py), its ports in [addresses] and its section (sections.py).
 """
 
 from __future__ import annotations
@@ -105,7 +105,7 @@ NODE: Final = ProcessKind(
     verb="node",
     title="a node",
     task="log, matching engine, feed line",
-    service="exchange.wiring:node",
+    service="exchange.wiring.services:node",
     ports=("node_raft", "node_client", "node_http"),
     is_always_numbered=True,
 )
@@ -113,7 +113,7 @@ FIX: Final = ProcessKind(
     verb="gateway fix",
     title="a FIX gateway",
     task="order entry over FIX 4.2, 4.4 and 5.0 SP2",
-    service="exchange.wiring:fix_gateway",
+    service="exchange.wiring.services:fix_gateway",
     ports=("fix", "fix_http"),
     client_id="fix.gateway_id",
     listener="fix.tls_",
@@ -124,7 +124,7 @@ OUCH: Final = ProcessKind(
     verb="gateway ouch",
     title="an OUCH gateway",
     task="order entry over OUCH 5.0 and SoupBinTCP",
-    service="exchange.wiring:ouch_gateway",
+    service="exchange.wiring.services:ouch_gateway",
     ports=("ouch", "ouch_http"),
     client_id="ouch.gateway_id",
     listener="ouch.tls_",
@@ -136,7 +136,7 @@ WEB: Final = ProcessKind(
     verb="gateway web",
     title="a web gateway",
     task="REST, WebSocket and the page",
-    service="exchange.wiring:web_gateway",
+    service="exchange.wiring.services:web_gateway",
     ports=("web", "web_http"),
     client_id="web.gateway_id",
     role=Role.WEB,
@@ -148,7 +148,7 @@ DROP_COPY: Final = ProcessKind(
     verb="gateway drop-copy",
     title="the drop copy gateway",
     task="FIX sessions that read the reports of others",
-    service="exchange.wiring:drop_copy_gateway",
+    service="exchange.wiring.services:drop_copy_gateway",
     ports=("drop_copy", "drop_copy_http"),
     client_id="fix.drop_copy_id",
     role=Role.READER,
@@ -160,7 +160,7 @@ MARKET_DATA: Final = ProcessKind(
     verb="marketdata",
     title="the market-data process",
     task="ITCH in, books over HTTP out",
-    service="exchange.wiring:market_data",
+    service="exchange.wiring.services:market_data",
     ports=("glimpse", "marketdata_http"),
     client_id="marketdata.client_id",
     role=Role.READER,
@@ -173,7 +173,7 @@ FIX_MARKET_DATA: Final = ProcessKind(
     verb="gateway market-data",
     title="a market-data gateway",
     task="subscriptions to books and trades over FIX",
-    service="exchange.wiring:market_data_gateway",
+    service="exchange.wiring.services:market_data_gateway",
     ports=("fix_market_data", "fix_market_data_http"),
     client_id="fix.market_data_id",
     role=Role.READER,
@@ -185,7 +185,7 @@ ROUTER: Final = ProcessKind(
     verb="gateway router",
     title="the router",
     task="prices and orders at other venues",
-    service="exchange.wiring:router",
+    service="exchange.wiring.services:router",
     ports=("router_http",),
     client_id="routing.client_id",
 )
@@ -193,7 +193,7 @@ OPERATIONS: Final = ProcessKind(
     verb="operations",
     title="the operations page",
     task="status, halts, kill switch",
-    service="exchange.wiring:operations",
+    service="exchange.wiring.services:operations",
     ports=("operations",),
     client_id="operations.client_id",
     role=Role.PAGE,
@@ -204,7 +204,7 @@ POST_TRADE: Final = ProcessKind(
     verb="posttrade",
     title="the post-trade process",
     task="the records of orders and trades",
-    service="exchange.posttrade_parts:post_trade",
+    service="exchange.wiring.posttrade_parts:post_trade",
     ports=("posttrade",),
     client_id="posttrade.client_id",
     optional_ports=("posttrade_web",),
@@ -214,7 +214,7 @@ WITNESS: Final = ProcessKind(
     verb="witness",
     title="the witness",
     task="leases, so that only one of two sites takes orders",
-    service="exchange.wiring:witness",
+    service="exchange.wiring.services:witness",
     ports=("witness", "witness_http"),
 )
 PROCESSES: Final = (

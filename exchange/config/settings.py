@@ -34,8 +34,8 @@ from exchange.config.risk import ledger_command, margin_commands
 from exchange.config.routing import routing_command
 from exchange.config.simulated_traders import users_at
 from exchange.config.trading_day import early_closing, phases
-from exchange.outage import OUTAGE_S, CallsAfterOutage
-from exchange.trading_day import TradingDays
+from exchange.service.outage import OUTAGE_S, CallsAfterOutage
+from exchange.service.trading_day import TradingDays
 from gateway.fix.session_layer.schedule import SessionSchedule
 from gateway.fix.session_layer.settings import FixGatewaySettings, FixSessionSettings
 from gateway.operations.settings import OperationsSettings, Watched

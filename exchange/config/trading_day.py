@@ -12,7 +12,7 @@ from msgspec import Meta
 
 from exchange.config import keys
 from exchange.config.keys import ConfigError, Kind, list_of, matching, read_time, toml_text
-from exchange.trading_day import Phase
+from exchange.service.trading_day import Phase
 from oms.events import TradingState
 
 CALLS_MAX: Final = 24

@@ -13,13 +13,13 @@ from harness.abuse.abusers import SIZES, SPEEDS
 from harness.abuse.days import Entry, Simulation
 from harness.abuse.dealt import dealt, recorded_day
 from harness.abuse.score import Score, scores
-from harness.play.rows import FlowError
 from oms.state.snapshot import without_collector
 from posttrade.surveillance.alerts import Alert
 from posttrade.surveillance.memory import Memory
 from posttrade.surveillance.monitor import Monitor
 from posttrade.surveillance.notes import Settings
 from posttrade.surveillance.parameters import RULES, Parameters
+from replicated_exchange.play.rows import FlowError
 
 DEALT_TO: Final = (5, 20, 100, 1_000)
 

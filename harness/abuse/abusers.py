@@ -22,10 +22,10 @@ from harness.abuse.players import (
     other,
     sign_of,
 )
-from harness.market.trader import IOC
 from matching.types import BUY, SELL, TimeInForce
 from posttrade.surveillance import notes
 from posttrade.surveillance.parameters import UNIT
+from replicated_exchange.market.trader import IOC
 
 SIZES: Final = ("small", "medium", "large")
 SPEEDS: Final = ("fast", "steady", "slow")

@@ -15,11 +15,11 @@ from harness.abuse.players import (
     Stage,
     other,
 )
-from harness.market.makers import FleetingQuoter
-from harness.market.population import populate
-from harness.market.trader import Setting
 from matching.types import BUY, SELL, TimeInForce
 from posttrade.surveillance.parameters import UNIT
+from replicated_exchange.market.makers import FleetingQuoter
+from replicated_exchange.market.population import populate
+from replicated_exchange.market.trader import Setting
 
 CUSTOMERS: Final = 200
 _DEPOSITS_A_DAY: Final = 0.15

@@ -9,13 +9,13 @@ from typing import Final, NamedTuple, TypeAlias
 from harness.abuse.abusers import PATTERNS, SIZES, SPEEDS, Episode
 from harness.abuse.bystanders import add_honest_traders
 from harness.abuse.players import OPEN_S, Stage
-from harness.market.messages import SECOND_NS
-from harness.market.offline import START_NS, OfflineMarket
-from harness.market.population import REALISTIC_PACE
 from oms.commands import CommandKind, ResumeTrading, SetTradingState
 from oms.events import Event, TradingState
 from posttrade.surveillance.monitor import KINDS
 from posttrade.surveillance.parameters import DAY_NS
+from replicated_exchange.market.messages import SECOND_NS
+from replicated_exchange.market.offline import START_NS, OfflineMarket
+from replicated_exchange.market.population import REALISTIC_PACE
 
 Entry: TypeAlias = tuple[int, list[tuple[int, Event]]]
 """The arguments of Monitor.take."""

@@ -8,13 +8,13 @@ from random import Random
 from typing import Final
 
 from harness.abuse.days import Entry, Recorder, close
-from harness.backtest.recorded import RecordedFlow
-from harness.backtest.run import admitting
-from harness.backtest.views import MIDNIGHT_NS
-from harness.market.offline import OfflineMarket
-from harness.play.files import FlowFile
-from harness.play.run import survey_of
 from oms.events import EventKind
+from replicated_exchange.backtest.recorded import RecordedFlow
+from replicated_exchange.backtest.run import admitting
+from replicated_exchange.backtest.views import MIDNIGHT_NS
+from replicated_exchange.market.offline import OfflineMarket
+from replicated_exchange.play.files import FlowFile
+from replicated_exchange.play.run import survey_of
 
 _OF_ORDERS: Final = frozenset(
     int(kind)

@@ -6,15 +6,15 @@ from collections.abc import Iterator
 from random import Random
 from typing import Final, TypeAlias
 
-from harness.market.floor import Agent, Order
-from harness.market.messages import MILLISECOND_NS, SECOND_NS, Quote
-from harness.market.offline import Observer, OfflineMarket
-from harness.market.trader import IOC, TRADING, usual_clips
 from matching.types import BUY, DAY, SELL
 from oms.commands import AdjustCash, AdjustPositions, CommandKind
 from oms.events import EventKind
 from oms.state.reference_data import Instrument
 from posttrade.surveillance.parameters import UNIT
+from replicated_exchange.market.floor import Agent, Order
+from replicated_exchange.market.messages import MILLISECOND_NS, SECOND_NS, Quote
+from replicated_exchange.market.offline import Observer, OfflineMarket
+from replicated_exchange.market.trader import IOC, TRADING, usual_clips
 
 Script: TypeAlias = Iterator[float]
 

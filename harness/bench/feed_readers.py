@@ -15,8 +15,8 @@ from typing import Final, cast
 
 from exchange.http_client import get_json
 from harness.local import WITH_ITCH, LocalExchange, local_exchange, wait_for
-from harness.trading.fix_client import FixClient, new_order_single, order_cancel_request
 from protocols import soupbintcp
+from replicated_exchange.clients.fix_client import FixClient, new_order_single, order_cancel_request
 
 READERS: Final = (0, 1, 50)
 SECONDS: Final = 5.0

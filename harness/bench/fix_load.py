@@ -11,7 +11,6 @@ from itertools import accumulate
 from typing import Any, Final, NamedTuple
 
 from harness.bench.flow import CYCLE, Answer, Flow, Kind, Step
-from harness.trading.fix_client import TARGET_COMP_ID, Fields
 from oms.price import format_price, parse_price
 from protocols.fix import (
     FixDecoder,
@@ -21,6 +20,7 @@ from protocols.fix import (
     encode_body,
     format_utc_timestamp,
 )
+from replicated_exchange.clients.fix_client import TARGET_COMP_ID, Fields
 
 DEFAULT_VERSION: Final = "FIX.4.4"
 BEGIN_STRINGS: Final = {"FIX.4.2": "FIX.4.2", "FIX.4.4": "FIX.4.4", "FIX.5.0SP2": "FIXT.1.1"}

@@ -25,13 +25,13 @@ from exchange.processes import cpu_seconds, has_started, resident_bytes
 from harness.bench.figures import Facts, host_facts
 from harness.bench.rig import feed_facts, hashes_equal, temporary_exchange
 from harness.local import WITH_WEB, LocalExchange, wait_for
-from harness.trading.fix_client import FixClient
-from harness.trading.ouch_client import OuchClient
 from harness.users import add_user
 from oms.commands import CommandKind, EndDay, SetTradingState
 from oms.events import TradingState
 from protocols.fix import FixMessage, format_utc_timestamp
 from protocols.ouch50_messages import EnterOrder
+from replicated_exchange.clients.fix_client import FixClient
+from replicated_exchange.clients.ouch_client import OuchClient
 
 _FACTORS: Final = (1, 10)
 _CHANGES: Final = WITH_WEB | {"addresses.operations": '["127.0.0.1:8090"]'}

@@ -24,7 +24,7 @@ from cluster.storage.disk import RealDisk
 from cluster.storage.marker import write_marker
 from exchange.config import file as configuration
 from exchange.config.settings import feed_settings, node_settings
-from exchange.service import ExchangeService
+from exchange.service.replicated import ExchangeService
 from harness.bench.flow import MIDDLE_PRICE, QUANTITY, priced
 from marketdata.publisher import SINK_NAME, ItchPublisher
 from matching.types import OrderType, TimeInForce

@@ -25,7 +25,7 @@ from harness.bench.rig import hashes_equal, temporary_exchange, with_durability
 from harness.bench.session import SERVER_NAME, LoadError, LoadSession
 from harness.bench.standing_orders import KEEPER, Keeper, standing_orders
 from harness.local import LocalExchange, LocalExchangeError
-from harness.trading.fix_client import FixClientError
+from replicated_exchange.clients.fix_client import FixClientError
 
 SYMBOLS_MAX: Final = 100
 CLIENTS_MAX: Final = 64

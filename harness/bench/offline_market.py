@@ -8,9 +8,9 @@ from hashlib import sha256
 
 from cluster.codec import pack
 from harness.bench.figures import Facts
-from harness.market.messages import SECOND_NS
-from harness.market.offline import START_NS, OfflineMarket, usual_instruments
-from harness.market.population import populate
+from replicated_exchange.market.messages import SECOND_NS
+from replicated_exchange.market.offline import START_NS, OfflineMarket, usual_instruments
+from replicated_exchange.market.population import populate
 
 
 def measure_market(hours: float, instruments: int, pace: float, seed: int) -> Facts:

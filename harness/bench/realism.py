@@ -8,10 +8,10 @@ from statistics import median
 from typing import Any, Final
 
 from harness.bench.figures import Facts
-from harness.market.realism import measure, simulated_rows
-from harness.play.files import FlowFile
-from harness.play.rows import FlowError, Row, RowKind
 from oms.price import HIGHEST_PRICE
+from replicated_exchange.market.realism import measure, simulated_rows
+from replicated_exchange.play.files import FlowFile
+from replicated_exchange.play.rows import FlowError, Row, RowKind
 
 _USUAL_PRICE: Final = 5_860_000
 """The price at which the traders are calibrated."""

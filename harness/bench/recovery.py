@@ -23,7 +23,7 @@ from exchange.config.members import DEFAULT_SYMBOLS
 from exchange.config.settings import client_tls, node_addresses
 from exchange.output import say
 from exchange.processes import has_started, resident_bytes
-from exchange.service import ExchangeService
+from exchange.service.replicated import ExchangeService
 from harness.bench.child import in_new_process
 from harness.bench.figures import NS_PER_MS, NS_PER_US, Facts, host_facts, percentiles
 from harness.bench.flow import QUANTITY, priced

@@ -22,8 +22,8 @@ from harness.bench.figures import Facts, host_facts
 from harness.bench.rig import temporary_exchange, with_durability
 from harness.bench.usage import python_share
 from harness.local import LocalExchangeError
-from harness.trading.fix_client import FixClient, new_order_single
 from protocols.fix import FixMessage
+from replicated_exchange.clients.fix_client import FixClient, new_order_single
 
 _QUIET_S: Final = 3.0
 _BETWEEN_ORDERS_S: Final = 0.001

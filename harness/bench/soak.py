@@ -27,16 +27,16 @@ from harness.bench.rig import hashes_equal, per_process, temporary_exchange, wit
 from harness.bench.session import LOGIN_TIMEOUT_S
 from harness.bench.usage import python_share
 from harness.local import LocalExchange
-from harness.trading.fix_client import (
+from harness.trading.ledger import answered_request, read_report
+from oms.price import format_price
+from protocols.fix import FixDecoder, FixEncoder, encode_body, format_utc_timestamp
+from replicated_exchange.clients.fix_client import (
     BEGIN_STRING,
     TARGET_COMP_ID,
     new_order_single,
     order_cancel_replace_request,
     order_cancel_request,
 )
-from harness.trading.ledger import answered_request, read_report
-from oms.price import format_price
-from protocols.fix import FixDecoder, FixEncoder, encode_body, format_utc_timestamp
 
 SEED = 7
 SYMBOLS = ("AAPL", "MSFT", "NVDA", "TSLA")

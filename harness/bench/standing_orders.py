@@ -13,9 +13,9 @@ from cluster.settings import Address
 from harness.bench.flow import BUY, QUANTITY, SELL, TICK, Style, opposite, priced
 from harness.bench.session import SERVER_NAME
 from harness.local import wait_for
-from harness.trading.fix_client import Fields, FixClient, order_cancel_request
 from oms.price import format_price
 from protocols.fix import FixMessage, format_utc_timestamp
+from replicated_exchange.clients.fix_client import Fields, FixClient, order_cancel_request
 
 KEEPER: Final = "KEEPER"
 """The session, and its account."""

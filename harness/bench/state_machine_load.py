@@ -22,7 +22,7 @@ from cluster.codec import pack_commands, unpack_commands
 from exchange.config import file as configuration
 from exchange.config.settings import node_settings
 from exchange.new_folder import write_exchange_folder
-from exchange.service import ExchangeService
+from exchange.service.replicated import ExchangeService
 from gateway.fix.application import requests as fix_requests
 from gateway.fix.application.dialects import DIALECTS
 from gateway.fix.application.open_requests import Notes
@@ -34,7 +34,6 @@ from harness.bench.load import Market
 from harness.bench.ouch_load import ouch_request
 from harness.bench.rig import temporary_folder
 from harness.bench.standing_orders import KEEPER, standing_orders
-from harness.trading.fix_client import BEGIN_STRING, TARGET_COMP_ID
 from native.events import PackedEvents
 from oms.commands import Command
 from oms.events import Event, EventKind
@@ -42,6 +41,7 @@ from oms.state_machine import ExchangeStateMachine
 from oms.version import RULES, RULES_VERSION
 from protocols import ouch50
 from protocols.fix import FixDecoder, FixEncoder, encode_body, format_utc_timestamp
+from replicated_exchange.clients.fix_client import BEGIN_STRING, TARGET_COMP_ID
 
 CLIENTS, SYMBOLS = 8, 100
 _PIECE: Final = 1_000

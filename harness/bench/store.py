@@ -12,9 +12,9 @@ from exchange.config.keys import toml_text
 from exchange.config.process_table import POST_TRADE
 from exchange.config.settings import node_addresses
 from exchange.output import say
-from exchange.posttrade_status import post_trade_status
 from exchange.processes import cpu_seconds, resident_bytes
-from exchange.store_location import store_location
+from exchange.records.posttrade_status import post_trade_status
+from exchange.records.store_location import store_location
 from harness.bench.figures import Facts, host_facts
 from harness.bench.reader import fill
 from harness.bench.rig import temporary_folder, with_durability

@@ -1,1 +1,1 @@
-"""Simulated traders, and the market in which they trade offline (docs/simulated-market.md)."""
+"""Former places of modules of replicated_exchange.market, for existing programs."""

@@ -26,7 +26,7 @@ from cluster.storage.event_store import EventStore, EventStoreError
 from cluster.storage.journal import FlushDone, FlushJob, Journal
 from cluster.storage.marker import counts_as_voter, find_marker
 from cluster.storage.segment import MARK_BYTES, SUFFIX, JournalError
-from exchange.service import ExchangeService
+from exchange.service.replicated import ExchangeService
 from harness.simulation.disk import PowerLoss, SimulatedDisk
 from harness.simulation.disk_log import DiskLog
 from harness.simulation.network import Fabric, SimulatedNetwork

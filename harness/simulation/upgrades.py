@@ -10,7 +10,7 @@ from typing import Any, Final
 import msgspec
 
 from cluster.service import Command, Event, NewCommand, Part
-from exchange.service import ExchangeService
+from exchange.service.replicated import ExchangeService
 from harness.simulation.checks import Checks
 from harness.simulation.faults import Nemesis
 from harness.simulation.member import Member

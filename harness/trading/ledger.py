@@ -8,15 +8,15 @@ from collections.abc import Callable, Iterable
 from itertools import islice
 from typing import Final, NamedTuple
 
-from harness.trading.fix_client import (
+from oms.price import parse_price
+from protocols.fix import FixMessage
+from replicated_exchange.clients.fix_client import (
     Fields,
     FixClient,
     new_order_single,
     order_cancel_replace_request,
     order_cancel_request,
 )
-from oms.price import parse_price
-from protocols.fix import FixMessage
 
 NEWS: Final = "B"
 NOT_AVAILABLE: Final = "4"

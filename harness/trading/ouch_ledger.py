@@ -14,11 +14,11 @@ from dataclasses import dataclass
 from typing import Final
 
 from harness.trading.ledger import Ledger, Report, Request
-from harness.trading.ouch_client import OuchClient
 from oms.price import parse_price
 from protocols import ouch50
 from protocols import ouch50_messages as ouch
 from protocols.ouch50_codes import MARKET_PRICE
+from replicated_exchange.clients.ouch_client import OuchClient
 
 _FIX_SIDES: Final = {"B": "1", "S": "2", "T": "5", "E": "6"}
 _OUCH_SIDES: Final = {fix: code for code, fix in _FIX_SIDES.items()}

@@ -7,13 +7,13 @@ import random
 from collections.abc import Mapping, Sequence
 
 from cluster.settings import Address
-from harness.trading.fix_client import FixClient
 from harness.trading.ledger import Ledger, Report
-from harness.trading.ouch_client import OuchClient
 from harness.trading.ouch_ledger import OuchLedger
 from harness.trading.reconcile import WORKING
-from harness.trading.tasks import cancel
 from oms.price import format_price
+from replicated_exchange.clients.fix_client import FixClient
+from replicated_exchange.clients.ouch_client import OuchClient
+from replicated_exchange.clients.tasks import cancel
 
 TURN_S = 0.01
 MIDDLE_PRICE = 1_000_000

@@ -21,7 +21,7 @@ from oms.price import format_amount, parse_amount, parse_price
 from oms.state.reference_data import is_symbol
 
 if TYPE_CHECKING:
-    from harness.backtest import Result, Settings, Strategy
+    from replicated_exchange.backtest import Result, Settings, Strategy
 
 _OUTPUT: Final = click.Path(path_type=Path, dir_okay=False, writable=True)
 _UNIT: Final = 10_000
@@ -157,11 +157,12 @@ def register(cli: click.Group) -> None:
     ) -> None:
         """Run a strategy against simulated traders or recorded flow.
 
-        STRATEGY.py defines a class that extends harness.backtest.Strategy. It trades in virtual
-        time through the exchange's own rules, with delays, fees and margin. No exchange needs to
-        run, and the same seed gives the same output. Exit 1 if the strategy raises an exception.
+        STRATEGY.py defines a class that extends replicated_exchange.backtest.Strategy. It trades in
+        virtual time through the exchange's own rules, with delays, fees and margin. No exchange
+        needs to run, and the same seed gives the same output. Exit 1 if the strategy raises an
+        exception.
         """
-        from harness.backtest import Settings, display, loading, picture
+        from replicated_exchange.backtest import Settings, display, loading, picture
 
         settings = Settings(**options)
         _check_outputs(
@@ -216,8 +217,8 @@ def _check_outputs(
 
 
 def _run(strategy: type[Strategy], settings: Settings) -> Result:
-    from harness.backtest import backtest
-    from harness.play.display import progress
+    from replicated_exchange.backtest import backtest
+    from replicated_exchange.play.display import progress
 
     random.seed(settings.seed)  # for a strategy that uses the module's functions
     with _users_code(f"{strategy.__name__}() has failed"):
@@ -256,9 +257,9 @@ def _users_code(sentence: str) -> Iterator[None]:
 
 @contextlib.contextmanager
 def _as_sentences(settings: Settings) -> Iterator[None]:
-    from harness.backtest import StrategyError
-    from harness.market.scenario import ScenarioError
-    from harness.play.rows import FlowError
+    from replicated_exchange.backtest import StrategyError
+    from replicated_exchange.market.scenario import ScenarioError
+    from replicated_exchange.play.rows import FlowError
 
     try:
         yield

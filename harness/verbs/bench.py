@@ -249,7 +249,7 @@ def realism(
     message file or an ITCH 5.0 file; the simulation takes its price. No exchange is started.
     """
     from harness.bench.realism import compare, table_of
-    from harness.play.rows import FlowError
+    from replicated_exchange.play.rows import FlowError
 
     try:
         facts = compare(file, symbol, seeds, minutes)

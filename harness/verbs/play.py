@@ -139,13 +139,13 @@ def register(cli: click.Group) -> None:
         """
         import uvloop
 
-        from harness.play import display, run
-        from harness.play.entries import Obstacle
-        from harness.play.files import FlowFile
-        from harness.play.market import Market
-        from harness.play.members import Wishes
-        from harness.play.player import Pace
-        from harness.play.rows import FlowError
+        from replicated_exchange.play import display, run
+        from replicated_exchange.play.entries import Obstacle
+        from replicated_exchange.play.files import FlowFile
+        from replicated_exchange.play.market import Market
+        from replicated_exchange.play.members import Wishes
+        from replicated_exchange.play.player import Pace
+        from replicated_exchange.play.rows import FlowError
 
         if from_ns is not None and until_ns is not None and from_ns >= until_ns:
             raise click.UsageError("--from must lie before --until")

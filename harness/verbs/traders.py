@@ -20,7 +20,7 @@ from exchange.traders_status import NAME, read_status
 from harness.verbs.play import symbols_in
 
 if TYPE_CHECKING:
-    from harness.market.scenario import Scenario
+    from replicated_exchange.market.scenario import Scenario
 
 MOST_SYMBOLS: Final = 200
 _PACES: Final = (0.01, 10.0)
@@ -109,12 +109,12 @@ def register(cli: click.Group) -> None:
         """
         import uvloop
 
-        from harness.market.live import run, set_up
-        from harness.market.live.blotter import CannotTrade
-        from harness.market.live.driver import Access, Plan
-        from harness.market.population import REALISTIC_PACE
-        from harness.play.entries import Obstacle
-        from harness.play.members import gateway_tls
+        from replicated_exchange.market.live import run, set_up
+        from replicated_exchange.market.live.blotter import CannotTrade
+        from replicated_exchange.market.live.driver import Access, Plan
+        from replicated_exchange.market.population import REALISTIC_PACE
+        from replicated_exchange.play.entries import Obstacle
+        from replicated_exchange.play.members import gateway_tls
 
         def note(sentence: str) -> None:
             logger.info("%s", sentence)
@@ -172,8 +172,8 @@ def register(cli: click.Group) -> None:
 
 def _scenario(config: Config, name: str, named: list[str], known: list[str]) -> Scenario:
     """Raises UsageError, also for an episode that could not happen."""
-    from harness.market.live.driver import USUAL_SYMBOLS
-    from harness.market.scenario import Kind, ScenarioError, load_scenario
+    from replicated_exchange.market.live.driver import USUAL_SYMBOLS
+    from replicated_exchange.market.scenario import Kind, ScenarioError, load_scenario
 
     with reraised(ScenarioError, click.UsageError):
         scenario = load_scenario(name, named or known[:USUAL_SYMBOLS])

@@ -30,5 +30,5 @@ bool position_hold(PyObject *position, bool is_buy, int64_t quantity, int64_t va
 bool position_trade(PyObject *position, bool is_buy, int64_t quantity, int64_t price,
                     uint64_t match_number);
 
-/* Whether oms.trading.blocks.watch_limits would find nothing to do for these accounts. */
+/* Whether oms.trading.kill_switch.watch_limits would find nothing to do for these accounts. */
 bool accounts_are_below_alert(PyObject *touched);

@@ -27,8 +27,8 @@ from oms.events.users import TO_WEB_GATEWAYS
 from oms.handlers.account_commands import RefusedError, checked_party, refusal_of_limits, set_limits
 from oms.state.exchange_state import ExchangeState
 from oms.state.firm_actions import REASON_LENGTH_MAX, FirmAction
-from oms.trading.blocks import put_status, watch_limits
 from oms.trading.consequences import breach_in
+from oms.trading.kill_switch import put_status, watch_limits
 
 _ANSWERED: Final = int(EventKind.FIRM_REQUEST_ANSWERED)
 _FIRM: Final = int(Setter.FIRM)

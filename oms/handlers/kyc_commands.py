@@ -21,8 +21,8 @@ from oms.events.users import TO_WEB_GATEWAYS
 from oms.handlers.account_commands import RefusedError, find
 from oms.state.exchange_state import ExchangeState
 from oms.state.kyc import ENDED_STATES, FINAL_STATES, KycRecord
-from oms.trading.blocks import sessions_of, withdraw_orders
 from oms.trading.cancels import continue_cancels
+from oms.trading.kill_switch import sessions_of, withdraw_orders
 
 DELIVERIES_AT_ONE_TIME_MAX: Final = 16
 REPORTED_STATES: Final = tuple(each for each in KycState if each != KycState.ACCOUNT_CLOSED)

@@ -17,9 +17,9 @@ from oms.state.trading_day import TradingDay
 from oms.state.trading_state import AUCTIONS, NO_ENTRY, TRADING, Listing
 from oms.state.work import JobKind
 from oms.trading.auctions import INDICATION_INTERVAL_NS
-from oms.trading.blocks import unfreeze, unfreeze_is_due
 from oms.trading.cancels import cancel_for_everybody, expire_in_parts
 from oms.trading.indices import follow_delisting
+from oms.trading.kill_switch import unfreeze, unfreeze_is_due
 from oms.trading.liquidation import liquidate, liquidation_is_due
 from oms.trading.market_changes import day_end, put
 from oms.trading.restatement import restate_positions

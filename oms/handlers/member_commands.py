@@ -17,8 +17,8 @@ from oms.state.exchange_state import ExchangeState
 from oms.state.order_state import SpecialOrder
 from oms.state.sessions import Session
 from oms.state.users import web_session
-from oms.trading.blocks import announce_status, raise_status, withdraw_orders
 from oms.trading.cancels import continue_cancels
+from oms.trading.kill_switch import announce_status, raise_status, withdraw_orders
 from oms.trading.records import define_accounts
 from oms.trading.special_trading import SpecialTrading
 

@@ -1,7 +1,7 @@
 """The operator command that adds or removes nodes.
 
 The cluster keeps the nodes. The exchange decides whether a change starts now, and reports that with
-NodesChangeStarted (exchange/service.py).
+NodesChangeStarted (exchange/service/replicated.py).
 """
 
 from __future__ import annotations

@@ -1,7 +1,7 @@
 """The operator command that gives a certificate its role.
 
 The cluster keeps the roles. The exchange decides whether a grant takes effect now, and reports that
-with RoleGranted (exchange/service.py).
+with RoleGranted (exchange/service/replicated.py).
 """
 
 from __future__ import annotations

@@ -26,7 +26,7 @@ from oms.operators.table import DECLARED
 from oms.state.exchange_state import ExchangeState
 from oms.state.tasks import TASKS_MAX, LedgerUse, Needs, Task
 from oms.state.work import OF_A_TASK, Cursor, JobKind
-from oms.trading.blocks import watch_limits
+from oms.trading.kill_switch import watch_limits
 from oms.trading.market_changes import market_is_changing
 from oms.trading.work import Piece, queue_job, room_of_a_command, spend, step_of
 

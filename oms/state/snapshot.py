@@ -22,7 +22,7 @@ have equal parts, with and without the compiled core. The hash is the SHA-256 of
 stand-ins for the credentials (oms/credentials.py).
 
 Snapshots of version 4, and the hash under rules 3 and 4, have the same rows but for orders and
-names (oms.state.released_orders). Fields that these rules lack are therefore left out while they
+names (oms.state.snapshot_v4). Fields that these rules lack are therefore left out while they
 have their initial values.
 """
 
@@ -71,16 +71,16 @@ from oms.state.price_protection import PriceProtection
 from oms.state.proposals import Proposals
 from oms.state.protection_rules import ProtectionRules
 from oms.state.reference_data import Account, Instrument
-from oms.state.released_orders import (
+from oms.state.restores import Restores
+from oms.state.routing import Routing
+from oms.state.sessions import Session
+from oms.state.short_disks import ShortDisks
+from oms.state.snapshot_v4 import (
     digest_orders,
     held_prices,
     released_places,
     restore_released_orders,
 )
-from oms.state.restores import Restores
-from oms.state.routing import Routing
-from oms.state.sessions import Session
-from oms.state.short_disks import ShortDisks
 from oms.state.tasks import Tasks, row_without_secrets
 from oms.state.trades import Bust, Trades
 from oms.state.trading_day import TradingDay

@@ -16,7 +16,7 @@ from oms.events import Event, TradingState
 from oms.state.closes import Prices
 from oms.state.exchange_state import ExchangeState
 from oms.state.trading_state import Listing
-from oms.trading.blocks import put_status
+from oms.trading.kill_switch import put_status
 
 
 def change_prices(state: ExchangeState, listing: Listing, changed: Callable[[int], int]) -> None:

@@ -3,7 +3,7 @@ opening of the records and at the end of each day. See docs/statements.md."""
 
 from __future__ import annotations
 
-from collections.abc import Iterable, Sequence
+from collections.abc import Iterable, Iterator, Sequence
 from itertools import islice
 from typing import Any, Final
 
@@ -11,10 +11,11 @@ from oms.accounts.ledger import AccountState
 from oms.accounts.limits import clamped
 from oms.commands import Command
 from oms.events import Event, EventKind, Occasion
+from oms.settlement_dates import DEFAULT_CYCLE, DEFAULT_PENALTY_PPM, SATURDAY_AND_SUNDAY
+from oms.state.clearing import Clearing
 from oms.state.exchange_state import ExchangeState
 from oms.state.work import Cursor, JobKind
 from oms.trading import settled_cash
-from oms.trading.clearing_facts import rule_events
 from oms.trading.dates import trading_date
 from oms.trading.work import Piece, finish_job, spend, start_job, step_of
 
@@ -151,3 +152,24 @@ def _balances(
     events: list[Event] = [(int(EventKind.BALANCES_STATED), "", *part) for part in parts]
     copy = int(EventKind.BALANCES_REPORTED)
     return events + [(copy, session, *part) for session in sessions for part in parts]
+
+
+def rule_events(clearing: Clearing) -> Iterator[Event | None]:
+    """The events that give a new ledger the present rules. None stands for a rule that has its
+    default, so that a change moves no later rule to an earlier place."""
+
+    def event(is_needed: object, kind: EventKind, *fields: object) -> Event | None:
+        return (int(kind), "", *fields) if is_needed else None
+
+    holidays, weekend = (tuple(sorted(days)) for days in clearing.calendar)
+    yield event(holidays, EventKind.SETTLEMENT_HOLIDAYS_SET, holidays, ())
+    yield event(set(weekend) != SATURDAY_AND_SUNDAY, EventKind.SETTLEMENT_WEEKEND_SET, weekend)
+    for symbol, cycles in clearing.cycles.items():
+        differs = symbol or set(cycles.values()) != {DEFAULT_CYCLE}
+        for row in cycles.items():
+            yield event(differs, EventKind.SETTLEMENT_CYCLE_SET, symbol, *row)
+    for symbol, ppm in clearing.penalty_rates.items():
+        yield event(symbol or ppm != DEFAULT_PENALTY_PPM, EventKind.PENALTY_RATE_SET, symbol, ppm)
+    for name, (credit, is_market_maker, _) in clearing.members.items():
+        yield event(credit, EventKind.SETTLEMENT_CREDIT_SET, name, credit)
+        yield event(is_market_maker, EventKind.MARKET_MAKER_SET, name, True)

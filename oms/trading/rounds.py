@@ -19,8 +19,8 @@ from oms.events import BookingReason, Event
 from oms.state.exchange_state import ExchangeState
 from oms.state.work import Cursor, JobKind
 from oms.trading.account_descriptions import report_positions
-from oms.trading.blocks import put_status
 from oms.trading.bookings import book
+from oms.trading.kill_switch import put_status
 from oms.trading.work import Piece, begin_job, room_left, spend, step_of
 
 _UNTIL_THE_NEXT_ROUND: Final = 2**63 - 1

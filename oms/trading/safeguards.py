@@ -350,7 +350,7 @@ def _interrupt_all(turn: Turn, call_ns: int) -> Stages:
 @stage_of(StageKind.INTERRUPT)
 def _interrupt(turn: Turn, ends_ns: int) -> Stages:
     """Start a call that ends then, or with 0 a halt. A pause lasts at least as long. The schedule
-    extends its own calls after an outage (exchange/outage.py)."""
+    extends its own calls after an outage (exchange/service/outage.py)."""
     listing = turn.listing
     is_paused = 0 < listing.phase_ends_ns < _END_OF_DAY_NS
     if not ends_ns:

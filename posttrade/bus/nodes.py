@@ -11,7 +11,7 @@ from cluster.codec import Refusal
 from cluster.errors import ClientRefused, NoQuorum, Unreachable
 from cluster.gaps import Gaps
 from cluster.reader import EventReader, Position
-from oms.trading.public_facts import LOCATES_PER_ANSWER
+from oms.queries.public_facts import LOCATES_PER_ANSWER
 from posttrade.consumer import Unavailable
 
 _Answer = TypeVar("_Answer")

@@ -16,7 +16,7 @@ from typing import Any, Final
 from cluster.access import EVERYBODY
 from cluster.errors import ClientRefused
 from cluster.reader import EventReader
-from oms.trading.standing import NAMES_PER_QUERY
+from oms.queries.standing import NAMES_PER_QUERY
 from posttrade.consumer import Unavailable
 from posttrade.follower import Follower
 from posttrade.gateway_port import Refusal

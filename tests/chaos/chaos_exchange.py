@@ -17,7 +17,7 @@ from exchange.config.keys import toml_text
 from exchange.new_folder import write_exchange_folder
 from harness.local import LocalExchange, SeparateExchange
 from harness.machines import Machines, SpreadExchange, write_spread_folder
-from harness.ports import free_base_port
+from replicated_exchange.embedded.ports import free_base_port
 
 FAULTY_DISK_NODE = Path(__file__).with_name("faulty_disk_node.py")
 SMALL_SEGMENTS = {"cluster.segment_bytes": "65536"}

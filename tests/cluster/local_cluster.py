@@ -15,9 +15,9 @@ from node_process import FAULTS, NODES, fault_path, node_settings
 from cluster import admin
 from cluster.client import ClusterClient, EventBatch
 from harness.deadlines import scaled
-from harness.ports import free_base_port
 from oms.commands import CommandKind, EnterOrder, OpenSession
 from oms.events import EventKind
+from replicated_exchange.embedded.ports import free_base_port
 
 ROOT = Path(__file__).parents[2]
 

@@ -22,7 +22,7 @@ from cluster.node import Node
 from cluster.replica import Replica
 from cluster.settings import Address, NodeSettings
 from cluster.storage.disk import RealDiskFile
-from exchange.service import ExchangeService
+from exchange.service.replicated import ExchangeService
 from oms.commands import CommandKind, LoadReferenceData, SetTradingState
 from oms.events import TradingState
 from oms.state.reference_data import Account, Instrument, SessionDefinition

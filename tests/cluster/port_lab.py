@@ -16,7 +16,7 @@ from cluster.runtime import LiveRuntime
 from cluster.settings import Address
 from cluster.storage.event_store import EventStore
 from harness.deadlines import scaled
-from harness.ports import free_port
+from replicated_exchange.embedded.ports import free_port
 
 
 class PlayedNode(FakeHost):

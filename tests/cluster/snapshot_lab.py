@@ -13,7 +13,7 @@ from cluster.codec import pack
 from cluster.replica import Replica
 from cluster.snapshots.store import SnapshotHeader
 from cluster.storage.journal import Entry, FlushDone, FlushJob, Journal
-from exchange.service import ExchangeService
+from exchange.service.replicated import ExchangeService
 from harness.simulation.disk import SimulatedDisk
 from harness.simulation.world import Life, World
 

@@ -17,7 +17,7 @@ from cluster.access import (
     grant_of,
     narrowed,
 )
-from exchange.service import ExchangeService
+from exchange.service.replicated import ExchangeService
 from oms.events import EventKind
 
 OF_SERVICE = ExchangeService()

@@ -19,7 +19,7 @@ from cluster.storage.disk import RealDisk
 from cluster.storage.journal import JournalError
 from cluster.storage.marker import read_marker
 from cluster.verify import verify
-from exchange.service import ExchangeService
+from exchange.service.replicated import ExchangeService
 from harness.deadlines import scaled
 from oms.commands import CommandKind, SetTradingState
 from oms.events import TradingState

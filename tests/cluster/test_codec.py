@@ -12,7 +12,7 @@ from hypothesis import strategies as st
 from cluster import codec
 from cluster.codec import CodecError, FrameReader
 from cluster.submissions import reader_of
-from exchange.service import ExchangeService
+from exchange.service.replicated import ExchangeService
 from oms import submissions
 from oms.commands import CommandKind, EnterOrder
 from oms.version import OLDEST_RULES_VERSION, RULES_VERSION

@@ -11,7 +11,7 @@ from cluster.clients import event_frames as frames
 from cluster.codec import CodecError, pack, unpack
 from cluster.interface import AppliedBatch
 from cluster.submissions import reader_of
-from exchange.service import ExchangeService
+from exchange.service.replicated import ExchangeService
 from native.events import PackedEvents
 
 pytestmark = pytest.mark.skipif(not native.IS_COMPILED, reason=native.WHY_NOT)

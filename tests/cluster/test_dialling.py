@@ -19,8 +19,8 @@ from cluster.client import ClusterClient, ConnectionState, NodeLink
 from cluster.codec import TEMPORARY, FrameKind, FrameReader, frame, unpack
 from cluster.transport import PeerNetwork
 from harness.deadlines import scaled
-from harness.ports import free_port
 from oms.commands import ClockTick, CommandKind
+from replicated_exchange.embedded.ports import free_port
 
 
 def given_up_when_made(monkeypatch: pytest.MonkeyPatch, protocol: type[Any]) -> Callable[[], bool]:

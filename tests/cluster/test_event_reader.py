@@ -8,8 +8,8 @@ from contextlib import aclosing
 
 import pytest
 from local_cluster import until
-from odd_nodes import ODD_ANSWERS, odd_node
 from port_lab import port_lab
+from support.odd_nodes import ODD_ANSWERS, odd_node
 from test_client_port import Client, Lab
 from tls_lab import Certificates
 

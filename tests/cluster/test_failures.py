@@ -23,7 +23,7 @@ from cluster.server.failures import (
     stops_process,
 )
 from cluster.settings import Address
-from exchange.service import ExchangeService
+from exchange.service.replicated import ExchangeService
 from harness.deadlines import scaled
 
 

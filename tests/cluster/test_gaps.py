@@ -17,7 +17,7 @@ from cluster.new_history import (
 from cluster.replica import Replica
 from cluster.storage.event_store import EventStore
 from cluster.storage.journal import Journal
-from exchange.service import ExchangeService
+from exchange.service.replicated import ExchangeService
 from marketdata.feed import ItchFeed
 from marketdata.message_store import MessageStore, scan
 from oms.events import EventKind

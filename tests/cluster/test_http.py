@@ -21,9 +21,9 @@ from cluster.node import Node
 from cluster.settings import Address
 from cluster.status import Condition, Progress, not_ready
 from cluster.timings import Pauses
-from exchange.service import ExchangeService
+from exchange.service.replicated import ExchangeService
 from harness.deadlines import scaled
-from harness.ports import free_base_port, free_port
+from replicated_exchange.embedded.ports import free_base_port, free_port
 
 LEADING = Progress("leader", True, True, 3, 1, 10, 10, 0, 10, 10, 5, 5, (2, 3))
 

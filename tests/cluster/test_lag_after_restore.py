@@ -11,7 +11,7 @@ from port_lab import port_lab
 
 from cluster.gaps import Gaps
 from cluster.interface import AppliedBatch
-from exchange import posttrade_status
+from exchange.records import posttrade_status
 from harness.local import wait_for
 from oms.events import EventKind
 from posttrade.consumer import Consumer

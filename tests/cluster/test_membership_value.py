@@ -9,7 +9,7 @@ from cluster.member_view import MemberView, configured_membership
 from cluster.membership import Member, Membership, change_command, membership_of
 from cluster.replica import Replica
 from cluster.settings import Address
-from exchange.service import ExchangeService
+from exchange.service.replicated import ExchangeService
 from harness.simulation.options import Options, with_members
 
 SETTINGS = with_members(replace(Options().nodes, node_id=1), (1, 2, 3))

@@ -7,8 +7,8 @@ from contextlib import asynccontextmanager
 
 import pytest
 from local_cluster import until
-from odd_nodes import ODD_ANSWERS, odd_node
 from port_lab import port_lab
+from support.odd_nodes import ODD_ANSWERS, odd_node
 
 from cluster.client import ClientRefused, ClusterClient, ConnectionState
 from cluster.codec import NOT_KEPT, NOT_YET, Refusal, refusal_of

@@ -10,8 +10,8 @@ from node_process import node_settings
 from cluster import admin
 from cluster.clients.slots import UNIDENTIFIED_MAX
 from cluster.node import Node
-from exchange.service import ExchangeService
-from harness.ports import free_base_port
+from exchange.service.replicated import ExchangeService
+from replicated_exchange.embedded.ports import free_base_port
 
 SILENT = 400
 OTHER_HOST = "127.0.0.2"

@@ -28,10 +28,10 @@ from cluster.interface import AppliedBatch
 from cluster.runtime import LiveRuntime
 from cluster.snapshots.node_storage import NodeFolders, NodeStorage
 from cluster.storage.marker import read_marker
-from exchange.service import ExchangeService
+from exchange.service.replicated import ExchangeService
 from harness.deadlines import scaled
-from harness.ports import free_base_port
 from oms.commands import CommandKind, EnterOrder
+from replicated_exchange.embedded.ports import free_base_port
 
 SEGMENT_BYTES = 4096
 

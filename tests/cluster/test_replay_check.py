@@ -13,7 +13,7 @@ from cluster.snapshots.node_storage import NodeFolders
 from cluster.snapshots.replay_check import ReplayCheck, ReplicaDiverged
 from cluster.snapshots.replay_process import ReplayProcess, replay
 from cluster.storage.journal import Journal
-from exchange.service import ExchangeService
+from exchange.service.replicated import ExchangeService
 from harness.deadlines import scaled
 
 

@@ -12,7 +12,7 @@ from cluster.codec import (
 )
 from cluster.replica import CLIENTS_MAX, Replica
 from cluster.sequencer import Sequencer
-from exchange.service import ExchangeService
+from exchange.service.replicated import ExchangeService
 from oms.commands import (
     CommandKind,
     EnterOrder,

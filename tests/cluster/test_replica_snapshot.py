@@ -25,7 +25,7 @@ from cluster.codec import (
 )
 from cluster.identity import Identity
 from cluster.replica import Replica
-from exchange.service import ExchangeService
+from exchange.service.replicated import ExchangeService
 from oms.commands import CommandKind, LoadReferenceData, SetTradingState
 from oms.events import EventKind, OperatorActed
 from oms.state import sessions, snapshot

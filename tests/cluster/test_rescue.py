@@ -21,7 +21,7 @@ from cluster.storage.marker import FILE_NAME, counts_as_voter, read_marker, writ
 from cluster.verify import verify
 from exchange.cli import cli
 from exchange.commands.options import ExitWith
-from exchange.service import ExchangeService
+from exchange.service.replicated import ExchangeService
 from gateway.fix.session_layer.store import ProgressFile, SessionStore
 
 ENTRIES = 60

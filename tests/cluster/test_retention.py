@@ -12,7 +12,7 @@ from cluster.retention.source import entry_without_secrets
 from cluster.storage.day_files import DayFiles
 from cluster.storage.disk import RealDisk
 from cluster.storage.event_store import EVENT_FILES
-from exchange.service import ExchangeService
+from exchange.service.replicated import ExchangeService
 from oms import commands as c
 from oms import credentials
 from oms.commands import CommandKind as Kind

@@ -34,15 +34,15 @@ from exchange.config.file import Config
 from exchange.config.file import load as load_config
 from exchange.config.settings import client_tls, node_addresses
 from exchange.new_folder import write_exchange_folder
-from exchange.service import ExchangeService
+from exchange.service.replicated import ExchangeService
 from gateway.fix.session_layer.store import ProgressFile
 from harness.deadlines import scaled
 from harness.local import LocalExchange
-from harness.ports import free_base_port
 from harness.report import check_running, settle
-from harness.trading.fix_client import FixClient
 from harness.trading.ledger import Ledger
 from harness.trading.reconcile import check_sessions
+from replicated_exchange.clients.fix_client import FixClient
+from replicated_exchange.embedded.ports import free_base_port
 
 RUNBOOKS = " ".join((ROOT / "docs" / "runbooks.md").read_text().split())
 AFTER_BYTES = 128 << 10

@@ -7,7 +7,7 @@ import pytest
 
 from cluster.codec import ClientFrame, decode_batch, opening_frame, pack_commands, unpack_commands
 from cluster.sequencer import ENTRY_NS, UNKNOWN_COMMAND_NS, Sequencer
-from exchange.service import ExchangeService
+from exchange.service.replicated import ExchangeService
 from oms.version import RULES_VERSION
 
 PLAIN, SLOW, QUERY, CONTINUE = 1, 2, 16, 24

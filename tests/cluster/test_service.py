@@ -18,7 +18,7 @@ from cluster.node import Node
 from cluster.settings import NodeSettings
 from cluster.submissions import reader_of
 from cluster.verify import verify
-from harness.ports import free_base_port
+from replicated_exchange.embedded.ports import free_base_port
 
 
 class Running:

@@ -16,7 +16,7 @@ from cluster.snapshots.store import SnapshotStore, restore
 from cluster.snapshots.turns import Turns
 from cluster.storage import journal as journal_module
 from cluster.storage.day_files import UnsyncedDayFiles
-from exchange.service import ExchangeService
+from exchange.service.replicated import ExchangeService
 
 FOLDERS = NodeFolders(NODE, {})
 AFTER_BYTES = 2000

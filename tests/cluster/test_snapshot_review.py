@@ -12,8 +12,8 @@ from random import Random
 from typing import Any
 
 import pytest
-from replayed_snapshots import make_snapshot
 from snapshot_lab import NODE, SNAPSHOTS, ManualRuntime, MemoryDisk, Story, header_of
+from support.replayed_snapshots import make_snapshot
 
 from cluster.clients.port import ClientPort
 from cluster.codec import FrameKind, decode_node_frame, frame, unpack
@@ -34,7 +34,7 @@ from cluster.storage.event_store import EventStore
 from cluster.storage.journal import Journal
 from cluster.storage.segment import JournalError
 from cluster.verify import verify
-from exchange.service import ExchangeService
+from exchange.service.replicated import ExchangeService
 from harness.simulation.disk import PowerLoss
 from harness.simulation.options import Options
 from harness.simulation.run import Run, as_it_was

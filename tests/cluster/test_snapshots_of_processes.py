@@ -17,7 +17,7 @@ from cluster import admin
 from cluster.client import ClusterClient, EventBatch
 from cluster.snapshots.store import snapshot_index
 from cluster.verify import verify
-from exchange.service import ExchangeService
+from exchange.service.replicated import ExchangeService
 from harness.deadlines import scaled
 
 AFTER_BYTES = 64 << 10

@@ -6,7 +6,7 @@ from snapshot_lab import ManualRuntime
 
 from cluster.codec import MARK_STATE, ClientFrame, encode_batch, opening_frame, pack_commands
 from cluster.forks import ChildFailed
-from cluster.marks import CHILDREN_MAX, MARKS_MAX, MarkGate, StateHashes
+from cluster.hash_points import CHILDREN_MAX, MARKS_MAX, MarkGate, StateHashes
 from cluster.replica import Replica, StateMark
 
 

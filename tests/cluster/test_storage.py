@@ -8,8 +8,8 @@ from pathlib import Path
 from typing import Any
 
 import pytest
-from replayed_snapshots import make_snapshot
 from snapshot_lab import NODE, SNAPSHOTS, MemoryDisk, Story, everything
+from support.replayed_snapshots import make_snapshot
 
 from cluster.replica import SNAPSHOT_VERSION
 from cluster.snapshots.node_storage import NodeFolders, NodeStorage
@@ -18,7 +18,7 @@ from cluster.snapshots.store import SnapshotError, SnapshotStore
 from cluster.storage.journal import Journal
 from cluster.storage.segment import JournalError
 from exchange.journals import describe
-from exchange.service import ExchangeService
+from exchange.service.replicated import ExchangeService
 from harness.simulation.disk import PowerLoss
 
 FOLDERS = NodeFolders(NODE, {})

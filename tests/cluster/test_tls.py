@@ -24,9 +24,9 @@ from cluster.server import tls
 from cluster.server.tls import TlsError, client_context, server_context
 from cluster.settings import Address, NodeSettings, TlsSettings
 from cluster.transport import PeerNetwork
-from exchange.service import ExchangeService
+from exchange.service.replicated import ExchangeService
 from harness.deadlines import scaled
-from harness.ports import free_base_port, free_port
+from replicated_exchange.embedded.ports import free_base_port, free_port
 
 MESSAGE = {"type": "higher_term", "term": 7}
 

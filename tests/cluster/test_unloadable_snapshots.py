@@ -9,7 +9,7 @@ from test_snapshot_review import Follower, Leader
 from test_storage import FOLDERS, LENGTH, STORY, disk_with, open_storage, write_journal
 
 from cluster.snapshots.store import SnapshotError, SnapshotStore, UnloadableSnapshot
-from exchange.service import ExchangeService
+from exchange.service.replicated import ExchangeService
 from oms.state.snapshot import SNAPSHOT_VERSION
 
 

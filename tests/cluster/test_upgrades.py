@@ -14,7 +14,7 @@ from cluster.settings import Address
 from cluster.snapshots import store
 from cluster.storage import day_files, segment
 from cluster.upgrades import TooNew, Upgrades
-from exchange.service import ExchangeService
+from exchange.service.replicated import ExchangeService
 from harness.simulation.upgrades import NEXT_RULES, NextRelease
 from oms.state import snapshot
 from oms.version import RULES_VERSION, SHARED_RULES_VERSION

@@ -7,15 +7,15 @@ from collections.abc import Callable
 from pathlib import Path
 
 import pytest
-from replayed_snapshots import make_snapshot
 from snapshot_lab import Story
+from support.replayed_snapshots import make_snapshot
 
 from cluster.snapshots.store import SnapshotStore, snapshot_name
 from cluster.storage.disk import RealDisk
 from cluster.storage.journal import Journal, JournalError
 from cluster.storage.segment import MARK_BYTES
 from cluster.verify import VerifyReport, verify
-from exchange.service import ExchangeService
+from exchange.service.replicated import ExchangeService
 
 SEGMENT_BYTES = 1024
 

@@ -18,7 +18,7 @@ from cluster.codec import GRANT, IDENTIFY, MARK_STATE, OPERATE, TEMPORARY, Frame
 from cluster.interface import AppliedBatch
 from cluster.node import known_queries
 from cluster.server.tls import PeerRefused
-from exchange.service import ExchangeService
+from exchange.service.replicated import ExchangeService
 from oms import commands as oms_commands
 from oms.commands import CommandKind
 from oms.events import EventKind

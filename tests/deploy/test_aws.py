@@ -25,8 +25,8 @@ from harness import machines
 from harness.deadlines import scaled
 from harness.local import wait_for
 from harness.report import settle
-from harness.trading.fix_client import FixClient
 from harness.trading.ledger import Ledger
+from replicated_exchange.clients.fix_client import FixClient
 
 pytestmark = [pytest.mark.services, pytest.mark.xdist_group("aws")]
 

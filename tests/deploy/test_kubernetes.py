@@ -38,11 +38,11 @@ from harness.deadlines import scaled
 from harness.local import wait_for
 from harness.machines import EDGE, Machines, machines, missing
 from harness.report import settle
-from harness.trading.fix_client import FixClient
 from harness.trading.ledger import Ledger
 from harness.trading.reconcile import check_executions_on_feed, check_sessions, check_trades
 from harness.trading.traders import Trader
 from marketdata.settings import LineSettings, unicast_lines
+from replicated_exchange.clients.fix_client import FixClient
 
 pytestmark = [
     pytest.mark.services,

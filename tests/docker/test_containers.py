@@ -24,7 +24,7 @@ from containers import (
     engine_is_there,
     run,
 )
-from guide_reader import GUIDES, ROOT, Reader
+from support.guide_reader import GUIDES, ROOT, Reader
 
 from cluster import admin
 from cluster.admin import Unreachable

@@ -15,7 +15,7 @@ from pathlib import Path
 
 import pytest
 from containers import NODES, ROOT, Containers, engine_is_there, run
-from next_release import NEXT_RULES
+from support.next_release import NEXT_RULES
 
 from cluster.build import run_module
 from cluster.settings import Address
@@ -58,7 +58,7 @@ def containers(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> Iterator[Cont
 def build_the_next_release(folder: Path) -> None:
     """Give the name of the image to a test build."""
     folder.mkdir()
-    (folder / "next_release.py").write_bytes((ROOT / "tests" / "next_release.py").read_bytes())
+    (folder / "next_release.py").write_bytes((ROOT / "tests/support/next_release.py").read_bytes())
     steps = ("USER root", "COPY next_release.py /", "RUN python /next_release.py --here")
     (folder / "Dockerfile").write_text("\n".join([f"FROM {NAME}:old", *steps, "USER exchange"]))
     run("docker", "tag", NAME, f"{NAME}:old")

@@ -7,7 +7,7 @@ import os
 
 import pytest
 from containers import Containers, Killed, engine_is_there
-from traders_lab import books_trade, open_orders
+from support.traders_lab import books_trade, open_orders
 
 from cluster.settings import Address
 from exchange.http_client import leader_of, node_statuses

@@ -7,7 +7,7 @@ from contextlib import closing
 
 import pytest
 from containers import compose_command, engine_is_there, run
-from guide_reader import GUIDES, ROOT, Reader
+from support.guide_reader import GUIDES, ROOT, Reader
 
 pytestmark = [
     pytest.mark.docker,

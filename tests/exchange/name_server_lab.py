@@ -16,8 +16,8 @@ from pathlib import Path
 from exchange.config.keys import toml_text
 from harness.local import LocalExchange, new_local_exchange, wait_for
 from harness.report import settle
-from harness.trading.fix_client import FixClient
 from harness.trading.ledger import Ledger
+from replicated_exchange.clients.fix_client import FixClient
 
 LOOPBACK = "127.0.0.1"
 SYSTEM_FILES = {

@@ -27,8 +27,8 @@ from exchange.commands.options import ExitWith
 from exchange.config.file import Config, load
 from harness.deadlines import scaled
 from harness.local import SeparateExchange
-from harness.ports import free_base_port
 from protocols.fix import FixDecoder, FixEncoder, encode_body, format_utc_timestamp
+from replicated_exchange.embedded.ports import free_base_port
 
 RELEASES = Path(__file__).with_name("releases")
 SECOND_NS = 10**9

@@ -9,12 +9,13 @@ from typing import Any
 import pytest
 
 from cluster import admin
-from exchange import active_rules, wiring
+from exchange import active_rules
 from exchange.active_rules import OldProgram, RulesCheck
 from exchange.config.file import load
 from exchange.config.process_table import FIX
 from exchange.new_folder import write_exchange_folder
-from exchange.waiting import AtActiveSite
+from exchange.wiring import services as wiring
+from exchange.wiring.waiting import AtActiveSite
 from oms.version import RULES_VERSION
 
 REFUSAL = f"under rules {RULES_VERSION + 1}, and this program knows rules up to {RULES_VERSION}"

@@ -30,12 +30,12 @@ from harness.local import (
     new_local_exchange,
     wait_for,
 )
-from harness.ports import free_port
 from harness.report import settle
-from harness.trading.fix_client import FixClient
 from harness.trading.ledger import Ledger
-from harness.trading.ouch_client import OuchClient
 from protocols.ouch50_messages import EnterOrder
+from replicated_exchange.clients.fix_client import FixClient
+from replicated_exchange.clients.ouch_client import OuchClient
+from replicated_exchange.embedded.ports import free_port
 
 HEALTHY_S = int(os.environ.get("ALERTS_HEALTHY_SECONDS", "0"))
 CHANGES = {

@@ -8,7 +8,7 @@ from contextlib import AsyncExitStack
 from pathlib import Path
 
 import pytest
-from web_lab import Key, WebLab, web_lab
+from support.web_lab import Key, WebLab, web_lab
 
 from harness.drill import SEED, Drill
 from harness.local import wait_for

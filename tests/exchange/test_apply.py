@@ -12,8 +12,8 @@ from typing import Any
 import pytest
 
 from harness.local import LocalExchange, local_exchange, wait_for
-from harness.trading.fix_client import FixClient, new_order_single
 from protocols.fix import FixMessage
+from replicated_exchange.clients.fix_client import FixClient, new_order_single
 
 NEW: str = """
 [[instruments]]

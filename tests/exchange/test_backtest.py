@@ -14,10 +14,10 @@ import pytest
 from click.testing import CliRunner
 
 from exchange.cli import cli
-from harness.backtest import Settings, Strategy, StrategyError, backtest, run
-from harness.backtest.display import text_plot
 from harness.deadlines import scaled
-from oms.trading.account_facts import account_facts
+from oms.queries.account_facts import account_facts
+from replicated_exchange.backtest import Settings, Strategy, StrategyError, backtest, run
+from replicated_exchange.backtest.display import text_plot
 
 EXAMPLE = Path(__file__).parents[2] / "examples" / "backtest_quoter.py"
 OPEN = 34_200
@@ -260,7 +260,7 @@ def test_the_example_gives_the_same_bytes_with_and_without_the_core(tmp_path):
 def test_parameters_seeds_and_prints_beside_json(tmp_path):
     path = tmp_path / "mine.py"
     path.write_text(
-        "from harness.backtest import Strategy\n"
+        "from replicated_exchange.backtest import Strategy\n"
         "class Base(Strategy):\n    size = 1\n"
         "class Mine(Base):\n    on_tick = print\n"
         "    def on_start(self):\n"
@@ -282,7 +282,7 @@ def test_parameters_seeds_and_prints_beside_json(tmp_path):
 def test_a_failure_shows_only_the_lines_of_the_user(tmp_path):
     path = tmp_path / "mine.py"
     path.write_text(
-        "from harness.backtest import Strategy\n"
+        "from replicated_exchange.backtest import Strategy\n"
         "class Mine(Strategy):\n    def on_start(self):\n        self.buy('AAPL', 0, 1)\n"
     )
     done = verb(path)

@@ -26,18 +26,18 @@ from exchange.config.file import load
 from exchange.config.sections import Addresses
 from exchange.http_client import get_json
 from exchange.new_folder import write_exchange_folder
-from exchange.service import ExchangeService
+from exchange.service.replicated import ExchangeService
 from gateway.fix.session_layer.store import SessionStore
 from harness.deadlines import scaled
 from harness.drill import Drill, run_drill
 from harness.local import LocalExchange, new_local_exchange, wait_for
-from harness.ports import free_base_port
 from harness.report import check_running, settle
-from harness.trading.fix_client import FixClient
 from harness.trading.ledger import Ledger
 from harness.trading.reconcile import check_sessions
 from harness.trading.traders import OuchTrader
 from marketdata.message_store import scan, stored_session
+from replicated_exchange.clients.fix_client import FixClient
+from replicated_exchange.embedded.ports import free_base_port
 
 COPY = {"cluster.id": '"a-copy"', "marketdata.feed_session": '"COPY000001"'}
 ANY_EXCHANGE = {"cluster.id": '""'}

@@ -10,9 +10,9 @@ import shutil
 from contextlib import AsyncExitStack, suppress
 
 import pytest
-from old_exchange import delete_events
+from support.old_exchange import delete_events
+from support.web_lab import WebLab
 from test_data_files import ruin_table, typed
-from web_lab import WebLab
 
 from cluster.server.http_library import aiohttp
 from exchange.config.file import load

@@ -10,8 +10,8 @@ import pytest
 
 from harness.deadlines import scaled
 from harness.local import LocalExchange, local_exchange, wait_for
-from harness.trading.fix_client import FixClient, new_order_single, order_cancel_request
 from protocols.fix import FixDecoder, FixMessage, encode, format_utc_timestamp
+from replicated_exchange.clients.fix_client import FixClient, new_order_single, order_cancel_request
 
 Fields = list[tuple[int, object]]
 

@@ -12,8 +12,8 @@ from exchange.http_client import is_ready
 from gateway.fix.session_layer.store import SessionStore
 from harness.local import local_exchange, wait_for
 from harness.report import settle
-from harness.trading.fix_client import FixClient
 from harness.trading.ledger import Ledger
+from replicated_exchange.clients.fix_client import FixClient
 
 pytestmark = pytest.mark.processes
 

@@ -19,7 +19,7 @@ import click
 import pytest
 from click.testing import CliRunner
 from edited_files import set_key
-from replayed_snapshots import make_snapshot
+from support.replayed_snapshots import make_snapshot
 
 from cluster.codec import ClientFrame, encode_batch, pack_commands
 from cluster.server.admission.passwords import PasswordHash
@@ -36,7 +36,6 @@ from exchange.processes import pid_path, running_pid
 from exchange.verb_index import module_of
 from harness.deadlines import scaled
 from harness.local import LocalExchange, local_exchange
-from harness.ports import free_base_port
 from marketdata.message_store import MessageStore
 from oms.commands import (
     Command,
@@ -50,6 +49,7 @@ from oms.events import TradingState
 from oms.version import RULES_VERSION
 from protocols import itch50
 from protocols.itch50_messages import OrderDelete
+from replicated_exchange.embedded.ports import free_base_port
 
 
 def verbs(group: click.Group, path: tuple[str, ...] = ()) -> list[tuple[str, ...]]:

@@ -12,7 +12,7 @@ from typing import Any
 
 import pytest
 from edited_files import set_key
-from replayed_snapshots import make_snapshot
+from support.replayed_snapshots import make_snapshot
 
 from cluster.codec import ClientFrame, encode_batch, pack_commands
 from cluster.storage.disk import RealDisk

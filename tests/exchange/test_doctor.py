@@ -28,7 +28,7 @@ from exchange.doctor.examination import NAMES, examine, named
 from exchange.doctor.machine import Machine
 from exchange.new_folder import write_exchange_folder
 from harness.deadlines import scaled
-from harness.ports import free_base_port, free_port
+from replicated_exchange.embedded.ports import free_base_port, free_port
 
 OF_FILES = (
     *("configuration", "kernel", "cores", "limits"),

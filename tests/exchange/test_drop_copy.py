@@ -13,9 +13,9 @@ from exchange.config.process_table import DROP_COPY
 from exchange.http_client import get_json
 from exchange.new_folder import write_exchange_folder
 from harness.local import LocalExchange, wait_for
-from harness.ports import free_base_port
-from harness.trading.fix_client import FixClient
 from protocols.fix import FixMessage, format_utc_timestamp
+from replicated_exchange.clients.fix_client import FixClient
+from replicated_exchange.embedded.ports import free_base_port
 
 READER = '\n[[drop_copy_sessions]]\ncomp_id = "RISK1"\nsessions = ["CLIENT1", "CLIENT2"]\n'
 ORDERS = 40

@@ -6,12 +6,12 @@ import asyncio
 from pathlib import Path
 
 import pytest
-from operations_lab import OperationsLab, operations_lab
-from ouch_trader import OuchTrader
+from support.operations_lab import OperationsLab, operations_lab
+from support.ouch_trader import OuchTrader
 
 from exchange.http_client import is_ready
 from harness.local import wait_for
-from harness.trading.fix_client import FixClient
+from replicated_exchange.clients.fix_client import FixClient
 
 pytestmark = [pytest.mark.processes, pytest.mark.slow]
 

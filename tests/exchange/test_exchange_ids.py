@@ -18,7 +18,7 @@ from exchange.config.file import Config, resolved
 from exchange.config.keys import ConfigError
 from exchange.config.process_table import FIX
 from exchange.exchange_ids import configured_exchange, exchange_of_gateway, note_exchange_once
-from exchange.wiring import _cluster_client
+from exchange.wiring.services import _cluster_client
 from harness.deadlines import scaled
 
 GATEWAY = "gateway-fix"

@@ -6,7 +6,7 @@ import asyncio
 from itertools import count
 
 import pytest
-from web_lab import WebLab
+from support.web_lab import WebLab
 
 from cluster.server.http_library import aiohttp
 from exchange.config.fair_access import access_rules, other_rules

@@ -15,8 +15,8 @@ import pytest
 from exchange.config.sections import Addresses
 from harness.drill import Drill, Story, run_drill
 from harness.local import LocalExchange, new_local_exchange, wait_for
-from harness.trading.fix_client import FixClient
-from harness.trading.ouch_client import OuchClient
+from replicated_exchange.clients.fix_client import FixClient
+from replicated_exchange.clients.ouch_client import OuchClient
 
 pytestmark = [pytest.mark.processes, pytest.mark.no_forks]
 

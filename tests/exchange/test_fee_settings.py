@@ -12,8 +12,8 @@ from exchange.config.file import parse
 from exchange.config.keys import ConfigError
 from exchange.config.settings import node_settings
 from exchange.config.text import default_text
+from oms.queries.fee_facts import fee_facts
 from oms.state_machine import ExchangeStateMachine
-from oms.trading.fee_facts import fee_facts
 
 COUNTED = "[risk]\nenabled = true\n"
 STANDARD = '[[fees]]\ntier = "standard"\nrates = { add = "-0.0020", remove = "0.0030" }\n'

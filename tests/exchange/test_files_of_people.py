@@ -25,7 +25,7 @@ from exchange.config.risk import ledger_command, margin_commands
 from exchange.config.text_file import first_line
 from exchange.config.warnings import exchange_warnings
 from exchange.new_folder import write_exchange_folder
-from harness.play.members import Wishes, _read_passwords
+from replicated_exchange.play.members import Wishes, _read_passwords
 
 CLIENTS = {
     "fix_sessions": [{"comp_id": "C", "account": "A"}],

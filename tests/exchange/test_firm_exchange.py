@@ -8,8 +8,8 @@ from pathlib import Path
 from typing import Any
 
 import pytest
+from support.web_lab import Key, WebLab, web_lab
 from test_account_verbs import Operator
-from web_lab import Key, WebLab, web_lab
 
 from cluster import admin
 from exchange.commands.options import ExitWith
@@ -19,9 +19,9 @@ from exchange.config.settings import client_tls, node_addresses
 from exchange.stored_configuration import held_on_this_machine
 from harness.deadlines import scaled
 from harness.local import wait_for
-from harness.trading.fix_client import FixClient, FixClientError, new_order_single
-from harness.trading.ouch_client import LoginRejected, OuchClient
 from oms.events.users import TO_WEB_GATEWAYS
+from replicated_exchange.clients.fix_client import FixClient, FixClientError, new_order_single
+from replicated_exchange.clients.ouch_client import LoginRejected, OuchClient
 
 ACCOUNTS = "".join(
     f'\n[[accounts]]\naccount = "{name}"\nfirm = "{firm}"\n'

@@ -11,8 +11,8 @@ import pytest
 from cluster.settings import Address
 from harness.deadlines import scaled
 from harness.local import wait_for
-from harness.trading.fix_client import FixClient, FixClientError, new_order_single
 from protocols.fix import FixDecoder, FixMessage, encode
+from replicated_exchange.clients.fix_client import FixClient, FixClientError, new_order_single
 
 NOW = "20260101-09:30:00.000"
 

@@ -16,10 +16,10 @@ from exchange.http_client import get_json, is_ready
 from exchange.new_folder import write_exchange_folder
 from harness.deadlines import scaled
 from harness.local import LocalExchange, wait_for
-from harness.ports import free_base_port
-from harness.trading.fix_client import FixClient
 from harness.trading.ledger import Ledger
-from harness.trading.ouch_client import OuchClient
+from replicated_exchange.clients.fix_client import FixClient
+from replicated_exchange.clients.ouch_client import OuchClient
+from replicated_exchange.embedded.ports import free_base_port
 
 FIRST, SECOND = "gateway-fix", "gateway-fix-2"
 

@@ -17,9 +17,9 @@ import pytest
 from harness.deadlines import scaled
 from harness.local import LocalExchange, new_local_exchange, wait_for
 from harness.report import settle
-from harness.trading.fix_client import FixClient
 from harness.trading.ledger import Ledger
 from harness.trading.reconcile import check_sessions
+from replicated_exchange.clients.fix_client import FixClient
 
 SEGMENT_BYTES = 8 << 20
 DISK_MIB = 20

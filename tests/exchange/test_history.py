@@ -15,7 +15,7 @@ from cluster.snapshots.node_storage import NodeFolders, NodeStorage
 from cluster.storage.disk import RealDisk
 from cluster.verify import verify
 from exchange.config.settings import node_settings
-from exchange.service import ExchangeService
+from exchange.service.replicated import ExchangeService
 from harness.bench.history import OrderFlow, write_history
 from harness.bench.recovery import measure_load
 from harness.local import new_local_exchange

@@ -5,11 +5,11 @@ import subprocess
 import sys
 import tomllib
 
-from operations_lab import ADDRESS
-from web_lab import TWO_GATEWAYS
+from support.operations_lab import ADDRESS
+from support.web_lab import TWO_GATEWAYS
 
-from harness import ports
 from harness.local import WITH_WEB, new_local_exchange
+from replicated_exchange.embedded import ports
 
 
 def another_process_reserves(*each: list[int]) -> list[bool]:

@@ -22,10 +22,10 @@ from exchange.config.file import load
 from exchange.new_folder import write_exchange_folder
 from exchange.processes import command_line, find_process
 from harness.local import SeparateExchange, local_exchange, wait_for
-from harness.ports import free_base_port
 from harness.report import settle
-from harness.trading.fix_client import FixClient
 from harness.trading.ledger import Ledger
+from replicated_exchange.clients.fix_client import FixClient
+from replicated_exchange.embedded.ports import free_base_port
 
 LINES = 3 * log.LINES_MAX
 

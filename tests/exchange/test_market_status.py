@@ -11,8 +11,8 @@ from click.testing import CliRunner
 from cluster import admin
 from exchange.cli import cli
 from exchange.new_folder import write_exchange_folder
+from oms.queries.market_status import market_status
 from oms.state_machine import ExchangeStateMachine
-from oms.trading.market_status import market_status
 
 SECOND_NS = 1_000_000_000
 NOON_NS = 1_772_470_800 * SECOND_NS  # 2026-03-02 12:00 in New York

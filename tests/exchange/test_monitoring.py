@@ -12,8 +12,8 @@ from prometheus_client.parser import text_string_to_metric_families
 from exchange.http_client import get_json, get_text, is_ready
 from harness.local import LocalExchange, local_exchange, wait_for
 from harness.report import settle
-from harness.trading.fix_client import FixClient
 from harness.trading.ledger import Ledger
+from replicated_exchange.clients.fix_client import FixClient
 
 LOG_ENTRIES = 500
 CLOSE = 100

@@ -6,21 +6,21 @@ import os
 from contextlib import AsyncExitStack
 
 import pytest
-from operations_lab import ADDRESS, OperationsLab
+from support.operations_lab import ADDRESS, OperationsLab
+from support.web_lab import WebLab
 from test_full_disk import small_disk
 from test_roles import verb
-from web_lab import WebLab
 
 from cluster.server.http_library import aiohttp
 from harness.local import WITH_WEB, new_local_exchange, wait_for
 from harness.report import settle
-from harness.trading.fix_client import FixClient
 from harness.trading.ledger import Ledger
-from harness.trading.ouch_client import OuchClient
 from harness.users import add_user
 from protocols import ouch50
 from protocols.ouch50_codes import RejectReason
 from protocols.ouch50_messages import CancelOrder, EnterOrder, OrderAccepted, OrderCanceled
+from replicated_exchange.clients.fix_client import FixClient
+from replicated_exchange.clients.ouch_client import OuchClient
 
 MIB = 1 << 20
 ORDER = {"symbol": "AAPL", "side": "BUY", "type": "LIMIT", "quantity": 10, "price": "95.00"}

@@ -23,9 +23,9 @@ from exchange.top import panels
 from exchange.top.monitor import Monitor
 from harness.local import WITH_OBSERVER, LocalExchange, local_exchange, wait_for
 from harness.report import settle
-from harness.trading.fix_client import FixClient
 from harness.trading.ledger import Ledger
 from oms.events import EventKind
+from replicated_exchange.clients.fix_client import FixClient
 
 pytestmark = pytest.mark.processes
 

@@ -8,13 +8,13 @@ from itertools import count
 
 import pytest
 from edited_files import set_key
-from odd_nodes import ODD_ANSWERS, odd_node
+from support.odd_nodes import ODD_ANSWERS, odd_node
 from test_drop_copy import READER
 from test_old_exchange import CHANGES, run, start_again, trade
 
 from exchange.config.file import load
 from harness.local import local_exchange, new_local_exchange
-from harness.ports import HIGHEST_SHIFT
+from replicated_exchange.embedded.ports import HIGHEST_SHIFT
 
 pytestmark = pytest.mark.processes
 

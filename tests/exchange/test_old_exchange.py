@@ -6,8 +6,8 @@ import json
 import shutil
 
 import pytest
-from old_exchange import delete_events, next_day, old_exchange
-from ouch_trader import OuchTrader
+from support.old_exchange import delete_events, next_day, old_exchange
+from support.ouch_trader import OuchTrader
 from test_drop_copy import READER, Reader, order
 from test_roles import verb
 
@@ -15,8 +15,8 @@ from exchange.config.file import load
 from exchange.http_client import get_json, is_ready
 from gateway.ouch.trading_days import session_of_day
 from harness.local import WITH_WEB, wait_for
-from harness.trading.fix_client import FixClient
 from protocols.ouch50_messages import EnterOrder
+from replicated_exchange.clients.fix_client import FixClient
 
 pytestmark = pytest.mark.processes
 

@@ -21,8 +21,8 @@ from exchange.http_client import get_json
 from exchange.new_folder import write_exchange_folder
 from harness.deadlines import scaled
 from harness.local import LocalExchange, new_local_exchange, wait_for
-from harness.ports import free_base_port
-from harness.trading.fix_client import FixClient
+from replicated_exchange.clients.fix_client import FixClient
+from replicated_exchange.embedded.ports import free_base_port
 
 
 def verb(*words: str) -> subprocess.CompletedProcess[str]:

@@ -7,8 +7,8 @@ import pytest
 
 from cluster.address import Address
 from harness.local import wait_for
-from harness.trading.ouch_client import OuchClient
 from protocols import soupbintcp as soup
+from replicated_exchange.clients.ouch_client import OuchClient
 
 REJECTED = soup.encode_login_rejected(soup.LoginRejectReason.SESSION_NOT_AVAILABLE)
 LOGIN_BYTES = len(soup.encode_login_request("U", "P", "", 1))

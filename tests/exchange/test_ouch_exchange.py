@@ -9,7 +9,7 @@ from collections import Counter
 from pathlib import Path
 
 import pytest
-from ouch_trader import OuchTrader
+from support.ouch_trader import OuchTrader
 
 from cluster.codec import batch_payload
 from cluster.replica import Replica
@@ -17,10 +17,9 @@ from cluster.storage.disk import RealDisk
 from cluster.storage.replay import recover
 from exchange.http_client import get_json
 from exchange.journals import read_journals
-from exchange.service import ExchangeService
+from exchange.service.replicated import ExchangeService
 from gateway.ouch.outbound import Outbound
 from harness.local import LocalExchange, local_exchange, wait_for
-from harness.trading.ouch_client import OuchClient
 from oms.state.cancels import CANCELED_TOGETHER
 from protocols import ouch50
 from protocols.ouch50_codes import NS_PER_DAY
@@ -34,6 +33,7 @@ from protocols.ouch50_messages import (
     OrderCanceled,
     OrderExecuted,
 )
+from replicated_exchange.clients.ouch_client import OuchClient
 
 pytestmark = pytest.mark.processes
 

@@ -7,8 +7,8 @@ from datetime import UTC, datetime, time
 import pytest
 
 from cluster.codec import TOOL_PREFIX
-from exchange.outage import CallsAfterOutage
-from exchange.trading_day import Phase, TradingDays
+from exchange.service.outage import CallsAfterOutage
+from exchange.service.trading_day import Phase, TradingDays
 from oms.commands import CommandKind
 from oms.events import TradingState
 from oms.state_machine import ExchangeStateMachine

@@ -10,7 +10,7 @@ import sys
 from contextlib import asynccontextmanager
 
 import pytest
-from recorded_flow import AAPL_HOUR, Flow, public_file
+from support.recorded_flow import AAPL_HOUR, Flow, public_file
 
 import native
 from exchange.config.file import load
@@ -19,11 +19,11 @@ from exchange.new_folder import write_exchange_folder
 from exchange.node_queries import read_events
 from harness.deadlines import scaled
 from harness.local import LocalExchange, local_exchange, wait_for
-from harness.play.market import python_share
-from harness.ports import free_base_port
-from harness.trading.fix_client import FixClient, new_order_single
 from matching.types import TimeInForce
 from oms.events import ORDER_FIELDS, EventKind, OrderFields, TradingAction, TradingState
+from replicated_exchange.clients.fix_client import FixClient, new_order_single
+from replicated_exchange.embedded.ports import free_base_port
+from replicated_exchange.play.market import python_share
 
 pytestmark = pytest.mark.processes
 

@@ -21,10 +21,10 @@ from exchange.config.text import default_text
 from harness.deadlines import scaled
 from harness.local import LocalExchange, new_local_exchange, wait_for
 from harness.report import settle
-from harness.trading.fix_client import FixClient
 from harness.trading.ledger import Ledger
 from oms.commands import CommandKind
 from oms.state.protection_rules import NO_PROTECTION, SECOND_NS
+from replicated_exchange.clients.fix_client import FixClient
 
 KEYS = """
 [protection]

@@ -14,7 +14,7 @@ from exchange.cli import cli
 from exchange.commands.options import ExitWith
 from exchange.http_client import get_json, is_ready
 from harness.local import local_exchange, wait_for
-from harness.trading.fix_client import FixClient, new_order_single
+from replicated_exchange.clients.fix_client import FixClient, new_order_single
 
 
 @pytest.mark.processes

@@ -28,12 +28,12 @@ from exchange.config.settings import node_settings, trading_days
 from exchange.config.warnings import exchange_warnings
 from exchange.new_folder import write_exchange_folder
 from harness.deadlines import scaled
-from harness.ports import free_base_port
 from marketdata.feed import ItchFeed
 from oms.commands import ClockTick, Command, CommandKind, LoadReferenceData
 from oms.price import HIGHEST_PRICE, format_price
 from oms.state_machine import ExchangeStateMachine
 from oms.version import RULES_VERSION
+from replicated_exchange.embedded.ports import free_base_port
 
 NOW_NS = 1_800_000_000 * 10**9
 

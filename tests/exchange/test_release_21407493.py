@@ -34,7 +34,7 @@ from release_lab import (
     unpacked,
     use_core,
 )
-from web_lab import Key, WebLab
+from support.web_lab import Key, WebLab
 
 import native
 from cluster.codec import batch_payload
@@ -44,12 +44,11 @@ from cluster.storage.disk import RealDisk
 from cluster.storage.replay import recover
 from exchange.cli import cli
 from exchange.http_client import get_json
-from exchange.service import ExchangeService
+from exchange.service.replicated import ExchangeService
 from gateway.login.codes import code_at
 from harness.capture import capture_of
 from harness.deadlines import scaled
 from harness.local import wait_for
-from harness.trading.ouch_client import OuchClient
 from marketdata.feed import ItchFeed
 from oms.events.schema import as_json
 from oms.state.users import STEP_S
@@ -57,6 +56,7 @@ from oms.version import RULES_VERSION
 from posttrade.notifications.webhooks import signature
 from protocols import ouch50
 from protocols.ouch50_messages import AccountQuery, AccountQueryResponse, EnterOrder
+from replicated_exchange.clients.ouch_client import OuchClient
 
 RULES = 5
 LATER_NS = 2 * 3_600 * SECOND_NS

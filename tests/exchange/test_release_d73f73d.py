@@ -29,7 +29,7 @@ from release_lab import (
     unpacked,
     use_core,
 )
-from web_lab import Key, WebLab
+from support.web_lab import Key, WebLab
 
 from cluster.build import run_module
 from cluster.reader import EventReader
@@ -41,9 +41,9 @@ from gateway.ouch.trading_days import session_of_day
 from harness.capture import capture_of
 from harness.deadlines import scaled
 from harness.local import wait_for
-from harness.trading.ouch_client import OuchClient
 from protocols import ouch50
 from protocols.ouch50_messages import AccountQuery, AccountQueryResponse, EnterOrder, OrderAccepted
+from replicated_exchange.clients.ouch_client import OuchClient
 
 HOUR_NS = 3_600 * SECOND_NS
 SAME_DAY_NS, YEARS_LATER_NS = 12 * HOUR_NS, 800 * 24 * HOUR_NS

@@ -8,9 +8,9 @@ import json
 import shutil
 
 import pytest
-from old_exchange import delete_events
 from release_lab import SECOND_NS, ExchangeAtDate, assert_keeps, on_free_ports, unpacked
-from web_lab import Key, WebLab
+from support.old_exchange import delete_events
+from support.web_lab import Key, WebLab
 
 from cluster.server.http_library import aiohttp
 from exchange.http_client import is_ready

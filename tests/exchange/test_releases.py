@@ -25,9 +25,9 @@ from exchange.exchange_ids import configured_exchange, running_exchanges
 from exchange.http_client import get_json
 from exchange.stored_configuration import held_on_this_machine
 from harness.local import LocalExchange, wait_for
-from harness.trading.fix_client import FixClient, new_order_single
-from harness.trading.ouch_client import OuchClient
 from protocols.fix import FixMessage
+from replicated_exchange.clients.fix_client import FixClient, new_order_single
+from replicated_exchange.clients.ouch_client import OuchClient
 
 
 def opened(folder: Path) -> LocalExchange:

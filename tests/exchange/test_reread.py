@@ -9,7 +9,7 @@ import pytest
 from exchange.config.file import load
 from exchange.config.process_table import FIX
 from exchange.config.settings import fix_gateway_settings
-from exchange.wiring import reread_settings
+from exchange.wiring.services import reread_settings
 from gateway.control import Refused
 
 LOCAL = "base_port = 0\n"

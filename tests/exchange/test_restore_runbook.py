@@ -8,8 +8,8 @@ from pathlib import Path
 
 import pytest
 from click.testing import CliRunner
-from old_exchange import next_day
-from web_lab import WebLab
+from support.old_exchange import next_day
+from support.web_lab import WebLab
 
 from cluster.codec import Refusal
 from cluster.errors import ClientRefused
@@ -22,11 +22,11 @@ from gateway.http.errors import Code
 from gateway.web.alpaca.ids import order_uuid
 from harness.deadlines import scaled
 from harness.local import WITH_WEB, LocalExchange, new_local_exchange, wait_for
-from harness.trading.fix_client import FixClient, FixClientError
 from harness.trading.ledger import Ledger
 from marketdata.receiver import FeedReceiver
 from oms.events import EventKind
 from protocols import soupbintcp
+from replicated_exchange.clients.fix_client import FixClient, FixClientError
 
 RUNBOOKS = (Path(__file__).parents[2] / "docs/runbooks.md").read_text()
 UNDONE = [

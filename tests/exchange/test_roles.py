@@ -13,7 +13,7 @@ from edited_files import with_key
 
 from harness.deadlines import scaled
 from harness.local import LocalExchange, new_local_exchange
-from harness.trading.fix_client import FixClient
+from replicated_exchange.clients.fix_client import FixClient
 
 
 async def verb(*words: str) -> subprocess.CompletedProcess[str]:

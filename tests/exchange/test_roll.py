@@ -18,10 +18,10 @@ from pathlib import Path
 from types import SimpleNamespace
 from typing import Any
 
-import next_release
 import pytest
 from click.testing import CliRunner
-from next_release import NEXT_RULES
+from support import next_release
+from support.next_release import NEXT_RULES
 
 from cluster.build import run_module
 from cluster.verify import verify
@@ -32,7 +32,7 @@ from exchange.config.process_table import NODE
 from exchange.new_folder import write_exchange_folder
 from exchange.roll import control, hosts, steps
 from exchange.roll.platform import RollInterrupted, RollStopped, output_of, roll
-from exchange.service import ExchangeService
+from exchange.service.replicated import ExchangeService
 from gateway.control import Refused
 from harness.deadlines import scaled
 from harness.drill import Drill, run_drill
@@ -43,8 +43,8 @@ from harness.local import (
     new_local_exchange,
     wait_for,
 )
-from harness.ports import free_base_port
 from oms.version import RULES_VERSION, SHARED_RULES_VERSION
+from replicated_exchange.embedded.ports import free_base_port
 
 
 def node_status(node: int, **facts: Any) -> dict[str, Any]:

@@ -7,8 +7,8 @@ import asyncio
 
 import pytest
 from click.testing import CliRunner
-from router_stand_in import children_after
-from web_lab import web_lab
+from support.router_stand_in import children_after
+from support.web_lab import web_lab
 
 from exchange.certificates import make_certificates
 from exchange.cli import cli

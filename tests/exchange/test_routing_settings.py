@@ -14,7 +14,7 @@ from exchange.config.file import parse
 from exchange.config.keys import ConfigError
 from exchange.config.routing import routing_command
 from exchange.config.settings import first_grants
-from exchange.user_access import UserAccess
+from exchange.service.user_access import UserAccess
 from oms.commands import CommandKind
 from oms.events import EventKind
 from oms.events.routing import OF_THE_ROUTER

@@ -13,10 +13,10 @@ from exchange.config.file import load
 from exchange.new_folder import write_exchange_folder
 from harness.deadlines import scaled
 from harness.local import COMMON_CHANGES, LocalExchange, wait_for
-from harness.ports import free_base_port
 from harness.report import settle
-from harness.trading.fix_client import FixClient
 from harness.trading.ledger import Ledger
+from replicated_exchange.clients.fix_client import FixClient
+from replicated_exchange.embedded.ports import free_base_port
 
 if TYPE_CHECKING:
     from services.servers import Jaeger

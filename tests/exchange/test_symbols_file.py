@@ -19,8 +19,8 @@ from exchange.config.keys import ConfigError
 from exchange.config.members import InstrumentSection
 from exchange.config.settings import node_settings
 from oms.commands import Command
+from oms.queries.market_status import market_status
 from oms.state_machine import ExchangeStateMachine
-from oms.trading.market_status import market_status
 
 EXPECTED = (
     InstrumentSection("AAPL", tick_size=100, reference_price=1_872_500, max_quantity=10_000),

@@ -16,7 +16,7 @@ from typing import Any
 import pytest
 from click import UsageError
 from click.testing import CliRunner
-from terminal_lab import DOWN, Terminal
+from support.terminal_lab import DOWN, Terminal
 
 import native
 from exchange.commands.options import cli
@@ -26,12 +26,12 @@ from exchange.new_folder import write_exchange_folder
 from exchange.tracing.collector import Collector
 from exchange.tracing.spans import Trace
 from harness.local import COMMON_CHANGES, LocalExchange, wait_for
-from harness.ports import free_base_port
 from harness.report import settle
-from harness.trading.fix_client import FixClient
 from harness.trading.ledger import Ledger
-from harness.trading.ouch_client import OuchClient
 from harness.trading.ouch_ledger import OuchLedger
+from replicated_exchange.clients.fix_client import FixClient
+from replicated_exchange.clients.ouch_client import OuchClient
+from replicated_exchange.embedded.ports import free_base_port
 
 CHANGES = {
     "addresses.web": '["127.0.0.1:8080"]',

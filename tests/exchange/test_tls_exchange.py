@@ -18,13 +18,13 @@ import pytest
 from exchange.config.file import load
 from harness.deadlines import scaled
 from harness.local import LocalExchange
-from harness.ports import free_base_port
 from harness.report import check_running, check_stopped, settle
-from harness.trading.fix_client import FixClient
 from harness.trading.ledger import Ledger
-from harness.trading.ouch_client import OuchClient
 from harness.trading.ouch_ledger import OuchLedger
 from harness.trading.reconcile import check_sessions
+from replicated_exchange.clients.fix_client import FixClient
+from replicated_exchange.clients.ouch_client import OuchClient
+from replicated_exchange.embedded.ports import free_base_port
 
 
 def exchange_command(*words: str) -> subprocess.CompletedProcess[str]:

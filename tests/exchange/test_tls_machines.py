@@ -12,8 +12,8 @@ import pytest
 from exchange.config.file import load
 from exchange.config.keys import toml_text
 from harness.machines import EDGE, SpreadExchange, machines, missing, write_spread_folder
-from harness.trading.fix_client import FixClient
-from harness.trading.ouch_client import OuchClient
+from replicated_exchange.clients.fix_client import FixClient
+from replicated_exchange.clients.ouch_client import OuchClient
 
 pytestmark = pytest.mark.skipif(missing() is not None, reason=str(missing()))
 

@@ -8,7 +8,7 @@ import os
 import signal
 
 import pytest
-from traders_lab import books, books_trade, open_orders
+from support.traders_lab import books, books_trade, open_orders
 
 from cluster.build import run_module
 from exchange.config.file import load
@@ -17,7 +17,7 @@ from exchange.new_folder import SAMPLE_PRICES, write_exchange_folder
 from exchange.traders_status import read_status
 from harness.deadlines import scaled
 from harness.local import COMMON_CHANGES, LocalExchange, new_local_exchange, wait_for
-from harness.ports import free_base_port
+from replicated_exchange.embedded.ports import free_base_port
 
 pytestmark = pytest.mark.processes
 

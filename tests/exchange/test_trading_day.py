@@ -21,17 +21,17 @@ from cluster import admin
 from cluster.admin import state_hash
 from exchange.cli import cli
 from exchange.config.settings import node_addresses
-from exchange.outage import OUTAGE_S
+from exchange.service.outage import OUTAGE_S
 from harness.capture import FeedCapture, capture_of
 from harness.deadlines import scaled
 from harness.local import LocalExchange, new_local_exchange, wait_for
 from harness.report import check_stopped
-from harness.trading.fix_client import FixClient, new_order_single
 from harness.trading.ledger import Ledger, Report
 from harness.trading.reconcile import check_sessions, check_trades
 from protocols import itch50
 from protocols.fix import format_utc_timestamp
 from protocols.itch50_messages import CrossTrade, SystemEvent
+from replicated_exchange.clients.fix_client import FixClient, new_order_single
 
 pytestmark = pytest.mark.processes
 

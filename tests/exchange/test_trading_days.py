@@ -8,8 +8,8 @@ from zoneinfo import ZoneInfo
 
 import pytest
 
-from exchange.outage import CallsAfterOutage
-from exchange.trading_day import Phase, TradingDays
+from exchange.service.outage import CallsAfterOutage
+from exchange.service.trading_day import Phase, TradingDays
 from oms.events import TradingState
 from oms.state.exchange_state import ExchangeState
 from oms.state_machine import ExchangeStateMachine

@@ -30,7 +30,7 @@ from exchange.supervisor import next_pause_s
 from exchange.tuning import environment_of, use_cores
 from harness.deadlines import scaled
 from harness.local import new_local_exchange, wait_for
-from harness.ports import free_base_port
+from replicated_exchange.embedded.ports import free_base_port
 
 pytestmark = pytest.mark.no_forks
 

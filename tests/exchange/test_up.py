@@ -19,11 +19,11 @@ from exchange.new_folder import write_exchange_folder
 from exchange.processes import running_pid
 from harness.deadlines import scaled
 from harness.local import LocalExchange, local_exchange, wait_for
-from harness.ports import free_base_port
 from harness.report import settle
-from harness.trading.fix_client import FixClient
 from harness.trading.ledger import Ledger
 from harness.trading.reconcile import check_sessions
+from replicated_exchange.clients.fix_client import FixClient
+from replicated_exchange.embedded.ports import free_base_port
 
 pytestmark = [pytest.mark.processes, pytest.mark.no_forks]
 

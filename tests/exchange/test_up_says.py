@@ -16,7 +16,7 @@ from exchange.cli import cli
 from exchange.config.differences import DIFFERS
 from exchange.new_folder import write_exchange_folder
 from harness.deadlines import scaled
-from harness.ports import free_base_port
+from replicated_exchange.embedded.ports import free_base_port
 
 
 def up(path: Path) -> subprocess.Popen[str]:

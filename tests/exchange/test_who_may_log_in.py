@@ -25,11 +25,11 @@ from exchange.new_folder import write_exchange_folder
 from exchange.node_queries import read_events
 from harness.deadlines import scaled
 from harness.local import LocalExchange, wait_for
-from harness.ports import free_base_port
-from harness.trading.fix_client import FixClient
 from oms.events import EventKind
 from protocols.fix import FixEncoder, format_utc_timestamp
 from protocols.soupbintcp import SoupBinTCPError, encode_login_request
+from replicated_exchange.clients.fix_client import FixClient
+from replicated_exchange.embedded.ports import free_base_port
 
 RISK_PASSWORD: Final = "reads-all-day"
 RISK: Final = f"""

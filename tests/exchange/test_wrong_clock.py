@@ -21,10 +21,10 @@ from exchange.config.settings import node_addresses
 from exchange.http_client import get_text
 from exchange.new_folder import write_exchange_folder
 from harness.local import SeparateExchange, wait_for
-from harness.ports import free_base_port
-from harness.trading.fix_client import FixClient, new_order_single
 from harness.trading.ledger import Ledger
 from protocols.fix import FixMessage, format_utc_timestamp
+from replicated_exchange.clients.fix_client import FixClient, new_order_single
+from replicated_exchange.embedded.ports import free_base_port
 
 HOUR, DAY = 3_600, 86_400
 

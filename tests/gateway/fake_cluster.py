@@ -20,7 +20,7 @@ from cluster.settings import Address
 from cluster.submissions import reader_of
 from cluster.timings import Timings
 from cluster.traces import ClientTrace
-from exchange.service import ExchangeService
+from exchange.service.replicated import ExchangeService
 from gateway.records.trade_history import TradeHistory
 from oms.commands import Command, CommandKind, LoadReferenceData, SetTradingState
 from oms.events import Event

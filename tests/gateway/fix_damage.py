@@ -24,9 +24,9 @@ from gateway.fix.application.request_templates import request_templates, rules_o
 from gateway.fix.application.requests import Sender, translate
 from gateway.fix.drop_copy import copied_message
 from gateway.fix.session_layer.session import FixSession, Received, Role, SessionState, Traffic
-from harness.trading.fix_client import SentMessages
 from native.events import NumberedEvents
 from protocols.fix import FixDecoder, FixEncoder, format_utc_timestamp
+from replicated_exchange.clients.fix_client import SentMessages
 
 MESSAGES_PER_CLIENT = 500
 

@@ -22,7 +22,7 @@
     state HALTED [SYMBOL]     the operator changes the trading state
     end of day                the operator ends the trading day; `state` begins another one
     bust 1                    the operator declares a trade void
-    risk LINE                 what tests/account_script.py says about accounts and limits
+    risk LINE                 what tests/support/account_script.py says about accounts and limits
     funds FUND1 FUND2         FIRM1 gets these accounts, and its ACC1 may allocate
     tick                      the exchange is told the time
     delay AAPL 3 | release    a delay of 3 ms is set | the leader releases what is due
@@ -43,8 +43,8 @@ from pathlib import Path
 from typing import Any
 
 import simplefix
-from account_script import operator_command
 from fake_cluster import START_NS, FakeCluster, FakeClusterClient
+from support.account_script import operator_command
 
 from cluster.client import ConnectionState
 from cluster.settings import Address

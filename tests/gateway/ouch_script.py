@@ -23,7 +23,7 @@
     set user.KEY VALUE        the same of each user
     state HALTED [SYMBOL]     the operator changes the trading state
     bust 1                    the operator declares a trade void
-    risk LINE                 what tests/account_script.py and routing_script.py say
+    risk LINE                 what tests/support/account_script.py and routing_script.py say
     end of day                the operator ends the trading day; `state` begins another one
     delay AAPL 3 | release    a delay of 3 ms is set | the leader releases what is due
     tick                      the exchange is told the time
@@ -39,11 +39,11 @@ import re
 from collections import deque
 from dataclasses import fields, replace
 
-from account_script import operator_command
 from fake_cluster import START_NS, at_once
 from fix_script import TICK_NS, ScriptTransport
 from ouch_cluster import OuchCluster, ouch_settings, stream_of
 from ouch_text import message_line, packet_of
+from support.account_script import operator_command
 
 from cluster.client import ConnectionState
 from gateway.ouch.connection import Connection

@@ -11,7 +11,6 @@ from cluster.settings import Address
 from gateway.fix.session_layer.session import FixSession, LogonReceived, Received, Role, Traffic
 from gateway.router.router import Router
 from gateway.router.settings import RouterSettings, VenueSettings
-from harness.trading.fix_client import SentMessages
 from oms.commands import CommandKind as Kind
 from oms.events.routing import OF_THE_ROUTER
 from oms.events.table import decode
@@ -19,6 +18,7 @@ from oms.operators.routing import children_page
 from oms.state_machine import ExchangeStateMachine
 from oms.terms import Instruction, Terms
 from protocols.fix import FixDecoder, encode_body, format_utc_timestamp
+from replicated_exchange.clients.fix_client import SentMessages
 
 START_NS = 1_800_000_000 * 10**9
 

@@ -10,8 +10,8 @@ from ipaddress import ip_network
 
 import pytest
 import simplefix
-from client_certificates import NAME
 from fake_cluster import FakeCluster
+from support.client_certificates import NAME
 from test_fix_gateway import ANY_PORT, Trader, burst, kill, settings_for, until
 
 from cluster.server.admission.passwords import hash_password
@@ -19,9 +19,9 @@ from gateway.fix.server import DropCopyGateway, FixGateway
 from gateway.fix.session_layer.settings import FixGatewaySettings, FixSessionSettings
 from gateway.ouch.translate import translate
 from harness.deadlines import scaled
-from harness.trading.fix_client import FixClient, FixClientError
 from protocols import ouch50
 from protocols.ouch50_messages import CancelOrder, EnterOrder, ReplaceOrder
+from replicated_exchange.clients.fix_client import FixClient, FixClientError
 
 TRADERS = ("CLIENT1", "CLIENT2")
 SECRET = "OUCH1"

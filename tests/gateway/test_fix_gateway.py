@@ -22,8 +22,8 @@ from gateway.fix.server import FixGateway
 from gateway.fix.session_layer.settings import FixGatewaySettings, FixSessionSettings
 from gateway.fix.session_layer.store import SessionStore, StoreError
 from harness.deadlines import scaled
-from harness.trading.fix_client import FixClient
 from protocols.fix import FixDecoder, FixEncoder, format_utc_timestamp
+from replicated_exchange.clients.fix_client import FixClient
 
 COMP_IDS = tuple(f"CLIENT{number}" for number in range(1, 5))
 ANY_PORT = Address("127.0.0.1", 0)

@@ -7,7 +7,7 @@ from dataclasses import fields
 from pathlib import Path
 
 import pytest
-from stories import read_stories
+from support.stories import read_stories
 
 from exchange.config.members import DropCopySessionSection
 from exchange.config.sections import Addresses, Fix

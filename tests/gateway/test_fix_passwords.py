@@ -13,8 +13,8 @@ from test_fix_gateway import settings_for, until
 from cluster.server.admission.passwords import PasswordHash, hash_password
 from gateway.fix.server import FixGateway
 from harness.deadlines import scaled
-from harness.trading.fix_client import FixClient
 from protocols.fix import FixEncoder, encode_body, format_utc_timestamp
+from replicated_exchange.clients.fix_client import FixClient
 
 
 def with_hash(tmp_path, password: str):

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import pytest
 from fix_script import ScriptPlayer
-from stories import read_stories
+from support.stories import read_stories
 
 
 @pytest.mark.usefixtures("both_ways")

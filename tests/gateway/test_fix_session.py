@@ -16,8 +16,8 @@ from gateway.fix.session_layer.session import (
     SessionState,
     Traffic,
 )
-from harness.trading.fix_client import SentMessages
 from protocols.fix import NS_PER_SECOND, FixDecoder, format_utc_timestamp
+from replicated_exchange.clients.fix_client import SentMessages
 
 START_NS = 1_704_187_800 * NS_PER_SECOND
 

@@ -22,16 +22,16 @@ from ouch_socket import (
     running_gateway,
     until,
 )
-from ouch_trader import OuchTrader
+from support.ouch_trader import OuchTrader
 
 from cluster.client import ConnectionState
 from cluster.codec import NOT_KEPT, Refusal
 from gateway.ouch.connection import CLOSE_TIMEOUT_NS, NS_PER_MS
 from gateway.ouch.stream import PIECE_BYTES
-from harness.trading.ouch_client import OuchClient
 from protocols import ouch50
 from protocols.ouch50_messages import AccountQuery
 from protocols.soupbintcp import LOGOUT_REQUEST_PACKET
+from replicated_exchange.clients.ouch_client import OuchClient
 
 
 class Client(OuchClient):

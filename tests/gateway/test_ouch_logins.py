@@ -9,16 +9,15 @@ from contextlib import asynccontextmanager
 from dataclasses import replace
 
 import pytest
-from client_certificates import NAME
 from ouch_cluster import ouch_settings
 from ouch_socket import new_cluster, order, packed, until
+from support.client_certificates import NAME
 
 from cluster.server.admission.passwords import PasswordHash, hash_password
 from gateway.ouch.server import OuchGateway
 from harness.bench.flow import Flow
 from harness.bench.session import LoadSession
 from harness.deadlines import scaled
-from harness.trading.ouch_client import LoginRejected, OuchClient
 from protocols.soupbintcp import (
     LOGIN_ACCEPTED,
     LOGIN_REJECTED,
@@ -26,6 +25,7 @@ from protocols.soupbintcp import (
     PacketReader,
     encode_login_request,
 )
+from replicated_exchange.clients.ouch_client import LoginRejected, OuchClient
 
 REFUSED = (LOGIN_REJECTED, b"A")
 

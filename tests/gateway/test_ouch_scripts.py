@@ -7,7 +7,7 @@ import re
 import pytest
 from ouch_script import OuchScriptPlayer
 from ouch_text import INBOUND
-from stories import read_stories
+from support.stories import read_stories
 
 STORIES = read_stories("ouch")
 RESTARTS = [story for story in STORIES if any(line.startswith("kill") for line in story.given)]

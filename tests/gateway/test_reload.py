@@ -21,8 +21,8 @@ from gateway.control import Refused
 from gateway.fix.server import DropCopyGateway, FixGateway
 from gateway.fix.session_layer.settings import FixSessionSettings
 from gateway.ouch.server import OuchGateway
-from harness.trading.fix_client import FixClient, FixClientError
 from oms.commands import AddReferenceData, CommandKind, EndDay
+from replicated_exchange.clients.fix_client import FixClient, FixClientError
 
 NEW = FixSessionSettings(comp_id="NEW", account="ACC1")
 

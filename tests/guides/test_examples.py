@@ -9,8 +9,8 @@ import sys
 from contextlib import AsyncExitStack
 
 import pytest
-from guide_reader import ROOT
-from web_lab import web_lab
+from support.guide_reader import ROOT
+from support.web_lab import web_lab
 
 from harness.deadlines import scaled
 from harness.local import wait_for

@@ -5,8 +5,8 @@ from __future__ import annotations
 import re
 
 import pytest
-from guide_pages import compare, edited, rewrite, steps_of
-from guide_reader import GUIDES, ROOT, Reader
+from support.guide_pages import compare, edited, rewrite, steps_of
+from support.guide_reader import GUIDES, ROOT, Reader
 
 
 def page_with(tmp_path, notes, *lines):

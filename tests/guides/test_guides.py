@@ -9,7 +9,7 @@ import sys
 from pathlib import Path
 
 import pytest
-from guide_reader import GUIDES, ROOT, Reader, Terminal
+from support.guide_reader import GUIDES, ROOT, Reader, Terminal
 
 from harness.machines import NoMachines, machines
 

@@ -28,7 +28,6 @@ from harness.deadlines import scaled
 from harness.local import WITH_ITCH, LocalExchange, new_local_exchange, wait_for
 from harness.report import settle
 from harness.trading.ledger import Report
-from harness.trading.ouch_client import OuchClient
 from harness.trading.ouch_ledger import OuchLedger
 from harness.trading.reconcile import check_sessions
 from harness.trading.traders import OuchTrader, Trader
@@ -41,6 +40,7 @@ from oms.state.exchange_state import ExchangeState
 from protocols import moldudp64
 from protocols.moldudp64 import HEADER_LENGTH
 from protocols.ouch50_messages import CancelOrder
+from replicated_exchange.clients.ouch_client import OuchClient
 
 SEED = 19_710_208
 MESSAGES = 12_000

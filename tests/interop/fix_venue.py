@@ -16,7 +16,7 @@ from fix_wire import Wire
 from exchange.config import file as configuration
 from exchange.new_folder import write_exchange_folder
 from harness.local import LocalExchange
-from harness.ports import free_base_port
+from replicated_exchange.embedded.ports import free_base_port
 
 USERNAME, PASSWORD = "trader1", "open sesame"
 MESSAGES_PER_S = 5

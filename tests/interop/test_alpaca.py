@@ -9,7 +9,7 @@ from threading import Thread
 from typing import Any
 
 import pytest
-from web_lab import Key, WebLab, web_lab
+from support.web_lab import Key, WebLab, web_lab
 
 from harness.deadlines import scaled
 from oms.commands import CommandKind

@@ -6,7 +6,7 @@ import asyncio
 from pathlib import Path
 
 import pytest
-from web_lab import Key, WebLab, web_lab
+from support.web_lab import Key, WebLab, web_lab
 
 from harness.deadlines import scaled
 

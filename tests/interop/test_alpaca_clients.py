@@ -16,8 +16,8 @@ import sys
 from pathlib import Path
 
 import pytest
-from alpaca_lab import Desk
-from web_lab import web_lab
+from support.alpaca_lab import Desk
+from support.web_lab import web_lab
 
 from harness.deadlines import scaled
 

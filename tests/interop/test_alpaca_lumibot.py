@@ -10,7 +10,7 @@ from importlib.util import find_spec
 from pathlib import Path
 
 import pytest
-from web_lab import web_lab
+from support.web_lab import web_lab
 
 from harness.deadlines import scaled
 from harness.local import wait_for

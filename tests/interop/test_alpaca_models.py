@@ -6,9 +6,9 @@ import asyncio
 from pathlib import Path
 
 import pytest
-from alpaca_fields import defined
-from alpaca_lab import Desk
-from web_lab import web_lab
+from support.alpaca_fields import defined
+from support.alpaca_lab import Desk
+from support.web_lab import web_lab
 
 from harness.deadlines import scaled
 

@@ -13,8 +13,8 @@ import pytest
 from harness.deadlines import scaled
 from harness.local import local_exchange
 from harness.report import settle
-from harness.trading.fix_client import FixClient
 from harness.trading.ledger import Ledger
+from replicated_exchange.clients.fix_client import FixClient
 
 pytestmark = [
     pytest.mark.interop,

@@ -23,11 +23,11 @@ from cluster.errors import NoQuorum, Unreachable
 from exchange.config.settings import client_tls, node_addresses
 from exchange.node_queries import read_events
 from harness.local import WITH_FIX_MARKET_DATA, WITH_ROUTER, local_exchange, wait_for
-from harness.ports import free_port
-from harness.trading.fix_client import FixClient, new_order_single, order_cancel_request
 from oms.events import EventKind
 from oms.events.routing import OF_THE_ROUTER
 from oms.events.table import decode
+from replicated_exchange.clients.fix_client import FixClient, new_order_single, order_cancel_request
+from replicated_exchange.embedded.ports import free_port
 
 pytestmark = [pytest.mark.interop, pytest.mark.long]
 

@@ -9,7 +9,7 @@ import sys
 from pathlib import Path
 
 import pytest
-from web_lab import web_lab
+from support.web_lab import web_lab
 
 pytestmark = pytest.mark.interop
 pytest.importorskip("schemathesis")

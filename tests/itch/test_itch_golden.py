@@ -21,7 +21,7 @@ from collections.abc import Callable
 from typing import Any
 
 import pytest
-from stories import Story, read_stories
+from support.stories import Story, read_stories
 
 from cluster.interface import AppliedBatch
 from marketdata.depth import MarketDepth

@@ -16,13 +16,6 @@ from exchange.config.settings import ouch_gateway_settings
 from exchange.config.simulated_traders import PASSWORD_FILE, SESSIONS
 from exchange.new_folder import write_exchange_folder
 from exchange.traders_status import guard_of
-from harness.market.floor import Agent, Floor
-from harness.market.live.blotter import WINDOW, Blotter, CannotTrade
-from harness.market.live.desk import Character, Desk, Listing, Tick
-from harness.market.live.past import write_past
-from harness.market.live.set_up import name_problem
-from harness.market.messages import SECOND_NS, Enter
-from harness.market.scenario import Episode, Kind
 from marketdata.candle_store import CandleStore, file_name
 from marketdata.trades import Trade, packed
 from matching.types import BUY
@@ -31,6 +24,13 @@ from oms.state.protection_rules import NO_PROTECTION, InstrumentProtection
 from oms.state.reference_data import Account, Instrument, SessionDefinition
 from oms.state.replicated_configuration import ReplicatedConfiguration
 from protocols import ouch50_messages as ouch
+from replicated_exchange.market.floor import Agent, Floor
+from replicated_exchange.market.live.blotter import WINDOW, Blotter, CannotTrade
+from replicated_exchange.market.live.desk import Character, Desk, Listing, Tick
+from replicated_exchange.market.live.past import write_past
+from replicated_exchange.market.live.set_up import name_problem
+from replicated_exchange.market.messages import SECOND_NS, Enter
+from replicated_exchange.market.scenario import Episode, Kind
 
 AAPL = Instrument("AAPL", 1, 100, 1, 1_000_000, 1_000, 999_999)
 

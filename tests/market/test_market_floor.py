@@ -1,12 +1,12 @@
 """The floor, with a test in the place of the driver."""
 
-from harness.market.floor import PATIENCE_NS, Agent, Floor
-from harness.market.messages import SECOND_NS, Cancel, Report, ReportKind, Trade
-from harness.market.population import populate
 from matching.types import BUY, SELL
 from oms.events import TradingState
 from oms.state.reference_data import Instrument
 from oms.state.trading_state import price_band
+from replicated_exchange.market.floor import PATIENCE_NS, Agent, Floor
+from replicated_exchange.market.messages import SECOND_NS, Cancel, Report, ReportKind, Trade
+from replicated_exchange.market.population import populate
 
 ABC = Instrument("ABC", 1, 100, 1, 1_000_000, 1_000, 999_999)
 

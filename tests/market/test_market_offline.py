@@ -7,9 +7,6 @@ import sys
 import pytest
 
 import native
-from harness.market.floor import Agent
-from harness.market.messages import MILLISECOND_NS, SECOND_NS, ReportKind, SetState
-from harness.market.offline import START_NS, Funds, OfflineMarket, SetupError
 from matching.types import BUY, SELL, TimeInForce
 from oms.accounts.fee_rates import STANDARD
 from oms.accounts.limits import AccountType
@@ -17,6 +14,9 @@ from oms.commands import CommandKind, EndDay, ResumeTrading
 from oms.events import CancelReason, Liquidity, RejectReason, TradingState
 from oms.state.reference_data import Instrument
 from oms.terms import Terms
+from replicated_exchange.market.floor import Agent
+from replicated_exchange.market.messages import MILLISECOND_NS, SECOND_NS, ReportKind, SetState
+from replicated_exchange.market.offline import START_NS, Funds, OfflineMarket, SetupError
 
 ABC = Instrument("ABC", 1, 100, 1, 1_000_000, 1_000, 999_999)
 PRICE = 1_000_000

@@ -5,11 +5,11 @@ from math import log
 
 import pytest
 from click.testing import CliRunner
-from recorded_flow import AAPL_HOUR, public_file
+from support.recorded_flow import AAPL_HOUR, public_file
 
-from harness.market.realism import measure, simulated_rows
-from harness.play.files import FlowFile
 from harness.verbs.bench import bench
+from replicated_exchange.market.realism import measure, simulated_rows
+from replicated_exchange.play.files import FlowFile
 
 ROWS = """\
 34200.0,1,1,100,999900,1

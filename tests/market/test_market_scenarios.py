@@ -2,8 +2,8 @@
 
 import pytest
 
-from harness.market.messages import SECOND_NS
-from harness.market.scenario import (
+from replicated_exchange.market.messages import SECOND_NS
+from replicated_exchange.market.scenario import (
     Episode,
     Kind,
     ScenarioError,

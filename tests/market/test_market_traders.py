@@ -7,20 +7,20 @@ from statistics import correlation, median
 
 import pytest
 
-from harness.market.floor import Agent
-from harness.market.history import history
-from harness.market.messages import SECOND_NS
-from harness.market.offline import START_NS, OfflineMarket, usual_instruments
-from harness.market.population import ACCOUNTS, populate
-from harness.market.scenario import load_scenario, parse_scenario
-from harness.market.takers import Slicer
-from harness.market.value import HiddenValue
 from matching.types import BUY, SELL, TimeInForce
 from oms.accounts.limits import Scope, Status
 from oms.commands import CommandKind, EndDay, SetProtection, SetStatus, SetTradingState, SplitShares
 from oms.events import EventKind, TradingState
 from oms.state.protection_rules import ProtectionRules
 from oms.state.reference_data import Instrument
+from replicated_exchange.market.floor import Agent
+from replicated_exchange.market.history import history
+from replicated_exchange.market.messages import SECOND_NS
+from replicated_exchange.market.offline import START_NS, OfflineMarket, usual_instruments
+from replicated_exchange.market.population import ACCOUNTS, populate
+from replicated_exchange.market.scenario import load_scenario, parse_scenario
+from replicated_exchange.market.takers import Slicer
+from replicated_exchange.market.value import HiddenValue
 
 ABC = Instrument("ABC", 1, 100, 1, 2_000_000, 1_000, 999_999)
 XYZ = ABC._replace(symbol="XYZ", stock_locate=2)

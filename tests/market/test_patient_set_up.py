@@ -5,7 +5,7 @@ import time
 import pytest
 
 from cluster.errors import NoQuorum, Unreachable
-from harness.market.live import set_up
+from replicated_exchange.market.live import set_up
 
 
 def failing(*errors):

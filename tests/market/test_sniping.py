@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from harness.market.sniping import RULES, run
+from replicated_exchange.market.sniping import RULES, run
 
 
 def test_a_sniper_earns_less_with_the_delay():

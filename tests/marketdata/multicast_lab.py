@@ -16,9 +16,8 @@ from order_flow import OrderFlow
 
 from cluster.interface import NodeRole
 from cluster.settings import Address
-from exchange.service import ExchangeService
+from exchange.service.replicated import ExchangeService
 from harness.deadlines import scaled
-from harness.ports import free_port
 from marketdata.publisher import SINK_NAME, ItchPublisher, LineSender
 from marketdata.server import MarketDataServer
 from marketdata.settings import (
@@ -26,6 +25,7 @@ from marketdata.settings import (
     LineSettings,
     MarketDataSettings,
 )
+from replicated_exchange.embedded.ports import free_port
 
 LOOPBACK = "127.0.0.1"
 DEADLINE_S = scaled(15.0)

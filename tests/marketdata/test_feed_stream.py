@@ -11,10 +11,10 @@ from pathlib import Path
 from typing import Any
 
 import pytest
-from client_certificates import NAME, ClientCertificates
 from multicast_lab import Lab, a_lab, a_server, losing, run, until
 from order_flow import assert_same_books
 from prometheus_client import generate_latest
+from support.client_certificates import NAME, ClientCertificates
 from test_glimpse import trading
 
 from cluster.gaps import Gap

@@ -9,8 +9,8 @@ from pathlib import Path
 from typing import Any
 
 import pytest
-from client_certificates import NAME, ClientCertificates
 from multicast_lab import run, until
+from support.client_certificates import NAME, ClientCertificates
 from test_glimpse import LOGIN, ask, many_orders, messages_of, slow_socket, trading
 
 from cluster.server.admission.passwords import hash_password

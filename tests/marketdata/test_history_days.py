@@ -10,8 +10,8 @@ from decimal import Decimal
 from itertools import groupby
 
 import pytest
-from history_lab import BUY, GTC, LOAD, SECOND_NS, SELL, ZONE, History, Market, at
 from random_commands import commands
+from support.history_lab import BUY, GTC, LOAD, SECOND_NS, SELL, ZONE, History, Market, at
 
 from cluster.gaps import Gap
 from cluster.reader import Position

@@ -10,7 +10,7 @@ import time
 from contextlib import closing
 
 import pytest
-from history_lab import BUY, LOAD, SECOND_NS, SELL, History, Market
+from support.history_lab import BUY, LOAD, SECOND_NS, SELL, History, Market
 
 from cluster.settings import Address
 from harness.local import wait_for

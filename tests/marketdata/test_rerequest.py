@@ -14,7 +14,6 @@ import pytest
 from multicast_lab import LOOPBACK, a_lab, a_server, free_lines, losing, run, until
 
 from cluster.settings import Address
-from harness.ports import free_port
 from marketdata.message_store import MessageStore
 from marketdata.receiver import FeedReceiver
 from marketdata.rerequest import (
@@ -29,6 +28,7 @@ from marketdata.settings import ServerSettings
 from marketdata.tape import live
 from protocols import moldudp64
 from protocols.moldudp64 import DataPacket
+from replicated_exchange.embedded.ports import free_port
 
 SESSION = moldudp64.session_field("DAY1")
 

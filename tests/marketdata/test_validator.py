@@ -8,7 +8,7 @@ from typing import Any
 
 import pytest
 from order_flow import OrderFlow
-from stories import Story, read_stories
+from support.stories import Story, read_stories
 from validation import findings_of
 
 from marketdata.depth import MarketDepth

@@ -10,7 +10,7 @@ from checked_book import TIMES_IN_FORCE, CheckedBook, SeededTrader
 from hypothesis import settings
 from hypothesis import strategies as st
 from hypothesis.stateful import RuleBasedStateMachine, precondition, rule
-from stories import read_stories
+from support.stories import read_stories
 
 from matching.order_book import MatchNumbers, OrderBook
 from matching.types import BookOrder, OrderType, Side, TimeInForce

@@ -18,7 +18,7 @@ from book_script import ScriptPlayer
 from mistake import Mistake
 from mistakes_of_trading import MISTAKES_OF_TRADING
 from mistakes_of_upkeep import MISTAKES_OF_UPKEEP
-from stories import Story, read_stories
+from support.stories import Story, read_stories
 
 ROOT = Path(__file__).resolve().parents[2]
 SOURCE = (ROOT / "matching" / "order_book.py").read_text(encoding="utf-8")

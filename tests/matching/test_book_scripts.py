@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import pytest
 from book_script import ScriptPlayer
-from stories import read_stories
+from support.stories import read_stories
 
 
 @pytest.mark.parametrize("story", read_stories("books"), ids=str)

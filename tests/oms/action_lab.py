@@ -6,8 +6,8 @@ from __future__ import annotations
 from collections import Counter
 from decimal import Decimal
 
-from account_script import amount_of
 from firm_lab import BUY, Firms, of_kind
+from support.account_script import amount_of
 
 from oms.accounts.entitlements import ActionKind
 from oms.commands import CommandKind, ExecutedSide

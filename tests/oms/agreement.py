@@ -4,8 +4,8 @@ from __future__ import annotations
 
 from collections.abc import Iterable
 
-from account_script import OF_STATEMENTS
 from naive_exchange import NaiveExchange
+from support.account_script import OF_STATEMENTS
 
 from oms.events import EventKind, RejectReason
 from oms.state_machine import ExchangeStateMachine

@@ -33,7 +33,7 @@ from cluster.replica import Replica
 from cluster.snapshots.maker import snapshot_bytes
 from cluster.snapshots.store import decode_snapshot, restore
 from cluster.submissions import reader_of
-from exchange.service import ExchangeService
+from exchange.service.replicated import ExchangeService
 from marketdata.feed import ItchFeed
 from oms.commands import CommandKind as Kind
 from oms.price import HIGHEST_PRICE

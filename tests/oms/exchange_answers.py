@@ -2,8 +2,8 @@
 
 from __future__ import annotations
 
-from account_script import ACCOUNT_DESCRIPTIONS
-from routing_script import ROUTING_DESCRIPTIONS
+from support.account_script import ACCOUNT_DESCRIPTIONS
+from support.routing_script import ROUTING_DESCRIPTIONS
 
 from matching.types import PegType, SelfTradeAction
 from oms.events import (

@@ -72,10 +72,10 @@ import ast
 import re
 from decimal import Decimal
 
-from account_script import ACCOUNT_COMMANDS, COUNTED, OF_STATEMENTS, AccountLines, start_of
 from exchange_answers import SECOND_NS, SIDES, TIMES_IN_FORCE, describe
 from index_script import INDEX_COMMANDS, IndexLines
-from routing_script import ROUTING_COMMANDS, RoutingLines
+from support.account_script import ACCOUNT_COMMANDS, COUNTED, OF_STATEMENTS, AccountLines, start_of
+from support.routing_script import ROUTING_COMMANDS, RoutingLines
 
 from gateway.outage import expire_stale
 from gateway.records.trade_history import TradeHistory

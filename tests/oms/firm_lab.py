@@ -3,7 +3,7 @@ in it and in Python, and after each command the state is compared with that of i
 
 from __future__ import annotations
 
-from account_script import amount_of, operator_command
+from support.account_script import amount_of, operator_command
 from twins import Twins
 
 import native
@@ -61,7 +61,7 @@ class Firms:
         return self.do(*command)
 
     def say(self, line: str) -> list:
-        """Give a command of tests/account_script.py."""
+        """Give a command of tests/support/account_script.py."""
         return self.do(*operator_command(line))
 
     def restart(self) -> None:

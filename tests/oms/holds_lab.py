@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from dataclasses import dataclass
 
-from account_script import amount_of
+from support.account_script import amount_of
 from twins import Twins
 
 import native

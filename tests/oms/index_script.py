@@ -13,7 +13,7 @@ from __future__ import annotations
 
 import re
 
-from account_script import amount_of
+from support.account_script import amount_of
 
 from oms.accounts.entitlements import CASH_PER_UNIT, ActionKind
 from oms.commands import CommandKind

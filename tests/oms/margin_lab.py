@@ -2,8 +2,8 @@
 
 from __future__ import annotations
 
-from account_script import amount_of
 from firm_lab import BUY, SECOND_NS, SELL, Firms, of_kind
+from support.account_script import amount_of
 
 from oms.accounts.limits import Status
 from oms.accounts.margin import US_RULES

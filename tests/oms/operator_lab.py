@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from cluster.codec import GRANT, OPERATE, ClientFrame, encode_batch, pack_commands, unpack_commands
 from cluster.replica import Replica
-from exchange.service import ExchangeService
+from exchange.service.replicated import ExchangeService
 from gateway.operations.described import described
 from oms.commands import CommandKind
 from oms.events import EventKind

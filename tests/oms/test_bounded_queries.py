@@ -12,10 +12,10 @@ from oms.events import EventKind
 from oms.events.table import decode
 from oms.events.users import TO_OPERATIONS_PAGES, TO_WEB_GATEWAYS, UserRole
 from oms.handlers import account_commands, query_commands, user_commands
+from oms.queries.account_facts import status_rows
+from oms.queries.market_status import market_status
 from oms.state import work
 from oms.state.replicated_configuration import replicated_configuration
-from oms.trading.account_facts import status_rows
-from oms.trading.market_status import market_status
 
 
 @pytest.mark.parametrize(("symbol", "side"), [("", 0), ("MSFT", 0), ("", SELL), ("AAPL", BUY)])

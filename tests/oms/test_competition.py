@@ -12,9 +12,9 @@ from oms.commands import CommandKind as Kind
 from oms.events import EventKind
 from oms.events.table import decode
 from oms.events.users import TO_WEB_GATEWAYS
+from oms.queries.ranking import competition_facts, ranked, round_facts, round_for_teams
 from oms.state import competition, work
 from oms.state_machine import ExchangeStateMachine
-from oms.trading.ranking import competition_facts, ranked, round_facts, round_for_teams
 
 UNIT, CASH, MARGIN = 10_000, 1, 2
 START = 50_000 * UNIT, (("AAPL", 100),)

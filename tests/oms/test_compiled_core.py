@@ -12,7 +12,7 @@ import exchange_script
 import pytest
 from plain_commands import PlainCommands
 from random_commands import stored_commands
-from stories import read_stories
+from support.stories import read_stories
 from twins import Twins, in_a_log, play
 
 import native

@@ -15,7 +15,7 @@ from twins import Twins, in_a_log, python_only, script_of
 
 import native
 from cluster.codec import pack, unpack
-from exchange.service import ExchangeService
+from exchange.service.replicated import ExchangeService
 from native.events import PackedEvents
 from oms.commands import CommandKind
 from oms.state import snapshot

@@ -14,9 +14,9 @@ from oms.events import (
     TradingState,
 )
 from oms.handlers.corporate_actions import terms_in
+from oms.queries.public_facts import adjustments_of
 from oms.state.adjustments import AdjustmentKind
 from oms.state_machine import ExchangeStateMachine
-from oms.trading.public_facts import adjustments_of
 from oms.version import RULES
 
 INSTRUMENTS = (

@@ -11,7 +11,7 @@ from random_commands import LOAD, OPEN_MARKET
 from twins import python_only
 
 from cluster.snapshots.store import decode_snapshot, restore_exactly
-from exchange.service import ExchangeService
+from exchange.service.replicated import ExchangeService
 from oms.commands import CommandKind as Kind
 from oms.events import EventKind
 from oms.events.routing import OF_THE_ROUTER

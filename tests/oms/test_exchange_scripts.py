@@ -6,7 +6,7 @@ from __future__ import annotations
 import pytest
 from exchange_answers import DESCRIPTIONS
 from exchange_script import ScriptPlayer
-from stories import read_stories
+from support.stories import read_stories
 
 from oms.events import EventKind, RejectReason
 

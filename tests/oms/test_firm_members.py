@@ -10,9 +10,9 @@ from firm_lab import BUY, FIRMS, SELL, SESSIONS, Firms, of_kind, refusal
 from oms.accounts.limits import Scope, Status
 from oms.commands import CommandKind
 from oms.events import EventKind
+from oms.queries.account_facts import risk_facts
 from oms.state import cancels
 from oms.state.replicated_configuration import replicated_configuration
-from oms.trading.account_facts import risk_facts
 
 GTC, CANCEL_NEWEST = 1, 1
 GROUP = {"self_trade_group": 7, "self_trade_action": CANCEL_NEWEST}

@@ -5,7 +5,7 @@ from __future__ import annotations
 import pytest
 from firm_lab import BUY, SELL, Firms, of_kind, refusal
 
-from exchange.service import ExchangeService
+from exchange.service.replicated import ExchangeService
 from oms.accounts.limits import BreachAction, Limits, Scope, Setter, Status
 from oms.commands import CommandKind
 from oms.events.firms import FirmRefusal
@@ -14,10 +14,10 @@ from oms.operators.facts import one_proposal
 from oms.operators.limits import limits_change
 from oms.operators.outcomes import result_of
 from oms.operators.table import command_text
+from oms.queries import firm_facts as facts_module
+from oms.queries.firm_facts import firm_facts
 from oms.state import firm_actions
 from oms.state_machine import ExchangeStateMachine
-from oms.trading import firm_facts as facts_module
-from oms.trading.firm_facts import firm_facts
 
 FIRM, ACCOUNT, SESSION = Scope.FIRM, Scope.ACCOUNT, Scope.SESSION
 NO_KEY = ("", "", b"")

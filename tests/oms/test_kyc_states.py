@@ -7,7 +7,7 @@ from operator_lab import ACCOUNTS, INSTRUMENTS, MILLION, SESSIONS, Operators
 from twins import Twins
 
 import native
-from exchange.user_access import UserAccess
+from exchange.service.user_access import UserAccess
 from oms.accounts.limits import Scope, Status
 from oms.commands import CommandKind as Kind
 from oms.events import EventKind, OrderRejected, RejectReason, TradingState

@@ -16,10 +16,10 @@ from oms.events import (
     TradingState,
 )
 from oms.price import HIGHEST_PRICE
+from oms.queries import account_facts
 from oms.state.reference_data import HIGHEST_QUANTITY
 from oms.state_machine import ExchangeStateMachine
 from oms.terms import Terms
-from oms.trading import account_facts
 from oms.version import RULES
 
 MOST = 2**63 - 1

@@ -3,9 +3,9 @@
 from __future__ import annotations
 
 import pytest
-from account_script import amount_of
 from firm_lab import BUY, SELL, of_kind
 from margin_lab import SHORT, Broker
+from support.account_script import amount_of
 
 from matching.types import LIMIT, OrderType, TimeInForce
 from oms.commands import CommandKind

@@ -13,7 +13,7 @@ from exchange_script import ScriptPlayer
 from cluster.gaps import Gaps
 from cluster.reader import Extent, Position, ReadBatch
 from exchange.commands.records import time_option
-from exchange.service import ExchangeService
+from exchange.service.replicated import ExchangeService
 from gateway.records import log_search
 from gateway.records.log_search import LogSearch
 from gateway.records.open_orders import open_orders

@@ -5,7 +5,7 @@ from __future__ import annotations
 import pytest
 from settlement_lab import FRI, MON, THU, TUE, WED, Market, money, of_kind, refusal, time_of
 
-from exchange.service import ExchangeService
+from exchange.service.replicated import ExchangeService
 from matching.types import Side
 from oms.accounts import cost
 from oms.accounts.entitlements import ActionKind

@@ -7,8 +7,8 @@ from firm_lab import BUY, LOAD, SELL, Firms, of_kind, refusal
 from random_accounts import account_commands
 from random_commands import timed_commands
 
-from exchange.service import ExchangeService
-from exchange.statements import Excerpt
+from exchange.records.statements import Excerpt
+from exchange.service.replicated import ExchangeService
 from oms.accounts.statement import UNEXPLAINED, Statement, lines_ending_at, with_opening
 from oms.commands import CommandKind as Kind
 from oms.events import EventKind, Occasion

@@ -6,7 +6,7 @@ import pytest
 from test_state_machine import LOAD, OPEN_MARKET, SAMPLES, spoiled
 
 from cluster.service import Operation
-from exchange.service import ExchangeService
+from exchange.service.replicated import ExchangeService
 from oms.commands import CommandKind
 from oms.operators.facts import proposal_facts
 from oms.operators.records import Record

@@ -14,7 +14,7 @@ import tracemalloc
 from collections import Counter
 
 import pytest
-from recorded_flow import (
+from support.recorded_flow import (
     AAPL_HOUR,
     OPEN_NS,
     RITCH_SAMPLE,
@@ -24,13 +24,13 @@ from recorded_flow import (
     public_file,
 )
 
-from harness.play.files import FlowFile
-from harness.play.itch import ItchReader
-from harness.play.lobster import LobsterReader
-from harness.play.rows import DAY_NS, FlowError, Row, RowKind
-from harness.play.run import survey_of
-from harness.play.survey import Survey
 from protocols import itch50_messages as itch
+from replicated_exchange.play.files import FlowFile
+from replicated_exchange.play.itch import ItchReader
+from replicated_exchange.play.lobster import LobsterReader
+from replicated_exchange.play.rows import DAY_NS, FlowError, Row, RowKind
+from replicated_exchange.play.run import survey_of
+from replicated_exchange.play.survey import Survey
 
 NAME = "ABC_2024-01-02_34200000_57600000_message_10.csv"
 PRICES = {"AAA": 100_000, "BB": 2_000_000, "C.D": 50_000}

@@ -2,9 +2,9 @@
 
 from __future__ import annotations
 
-from harness.play.requests import Translator
-from harness.play.rows import Row, RowKind
-from harness.play.survey import Survey
+from replicated_exchange.play.requests import Translator
+from replicated_exchange.play.rows import Row, RowKind
+from replicated_exchange.play.survey import Survey
 
 
 def add(order_id, shares=100, price=500, is_buy=True):

@@ -4,9 +4,9 @@ from __future__ import annotations
 
 import pytest
 
-from harness.play.player import RateLimit
-from harness.play.rows import Row, RowKind
-from harness.play.sequencer import WINDOW, Sequencer
+from replicated_exchange.play.player import RateLimit
+from replicated_exchange.play.rows import Row, RowKind
+from replicated_exchange.play.sequencer import WINDOW, Sequencer
 
 
 def sequencer_of(text, has_two_sessions=True, reduction_renames=True):

@@ -14,12 +14,12 @@ from click.testing import CliRunner
 from cluster import admin
 from cluster.client import ClusterClient
 from cluster.reader import EventReader
-from exchange.archive_location import open_archive
 from exchange.cli import cli
 from exchange.commands.options import ExitWith
 from exchange.config.file import load
 from exchange.config.settings import client_tls, node_addresses
 from exchange.http_client import get_json
+from exchange.records.archive_location import open_archive
 from harness.deadlines import scaled
 from harness.local import WITH_POST_TRADE, new_local_exchange, wait_for
 from oms.commands import CloseSession, CommandKind, EnterOrder, OpenSession

@@ -6,7 +6,7 @@ import json
 from xml.etree import ElementTree
 
 from click.testing import CliRunner
-from stored_log import StoredLog
+from support.stored_log import StoredLog
 
 from exchange.cli import cli
 from oms.commands import CommandKind

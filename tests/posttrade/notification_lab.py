@@ -14,7 +14,6 @@ from cluster.reader import Position, ReadBatch
 from cluster.server.http_library import web
 from exchange.certificates import make_certificates
 from harness.local import wait_for
-from harness.ports import free_port
 from oms.events import EventKind, OrderExecuted
 from posttrade.notifications.database import Database, now_ms
 from posttrade.notifications.dispatcher import Dispatcher
@@ -23,6 +22,7 @@ from posttrade.notifications.settings import NotificationSettings
 from posttrade.notifications.subscriptions import Subscriptions
 from posttrade.notifications.watcher import Reactions
 from posttrade.notifications.webhooks import Webhooks
+from replicated_exchange.embedded.ports import free_port
 
 TOPICS = ["FILLS", "MARGIN_CALLS", "PRICE_ALERTS"]
 LOOPBACK = (ip_network("127.0.0.1/32"),)

@@ -3,13 +3,13 @@
 from itertools import count
 
 from cluster.reader import Position, ReadBatch
-from harness.market.offline import START_NS
 from oms.commands import CommandKind as Kind
 from oms.events import EventKind, TradingState
 from oms.state_machine import ExchangeStateMachine
 from oms.terms import Terms
 from posttrade.surveillance import notes
 from posttrade.surveillance.monitor import KINDS, Monitor
+from replicated_exchange.market.offline import START_NS
 
 BUY, SELL = 1, 2
 DAY, GTC, IOC, AT_THE_CLOSE = 0, 1, 3, 7

@@ -16,7 +16,7 @@ from cluster.errors import ClientRefused
 from cluster.gaps import Gaps
 from cluster.reader import Extent, ReadBatch
 from cluster.storage.event_store import Record
-from exchange.posttrade_status import post_trade_lines
+from exchange.records.posttrade_status import post_trade_lines
 from oms.events import EventKind, Occasion
 from posttrade.archive import archiver as archiving
 from posttrade.archive.draft import Draft, completed, upload

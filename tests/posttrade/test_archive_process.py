@@ -10,16 +10,16 @@ from functools import partial
 
 import pytest
 from archive_lab import archive_lab, invoke
-from store_check import assert_equals_events
+from support.store_check import assert_equals_events
 
 from cluster.snapshots.store import SnapshotStore
 from cluster.storage.disk import RealDisk
-from exchange.archive_location import open_archive
-from exchange.audit_sources import all_parts
 from exchange.backups.encryption import make_keys
 from exchange.data_files import unknown_files
-from exchange.service import ExchangeService
-from exchange.store_location import store_location
+from exchange.records.archive_location import open_archive
+from exchange.records.audit_sources import all_parts
+from exchange.records.store_location import store_location
+from exchange.service.replicated import ExchangeService
 from harness.local import wait_for
 from marketdata.message_store import scan
 from oms.events import EventKind

@@ -21,8 +21,8 @@ from oms import events as e
 from oms.events import EventKind
 from oms.events.table import Category, kinds_of
 from oms.handlers.query_commands import query_book
+from oms.queries.standing import session_accounts
 from oms.terms import Terms
-from oms.trading.standing import session_accounts
 from posttrade.bus import bookmark as bookmarks
 from posttrade.bus.bookmark import Bookmark
 from posttrade.bus.bridge import Bridge

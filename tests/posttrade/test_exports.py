@@ -26,13 +26,13 @@ from export_lab import (
     two_days,
 )
 from store_lab import events_of, random_history, select, write
-from stored_log import StoredLog, ns
+from support.stored_log import StoredLog, ns
 
 from exchange.backups.process_folders import to_be_reset
 from exchange.commands.options import ExitWith
 from exchange.config import file as configuration
 from exchange.config.keys import ConfigError
-from exchange.store_location import store_location
+from exchange.records.store_location import store_location
 from matching.types import BUY, OrderType, TimeInForce
 from oms.commands import CommandKind
 from oms.events import EventKind, TradingState

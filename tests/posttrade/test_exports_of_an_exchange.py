@@ -6,7 +6,7 @@ import ssl
 import click
 import pytest
 from export_lab import CLIENT_LEI, ISIN, LEI, OTHER_ISIN, read_rts24, run
-from web_lab import WebLab
+from support.web_lab import WebLab
 
 from cluster.server.http_library import aiohttp
 from exchange.commands.options import ExitWith

@@ -8,8 +8,8 @@ import pytest
 from bus_lab import check_records, validate
 from clearing_lab import Database, money, write_ledger
 from export_lab import ISIN, read_rts24
-from store_check import assert_equals_events
 from store_lab import events_of, select
+from support.store_check import assert_equals_events
 from surveillance_lab import DAY_S, Market
 from test_bus_records import seen
 from test_confirmations import MONDAY, TUESDAY, WEDNESDAY, Papers

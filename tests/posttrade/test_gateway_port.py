@@ -11,13 +11,13 @@ from exchange.config import settings
 from exchange.config.exposure import findings
 from exchange.config.file import parse, resolved
 from exchange.config.process_table import POST_TRADE
-from exchange.posttrade_parts import gateway_port
+from exchange.wiring.posttrade_parts import gateway_port
 from gateway.http.errors import ApiError, Code
 from gateway.http.tokens import Tokens, read_or_make_key
 from gateway.web.post_trade import NotServed, PostTrade
-from harness.ports import free_port
-from oms.trading.standing import web_gateways
+from oms.queries.standing import web_gateways
 from posttrade.gateway_port import Refusal
+from replicated_exchange.embedded.ports import free_port
 
 
 async def echo(request):

@@ -10,13 +10,13 @@ from datetime import UTC, datetime
 from pathlib import Path
 
 import pytest
-from history_lab import LOAD, ZONE, History, Market
-from web_lab import Site, web_lab
+from support.history_lab import LOAD, ZONE, History, Market
+from support.web_lab import Site, web_lab
 
 from cluster.server.http_library import web
 from cluster.server.http_server import HttpServer
 from cluster.settings import Address
-from exchange.history_client import HistoryError, download, list_days
+from exchange.records.history_client import HistoryError, download, list_days
 from gateway.web.downloads import DOWNLOADS_PER_KEY
 from harness.local import WITH_POST_TRADE, wait_for
 from oms.commands import CommandKind

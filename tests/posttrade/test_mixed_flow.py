@@ -7,8 +7,8 @@ from random import Random
 import pytest
 from bus_lab import accounts_of, check_records
 from export_lab import ISIN
-from store_check import assert_equals_events
 from store_lab import DAY_NS, batches_of, events_of, select, write
+from support.store_check import assert_equals_events
 from test_bus_records import ROOMY, seen
 from test_linked_runs import CountedLists
 from test_routed_runs import VENUES, _of_a_router, _with_routing

@@ -23,11 +23,11 @@ from standardwebhooks import Webhook, WebhookVerificationError
 from cluster.server.http_library import web
 from cluster.settings import Address
 from harness.local import wait_for
-from harness.ports import free_port
 from posttrade.notifications.mail import Mailer
 from posttrade.notifications.outbox import Delivery, Result
 from posttrade.notifications.settings import NotificationSettings
 from posttrade.notifications.webhooks import Webhooks
+from replicated_exchange.embedded.ports import free_port
 
 BODY = '{"id": "id", "type": "test", "message": "Hello."}'
 NO_TRUST = ssl.SSLContext(ssl.PROTOCOL_TLS_CLIENT)

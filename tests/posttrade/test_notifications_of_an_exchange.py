@@ -8,7 +8,7 @@ from types import SimpleNamespace
 import pytest
 from notification_lab import MailServer, Receiver, code_in, never_answers
 from standardwebhooks import Webhook
-from web_lab import web_lab
+from support.web_lab import web_lab
 
 from exchange.http_client import get_text
 from harness.local import WITH_POST_TRADE, wait_for

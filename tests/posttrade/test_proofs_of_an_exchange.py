@@ -13,7 +13,7 @@ import pymerkle
 import pytest
 from click.testing import CliRunner
 from cryptography.hazmat.primitives.asymmetric.ed25519 import Ed25519PublicKey
-from web_lab import web_lab
+from support.web_lab import web_lab
 
 from cluster import admin
 from exchange.cli import cli
@@ -21,10 +21,10 @@ from exchange.commands.options import ExitWith
 from exchange.config.settings import client_tls, node_addresses
 from harness.local import wait_for
 from harness.report import settle
-from harness.trading.fix_client import FixClient
 from harness.trading.ledger import Ledger
-from harness.trading.ouch_client import OuchClient
 from protocols.ouch50_messages import EnterOrder
+from replicated_exchange.clients.fix_client import FixClient
+from replicated_exchange.clients.ouch_client import OuchClient
 
 CHANGES = {"audit.checkpoint_s": "3600", "web.trusted_proxies": '["127.0.0.1"]'}
 ORDER = {"symbol": "AAPL", "side": "BUY", "type": "LIMIT", "quantity": 10, "price": "95.00"}

@@ -14,7 +14,7 @@ from exchange.commands import clearing_reader, options, reconcile
 from exchange.commands.nodes import proposals_in
 from exchange.commands.options import ExitWith
 from exchange.config import file as configuration
-from exchange.store_location import store_location
+from exchange.records.store_location import store_location
 from oms.accounts.entitlements import ActionKind
 from oms.commands import CommandKind
 from oms.settlement_dates import Calendar

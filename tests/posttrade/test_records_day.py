@@ -9,9 +9,9 @@ import time
 
 from bus_lab import check_records, committed, validate
 from day_lab import PARTITIONS, PATIENCE_S, a_day
-from store_check import assert_equals_events, digests
+from support.store_check import assert_equals_events, digests
 
-from exchange.store_location import store_location
+from exchange.records.store_location import store_location
 from oms.events import EventKind
 from posttrade.store.connect import NoStore
 

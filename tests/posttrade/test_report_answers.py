@@ -7,11 +7,11 @@ from datetime import date
 
 import msgspec
 import pytest
-from stored_log import NEW_YORK, StoredLog, ns
+from support.stored_log import NEW_YORK, StoredLog, ns
 
 from cluster.reader import Position
 from exchange.config.fees import FeeSection, fees_command
-from exchange.statements import Excerpt, read_excerpt
+from exchange.records.statements import Excerpt, read_excerpt
 from gateway.http.errors import ApiError
 from gateway.records.log_search import LogSearch
 from gateway.records.rows import NEVER_NS, Members, TradeQuery
@@ -23,7 +23,7 @@ from gateway.web.old_statement import continued
 from oms.accounts.fee_rates import parse_rate
 from oms.accounts.statement import KINDS, Line, Statement
 from oms.commands import CommandKind
-from oms.trading.public_facts import Hours, WeeklyHours
+from oms.queries.public_facts import Hours, WeeklyHours
 from posttrade.reports import lists, questions, sums, tiers
 from posttrade.reports.selection import Selection
 from posttrade.store import upkeep

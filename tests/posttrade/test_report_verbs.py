@@ -11,17 +11,17 @@ import click
 import pytest
 from click.testing import CliRunner
 from store_lab import state_of
-from stored_log import StoredLog
-from web_lab import WebLab
+from support.stored_log import StoredLog
+from support.web_lab import WebLab
 
 from cluster.server.http_library import aiohttp
 from exchange.cli import cli
 from exchange.commands.options import ExitWith
 from exchange.config import file as configuration
 from exchange.config import settings
-from exchange.own_records import confirm_store
-from exchange.store_location import store_location
-from exchange.store_reader import StoreReader
+from exchange.records.own_records import confirm_store
+from exchange.records.store_location import store_location
+from exchange.records.store_reader import StoreReader
 from harness.local import WITH_POST_TRADE, WITH_WEB, local_exchange, wait_for
 from oms.commands import CommandKind
 from posttrade.consumer import Unavailable

@@ -9,16 +9,16 @@ import click
 import numpy as np
 import pytest
 from click.testing import CliRunner
-from stored_log import StoredLog
+from support.stored_log import StoredLog
 
 from exchange.cli import cli
 from exchange.commands import value_at_risk
 from exchange.commands.options import ExitWith
 from exchange.config import file as configuration
-from exchange.store_location import store_location
+from exchange.records.store_location import store_location
 from oms.accounts.entitlements import ActionKind
 from oms.commands import CommandKind
-from oms.trading.account_facts import instruments_page
+from oms.queries.account_facts import instruments_page
 from posttrade.exposure.report import Backtest, Scenarios
 from posttrade.exposure.returns import Action, Close, daily_returns
 

@@ -17,7 +17,7 @@ from exchange.cli import cli
 from exchange.commands.options import ExitWith
 from exchange.config.keys import ConfigError
 from exchange.config.settings import node_addresses
-from exchange.store_location import store_location
+from exchange.records.store_location import store_location
 from harness.local import WITH_POST_TRADE, new_local_exchange, wait_for
 from oms.settlement_dates import Calendar, date_text
 from posttrade.clearing.state import Stage

@@ -11,7 +11,6 @@ from pathlib import Path
 from random import Random
 
 import pytest
-from store_check import assert_equal_stores, assert_equals_events
 from store_lab import (
     DAY_NS,
     START_NS,
@@ -26,6 +25,7 @@ from store_lab import (
     state_of,
     write,
 )
+from support.store_check import assert_equal_stores, assert_equals_events
 
 from cluster.codec import Refusal
 from cluster.errors import ClientRefused
@@ -120,7 +120,7 @@ def test_the_events_of_earlier_rules_are_stored(in_sqlite, version):
 
 @pytest.mark.parametrize("version", [4, 5])
 def test_a_deposit_and_a_dividend_have_one_row_under_all_rules(in_sqlite, version):
-    from account_script import operator_command  # noqa: PLC0415
+    from support.account_script import operator_command  # noqa: PLC0415
 
     lines = ("accounts: ACC1 cash 0.00", "deposit 500.00 to ACC1")
     dividend = Kind.CONVERT_SHARES, "AAPL", "", 0, 1, 2_500, True
@@ -444,7 +444,7 @@ def test_removed_days_leave_open_orders_whole(new_store):
 
 
 def test_the_queries_of_the_manual_run(new_store):
-    from account_script import operator_command  # noqa: PLC0415
+    from support.account_script import operator_command  # noqa: PLC0415
 
     counted = (Kind.END_DAY,), operator_command("accounts: ACC1 house 50000.00"), OPENING[1]
     orders = order("first"), order("s", SELL, 40), (Kind.END_DAY,), OPENING[1]

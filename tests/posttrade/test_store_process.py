@@ -9,15 +9,15 @@ from contextlib import asynccontextmanager
 
 import pytest
 from click.testing import CliRunner
-from store_check import assert_equals_events, digests
 from store_lab import select
+from support.store_check import assert_equals_events, digests
 
 from cluster.reader import EventReader
 from exchange.cli import cli
 from exchange.config.keys import toml_text
 from exchange.config.settings import node_addresses
-from exchange.posttrade_status import post_trade_status
-from exchange.store_location import store_location
+from exchange.records.posttrade_status import post_trade_status
+from exchange.records.store_location import store_location
 from harness.bench.reader import fill
 from harness.local import WITH_POST_TRADE, new_local_exchange, wait_for
 

@@ -11,10 +11,10 @@ from archive_lab import archive_lab
 from click.testing import CliRunner
 
 from cluster.client import ClusterClient
-from exchange.alert_reader import AlertReader
 from exchange.cli import cli
 from exchange.config.settings import client_tls, node_addresses
 from exchange.data_files import unknown_files
+from exchange.records.alert_reader import AlertReader
 from harness.local import wait_for
 from oms.commands import CommandKind as Kind
 from posttrade.consumer import Unavailable

@@ -11,7 +11,7 @@ from collections.abc import Callable
 from typing import Any, get_args
 
 import pytest
-from stories import Story, read_stories
+from support.stories import Story, read_stories
 
 from protocols import ouch50, soupbintcp
 from protocols.ouch50_appendage import Appendage

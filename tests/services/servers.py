@@ -22,7 +22,7 @@ from services import installation
 
 from exchange.certificates import issue, make_authority, save
 from harness.deadlines import scaled
-from harness.ports import free_port
+from replicated_exchange.embedded.ports import free_port
 
 HOST = "127.0.0.1"
 _JAVA_SECURITY = "org.apache.kafka.common.security"

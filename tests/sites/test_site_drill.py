@@ -27,9 +27,9 @@ from exchange.http_client import get_json, is_ready, node_statuses
 from harness.deadlines import scaled
 from harness.local import wait_for
 from harness.machines import NoMachines
-from harness.trading.fix_client import FixClient, new_order_single
 from harness.two_sites import HOSTS, Network, Place, network, two_sites
 from protocols.fix import FixMessage
+from replicated_exchange.clients.fix_client import FixClient, new_order_single
 
 pytestmark = [pytest.mark.long, pytest.mark.processes]
 

@@ -6,7 +6,7 @@ from __future__ import annotations
 import asyncio
 from contextlib import asynccontextmanager, suppress
 
-from old_exchange import delete_events
+from support.old_exchange import delete_events
 from world import PATIENCE_S, SYMBOLS
 
 from exchange.commands.options import ExitWith

@@ -16,10 +16,10 @@ from world import NO_ANSWER, PATIENCE_S, USERS
 from cluster.server.http_library import aiohttp
 from gateway.http.amounts import average_text
 from harness.deadlines import scaled
-from harness.trading.fix_client import FixClient
 from oms import events as e
 from oms.commands import CommandKind
 from oms.events.routing import OF_THE_ROUTER
+from replicated_exchange.clients.fix_client import FixClient
 
 TEXTS = (aiohttp.WSMsgType.TEXT, aiohttp.WSMsgType.BINARY)
 

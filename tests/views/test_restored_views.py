@@ -26,7 +26,7 @@ from cluster.build import run_module
 from cluster.server.http_library import aiohttp
 from exchange.config.process_table import PROCESSES, WITNESS
 from exchange.data_files import unknown_files
-from exchange.store_location import store_location
+from exchange.records.store_location import store_location
 from gateway.fix.session_layer.store import SessionStore
 from harness.deadlines import scaled
 from harness.local import WITH_FIX_MARKET_DATA, new_local_exchange, wait_for

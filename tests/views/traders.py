@@ -12,12 +12,12 @@ from truth import OF_AN_ORDER, average, money
 from world import NO_ANSWER, PATIENCE_S
 
 from harness.deadlines import scaled
-from harness.trading import fix_client
-from harness.trading.fix_client import FixClient
-from harness.trading.ouch_client import OuchClient
 from oms import events as e
 from protocols import ouch50
 from protocols import ouch50_messages as ouch
+from replicated_exchange.clients import fix_client
+from replicated_exchange.clients.fix_client import FixClient
+from replicated_exchange.clients.ouch_client import OuchClient
 
 TICK = 100
 PAUSE_S = 0.06

@@ -9,12 +9,12 @@ from decimal import Decimal
 from typing import Any
 from urllib.parse import quote
 
-from store_check import rows_and_expected
+from support.store_check import rows_and_expected
 from traders import is_duplicate
 from truth import BUY, average, is_held, money, repeats_a_rejection
 
 from exchange.http_client import get_json
-from exchange.store_location import store_location
+from exchange.records.store_location import store_location
 from harness.deadlines import scaled
 from marketdata.glimpse_client import fetch_snapshot
 from oms import events as e

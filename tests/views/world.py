@@ -13,8 +13,8 @@ from collections import Counter
 from contextlib import AsyncExitStack, asynccontextmanager, suppress
 from random import Random
 
+from support.web_lab import TWO_GATEWAYS, WebLab
 from truth import Truth
-from web_lab import TWO_GATEWAYS, WebLab
 
 from cluster import admin
 from cluster.client import ClusterClient
@@ -29,7 +29,7 @@ from exchange.new_folder import write_exchange_folder
 from exchange.processes import find_process
 from harness.deadlines import scaled
 from harness.local import WITH_POST_TRADE, LocalExchange, local_exchange, wait_for
-from harness.ports import free_port
+from replicated_exchange.embedded.ports import free_port
 
 SYMBOLS = ("AAPL", "MSFT", "NVDA")
 USERS = {"ACC1": "ann", "ACC2": "bob"}

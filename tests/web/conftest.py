@@ -6,8 +6,8 @@ import asyncio
 from collections.abc import Iterator
 
 import pytest
-from operations_lab import OperationsLab, operations_lab
-from web_lab import TWO_GATEWAYS, Site, web_lab
+from support.operations_lab import OperationsLab, operations_lab
+from support.web_lab import TWO_GATEWAYS, Site, web_lab
 
 
 @pytest.fixture(scope="module")

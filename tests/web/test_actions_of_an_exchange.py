@@ -9,7 +9,7 @@ import shlex
 import click
 import pytest
 from click.testing import CliRunner
-from web_lab import WebLab
+from support.web_lab import WebLab
 
 from cluster.server.http_library import aiohttp
 from exchange.cli import cli

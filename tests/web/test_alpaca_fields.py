@@ -6,9 +6,9 @@ from typing import Any
 from urllib.parse import urlencode
 
 import pytest
-from alpaca_fields import CASES, Case, defined
-from alpaca_lab import Desk
-from web_lab import Site
+from support.alpaca_fields import CASES, Case, defined
+from support.alpaca_lab import Desk
+from support.web_lab import Site
 
 STOP = {"type": "stop_limit", "stop_price": 104}
 

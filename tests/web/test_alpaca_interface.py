@@ -9,7 +9,7 @@ from pathlib import Path
 from zoneinfo import ZoneInfo
 
 import pytest
-from web_lab import Site, web_lab
+from support.web_lab import Site, web_lab
 
 from harness.deadlines import scaled
 from harness.local import wait_for

@@ -9,8 +9,8 @@ from itertools import product
 from zoneinfo import ZoneInfo
 
 import pytest
-from alpaca_lab import NEW_YORK, Desk
-from web_lab import Site, web_lab
+from support.alpaca_lab import NEW_YORK, Desk
+from support.web_lab import Site, web_lab
 
 from gateway.web.alpaca.hours import next_open_and_close
 from gateway.web.alpaca.ids import named_uuid
@@ -19,7 +19,7 @@ from gateway.web.market_data import MarketData
 from harness.deadlines import scaled
 from marketdata.candle_store import CandleStore
 from marketdata.trades import Trade, packed
-from oms.trading.public_facts import Hours, WeeklyHours
+from oms.queries.public_facts import Hours, WeeklyHours
 
 NS = 1_000_000_000
 CHRISTMAS, EVE = date(2026, 12, 25).toordinal(), date(2026, 12, 24).toordinal()

@@ -12,9 +12,9 @@ from types import SimpleNamespace
 from urllib.parse import urlencode
 
 import pytest
-from alpaca_lab import NEW_YORK, Desk
 from msgspec import structs
-from web_lab import Site
+from support.alpaca_lab import NEW_YORK, Desk
+from support.web_lab import Site
 
 from gateway.web.alpaca.day_costs import DayCosts, DayPosition
 from gateway.web.alpaca.models import order_answer

@@ -4,8 +4,8 @@ from __future__ import annotations
 
 import asyncio
 
-from alpaca_lab import Desk
-from web_lab import Site
+from support.alpaca_lab import Desk
+from support.web_lab import Site
 
 
 def symbols(watchlist) -> list[str]:

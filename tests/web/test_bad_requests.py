@@ -8,7 +8,7 @@ import time
 from typing import Any
 
 import pytest
-from web_lab import Reply, Site, next_answer
+from support.web_lab import Reply, Site, next_answer
 
 from cluster.server.http_library import aiohttp
 from harness.deadlines import scaled

@@ -2,8 +2,8 @@
 
 from __future__ import annotations
 
-from browser_lab import expect, log_in, opened
-from operations_lab import OperationsLab
+from support.browser_lab import expect, log_in, opened
+from support.operations_lab import OperationsLab
 
 from oms.accounts.limits import AccountType
 from oms.commands import AdjustCash, AdjustPositions, CommandKind, SetAccountTypes, SetSecurities

@@ -9,7 +9,7 @@ from dataclasses import replace
 from typing import Any
 
 import pytest
-from operations_lab import OperationsLab, operations_lab
+from support.operations_lab import OperationsLab, operations_lab
 
 from cluster import admin
 from cluster.client import ClientRefused, ClusterClient

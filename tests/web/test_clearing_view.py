@@ -5,9 +5,9 @@ import json
 from datetime import date, timedelta
 
 import pytest
-from browser_lab import expect, log_in, opened, overflowing
 from click.testing import CliRunner
-from operations_lab import operations_lab
+from support.browser_lab import expect, log_in, opened, overflowing
+from support.operations_lab import operations_lab
 
 from exchange.cli import cli
 from harness.local import WITH_POST_TRADE, wait_for

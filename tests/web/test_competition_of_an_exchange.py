@@ -11,7 +11,7 @@ import stat
 
 import pytest
 from click.testing import CliRunner
-from web_lab import Key, web_lab
+from support.web_lab import Key, web_lab
 
 from exchange.cli import cli
 from exchange.commands import competition

@@ -4,12 +4,12 @@ import asyncio
 from dataclasses import replace
 
 import pytest
-from browser_lab import expect, log_in, opened, overflowing
-from compliance_lab import ALERTS, compliance_lab
+from support.browser_lab import expect, log_in, opened, overflowing
+from support.compliance_lab import ALERTS, compliance_lab
 
-from exchange.alert_reader import AlertReader
 from exchange.healthcheck import check as check_health
-from exchange.store_reader import StoreReader
+from exchange.records.alert_reader import AlertReader
+from exchange.records.store_reader import StoreReader
 from gateway.records.rows import NEVER_NS
 from harness.local import wait_for
 from oms.commands import CommandKind

@@ -8,8 +8,8 @@ from pathlib import Path
 from types import SimpleNamespace
 
 import pytest
-from operations_lab import OperationsLab, operations_lab
-from ouch_trader import OuchTrader
+from support.operations_lab import OperationsLab, operations_lab
+from support.ouch_trader import OuchTrader
 from test_logins import close_code, log_in, page
 
 from cluster.codec import GRANT
@@ -18,8 +18,8 @@ from gateway.cut_off import CutOffMonitor
 from gateway.http.errors import Code
 from harness.deadlines import scaled
 from harness.local import wait_for
-from harness.trading.fix_client import FixClient
 from oms.commands import CommandKind, RevokeUser
+from replicated_exchange.clients.fix_client import FixClient
 
 GRANTS = {
     "web-1": ("web", ()),

@@ -3,8 +3,8 @@
 from __future__ import annotations
 
 import pytest
-from browser_lab import expect, log_in, opened, overflowing
-from web_lab import Site
+from support.browser_lab import expect, log_in, opened, overflowing
+from support.web_lab import Site
 
 from oms.accounts.limits import Limits, Scope, Setter, Status
 from oms.commands import CommandKind

@@ -11,8 +11,8 @@ from collections import Counter
 from urllib.parse import quote
 
 import pytest
-from operations_lab import OperationsLab
-from web_lab import Site
+from support.operations_lab import OperationsLab
+from support.web_lab import Site
 
 from cluster.settings import Address
 from gateway.http.errors import Code

@@ -8,9 +8,9 @@ import shlex
 import time
 
 import pytest
-from browser_lab import expect, log_in, opened, overflowing
 from click.testing import CliRunner
-from web_lab import OrderStream, web_lab
+from support.browser_lab import expect, log_in, opened, overflowing
+from support.web_lab import OrderStream, web_lab
 
 from exchange.cli import cli
 from harness.fix_subscriber import FixSubscriber, subscription

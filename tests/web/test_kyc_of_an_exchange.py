@@ -15,7 +15,7 @@ from typing import Any
 import pytest
 from click.testing import CliRunner
 from standardwebhooks import Webhook
-from web_lab import TWO_GATEWAYS, Key, Reply, WebLab, web_lab
+from support.web_lab import TWO_GATEWAYS, Key, Reply, WebLab, web_lab
 
 from exchange.cli import cli
 from exchange.personal_data import KEYS, RECORDS, PersonalData, PersonalDataError

@@ -11,11 +11,11 @@ from contextlib import asynccontextmanager, closing
 from pathlib import Path
 
 import pytest
-from browser_lab import BROWSER, OPTIONS, PATIENCE_MS, expect, log_in, playwright
-from operations_lab import ADDRESS, OperationsLab
 from services import installation
 from services.servers import OpenIdProvider
-from web_lab import TWO_GATEWAYS, web_lab
+from support.browser_lab import BROWSER, OPTIONS, PATIENCE_MS, expect, log_in, playwright
+from support.operations_lab import ADDRESS, OperationsLab
+from support.web_lab import TWO_GATEWAYS, web_lab
 
 from harness.local import wait_for
 from oms.commands import CommandKind

@@ -6,8 +6,8 @@ import asyncio
 from base64 import b64encode
 
 import pytest
-from operations_lab import OperationsLab
-from web_lab import Key, Site, WebLab
+from support.operations_lab import OperationsLab
+from support.web_lab import Key, Site, WebLab
 
 from cluster.server.http_library import aiohttp
 from gateway.http.errors import Code

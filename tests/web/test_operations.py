@@ -8,7 +8,7 @@ from typing import Any
 
 import pytest
 from click.testing import CliRunner
-from operations_lab import OperationsLab
+from support.operations_lab import OperationsLab
 
 from exchange.cli import cli
 from gateway.http.errors import Code

@@ -6,8 +6,8 @@ import asyncio
 import re
 from typing import Any
 
-from browser_lab import change_password, expect, log_in, moving_market, opened, overflowing
-from operations_lab import OperationsLab
+from support.browser_lab import change_password, expect, log_in, moving_market, opened, overflowing
+from support.operations_lab import OperationsLab
 
 from harness.local import wait_for
 

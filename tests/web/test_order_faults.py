@@ -6,8 +6,8 @@ import asyncio
 import signal
 import time
 
-from old_exchange import delete_events, next_day
-from web_lab import Site
+from support.old_exchange import delete_events, next_day
+from support.web_lab import Site
 
 from exchange.http_client import is_ready
 from harness.deadlines import scaled

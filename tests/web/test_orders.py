@@ -7,10 +7,10 @@ import itertools
 from typing import Any
 
 import pytest
-from web_lab import Site
+from support.web_lab import Site
 
 from harness.local import wait_for
-from harness.trading.fix_client import FixClient, new_order_single
+from replicated_exchange.clients.fix_client import FixClient, new_order_single
 
 _names = itertools.count(1)
 

@@ -9,8 +9,8 @@ from typing import Any
 from zoneinfo import ZoneInfo
 
 import pytest
-from browser_lab import change_password, expect, log_in, market_moves, overflowing, press
-from page_lab import Desk, a_desk
+from support.browser_lab import change_password, expect, log_in, market_moves, overflowing, press
+from support.page_lab import Desk, a_desk
 
 from harness.local import wait_for
 from oms.commands import CommandKind

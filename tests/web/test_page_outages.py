@@ -9,8 +9,8 @@ from contextlib import asynccontextmanager
 from typing import Any
 
 import pytest
-from browser_lab import expect, log_in, market_moves, press
-from page_lab import Desk, a_desk
+from support.browser_lab import expect, log_in, market_moves, press
+from support.page_lab import Desk, a_desk
 
 from gateway.http.errors import Code
 from harness.users import add_user

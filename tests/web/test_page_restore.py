@@ -5,8 +5,8 @@ from __future__ import annotations
 import asyncio
 
 import pytest
-from browser_lab import expect, log_in, opened
-from web_lab import web_lab
+from support.browser_lab import expect, log_in, opened
+from support.web_lab import web_lab
 
 from exchange.config.settings import web_gateway_settings
 from harness.local import LocalExchange

@@ -3,9 +3,9 @@
 from __future__ import annotations
 
 import pytest
-from browser_lab import expect, press
-from page_lab import a_desk
-from router_stand_in import children_after
+from support.browser_lab import expect, press
+from support.page_lab import a_desk
+from support.router_stand_in import children_after
 
 from oms.commands import CommandKind as Kind
 from oms.events.routing import OF_THE_ROUTER

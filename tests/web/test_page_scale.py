@@ -14,8 +14,8 @@ from string import ascii_uppercase
 from typing import Any
 
 import pytest
-from browser_lab import expect, log_in, market_moves, press
-from page_lab import Desk, a_desk
+from support.browser_lab import expect, log_in, market_moves, press
+from support.page_lab import Desk, a_desk
 
 from harness.local import wait_for
 from harness.users import add_user

@@ -11,13 +11,13 @@ from types import SimpleNamespace
 
 import pytest
 from click.testing import CliRunner
-from web_lab import web_lab
+from support.web_lab import web_lab
 
 from exchange.cli import cli
-from exchange.store_location import store_zone
+from exchange.records.store_location import store_zone
 from harness.local import WITH_POST_TRADE, wait_for
-from harness.trading.fix_client import FixClient, new_order_single
 from oms.commands import CommandKind as Kind
+from replicated_exchange.clients.fix_client import FixClient, new_order_single
 
 
 @pytest.fixture(scope="module")
@@ -164,7 +164,7 @@ def test_a_member_and_an_operator_get_the_same_statement(firm):
 
 
 def test_the_page_lists_confirmations_and_saves_statements(firm):
-    from browser_lab import expect, log_in, opened, overflowing  # noqa: PLC0415 (it may skip)
+    from support.browser_lab import expect, log_in, opened, overflowing  # noqa: PLC0415 (it may skip)
 
     async def run():
         async with opened(firm.lab.url("/")) as page:

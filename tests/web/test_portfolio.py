@@ -5,7 +5,7 @@ from __future__ import annotations
 from decimal import Decimal
 from typing import Any
 
-from web_lab import Site
+from support.web_lab import Site
 
 
 def test_a_purchase_moves_cash_into_shares(site: Site) -> None:

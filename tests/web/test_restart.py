@@ -8,7 +8,7 @@ from pathlib import Path
 from typing import Any
 
 import pytest
-from web_lab import Key, WebLab, web_lab
+from support.web_lab import Key, WebLab, web_lab
 
 from exchange.certificates import make_certificates
 from exchange.http_client import is_ready

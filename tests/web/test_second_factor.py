@@ -9,8 +9,8 @@ from base64 import b32decode
 from hashlib import sha256
 
 import pytest
-from operations_lab import ADDRESS, OperationsLab
-from web_lab import TWO_GATEWAYS, web_lab
+from support.operations_lab import ADDRESS, OperationsLab
+from support.web_lab import TWO_GATEWAYS, web_lab
 
 from gateway.http.errors import Code
 from gateway.login.codes import code_at

@@ -7,7 +7,7 @@ from base64 import b64encode
 from pathlib import Path
 from typing import Any
 
-from web_lab import Site
+from support.web_lab import Site
 
 from gateway.http.api_keys import digest_of
 from gateway.http.errors import TITLES, Code, status_of

@@ -10,7 +10,7 @@ from collections.abc import AsyncIterator
 from contextlib import asynccontextmanager
 from typing import Any
 
-from web_lab import Key, Site, WebLab, next_answer
+from support.web_lab import Key, Site, WebLab, next_answer
 
 from cluster.server.http_library import aiohttp
 from harness.deadlines import scaled

@@ -3,11 +3,11 @@
 from pathlib import Path
 
 import pytest
-from web_lab import WebLab
+from support.web_lab import WebLab
 
 from cluster.server.http_library import aiohttp
 from harness.local import WITH_WEB, local_exchange, wait_for
-from harness.trading.fix_client import FixClient, new_order_single
+from replicated_exchange.clients.fix_client import FixClient, new_order_single
 
 ORDERS = 1_000
 

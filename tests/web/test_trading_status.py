@@ -5,7 +5,7 @@ from __future__ import annotations
 from typing import Any
 
 import pytest
-from web_lab import Key, Site
+from support.web_lab import Key, Site
 
 
 def ask(site: Site, user: Key, path: str) -> Any:

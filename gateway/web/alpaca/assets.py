@@ -17,8 +17,8 @@ from gateway.web.alpaca.ids import named_uuid
 from gateway.web.alpaca.parameters import Json, listed
 from oms.accounts.limits import Status
 from oms.price import BASIS_POINTS
+from oms.queries.public_facts import ListingFacts
 from oms.state.reference_data import is_symbol
-from oms.trading.public_facts import ListingFacts
 
 ASSET_CLASS: Final = "us_equity"
 EXCHANGE: Final = ""

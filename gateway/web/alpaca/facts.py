@@ -8,7 +8,7 @@ from typing import Any
 from gateway.http.errors import ApiError, Code
 from gateway.web.alpaca.ids import named_uuid
 from gateway.web.instruments import Instruments
-from oms.trading.public_facts import LISTINGS_PER_ANSWER, Hours, ListingFacts
+from oms.queries.public_facts import LISTINGS_PER_ANSWER, Hours, ListingFacts
 
 _UUID_LENGTH = 36
 

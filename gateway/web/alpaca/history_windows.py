@@ -14,7 +14,7 @@ from gateway.http.amounts import NS_PER_S
 from gateway.web.alpaca.hours import Day, day_time_ns, trading_days
 from gateway.web.alpaca.parameters import day_of, invalid, time_of
 from oms.local_time import local_date
-from oms.trading.public_facts import Hours
+from oms.queries.public_facts import Hours
 
 WINDOWS_MAX: Final = 12_000
 INTRADAY_DAYS_MAX: Final = 30

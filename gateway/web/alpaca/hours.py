@@ -14,7 +14,7 @@ from gateway.http.endpoint import Call, Route
 from gateway.web.alpaca.facts import Facts
 from gateway.web.alpaca.parameters import Json, date_of, invalid
 from oms.local_time import local_date, local_time_ns
-from oms.trading.public_facts import Hours, WeeklyHours
+from oms.queries.public_facts import Hours, WeeklyHours
 
 CALENDAR_DAYS_MAX: Final = 3_660
 _YEAR_DAYS: Final = 365

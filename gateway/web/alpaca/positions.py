@@ -23,8 +23,8 @@ from gateway.web.portfolio import numbered_report, report_account
 from gateway.web.sources import OrderSources
 from gateway.web.trading import Trading
 from oms.commands import WHOLE_POSITION
+from oms.queries.public_facts import ListingFacts
 from oms.state.reference_data import is_symbol
-from oms.trading.public_facts import ListingFacts
 
 VENUES_WITHIN_S = 5.0
 """The longest wait for pending cancels before all positions are closed."""

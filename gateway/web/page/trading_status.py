@@ -13,9 +13,9 @@ from gateway.http.endpoint import Call, Route
 from gateway.http.errors import ApiError, Code
 from gateway.web.market_data import MarketData
 from gateway.web.page.status import Questions
+from oms.queries.public_facts import ListingFacts
 from oms.settlement_dates import date_text
 from oms.state.users import web_session
-from oms.trading.public_facts import ListingFacts
 
 CLOSES_MAX: Final = 500
 FAILOVER_S: Final = 1.5

@@ -17,8 +17,8 @@ from gateway.http.errors import ApiError, Code
 from gateway.web.order_entry import WebOrderEntry
 from oms.accounts.fee_rates import decimal_text
 from oms.events.users import TO_WEB_GATEWAYS
+from oms.queries.ranking import Ranked, ranked
 from oms.state.competition import TEAMS_MAX
-from oms.trading.ranking import Ranked, ranked
 
 _GATHER_S: Final = 0.1
 """Requests wait so long for others, so a node gets at most ten queries a second for a round."""

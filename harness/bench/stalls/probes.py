@@ -19,10 +19,10 @@ from typing import Final, NamedTuple
 
 from cluster.client import ClusterClient, EventBatch
 from harness.bench.stalls.market import BUY, IOC, MIDDLE, PROBED, TICK, Market
-from harness.trading.fix_client import FixClient, new_order_single
-from harness.trading.tasks import cancel
 from oms.events import EventKind
 from protocols.fix import FixMessage
+from replicated_exchange.clients.fix_client import FixClient, new_order_single
+from replicated_exchange.clients.tasks import cancel
 
 _BETWEEN_ORDERS_S: Final = 0.001
 _ANSWER_TIMEOUT_S: Final = 120.0

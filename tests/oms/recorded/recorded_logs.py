@@ -18,9 +18,12 @@ from cluster.replica import Replica
 from marketdata.feed import ItchFeed
 
 try:
-    from exchange.service import ExchangeService
-except ModuleNotFoundError:  # release 4fe7170
-    ExchangeService = None
+    from exchange.service.replicated import ExchangeService
+except ModuleNotFoundError:
+    try:
+        from exchange.service import ExchangeService  # releases d73f73d and 21407493
+    except ModuleNotFoundError:
+        ExchangeService = None  # release 4fe7170
 
 FOLDER = Path(__file__).parent
 FORMAT = 1

@@ -1,0 +1,1 @@
+"""How commands and pages reach the store, the archive and the alerts."""

@@ -1,0 +1,59 @@
+"""How verbs and the operations page reach the alerts of surveillance (docs/surveillance.md)."""
+
+from __future__ import annotations
+
+import asyncio
+from collections.abc import Mapping
+from typing import Any, Final
+
+from cluster.access import OPERATOR
+from exchange.config.file import Config
+from exchange.records.store_location import alerts_path
+from exchange.records.store_reader import operators_port
+from posttrade.consumer import Unavailable
+from posttrade.reports import remote
+
+_SILENCE_S: Final = 20.0
+
+
+class AlertReader:
+    """Opens the file itself. Where it cannot, it asks the post-trade process, with the certificate
+    of `process`. The questions are those of posttrade.surveillance.questions."""
+
+    def __init__(self, config: Config, process: str = OPERATOR) -> None:
+        self._config, self._process = config, process
+
+    def answer(self, question: str, values: Mapping[str, Any]) -> dict[str, Any]:
+        """This blocks. Raises Unavailable, and ValueError for a wrong value."""
+        from posttrade.surveillance import questions  # noqa: PLC0415
+
+        config = self._config
+        if not config.has_surveillance:
+            raise Unavailable(
+                "this exchange raises no alerts: set surveillance.enabled = true and "
+                "addresses.posttrade in exchange.toml, and restart the post-trade process"
+            )
+        try:
+            return questions.answer(alerts_path(config), question, values)
+        except (Unavailable, OSError) as error:
+            problem = error
+        if (port := operators_port(config, self._process)) is None:
+            raise Unavailable(str(problem))
+        try:
+            (found,) = remote.ask(port, question, values, _SILENCE_S, remote.ALERTS_PATH)
+        except Unavailable as error:
+            if isinstance(problem, questions.NoAlerts):
+                raise Unavailable(f"the alerts are not on this machine, and {error}") from error
+            raise Unavailable(str(problem)) from error
+        return dict(found)
+
+    async def ask(self, question: str, values: Mapping[str, Any]) -> dict[str, Any]:
+        """`answer` in a thread."""
+        return await asyncio.to_thread(self.answer, question, values)
+
+    async def ask_for_page(self, question: str, values: Mapping[str, Any]) -> dict[str, Any]:
+        """`ask` with ConnectionError for Unavailable, which the package gateway cannot import."""
+        try:
+            return await self.ask(question, values)
+        except Unavailable as error:
+            raise ConnectionError(str(error)) from error

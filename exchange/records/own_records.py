@@ -1,0 +1,46 @@
+"""Readers refuse a store or an archive of another history than that of the running nodes."""
+
+from __future__ import annotations
+
+from collections.abc import Sequence
+from contextlib import suppress
+from typing import TYPE_CHECKING
+
+from cluster.access import OPERATOR
+from cluster.admin import tool_name
+from cluster.reader import EventReader
+from exchange.config import settings
+from exchange.config.file import Config
+from exchange.config.keys import ConfigError
+from exchange.exchange_ids import configured_exchange
+from exchange.records.store_location import store_location
+from posttrade.same_history import check_store, if_nodes_answer
+
+if TYPE_CHECKING:
+    from posttrade.archive.manifest import Manifest
+
+
+def confirm_store(config: Config, event_seq: int, time_ns: int, process: str = OPERATOR) -> bool:
+    """Whether the nodes confirm the end of the store; False if they cannot be asked. Raises
+    Unavailable if they contradict it."""
+    with suppress(ConfigError):  # this machine has no certificate
+        nodes, store = _nodes(config, process), store_location(config)
+        return event_seq > 0 and if_nodes_answer(check_store(nodes, store, event_seq, time_ns))
+    return False
+
+
+def confirm_archive(config: Config, location: str, parts: Sequence[Manifest]) -> None:
+    """Raises Unavailable if the nodes contradict the archive, and ConfigError."""
+    from posttrade.archive.source import check_archive  # noqa: PLC0415
+
+    if_nodes_answer(check_archive(_nodes(config, OPERATOR), location, parts))
+
+
+def _nodes(config: Config, process: str) -> EventReader:
+    return EventReader(
+        tool_name(),
+        settings.node_addresses(config),
+        tls=settings.client_tls(config, process),
+        cluster_id=configured_exchange(config),
+        patience_s=0,
+    )

@@ -1,0 +1,280 @@
+"""The exchange as the service that the cluster replicates."""
+
+from __future__ import annotations
+
+from collections.abc import Iterable, Iterator, Mapping, Sequence
+from functools import partial
+from operator import attrgetter
+from typing import Any, Final
+
+from cluster.service import (
+    Command,
+    Event,
+    NewerSnapshot,
+    Operated,
+    Operation,
+    Part,
+    Secrets,
+    Service,
+)
+from exchange.service.user_access import UserAccess
+from oms import credentials
+from oms.commands import (
+    ClockTick,
+    CommandKind,
+    GatewayLost,
+    ReleaseOrders,
+    ReopenMarket,
+    SetShortDisks,
+    Settle,
+    StateOpening,
+)
+from oms.events import EventKind, RoleGranted
+from oms.events.table import Category, kinds_of
+from oms.handlers.fair_commands import next_release_ns
+from oms.handlers.market_commands import clock_is_due
+from oms.operators import order_facts, routing
+from oms.operators.facts import one_proposal, proposal_facts
+from oms.operators.fair_access import access_facts
+from oms.operators.identifiers import currency_on, identifiers_page
+from oms.operators.kyc import kyc_facts, kyc_page
+from oms.operators.outcomes import Outcome
+from oms.operators.records import Record, begin_record
+from oms.queries.account_facts import (
+    account_facts,
+    accounts_page,
+    balances_of,
+    deliveries_page,
+    found_accounts,
+    instruments_page,
+    near_limits,
+    positions_page,
+    risk_facts,
+    status_rows,
+)
+from oms.queries.clearing_facts import clearing_facts
+from oms.queries.fee_facts import fee_accounts_page, fee_facts
+from oms.queries.firm_facts import firm_facts
+from oms.queries.index_facts import index_composition, index_levels
+from oms.queries.margin_facts import call_metrics, calls_page, margin_rules
+from oms.queries.market_status import day_and_sessions, market_status
+from oms.queries.public_facts import (
+    adjustments_of,
+    hours,
+    listings_page,
+    named_listings,
+    stock_locates,
+)
+from oms.queries.ranking import competition_facts, round_facts, round_for_teams
+from oms.queries.standing import active_users, live_instruments, session_accounts, web_gateways
+from oms.state.exchange_state import ExchangeState
+from oms.state.replicated_configuration import replicated_configuration
+from oms.state.snapshot import UnknownVersion, hashed_parts, without_secrets
+from oms.state_machine import ExchangeStateMachine
+from oms.submissions import OPERATOR_COMMANDS, SUBMITTED_COMMANDS
+from oms.trading.action_checks import action_effect
+from oms.trading.dates import due_run
+from oms.trading.entry_status import entry_status
+from oms.trading.marks import mark_facts
+from oms.trading.records import opening_is_due
+from oms.trading.renumbering import renumber
+from oms.version import OLDEST_RULES_VERSION, RULES, RULES_VERSION, SHARED_RULES_VERSION
+
+_MANY_ORDERS: Final = 2_000
+"""To trade with twice as many takes less than a fifth of the time after which a silent leader is
+suspected."""
+_MANY_ACCOUNTS: Final = 500
+"""The same for a corporate action on as many holders."""
+_CLOCK_TICK: Final = ClockTick(CommandKind.CLOCK_TICK)
+
+
+class ExchangeService(Service):
+    """An ExchangeStateMachine behind the log."""
+
+    rules_version = RULES_VERSION
+    oldest_rules_version = OLDEST_RULES_VERSION
+    shared_rules_version = SHARED_RULES_VERSION
+    empty_rules_version = 5  # the first under which releases share a cluster
+    commands = SUBMITTED_COMMANDS
+    operator_commands = OPERATOR_COMMANDS
+    queries = {
+        "market": market_status,
+        "hours": partial(hours, None),
+        "listings": listings_page,
+        "named_listings": named_listings,
+        "indices": index_levels,
+        "index": index_composition,
+        "stock_locates": stock_locates,
+        "adjustments": adjustments_of,
+        "entry_status": entry_status,
+        "firm": firm_facts,
+        "active_users": active_users,
+        "web_gateways": web_gateways,
+        "session_accounts": session_accounts,
+        "live_instruments": live_instruments,
+        "ranking": round_for_teams,
+        "trading_day": day_and_sessions,
+        "restored_s": attrgetter("restores.restored_s"),
+        "currency": currency_on,
+        "configuration": replicated_configuration,
+        "children": routing.children_page,
+    }
+    operator_queries = {
+        "accounts": accounts_page,
+        "account": account_facts,
+        "found_accounts": found_accounts,
+        "balances": balances_of,
+        "deliveries": deliveries_page,
+        "instruments": instruments_page,
+        "identifiers": identifiers_page,
+        "positions": positions_page,
+        "limits": risk_facts,
+        "fees": fee_facts,
+        "fee_accounts": fee_accounts_page,
+        "statuses": status_rows,
+        "proposals": proposal_facts,
+        "proposal": one_proposal,
+        "near_limits": near_limits,
+        "action_effect": action_effect,
+        "calls": calls_page,
+        "margin_rules": margin_rules,
+        "marks": mark_facts,
+        "fair_access": access_facts,
+        "routing": routing.routing_facts,
+        "clearing": clearing_facts,
+        "kyc": kyc_page,
+        "kyc_of": kyc_facts,
+        "competition": competition_facts,
+        "round": round_facts,
+        "open_orders": order_facts.open_orders_page,
+        "known_orders": order_facts.known_orders,
+        "selected_sessions": order_facts.selected_sessions,
+        "busts": order_facts.busts_among,
+        "session": order_facts.session_facts,
+        "account_sessions": order_facts.sessions_of_account,
+    }
+    event_categories = {
+        str(category): kinds_of([category]) for category in Category if category != Category.SECRET
+    }
+    public_categories = frozenset({str(Category.MARKET)})
+    secrets = Secrets(
+        credentials.COMMAND_KINDS,
+        credentials.EVENT_KINDS,
+        credentials.command_without_secrets,
+        credentials.event_without_secrets,
+        without_secrets,
+    )
+
+    state: ExchangeState
+
+    def __init__(self, machine: ExchangeStateMachine | None = None) -> None:
+        """Start with an empty exchange, or go on with `machine`."""
+        self._machine = machine or ExchangeStateMachine()
+        self.state = self._machine.state
+        self.access = UserAccess(self.state)
+        self.apply = self._machine.apply_all
+        self.continuation = self._machine.continuation
+        if self.state.store is not None:
+            self.apply_packed = self._machine.apply_packed
+
+    def snapshot_parts(self) -> Iterator[Part]:
+        return self._machine.snapshot_parts()
+
+    @classmethod
+    def restore(cls, parts: Iterable[Part]) -> ExchangeService:
+        try:
+            return cls(ExchangeStateMachine.restore(parts))
+        except UnknownVersion as error:
+            raise NewerSnapshot(str(error)) from error
+
+    def state_hash(self) -> str:
+        return self._machine.state_hash()
+
+    def hashed_parts(self) -> tuple[str, Iterable[Part]]:
+        return hashed_parts(self.state)
+
+    def python_commands(self) -> int:
+        return self._machine.python_commands
+
+    def metrics(self) -> Sequence[tuple[str, str, str, int]]:
+        return [*call_metrics(self.state), *routing.routing_metrics(self.state)]
+
+    def follow_rules(self, version: int) -> None:
+        self.state.rules = RULES[version]
+
+    def followed_rules(self) -> int:
+        return self.state.rules.version
+
+    def follow_grants(self, grants: Mapping[str, tuple[str, tuple[str, ...]]]) -> None:
+        self.state.roles = grants
+
+    def operate(self, operation: Operation, now_ns: int, first_event_seq: int) -> Operated:
+        operator, reason, certificate, command, summary, is_grant, nodes_serial = operation
+        acted = (int(EventKind.OPERATOR_ACTED), "", operator, reason, summary)
+        events: list[Event] = [(*acted, certificate) if certificate else acted]
+        state = self.state
+        if is_grant:
+            if not state.rules.lists_what_passes_alone:
+                return Operated(events, [command[1:]])
+            command = (int(CommandKind.GRANT_ROLE), *command[1:])
+        state.operator, state.certificate, state.reason = operator, certificate, reason
+        state.nodes_serial = nodes_serial
+        record = begin_record(state, command, now_ns)
+        events += self.apply((command,), now_ns, first_event_seq + 1)
+        granted = [RoleGranted(*each)[2:] for each in events if each[0] == EventKind.ROLE_GRANTED]
+        nodes = [each[2:] for each in events if each[0] == EventKind.NODES_CHANGE_STARTED]
+        return Operated(events, granted, tuple(record.with_result(events)), nodes)
+
+    def renumber(self, clock_ms: int, gap: tuple[int, int], *, is_rescue: bool) -> list[Event]:
+        return renumber(self.state, clock_ms, gap, is_rescue=is_rescue)
+
+    def record_now(self, record: tuple[Any, ...]) -> tuple[Any, ...]:
+        kept = Record(*record)
+        return tuple(kept.up_to_date(self.state.tasks)) if kept.task else record
+
+    def other_actions(self) -> Iterator[tuple[Any, ...]]:
+        record = tuple(Record(outcome=str(Outcome.CARRIED_OUT)))
+        return ((*each[:4], each.authority, record) for each in self.state.firm_actions)
+
+    def is_new(self) -> bool:
+        return not self.state.is_loaded
+
+    def due_commands(self, now_ns: int) -> Sequence[Command]:
+        if opening_is_due(self.state):
+            return (StateOpening(CommandKind.STATE_OPENING, only_if_due=True),)
+        is_idle = not (self.state.tasks.open or self.state.work.waiting)
+        if is_idle and (date := due_run(self.state, now_ns)):
+            return (Settle(CommandKind.SETTLE, date),)
+        if self.state.routing.changes_between(self.state.last_time_ns, now_ns):
+            return (_CLOCK_TICK,)  # the metrics of routing judge by the time of the last entry
+        return (_CLOCK_TICK,) if clock_is_due(self.state, now_ns) else ()
+
+    def has_timer(self) -> bool:
+        return bool(self.state.fair_access.instruments)
+
+    def timer_ns(self) -> int | None:
+        return next_release_ns(self.state) if self.state.fair_access.waiting else None
+
+    def timer_command(self, random_number: bytes, is_new_leader: bool) -> Command:
+        return ReleaseOrders(CommandKind.RELEASE_ORDERS, random_number, is_new_leader)
+
+    def clients_in_use(self) -> Iterator[str]:
+        return (each.gateway_id for each in self.state.sessions.values() if each.is_open)
+
+    def reopening_commands(self, call_s: int) -> Sequence[Command]:
+        return (ReopenMarket(CommandKind.REOPEN_MARKET, call_s * 1_000_000_000),)
+
+    def lost_client_commands(self, client_id: str) -> Sequence[Command]:
+        if client_id not in self.clients_in_use() and not self.state.waiting.count:
+            return ()
+        return (GatewayLost(CommandKind.GATEWAY_LOST, client_id),)
+
+    def short_disks(self) -> tuple[int, ...]:
+        return self.state.short_disks.nodes
+
+    def short_disk_commands(self, nodes: tuple[int, ...]) -> Sequence[Command]:
+        return (SetShortDisks(CommandKind.SET_SHORT_DISKS, nodes),)
+
+    def may_take_long(self) -> bool:
+        has_many_holders = len(self.state.accounts) > _MANY_ACCOUNTS
+        return has_many_holders or self._machine.most_orders_of_an_instrument() > _MANY_ORDERS

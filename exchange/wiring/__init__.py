@@ -1,0 +1,1 @@
+"""From the configuration to the service of each process."""

@@ -1,0 +1,71 @@
+"""Makes the parts of the post-trade process that send notifications."""
+
+from __future__ import annotations
+
+import asyncio
+import ssl
+from functools import partial
+
+from cluster.reader import EventReader
+from cluster.server.http_library import web
+from cluster.server.tls import TlsError, load_authority
+from exchange.config import settings
+from exchange.config.file import Config
+from exchange.config.keys import ConfigError
+from exchange.config.process_table import Process
+from exchange.exchange_ids import configured_exchange
+from exchange.records.archive_location import event_source
+from posttrade.follower import Follower
+from posttrade.notifications.database import Database
+from posttrade.notifications.dispatcher import Dispatcher
+from posttrade.notifications.mail import Mailer
+from posttrade.notifications.routes import Requests
+from posttrade.notifications.settings import FILE_NAME, NotificationSettings
+from posttrade.notifications.standing import Standing
+from posttrade.notifications.watcher import NewEvents, Watcher
+from posttrade.notifications.webhooks import Webhooks
+from posttrade.server import Part
+
+
+def notification_parts(
+    config: Config, process: Process, for_web: list[web.AbstractRouteDef]
+) -> list[Part]:
+    """Return the parts, and add their routes to `for_web`. Raises ConfigError."""
+    reader = EventReader(
+        process.client_id,
+        settings.node_addresses(config),
+        categories=Watcher.categories,
+        kinds=Watcher.kinds,
+        tls=settings.client_tls(config, process.name),
+        cluster_id=configured_exchange(config),
+    )
+    source = event_source(config, reader, Watcher.categories, Watcher.kinds)
+    own, database = config.notifications, Database(config.data_dir / FILE_NAME)
+    tls = _trusted(own)
+    mailer = Mailer(own, tls, _password(own))
+    dispatcher = Dispatcher(database, own, Webhooks(own, tls), mailer)
+    wake = partial(asyncio.get_running_loop().call_soon_threadsafe, dispatcher.wake)
+    follower = Follower(Watcher(database, own, wake), NewEvents(source, reader))
+    standing = Standing(database, own, reader, follower, wake)
+    for_web += Requests(database, own, standing, wake).routes()
+    return [follower, dispatcher, standing]
+
+
+def _trusted(own: NotificationSettings) -> ssl.SSLContext:
+    context = ssl.create_default_context()
+    try:
+        if own.authority is not None:
+            load_authority(context, own.authority)
+    except TlsError as error:
+        raise ConfigError("notifications.authority", str(error), '"tls/ca.pem"') from error
+    return context
+
+
+def _password(own: NotificationSettings) -> str:
+    if own.mail_password_file is None:
+        return ""
+    try:
+        return own.mail_password_file.read_text(encoding="utf-8").rstrip("\r\n")
+    except (OSError, UnicodeError) as error:
+        key, problem = "notifications.mail_password_file", f"cannot be read: {error}"
+        raise ConfigError(key, problem, '"mail.password"') from error

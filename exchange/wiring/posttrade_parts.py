@@ -1,0 +1,188 @@
+"""Makes the parts of the post-trade process from the configuration."""
+
+from __future__ import annotations
+
+from collections.abc import Callable
+from functools import partial
+from typing import TYPE_CHECKING, Any
+
+from cluster.access import Names, names_in
+from cluster.client import ClusterClient
+from cluster.errors import ClientRefused, NoQuorum, Unreachable
+from cluster.reader import EventReader
+from cluster.server.http_library import web
+from cluster.server.tls import server_context
+from exchange.config import settings
+from exchange.config.file import Config
+from exchange.config.process_table import WEB, Process
+from exchange.exchange_ids import configured_exchange
+from exchange.records import archive_location
+from exchange.records.store_location import alerts_path, store_location, store_zone
+from gateway.http.tokens import Tokens, read_or_make_key
+from posttrade.business import BusinessCounter
+from posttrade.consumer import Consumer, EventSource
+from posttrade.follower import Follower
+from posttrade.gateway_port import Certificates, GatewayPort, Refusal
+from posttrade.gateway_roles import GatewayRoles
+from posttrade.reports.routes import ReportRoutes
+from posttrade.server import Part, PostTradeServer
+from posttrade.store.source import StoreSource
+from posttrade.store.writer import StoreWriter
+
+if TYPE_CHECKING:
+    from posttrade.archive.archiver import Supplement
+    from posttrade.ledger.writer import LedgerWriter
+
+
+def post_trade(config: Config, process: Process) -> Callable[[], PostTradeServer]:
+    """The service of the process table."""
+    return partial(_server, config, process)
+
+
+def _server(config: Config, process: Process) -> PostTradeServer:
+    parts: list[Part] = []
+    for_web: list[web.AbstractRouteDef] = []
+    counters: list[BusinessCounter] = []
+    if config.store.enabled:
+        from posttrade.ledger.fail_statements import StatingFollower  # noqa: PLC0415
+
+        ledger, connect = _ledger_writer(config), partial(_client, config, process)
+        store = store_writer(config)
+        extent = _reader(config, process, store).extent
+        counters.append(business := BusinessCounter(_of_store(config, process, store), extent))
+        parts.append(Follower(store, business))
+        of_ledger = Follower(ledger, _of_store(config, process, ledger))
+        parts.append(StatingFollower(of_ledger, ledger, connect))
+        for_web += ReportRoutes(store_location(config)).routes()
+    if config.kafka.brokers:
+        from exchange.wiring.kafka_bridge import kafka_bridge  # noqa: PLC0415
+
+        parts.append(follower(config, process, kafka_bridge(config, process)))
+    if config.notifications.is_enabled:
+        from exchange.wiring.notification_parts import notification_parts  # noqa: PLC0415
+
+        parts += notification_parts(config, process, for_web)
+    if config.surveillance.enabled:
+        from posttrade.surveillance.routes import alert_routes  # noqa: PLC0415
+
+        parts.append(_surveillance(config, process))
+        for_web += alert_routes(alerts_path(config))
+    for_operators: list[web.AbstractRouteDef] = []
+    if config.history.enabled:
+        from exchange.wiring.history_parts import history_parts  # noqa: PLC0415
+
+        recording, history = history_parts(config, process, partial(follower, config, process))
+        parts += [recording, history]
+        for_web += history.routes()
+        for_operators += history.routes()
+    if config.archive.is_configured:
+        parts.append(archive_location.archiver(config, process, _supplements(config, process)))
+    bind, names = config.bind("posttrade"), settings.http_names(config)
+    port = gateway_port(config, process, for_web)
+    return PostTradeServer(bind, names, parts, for_operators, port, counters)
+
+
+def _surveillance(config: Config, process: Process) -> Follower:
+    from posttrade.surveillance.writer import CANNOT_CONTINUE, AlertWriter  # noqa: PLC0415
+
+    writer = AlertWriter(alerts_path(config), {each.account: each.firm for each in config.accounts})
+    events, nodes = event_source(config, process, writer), _reader(config, process, writer)
+    return Follower(writer, StoreSource(events, nodes, writer, CANNOT_CONTINUE))
+
+
+def _supplements(config: Config, process: Process) -> list[Supplement]:
+    """Each part of the archive gets a checkpoint, and the hashes that prove its events."""
+    if not config.audit.checkpoint_s:
+        return []
+    from exchange.records.audit_sources import witnesses  # noqa: PLC0415
+    from posttrade.audit.archived import supplement  # noqa: PLC0415
+
+    return [partial(supplement, witnesses(config, process.name))]
+
+
+def gateway_port(
+    config: Config, process: Process, routes: list[web.AbstractRouteDef]
+) -> GatewayPort | None:
+    """The port for web gateways; None if the file has no address for it."""
+    if config.addresses.posttrade_web is None:
+        return None
+    admission: Certificates | str
+    if tls := settings.tls_settings(config, process.name):
+        gateways = frozenset(each.name_in_certificate for each in config.processes(WEB))
+        reader = EventReader(
+            process.client_id,
+            settings.node_addresses(config),
+            tls=settings.client_tls(config, process.name),
+            cluster_id=configured_exchange(config),
+        )
+        roles = GatewayRoles(reader.ask, gateways) if config.tls.roles else None
+        is_operator = partial(_is_operator, config, process)
+        admission = Certificates(server_context(tls), gateways, is_operator, roles)
+    else:
+        key = read_or_make_key(config.data_dir / settings.WEB_LOGINS_KEY)
+        admission = Tokens(key).post_trade_key
+    return GatewayPort(config.bind("posttrade_web"), settings.http_names(config), admission, routes)
+
+
+async def _is_operator(config: Config, process: Process, certificate: Names) -> bool:
+    """The nodes are asked each time, so a revoked role ends at once."""
+    if not config.tls.roles:
+        return True  # as at the nodes
+    tls = settings.client_tls(config, process.name)
+    nodes = EventReader(process.client_id, settings.node_addresses(config), tls=tls, patience_s=1)
+    try:
+        _, operators = await nodes.ask("operators")
+    except (ClientRefused, NoQuorum, Unreachable, ValueError) as error:
+        raise Refusal(503, f"the nodes cannot confirm the certificate's role ({error})") from error
+    return any(name in operators for name in names_in(certificate))
+
+
+def follower(config: Config, process: Process, consumer: Consumer) -> Follower:
+    """The part that feeds a consumer."""
+    return Follower(consumer, event_source(config, process, consumer))
+
+
+def event_source(config: Config, process: Process, consumer: Consumer) -> EventSource:
+    """The events that a consumer wants, from the archive where the nodes lack them."""
+    reader = _reader(config, process, consumer)
+    return archive_location.event_source(config, reader, consumer.categories, consumer.kinds)
+
+
+def _reader(config: Config, process: Process, consumer: Consumer) -> EventReader:
+    return EventReader(
+        process.client_id,
+        settings.node_addresses(config),
+        categories=consumer.categories,
+        kinds=consumer.kinds,
+        tls=settings.client_tls(config, process.name),
+        cluster_id=configured_exchange(config),
+    )
+
+
+def _client(config: Config, process: Process, **callbacks: Any) -> ClusterClient:
+    return ClusterClient(
+        process.client_id,
+        settings.node_addresses(config),
+        from_event_seq=0,
+        tls=settings.client_tls(config, process.name),
+        cluster_id=configured_exchange(config),
+        **callbacks,
+    )
+
+
+def store_writer(config: Config) -> StoreWriter:
+    firms = {each.account: each.firm for each in config.accounts}
+    return StoreWriter(store_location(config), store_zone(config), firms)
+
+
+def _ledger_writer(config: Config) -> LedgerWriter:
+    from posttrade.clearing.state import Member  # noqa: PLC0415
+    from posttrade.ledger.writer import LedgerWriter  # noqa: PLC0415
+
+    members = [Member(each.account, each.firm, int(each.type)) for each in config.accounts]
+    return LedgerWriter(store_location(config), store_zone(config), members)
+
+
+def _of_store(config: Config, process: Process, writer: StoreWriter | LedgerWriter) -> EventSource:
+    events, nodes = event_source(config, process, writer), _reader(config, process, writer)
+    return StoreSource(events, nodes, writer)

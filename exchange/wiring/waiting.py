@@ -1,0 +1,158 @@
+"""Gateways, market data and the other clients of the nodes run only at the site that takes orders.
+
+Both sites have these processes under the same names. At the other site they wait with their public
+ports closed, so a member who tries both addresses reaches the right one.
+"""
+
+from __future__ import annotations
+
+import asyncio
+import logging
+from collections.abc import Callable
+from typing import Final, Protocol
+from urllib.parse import quote
+
+from cluster import process_metrics
+from cluster.server.admission.tls import client_listener
+from cluster.server.http_library import web
+from cluster.server.http_server import HttpServer
+from cluster.server.small_files import write_file
+from cluster.server.tls import HANDSHAKE_TIMEOUT_S
+from cluster.sites.link import Links
+from cluster.sites.messages import Facts, Look
+from exchange.active_rules import RulesCheck
+from exchange.config import settings
+from exchange.config.file import Config
+from exchange.config.process_table import DROP_COPY, FIX, Process
+from exchange.config.sites import waiting_text
+
+SITE_EPOCH: Final = "site-epoch"
+"""The file in which a FIX gateway notes since which epoch its site has taken orders. Any content
+that differs from the present epoch has the same effect, so it needs no checksum."""
+_POLL_S: Final = 0.25
+_VERDICT_S: Final = 1.0
+
+logger = logging.getLogger(__name__)
+
+
+class Service(Protocol):
+    """As in exchange/wiring/services.py."""
+
+    async def start(self) -> None: ...
+    async def run(self) -> None: ...
+    async def close(self) -> None: ...
+
+
+class AtActiveSite:
+    """Runs a service while its site takes orders. `run` returns when that ends."""
+
+    def __init__(self, config: Config, process: Process, make: Callable[[], Service]) -> None:
+        self._config, self._process, self._make = config, process, make
+        self._nodes = settings.node_addresses(config)
+        self._links = Links(self._nodes.__getitem__, settings.client_tls(config, process.name))
+        self._polls: list[asyncio.Task[None]] = []
+        self._newest = Facts()
+        """The answer with the highest epoch."""
+        self._is_active, self._has_moved = asyncio.Event(), asyncio.Event()
+        self.service: Service | None = None
+
+    async def start(self) -> None:
+        self._polls = [asyncio.create_task(self._poll(node)) for node in self._nodes]
+        try:
+            await self._wait()
+            # The other site may have finished an upgrade meanwhile.
+            await RulesCheck(self._config, self._process).ask()
+            if self._process.kind in (FIX, DROP_COPY):
+                self._note_move(self._newest)
+            service = self._make()
+            await service.start()
+        except BaseException:
+            self._stop_polling()
+            raise
+        self.service = service
+
+    async def run(self) -> None:
+        assert self.service is not None, "start() comes first"
+        running = asyncio.ensure_future(self.service.run())
+        moving = asyncio.create_task(self._has_moved.wait())
+        try:
+            await asyncio.wait({running, moving}, return_when=asyncio.FIRST_COMPLETED)
+            if running.done() and running.exception() is not None:
+                # The cause may be that the nodes have handed over, or have been superseded.
+                await asyncio.wait({moving}, timeout=_VERDICT_S)
+            if not moving.done():
+                running.result()
+                return
+            logger.warning("site %s takes the orders now", self._newest.active_site)
+        finally:
+            running.cancel()
+            moving.cancel()
+
+    async def close(self) -> None:
+        self._stop_polling()
+        if self.service is not None:
+            await self.service.close()
+
+    def _stop_polling(self) -> None:
+        for poll in self._polls:
+            poll.cancel()
+        self._links.close()
+
+    async def _poll(self, node_id: int) -> None:
+        """Only a leader of this site starts the service: a process that started earlier could
+        displace its twin."""
+        here, look = self._config.sites.here, Look(self._config.cluster.id)
+        while True:
+            facts = await self._links.ask(node_id, look)
+            if isinstance(facts, Facts) and facts.epoch >= self._newest.epoch:
+                self._newest = facts
+                if facts.is_ready and facts.site == here:
+                    self._is_active.set()
+                    self._has_moved.clear()
+                elif facts.active_site != here and self._is_active.is_set():
+                    self._has_moved.set()
+            await asyncio.sleep(_POLL_S)
+
+    async def _wait(self) -> None:
+        """Answer health checks until this site takes orders."""
+        config, process = self._config, self._process
+        sentence = waiting_text(config.sites)
+        logger.info("%s %s", process.name, sentence)
+
+        async def page(request: web.Request) -> web.Response:
+            if request.path == "/metrics":
+                return web.Response(body=process_metrics.page(), content_type="text/plain")
+            status = 200 if request.path == "/healthz" else 503
+            return web.Response(status=status, text=f"{sentence}\n")
+
+        pages = web.Application()
+        pages.router.add_route("*", "/{path:.*}", page)
+        http = HttpServer(pages, settings.http_names(config))
+        await http.set_up()
+        has_https = settings.has_https(config, process)
+        tls = settings.listener_tls(config, process.kind) if has_https else None
+        listener = client_listener(
+            "HTTP port", lambda _: http.connection(), tls, HANDSHAKE_TIMEOUT_S
+        )
+        try:
+            await listener.start(config.bind(process.kind.http, process.number))
+            await self._is_active.wait()
+        finally:
+            listener.close()
+            await http.close()
+
+    def _note_move(self, facts: Facts) -> None:
+        """Make FIX clients restart their numbers if they may have been at the other site since this
+        gateway has served them. Raises OSError."""
+        from gateway.fix.restores import mark_as_moved
+
+        folder = self._config.data_dir / self._process.name
+        noted, present = folder / SITE_EPOCH, b"%d\n" % facts.site_epoch
+        if (noted.read_bytes() if noted.exists() else b"0\n") == present:
+            return
+        folder.mkdir(parents=True, exist_ok=True)
+        names = settings.clients_of(self._config, self._process)
+        paths = {folder / f"{quote(name, safe='')}.store" for name in names}
+        for path in paths.union(folder.glob("*.store")):
+            mark_as_moved(path, is_planned=facts.site_epoch != facts.promotion_epoch)
+        write_file(noted, present)

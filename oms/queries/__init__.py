@@ -1,0 +1,1 @@
+"""Reads of the state that change nothing."""

@@ -1,0 +1,301 @@
+"""Operator views of accounts, limits and statuses. They are plain values, paged so that a query
+never blocks a node for long."""
+
+from __future__ import annotations
+
+from functools import partial
+from itertools import chain, islice
+from typing import Any, Final
+
+from oms.accounts.ledger import AccountState, Ledger, Position
+from oms.accounts.limits import (
+    HIGHEST_VALUE,
+    NO_LIMITS,
+    AccountType,
+    Limits,
+    Scope,
+    Setter,
+    Status,
+    clamped,
+)
+from oms.accounts.statuses import Party
+from oms.accounts.sums import DAY_LOSS, DaySums
+from oms.commands import CommandKind
+from oms.events.kyc import KycState
+from oms.price import BASIS_POINTS
+from oms.queries.margin_facts import payout_facts
+from oms.state.exchange_state import ExchangeState
+from oms.state.reference_data import Account, Instrument
+from oms.state.steps import Steps, Stepwise, mapped
+from oms.trading.account_checks import available_cash
+from oms.trading.payouts import are_payouts_blocked
+
+ACCOUNTS_PER_PAGE: Final = 500
+FOUND_PER_PAGE: Final = 100
+_NAMES_PER_STEP: Final = 1_000
+INSTRUMENTS_PER_PAGE: Final = 500
+POSITIONS_PER_PAGE: Final = 1_000
+DELIVERIES_PER_PAGE: Final = 2_500
+ACCOUNTS_LOOKED_AT: Final = 2_000
+NEAR_BPS: Final = 8_000
+"""Usage, in 1/100 percent, from which a limit counts as near."""
+
+
+def accounts_page(state: ExchangeState, first: int) -> dict[str, Any]:
+    """A page of accounts from index `first`, in definition order, and their total number. Without a
+    ledger it has only names, firms and statuses."""
+    accounts = islice(state.accounts.values(), first, first + ACCOUNTS_PER_PAGE)
+    rows = [account_row(state, account) for account in accounts]
+    return {"is_counted": state.ledger is not None, "total": len(state.accounts), "accounts": rows}
+
+
+@Stepwise
+def found_accounts(state: ExchangeState, text: str, first: int) -> Steps[dict[str, Any]]:
+    """A page of the accounts whose name or firm contains a text, in any case. The account with
+    exactly this name comes first. `found` is the number of all that fit."""
+    wanted = text.upper()
+
+    def fits(each: Account) -> Account | None:
+        return each if wanted in each.account.upper() or wanted in each.firm.upper() else None
+
+    found = [*filter(None, (yield from mapped(fits, state.accounts.values(), _NAMES_PER_STEP)))]
+    if (exact := state.accounts.get(text) or state.accounts.get(wanted)) is not None:
+        found = [exact, *(each for each in found if each is not exact)]
+    rows = yield from mapped(partial(account_row, state), found[first : first + FOUND_PER_PAGE], 20)
+    counts = {"total": len(state.accounts), "found": len(found)}
+    return {"is_counted": state.ledger is not None, **counts, "accounts": rows}
+
+
+def account_facts(state: ExchangeState, name: str) -> dict[str, Any] | None:
+    """One account with the results of all its positions; None for an unknown name."""
+    if name not in state.accounts:
+        return None
+    facts = account_row(state, state.accounts[name])
+    if state.ledger is not None:
+        results = [_results(each) for each in state.ledger.accounts[name].positions.values()]
+        facts |= payout_facts(state, state.ledger.accounts[name])
+        facts["payouts"] = "blocked" if are_payouts_blocked(state, name) else "allowed"
+        facts["realized"] = clamped(sum(realized for realized, _ in results))
+        facts["unrealized"] = clamped(sum(unrealized for _, unrealized in results))
+    return facts
+
+
+def balances_of(state: ExchangeState, name: str) -> dict[str, Any] | None:
+    """The sessions, the cash and all shares of an account, from which a statement can count back.
+    None for an unknown name. O(positions)."""
+    if name not in state.accounts:
+        return None
+    if state.ledger is None:
+        return {"is_counted": False}
+    account = state.ledger.accounts[name]
+    held = account.positions.items()
+    return {
+        "is_counted": True,
+        "sessions": list(state.sessions_of.get(name, ())),
+        "cash": clamped(account.cash),
+        "positions": {symbol: clamped(each.quantity) for symbol, each in held if each.quantity},
+    }
+
+
+def deliveries_page(state: ExchangeState, first: int) -> dict[str, Any]:
+    """A page of the rows of AdjustPositions that the state remembers: those that can still be
+    reversed, and those that wait for a second operator or for their turn."""
+    rows = [
+        (each.account, each.symbol, each.quantity, each.value)
+        for each in state.bookings.reversible.values()
+        if each.symbol and not (each.other_half or each.reversed_by)
+    ]
+    waiting = (each.command for _, each in state.proposals.pending(state.last_time_ns))
+    for command in chain(waiting, (task.command for task in state.tasks.open.values())):
+        if command and command[0] == CommandKind.ADJUST_POSITIONS:
+            rows += command[1]
+    return {"total": len(rows), "deliveries": rows[first : first + DELIVERIES_PER_PAGE]}
+
+
+def account_row(state: ExchangeState, account: Account) -> dict[str, Any]:
+    status, _ = state.statuses.strictest(account.firm, account.account, "", "")
+    row = {**account._asdict(), "status": Status(status).name}
+    if (kyc_state := state.kyc.of(account.account).state) != KycState.ACTIVE:
+        row["kyc"] = KycState(kyc_state).name
+    if state.ledger is not None:
+        row |= _fitting(_sums(state.ledger.accounts[account.account]))
+    return row
+
+
+def _fitting(row: dict[str, Any]) -> dict[str, Any]:
+    """Clamp the integers of a row: an answer cannot carry more than 64 bits."""
+    return {name: clamped(value) if type(value) is int else value for name, value in row.items()}
+
+
+def _results(position: Position) -> tuple[int, int]:
+    """(realized, unrealized), since the position was first opened."""
+    return position.cost - position.paid, position.quantity * position.mark - position.cost
+
+
+def instruments_page(state: ExchangeState, first: int) -> dict[str, Any]:
+    """A page of instruments from index `first`, in listing order, and their total number."""
+    listings = islice(state.listings.values(), first, first + INSTRUMENTS_PER_PAGE)
+    rows = [_instrument_row(state, listing.instrument) for listing in listings]
+    total = len(state.listings)
+    return {"is_counted": state.ledger is not None, "total": total, "instruments": rows}
+
+
+def _instrument_row(state: ExchangeState, instrument: Instrument) -> dict[str, Any]:
+    status = state.statuses.of(Party(int(Scope.EVERYBODY), "", instrument.symbol))
+    row = {**instrument._asdict(), "status": Status(status).name}
+    if state.ledger is not None:
+        security = state.ledger.securities[instrument.symbol]
+        row["sector"] = security.sector
+        row["margin_bps"] = security.rate_bps
+        row["initial_bps"], row["short_bps"] = security.initial_bps, security.short_bps
+        row["average_volume"] = clamped(security.volume)
+        row["hard_to_borrow"] = security.is_hard_to_borrow
+    return row
+
+
+def _sums(account: AccountState) -> dict[str, Any]:
+    return {
+        "type": AccountType(account.account_type).name.lower(),
+        "cash": account.cash,
+        "available": available_cash(account),
+        "equity": account.equity,
+        "day_result": account.equity - account.equity_before,
+        "margin": account.need,
+        "maintenance": account.maintenance,
+        "has_call": account.is_called,
+        **_of_day(account),
+    }
+
+
+def _of_day(sums: DaySums) -> dict[str, Any]:
+    return {
+        "gross_value": sums.gross_value,
+        "net_value": sums.bought_value - sums.sold_value,
+        "orders": sums.order_count,
+    }
+
+
+def positions_page(state: ExchangeState, name: str, first: int) -> dict[str, Any]:
+    """A page of an account's positions from index `first`, by symbol, and their total number."""
+    ledger = state.ledger
+    account = None if ledger is None else ledger.accounts.get(name)
+    if account is None:
+        return {"total": 0, "positions": []}
+    held = [each for _, each in sorted(account.positions.items()) if not each.is_empty]
+    rows = [
+        {
+            "symbol": position.security.symbol,
+            "quantity": position.quantity,
+            "cost": position.cost,
+            "average_cost": position.cost // position.quantity if position.quantity else 0,
+            "value": position.quantity * position.mark,
+            "mark": position.mark,
+            "result": position.quantity * position.mark - position.paid,
+            "realized": _results(position)[0],
+            "unrealized": _results(position)[1],
+            "open_buys": position.open_buy,
+            "open_sales": position.open_sell,
+            "traded_today": position.traded_qty,
+            "located": position.located,
+            "sold_short": position.sold_short,
+        }
+        for position in held[first : first + POSITIONS_PER_PAGE]
+    ]
+    return {"total": len(held), "positions": list(map(_fitting, rows))}
+
+
+@Stepwise
+def risk_facts(state: ExchangeState, scope: int, name: str) -> Steps[dict[str, Any]]:
+    """The effective limits of a firm or an account, the limits of each setter, and the usage."""
+    ledger = state.ledger
+    known = None if ledger is None else ledger.sums_of(scope).get(name)
+    if ledger is None or known is None:
+        return {"is_counted": ledger is not None, "is_known": False}
+    loss = yield from day_loss.steps(ledger, known)
+    return {
+        "is_counted": True,
+        "is_known": True,
+        "limits": _limits(known.limits),
+        "set_by": {
+            Setter(setter).name.lower(): _limits(limits)
+            for setter, limits in ledger.limits.get((scope, name), {}).items()
+            if limits != NO_LIMITS
+        },
+        "used": _fitting(_of_day(known) | {"day_loss": loss}),
+        "limits_after_splits": [
+            _split_limits(symbol, *limits)
+            for symbol, limits in (
+                known.split_limits if isinstance(known, AccountState) else {}
+            ).items()
+        ],
+        "quote_protection": [
+            {"symbol": symbol, **guard.rules._asdict()}
+            for symbol, guard in (known.quotes if isinstance(known, AccountState) else {}).items()
+        ],
+    }
+
+
+def _split_limits(symbol: str, most_long: int, most_short: int) -> dict[str, Any]:
+    """None is no limit, because a reverse split can leave a limit of 0 shares."""
+    limits = {"max_long": most_long, "max_short": most_short}
+    return {"symbol": symbol} | {
+        name: None if n == HIGHEST_VALUE else n for name, n in limits.items()
+    }
+
+
+@Stepwise
+def day_loss(ledger: Ledger, sums: DaySums) -> Steps[int]:
+    """The loss of the day; 0 after a gain. O(accounts) for a firm without a limit on it."""
+    if sums.limits.max_day_loss:
+        return sums.used(DAY_LOSS)
+    losses = yield from mapped(
+        lambda each: each.equity_before - each.equity, ledger.accounts_in(sums)
+    )
+    return max(sum(losses), 0)
+
+
+def near_limits(state: ExchangeState, first: int) -> dict[str, Any]:
+    """Firms and accounts near a daily limit, among ACCOUNTS_LOOKED_AT from index `first`. `next` is
+    the index that follows, or 0 at the end."""
+    ledger = state.ledger
+    if ledger is None:
+        return {"is_counted": False, "near": [], "next": 0}
+    last = first + ACCOUNTS_LOOKED_AT
+    near = [
+        {"scope": Scope(sums.scope).name.lower(), "name": sums.name, **most_used}
+        for sums in islice(chain(ledger.firms.values(), ledger.accounts.values()), first, last)
+        if (most_used := _most_used(sums)) is not None
+    ]
+    is_more = last < len(ledger.firms) + len(ledger.accounts)
+    return {"is_counted": True, "near": near, "next": last if is_more else 0}
+
+
+def _most_used(sums: DaySums) -> dict[str, Any] | None:
+    """The limit with the highest usage, if it is near."""
+    usage = [(meter.control, sums.used(meter.control), meter.most) for meter in sums.meters]
+    shares = [(used * BASIS_POINTS // most, control, used, most) for control, used, most in usage]
+    used_bps, control, used, most = max(shares, default=(0, "", 0, 0))
+    if used_bps < NEAR_BPS:
+        return None
+    name = "max_" + control.replace(" ", "_")
+    return _fitting({"limit": name, "used": used, "most": most, "used_bps": used_bps})
+
+
+def _limits(limits: Limits) -> dict[str, int]:
+    return {name: value for name, value in limits._asdict().items() if value}
+
+
+@Stepwise
+def status_rows(state: ExchangeState) -> Steps[list[dict[str, Any]]]:
+    """The parties that an operator, a limit or a firm's risk user has restricted."""
+    rows: list[dict[str, Any]] = []
+    for scope, name, by_firm in state.statuses.parties():
+        by_symbol = state.statuses.by_symbol(scope, name, by_firm)
+        rows += yield from mapped(partial(_status_row, scope, name, by_firm), by_symbol.items())
+    return rows
+
+
+def _status_row(scope: int, name: str, by_firm: bool, entry: tuple[str, int]) -> dict[str, Any]:
+    symbol, status = entry
+    row = {"scope": Scope(scope).name.lower(), "name": name, "symbol": symbol}
+    return row | {"status": Status(status).name} | ({"set_by": "firm"} if by_firm else {})

@@ -1,0 +1,48 @@
+"""The rules of settlement as plain values, for operators and for the daily records."""
+
+from __future__ import annotations
+
+from itertools import islice
+from typing import Any, Final
+
+from oms.settlement_dates import DEFAULT_PENALTY_PPM
+from oms.state.exchange_state import ExchangeState
+from oms.trading.dates import current_date, next_run_date
+from oms.trading.fails import is_restricted
+
+ROWS_LISTED: Final = 2_000
+
+
+def clearing_facts(state: ExchangeState) -> dict[str, Any]:
+    """Each list has at most ROWS_LISTED rows; `is_whole` says whether all are complete."""
+    clearing, today = state.clearing, current_date(state)
+    tables = {
+        "cycles": (
+            (symbol, date, days)
+            for symbol, cycles in clearing.cycles.items()
+            for date, days in sorted(cycles.items())
+        ),
+        "penalty_rates": iter(({"": DEFAULT_PENALTY_PPM} | clearing.penalty_rates).items()),
+        "members": ((name, *each) for name, each in clearing.members.items() if any(each)),
+        "close_outs": (
+            (name, symbol, fail.lacking, fail.close_out_date, is_restricted(state, fail))
+            for name, fails in clearing.fails.items()
+            for symbol, fail in fails.items()
+            if fail.lacking
+        ),
+    }
+    listed = {name: list(islice(rows, ROWS_LISTED)) for name, rows in tables.items()}
+    return {
+        **clearing.switches._asdict(),
+        "has_schedule": state.trading_day.date > 0,
+        "today": today,
+        "cycle": clearing.cycle("", today),
+        "holidays": sorted(clearing.calendar.holidays),
+        "weekend": sorted(clearing.calendar.weekend),
+        "last_run": clearing.progress.run_date,
+        "last_trade_date": clearing.progress.ended_date,
+        "due_dates": sorted(clearing.due_dates),
+        "next_run": next_run_date(state) if clearing.progress.ended_date else 0,
+        **listed,
+        "is_whole": not any(next(rows, None) for rows in tables.values()),
+    }

@@ -1,0 +1,67 @@
+"""Operator views of fees, as plain values. Rates are in millionths and amounts in 1/10,000."""
+
+from __future__ import annotations
+
+from itertools import islice
+from typing import Any
+
+from oms.accounts.fee_rates import NAME_OF, Schedule
+from oms.accounts.fees import Fees
+from oms.accounts.ledger import AccountState
+from oms.accounts.limits import clamped
+from oms.queries.account_facts import ACCOUNTS_PER_PAGE
+from oms.state.exchange_state import ExchangeState
+
+
+def fee_facts(state: ExchangeState, name: str) -> dict[str, Any]:
+    """The fee account, the rates in force and those of the next trading day, which are None if they
+    are the same. `account` describes the account of this name, if there is one."""
+    ledger = state.ledger
+    fees = Fees() if ledger is None else ledger.fees
+    account = None if ledger is None else ledger.accounts.get(name)
+    later = fees.next_schedule or fees.schedule
+    today = fees.balance - fees.balance_before
+    return {
+        "is_counted": ledger is not None,
+        "fee_account": {"today": clamped(today), "total": clamped(fees.balance)},
+        "rates": _rates(fees.schedule),
+        "next_rates": None if later.rates == fees.schedule.rates else _rates(later),
+        "account": None if account is None else _account_row(fees, account),
+    }
+
+
+def fee_accounts_page(state: ExchangeState, first: int) -> dict[str, Any]:
+    """Tiers and fees of a page of accounts from index `first`, and the number of all accounts."""
+    ledger = state.ledger
+    if ledger is None:
+        return {"total": 0, "fee_accounts": []}
+    accounts = islice(ledger.accounts.values(), first, first + ACCOUNTS_PER_PAGE)
+    rows = [_account_row(ledger.fees, account) for account in accounts]
+    return {"total": len(ledger.accounts), "fee_accounts": rows}
+
+
+def _rates(schedule: Schedule) -> list[dict[str, Any]]:
+    """Every rate of every tier. `is_set` is False for one that follows from another."""
+    return [
+        {
+            "tier": tier,
+            "liquidity": NAME_OF[liquidity],
+            "below_one": is_low,
+            "per_share": per_share,
+            "per_value": per_value,
+            "is_set": (liquidity, is_low) in schedule.rates.get(tier, ()),
+        }
+        for tier, tariff in schedule.tariffs().items()
+        for liquidity, is_low, per_share, per_value in tariff.rows()
+    ]
+
+
+def _account_row(fees: Fees, account: AccountState) -> dict[str, Any]:
+    return {
+        "account": account.name,
+        "tier": fees.schedule.tier_of(account.name),
+        "next_tier": (fees.next_schedule or fees.schedule).tier_of(account.name),
+        "today": clamped(account.fees_paid - account.fees_before),
+        "total": clamped(account.fees_paid),
+        "held": clamped(account.held_fees()),
+    }

@@ -1,0 +1,134 @@
+"""A risk user's view of the own firm. Each query checks the user, and has a bounded cost."""
+
+from __future__ import annotations
+
+from bisect import bisect_left, bisect_right
+from collections.abc import Callable, Collection
+from typing import Any, Final
+
+from oms.accounts.limits import NO_LIMITS, OF_FIRMS, Limits, Scope, Setter, Status, clamped
+from oms.accounts.sums import DaySums
+from oms.events.users import TO_WEB_GATEWAYS
+from oms.queries.account_facts import account_row
+from oms.state.exchange_state import ExchangeState
+from oms.trading.margin_calls import call_facts
+
+ACCOUNTS_PER_PAGE: Final = 100
+ACCOUNTS_ADDED_UP = 5_000
+"""Accounts in one part of a firm's totals."""
+_CALLS_COST: Final = 10
+"""Finding and sorting one call takes as long as checking this many accounts."""
+
+
+def firm_facts(
+    state: ExchangeState, owner: str, user: str, generation: int, view: str, *values: Any
+) -> Any:
+    """One of the views below for a user's firm; None unless the user is a risk user. `owner` is
+    TO_WEB_GATEWAYS, which only a web gateway's certificate may name."""
+    firm = state.users.firm_of(user, generation)
+    if owner != TO_WEB_GATEWAYS or view not in _VIEWS:
+        raise ValueError("a web gateway asks for the firm, its totals, accounts or actions")
+    return _VIEWS[view](state, firm, *values) if firm else None
+
+
+def _firm(state: ExchangeState, firm: str) -> dict[str, Any]:
+    sums = None if state.ledger is None else state.ledger.firms.get(firm)
+    return {
+        "firm": firm,
+        "is_counted": state.ledger is not None,
+        "accounts": len(state.accounts_of.get(firm, ())),
+        "limits": [] if sums is None else _limits(state, sums),
+        "statuses": _statuses(state, Scope.EVERYBODY, "") + _statuses(state, Scope.FIRM, firm),
+    }
+
+
+def _totals(state: ExchangeState, firm: str, after: str) -> dict[str, Any]:
+    """The sums over some accounts whose names follow `after`. `next` is "" after the last one."""
+    names, ledger = state.accounts_of.get(firm, []), state.ledger
+    first = bisect_right(names, after)
+    some = [] if ledger is None else names[first : first + ACCOUNTS_ADDED_UP]
+    accounts = [] if ledger is None else [ledger.accounts[name] for name in some]
+    return {
+        "cash": clamped(sum(each.cash for each in accounts)),
+        "equity": clamped(sum(each.equity for each in accounts)),
+        "day_result": clamped(sum(each.equity - each.equity_before for each in accounts)),
+        "calls": sum(each.is_called for each in accounts),
+        "next": some[-1] if some and first + len(some) < len(names) else "",
+    }
+
+
+def _accounts(
+    state: ExchangeState, firm: str, start: str, after: str, limit: int, only_called: int = 0
+) -> dict[str, Any]:
+    """The accounts whose names have this `start` and follow `after`, by name. `only_called`
+    selects those with a call, from the calls of all firms or the accounts of this one."""
+    names = state.accounts_of.get(firm, [])
+    if only_called:
+        called: Collection[str] = () if state.ledger is None else state.ledger.calls.open
+        if len(called) * _CALLS_COST < len(names):
+            names = sorted(name for name in called if state.accounts[name].firm == firm)
+        else:
+            names = list(filter(called.__contains__, names))
+    lowest = bisect_left(names, start)
+    end = bisect_right(names, start, key=lambda name: name[: len(start)])
+    first = max(lowest, bisect_right(names, after))
+    last = min(end, first + min(max(limit, 1), ACCOUNTS_PER_PAGE))
+    return {
+        "total": end - lowest,
+        "accounts": [_account(state, name) for name in names[first:last]],
+        "next": names[last - 1] if last < end else "",
+    }
+
+
+def _account(state: ExchangeState, name: str) -> dict[str, Any]:
+    sessions = [state.sessions[each] for each in state.sessions_of.get(name, ())]
+    sessions = [each for each in sessions if not each.is_removed]
+    statuses = _statuses(state, Scope.ACCOUNT, name)
+    for session in sessions:
+        statuses += _statuses(state, Scope.SESSION, session.name)
+    ledger = state.ledger
+    return {
+        **account_row(state, state.accounts[name]),
+        "limits": [] if ledger is None else _limits(state, ledger.accounts[name]),
+        "call": () if ledger is None else call_facts(ledger, ledger.accounts[name]),
+        "sessions": [(each.name, each.is_open, len(each.open_orders)) for each in sessions],
+        "statuses": statuses,
+    }
+
+
+def _limits(state: ExchangeState, sums: DaySums) -> list[tuple[Any, ...]]:
+    """(name, the value in force, those of the exchange, the clearing firm and the firm, the use) of
+    each limit that the party can have. The use is None where the state has no sum for it."""
+    assert state.ledger is not None, "it has the sums"
+    by_setter = state.ledger.limits.get((sums.scope, sums.name), {})
+    used = {
+        "max_gross_value": sums.gross_value,
+        "max_net_value": abs(sums.bought_value - sums.sold_value),
+        "max_orders": sums.order_count,
+    }
+    values = (sums.limits, *(by_setter.get(setter, NO_LIMITS) for setter in Setter))
+    return [
+        (name, *column, clamped(used[name]) if name in used else None)
+        for name, *column in zip(Limits._fields, *values, strict=True)
+        if sums.scope == Scope.ACCOUNT or name in OF_FIRMS
+    ]
+
+
+def _statuses(state: ExchangeState, scope: Scope, name: str) -> list[tuple[Any, ...]]:
+    """(scope, name, symbol, status, whether the firm has set it)."""
+    return [
+        (scope.name.lower(), name, symbol, Status(status).name.lower(), by_firm)
+        for symbol, status, by_firm in state.statuses.rows_of(int(scope), name)
+    ]
+
+
+def _actions(state: ExchangeState, firm: str) -> list[tuple[Any, ...]]:
+    return [each[:4] for each in state.firm_actions if each.firm == firm]
+
+
+_VIEWS: Final[dict[str, Callable[..., Any]]] = {
+    "firm": _firm,
+    "totals": _totals,
+    "accounts": _accounts,
+    "actions": _actions,
+}

@@ -1,0 +1,22 @@
+"""Run a trading strategy in virtual time, against simulated traders or recorded order flow.
+
+These are the public names (docs/backtest.md).
+"""
+
+from replicated_exchange.backtest.desk import Order
+from replicated_exchange.backtest.result import Result
+from replicated_exchange.backtest.run import Settings, StrategyError, backtest
+from replicated_exchange.backtest.strategy import Strategy
+from replicated_exchange.backtest.views import Fill, Quote, Trade
+
+__all__ = [
+    "Fill",
+    "Order",
+    "Quote",
+    "Result",
+    "Settings",
+    "Strategy",
+    "StrategyError",
+    "Trade",
+    "backtest",
+]

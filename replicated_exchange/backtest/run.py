@@ -1,0 +1,212 @@
+"""One backtest: builds the offline market, adds the strategy, and lets the time pass."""
+
+from __future__ import annotations
+
+import random
+from collections.abc import Callable, Mapping, Sequence
+from dataclasses import dataclass
+from inspect import iscoroutinefunction
+from math import gcd
+from pathlib import Path
+from typing import Final
+
+from exchange.config.fees import FeeSection, fees_command
+from oms.accounts.fee_rates import RateRow, parse_rate
+from oms.accounts.limits import AccountType
+from oms.accounts.margin import US_RULES
+from oms.commands import CommandKind, SetMarginRules
+from oms.state.reference_data import HIGHEST_QUANTITY, Instrument
+from replicated_exchange.backtest.desk import ACCOUNT, Desk, StrategyError
+from replicated_exchange.backtest.recorded import RecordedFlow
+from replicated_exchange.backtest.result import Recorder, Result
+from replicated_exchange.backtest.strategy import Strategy
+from replicated_exchange.backtest.views import MIDNIGHT_NS, UNIT, price_units
+from replicated_exchange.market.messages import MILLISECOND_NS, SECOND_NS
+from replicated_exchange.market.offline import START_NS, Funds, OfflineMarket, usual_instruments
+from replicated_exchange.market.population import REALISTIC_PACE, populate
+from replicated_exchange.market.scenario import load_scenario
+from replicated_exchange.play.files import FlowFile
+from replicated_exchange.play.rows import clock_text
+from replicated_exchange.play.run import survey_of
+from replicated_exchange.play.survey import Profile
+
+__all__ = ["Settings", "StrategyError", "backtest"]
+
+MOST_SYMBOLS: Final = 100
+MOST_LEVELS: Final = 100
+LONGEST_MINUTES: Final = 870
+"""From 09:30 until midnight."""
+_DEFAULT_MINUTES: Final = 10
+_CENT: Final = 100
+_WIDEST_BAND_BPS: Final = 1_000_000
+_STEP_NS: Final = 10 * SECOND_NS
+
+
+@dataclass(frozen=True, kw_only=True)
+class Settings:
+    """The market and the account; the options of `exchange backtest` have the same meaning."""
+
+    symbols: Sequence[str] | Mapping[str, float | None] = ()
+    """The instruments, or each with its first price. Default: AAPL, or all of `flow`."""
+    minutes: float | None = None
+    """Default: 10, or until the end of `flow`."""
+    seed: int = 1
+    pace: float = REALISTIC_PACE
+    scenario: str | Path | None = None
+    flow: str | Path | None = None
+    """A LOBSTER or ITCH file that takes the place of the simulated traders."""
+    start: float | None = None
+    """Seconds since midnight at which the strategy joins `flow`. Default: its first order."""
+    cash: float = 100_000
+    margin: bool = True
+    delay_ms: float = 1
+    """The time of a message in each direction."""
+    add_fee: str = "-0.0020"
+    remove_fee: str = "0.0030"
+
+
+def backtest(
+    strategy: Strategy,
+    settings: Settings | None = None,
+    on_progress: Callable[[float], None] | None = None,
+) -> Result:
+    """Run a new instance of a strategy. `on_progress` gets the share of the time that has passed.
+
+    Raises StrategyError for an exception of the strategy, ValueError for wrong settings,
+    ScenarioError and FlowError for their files.
+    """
+    settings = settings or Settings()
+    _check(strategy, settings)
+    market, flow, start_ns, end_ns = (_recorded if settings.flow else _simulated)(settings)
+    first_ns = market.floor.now_ns
+
+    def run_until(until_ns: int) -> None:
+        for time_ns in (*range(market.floor.now_ns + _STEP_NS, until_ns, _STEP_NS), until_ns):
+            market.run(time_ns)
+            if on_progress is not None:
+                on_progress((time_ns - first_ns) / (end_ns - first_ns))
+
+    run_until(start_ns)
+    cash, delay_ns = round(settings.cash * UNIT), round(settings.delay_ms * MILLISECOND_NS)
+    recorder = Recorder(market, cash)
+    desk = Desk(market, strategy, cash, delay_ns, strategy.depth)
+    strategy._desk, strategy._end_ns = desk, end_ns
+    strategy.random = random.Random(f"{settings.seed} strategy")
+    run_until(end_ns)
+    desk.is_stopped = True
+    desk.call(strategy.on_stop)
+    return recorder.result(settings.seed, desk.order_count, flow.facts if flow else None)
+
+
+def _check(strategy: Strategy, settings: Settings) -> None:
+    if not isinstance(strategy, Strategy) or hasattr(strategy, "_desk"):
+        raise ValueError("each backtest needs a new instance of a Strategy, such as MyStrategy()")
+    for name in dir(Strategy):
+        if name.startswith("on_") and iscoroutinefunction(getattr(strategy, name)):
+            raise ValueError(
+                f"{name} is async, and a backtest has no event loop: write `def {name}`"
+            )
+    ranges = (
+        ("depth", strategy.depth, 0, MOST_LEVELS),
+        (
+            "minutes",
+            _DEFAULT_MINUTES if settings.minutes is None else settings.minutes,
+            0.01,
+            LONGEST_MINUTES,
+        ),
+        ("pace", settings.pace, 0.01, 10),
+        ("cash", settings.cash, 0, 10**10),
+        ("the delay in ms", settings.delay_ms, 0.01, 60_000),
+        ("the number of symbols", len(settings.symbols), 0, MOST_SYMBOLS),
+    )
+    for name, value, lowest, highest in ranges:
+        if not lowest <= value <= highest:
+            raise ValueError(f"{name} is {value:,}: give {lowest:,} to {highest:,}")
+    if isinstance(settings.symbols, str):
+        raise ValueError(f"symbols is one text: give a list, such as [{settings.symbols!r}]")
+    if settings.flow and (settings.scenario or settings.pace != REALISTIC_PACE):
+        raise ValueError("scenario and pace are for simulated traders: leave them out with a flow")
+    if settings.flow and any(_prices(settings).values()):
+        raise ValueError("recorded flow has its own prices: name only the symbols")
+    if settings.start is not None and not settings.flow:
+        raise ValueError("a start time needs recorded flow; the simulated market starts at 09:30")
+
+
+def _prices(settings: Settings) -> Mapping[str, float | None]:
+    symbols = settings.symbols
+    return symbols if isinstance(symbols, Mapping) else dict.fromkeys(symbols)
+
+
+def _simulated(settings: Settings) -> tuple[OfflineMarket, RecordedFlow | None, int, int]:
+    prices = _prices(settings) or {"AAPL": 100}
+    instruments = [
+        each if (price := prices[each.symbol]) is None else _at_price(each, price)
+        for each in usual_instruments(prices)
+    ]
+    scenario = load_scenario(settings.scenario, prices) if settings.scenario else ()
+    market = _market(instruments, settings, START_NS)
+    populate(market.floor, settings.seed, settings.pace, scenario)
+    duration_ns = round((settings.minutes or _DEFAULT_MINUTES) * 60 * SECOND_NS)
+    if scenario and scenario[0].at_ns >= duration_ns:
+        first = f"{scenario[0].at_ns // SECOND_NS:,} s"
+        raise ValueError(
+            f"the scenario's first event is at {first}, after the end: give more minutes"
+        )
+    return market, None, market.floor.now_ns, START_NS + duration_ns
+
+
+def _at_price(instrument: Instrument, price: float) -> Instrument:
+    units = price_units(f"the price of {instrument.symbol}", price)
+    return instrument._replace(reference_price=units, tick_size=_CENT if units >= UNIT else 1)
+
+
+def _recorded(settings: Settings) -> tuple[OfflineMarket, RecordedFlow | None, int, int]:
+    path, symbols = Path(settings.flow or ""), list(_prices(settings))
+    survey = survey_of(FlowFile(path, symbols))
+    if "" in survey.profiles:
+        raise ValueError(f"the name of {path} has no symbol: name one symbol for it")
+    if len(survey.profiles) > MOST_SYMBOLS:
+        found = f"{path} has {len(survey.profiles):,} symbols"
+        raise ValueError(f"{found}: select at most {MOST_SYMBOLS} of them")
+    start_ns = survey.first_ns if settings.start is None else round(settings.start * SECOND_NS)
+    end_ns = survey.last_ns + 1
+    if start_ns >= end_ns:
+        raise ValueError(f"{path} ends at {clock_text(survey.last_ns)}: start earlier")
+    if settings.minutes is not None:
+        end_ns = min(end_ns, start_ns + round(settings.minutes * 60 * SECOND_NS))
+    instruments = [
+        admitting(symbol, locate, profile)
+        for locate, (symbol, profile) in enumerate(survey.profiles.items(), 1)
+    ]
+    market = _market(instruments, settings, MIDNIGHT_NS + min(survey.first_ns, start_ns))
+    flow = RecordedFlow(market.floor, FlowFile(path, symbols, end_ns).pieces())
+    return market, flow, MIDNIGHT_NS + start_ns, MIDNIGHT_NS + end_ns
+
+
+def admitting(symbol: str, locate: int, profile: Profile) -> Instrument:
+    """An instrument whose rules admit all requests of the file."""
+    band_bps = min(max(profile.safe_band_bps, 1_000), _WIDEST_BAND_BPS)
+    tick_size = gcd(profile.price_step, _CENT)
+    return Instrument(
+        symbol, locate, tick_size, 1, profile.opening_price, band_bps, HIGHEST_QUANTITY
+    )
+
+
+def _market(instruments: Sequence[Instrument], settings: Settings, start_ns: int) -> OfflineMarket:
+    """Liquidation is off, so the account has no orders but those of the strategy."""
+    kind = AccountType.MARGIN if settings.margin else AccountType.CASH
+    funds = {ACCOUNT: Funds(kind, round(settings.cash * UNIT))}
+    margin = SetMarginRules(CommandKind.SET_MARGIN_RULES, *US_RULES._replace(liquidates=0))
+    return OfflineMarket(instruments, funds, _fee_rates(settings), [margin], start_ns)
+
+
+def _fee_rates(settings: Settings) -> Sequence[RateRow]:
+    rates = []
+    for name, text in (("add", settings.add_fee), ("remove", settings.remove_fee)):
+        if (rate := parse_rate(str(text))) is None:
+            raise ValueError(
+                f"the {name} fee {text!r} is not a rate: write 0.0030 for an amount a share, 0.30% "
+                "for a part of the value, and a minus sign for a rebate"
+            )
+        rates.append((name, rate))
+    return fees_command([FeeSection("standard", tuple(rates))]).rates

@@ -1,0 +1,130 @@
+"""What a strategy sees: prices in currency, and times in seconds since midnight.
+
+Floats exist only at this edge. The exchange and the result count in 1/10,000.
+"""
+
+from __future__ import annotations
+
+import math
+from typing import Final, NamedTuple
+
+from matching.types import BUY
+from oms.events import Liquidity, TradingState
+from oms.price import HIGHEST_PRICE
+from replicated_exchange.market import messages
+from replicated_exchange.market.messages import SECOND_NS
+from replicated_exchange.market.offline import START_NS
+
+UNIT: Final = 10_000
+MIDNIGHT_NS: Final = START_NS - (9 * 3600 + 1800) * SECOND_NS
+_STATES: Final = {int(each): each.name.lower() for each in TradingState}
+
+
+class Quote(NamedTuple):
+    """The best prices of an instrument. An empty side has the price None and the size 0.
+
+    `middle` is the midpoint, or the last price while a side is empty. `bids` and `asks` have
+    (price, shares) of `Strategy.depth` levels, the best first.
+    """
+
+    time: float
+    symbol: str
+    bid: float | None
+    bid_size: int
+    ask: float | None
+    ask_size: int
+    middle: float
+    last: float
+    volume: int
+    state: str
+    bids: tuple[tuple[float, int], ...]
+    asks: tuple[tuple[float, int], ...]
+
+    @property
+    def is_trading(self) -> bool:
+        """False during a halt or the call of an auction."""
+        return self.state == "trading"
+
+
+class Trade(NamedTuple):
+    """A trade of anybody. `side` is that of the incoming order, and None in an auction."""
+
+    time: float
+    symbol: str
+    side: str | None
+    quantity: int
+    price: float
+
+
+class Fill(NamedTuple):
+    """An execution of an order of the strategy. A rebate is a `fee` below 0."""
+
+    time: float
+    symbol: str
+    side: str
+    quantity: int
+    price: float
+    fee: float
+    liquidity: str
+
+
+def day_seconds(time_ns: int) -> float:
+    return max(time_ns - MIDNIGHT_NS, 0) / SECOND_NS
+
+
+def side_name(side: int) -> str:
+    return "buy" if side == BUY else "sell"
+
+
+def quote_view(quote: messages.Quote) -> Quote:
+    bid, ask = quote.bid / UNIT or None, quote.ask / UNIT or None
+    return Quote(
+        *(day_seconds(quote.time_ns), quote.symbol, bid, quote.bid_size, ask, quote.ask_size),
+        *(quote.middle / UNIT, quote.last / UNIT, quote.volume, _STATES[quote.state]),
+        tuple([(price / UNIT, shares) for price, shares in quote.bids]),
+        tuple([(price / UNIT, shares) for price, shares in quote.asks]),
+    )
+
+
+def trade_view(trade: messages.Trade) -> Trade:
+    side = side_name(trade.side) if trade.side else None
+    return Trade(day_seconds(trade.time_ns), trade.symbol, side, trade.quantity, trade.price / UNIT)
+
+
+def fill_view(
+    time_ns: int, symbol: str, side: int, quantity: int, price: int, fee: int, liquidity: int
+) -> Fill:
+    amounts = price / UNIT, fee / UNIT, Liquidity(liquidity).name.lower()
+    return Fill(day_seconds(time_ns), symbol, side_name(side), quantity, *amounts)
+
+
+def price_units(name: str, price: float | str) -> int:
+    """A price in 1/10,000, without the noise of float arithmetic. Raises ValueError."""
+    try:
+        units = round(float(price) * UNIT)
+    except (TypeError, ValueError, OverflowError):
+        units = 0
+    if isinstance(price, bool) or not 0 < units <= HIGHEST_PRICE:
+        raise ValueError(
+            f"{name} is {price!r}: give a number from 0.0001 to {HIGHEST_PRICE // UNIT:,}"
+        )
+    return units
+
+
+def whole_shares(name: str, quantity: float) -> int:
+    """A whole number of shares above 0. Raises ValueError."""
+    try:
+        is_valid = 0 < quantity < 2**32 and quantity == math.floor(quantity)
+    except (TypeError, ValueError):
+        is_valid = False
+    if isinstance(quantity, bool) or not is_valid:
+        raise ValueError(
+            f"{name} is {quantity!r}: give a whole number of shares above 0 and below 2**32"
+        )
+    return int(quantity)
+
+
+def clock(time: float) -> str:
+    """Seconds since midnight as HH:MM:SS.mmm."""
+    minutes, milliseconds = divmod(int(time * 1000 + 1e-6), 60_000)
+    return f"{minutes // 60:02}:{minutes % 60:02}:{milliseconds / 1000:06.3f}"

@@ -1,0 +1,1 @@
+"""All services of an exchange on one event loop of the caller's process."""

@@ -1,0 +1,288 @@
+"""Runs the agents in real time: ticks and OUCH messages in, orders out.
+
+The agents stand still while a session, market data or the leader is missing, and they do not make
+up for that time.
+"""
+
+from __future__ import annotations
+
+import asyncio
+import contextlib
+import ssl
+import time
+from collections import Counter
+from collections.abc import Callable, Sequence
+from typing import Any, Final, NamedTuple
+
+from cluster.server.http_library import aiohttp
+from cluster.settings import Address
+from exchange.config.simulated_traders import SEATS
+from exchange.http_client import CONNECT_ERRORS
+from exchange.output import listed
+from oms.events import TradingState
+from protocols import ouch50, soupbintcp
+from replicated_exchange.clients.ouch_client import LoginRejected, OuchClient
+from replicated_exchange.market.live.blotter import WINDOW, Blotter, CannotTrade
+from replicated_exchange.market.live.desk import Character, Desk, Listing, Tick
+from replicated_exchange.market.live.prices import Prices
+from replicated_exchange.market.messages import Cancel, Enter, SetState
+from replicated_exchange.market.scenario import Scenario
+
+USUAL_SYMBOLS: Final = 20
+"""Without a choice, this many instruments are traded."""
+_CANDIDATES: Final = 5 * USUAL_SYMBOLS
+"""They are the active ones among this many at the top of the list."""
+_TURN_S: Final = 0.02
+_LOOK_S: Final = 1.0
+"""Between two looks at the instruments."""
+_SOON_S: Final = 0.1
+_RECONNECT_S: Final = 0.25
+_ANSWER_S: Final = 10.0
+"""A session that is not ready this long after its login connects again."""
+_STOP_S: Final = 3.0
+
+
+class Access(NamedTuple):
+    """Where and how the traders connect."""
+
+    gateways: Sequence[Address]
+    password: str
+    tls: ssl.SSLContext | None
+    market_data: Address
+
+
+class Plan(NamedTuple):
+    """The choices of the user. Without `symbols`, the first USUAL_SYMBOLS are traded."""
+
+    seed: int
+    pace: float
+    symbols: Sequence[str] = ()
+    scenario: Scenario = ()
+
+
+class _Session:
+    """The connection of one blotter."""
+
+    def __init__(self, username: str, access: Access) -> None:
+        self.blotter = Blotter(username)
+        self.client = OuchClient(
+            access.gateways,
+            username,
+            self._receive,
+            password=access.password,
+            first=soupbintcp.NEXT_MESSAGE,
+            tls=access.tls,
+            on_login=self._logged_in,
+            pause_s=_RECONNECT_S,
+        )
+        self._login_s = 0.0
+
+    @property
+    def is_ready(self) -> bool:
+        return self.client.is_logged_in and self.blotter.is_ready
+
+    async def run(self) -> None:
+        try:
+            await self.client.run()
+        except LoginRejected as error:
+            raise CannotTrade(
+                f"the OUCH gateway at {self.client.address} refuses {self.client.username}: run "
+                "`exchange traders` again, which sets the user up; the gateway's log has the reason"
+            ) from error
+
+    def flush(self) -> None:
+        if outbox := self.blotter.outbox:
+            packets = (soupbintcp.encode_unsequenced_data(ouch50.encode(each)) for each in outbox)
+            self.client.send_packets(b"".join(packets))
+            outbox.clear()
+
+    def end_if_stuck(self) -> None:
+        """The gateway drops requests in some outages, and the next login starts again."""
+        is_late = time.monotonic() - self._login_s > _ANSWER_S
+        if self.client.is_logged_in and not self.blotter.is_ready and is_late:
+            self.client.move()
+
+    def _logged_in(self) -> None:
+        self._login_s = time.monotonic()
+        self.blotter.logged_in(self.client.session)
+        self.flush()
+
+    def _receive(self, number: int, data: bytes) -> None:
+        self.blotter.receive(time.monotonic_ns(), ouch50.decode_outbound(data))
+        self.flush()
+
+
+class Driver:
+    """Call `run` once. `say` gets a sentence for each change of the instruments that are traded,
+    and `set_state` the halts of the scenario."""
+
+    def __init__(
+        self,
+        access: Access,
+        plan: Plan,
+        http: aiohttp.ClientSession,
+        say: Callable[[str], None],
+        set_state: Callable[[SetState], None],
+    ) -> None:
+        self._plan, self._say, self._set_state = plan, say, set_state
+        self._sessions = {each.account: _Session(each.username, access) for each in SEATS.values()}
+        self._prices = Prices(access.market_data, http, self._take_tick)
+        self._desks: dict[str, Desk] = {}
+        self._character: Character | None = None
+        self._chosen: list[str] | None = None
+        self._has_listings = False
+        self._look_now = asyncio.Event()
+
+    @property
+    def waits_for(self) -> str:
+        """What keeps all agents from running; empty if nothing does."""
+        sessions = self._sessions.values()
+        if not all(each.is_ready and len(each.blotter.unanswered) < WINDOW for each in sessions):
+            return "the OUCH gateway"
+        if not (self._has_listings and self._prices.is_connected):
+            return "market data"
+        return ""
+
+    def facts(self) -> dict[str, Any]:
+        """The state, and the counts so far."""
+        blotters = [session.blotter for session in self._sessions.values()]
+        counts = sum((each.counts for each in blotters), Counter[str]())
+        trading = [symbol for symbol, desk in self._desks.items() if desk.is_trading]
+        return {
+            "seed": self._plan.seed,
+            "symbols": self._chosen or [],
+            "trading": trading,
+            "waits_for": self.waits_for or ("" if trading else "an instrument to open"),
+            **{name: counts[name] for name in ("orders", "cancels", "fills", "shares")},
+            "rejected": dict(sum((each.rejections for each in blotters), Counter[str]())),
+        }
+
+    async def run(self, stop: asyncio.Event, *, keeps_orders: bool) -> bool:
+        """Trade until `stop` is set. Returns whether orders may be left in the books. Raises
+        CannotTrade."""
+        sessions = self._sessions.values()
+        trading = asyncio.create_task(self._trade(stop))
+        others = (self._prices.run(), self._watch(), *(each.run() for each in sessions))
+        tasks = [trading, *map(asyncio.create_task, others)]
+        try:
+            done, _ = await asyncio.wait(tasks, return_when=asyncio.FIRST_COMPLETED)
+            for task in done:
+                task.result()
+            return keeps_orders or not await self._cancel_all()
+        finally:
+            await asyncio.gather(*(each.client.stop() for each in sessions))
+            for task in tasks:
+                task.cancel()
+            await asyncio.gather(*tasks, return_exceptions=True)
+
+    async def _cancel_all(self) -> bool:
+        sessions = self._sessions.values()
+        for session in sessions:
+            if session.is_ready:  # the others cancel at their login
+                session.blotter.cancel_all()
+                session.flush()
+        deadline_s = time.monotonic() + _STOP_S
+        while not all(each.is_ready for each in sessions):
+            if time.monotonic() > deadline_s:
+                return False
+            await asyncio.sleep(_TURN_S)
+        return True
+
+    # ---- orders ----
+
+    async def _trade(self, stop: asyncio.Event) -> None:
+        while not stop.is_set():
+            if not self.waits_for:
+                self._turn(time.monotonic_ns())
+            await asyncio.sleep(_TURN_S)
+
+    def _turn(self, now_ns: int) -> None:
+        for symbol, desk in self._desks.items():
+            if desk.floor.next_ns > now_ns or symbol not in self._prices.ticks:
+                continue
+            for request in desk.floor.run(now_ns):
+                if isinstance(request, SetState):
+                    self._set_state(request)
+                else:
+                    assert isinstance(request, Enter | Cancel), f"an agent has sent {request}"
+                    self._sessions[request.account].blotter.send(desk.floor, request)
+        for session in self._sessions.values():
+            session.flush()
+
+    # ---- instruments ----
+
+    def _take_tick(self, symbol: str, tick: Tick) -> None:
+        if (desk := self._desks.get(symbol)) is not None:
+            desk.take(time.monotonic_ns(), tick)
+            if desk.resumed_ns is not None:
+                self._look_now.set()
+
+    async def _watch(self) -> None:
+        while True:
+            self._look_now.clear()
+            try:
+                pause_s = await self._look()
+                self._has_listings = True
+            except CONNECT_ERRORS:
+                self._has_listings, pause_s = False, _RECONNECT_S
+            for session in self._sessions.values():
+                session.end_if_stuck()
+            await asyncio.sleep(_SOON_S)
+            with contextlib.suppress(TimeoutError):
+                await asyncio.wait_for(self._look_now.wait(), pause_s - _SOON_S)
+
+    async def _look(self) -> float:
+        """Bring the desks into line with the listings. Returns the seconds until the next look."""
+        prices, named, asked_ns = self._prices, self._plan.symbols, time.monotonic_ns()
+        if not named:
+            await prices.read_symbols()
+        found = await prices.listings(named or prices.symbols[:_CANDIDATES])
+        active = [symbol for symbol, listing in found.items() if listing.is_active]
+        chosen = active if named else active[:USUAL_SYMBOLS]
+        if chosen != self._chosen and (named or prices.symbols):
+            self._chosen = chosen
+            self._say(self._choice(chosen))
+        await prices.follow(chosen)
+        if self._close_desks({symbol: found[symbol] for symbol in chosen}, asked_ns):
+            await asyncio.sleep(_LOOK_S)  # until market data has the adjusted last price
+            return _SOON_S
+        missing = [found[symbol] for symbol in chosen if symbol not in self._desks]
+        with_ticks = [each for each in missing if each.instrument.symbol in prices.ticks]
+        # The first desks open together, or some would miss the start of the scenario.
+        is_due = self._character is not None or with_ticks == missing
+        if with_ticks and is_due and not self.waits_for:
+            self._open_desks(with_ticks)
+        return _SOON_S if missing and self._character is None else _LOOK_S
+
+    def _choice(self, chosen: list[str]) -> str:
+        listed_count = len(self._prices.symbols)
+        if len(chosen) == USUAL_SYMBOLS < listed_count:
+            return (
+                f"trading the first {len(chosen)} of {listed_count:,} instruments: "
+                f"{listed(chosen)}; --symbols chooses others"
+            )
+        return f"trading {listed(chosen)}" if chosen else "no instrument can be traded at present"
+
+    def _close_desks(self, listings: dict[str, Listing], asked_ns: int) -> bool:
+        """Close the desks whose listing has changed or gone. Returns whether there are any."""
+        stale = [desk for desk in self._desks.values() if listings.get(desk.symbol) != desk.listing]
+        for desk in stale:
+            del self._desks[desk.symbol]
+            self._set_state(SetState(desk.symbol, TradingState.TRADING))  # ends a scenario's halt
+            for session in self._sessions.values():
+                session.blotter.cancel_orders_of(desk.floor)
+                session.flush()
+        for desk in self._desks.values():
+            desk.confirm(time.monotonic_ns(), asked_ns)
+        return bool(stale)
+
+    def _open_desks(self, listings: list[Listing]) -> None:
+        """Desks that open together share a seed, and so the common part of their moves."""
+        now_ns, plan = time.monotonic_ns(), self._plan
+        if self._character is None:
+            self._character = Character(plan.seed, plan.pace, plan.scenario, now_ns)
+        else:
+            self._character = self._character._replace(seed=self._character.seed + 1)
+        for listing in listings:
+            symbol = listing.instrument.symbol
+            self._desks[symbol] = Desk(listing, self._prices.ticks[symbol], self._character, now_ns)

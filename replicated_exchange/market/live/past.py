@@ -1,0 +1,38 @@
+"""Fills the charts of a new exchange with the trades of the offline market."""
+
+from __future__ import annotations
+
+import time
+from collections.abc import Iterable
+from contextlib import closing
+
+from exchange.config.file import Config, reference_data
+from exchange.config.process_table import MARKET_DATA
+from marketdata.candle_store import CandleStore, Minute, file_name
+from marketdata.candles import MINUTE_S, Candle, join
+from replicated_exchange.market.history import history
+from replicated_exchange.market.messages import SECOND_NS, Trade
+from replicated_exchange.market.population import REALISTIC_PACE
+
+
+def write_past(config: Config, seed: int, seconds: int) -> None:
+    """Store candles that end before the present minute, at the reference prices. Raises ValueError
+    if the exchange has ever been started."""
+    if any(config.data_dir.iterdir()):
+        raise ValueError(f"{config.data_dir} is not empty: only a new exchange gets a past")
+    end_ns = int(time.time()) // MINUTE_S * MINUTE_S * SECOND_NS
+    instruments, _, _ = reference_data(config)
+    path = config.data_dir / MARKET_DATA.name / file_name(config.marketdata.feed_session)
+    with closing(CandleStore(path, config.trading_day.time_zone)) as store:
+        store.add_past(minutes_of(history(instruments, seed, end_ns, seconds, REALISTIC_PACE)))
+
+
+def minutes_of(trades: Iterable[Trade]) -> dict[Minute, Candle]:
+    """The trades are numbered up to -1, so that each message of the feed comes after them."""
+    trades = list(trades)
+    minutes: dict[Minute, Candle] = {}
+    for number, (time_ns, symbol, shares, price, _) in enumerate(trades, -len(trades)):
+        minute = (symbol, time_ns // SECOND_NS // MINUTE_S * MINUTE_S)
+        candle = Candle(number, number, *(price, price, price, price), shares, 1, price * shares)
+        minutes[minute] = join(minutes[minute], candle) if minute in minutes else candle
+    return minutes

@@ -1,0 +1,86 @@
+"""The process of `exchange traders`: signals, its status for others, and the result."""
+
+from __future__ import annotations
+
+import asyncio
+import contextlib
+import os
+import signal
+import time
+from collections.abc import Callable
+from typing import Any, Final
+
+from cluster.server.http_library import aiohttp
+from cluster.server.small_files import write_file
+from exchange import log
+from exchange.config.file import Config
+from exchange.processes import started_mark_path
+from exchange.traders_status import NAME, status_path, write_status
+from replicated_exchange.clients.tasks import cancel
+from replicated_exchange.market.live.driver import Access, Driver, Plan
+from replicated_exchange.market.live.halts import Halts
+
+_POLL_S: Final = 0.1
+_STATUS_S: Final = 1.0
+_QUIET_S: Final = 2.0
+"""A shorter wait is not reported."""
+
+
+async def trade(
+    config: Config,
+    access: Access,
+    plan: Plan,
+    *,
+    operator: str,
+    seconds: float | None,
+    keeps_orders: bool,
+    say: Callable[[str], None],
+) -> dict[str, Any]:
+    """Trade until a signal or for `seconds`, and return the facts of --json. Raises CannotTrade."""
+    loop, stop = asyncio.get_running_loop(), asyncio.Event()
+    for number in (signal.SIGINT, signal.SIGTERM, signal.SIGQUIT):
+        loop.add_signal_handler(number, stop.set)
+    # On a terminal, SIGHUP means that it was closed; elsewhere, that logs were rotated.
+    if signal.getsignal(signal.SIGHUP) is not signal.SIG_IGN or not os.isatty(0):
+        loop.add_signal_handler(signal.SIGHUP, stop.set if os.isatty(0) else log.reopen)
+    if seconds is not None:
+        loop.call_later(seconds, stop.set)
+    halts = Halts(config, operator, say)
+    started_s, cpu_s = time.monotonic(), time.process_time()
+    async with aiohttp.ClientSession() as http:
+        driver = Driver(access, plan, http, say, halts.put)
+        helpers = [asyncio.create_task(each) for each in (halts.run(), _show(config, driver, say))]
+        for task in helpers:
+            task.add_done_callback(lambda _: stop.set())
+        try:
+            has_left_orders = await driver.run(stop, keeps_orders=keeps_orders)
+        finally:
+            errors = [await cancel(task) for task in helpers]
+            await halts.resume_all()
+            status_path(config).unlink(missing_ok=True)
+    for error in filter(None, errors):
+        raise error
+    if has_left_orders and not keeps_orders:
+        say("the exchange does not answer, so orders may be left; the next start cancels them")
+    cpu_s, seconds = time.process_time() - cpu_s, time.monotonic() - started_s
+    facts = driver.facts()
+    del facts["trading"], facts["waits_for"]
+    return facts | {"seconds": round(seconds, 1), "cpu_percent": round(100 * cpu_s / seconds, 1)}
+
+
+async def _show(config: Config, driver: Driver, say: Callable[[str], None]) -> None:
+    """Write the status and the mark of the start, and report lasting waits and their ends."""
+    has_started, waits_for, reported, since_s = False, "", "", 0.0
+    while True:
+        facts = driver.facts()
+        write_status(config, facts)
+        if not has_started and not driver.waits_for:
+            has_started = True
+            with contextlib.suppress(OSError):
+                write_file(started_mark_path(config, NAME), b"%d\n" % os.getpid(), is_synced=False)
+        if facts["waits_for"] != waits_for:
+            waits_for, since_s = facts["waits_for"], time.monotonic()
+        if waits_for != reported and (not waits_for or time.monotonic() - since_s > _QUIET_S):
+            reported = waits_for
+            say(f"waiting for {waits_for}" if waits_for else "trading continues")
+        await asyncio.sleep(_STATUS_S if has_started else _POLL_S)

@@ -1,0 +1,227 @@
+"""Chooses the sessions of a play, and finds their passwords, certificates and rate limits."""
+
+from __future__ import annotations
+
+import asyncio
+import contextlib
+import csv
+import ssl
+from collections.abc import Collection, Iterable
+from dataclasses import dataclass
+from pathlib import Path
+from typing import Annotated, Any, Final, NamedTuple
+
+from cluster.server.tls import reason
+from exchange.config.csv_file import read_csv_members
+from exchange.config.file import Config
+from exchange.config.keys import LABEL, ConfigError
+from exchange.config.text_file import read_text_file
+from exchange.http_client import CONNECT_ERRORS, get_json
+from exchange.new_folder import PASSWORDS
+from exchange.output import listed
+from gateway.fix.session_layer.settings import FixSessionSettings
+from gateway.ouch.settings import OuchUserSettings
+from oms.accounts.limits import Scope
+from replicated_exchange.play.entries import Login, Obstacle
+from replicated_exchange.play.market import Market
+
+Client = FixSessionSettings | OuchUserSettings
+
+_LISTS: Final = {"fix": "fix_sessions", "ouch": "ouch_users"}
+_CONSIDERED: Final = 50
+"""The last sessions of the file, among which a play chooses by itself."""
+_PASSWORDS_EXAMPLE: Final = "lines of protocol,name,password, as in FIX,CLIENT9,secret"
+
+
+class Wishes(NamedTuple):
+    """The options about sessions. An empty name leaves the choice to the play."""
+
+    entry: str
+    maker: str = ""
+    taker: str = ""
+    passwords: Path | None = None
+    certificate: Path | None = None
+
+
+@dataclass(frozen=True, slots=True)
+class _PasswordRow:
+    protocol: Annotated[str, LABEL] = ""
+    name: Annotated[str, LABEL] = ""
+    password: Annotated[str, LABEL] = ""
+
+
+class _Candidate(NamedTuple):
+    """`problem` is empty for a session that can play."""
+
+    name: str
+    account: str = ""
+    firm: str = ""
+    is_house: bool = False
+    problem: str = ""
+
+
+async def choose(market: Market, wishes: Wishes, symbols: Collection[str]) -> list[Login]:
+    """The logins of the maker and of the taker, or one for both. Raises Obstacle, ConfigError."""
+    config = market.config
+    clients = config.by_name(_LISTS[wishes.entry])
+    named = [name for name in (wishes.maker, wishes.taker) if name]
+    table = f"[[{_LISTS[wishes.entry]}]]"
+    if not clients:
+        raise Obstacle(f"the configuration has no {table}: add two, or choose the other --entry")
+    if unknown := [name for name in named if name not in clients]:
+        raise Obstacle(f"{unknown[0]} is not among the {table}, which are {listed(list(clients))}")
+    names = list(dict.fromkeys([*named, *list(reversed(clients))[:_CONSIDERED]]))
+    candidates = await _examine(
+        market, wishes.entry, {name: clients[name] for name in names}, symbols
+    )
+    for name in named:
+        if candidates[name].problem:
+            raise Obstacle(candidates[name].problem)
+    free = [each for each in candidates.values() if not each.problem]
+    if not free:
+        raise Obstacle(f"no session can play. {candidates[names[0]].problem}")
+
+    def best(other: _Candidate | None) -> _Candidate:
+        return min(free, key=lambda each: (not each.is_house, *_likeness(each, other)))
+
+    maker = candidates.get(wishes.maker) or best(candidates.get(wishes.taker))
+    taker = candidates.get(wishes.taker) or best(maker)
+    passwords, tls = (
+        _read_passwords(config, wishes),
+        gateway_tls(config, wishes.entry, wishes.certificate),
+    )
+    return [
+        await _login(market, each, clients[each.name], passwords, tls)
+        for each in dict.fromkeys([maker, taker])
+    ]
+
+
+def _likeness(one: _Candidate, other: _Candidate | None) -> tuple[bool, ...]:
+    if other is None:
+        return ()
+    return one.firm == other.firm, one.account == other.account, one.name == other.name
+
+
+async def _examine(
+    market: Market, entry: str, clients: dict[str, Client], symbols: Collection[str]
+) -> dict[str, _Candidate]:
+    accounts = dict((await market.configuration()).sessions)
+    statuses = [row for row in await market.ask("statuses") if row["symbol"] in ("", *symbols)]
+    connected = await _connected(market.config, entry)
+    found = {}
+    for name, client in clients.items():
+        if name not in accounts:
+            problem = f"the exchange does not have {name} yet: type {market.command('apply')}"
+            found[name] = _Candidate(name, problem=problem)
+            continue
+        facts = await market.ask("account", accounts[name])
+        parties = {"everybody": "", "firm": facts["firm"], "account": facts["account"]}
+        problem = _stop_of(market, statuses, parties | {"session": name})
+        if name in connected:
+            problem = f"{name} is connected: choose a free session with --maker and --taker"
+        elif isinstance(client, OuchUserSettings) and client.self_trades:
+            problem = f"{name} has self_trades, which would prevent the trades: choose another user"
+        is_house = facts.get("type", "house") == "house"
+        found[name] = _Candidate(name, facts["account"], facts["firm"], is_house, problem)
+    return found
+
+
+def _stop_of(market: Market, statuses: Iterable[dict[str, Any]], parties: dict[str, str]) -> str:
+    """A sentence about the first status that applies to a session; empty if there is none."""
+    for row in statuses:
+        if parties[row["scope"]] == row["name"]:
+            whose = f"{row['scope']} {row['name']}".strip()
+            where = f" --symbol {row['symbol']}" if row["symbol"] else ""
+            lift = market.command(f"kill-switch --{whose}{where} --status active")
+            return f"{parties['session']} is stopped, as {whose} is {row['status'].lower()}: {lift}"
+    return ""
+
+
+async def _connected(config: Config, entry: str) -> set[str]:
+    """The sessions in use, as far as the pages of the gateways can be reached from here."""
+
+    async def at(address: Any) -> list[str]:
+        with contextlib.suppress(*CONNECT_ERRORS):
+            rows = await get_json(address, "/sessions")
+            return [row.get("comp_id") or row["username"] for row in rows if row["peer"]]
+        return []
+
+    found = await asyncio.gather(*map(at, config.addresses_of(f"{entry}_http")))
+    return {name for names in found for name in names}
+
+
+async def _login(
+    market: Market,
+    candidate: _Candidate,
+    client: Client,
+    passwords: dict[str, str],
+    tls: ssl.SSLContext | None,
+) -> Login:
+    config, name = market.config, candidate.name
+    if client.password_hash is not None and name not in passwords:
+        raise Obstacle(
+            f"{name} needs a password, and the configuration has only its hash: give --passwords "
+            f"a file with {_PASSWORDS_EXAMPLE}"
+        )
+    limits = await market.ask("limits", int(Scope.ACCOUNT), candidate.account)
+    rates = [limits.get("limits", {}).get("max_orders_per_s", 0)]
+    password = passwords.get(name, client.password)
+    login = Login(name, candidate.account, candidate.firm, config.addresses.ouch, password, tls=tls)
+    if isinstance(client, FixSessionSettings):
+        rates.append(client.max_messages_per_s)
+        login = login._replace(
+            addresses=[config.addresses.fix[client.gateway - 1]],
+            username=client.username,
+            target_comp_id=config.fix.comp_id,
+        )
+    if not candidate.is_house:
+        change = market.command(f"accounts type {candidate.account} house")
+        note = f"{candidate.account} rejects orders that its cash and shares do not cover: {change}"
+        login = login._replace(warning=note)
+    return login._replace(per_s=min(filter(None, rates), default=0))
+
+
+def _read_passwords(config: Config, wishes: Wishes) -> dict[str, str]:
+    """By name, from the file of the option, or else the one that `exchange init --tls` wrote."""
+    path = wishes.passwords or (config.source and config.source.resolve().parent / PASSWORDS)
+    if not path or not (wishes.passwords or path.exists()):
+        return {}
+    rows = csv.reader(read_text_file(path, _PASSWORDS_EXAMPLE).splitlines())
+    found = {row[1]: row[2] for row in rows if len(row) == 3 and row[0].lower() == wishes.entry}
+    if not found:  # a spreadsheet may have saved it with other delimiters or columns
+        with contextlib.suppress(ConfigError):  # the logon reports a missing password
+            lines = [line for _, line in read_csv_members(path, _PasswordRow, "password")]
+            own = (line for line in lines if line.get("protocol", "").lower() == wishes.entry)
+            found = {line.get("name", ""): line.get("password", "") for line in own}
+    return found
+
+
+def gateway_tls(config: Config, entry: str, certificate: Path | None) -> ssl.SSLContext | None:
+    """The gateway must present the certificate that the configuration names. On a machine without
+    that file, it needs one for its address from the system's or the exchange's authorities."""
+    presented: Path | None = config.value(f"{entry}.tls_certificate")
+    if presented is None:
+        return None
+    if config.value(f"{entry}.tls_client_authority") and certificate is None:
+        raise Obstacle(
+            f"{entry}.tls_client_authority requires a certificate of each client: give "
+            "--certificate a PEM file with one and its key"
+        )
+    context = ssl.SSLContext(ssl.PROTOCOL_TLS_CLIENT)
+    path = presented if presented.exists() else config.tls.authority
+    try:
+        if path is presented:
+            context.check_hostname = False
+            context.verify_flags |= ssl.VERIFY_X509_PARTIAL_CHAIN
+            first, end, _ = presented.read_text().partition(ssl.PEM_FOOTER)
+            context.load_verify_locations(cadata=first + end)
+        else:
+            context.load_default_certs()
+            if path is not None:
+                context.load_verify_locations(path)
+        if (path := certificate) is not None:
+            key = path.with_suffix(".key")
+            context.load_cert_chain(path, key if key.exists() else None)
+    except (OSError, ValueError) as error:
+        raise Obstacle(f"{path} cannot be used as a PEM certificate: {reason(error)}") from error
+    return context

@@ -1,0 +1,187 @@
+"""Rows to requests: the rules of docs/play.md. Pure.
+
+The requests depend on the rows alone, never on the answers of an exchange. So a file always gives
+the same requests, for a running exchange and for a state machine in the same process.
+"""
+
+from __future__ import annotations
+
+from collections import Counter
+from dataclasses import dataclass
+from enum import Enum, StrEnum, auto
+from typing import Final, NamedTuple
+
+from oms.price import HIGHEST_PRICE
+from replicated_exchange.play.rows import Row, RowKind
+
+_LARGEST_QUANTITY: Final = 2**32 - 1
+"""OUCH has four bytes for it."""
+
+
+class Action(Enum):
+    """The kind of a request. The taker sends TAKE, an operator the last three, and the maker all
+    others."""
+
+    ENTER = auto()  # a limit order for the day
+    REDUCE = auto()  # the order keeps its place
+    REPLACE = auto()  # the order loses its place
+    CANCEL = auto()
+    TAKE = auto()  # an IOC order that is meant to trade with `order`
+    HALT = auto()
+    QUOTE = auto()
+    RESUME = auto()
+
+
+OF_OPERATOR: Final = {
+    RowKind.HALT: Action.HALT,
+    RowKind.QUOTE: Action.QUOTE,
+    RowKind.RESUME: Action.RESUME,
+}
+
+
+class Skipped(StrEnum):
+    """Why a row is not played. The values are keys of --json."""
+
+    OTHER_SYMBOL = "other_symbol"
+    NOT_AN_ORDER = "not_an_order"
+    HIDDEN_EXECUTION = "hidden_execution"
+    CROSS = "cross"
+    NEVER_ADDED = "order_never_added"
+    ADDED_TWICE = "order_added_twice"
+    PRICE_OUT_OF_RANGE = "price_out_of_range"
+    STATE_UNCHANGED = "state_unchanged"
+    ORDER_GONE = "order_gone"
+    STOPPED = "stopped"
+
+
+_NEVER_PLAYED: Final = {
+    RowKind.HIDDEN_EXECUTION: Skipped.HIDDEN_EXECUTION,
+    RowKind.CROSS: Skipped.CROSS,
+    RowKind.OTHER: Skipped.NOT_AN_ORDER,
+    RowKind.UNSELECTED: Skipped.OTHER_SYMBOL,
+}
+
+
+class Request(NamedTuple):
+    """`order` identifies a maker's order from ENTER to its end, across replaces. `quantity` is the
+    order's new total, executed shares included, and 0 in a CANCEL. `is_extra`: the request only
+    keeps the book equal to the recorded one, and does not stand for its row."""
+
+    row: int
+    time_ns: int
+    action: Action
+    symbol: str
+    order: int = 0
+    is_buy: bool = False
+    quantity: int = 0
+    price: int = 0
+    is_extra: bool = False
+
+
+@dataclass(slots=True)
+class _Recorded:
+    """An order that is open in the record."""
+
+    number: int
+    symbol: str
+    is_buy: bool
+    price: int
+    open: int
+    executed: int = 0
+
+    def request(self, row: Row, action: Action, is_extra: bool = False) -> Request:
+        total = 0 if action is Action.CANCEL else min(self.open + self.executed, _LARGEST_QUANTITY)
+        terms = (self.symbol, self.number, self.is_buy, total, self.price)
+        return Request(row.number, row.time_ns, action, *terms, is_extra)
+
+
+class Translator:
+    """Takes the rows of a file in their order. Memory is O(orders that are open in the record)."""
+
+    def __init__(self) -> None:
+        self.rows = 0
+        self.executions = 0
+        """Visible executions, including those of orders that were never added."""
+        self.skipped = Counter[Skipped]()
+        self._orders: dict[int, _Recorded] = {}
+        self._last_number = 0
+        self._filled: list[_Recorded] = []
+        self._states: dict[str, Action] = {}
+
+    def translate(self, row: Row) -> list[Request]:
+        """The requests for the next row; none if it is skipped."""
+        self.rows += 1 + row.passed
+        if row.passed:
+            self.skipped[Skipped.OTHER_SYMBOL] += row.passed
+        requests = self._requests_of(row)
+        if self._filled and requests and row.kind is not RowKind.EXECUTE:
+            # No row deletes an order that was filled. If its taker has met another order instead,
+            # it would stay in the book for good. The cancels wait for the end of a series of
+            # executions, so that the series needs no change of session.
+            requests[:0] = [order.request(row, Action.CANCEL, True) for order in self._filled]
+            self._filled.clear()
+        return requests
+
+    def _requests_of(self, row: Row) -> list[Request]:
+        kind = row.kind
+        if kind is RowKind.ADD:
+            if row.order_id in self._orders:
+                return self._skip(Skipped.ADDED_TWICE)
+            return self._enter(row, row.order_id, row.symbol, row.is_buy)
+        if kind is RowKind.DELETE:
+            order = self._orders.pop(row.order_id, None)
+            return [order.request(row, Action.CANCEL)] if order else self._skip(Skipped.NEVER_ADDED)
+        if kind in _NEVER_PLAYED:
+            return self._skip(_NEVER_PLAYED[kind])
+        if kind in OF_OPERATOR:
+            action = OF_OPERATOR[kind]
+            if self._states.get(row.symbol, Action.RESUME) is action:
+                return self._skip(Skipped.STATE_UNCHANGED)
+            self._states[row.symbol] = action
+            return [Request(row.number, row.time_ns, action, row.symbol)]
+        self.executions += kind is RowKind.EXECUTE
+        order = self._orders.get(row.order_id)
+        if order is None:
+            return self._skip(Skipped.NEVER_ADDED)
+        if kind is RowKind.REPLACE:
+            return self._replace(row, order)
+        shares = min(row.shares, order.open)
+        order.open -= shares
+        if not order.open:
+            del self._orders[row.order_id]
+        if kind is RowKind.EXECUTE:
+            order.executed += shares
+            if not order.open:
+                self._filled.append(order)
+            terms = (order.symbol, order.number, not order.is_buy, shares, order.price)
+            return [Request(row.number, row.time_ns, Action.TAKE, *terms)]
+        is_cross = kind is RowKind.EXECUTE_IN_CROSS
+        if is_cross:  # the trade is skipped, but its shares must leave the book
+            self._skip(Skipped.CROSS)
+        return [order.request(row, Action.REDUCE if order.open else Action.CANCEL, is_cross)]
+
+    def _enter(self, row: Row, order_id: int, symbol: str, is_buy: bool) -> list[Request]:
+        if not 0 < row.price <= HIGHEST_PRICE:  # OUCH would take a higher one as a market order
+            return self._skip(Skipped.PRICE_OUT_OF_RANGE)
+        self._last_number += 1
+        order = _Recorded(self._last_number, symbol, is_buy, row.price, row.shares)
+        self._orders[order_id] = order
+        return [order.request(row, Action.ENTER)]
+
+    def _replace(self, row: Row, order: _Recorded) -> list[Request]:
+        del self._orders[row.order_id]
+        if row.new_order_id in self._orders:
+            return [order.request(row, Action.CANCEL, True), *self._skip(Skipped.ADDED_TWICE)]
+        # A recorded replace always loses its place, but over FIX one that only lowers the quantity
+        # would keep it.
+        only_lowers = row.price == order.price and row.shares < order.open
+        if only_lowers or not 0 < row.price <= HIGHEST_PRICE:
+            entered = self._enter(row, row.new_order_id, order.symbol, order.is_buy)
+            return [order.request(row, Action.CANCEL, True), *entered]
+        order.price, order.open = row.price, row.shares
+        self._orders[row.new_order_id] = order
+        return [order.request(row, Action.REPLACE)]
+
+    def _skip(self, reason: Skipped) -> list[Request]:
+        self.skipped[reason] += 1
+        return []

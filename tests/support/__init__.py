@@ -1,0 +1,1 @@
+"""Fixtures, clients and waits that the tests of several folders share."""

@@ -1,0 +1,19 @@
+"""Snapshots for tests that have a journal and no running node."""
+
+from pathlib import Path
+
+from cluster.snapshots.maker import snapshot_bytes
+from cluster.snapshots.rebuild import rebuild
+from cluster.snapshots.store import SnapshotHeader, SnapshotStore
+from cluster.storage.disk import Disk
+from exchange.service.replicated import ExchangeService
+
+
+def make_snapshot(disk: Disk, wal: Path, snapshots: Path, index: int) -> SnapshotHeader:
+    """Replay the journal up to an entry, and write the snapshot that a node would write there."""
+    store = SnapshotStore(disk, snapshots)
+    rebuilt = rebuild(ExchangeService, disk, wal, store, upto_index=index)
+    store.write_draft(index, snapshot_bytes(rebuilt.replica, rebuilt.entry, {}))
+    store.publish(index)
+    store.prune()
+    return store.header(index)
