@@ -1,4 +1,4 @@
-/* The commands that the core can carry out, read from the bytes of a log entry (oms/commands.py).
+/* The commands that the core can carry out, read from the bytes of a log entry (oms/commands/).
  */
 #pragma once
 

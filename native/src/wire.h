@@ -1,5 +1,5 @@
 /* The numbers that commands and events carry. They are stored in logs, so they never change.
- * oms/commands.py, oms/events/ and matching/types.py define them. */
+ * oms/commands/, oms/events/ and matching/types.py define them. */
 #pragma once
 
 enum {

@@ -1,5 +1,4 @@
-"""Events that explain balances: bookings, statements of balances and reference data
-(oms/events/__init__.py, docs/statements.md)."""
+"""Bookings, statements of balances and reference data (docs/statements.md)."""
 
 from __future__ import annotations
 

@@ -1,8 +1,10 @@
-"""The events of corporate actions (oms/events/__init__.py, docs/corporate-actions.md)."""
+"""The events of corporate actions (docs/corporate-actions.md)."""
 
 from __future__ import annotations
 
-from typing import NamedTuple
+from typing import (
+    NamedTuple,
+)
 
 
 class CorporateActionApplied(NamedTuple):
@@ -37,4 +39,21 @@ class RightsExercised(NamedTuple):
     quantity: int
     into: str
     shares: int
+    paid: int
+
+
+class SharesConverted(NamedTuple):
+    """A corporate action other than a split was applied to this many positions. `cash` is per
+    share, rounded down; `paid` is the total, net of payments from short positions. Except under
+    rules 3 and 4, CorporateActionApplied follows with the exact terms."""
+
+    kind: int
+    owner: str
+    symbol: str
+    into: str
+    new_shares: int
+    old_shares: int
+    cash: int
+    keeps: bool
+    positions: int
     paid: int

@@ -1,8 +1,13 @@
-"""The event about the rules of fair access. Those about orders are with the other order events."""
+"""Events about delays and batches (docs/fair-access.md)."""
 
 from __future__ import annotations
 
-from typing import NamedTuple
+from typing import (
+    Any,
+    NamedTuple,
+)
+
+from oms.events.order_fields import OrderFields, named_tuple
 
 
 class AccessRuleSet(NamedTuple):
@@ -14,3 +19,28 @@ class AccessRuleSet(NamedTuple):
     symbol: str
     delay_ms: int
     batch_ms: int
+
+
+@named_tuple
+class OrderDelayed(OrderFields):
+    """The order could trade now, and waits under the instrument's rule of fair access until
+    `release_ns` or a little later. It is open, but not in the book."""
+
+    release_ns: int
+    is_batched: bool
+    terms: tuple[Any, ...] = ()
+    link: tuple[Any, ...] = ()
+
+
+@named_tuple
+class OrderReleased(OrderFields):
+    """The wait that started at `arrived_ns` and was due to end at `release_ns` is over. The order
+    has its turn now, under a new order reference number. `is_marketable` says whether its price
+    still reaches an order of the other side."""
+
+    arrived_ns: int
+    release_ns: int
+    firm: str
+    is_marketable: bool
+    terms: tuple[Any, ...] = ()
+    link: tuple[Any, ...] = ()

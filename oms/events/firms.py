@@ -1,4 +1,4 @@
-"""Events about firms and their sessions (oms/events/__init__.py)."""
+"""Events about firms and their sessions."""
 
 from __future__ import annotations
 

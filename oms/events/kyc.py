@@ -1,4 +1,4 @@
-"""Events about the KYC states of accounts (oms/events/__init__.py). None has personal data."""
+"""Events about the KYC states of accounts. None has personal data."""
 
 from __future__ import annotations
 

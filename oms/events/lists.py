@@ -1,9 +1,14 @@
-"""The status of a bracket, an OCO or an OTO as a whole, which FIX reports in ListStatus(N)."""
+"""Events about a bracket, an OCO or an OTO (docs/linked-orders.md)."""
 
 from __future__ import annotations
 
 from enum import IntEnum
-from typing import Any, NamedTuple
+from typing import (
+    Any,
+    NamedTuple,
+)
+
+from oms.events.order_fields import OrderFields, named_tuple
 
 
 class ListOccasion(IntEnum):
@@ -41,3 +46,12 @@ class ListReported(NamedTuple):
     occasion: int
     msg_seq_num: int
     orders: tuple[Any, ...]
+
+
+@named_tuple
+class OrderActivated(OrderFields):
+    """The entry of a bracket or an OTO is filled, so this exit is no longer held. It now trades or
+    waits like a newly arrived order, under a new order reference number."""
+
+    terms: tuple[Any, ...] = ()
+    link: tuple[Any, ...] = ()

@@ -1,10 +1,15 @@
-"""Events of routing to other venues (docs/routing.md). Those that carry the state of an order are
-in oms/events/__init__.py."""
+"""Events of routing to other venues (docs/routing.md)."""
 
 from __future__ import annotations
 
 import re
-from typing import Final, NamedTuple
+from typing import (
+    Any,
+    Final,
+    NamedTuple,
+)
+
+from oms.events.order_fields import OrderFields, named_tuple
 
 OF_THE_ROUTER: Final = "router=venues"
 """The session in the router's commands, and the owner of its events. No member can have this name,
@@ -80,3 +85,33 @@ class VenueReportRefused(NamedTuple):
 def child_prefix(exchange_id: str) -> str:
     """The ClOrdID of a child at its venue is this text and its `child_id`."""
     return f"{exchange_id[:8]}-"
+
+
+@named_tuple
+class OrderExecutedAway(OrderFields):
+    """A fill of a child at another venue. It starts with the fields of OrderExecuted, but has no
+    other side, and its `match_number` is 0. `fee` is the venue's. `exec_id` is the venue's ExecID,
+    or "status" or "operator" for shares that an answer to a query or an operator has stated."""
+
+    last_qty: int
+    last_price: int
+    match_number: int
+    liquidity: int
+    terms: tuple[Any, ...]
+    fee: int
+    venue: str
+    child_id: int
+    exec_id: str
+    link: tuple[Any, ...] = ()
+
+
+@named_tuple
+class CancelPending(OrderFields):
+    """The order trades no more here, and is canceled when its children at other venues have ended.
+    `request` is the ClOrdID of a cancel request, or "". If the children fill the order, the request
+    gets a CancelRejected."""
+
+    request: str
+    reason: int
+    terms: tuple[Any, ...] = ()
+    link: tuple[Any, ...] = ()

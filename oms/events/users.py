@@ -1,4 +1,4 @@
-"""Events about the users of the web interfaces (oms/events/__init__.py)."""
+"""Events about the users of the web interfaces."""
 
 from __future__ import annotations
 

@@ -1,4 +1,4 @@
-"""The answer to commands about watchlists (oms/events/__init__.py)."""
+"""The answer to commands about watchlists."""
 
 from __future__ import annotations
 

@@ -1,0 +1,97 @@
+"""Commands for the cash, shares and types of accounts (docs/accounts.md)."""
+
+from __future__ import annotations
+
+from typing import (
+    NamedTuple,
+)
+
+
+class StartLedger(NamedTuple):
+    """Start tracking the cash and positions of all accounts and enforcing their limits. Answered by
+    CommandRefused unless all instruments are closed. Ignored if the ledger is already enabled.
+
+    `accounts` has rows of (account, AccountType, cash). Other accounts have type HOUSE and start
+    empty. Positions count at the mark price, which is refreshed every `revalue_ns` if it has
+    changed.
+    """
+
+    kind: int
+    revalue_ns: int
+    accounts: tuple[tuple[str, int, int], ...]
+
+
+class SetAccountTypes(NamedTuple):
+    """Operator command: rows of (account, AccountType)."""
+
+    kind: int
+    accounts: tuple[tuple[str, int], ...]
+
+
+class AdjustCash(NamedTuple):
+    """Operator command: a deposit, or a withdrawal if the amount is negative. A withdrawal must
+    leave the cash that open orders and positions need. Answered by CashAdjusted or
+    CommandRefused."""
+
+    kind: int
+    account: str
+    amount: int
+
+
+class AdjustPositions(NamedTuple):
+    """Operator command: transfer shares in, or out if negative, in rows of (account, symbol,
+    quantity, cost). Cash is unchanged. Answered by PositionsAdjusted or CommandRefused; one invalid
+    row rejects all rows."""
+
+    kind: int
+    positions: tuple[tuple[str, str, int, int], ...]
+
+
+class SetSecurities(NamedTuple):
+    """Operator command: rows of (symbol, sector, margin in 1/100 percent, average daily volume or
+    0, whether short sales need a locate). None leaves a value as it is."""
+
+    kind: int
+    securities: tuple[tuple[str, str | None, int | None, int | None, bool | None], ...]
+
+
+class LocateShares(NamedTuple):
+    """Operator command: set how many hard-to-borrow shares an account may sell short today, or on
+    the next day if this one has ended. The number is the day's total: sales so far have used a
+    part of it."""
+
+    kind: int
+    account: str
+    symbol: str
+    quantity: int
+
+
+class QueryAccount(NamedTuple):
+    """Ask for the cash and positions of the session's account. Answered by one or more
+    AccountReported."""
+
+    kind: int
+    session: str
+    msg_seq_num: int
+    request_id: str
+
+
+class QueryPositions(NamedTuple):
+    """Ask for the positions of the session's account. Answered by one PositionListed with the
+    count, then one per position, at most oms.handlers.account_commands.POSITIONS_LISTED."""
+
+    kind: int
+    session: str
+    msg_seq_num: int
+    request_id: str
+    symbol: str  # "": all
+
+
+class DescribeAccount(NamedTuple):
+    """Ask for the sessions and positions of the session's account. Answered by one or more
+    AccountDescribed."""
+
+    kind: int
+    session: str
+    msg_seq_num: int
+    request_id: str

@@ -1,0 +1,50 @@
+"""Commands that move, reverse, block and state balances (docs/statements.md)."""
+
+from __future__ import annotations
+
+from typing import (
+    NamedTuple,
+)
+
+
+class TransferAssets(NamedTuple):
+    """Operator command: move an `amount` of cash, or else `quantity` shares of `symbol`, to another
+    account. The source must be able to withdraw them. Answered by two AccountBooked or
+    CommandRefused."""
+
+    kind: int
+    source: str
+    target: str
+    amount: int
+    symbol: str
+    quantity: int
+    note: str
+
+
+class ReverseBooking(NamedTuple):
+    """Operator command: book the opposite of a deposit, a withdrawal, a delivery or both halves of
+    a transfer, once. Without `force`, an account gives back only what it could withdraw. Answered
+    by AccountBooked or CommandRefused."""
+
+    kind: int
+    number: int
+    force: bool
+
+
+class BlockPayouts(NamedTuple):
+    """Operator command: refuse all withdrawals, deliveries and transfers out of an account, or
+    allow them again. Answered by PayoutsBlocked or CommandRefused."""
+
+    kind: int
+    account: str
+    is_blocked: bool
+    note: str
+
+
+class StateOpening(NamedTuple):
+    """The leader's command: record all accounts, sessions and balances as events, in parts. It is
+    given for a new exchange, after an upgrade, and when the ledger has started. In the last two
+    cases the leader repeats it until it is applied, so `only_if_due` makes the copies void."""
+
+    kind: int
+    only_if_due: bool

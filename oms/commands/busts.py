@@ -1,0 +1,74 @@
+"""Commands that void trades."""
+
+from __future__ import annotations
+
+from typing import (
+    NamedTuple,
+)
+
+
+class BustTrade(NamedTuple):
+    """Operator command: void a trade. Answered by TradeBusted and an ExecutionBusted for each side,
+    or by BustRefused. `reason` is free text for the record."""
+
+    kind: int
+    match_number: int
+    reason: str
+
+
+class ExecutedSide(NamedTuple):
+    """One side of a trade, for BustTrades: the number and fields of its OrderExecuted, and the
+    state of the order after its last execution (`last_match_number`)."""
+
+    event_seq: int
+    owner: str
+    cl_ord_id: str
+    order_id: int
+    account: str
+    symbol: str
+    side: int
+    order_type: int
+    time_in_force: int
+    quantity: int
+    price: int
+    cum_qty: int
+    cum_value: int
+    order_reference_number: int
+    last_match_number: int
+    last_qty: int
+    last_price: int
+    match_number: int
+    fee: int = 0  # entries of rules 4 have none
+
+
+class EarlierTrade(NamedTuple):
+    """A trade that stands, for BustTrades. A close or a mark may return to its price."""
+
+    symbol: str
+    match_number: int
+    last_qty: int
+    last_price: int
+    account: str
+    other_account: str
+
+
+class BustTrades(NamedTuple):
+    """Operator command: void trades of the current or the previous day, which the state may no
+    longer hold. Each trade is answered as for BustTrade.
+
+    `sides` holds two ExecutedSide tuples per trade. `prices` corrects the day's statistics:
+    (symbol, last match number counted, number of trades remaining up to it, and their first,
+    highest, lowest and last price). The command may end with a tuple of EarlierTrade tuples: the
+    last trades of these instruments before each close and start of market hours, and until now.
+    """
+
+    kind: int
+    sides: tuple[
+        tuple[
+            int, str, str, int, str, str,
+            int, int, int, int, int, int, int, int, int, int, int, int, int,
+        ],
+        ...,
+    ]  # fmt: skip
+    prices: tuple[tuple[str, int, int, int, int, int, int], ...]
+    reason: str

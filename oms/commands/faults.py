@@ -1,0 +1,52 @@
+"""Commands that provoke faults on a test exchange (docs/test-exchange.md)."""
+
+from __future__ import annotations
+
+from typing import (
+    NamedTuple,
+)
+
+
+class Provoke(NamedTuple):
+    """Operator command: make the session `target` meet a fault. The other fields are those of
+    oms.faults.Fault. Answered by FaultOrdered, to that session, or by CommandRefused."""
+
+    kind: int
+    target: str
+    name: str
+    variant: str
+    times: int
+    amount: int
+    subject: str
+    text: str
+
+
+class ProvokeOrder(NamedTuple):
+    """Cancel an open order as the exchange, or let the test counterparty trade `quantity` shares
+    with it (0: all). The last event is OrderProvoked, which repeats `fault_number`."""
+
+    kind: int
+    session: str
+    fault_number: int
+    cl_ord_id: str
+    quantity: int
+    is_cancel: bool
+
+
+class EnterFilledOrder(NamedTuple):
+    """An EnterOrder with which the test counterparty trades `fill_quantity` shares at once (0:
+    all). The last event is OrderProvoked, which repeats `fault_number`."""
+
+    kind: int
+    session: str
+    fault_number: int
+    fill_quantity: int
+    msg_seq_num: int
+    account: str
+    cl_ord_id: str
+    symbol: str
+    side: int
+    order_type: int
+    time_in_force: int
+    quantity: int
+    price: int

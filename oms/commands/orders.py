@@ -1,0 +1,172 @@
+"""Commands that enter, replace and cancel orders under their names or ids."""
+
+from __future__ import annotations
+
+from typing import (
+    Final,
+    NamedTuple,
+    TypeAlias,
+)
+
+
+class EnterOrder(NamedTuple):
+    """Enter an order. May end with terms (or None), and then a memo (oms/attribution.py). Answered
+    by OrderAccepted and the resulting events, or by OrderRejected."""
+
+    kind: int
+    session: str
+    msg_seq_num: int
+    account: str
+    cl_ord_id: str
+    symbol: str
+    side: int
+    order_type: int
+    time_in_force: int
+    quantity: int
+    price: int
+
+
+class EnterNotionalOrder(NamedTuple):
+    """Enter an order for the round lots that the amount `notional` pays: at its limit, or else at
+    its stop price, or else at the displayed prices. Answered as EnterOrder. `is_late` is as in
+    ChangeOrder."""
+
+    kind: int
+    session: str
+    msg_seq_num: int
+    cl_ord_id: str
+    symbol: str
+    side: int
+    order_type: int
+    time_in_force: int
+    notional: int
+    price: int
+    terms: tuple[int, ...] | None
+    memo: bytes
+    is_late: int
+
+
+class ReplaceOrder(NamedTuple):
+    """Change the price or quantity of an open order. `quantity` is the new total, including
+    executed shares. Only a pure quantity decrease keeps priority.
+
+    May end with terms, which replace the order's terms. Without them (or with None), a pegged order
+    also keeps its limit if `price` is 0. An `order_id` may follow the terms (see CancelOrder).
+    Symbol, side, type and time in force must be the order's, or the last SAME_TIME_IN_FORCE.
+    Answered by OrderReplaced and the resulting events, or by CancelRejected.
+    """
+
+    kind: int
+    session: str
+    msg_seq_num: int
+    cl_ord_id: str
+    orig_cl_ord_id: str
+    symbol: str
+    side: int
+    order_type: int
+    time_in_force: int
+    quantity: int
+    price: int
+
+
+SAME_TIME_IN_FORCE: Final = 127
+"""In a ReplaceOrder: the order keeps its time in force, and its expire time unless the terms have
+one."""
+
+
+EnterLateOrder: TypeAlias = EnterOrder
+
+
+ReplaceByLateOrder: TypeAlias = ReplaceOrder
+"""An order and a replace that the exchange rejects because they waited too long."""
+
+
+class CancelOrder(NamedTuple):
+    """Cancel the remainder of an order. May end with the `order_id` that the client specified; the
+    cancel is rejected if it identifies another order. Answered by OrderCanceled or
+    CancelRejected."""
+
+    kind: int
+    session: str
+    msg_seq_num: int
+    cl_ord_id: str
+    orig_cl_ord_id: str
+    symbol: str
+    side: int
+
+
+class CancelOrders(NamedTuple):
+    """Cancel the session's open orders that match all filters (FIX OrderMassCancelRequest). Uses up
+    `cl_ord_id`. Answered by OrdersCanceled, and an OrderCanceled for each order under its own
+    ClOrdID, in entry order."""
+
+    kind: int
+    session: str
+    msg_seq_num: int
+    cl_ord_id: str
+    symbol: str  # "": all
+    side: int  # 0: all; SELL: every kind of sale
+
+
+class CancelOrderById(NamedTuple):
+    """Cancel the remainder of an order of the session, whatever its name is by now. Uses up
+    `cl_ord_id`. Answered by OrderCanceled or CancelRejected."""
+
+    kind: int
+    session: str
+    msg_seq_num: int
+    cl_ord_id: str
+    order_id: int
+
+
+class ChangeOrder(NamedTuple):
+    """Replace an order of the session, whatever its name is by now. Uses up `cl_ord_id`, which
+    becomes the order's name if `renames` is not 0. Answered by OrderReplaced and the resulting
+    events, or by CancelRejected; both repeat `memo`.
+
+    None keeps the order's present value, also in `terms` (oms.terms.change_terms). A new trail
+    amount counts from the best trade so far, and is refused if the last trade has reached the
+    resulting stop price. An order neither starts nor ceases to trail. The time in force can change
+    among Day, GTC and GTD.
+
+    The order keeps its priority if nothing changes, or if only the quantity decreases. With
+    `is_late` the request has waited through an outage, and is rejected.
+    """
+
+    kind: int
+    session: str
+    msg_seq_num: int
+    cl_ord_id: str
+    order_id: int
+    renames: int
+    quantity: int | None
+    price: int | None
+    time_in_force: int | None
+    terms: tuple[int | None, ...]
+    memo: bytes
+    is_late: int
+
+
+WHOLE_POSITION: Final = 100 * 10**9
+"""100 percent in ClosePosition."""
+
+
+class ClosePosition(NamedTuple):
+    """Enter a market order that reduces the account's position. It is rejected if the position
+    would pass zero with it and all open orders of its side. Answered as EnterOrder.
+
+    `side` 0 is the side that reduces the position. With `quantity` 0 the order is for `percent` of
+    the position, in billionths of a percent, rounded down to round lots. `is_late` is as in
+    ChangeOrder. May end with a memo, as EnterOrder does.
+    """
+
+    kind: int
+    session: str
+    msg_seq_num: int
+    cl_ord_id: str
+    symbol: str
+    side: int
+    time_in_force: int
+    quantity: int
+    percent: int
+    is_late: int

@@ -1,0 +1,69 @@
+"""Commands for routing to other venues (docs/routing.md)."""
+
+from __future__ import annotations
+
+from typing import (
+    NamedTuple,
+)
+
+
+class SetRouting(NamedTuple):
+    """Operator command: replace the settings of routing. `venues` are rows of a name and the Rate
+    of the venue's fee; without any, routing is off. `protects` forbids trades at a worse price than
+    a venue's. A child is overdue after `answer_ms`. Answered by RoutingSet or CommandRefused."""
+
+    kind: int
+    protects: bool
+    answer_ms: int
+    venues: tuple[tuple[str, int, int], ...]
+
+
+class ResolveChild(NamedTuple):
+    """Operator command: end an overdue child, of which its venue has filled `filled_qty` shares in
+    all. Those that are not yet booked have traded at `price`. Answered as EndChild, or by
+    CommandRefused."""
+
+    kind: int
+    child_id: int
+    filled_qty: int
+    price: int
+
+
+class ReportVenue(NamedTuple):
+    """The router's sign of life for a venue, with the best prices that have changed: rows of
+    (symbol, bid, its shares, offer, its shares). Without `is_up`, all its prices are void.
+    `session` is OF_THE_ROUTER. It has no answer."""
+
+    kind: int
+    session: str
+    venue: str
+    is_up: bool
+    latency_us: int
+    quotes: tuple[tuple[str, int, int, int, int], ...]
+
+
+class FillChild(NamedTuple):
+    """A venue has reported a fill. Answered by OrderExecutedAway and the resulting events, or by
+    VenueReportRefused. Ignored if the child already has a fill with this `exec_id`."""
+
+    kind: int
+    session: str
+    venue: str
+    child_id: int
+    exec_id: str
+    quantity: int
+    price: int
+
+
+class EndChild(NamedTuple):
+    """A venue has ended a child with `cum_qty` filled shares. The child stays open until fills of
+    so many shares have come, unless `cum_value`, their value, gives the price of the missing ones.
+    Answered by ChildEnded and the order's turn, or by VenueReportRefused. Ignored for a child that
+    is not open."""
+
+    kind: int
+    session: str
+    venue: str
+    child_id: int
+    cum_qty: int
+    cum_value: int

@@ -1,0 +1,34 @@
+"""Commands that open and close trading sessions."""
+
+from __future__ import annotations
+
+from typing import (
+    NamedTuple,
+)
+
+
+class OpenSession(NamedTuple):
+    """A client has logged on. `reset` restarts message numbers at 1 (FIX 141=Y). May end with the
+    client's address, which SessionOpened repeats."""
+
+    kind: int
+    session: str
+    gateway_id: str
+    cancel_on_disconnect: bool
+    reset: bool
+
+
+class CloseSession(NamedTuple):
+    """A client's connection ended. Ignored unless `gateway_id` is the one that opened it last.
+    Cancels the session's open orders when it was opened with cancel_on_disconnect."""
+
+    kind: int
+    session: str
+    gateway_id: str
+
+
+class GatewayLost(NamedTuple):
+    """A gateway has been disconnected for longer than the grace time. Closes all its sessions."""
+
+    kind: int
+    gateway_id: str

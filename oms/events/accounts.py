@@ -1,0 +1,105 @@
+"""Events about the cash and shares of accounts. Amounts are in 1/10,000."""
+
+from __future__ import annotations
+
+from typing import (
+    NamedTuple,
+)
+
+
+class AccountReported(NamedTuple):
+    """Answer to QueryAccount. `is_counted` is False while the ledger is disabled; all sums are then
+    0 and the account is unlimited. `equity_before` is the equity at the previous close plus
+    deposits since, so the day's result is equity - equity_before. `available` is the cash or
+    credit that nothing needs, or -1 if unlimited. `margin` is the initial margin.
+
+    `buying_power` is the value that `available` buys at the rate `initial_bps`. `call` is (), or
+    the fields of AccountCalled from `reason` on. Rules 4 leave out all from `maintenance` on.
+    `unsettled` is the part of the cash that has not settled, or -1 if the exchange lets it leave.
+
+    `positions` are rows of (symbol, quantity, cost, paid, mark, shares of open buy orders, of open
+    sell orders, traded today). `remaining` more follow in later events.
+    """
+
+    kind: int
+    owner: str
+    request_id: str
+    account: str
+    firm: str
+    account_type: int
+    status: int
+    is_counted: bool
+    cash: int
+    available: int
+    equity: int
+    equity_before: int
+    margin: int
+    bought_value: int
+    sold_value: int
+    order_count: int
+    remaining: int
+    positions: tuple[tuple[str, int, int, int, int, int, int, int], ...]
+    maintenance: int = 0
+    buying_power: int = 0
+    initial_bps: int = 0
+    withdrawable: int = 0
+    call: tuple[int, ...] = ()
+    unsettled: int = -1
+
+
+class AccountDescribed(NamedTuple):
+    """Part of the answer to DescribeAccount: all sessions of the account, and `positions` as rows
+    of (symbol, quantity). `is_counted` is False while the ledger is disabled. Otherwise an answer
+    has the account's `cash`, and `remaining` positions follow in later events.
+
+    The account's web session also gets this event, with `request_id` "", when a session is added,
+    when the ledger starts, and with the positions that have changed without a trade.
+    """
+
+    kind: int
+    owner: str
+    request_id: str
+    sessions: tuple[str, ...]
+    is_counted: bool
+    positions: tuple[tuple[str, int], ...]
+    cash: int = 0
+    remaining: int = 0
+
+
+class PositionListed(NamedTuple):
+    """One position in the answer to QueryPositions. The first event has no symbol; its `total` is
+    the number of positions that follow, or -1 if the ledger is disabled. `omitted` counts those
+    that do not fit into one answer."""
+
+    kind: int
+    owner: str
+    request_id: str
+    account: str
+    firm: str
+    account_type: int
+    symbol: str
+    quantity: int
+    cost: int
+    mark: int
+    previous_close: int
+    total: int
+    remaining: int
+    omitted: int = 0
+
+
+class CashAdjusted(NamedTuple):
+    """Cash was deposited or withdrawn. `cash` is the new balance."""
+
+    kind: int
+    owner: str
+    account: str
+    amount: int
+    cash: int
+
+
+class PositionsAdjusted(NamedTuple):
+    """Shares were transferred in or out of this many positions."""
+
+    kind: int
+    owner: str
+    positions: int

@@ -1,0 +1,150 @@
+"""Events about the entry, the trades, the changes and the end of orders."""
+
+from __future__ import annotations
+
+from typing import (
+    Any,
+    NamedTuple,
+)
+
+from oms.events.order_fields import OrderFields, named_tuple
+
+
+@named_tuple
+class OrderAccepted(OrderFields):
+    """The order is live. If it traded at once, executions follow. `attribution_of(memo)` of
+    oms.attribution gives its capacity and parties, which JSON has as fields of their own."""
+
+    memo: bytes = b""
+    terms: tuple[Any, ...] = ()
+    link: tuple[Any, ...] = ()
+
+
+@named_tuple
+class OrderExecuted(OrderFields):
+    """One side of a trade. Two of them share a match number, resting side first. `fee` has left
+    the account's cash with this execution; a rebate is below 0."""
+
+    last_qty: int
+    last_price: int
+    match_number: int
+    liquidity: int
+    terms: tuple[Any, ...] = ()
+    fee: int = 0
+    link: tuple[Any, ...] = ()
+
+
+@named_tuple
+class OrderCanceled(OrderFields):
+    """The order was canceled; `canceled_qty` is the quantity removed. For a requested cancel,
+    `cl_ord_id` identifies the request and `orig_cl_ord_id` the order. Otherwise `orig_cl_ord_id` is
+    "".
+
+    `prevented` is present after self-trade prevention: the shares that would have traded, their
+    price, the Liquidity of this side, and the SelfTradeAction.
+    """
+
+    orig_cl_ord_id: str
+    canceled_qty: int
+    reason: int
+    prevented: tuple[int, ...] = ()
+    terms: tuple[Any, ...] = ()
+    link: tuple[Any, ...] = ()
+
+
+@named_tuple
+class OrderReplaced(OrderFields):
+    """The order has the new price and quantity, and is now identified by `cl_ord_id`."""
+
+    orig_cl_ord_id: str
+    memo: bytes = b""
+    terms: tuple[Any, ...] = ()
+    link: tuple[Any, ...] = ()
+
+
+@named_tuple
+class OrderRejected(OrderFields):
+    """The order was not accepted. `order_reference_number` and `order_id` are 0. For
+    DUPLICATE_CL_ORD_ID, however, all fields up to these describe the original order, as long as the
+    session remembers it."""
+
+    reason: int
+    found: int | str
+    limit: int | str
+    memo: bytes = b""
+    terms: tuple[Any, ...] = ()
+    link: tuple[Any, ...] = ()
+
+
+@named_tuple
+class OrderReduced(OrderFields):
+    """The order was reduced by `canceled_qty` and keeps its priority. `prevented` is present after
+    self-trade prevention (see OrderCanceled). An exit is also reduced with the rest of its list."""
+
+    canceled_qty: int
+    prevented: tuple[int, ...] = ()
+    terms: tuple[Any, ...] = ()
+    link: tuple[Any, ...] = ()
+
+
+@named_tuple
+class OrderModified(OrderFields):
+    """The order has the requested side and total, and keeps its priority. It was reduced by
+    `canceled_qty`, which may be 0."""
+
+    canceled_qty: int
+    terms: tuple[Any, ...] = ()
+    link: tuple[Any, ...] = ()
+
+
+class CancelRejected(NamedTuple):
+    """A cancel or replace was rejected. The order, if it exists, remains in `ord_status`."""
+
+    kind: int
+    owner: str
+    cl_ord_id: str
+    orig_cl_ord_id: str
+    order_id: int
+    account: str
+    symbol: str
+    ord_status: int
+    response_to: int
+    reason: int
+    found: int | str
+    limit: int | str
+    memo: bytes = b""
+
+
+@named_tuple
+class OrderTriggered(OrderFields):
+    """A trade triggered a stop order, which is now a market or limit order."""
+
+    terms: tuple[Any, ...] = ()
+    link: tuple[Any, ...] = ()
+
+
+@named_tuple
+class OrderRestated(OrderFields):
+    """An iceberg's displayed part has traded. It now displays `shown_qty` shares, last in its
+    level, under a new order reference number."""
+
+    shown_qty: int
+    terms: tuple[Any, ...] = ()
+    link: tuple[Any, ...] = ()
+
+
+class OrdersCanceled(NamedTuple):
+    """Answer to CancelOrders; also sent with owner "" (all sessions) after an emergency close. If
+    `reason` is 0, `canceled` orders were canceled; the OrderCanceled events follow, or precede this
+    event if there were many. Otherwise nothing was canceled, and `reason` is a RejectReason with
+    `found` and `limit`."""
+
+    kind: int
+    owner: str
+    cl_ord_id: str
+    symbol: str
+    side: int
+    canceled: int
+    reason: int
+    found: int | str
+    limit: int | str

@@ -1,0 +1,61 @@
+"""Events about a trading session as a whole."""
+
+from __future__ import annotations
+
+from typing import (
+    NamedTuple,
+)
+
+
+class SessionOpened(NamedTuple):
+    """`last_msg_seq_num` is the highest message number of this session that became a command.
+    `address` is the client's host:port. It and `gateway_id` are the source of the session's orders
+    until the next SessionOpened."""
+
+    kind: int
+    owner: str
+    gateway_id: str
+    last_msg_seq_num: int
+    address: str = ""
+
+
+class SessionClosed(NamedTuple):
+    """The session ended, which canceled `canceled` orders."""
+
+    kind: int
+    owner: str
+    gateway_id: str
+    canceled: int
+
+
+class SessionRefused(NamedTuple):
+    """The session was not opened: the gateway refuses the logon. `reason` is a RejectReason."""
+
+    kind: int
+    owner: str
+    gateway_id: str
+    reason: int
+
+
+class TradingDayStarted(NamedTuple):
+    """A new trading day starts for the session (OUCH System Event S). Omitted on the first day."""
+
+    kind: int
+    owner: str
+
+
+class TradingDayEnded(NamedTuple):
+    """The trading day is over for the session (OUCH System Event E)."""
+
+    kind: int
+    owner: str
+
+
+class EmergencyClosed(NamedTuple):
+    """Emergency close of one instrument, or of all (symbol ""). Sent to every session, including
+    those without orders."""
+
+    kind: int
+    owner: str
+    symbol: str
+    reason: str
