@@ -3,8 +3,6 @@
 from __future__ import annotations
 
 from collections.abc import Iterable, Iterator, Mapping, Sequence
-from functools import partial
-from operator import attrgetter
 from typing import Any, Final
 
 from cluster.service import (
@@ -33,49 +31,16 @@ from oms.events import EventKind, RoleGranted
 from oms.events.table import Category, kinds_of
 from oms.handlers.fair_commands import next_release_ns
 from oms.handlers.market_commands import clock_is_due
-from oms.operators import order_facts, routing
-from oms.operators.facts import one_proposal, proposal_facts
-from oms.operators.fair_access import access_facts
-from oms.operators.identifiers import currency_on, identifiers_page
-from oms.operators.kyc import kyc_facts, kyc_page
+from oms.operators import routing
 from oms.operators.outcomes import Outcome
 from oms.operators.records import Record, begin_record
-from oms.queries.account_facts import (
-    account_facts,
-    accounts_page,
-    balances_of,
-    deliveries_page,
-    found_accounts,
-    instruments_page,
-    near_limits,
-    positions_page,
-    risk_facts,
-    status_rows,
-)
-from oms.queries.clearing_facts import clearing_facts
-from oms.queries.fee_facts import fee_accounts_page, fee_facts
-from oms.queries.firm_facts import firm_facts
-from oms.queries.index_facts import index_composition, index_levels
-from oms.queries.margin_facts import call_metrics, calls_page, margin_rules
-from oms.queries.market_status import day_and_sessions, market_status
-from oms.queries.public_facts import (
-    adjustments_of,
-    hours,
-    listings_page,
-    named_listings,
-    stock_locates,
-)
-from oms.queries.ranking import competition_facts, round_facts, round_for_teams
-from oms.queries.standing import active_users, live_instruments, session_accounts, web_gateways
+from oms.queries.margin_facts import call_metrics
+from oms.queries.table import OPERATOR_QUERIES, QUERIES
 from oms.state.exchange_state import ExchangeState
-from oms.state.replicated_configuration import replicated_configuration
 from oms.state.snapshot import UnknownVersion, hashed_parts, without_secrets
 from oms.state_machine import ExchangeStateMachine
 from oms.submissions import OPERATOR_COMMANDS, SUBMITTED_COMMANDS
-from oms.trading.action_checks import action_effect
 from oms.trading.dates import due_run
-from oms.trading.entry_status import entry_status
-from oms.trading.marks import mark_facts
 from oms.trading.records import opening_is_due
 from oms.trading.renumbering import renumber
 from oms.version import OLDEST_RULES_VERSION, RULES, RULES_VERSION, SHARED_RULES_VERSION
@@ -97,62 +62,8 @@ class ExchangeService(Service):
     empty_rules_version = 5  # the first under which releases share a cluster
     commands = SUBMITTED_COMMANDS
     operator_commands = OPERATOR_COMMANDS
-    queries = {
-        "market": market_status,
-        "hours": partial(hours, None),
-        "listings": listings_page,
-        "named_listings": named_listings,
-        "indices": index_levels,
-        "index": index_composition,
-        "stock_locates": stock_locates,
-        "adjustments": adjustments_of,
-        "entry_status": entry_status,
-        "firm": firm_facts,
-        "active_users": active_users,
-        "web_gateways": web_gateways,
-        "session_accounts": session_accounts,
-        "live_instruments": live_instruments,
-        "ranking": round_for_teams,
-        "trading_day": day_and_sessions,
-        "restored_s": attrgetter("restores.restored_s"),
-        "currency": currency_on,
-        "configuration": replicated_configuration,
-        "children": routing.children_page,
-    }
-    operator_queries = {
-        "accounts": accounts_page,
-        "account": account_facts,
-        "found_accounts": found_accounts,
-        "balances": balances_of,
-        "deliveries": deliveries_page,
-        "instruments": instruments_page,
-        "identifiers": identifiers_page,
-        "positions": positions_page,
-        "limits": risk_facts,
-        "fees": fee_facts,
-        "fee_accounts": fee_accounts_page,
-        "statuses": status_rows,
-        "proposals": proposal_facts,
-        "proposal": one_proposal,
-        "near_limits": near_limits,
-        "action_effect": action_effect,
-        "calls": calls_page,
-        "margin_rules": margin_rules,
-        "marks": mark_facts,
-        "fair_access": access_facts,
-        "routing": routing.routing_facts,
-        "clearing": clearing_facts,
-        "kyc": kyc_page,
-        "kyc_of": kyc_facts,
-        "competition": competition_facts,
-        "round": round_facts,
-        "open_orders": order_facts.open_orders_page,
-        "known_orders": order_facts.known_orders,
-        "selected_sessions": order_facts.selected_sessions,
-        "busts": order_facts.busts_among,
-        "session": order_facts.session_facts,
-        "account_sessions": order_facts.sessions_of_account,
-    }
+    queries = QUERIES
+    operator_queries = OPERATOR_QUERIES
     event_categories = {
         str(category): kinds_of([category]) for category in Category if category != Category.SECRET
     }

@@ -29,7 +29,6 @@ from oms.commands import Command
 from oms.events import BookingReason, Event, EventKind
 from oms.handlers.query_commands import POSITION_UNITS, charge, in_parts
 from oms.price import format_amount
-from oms.queries.margin_facts import credit_facts
 from oms.state.exchange_state import ExchangeState
 from oms.state.reference_data import Account
 from oms.state.trading_state import CLOSED_STATES
@@ -39,6 +38,7 @@ from oms.trading.bookings import book, book_reversibly
 from oms.trading.holds import is_held_again
 from oms.trading.kill_switch import put_status
 from oms.trading.loss_watch import follow_loss_limit
+from oms.trading.margin_calls import credit_facts
 from oms.trading.margin_checks import need_of
 from oms.trading.payouts import refusal_of_cash_out, refusal_of_deliveries, refusal_of_type
 from oms.trading.records import define_accounts

@@ -16,11 +16,10 @@ from oms.operators.accounts import ledger_of, type_text
 from oms.operators.declaration import OperatorCommand
 from oms.operators.reference import check_additions
 from oms.operators.settings import money_text
-from oms.queries.ranking import standings_now
 from oms.state.competition import TEAMS_MAX, Team
 from oms.state.exchange_state import ExchangeState
 from oms.state.users import USERS_MAX, User, user_problem, web_session
-from oms.trading.rounds import book_start, change_round, stop_team
+from oms.trading.rounds import book_start, change_round, standings_now, stop_team
 
 TEAMS_TOGETHER: Final = 25
 """Teams in one command."""

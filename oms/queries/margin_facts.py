@@ -8,30 +8,11 @@ from typing import Any, Final
 
 from oms.accounts.calls import CallReason, Calls
 from oms.accounts.ledger import AccountState
-from oms.accounts.limits import AccountType, clamped
-from oms.price import BASIS_POINTS
+from oms.accounts.limits import clamped
 from oms.state.exchange_state import ExchangeState
-from oms.trading.credit import buying_power, settled_part, usual_initial_bps, withdrawable
-from oms.trading.margin_calls import call_facts
-from oms.trading.settled_cash import unsettled_cash
+from oms.trading.margin_calls import call_facts, credit_facts
 
 CALLS_PER_PAGE: Final = 200
-
-
-def credit_facts(state: ExchangeState, account: AccountState) -> tuple[Any, ...]:
-    """The fields of AccountReported from `maintenance` on."""
-    ledger, rules = state.ledger, state.rules
-    assert ledger is not None, "nobody counts"
-    is_margin = account.account_type == AccountType.MARGIN
-    unsettled = unsettled_cash(state, account)
-    return (
-        clamped(account.maintenance if is_margin else 0),
-        clamped(buying_power(ledger, account, rules)),
-        usual_initial_bps(ledger) if is_margin else BASIS_POINTS,
-        clamped(settled_part(account, withdrawable(ledger, account, rules), unsettled)),
-        call_facts(ledger, account),
-        *([clamped(unsettled)] if state.clearing.switches.settled_cash else ()),
-    )
 
 
 def payout_facts(state: ExchangeState, account: AccountState) -> dict[str, int]:

@@ -6,13 +6,13 @@ from collections.abc import Iterable, Sequence
 from itertools import chain
 from typing import Any, Final, NamedTuple
 
-from oms.accounts.limits import clamped
 from oms.commands import AddTeams, CommandKind
 from oms.events.users import TO_WEB_GATEWAYS
 from oms.price import BASIS_POINTS
 from oms.state.competition import Standing
 from oms.state.exchange_state import ExchangeState
 from oms.state.work import JobKind
+from oms.trading.rounds import standings_now
 
 _CENT: Final = 100
 
@@ -51,16 +51,6 @@ def _rounded(dividend: int, divisor: int) -> int:
     """Halves are rounded away from zero, as in all amounts that are shown."""
     size = (2 * abs(dividend) + divisor) // (2 * divisor)
     return -size if dividend < 0 else size
-
-
-def standings_now(state: ExchangeState) -> list[Standing]:
-    """O(teams)."""
-    assert state.ledger is not None, "a competition needs a ledger"
-    accounts = state.ledger.accounts
-    return [
-        Standing(name, team.name, clamped(accounts[name].equity), team.capital)
-        for name, team in state.competition.teams.items()
-    ]
 
 
 def round_facts(state: ExchangeState, number: int) -> dict[str, Any]:

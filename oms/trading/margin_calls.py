@@ -8,19 +8,27 @@ from __future__ import annotations
 
 from collections.abc import Iterator
 from itertools import islice
-from typing import Final
+from typing import Any, Final
 
 from matching.types import BUY
 from oms.accounts.calls import Call, CallReason
 from oms.accounts.ledger import AccountState, Ledger
 from oms.accounts.limits import AccountType, clamped
 from oms.events import CancelReason, Event, EventKind
+from oms.price import BASIS_POINTS
 from oms.state.exchange_state import ExchangeState
 from oms.state.order_state import Order
 from oms.state.protection_rules import SECOND_NS
 from oms.state.work import Cursor, JobKind
 from oms.trading.cancels import cancel_open_orders
-from oms.trading.credit import worth_at_the_close
+from oms.trading.credit import (
+    buying_power,
+    settled_part,
+    usual_initial_bps,
+    withdrawable,
+    worth_at_the_close,
+)
+from oms.trading.settled_cash import unsettled_cash
 from oms.trading.work import CANCEL_UNITS, Piece, spend, start_job, step_of
 
 ENDS_AT_PERCENT: Final = 110
@@ -163,3 +171,19 @@ def _cancel_some(state: ExchangeState, name: str, cursor: Cursor, room: int) -> 
     if following is None and not state.routing.is_canceling_for(state.sessions_of[name]):
         account.review()  # a cash account may have broken its rule only by these orders
     return events, following
+
+
+def credit_facts(state: ExchangeState, account: AccountState) -> tuple[Any, ...]:
+    """The fields of AccountReported from `maintenance` on."""
+    ledger, rules = state.ledger, state.rules
+    assert ledger is not None, "nobody counts"
+    is_margin = account.account_type == AccountType.MARGIN
+    unsettled = unsettled_cash(state, account)
+    return (
+        clamped(account.maintenance if is_margin else 0),
+        clamped(buying_power(ledger, account, rules)),
+        usual_initial_bps(ledger) if is_margin else BASIS_POINTS,
+        clamped(settled_part(account, withdrawable(ledger, account, rules), unsettled)),
+        call_facts(ledger, account),
+        *([clamped(unsettled)] if state.clearing.switches.settled_cash else ()),
+    )

@@ -16,6 +16,7 @@ from oms.accounts.ledger import AccountState, Ledger
 from oms.accounts.limits import Scope, Status, clamped
 from oms.accounts.statuses import Party
 from oms.events import BookingReason, Event
+from oms.state.competition import Standing
 from oms.state.exchange_state import ExchangeState
 from oms.state.work import Cursor, JobKind
 from oms.trading.account_descriptions import report_positions
@@ -138,3 +139,13 @@ def _positions_to_change(ledger: Ledger, account: AccountState, start: dict[str,
         if (each.quantity, each.cost, each.paid) != (wanted, cost, cost):
             found.append(symbol)
     return sorted(found)
+
+
+def standings_now(state: ExchangeState) -> list[Standing]:
+    """The value and the capital of each team. O(teams)."""
+    assert state.ledger is not None, "a competition needs a ledger"
+    accounts = state.ledger.accounts
+    return [
+        Standing(name, team.name, clamped(accounts[name].equity), team.capital)
+        for name, team in state.competition.teams.items()
+    ]
