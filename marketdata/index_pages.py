@@ -10,7 +10,7 @@ from marketdata.indices import index_as_json, series_of
 from marketdata.live_books import LiveBooks
 from marketdata.quotes import period_of, second_text, time_text
 from oms.price import format_price
-from oms.queries.index_facts import Composition, IndexFacts
+from oms.queries.indices import Composition, IndexFacts
 
 _FRESH_S: Final = 1.0
 _NO_ANSWER: Final = "The nodes do not answer; try again."

@@ -17,7 +17,7 @@ from marketdata.index_candles import Sample
 from marketdata.nodes import Nodes
 from oms.events.indices import Weighting
 from oms.price import format_price
-from oms.queries.index_facts import IndexFacts, Levels
+from oms.queries.indices import IndexFacts, Levels
 
 INTERVAL_S: Final = 1.0
 SAMPLES_WAITING_MAX: Final = 10_000

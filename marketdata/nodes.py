@@ -18,7 +18,7 @@ from marketdata.instrument_details import DetailsPage
 from marketdata.instrument_facts import FactsPage
 from marketdata.publisher import MAX_QUERY_MESSAGES, SINK_NAME
 from marketdata.snapshot_pieces import BooksFromPieces, Piece
-from oms.queries.index_facts import Composition, Levels
+from oms.queries.indices import Composition, Levels
 from oms.queries.public_facts import ListingFacts
 from oms.state.adjustments import Adjustment
 from protocols.itch50 import ItchError

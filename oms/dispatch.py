@@ -17,10 +17,10 @@ from oms import commands as c
 from oms.commands import HIGHEST_CHANNEL, Command, CommandKind
 from oms.compiled import is_ordinary
 from oms.events import Event, EventKind
-from oms.handlers.account_commands import RefusedError
+from oms.handlers.accounts import RefusedError
 from oms.handlers.allocations import symbol_of_allocation
 from oms.handlers.early_cancels import cancel_early, cancels_an_open_order
-from oms.handlers.fair_commands import awaited_line, release_orders, release_until
+from oms.handlers.fair_access import awaited_line, release_orders, release_until
 from oms.handlers.linked_orders import symbol_of_list
 from oms.operators.declaration import Handler
 from oms.state import waiting, work
@@ -31,7 +31,7 @@ from oms.state.waiting import Waiter
 from oms.state.work import JobKind
 from oms.trading.cancels import continue_cancels
 from oms.trading.kill_switch import watch_limits
-from oms.trading.list_status import open_orders_of
+from oms.trading.linked_orders import open_orders_of
 from oms.trading.work import continue_jobs, finish_instrument, room_left, spend
 
 _EVENT_UNITS: Final = 3

@@ -31,7 +31,7 @@ from oms import commands
 from oms.accounts.limits import AccountType, Scope
 from oms.commands import CommandKind
 from oms.events import CashAdjusted, EventKind
-from oms.handlers.account_commands import HIGHEST_TRANSFER, NOT_COUNTED, no_such
+from oms.handlers.accounts import HIGHEST_TRANSFER, NOT_COUNTED, no_such
 from oms.price import (
     HIGHEST_AMOUNT,
     PAYMENT_DECIMALS,

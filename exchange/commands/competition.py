@@ -47,7 +47,7 @@ from oms.accounts.limits import AccountType
 from oms.commands import AddTeams, ChangeRound, CommandKind, SetMarkRules
 from oms.operators.competition import TEAMS_TOGETHER, start_text
 from oms.price import format_cents
-from oms.queries.ranking import Ranked, ranked
+from oms.queries.competition import Ranked, ranked
 from oms.state.competition import ROUNDS_KEPT
 
 Shares: TypeAlias = tuple[tuple[str, int], ...]

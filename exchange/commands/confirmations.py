@@ -18,7 +18,7 @@ from exchange.commands.options import Failed, config_verb
 from exchange.config.file import Config
 from exchange.output import say, tell, wants_json, warn
 from exchange.records.store_location import store_zone
-from oms.handlers.account_commands import NOT_COUNTED
+from oms.handlers.accounts import NOT_COUNTED
 
 _STATUSES: Final = ("PENDING", "SETTLED", "PART", "FAILED", "BOUGHT_IN", "CANCELED")
 _DATE: Final = click.DateTime(["%Y-%m-%d"])

@@ -15,7 +15,7 @@ from exchange.output import LONGEST_LIST, Table, report
 from oms.accounts.fee_rates import LIQUIDITIES, STANDARD, Rate, decimal_text, parse_rate
 from oms.commands import SetFees
 from oms.events import EventKind
-from oms.handlers.account_commands import no_such
+from oms.handlers.accounts import no_such
 
 Facts = Mapping[str, Any]
 

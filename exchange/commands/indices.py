@@ -21,7 +21,7 @@ from oms.events import EventKind, IndexSet
 from oms.events.indices import Weighting
 from oms.operators.indices import LONGEST_TITLE, percent_text
 from oms.price import format_price, parse_price
-from oms.queries.index_facts import IndexFacts, MemberFacts
+from oms.queries.indices import IndexFacts, MemberFacts
 from oms.state.indices import MEMBERS_MAX
 
 _members_argument: Final = click.argument("members", nargs=-1, metavar="[MEMBER]...")

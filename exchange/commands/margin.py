@@ -17,7 +17,7 @@ from exchange.config.file import Config
 from exchange.output import Table, report
 from oms.accounts.margin import HIGHEST_RATE_BPS, US_RULES, MarginRules, rule_text
 from oms.commands import CommandKind, SetMarginRules
-from oms.handlers.account_commands import NOT_COUNTED
+from oms.handlers.accounts import NOT_COUNTED
 from oms.price import format_cents, format_due
 
 _RATE: Final = click.IntRange(0, HIGHEST_RATE_BPS)

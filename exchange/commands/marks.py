@@ -11,7 +11,7 @@ from exchange.commands.risk import risk
 from exchange.config.file import Config
 from exchange.output import Table, report
 from oms.commands import CommandKind, SetMarkRules
-from oms.handlers.account_commands import NOT_COUNTED
+from oms.handlers.accounts import NOT_COUNTED
 from oms.price import format_amount, format_price
 
 

@@ -28,7 +28,7 @@ from oms.accounts.limits import (
 from oms.accounts.quote_guard import QuoteRules
 from oms.commands import CommandKind, ProtectQuotes, SetStatus
 from oms.events import EventKind, LimitsSet, StatusSet
-from oms.handlers.account_commands import NOT_COUNTED, no_such
+from oms.handlers.accounts import NOT_COUNTED, no_such
 from oms.operators.limits import limits_change
 from oms.price import format_amount
 from oms.trading.consequences import breach_in

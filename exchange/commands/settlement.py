@@ -18,7 +18,7 @@ from exchange.output import Table, counted, report, warn
 from oms import commands
 from oms.commands import CommandKind
 from oms.events import EventKind, SettlementOrdered
-from oms.handlers.transfer_commands import note_problem
+from oms.handlers.bookings import note_problem
 from oms.price import HIGHEST_PRICE, format_exactly, format_price, parse_price
 from oms.settlement_dates import date_text
 

@@ -24,8 +24,8 @@ from oms import commands
 from oms.accounts.statement import CASH, KINDS, UNEXPLAINED, Line, Statement
 from oms.commands import CommandKind
 from oms.events import AccountBooked, Event, EventKind
-from oms.handlers.account_commands import NOT_COUNTED, no_such
-from oms.handlers.transfer_commands import note_problem
+from oms.handlers.accounts import NOT_COUNTED, no_such
+from oms.handlers.bookings import note_problem
 from oms.local_time import local_time_ns
 from oms.operators.settings import money_text, price_text
 from oms.price import PAYMENT_DECIMALS

@@ -17,7 +17,7 @@ from exchange.commands.options import Failed, config_verb
 from exchange.commands.report import TABLE_ROWS, Reading
 from exchange.config.file import Config
 from exchange.output import counted, listed, say, tell, wants_json, warn
-from oms.handlers.account_commands import NOT_COUNTED
+from oms.handlers.accounts import NOT_COUNTED
 from oms.settlement_dates import as_date, as_number, date_text
 from posttrade import tables
 from posttrade.exposure.report import WINDOW, Backtest, Level

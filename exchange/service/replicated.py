@@ -29,12 +29,12 @@ from oms.commands import (
 )
 from oms.events import EventKind, RoleGranted
 from oms.events.table import Category, kinds_of
-from oms.handlers.fair_commands import next_release_ns
-from oms.handlers.market_commands import clock_is_due
+from oms.handlers.fair_access import next_release_ns
+from oms.handlers.market import clock_is_due
 from oms.operators import routing
 from oms.operators.outcomes import Outcome
 from oms.operators.records import Record, begin_record
-from oms.queries.margin_facts import call_metrics
+from oms.queries.margin import call_metrics
 from oms.queries.table import OPERATOR_QUERIES, QUERIES
 from oms.state.exchange_state import ExchangeState
 from oms.state.snapshot import UnknownVersion, hashed_parts, without_secrets

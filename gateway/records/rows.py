@@ -17,7 +17,7 @@ from oms.events import (
     OrdStatus,
     RejectReason,
 )
-from oms.links import Link
+from oms.linked_orders import Link
 from oms.terms import Terms
 
 Row: TypeAlias = dict[str, Any]

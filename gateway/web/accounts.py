@@ -17,7 +17,7 @@ from gateway.web.order_entry import PATIENCE_S, NotKnown, NotSent, WebOrderEntry
 from gateway.web.orders import Account
 from oms.commands import Command, CommandKind, DescribeAccount, QueryAccountOrders
 from oms.events import AccountDescribed, Event, EventKind, OrderListed
-from oms.handlers.query_commands import ORDERS_PER_PAGE
+from oms.handlers.queries import ORDERS_PER_PAGE
 from oms.state.users import User, web_session
 
 _ASKED_TOGETHER: Final = 16

@@ -33,8 +33,8 @@ from oms.commands import (
     QueryAccountOrders,
 )
 from oms.events import OrderListed
-from oms.handlers.query_commands import ORDERS_PER_PAGE
-from oms.links import Link
+from oms.handlers.queries import ORDERS_PER_PAGE
+from oms.linked_orders import Link
 from oms.state.users import web_session
 from oms.terms import as_terms
 

@@ -28,7 +28,7 @@ from oms.events import (
     RejectReason,
 )
 from oms.events.table import EVENT_TYPES
-from oms.links import Link
+from oms.linked_orders import Link
 from oms.sources import notional_in
 from oms.state.users import web_session
 

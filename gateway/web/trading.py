@@ -13,7 +13,7 @@ from typing import Any, Final, NamedTuple
 
 from gateway.http.errors import ApiError, Code
 from gateway.web import order_entry
-from gateway.web.linked import Exits
+from gateway.web.linked_orders import Exits
 from gateway.web.lookup import Lookup
 from gateway.web.memos import memo_of
 from gateway.web.order_entry import NotKnown, NotSent, Request, Unanswered, WebOrderEntry, new_name
@@ -43,7 +43,7 @@ from oms.events import (
     RejectReason,
 )
 from oms.events.table import decode
-from oms.links import Link
+from oms.linked_orders import Link
 from oms.sources import notional_in, with_auto_routing, with_notional
 from oms.state.users import web_session
 from oms.terms import KEPT, NO_TERMS, Instruction, Terms, as_terms

@@ -16,7 +16,7 @@ from marketdata.depth import InstrumentBook, MarketDepth
 from marketdata.instrument_details import PAGE_INSTRUMENTS, Details, DetailsPage
 from marketdata.trades import MATCH_NUMBER, PRICE, SHARES, TIME, PackedTrades, packed, unpacked
 from oms.events import TradingState
-from oms.queries.index_facts import IndexFacts
+from oms.queries.indices import IndexFacts
 from oms.state.trading_state import DayStatistics
 from protocols import itch50
 from protocols import itch50_messages as m

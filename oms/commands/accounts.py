@@ -78,7 +78,7 @@ class QueryAccount(NamedTuple):
 
 class QueryPositions(NamedTuple):
     """Ask for the positions of the session's account. Answered by one PositionListed with the
-    count, then one per position, at most oms.handlers.account_commands.POSITIONS_LISTED."""
+    count, then one per position, at most oms.handlers.accounts.POSITIONS_LISTED."""
 
     kind: int
     session: str

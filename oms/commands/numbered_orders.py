@@ -3,7 +3,7 @@
 A protocol without message numbers (OUCH) numbers its requests instead. `number` (OUCH UserRefNum)
 must increase within (session, `channel`) (OUCH UserRefIdx, 0 to 255) with each request that creates
 something. A number not above the last one used marks a retransmission, which is ignored without an
-event (handlers/numbered_commands.py). Numbers restart each trading day, so the bits of `channel`
+event (handlers/numbered_orders.py). Numbers restart each trading day, so the bits of `channel`
 above CHANNEL_BITS hold the count of days before the intended one. This prevents a late request from
 being taken for a new one, or from affecting the order that now has its number. `refusal` is 0, or
 the RejectReason for a request that the gateway cannot express; `found` is the offending value.

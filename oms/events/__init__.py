@@ -11,7 +11,7 @@ event, at fixed positions (ORDER_FIELDS). `memo` repeats the memo of the request
 oms.terms.Terms with the current stop price; plain orders omit it. Accepts, replaces and query
 answers always carry the terms. Other events carry them, except under rules 3, if the order has a
 stop price or an expire time, which FIX requires in every report. A `fee` of 0 is omitted, too.
-All events of a linked order have its terms, and end with `link`, an oms.links.Link.
+All events of a linked order have its terms, and end with `link`, an oms.linked_orders.Link.
 
 Each subject has a file, kinds.py has the numbers, and codes.py the enumerations that events carry.
 This file only exports their names. table.py lists all events with their categories, and schema.py
@@ -35,7 +35,7 @@ from oms.events.kinds import *
 from oms.events.kyc import *
 from oms.events.lasting_terms import *
 from oms.events.limits import *
-from oms.events.lists import *
+from oms.events.linked_orders import *
 from oms.events.margin import *
 from oms.events.market import *
 from oms.events.marks import *

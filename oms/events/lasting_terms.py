@@ -10,7 +10,7 @@ from typing import (
 from oms.events.busts import ExecutionBusted
 from oms.events.fair_access import OrderDelayed, OrderReleased
 from oms.events.kinds import EventKind
-from oms.events.lists import OrderActivated
+from oms.events.linked_orders import OrderActivated
 from oms.events.orders import (
     OrderCanceled,
     OrderExecuted,

@@ -9,7 +9,7 @@ from typing import Any, Final, get_args, get_origin, get_type_hints
 from oms.attribution import attribution_of
 from oms.events import Event, EventKind
 from oms.events.table import EVENT_TYPES, Category, EventType, decode
-from oms.links import Link
+from oms.linked_orders import Link
 from oms.sources import Source, source_of
 from oms.terms import Terms
 

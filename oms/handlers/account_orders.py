@@ -31,9 +31,9 @@ from oms.events import (
     OrdStatus,
     RejectReason,
 )
-from oms.handlers.order_commands import enter_late_order, enter_order, refuse_order
-from oms.handlers.query_commands import ORDERS_PER_PAGE
-from oms.handlers.replace_commands import refusal_of_replace, replace_open_order
+from oms.handlers.orders import enter_late_order, enter_order, refuse_order
+from oms.handlers.queries import ORDERS_PER_PAGE
+from oms.handlers.replaces import refusal_of_replace, replace_open_order
 from oms.state.exchange_state import ExchangeState
 from oms.state.order_state import Order, SpecialOrder, limit_of, terms_of
 from oms.state.sessions import Session

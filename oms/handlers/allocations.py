@@ -15,9 +15,9 @@ from oms.commands import AllocateShares, Command
 from oms.events import BookingReason, Event, EventKind, RejectReason
 from oms.events.clearing import AllocationRefusal as Why
 from oms.handlers.account_orders import with_names
-from oms.handlers.clearing_commands import digest_of
-from oms.handlers.query_commands import charge
-from oms.handlers.transfer_commands import note_problem
+from oms.handlers.bookings import note_problem
+from oms.handlers.clearing import digest_of
+from oms.handlers.queries import charge
 from oms.price import format_exactly, format_price
 from oms.settlement_dates import date_text, is_date
 from oms.state.clearing import Allocation, Member

@@ -18,7 +18,7 @@ from oms.accounts.limits import clamped
 from oms.commands import Command, CommandKind
 from oms.events import CancelReason, Event, EventKind
 from oms.handlers import older_actions
-from oms.handlers.account_commands import RefusedError, find
+from oms.handlers.accounts import RefusedError, find
 from oms.state.adjustments import Adjustment, AdjustmentKind
 from oms.state.exchange_state import ExchangeState
 from oms.state.recent_actions import AppliedAction, Rights

@@ -13,7 +13,7 @@ from typing import Any
 from matching.types import SALES, SELL
 from oms.commands import CHANNEL_BITS, HIGHEST_CHANNEL, Command, CommandKind
 from oms.events import CancelReason, Event
-from oms.handlers.order_commands import refusal_of_choice
+from oms.handlers.orders import refusal_of_choice
 from oms.state.cancels import SIDES_OF
 from oms.state.exchange_state import ExchangeState
 from oms.state.order_state import Order

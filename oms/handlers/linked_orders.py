@@ -8,11 +8,11 @@ from typing import Final
 from matching.types import LIMIT
 from oms.commands import Command, CommandKind, EnterLinkedOrders, Leg
 from oms.events import CancelReason, Event, OrdStatus, RejectReason
-from oms.events.lists import ListMember, ListOccasion
-from oms.handlers.order_commands import duplicate_rejected, refusal_of_order, rejected
-from oms.links import ORDERS_OF, Link, LinkRole, OrderClass
+from oms.events.linked_orders import ListMember, ListOccasion
+from oms.handlers.orders import duplicate_rejected, refusal_of_order, rejected
+from oms.linked_orders import ORDERS_OF, Link, LinkRole, OrderClass
 from oms.state.exchange_state import ExchangeState
-from oms.state.order_lists import OrderList
+from oms.state.linked_orders import OrderList
 from oms.state.order_state import LinkedOrder, Order, SpecialOrder
 from oms.state.sessions import Session
 from oms.state.trading_state import Listing
@@ -24,8 +24,14 @@ from oms.trading.account_checks import (
     refusal_of_session,
 )
 from oms.trading.cancels import cancel_open_orders
-from oms.trading.links import invalid_link, refusal_of_list, refusal_of_times
-from oms.trading.list_status import list_reported, member_of, open_orders_of
+from oms.trading.linked_orders import (
+    invalid_link,
+    list_reported,
+    member_of,
+    open_orders_of,
+    refusal_of_list,
+    refusal_of_times,
+)
 from oms.trading.risk import Refusal, price_to_hold
 from oms.trading.special_trading import SpecialTrading
 

@@ -9,8 +9,8 @@ from oms.accounts.limits import clamped
 from oms.commands import Command, CommandKind, EnterNotionalOrder, EnterOrder
 from oms.events import Event, RejectReason
 from oms.handlers.account_orders import with_names
-from oms.handlers.order_commands import enter_late_order, enter_order, refuse_order
-from oms.handlers.query_commands import charge, units_of_depth
+from oms.handlers.orders import enter_late_order, enter_order, refuse_order
+from oms.handlers.queries import charge, units_of_depth
 from oms.state.exchange_state import ExchangeState
 from oms.state.trading_state import TRADING, Listing
 from oms.terms import as_terms

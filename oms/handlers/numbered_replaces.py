@@ -12,7 +12,7 @@ from typing import Final
 from matching.types import DAY, FOR_AUCTIONS, LIMIT, MARKET, PEGGED, STOPS, TimeInForce
 from oms.commands import CHANNEL_BITS, HIGHEST_CHANNEL, Command, ReplaceNumberedOrder
 from oms.events import CancelReason, Event, RejectReason
-from oms.handlers.numbered_commands import (
+from oms.handlers.numbered_orders import (
     GOOD_TILL_TIME,
     POST_ONLY,
     USER,
@@ -24,7 +24,7 @@ from oms.handlers.numbered_commands import (
     with_end_of_life,
     would_trade_as_post_only,
 )
-from oms.handlers.replace_commands import refusal_of_replace, replace_open_order, terms_that_change
+from oms.handlers.replaces import refusal_of_replace, replace_open_order, terms_that_change
 from oms.state.exchange_state import ExchangeState
 from oms.state.names import NAMES_NO_ORDER, number_name
 from oms.state.order_state import Order, SpecialOrder, terms_of

@@ -9,7 +9,7 @@ from oms.accounts.ledger import Security
 from oms.accounts.limits import HIGHEST_VALUE
 from oms.commands import Command
 from oms.events import CancelReason, Event, EventKind
-from oms.handlers.account_commands import RefusedError, no_such
+from oms.handlers.accounts import RefusedError, no_such
 from oms.price import HIGHEST_PRICE
 from oms.state.exchange_state import ExchangeState
 from oms.state.trading_state import CLOSED_STATES

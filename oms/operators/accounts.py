@@ -8,8 +8,8 @@ from typing import Final
 from oms.accounts.ledger import AccountState, Ledger
 from oms.accounts.limits import HIGHEST_VALUE, AccountType
 from oms.commands import Command, CommandKind
-from oms.handlers import account_commands
-from oms.handlers.account_commands import NOT_COUNTED, RefusedError, find
+from oms.handlers import accounts as account_commands
+from oms.handlers.accounts import NOT_COUNTED, RefusedError, find
 from oms.operators.clearing import is_correction_of
 from oms.operators.declaration import ByValues, OperatorCommand, Sender
 from oms.operators.margin_effects import effect_lines, liquidates_at_once, survey_margins

@@ -12,7 +12,7 @@ from typing import Final, TypeAlias
 from oms.commands import Command, CommandKind, GrantRole
 from oms.events import Event, EventKind, OperatorActed
 from oms.events.codes import ChangeEnding
-from oms.handlers.account_commands import RefusedError
+from oms.handlers.accounts import RefusedError
 from oms.operators import persons, rules_4
 from oms.operators.changes import Change, adopted
 from oms.operators.declaration import Handler, OperatorCommand, Sender

@@ -8,7 +8,7 @@ from typing import Any
 
 from oms.accounts.limits import stored
 from oms.commands import Command
-from oms.handlers.account_commands import RefusedError
+from oms.handlers.accounts import RefusedError
 from oms.operators.declaration import EFFECT, UNPRINTABLE, OperatorCommand
 from oms.operators.settings import Setting, with_values
 from oms.state.exchange_state import ExchangeState

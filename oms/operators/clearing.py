@@ -6,7 +6,7 @@ from collections.abc import Iterable, Iterator
 from typing import Any, Final
 
 from oms.commands import Command, CommandKind, NoteClearing, SetClearingRules
-from oms.handlers import clearing_commands as handlers
+from oms.handlers import clearing as handlers
 from oms.operators.declaration import ByValues, OperatorCommand, Sender
 from oms.operators.settings import (
     Field,

@@ -9,12 +9,12 @@ from oms.accounts.limits import AccountType
 from oms.commands import AddReferenceData, AddTeams, AddUser, ChangeRound, Command, CommandKind
 from oms.events import Event
 from oms.events.users import UserRole
-from oms.handlers.account_commands import HIGHEST_TRANSFER, RefusedError, find
-from oms.handlers.reference_commands import add_reference_data
-from oms.handlers.user_commands import add_user
+from oms.handlers.accounts import HIGHEST_TRANSFER, RefusedError, find
+from oms.handlers.reference_data import add_reference_data
+from oms.handlers.users import add_user
 from oms.operators.accounts import ledger_of, type_text
 from oms.operators.declaration import OperatorCommand
-from oms.operators.reference import check_additions
+from oms.operators.reference_data import check_additions
 from oms.operators.settings import money_text
 from oms.state.competition import TEAMS_MAX, Team
 from oms.state.exchange_state import ExchangeState

@@ -9,8 +9,8 @@ from matching.types import Side
 from oms.accounts.entitlements import ActionKind, cash_text, ratio_text
 from oms.commands import Command, CommandKind, ExecutedSide
 from oms.events import OrderExecuted
-from oms.handlers import bust_commands, corporate_actions, rights_commands
-from oms.handlers.account_commands import RefusedError
+from oms.handlers import busts, corporate_actions, rights
+from oms.handlers.accounts import RefusedError
 from oms.operators.clearing import corrects_shares_of
 from oms.operators.declaration import UNITS_OF_A_LOOK, OperatorCommand, Sender
 from oms.operators.indices import counts_shares_of
@@ -153,8 +153,8 @@ COMMANDS: Final = (
     ),
     OperatorCommand(
         kind=CommandKind.EXERCISE_RIGHTS,
-        handler=rights_commands.exercise_rights,
-        check=rights_commands.check_exercise,
+        handler=rights.exercise_rights,
+        check=rights.check_exercise,
         text=lambda account, symbol, count: f"instruments exercise {account} {symbol} {count}",
         alone=False,
     ),
@@ -182,22 +182,22 @@ COMMANDS: Final = (
     ),
     OperatorCommand(
         kind=CommandKind.BUST_TRADE,
-        handler=bust_commands.bust_trade,
+        handler=busts.bust_trade,
         text=lambda match_number, reason: f"bust {match_number}",
         alone=False,
         senders=Sender.VERBS | Sender.PAGE,
-        survey=bust_commands.survey_prices,
+        survey=busts.survey_prices,
         check=_check_bust,
         rows=_remembered_sides,
         is_idempotent=True,
     ),
     OperatorCommand(
         kind=CommandKind.BUST_TRADES,
-        handler=bust_commands.bust_trades,
+        handler=busts.bust_trades,
         text=_busts_text,
         alone=False,
         senders=Sender.VERBS | Sender.PAGE,
-        survey=bust_commands.survey_prices,
+        survey=busts.survey_prices,
         check=_check_bust,
         rows=_busted_sides,
         is_idempotent=True,

@@ -7,7 +7,7 @@ from typing import Any, Final
 
 from oms.commands import Command, CommandKind
 from oms.events import Event, EventKind
-from oms.handlers.account_commands import RefusedError, find
+from oms.handlers.accounts import RefusedError, find
 from oms.operators.declaration import ByValues, OperatorCommand
 from oms.operators.settings import Field, Setting, options_text, row_settings, table_text
 from oms.state.exchange_state import ExchangeState

@@ -7,8 +7,8 @@ from typing import Final
 from oms.commands import Command, CommandKind
 from oms.events import Event, EventKind
 from oms.faults import Fault, FaultName, fault_problem, fault_text
-from oms.handlers.account_commands import RefusedError, find
-from oms.handlers.provoked_orders import check_fill, open_order
+from oms.handlers.accounts import RefusedError, find
+from oms.handlers.faults import check_fill, open_order
 from oms.operators.declaration import OperatorCommand
 from oms.state.exchange_state import ExchangeState
 

@@ -7,7 +7,7 @@ from typing import Any, Final
 
 from oms.accounts.fee_rates import NAME_OF, Rate, RateRow
 from oms.commands import Command, CommandKind, SetFees
-from oms.handlers import fee_commands
+from oms.handlers import fees
 from oms.operators.declaration import OperatorCommand
 
 
@@ -54,10 +54,10 @@ def _overtakes(done: Command, waiting: Command) -> bool:
 COMMANDS: Final = (
     OperatorCommand(
         kind=CommandKind.SET_FEES,
-        handler=fee_commands.set_fees,
+        handler=fees.set_fees,
         text=_text,
         alone=False,
-        check=fee_commands.schedules_after,
+        check=fees.schedules_after,
         rows=lambda _, command: _lines(*command[1:4]),
         overtakes=_overtakes,
         is_idempotent=True,

@@ -8,7 +8,7 @@ from typing import Final
 from oms.accounts.limits import Scope, Status
 from oms.accounts.statuses import Party
 from oms.commands import Command, CommandKind
-from oms.handlers import firm_commands, member_commands
+from oms.handlers import firms, members
 from oms.operators.declaration import OperatorCommand, Sender
 from oms.operators.settings import table_text
 from oms.state.exchange_state import ExchangeState
@@ -25,7 +25,7 @@ def _move_rows(state: ExchangeState, command: Command) -> Iterator[str]:
         return
     old_firm = state.accounts[name].firm
     yield f"account {name}: firm {old_firm} -> {firm}"
-    for party, status in member_commands.kept_statuses(state, name).items():
+    for party, status in members.kept_statuses(state, name).items():
         word = Status(status).name.lower()
         yield f"{party.describe()}: stays {word} as in {old_firm}, until an operator lifts that"
     for symbol, status, _ in state.statuses.rows_of(int(Scope.FIRM), firm):
@@ -34,7 +34,7 @@ def _move_rows(state: ExchangeState, command: Command) -> Iterator[str]:
         yield f"{party.describe()}: {word} while firm {firm} is{cancels}"
     if len(state.accounts_of[old_firm]) == 1:
         yield f"firm {old_firm}: ends, with the limits and statuses that it has set for itself"
-    for user in member_commands.revoked_users(state, name):
+    for user in members.revoked_users(state, name):
         yield f"user {user}: revoked, because firm {old_firm} ends"
 
 
@@ -52,23 +52,23 @@ def _is_as_strict(state: ExchangeState, command: Command) -> bool:
 COMMANDS: Final = (
     OperatorCommand(
         kind=CommandKind.MOVE_ACCOUNT,
-        handler=member_commands.move_account,
+        handler=members.move_account,
         text=lambda name, firm, is_new: f"accounts move {name} {firm}{' --new-firm' * is_new}",
         alone=False,
-        check=member_commands.check_move,
+        check=members.check_move,
         rows=_move_rows,
         overtakes=lambda done, waiting: waiting[:2] == done[:2],
         is_idempotent=True,
     ),
     OperatorCommand(
         kind=CommandKind.REMOVE_SESSIONS,
-        handler=member_commands.remove_sessions,
+        handler=members.remove_sessions,
         text=_removal_text,
         alone=True,
     ),
     OperatorCommand(
         kind=CommandKind.SET_STATUS_AS_FIRM,
-        handler=firm_commands.set_status_as_firm,
+        handler=firms.set_status_as_firm,
         text=_status_text,
         alone=_is_as_strict,
         senders=Sender.VERBS | Sender.PAGE,

@@ -7,7 +7,7 @@ from typing import Any, Final
 
 from oms.commands import Command, CommandKind
 from oms.events import Event, EventKind
-from oms.handlers.account_commands import RefusedError
+from oms.handlers.accounts import RefusedError
 from oms.identifiers import DEFAULT_CURRENCY, value_problem
 from oms.operators.declaration import OperatorCommand
 from oms.operators.settings import table_text

@@ -9,7 +9,7 @@ from typing import Any, Final
 from oms.commands import AddIndex, ChangeIndex, Command, CommandKind
 from oms.events import Event
 from oms.events.indices import IndexCause, Weighting
-from oms.handlers.account_commands import RefusedError, find
+from oms.handlers.accounts import RefusedError, find
 from oms.operators.declaration import OperatorCommand
 from oms.price import BASIS_POINTS, HIGHEST_PRICE, format_price
 from oms.state.exchange_state import ExchangeState

@@ -7,8 +7,8 @@ from typing import Any, Final
 
 from oms.commands import Command, CommandKind
 from oms.events.kyc import STATE_NAMES, DataChange, KycState
-from oms.handlers import kyc_commands
-from oms.handlers.account_commands import find
+from oms.handlers import kyc
+from oms.handlers.accounts import find
 from oms.operators.declaration import ByValues, OperatorCommand, Sender
 from oms.operators.settings import (
     Field,
@@ -71,23 +71,23 @@ def _rules(state: ExchangeState, command: Command) -> Iterator[Setting]:
 COMMANDS: Final = (
     OperatorCommand(
         kind=CommandKind.SET_KYC_STATES,
-        handler=kyc_commands.set_kyc_states,
+        handler=kyc.set_kyc_states,
         text=lambda rows: table_text("kyc set", rows, lambda name, to: f"{name} {_state_text(to)}"),
         alone=ByValues,
         senders=Sender.VERBS | Sender.PAGE | Sender.COMPLIANCE,
-        check=kyc_commands.check_states,
+        check=kyc.check_states,
         settings=_states,
     ),
     OperatorCommand(
         kind=CommandKind.SET_KYC_RULES,
-        handler=kyc_commands.set_kyc_rules,
+        handler=kyc.set_kyc_rules,
         text=lambda *values: f"apply [kyc]{options_text(_RULES, values)}",
         alone=ByValues,
         settings=_rules,
     ),
     OperatorCommand(
         kind=CommandKind.NOTE_PERSONAL_DATA,
-        handler=kyc_commands.note_personal_data,
+        handler=kyc.note_personal_data,
         text=_change_text,
         alone=True,  # an erasure follows the end of the account, which takes two operators
     ),

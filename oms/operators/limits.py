@@ -9,8 +9,8 @@ from oms.accounts.limits import NO_LIMITS, BreachAction, Limits, Scope, Setter, 
 from oms.accounts.quote_guard import QuoteRules
 from oms.accounts.statuses import Party
 from oms.commands import Command, CommandKind, SetLimits
-from oms.handlers import account_commands
-from oms.handlers.account_commands import RefusedError, find
+from oms.handlers import accounts
+from oms.handlers.accounts import RefusedError, find
 from oms.operators.accounts import account_of, ledger_of
 from oms.operators.declaration import ByValues, OperatorCommand, Sender
 from oms.operators.settings import (
@@ -129,7 +129,7 @@ def _quotes_text(account: str, symbol: str, rules: Sequence[int] | int) -> str:
 COMMANDS: Final = (
     OperatorCommand(
         kind=CommandKind.SET_LIMITS,
-        handler=account_commands.set_limits,
+        handler=accounts.set_limits,
         text=_limits_text,
         alone=ByValues,
         senders=Sender.VERBS | Sender.PAGE,
@@ -137,7 +137,7 @@ COMMANDS: Final = (
     ),
     OperatorCommand(
         kind=CommandKind.SET_STATUS,
-        handler=account_commands.set_status,
+        handler=accounts.set_status,
         text=_status_text,
         alone=ByValues,
         senders=Sender.VERBS | Sender.PAGE,
@@ -145,7 +145,7 @@ COMMANDS: Final = (
     ),
     OperatorCommand(
         kind=CommandKind.PROTECT_QUOTES,
-        handler=account_commands.protect_quotes,
+        handler=accounts.protect_quotes,
         text=_quotes_text,
         alone=ByValues,
         settings=_quote_protection,

@@ -6,8 +6,8 @@ from collections.abc import Iterator
 from typing import Any, Final
 
 from oms.commands import Command, CommandKind
-from oms.handlers import margin_commands
-from oms.handlers.account_commands import find
+from oms.handlers import margin
+from oms.handlers.accounts import find
 from oms.operators.accounts import ledger_of
 from oms.operators.declaration import ByValues, OperatorCommand
 from oms.operators.margin_effects import effect_lines, liquidates_at_once, survey_margins
@@ -64,24 +64,24 @@ def _row_text(symbol: str, *rates: Any) -> str:
 COMMANDS: Final = (
     OperatorCommand(
         kind=CommandKind.SET_MARGIN_RULES,
-        handler=margin_commands.set_margin_rules,
+        handler=margin.set_margin_rules,
         text=lambda *values: "risk margin" + options_text(_RULES, values),
         alone=ByValues,
         makes_trades=liquidates_at_once,
         survey=survey_margins,
         effects=effect_lines,
-        check=margin_commands.checked_rules,
+        check=margin.checked_rules,
         settings=_rules,
     ),
     OperatorCommand(
         kind=CommandKind.SET_MARGIN_RATES,
-        handler=margin_commands.set_margin_rates,
+        handler=margin.set_margin_rates,
         text=lambda rows: table_text("instruments change", rows, _row_text),
         alone=ByValues,
         makes_trades=liquidates_at_once,
         survey=survey_margins,
         effects=effect_lines,
-        check=margin_commands.checked_rates,
+        check=margin.checked_rates,
         settings=_rates,
     ),
 )

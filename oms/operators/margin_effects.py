@@ -13,8 +13,8 @@ from oms.accounts.ledger import AccountState, Ledger, Position, Security
 from oms.accounts.limits import AccountType, clamped
 from oms.accounts.margin import MarginRules, Rates
 from oms.commands import Command, CommandKind
-from oms.handlers import margin_commands
-from oms.handlers.account_commands import NOT_COUNTED, RefusedError, find
+from oms.handlers import margin
+from oms.handlers.accounts import NOT_COUNTED, RefusedError, find
 from oms.operators.declaration import EFFECT, UNITS_OF_A_LOOK
 from oms.price import format_cents, format_due
 from oms.state.exchange_state import ExchangeState
@@ -90,7 +90,7 @@ def _find_some(
         raise RefusedError(NOT_COUNTED)
     rules = ledger.margin_rules
     if command[0] == CommandKind.SET_MARGIN_RULES:
-        rules = margin_commands.checked_rules(state, command)
+        rules = margin.checked_rules(state, command)
     accounts, is_concerned, rise_of = _concerned(state, ledger, rules, command)
     place, units, short = found.visited, 0, []
     while place < len(accounts) and units < room:
@@ -143,7 +143,7 @@ def _own_rates(state: ExchangeState, command: Command) -> list[tuple[Security, i
     """The instruments that a command names, with their long, initial and short rate after it."""
     assert state.ledger is not None, "nobody counts"
     if command[0] == CommandKind.SET_MARGIN_RATES:
-        rows = margin_commands.checked_rates(state, command)
+        rows = margin.checked_rates(state, command)
         return [(each, each.rate_bps, initial, short) for each, initial, short in rows]
     changes = []
     for symbol, _, rate_bps, *_ in command[1] if command[0] == CommandKind.SET_SECURITIES else ():

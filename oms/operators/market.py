@@ -9,8 +9,8 @@ from typing import Any, Final
 from oms.commands import Command, CommandKind, ResumeTrading, SetTradingState
 from oms.events import TradingState
 from oms.events.codes import DELISTING_REASON, EMERGENCY_REASON, HALT_REASON
-from oms.handlers import market_commands
-from oms.handlers.account_commands import RefusedError
+from oms.handlers import market
+from oms.handlers.accounts import RefusedError
 from oms.operators.declaration import OperatorCommand, Sender
 from oms.operators.outcomes import held_text
 from oms.state.exchange_state import ExchangeState
@@ -144,7 +144,7 @@ def _differences(subject: str, old: Any, new: Any) -> Iterator[str]:
 COMMANDS: Final = (
     OperatorCommand(
         kind=CommandKind.SET_TRADING_STATE,
-        handler=market_commands.set_trading_state,
+        handler=market.set_trading_state,
         text=_state_text,
         alone=_only_stops,
         senders=Sender.VERBS | Sender.PAGE,
@@ -154,7 +154,7 @@ COMMANDS: Final = (
     ),
     OperatorCommand(
         kind=CommandKind.RESUME_TRADING,
-        handler=market_commands.resume_trading,
+        handler=market.resume_trading,
         text=lambda symbol, reason: f"market resume {symbol}".strip(),
         alone=False,
         senders=Sender.VERBS | Sender.PAGE,
@@ -163,14 +163,14 @@ COMMANDS: Final = (
     ),
     OperatorCommand(
         kind=CommandKind.END_DAY,
-        handler=market_commands.end_day,
+        handler=market.end_day,
         text=lambda: "market end-day",
         alone=False,
         is_idempotent=True,
     ),
     OperatorCommand(
         kind=CommandKind.POSTPONE_PHASES,
-        handler=market_commands.postpone_phases,
+        handler=market.postpone_phases,
         text=lambda date, phases, awaits_gateways: "market postpone-close",
         alone=False,
         senders=Sender.VERBS | Sender.LEADER,
@@ -180,7 +180,7 @@ COMMANDS: Final = (
     ),
     OperatorCommand(
         kind=CommandKind.SET_PROTECTION,
-        handler=market_commands.set_protection,
+        handler=market.set_protection,
         text=lambda rules, instruments: "market protect",
         alone=False,
         check=_check_protection,

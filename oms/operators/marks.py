@@ -8,7 +8,7 @@ from typing import Final
 from oms.accounts.limits import HIGHEST_VALUE
 from oms.commands import Command, CommandKind
 from oms.events import Event, EventKind
-from oms.handlers.account_commands import RefusedError
+from oms.handlers.accounts import RefusedError
 from oms.operators.accounts import ledger_of
 from oms.operators.declaration import ByValues, OperatorCommand
 from oms.operators.settings import (

@@ -25,7 +25,7 @@ from oms.events import (
 )
 from oms.events.table import decode
 from oms.events.tasks import TaskStage
-from oms.links import Link
+from oms.linked_orders import Link
 from oms.trading.consequences import breach_in, move_lines
 
 _BUSTS_NAMED: Final = 10

@@ -10,7 +10,7 @@ from __future__ import annotations
 from typing import Final
 
 from oms.commands import Command, CommandKind
-from oms.handlers.account_commands import RefusedError
+from oms.handlers.accounts import RefusedError
 from oms.state.exchange_state import ExchangeState
 from oms.state.proposals import OPERATOR_ROLE, Proposal
 from oms.state.users import STAFF_ROLES

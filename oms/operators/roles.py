@@ -11,7 +11,7 @@ from typing import Final
 
 from oms.commands import Command, CommandKind
 from oms.events import Event, EventKind
-from oms.handlers.account_commands import RefusedError
+from oms.handlers.accounts import RefusedError
 from oms.operators.declaration import OperatorCommand
 from oms.state.exchange_state import ExchangeState
 from oms.state.proposals import OPERATOR_ROLE

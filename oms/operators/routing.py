@@ -10,8 +10,8 @@ from oms.accounts.fee_rates import HIGHEST_PER_SHARE, HIGHEST_PER_VALUE, Rate
 from oms.commands import Command, CommandKind
 from oms.events import Event, EventKind
 from oms.events.routing import MOST_VENUES, OF_THE_ROUTER, VENUE_NAME
-from oms.handlers import router_commands
-from oms.handlers.account_commands import RefusedError
+from oms.handlers import routing as router_commands
+from oms.handlers.accounts import RefusedError
 from oms.operators.declaration import OperatorCommand
 from oms.price import format_price
 from oms.state.exchange_state import ExchangeState

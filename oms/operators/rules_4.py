@@ -10,7 +10,7 @@ from oms.accounts.statuses import Party
 from oms.commands import Command, CommandKind
 from oms.events import Event, EventKind
 from oms.events.users import UserRole
-from oms.handlers.account_commands import RefusedError
+from oms.handlers.accounts import RefusedError
 from oms.operators.declaration import Handler, OperatorCommand
 from oms.operators.limits import is_as_strict
 from oms.state.exchange_state import ExchangeState

@@ -10,7 +10,7 @@ from typing import Final
 
 from oms.commands import Command, CommandKind, NoteSurveillance
 from oms.events import Event, EventKind
-from oms.handlers.account_commands import find, refuse_if
+from oms.handlers.accounts import find, refuse_if
 from oms.operators.declaration import OperatorCommand, Sender
 from oms.state.exchange_state import ExchangeState
 

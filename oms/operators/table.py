@@ -8,6 +8,7 @@ from oms.commands import Command, CommandKind
 from oms.operators import (
     accounts,
     approvals,
+    bookings,
     clearing,
     competition,
     corporate_actions,
@@ -23,11 +24,10 @@ from oms.operators import (
     market,
     marks,
     nodes,
-    reference,
+    reference_data,
     roles,
     routing,
     surveillance,
-    transfers,
     users,
 )
 from oms.operators.declaration import UNPRINTABLE, OperatorCommand, Sender
@@ -49,11 +49,11 @@ _COMMANDS: Final[tuple[OperatorCommand, ...]] = (
     *market.COMMANDS,
     *marks.COMMANDS,
     *nodes.COMMANDS,
-    *reference.COMMANDS,
+    *reference_data.COMMANDS,
     *roles.COMMANDS,
     *routing.COMMANDS,
     *surveillance.COMMANDS,
-    *transfers.COMMANDS,
+    *bookings.COMMANDS,
     *users.COMMANDS,
     *approvals.COMMANDS,
     OperatorCommand(

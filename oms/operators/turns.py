@@ -18,7 +18,7 @@ from typing import Final
 from oms.commands import Command, CommandKind
 from oms.events import CancelReason, Event, EventKind
 from oms.events.tasks import TaskStage
-from oms.handlers.account_commands import RefusedError
+from oms.handlers.accounts import RefusedError
 from oms.operators.approvals import check_length, with_approval
 from oms.operators.needs import needs_of
 from oms.operators.outcomes import result_of

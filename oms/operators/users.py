@@ -6,8 +6,8 @@ from typing import Any, Final
 
 from oms.commands import Command, CommandKind
 from oms.events.users import UserRole
-from oms.handlers import login_commands, user_commands
-from oms.handlers.account_commands import RefusedError
+from oms.handlers import logins, users
+from oms.handlers.accounts import RefusedError
 from oms.operators.declaration import OperatorCommand, Sender
 from oms.state.exchange_state import ExchangeState
 from oms.state.users import STAFF_ROLES
@@ -37,7 +37,7 @@ def _user_rows(state: ExchangeState, command: Command) -> list[str]:
 
 
 def _check_user(state: ExchangeState, command: Command) -> None:
-    user_commands.check_firm(state, command)
+    users.check_firm(state, command)
     name = command[1]  # the handler refuses one that is not printable
     if name.isprintable() and (problem := state.users.problem_of_name(name)):
         raise RefusedError(problem)
@@ -53,7 +53,7 @@ def _controls_nobody(state: ExchangeState, command: Command) -> bool:
 COMMANDS: Final = (
     OperatorCommand(
         kind=CommandKind.ADD_USER,
-        handler=user_commands.add_user,
+        handler=users.add_user,
         text=_user_text,
         alone=False,
         check=_check_user,
@@ -61,47 +61,47 @@ COMMANDS: Final = (
     ),
     OperatorCommand(
         kind=CommandKind.ADD_USER_KEY,
-        handler=user_commands.add_user_key,
+        handler=users.add_user_key,
         text=lambda name, key: f"users key {name}",
         alone=False,
-        check=user_commands.check_user,
+        check=users.check_user,
     ),
     OperatorCommand(
         kind=CommandKind.SET_PASSWORD,
-        handler=user_commands.set_password,
+        handler=users.set_password,
         text=lambda name, password: f"users password {name}",
         alone=False,
-        check=user_commands.check_user,
+        check=users.check_user,
     ),
     OperatorCommand(
         kind=CommandKind.RESET_FACTOR,
-        handler=login_commands.reset_factor,
+        handler=logins.reset_factor,
         text=lambda name: f"users reset-factor {name}",
         alone=False,
         senders=Sender.VERBS | Sender.PAGE,
-        check=login_commands.check_reset,
+        check=logins.check_reset,
         is_idempotent=True,
     ),
     OperatorCommand(
         kind=CommandKind.LINK_USER,
-        handler=login_commands.link_user,
+        handler=logins.link_user,
         text=lambda name, issuer, subject: f"users link {name} {subject} --issuer {issuer}",
         alone=False,
-        check=login_commands.check_link,
+        check=logins.check_link,
         is_idempotent=True,
     ),
     OperatorCommand(
         kind=CommandKind.SET_RATE_CLASS,
-        handler=login_commands.set_rate_class,
+        handler=logins.set_rate_class,
         text=lambda name, rate_class: f"users class {name} {rate_class or '--of-role'}",
         alone=False,
-        check=login_commands.check_rate_class,
+        check=logins.check_rate_class,
         overtakes=lambda command, waiting: waiting[:2] == command[:2],
         is_idempotent=True,
     ),
     OperatorCommand(
         kind=CommandKind.REVOKE_USER,
-        handler=user_commands.revoke_user,
+        handler=users.revoke_user,
         text=lambda name: f"users revoke {name}",
         alone=_controls_nobody,
         overtakes=lambda command, waiting: (
@@ -111,7 +111,7 @@ COMMANDS: Final = (
     ),
     OperatorCommand(
         kind=CommandKind.REVOKE_USER_KEY,
-        handler=user_commands.revoke_user_key,
+        handler=users.revoke_user_key,
         text=lambda key_id: f"users revoke --key {key_id}",
         alone=True,
     ),

@@ -7,12 +7,12 @@ from functools import partial
 from operator import attrgetter
 from typing import Any, Final
 
-from oms.operators import order_facts, routing
-from oms.operators.facts import one_proposal, proposal_facts
+from oms.operators import routing
 from oms.operators.fair_access import access_facts
 from oms.operators.identifiers import currency_on, identifiers_page
 from oms.operators.kyc import kyc_facts, kyc_page
-from oms.queries.account_facts import (
+from oms.queries import orders
+from oms.queries.accounts import (
     account_facts,
     accounts_page,
     balances_of,
@@ -24,11 +24,13 @@ from oms.queries.account_facts import (
     risk_facts,
     status_rows,
 )
-from oms.queries.clearing_facts import clearing_facts
-from oms.queries.fee_facts import fee_accounts_page, fee_facts
-from oms.queries.firm_facts import firm_facts
-from oms.queries.index_facts import index_composition, index_levels
-from oms.queries.margin_facts import calls_page, margin_rules
+from oms.queries.approvals import one_proposal, proposal_facts
+from oms.queries.clearing import clearing_facts
+from oms.queries.competition import competition_facts, round_facts, round_for_teams
+from oms.queries.fees import fee_accounts_page, fee_facts
+from oms.queries.firms import firm_facts
+from oms.queries.indices import index_composition, index_levels
+from oms.queries.margin import calls_page, margin_rules
 from oms.queries.market_status import day_and_sessions, market_status
 from oms.queries.public_facts import (
     adjustments_of,
@@ -37,7 +39,6 @@ from oms.queries.public_facts import (
     named_listings,
     stock_locates,
 )
-from oms.queries.ranking import competition_facts, round_facts, round_for_teams
 from oms.queries.standing import active_users, live_instruments, session_accounts, web_gateways
 from oms.state.replicated_configuration import replicated_configuration
 from oms.trading.action_checks import action_effect
@@ -95,11 +96,11 @@ OPERATOR_QUERIES: Final[dict[str, Callable[..., Any]]] = {
     "kyc_of": kyc_facts,
     "competition": competition_facts,
     "round": round_facts,
-    "open_orders": order_facts.open_orders_page,
-    "known_orders": order_facts.known_orders,
-    "selected_sessions": order_facts.selected_sessions,
-    "busts": order_facts.busts_among,
-    "session": order_facts.session_facts,
-    "account_sessions": order_facts.sessions_of_account,
+    "open_orders": orders.open_orders_page,
+    "known_orders": orders.known_orders,
+    "selected_sessions": orders.selected_sessions,
+    "busts": orders.busts_among,
+    "session": orders.session_facts,
+    "account_sessions": orders.sessions_of_account,
 }
 """The queries that only operators may ask."""

@@ -43,9 +43,9 @@ from oms.state.identifiers import Identifiers
 from oms.state.indices import Indices
 from oms.state.kyc import Kyc
 from oms.state.leaving import Leaving
+from oms.state.linked_orders import OrderLists
 from oms.state.mark_rules import MarkRules
 from oms.state.names import NAMES_FREED, Names
-from oms.state.order_lists import OrderLists
 from oms.state.order_set import OrderSet
 from oms.state.order_state import Order, SpecialOrder
 from oms.state.price_protection import PriceProtection, Row

@@ -9,7 +9,7 @@ from typing import Final
 from matching.types import LASTING, OrderType, Side
 from oms.accounts.ledger import Ledger, Position
 from oms.events import OrdStatus
-from oms.links import LinkRole
+from oms.linked_orders import LinkRole
 from oms.state.exchange_state import ExchangeState
 from oms.state.names import NAMES_NO_ORDER
 from oms.state.order_state import LinkedOrder, Order, SpecialOrder, limit_of

@@ -24,7 +24,7 @@ import msgspec
 
 from matching.types import OrderType, Side, TimeInForce
 from oms.events import OrdStatus
-from oms.links import ORDERS_OF
+from oms.linked_orders import ORDERS_OF
 from oms.state.compact import CompactOrders
 from oms.state.exchange_state import ExchangeState
 from oms.state.names import AN_ORDER

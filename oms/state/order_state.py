@@ -10,7 +10,7 @@ from matching.stop_orders import Trail
 from matching.types import BUY, FOR_AUCTIONS, PEGGED, STOPS, BookOrder, TimeInForce
 from oms.accounts.ledger import Position
 from oms.events import CancelReason, OrdStatus
-from oms.links import Link, LinkRole
+from oms.linked_orders import Link, LinkRole
 from oms.terms import NO_TERMS, Instruction, Terms, as_terms
 
 
@@ -335,7 +335,7 @@ class SpecialOrder(Order):
 
 
 class LinkedOrder(SpecialOrder):
-    """An order of a bracket, an OCO or an OTO (oms/links.py).
+    """An order of a bracket, an OCO or an OTO (oms/linked_orders.py).
 
     `holds_nothing` marks an exit that is held, and a stop-loss whose take-profit holds the shares
     for both. It keeps the `held_price` at which it has passed the checks. The compiled core makes

@@ -62,9 +62,9 @@ from oms.state.firm_actions import FirmActions
 from oms.state.identifiers import Identifiers
 from oms.state.indices import Indices
 from oms.state.kyc import Kyc
+from oms.state.linked_orders import OrderLists
 from oms.state.margin_snapshot import margin_values, restore_margin
 from oms.state.mark_rules import MarkRules
-from oms.state.order_lists import OrderLists
 from oms.state.order_parts import OrderLoader, indexes, order_parts
 from oms.state.parts import Part, batches, take
 from oms.state.price_protection import PriceProtection

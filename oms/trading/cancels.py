@@ -19,7 +19,7 @@ from oms.state.sessions import Session
 from oms.trading import reports
 from oms.trading.cancel_search import all_orders_of, next_part, next_part_of_rules_4
 from oms.trading.end_of_day import end_trading_day
-from oms.trading.links import count_with_lists
+from oms.trading.linked_orders import count_with_lists
 from oms.trading.special_trading import SpecialTrading
 from oms.trading.work import CANCEL_UNITS, finish_instrument, spend
 

@@ -1,6 +1,6 @@
 """Which orders wait under fair access, and how they enter and leave the queue of their instrument.
 
-oms/trading/special_trading.py calls these functions, and oms/handlers/fair_commands.py decides
+oms/trading/special_trading.py calls these functions, and oms/handlers/fair_access.py decides
 when a wait is over. See docs/fair-access.md.
 """
 
@@ -15,7 +15,7 @@ from oms.state.order_state import LinkedOrder, Order, SpecialOrder
 from oms.state.trading_state import TRADING, Listing
 from oms.terms import Instruction
 from oms.trading import terms_checks
-from oms.trading.links import others_of
+from oms.trading.linked_orders import others_of
 from oms.trading.turn_rules import price_of_peg, worst_price
 
 

@@ -13,7 +13,7 @@ from typing import Any, Final
 from matching.types import BUY, SELL
 from oms.events import BEFORE_TERMS, Event, EventKind, OrdStatus, SystemEventCode
 from oms.events.table import EVENT_TYPES
-from oms.links import Link
+from oms.linked_orders import Link
 from oms.state.order_state import LinkedOrder, Order, SpecialOrder, limit_of
 from oms.state.trading_state import Listing
 from oms.terms import Terms

@@ -40,7 +40,7 @@ from oms.events import (
     RejectReason,
     TradingState,
 )
-from oms.links import LinkRole
+from oms.linked_orders import LinkRole
 from oms.state import work
 from oms.state.exchange_state import ExchangeState
 from oms.state.order_state import (
@@ -55,10 +55,10 @@ from oms.state.progress import BestPrices, PegRound, Progress, Stage, Turn
 from oms.state.trading_state import COLLECTING, TRADING, Listing
 from oms.state.work import Cursor, JobKind
 from oms.terms import Terms
-from oms.trading import delays, list_status, reports, routing
+from oms.trading import delays, reports, routing
 from oms.trading.charges import charged
 from oms.trading.holds import hold_for_turn
-from oms.trading.links import others_of, start_holding
+from oms.trading.linked_orders import end_list, note_end, others_of, start_holding
 from oms.trading.marks import note_trade
 from oms.trading.risk import price_to_hold
 from oms.trading.turn_rules import (
@@ -214,7 +214,7 @@ class SpecialTrading:
         kind: OrderKind | None,
         ends_because: int,
     ) -> list[Event]:
-        """See oms.handlers.replace_commands.replace_open_order."""
+        """See oms.handlers.replaces.replace_open_order."""
         state = self.state
         session = state.sessions[order.owner]
         orig_cl_ord_id = order.cl_ord_id
@@ -875,7 +875,7 @@ class SpecialTrading:
                 self.listing.take_out(other)
                 self.listing.trigger(other)
         if has_ended:
-            self.events += list_status.end_list(self.state, order)
+            self.events += end_list(self.state, order)
 
     def follow_bust(self, exits: Sequence[LinkedOrder], busted_qty: int) -> None:
         """Take the shares that an entry has lost off its exits. A child cannot be reduced, so
@@ -1121,7 +1121,7 @@ class SpecialTrading:
         if self.state.routing.parents:
             self.state.routing.parents.pop(order.order_id, None)
         if self.state.lists.open and isinstance(order, LinkedOrder):
-            list_status.note_end(self.state, order)
+            note_end(self.state, order)
         self.state.sessions[order.owner].close(order)
 
 

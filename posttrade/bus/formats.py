@@ -14,7 +14,7 @@ from typing import Any, Final, NamedTuple, TypeAlias
 from matching.types import OrderType, PegType, SelfTradeAction, Side, TimeInForce
 from oms.accounts.entitlements import ActionKind
 from oms.events import codes
-from oms.links import Link, LinkRole, OrderClass
+from oms.linked_orders import Link, LinkRole, OrderClass
 from oms.terms import Instruction, Terms
 from posttrade.tables import decimal_text, time_text
 from protocols.itch50_messages import HALT_REASONS

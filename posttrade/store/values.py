@@ -7,7 +7,7 @@ from functools import lru_cache
 from typing import Any, Final
 
 from oms.attribution import attribution_of
-from oms.links import Link
+from oms.linked_orders import Link
 from oms.terms import Terms
 
 LONGEST_TEXT: Final = 500

@@ -14,7 +14,7 @@ from matching.types import BUY, TimeInForce
 from oms import events as e
 from oms.attribution import attribution_of
 from oms.events import BookingReason, CancelReason, Event, EventKind, Liquidity, TradingState
-from oms.links import Link
+from oms.linked_orders import Link
 from oms.terms import Instruction, as_terms
 from posttrade.surveillance import facts
 from posttrade.surveillance.alerts import JOINED, VERSION, Alert, Finding, Step, in_order, side_name

@@ -21,8 +21,8 @@ from oms.accounts.fee_rates import RateRow
 from oms.accounts.limits import AccountType
 from oms.commands import CHANNEL_BITS, Command, CommandKind
 from oms.events import Event, EventKind, Liquidity, OrderExecuted, TradingState
-from oms.handlers.fair_commands import next_release_ns
-from oms.handlers.market_commands import clock_is_due
+from oms.handlers.fair_access import next_release_ns
+from oms.handlers.market import clock_is_due
 from oms.state.reference_data import HIGHEST_QUANTITY, Instrument, reference_data_problems
 from oms.state_machine import ExchangeStateMachine
 from replicated_exchange.market.floor import Floor

@@ -15,7 +15,7 @@ from click.testing import CliRunner
 
 from exchange.cli import cli
 from harness.deadlines import scaled
-from oms.queries.account_facts import account_facts
+from oms.queries.accounts import account_facts
 from replicated_exchange.backtest import Settings, Strategy, StrategyError, backtest, run
 from replicated_exchange.backtest.display import text_plot
 

@@ -12,7 +12,7 @@ from exchange.config.file import parse
 from exchange.config.keys import ConfigError
 from exchange.config.settings import node_settings
 from exchange.config.text import default_text
-from oms.queries.fee_facts import fee_facts
+from oms.queries.fees import fee_facts
 from oms.state_machine import ExchangeStateMachine
 
 COUNTED = "[risk]\nenabled = true\n"

@@ -23,7 +23,7 @@ from oms.commands import CommandKind as Kind
 from oms.events import TradingState
 from oms.events.codes import DELISTING_REASON
 from oms.price import format_price
-from oms.queries.index_facts import index_levels
+from oms.queries.indices import index_levels
 from oms.state_machine import ExchangeStateMachine
 from protocols.fix import FixEncoder, parse_message
 from protocols.fix_dictionary import FIX42, FIX44, FIX50SP2

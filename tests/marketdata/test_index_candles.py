@@ -11,7 +11,7 @@ from marketdata.candle_store import CandleStore
 from marketdata.candles import DAY_S
 from marketdata.index_candles import Sample
 from marketdata.indices import LiveIndices
-from oms.queries.index_facts import IndexFacts, Levels
+from oms.queries.indices import IndexFacts, Levels
 
 MIDNIGHT_S = 19_724 * DAY_S
 NOON_S = MIDNIGHT_S + 17 * 3_600  # in New York

@@ -15,7 +15,7 @@ from matching.types import BUY
 from oms.accounts.statement import UNEXPLAINED, Statement
 from oms.events import BookingReason, EventKind, Occasion
 from oms.events.table import decode
-from oms.links import Link, LinkRole
+from oms.linked_orders import Link, LinkRole
 
 MARKET_TRADE = 1_000 * UNIT
 """The least value of a trade between two firms whose price is a market price."""

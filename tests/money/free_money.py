@@ -25,7 +25,7 @@ from native.events import PackedEvents
 from oms.commands import CommandKind
 from oms.events import EventKind
 from oms.events.table import decode
-from oms.handlers.fair_commands import next_release_ns
+from oms.handlers.fair_access import next_release_ns
 from oms.state import work
 from oms.state_machine import ExchangeStateMachine
 

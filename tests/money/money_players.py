@@ -31,7 +31,7 @@ from oms.accounts.entitlements import ActionKind
 from oms.commands import CommandKind as Kind
 from oms.events import Liquidity, TradingState
 from oms.events.routing import OF_THE_ROUTER
-from oms.links import OrderClass
+from oms.linked_orders import OrderClass
 from oms.terms import Instruction, Terms
 
 Commands = Iterator[tuple]

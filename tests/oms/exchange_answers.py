@@ -19,7 +19,7 @@ from oms.events import (
     TradingState,
 )
 from oms.events.table import EVENT_TYPES, decode
-from oms.links import Link, LinkRole, OrderClass
+from oms.linked_orders import Link, LinkRole, OrderClass
 from oms.price import format_amount, format_price
 from oms.terms import Instruction, Terms
 

@@ -122,7 +122,7 @@ from oms.commands import (
     SetTradingState,
 )
 from oms.events import RejectReason, TradingState
-from oms.links import OrderClass
+from oms.linked_orders import OrderClass
 from oms.price import parse_price
 from oms.sources import AUTO_ROUTED_MARK
 from oms.state import cancels

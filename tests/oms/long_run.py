@@ -21,7 +21,7 @@ from naive_exchange import NaiveExchange
 from random_accounts import account_commands
 from random_commands import RandomCommands, timed_commands
 
-from oms.handlers import market_commands
+from oms.handlers import market as market_commands
 from oms.state import cancels, price_protection, sessions, trades, work
 from oms.state_machine import ExchangeStateMachine
 

@@ -8,8 +8,8 @@ from exchange.service.replicated import ExchangeService
 from gateway.operations.described import described
 from oms.commands import CommandKind
 from oms.events import EventKind
-from oms.operators.facts import one_proposal, proposal_facts
 from oms.operators.outcomes import result_of
+from oms.queries.approvals import one_proposal, proposal_facts
 from oms.version import RULES_VERSION
 
 INSTRUMENTS = (

@@ -12,9 +12,9 @@ from oms.accounts.limits import Limits, Scope, Setter, Status
 from oms.commands import CommandKind as Kind
 from oms.events import EventKind, RejectReason, TradingState
 from oms.events.users import UserRole
-from oms.operators.facts import proposal_facts
 from oms.operators.limits import limits_change
 from oms.operators.market import state_change
+from oms.queries.approvals import proposal_facts
 from oms.state.protection_rules import NO_PROTECTION
 
 OPEN = state_change("", TradingState.TRADING)

@@ -11,8 +11,10 @@ from oms.commands import CommandKind as Kind
 from oms.events import EventKind
 from oms.events.table import decode
 from oms.events.users import TO_OPERATIONS_PAGES, TO_WEB_GATEWAYS, UserRole
-from oms.handlers import account_commands, query_commands, user_commands
-from oms.queries.account_facts import status_rows
+from oms.handlers import accounts as account_commands
+from oms.handlers import queries as query_commands
+from oms.handlers import users as user_commands
+from oms.queries.accounts import status_rows
 from oms.queries.market_status import market_status
 from oms.state import work
 from oms.state.replicated_configuration import replicated_configuration

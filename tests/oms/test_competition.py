@@ -12,7 +12,7 @@ from oms.commands import CommandKind as Kind
 from oms.events import EventKind
 from oms.events.table import decode
 from oms.events.users import TO_WEB_GATEWAYS
-from oms.queries.ranking import competition_facts, ranked, round_facts, round_for_teams
+from oms.queries.competition import competition_facts, ranked, round_facts, round_for_teams
 from oms.state import competition, work
 from oms.state_machine import ExchangeStateMachine
 

@@ -9,7 +9,7 @@ import native
 from oms.accounts.limits import Limits, Scope, Setter, Status
 from oms.commands import CommandKind
 from oms.events import Liquidity
-from oms.queries.account_facts import near_limits, risk_facts
+from oms.queries.accounts import near_limits, risk_facts
 from oms.state import work
 
 

@@ -20,7 +20,7 @@ from native.events import PackedEvents
 from oms.commands import CommandKind as Kind
 from oms.events import CancelReason, EventKind
 from oms.events.table import decode
-from oms.handlers import fair_commands
+from oms.handlers import fair_access as fair_commands
 from oms.state import fair_access, sessions, waiting, work
 from oms.state_machine import ExchangeStateMachine
 

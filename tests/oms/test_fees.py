@@ -18,7 +18,7 @@ from oms.commands import CommandKind as Kind
 from oms.events import CancelReason, EventKind, RejectReason, TradingState
 from oms.events.table import decode
 from oms.price import format_price, parse_price
-from oms.queries.fee_facts import fee_accounts_page, fee_facts
+from oms.queries.fees import fee_accounts_page, fee_facts
 from oms.state.snapshot import snapshot_parts
 from oms.state_machine import ExchangeStateMachine
 from oms.terms import Instruction, Terms

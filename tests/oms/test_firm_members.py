@@ -10,7 +10,7 @@ from firm_lab import BUY, FIRMS, SELL, SESSIONS, Firms, of_kind, refusal
 from oms.accounts.limits import Scope, Status
 from oms.commands import CommandKind
 from oms.events import EventKind
-from oms.queries.account_facts import risk_facts
+from oms.queries.accounts import risk_facts
 from oms.state import cancels
 from oms.state.replicated_configuration import replicated_configuration
 

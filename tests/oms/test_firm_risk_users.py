@@ -10,12 +10,12 @@ from oms.accounts.limits import BreachAction, Limits, Scope, Setter, Status
 from oms.commands import CommandKind
 from oms.events.firms import FirmRefusal
 from oms.events.users import TO_OPERATIONS_PAGES, TO_WEB_GATEWAYS, UserRole
-from oms.operators.facts import one_proposal
 from oms.operators.limits import limits_change
 from oms.operators.outcomes import result_of
 from oms.operators.table import command_text
-from oms.queries import firm_facts as facts_module
-from oms.queries.firm_facts import firm_facts
+from oms.queries import firms as facts_module
+from oms.queries.approvals import one_proposal
+from oms.queries.firms import firm_facts
 from oms.state import firm_actions
 from oms.state_machine import ExchangeStateMachine
 
@@ -400,7 +400,7 @@ def test_the_approver_of_a_move_sees_its_statuses_and_revocations():
 
 
 def test_a_first_limit_on_the_concentration_is_refused_with_many_orders(monkeypatch):
-    monkeypatch.setattr("oms.handlers.account_commands.ORDERS_VISITED", 1)
+    monkeypatch.setattr("oms.handlers.accounts.ORDERS_VISITED", 1)
     desk = Desk()
     desk.order("A1", BUY, 10, "90.00")
     desk.order("B1", BUY, 10, "90.00")

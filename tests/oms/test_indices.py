@@ -14,7 +14,7 @@ from naive_indices import NaiveIndices
 from gateway.records.trade_history import TradeHistory
 from oms.commands import CommandKind as Kind
 from oms.events.indices import IndexCause, Weighting
-from oms.queries.index_facts import index_composition, index_levels
+from oms.queries.indices import index_composition, index_levels
 from oms.state.indices import HIGHEST_SHARES, MEMBERS_MAX
 
 SYMBOLS = ("AAPL", "MSFT", "C", "D", "E", "F")

@@ -13,7 +13,7 @@ from oms.commands import CommandKind as Kind
 from oms.events import EventKind, OrderRejected, RejectReason, TradingState
 from oms.events.kyc import DataChange, KycRefusal, KycState
 from oms.events.users import TO_WEB_GATEWAYS, UserRole
-from oms.handlers.kyc_commands import DELIVERIES_AT_ONE_TIME_MAX
+from oms.handlers.kyc import DELIVERIES_AT_ONE_TIME_MAX
 from oms.trading.entry_status import entry_status
 
 BUY, SELL = 1, 2

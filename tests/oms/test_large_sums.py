@@ -16,7 +16,7 @@ from oms.events import (
     TradingState,
 )
 from oms.price import HIGHEST_PRICE
-from oms.queries import account_facts
+from oms.queries import accounts as account_facts
 from oms.state.reference_data import HIGHEST_QUANTITY
 from oms.state_machine import ExchangeStateMachine
 from oms.terms import Terms

@@ -10,7 +10,7 @@ from support.account_script import amount_of
 from matching.types import LIMIT, OrderType, TimeInForce
 from oms.commands import CommandKind
 from oms.events import CancelReason, EventKind, TradingState
-from oms.links import OrderClass
+from oms.linked_orders import OrderClass
 from oms.operators.outcomes import result_of
 from oms.state import cancels, work
 from oms.terms import Terms

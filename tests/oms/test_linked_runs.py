@@ -16,7 +16,7 @@ import native
 from oms.commands import CommandKind
 from oms.events import CancelReason, EventKind
 from oms.events.table import decode
-from oms.links import Link, LinkRole
+from oms.linked_orders import Link, LinkRole
 from oms.state import work
 from oms.state_machine import ExchangeStateMachine
 

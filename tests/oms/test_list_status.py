@@ -13,10 +13,11 @@ from twins import in_a_log
 
 from oms.commands import CommandKind as Kind
 from oms.events import EventKind, OrdStatus
-from oms.events.lists import ListMember, ListOccasion
+from oms.events.linked_orders import ListMember, ListOccasion
 from oms.events.table import decode
-from oms.links import Link
-from oms.state import order_lists, work
+from oms.linked_orders import Link
+from oms.state import linked_orders as order_lists
+from oms.state import work
 
 START = (
     (Kind.LOAD_REFERENCE_DATA, INSTRUMENTS[:1], (("A", "F", 999, 10**15),), ((WEB, "A"),)),

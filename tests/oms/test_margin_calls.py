@@ -8,8 +8,8 @@ from oms.accounts.calls import CallReason
 from oms.accounts.limits import Status
 from oms.commands import CommandKind
 from oms.events import CancelReason, RejectReason, TradingState
-from oms.handlers.market_commands import clock_is_due
-from oms.queries.margin_facts import calls_page
+from oms.handlers.market import clock_is_due
+from oms.queries.margin import calls_page
 from oms.state import work
 
 

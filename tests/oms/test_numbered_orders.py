@@ -10,7 +10,7 @@ from random_commands import LOAD, OPEN_MARKET
 from matching.types import Side
 from oms import events as e
 from oms.events import CancelReason, EventKind, RejectReason
-from oms.handlers.numbered_commands import HIGHEST_GROUP_ID
+from oms.handlers.numbered_orders import HIGHEST_GROUP_ID
 from oms.state.names import number_name
 from oms.state_machine import ExchangeStateMachine
 

@@ -320,12 +320,12 @@ def test_a_firms_limit_on_the_loss_acts_when_all_its_accounts_count(is_lifted, m
 )
 def test_only_a_move_is_refused_for_an_account_with_many_orders(command, is_refused, monkeypatch):
     holders = Holders()
-    monkeypatch.setattr("oms.handlers.account_commands.ORDERS_VISITED", 1)
+    monkeypatch.setattr("oms.handlers.accounts.ORDERS_VISITED", 1)
     for _ in range(2):
         holders.do(holders.order("X", 1, 1, symbol="INTC"))
     answer = holders.do(command)[0]
     assert ("X has 2 open orders" in getattr(answer, "problem", "")) is is_refused
-    monkeypatch.setattr("oms.handlers.account_commands.ORDERS_VISITED", 2)
+    monkeypatch.setattr("oms.handlers.accounts.ORDERS_VISITED", 2)
     assert holders.do(command)[0].kind != EventKind.COMMAND_REFUSED
 
 

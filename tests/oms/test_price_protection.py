@@ -7,7 +7,7 @@ import re
 import pytest
 
 from oms.events import EventKind
-from oms.handlers.market_commands import clock_is_due
+from oms.handlers.market import clock_is_due
 from oms.state.price_protection import WINDOW_ROWS, PriceProtection, luld_band
 from oms.state.protection_rules import (
     NO_PROTECTION,

@@ -8,7 +8,7 @@ from random_commands import HOSTILE_INTEGERS, HOSTILE_STRINGS
 from matching.types import Side
 from oms import events as e
 from oms.events import EventKind, OrdStatus, RejectReason, TradingState
-from oms.handlers.query_commands import BOOK_LEVELS_MAX, INSTRUMENTS_PER_EVENT, ORDERS_PER_PAGE
+from oms.handlers.queries import BOOK_LEVELS_MAX, INSTRUMENTS_PER_EVENT, ORDERS_PER_PAGE
 from oms.state_machine import ExchangeStateMachine
 
 ACCOUNTS = (("ACC1", "FIRM", 1_000_000, 2**60),)

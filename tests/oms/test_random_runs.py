@@ -29,7 +29,8 @@ from oms.events import (
     RejectReason,
     SystemEventCode,
 )
-from oms.handlers import market_commands, query_commands
+from oms.handlers import market as market_commands
+from oms.handlers import queries as query_commands
 from oms.settlement_dates import is_date
 from oms.state import cancels, price_protection, sessions, trades
 from oms.state_machine import ExchangeStateMachine

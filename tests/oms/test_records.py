@@ -18,7 +18,7 @@ from gateway.records import log_search
 from gateway.records.log_search import LogSearch
 from gateway.records.open_orders import open_orders
 from gateway.records.rows import Members, TradeQuery
-from oms.operators import order_facts
+from oms.queries import orders as order_facts
 from oms.state.steps import Stepwise
 
 ALL = Members()

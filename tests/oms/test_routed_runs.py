@@ -19,7 +19,7 @@ from oms.commands import CommandKind as Kind
 from oms.events import CancelReason, EventKind, Liquidity, TradingState
 from oms.events.routing import OF_THE_ROUTER
 from oms.events.table import decode
-from oms.links import Link, LinkRole
+from oms.linked_orders import Link, LinkRole
 from oms.sources import AUTO_ROUTED_MARK
 from oms.state import work
 from oms.state_machine import ExchangeStateMachine

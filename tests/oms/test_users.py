@@ -18,7 +18,7 @@ from oms.commands import (
 )
 from oms.events import EventKind
 from oms.events.users import TO_OPERATIONS_PAGES, TO_WEB_GATEWAYS, UserRole
-from oms.handlers.user_commands import USERS_PER_EVENT
+from oms.handlers.users import USERS_PER_EVENT
 from oms.queries.standing import active_users
 from oms.state.users import ENDED_LOGINS_MAX, KEYS_PER_USER_MAX
 from oms.state_machine import ExchangeStateMachine

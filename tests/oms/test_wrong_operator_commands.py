@@ -8,9 +8,9 @@ from test_state_machine import LOAD, OPEN_MARKET, SAMPLES, spoiled
 from cluster.service import Operation
 from exchange.service.replicated import ExchangeService
 from oms.commands import CommandKind
-from oms.operators.facts import proposal_facts
 from oms.operators.records import Record
 from oms.operators.table import DECLARED
+from oms.queries.approvals import proposal_facts
 
 
 def give(service, operator, command):

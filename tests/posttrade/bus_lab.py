@@ -22,7 +22,7 @@ from matching.types import OrderType, Side, TimeInForce
 from oms import events as e
 from oms.accounts.entitlements import ActionKind
 from oms.events.table import EVENT_TYPES, decode
-from oms.links import Link, LinkRole, OrderClass
+from oms.linked_orders import Link, LinkRole, OrderClass
 from oms.state_machine import ExchangeStateMachine
 
 sys.path.append(str(Path(__file__).parents[1] / "oms"))  # random_commands.py

@@ -20,7 +20,7 @@ from exchange.config.keys import ConfigError
 from oms import events as e
 from oms.events import EventKind
 from oms.events.table import Category, kinds_of
-from oms.handlers.query_commands import query_book
+from oms.handlers.queries import query_book
 from oms.queries.standing import session_accounts
 from oms.terms import Terms
 from posttrade.bus import bookmark as bookmarks

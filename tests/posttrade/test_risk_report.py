@@ -18,7 +18,7 @@ from exchange.config import file as configuration
 from exchange.records.store_location import store_location
 from oms.accounts.entitlements import ActionKind
 from oms.commands import CommandKind
-from oms.queries.account_facts import instruments_page
+from oms.queries.accounts import instruments_page
 from posttrade.exposure.report import Backtest, Scenarios
 from posttrade.exposure.returns import Action, Close, daily_returns
 

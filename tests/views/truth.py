@@ -13,7 +13,7 @@ from typing import Any, NamedTuple
 from oms import events as e
 from oms.events.routing import ChildEnded, OrderRouted
 from oms.events.table import decode
-from oms.links import Link
+from oms.linked_orders import Link
 from oms.terms import Instruction, Terms
 
 SECOND_NS = 1_000_000_000

@@ -64,9 +64,9 @@ from oms.events import (
     RejectReason,
     TradingState,
 )
-from oms.events.lists import ListMember, ListOccasion, ListReported
+from oms.events.linked_orders import ListMember, ListOccasion, ListReported
 from oms.events.table import EVENT_TYPES
-from oms.links import Link
+from oms.linked_orders import Link
 from oms.price import format_price
 from oms.state.trading_state import DayStatistics
 from oms.terms import Terms

@@ -25,7 +25,7 @@ from gateway.fix.application.accounts import (
 from gateway.fix.application.accounts import NOT_AUTHORIZED as POSITIONS_NOT_AUTHORIZED
 from gateway.fix.application.allocations import Rejection, read_allocation, rejected
 from gateway.fix.application.dialects import Dialect
-from gateway.fix.application.lists import arranged, read_entries
+from gateway.fix.application.linked_orders import arranged, read_entries
 from gateway.fix.application.open_requests import MAX_SYMBOLS, Notes
 from gateway.fix.application.reports import (
     ENTRY_TYPES,

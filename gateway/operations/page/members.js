@@ -8,7 +8,7 @@ import { addressOf, queryText } from "./address.js";
 import { Facts, Figures, Find, Heading, POLL_MS, Panel, Party, Status, Trouble, countOf, useAnswer, words } from "./parts.js";
 import { OpenOrders, Trades } from "./records.js";
 
-const ACCOUNTS_PER_PAGE = 100; // oms/queries/account_facts.py has the same
+const ACCOUNTS_PER_PAGE = 100; // oms/queries/accounts.py has the same
 const IN_MONEY = /value|loss/;
 
 /** @typedef {import("./parts.js").ViewProps} ViewProps */

@@ -21,13 +21,13 @@ from gateway.http.fields import (
 from gateway.web.alpaca.assets import ASSET_CLASS
 from gateway.web.alpaca.ids import named_uuid, order_uuid
 from gateway.web.alpaca.parameters import Json, invalid
-from gateway.web.linked import Exits
+from gateway.web.linked_orders import Exits
 from gateway.web.orders import Order
 from gateway.web.trading import OrderChange, OrderRequest
 from matching.stop_orders import WHOLE_TRAIL
 from matching.types import OrderType, Side, TimeInForce
 from oms.events import OrdStatus
-from oms.links import OrderClass
+from oms.linked_orders import OrderClass
 from oms.terms import NO_TERMS, Instruction, Terms, as_terms
 
 SIDES: Final = {"buy": int(Side.BUY), "sell": int(Side.SELL)}

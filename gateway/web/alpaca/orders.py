@@ -31,7 +31,7 @@ from gateway.web.sources import OrderSources
 from gateway.web.trading import AwaitsVenues, OrderRequest, Trading, of_another_session
 from matching.types import Side
 from oms.accounts.limits import AccountType
-from oms.links import Link
+from oms.linked_orders import Link
 from oms.sources import with_auto_routing
 
 _STATUSES: Final = {"": OPEN, "open": OPEN, "closed": CLOSED, "all": ALL}

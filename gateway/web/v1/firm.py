@@ -152,7 +152,7 @@ class FirmHandlers:
         return await self._change(call, CommandKind.USE_KILL_SWITCH, *party, status)
 
     async def _read(self, call: Call, view: str, *values: str | int) -> Any:
-        """A view of oms.queries.firm_facts, from the leader."""
+        """A view of oms.queries.firms, from the leader."""
         user = call.identity.user
         request = "firm", TO_WEB_GATEWAYS, user.name, user.generation, view, *values
         try:

@@ -12,7 +12,7 @@ from gateway.http.errors import ApiError, Code
 from oms.accounts.calls import CallReason
 from oms.accounts.limits import IN_MONEY, BreachAction, Limits, limit_text
 from oms.price import HIGHEST_AMOUNT, parse_amount
-from oms.queries.firm_facts import ACCOUNTS_PER_PAGE
+from oms.queries.firms import ACCOUNTS_PER_PAGE
 from oms.state.firm_actions import REASON_LENGTH_MAX
 
 _Name = Annotated[str, Meta(max_length=64, pattern="^[ -~]*$")]
@@ -211,7 +211,7 @@ def _units(limit: str, value: str | int | None) -> int | None:
 
 
 def limits_of(rows: Iterable[Sequence[Any]], day_result: int) -> list[FirmLimit]:
-    """The limits among the rows of oms.queries.firm_facts that have a value or a use."""
+    """The limits among the rows of oms.queries.firms that have a value or a use."""
     limits = []
     for name, *values, counted in rows:
         used = max(-day_result, 0) if name == "max_day_loss" else counted
@@ -232,7 +232,7 @@ def _text(limit: str, value: int | None) -> str | None:
 
 
 def statuses_of(rows: Iterable[Sequence[Any]]) -> list[FirmStatus]:
-    """The statuses in rows of oms.queries.firm_facts."""
+    """The statuses in rows of oms.queries.firms."""
     return [
         FirmStatus(scope, name, symbol or None, status, "firm" if by_firm else "exchange")
         for scope, name, symbol, status, by_firm in rows
@@ -248,7 +248,7 @@ def _call_of(
 
 
 def account_of(row: dict[str, Any]) -> FirmAccount:
-    """The account in a row of oms.queries.firm_facts."""
+    """The account in a row of oms.queries.firms."""
 
     def money(key: str) -> str | None:
         return money_text(row[key]) if key in row else None

@@ -13,7 +13,7 @@ from gateway.web.orders import END_NOT_KEPT, PENDING, Order
 from gateway.web.v1.calls import MarginCall
 from matching.types import OrderType, PegType, SelfTradeAction, Side, TimeInForce
 from oms.events import CancelReason, Liquidity, OrdStatus, RejectReason
-from oms.links import Link, LinkRole, OrderClass
+from oms.linked_orders import Link, LinkRole, OrderClass
 from oms.state.users import web_session
 from oms.terms import Instruction, Terms, as_terms
 

@@ -20,7 +20,7 @@ from gateway.http.fields import (
     time_parameter,
 )
 from gateway.web.journal_queries import ALL, LAST, OPEN, OrderFilter, Page, Span
-from gateway.web.linked import Exits
+from gateway.web.linked_orders import Exits
 from gateway.web.order_entry import NotKnown, Unanswered
 from gateway.web.orders import PENDING, Order
 from gateway.web.sources import OrderSources
@@ -47,7 +47,7 @@ from gateway.web.v1.models import (
 )
 from matching.types import MARKET
 from oms.events import OrdStatus
-from oms.links import OrderClass
+from oms.linked_orders import OrderClass
 from oms.terms import NO_TERMS, Instruction, Terms
 
 _STATUSES: Final[dict[str | None, tuple[int, ...]]] = {

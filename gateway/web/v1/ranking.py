@@ -17,7 +17,7 @@ from gateway.http.errors import ApiError, Code
 from gateway.web.order_entry import WebOrderEntry
 from oms.accounts.fee_rates import decimal_text
 from oms.events.users import TO_WEB_GATEWAYS
-from oms.queries.ranking import Ranked, ranked
+from oms.queries.competition import Ranked, ranked
 from oms.state.competition import TEAMS_MAX
 
 _GATHER_S: Final = 0.1

@@ -59,7 +59,7 @@ from gateway.web.v1.models import (
 )
 from oms.events import Event, EventKind
 from oms.events.table import decode
-from oms.links import Link
+from oms.linked_orders import Link
 from oms.state.users import web_session
 from oms.terms import as_terms
 

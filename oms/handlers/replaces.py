@@ -8,7 +8,7 @@ from typing import Final
 from matching.types import PEGGED
 from oms.commands import SAME_TIME_IN_FORCE, Command, ReplaceOrder
 from oms.events import CancelReason, CancelRejectedResponseTo, Event, RejectReason
-from oms.handlers.order_commands import (
+from oms.handlers.orders import (
     change_refused,
     find_order_to_change,
     meets_many,
@@ -28,7 +28,7 @@ from oms.terms import NO_TERMS, Terms, as_terms
 from oms.trading import reports
 from oms.trading.account_checks import refusal_of_replace_by_account, refusal_of_session
 from oms.trading.cancels import cancel_open_order
-from oms.trading.links import refusal_of_change
+from oms.trading.linked_orders import refusal_of_change
 from oms.trading.odd_lots import checks_for
 from oms.trading.risk import (
     CHECKS,

@@ -7,8 +7,8 @@ from __future__ import annotations
 
 from oms.commands import Command, LinkUser
 from oms.events import Event
-from oms.handlers.account_commands import RefusedError
-from oms.handlers.user_commands import active_user, logged_in_user, put_user, with_logins_ended
+from oms.handlers.accounts import RefusedError
+from oms.handlers.users import active_user, logged_in_user, put_user, with_logins_ended
 from oms.state.exchange_state import ExchangeState
 from oms.state.users import DIGEST_BYTES, LONGEST_SUBJECT, RATE_CLASS, RECOVERY_CODES, User
 

@@ -24,7 +24,7 @@ from oms.commands import ChangeFirmLimits, Command, CommandKind, UseKillSwitch
 from oms.events import Event, EventKind, StatusSet
 from oms.events.firms import FirmRefusal
 from oms.events.users import TO_WEB_GATEWAYS
-from oms.handlers.account_commands import RefusedError, checked_party, refusal_of_limits, set_limits
+from oms.handlers.accounts import RefusedError, checked_party, refusal_of_limits, set_limits
 from oms.state.exchange_state import ExchangeState
 from oms.state.firm_actions import REASON_LENGTH_MAX, FirmAction
 from oms.trading.consequences import breach_in

@@ -6,8 +6,8 @@ from collections.abc import Iterable, Sequence
 
 from oms.commands import Command
 from oms.events import Event
-from oms.handlers.account_commands import RefusedError, add_to_ledger, find
-from oms.handlers.kyc_commands import submit_new_accounts
+from oms.handlers.accounts import RefusedError, add_to_ledger, find
+from oms.handlers.kyc import submit_new_accounts
 from oms.state.exchange_state import ExchangeState
 from oms.state.reference_data import Account, Instrument, account_problems, instrument_problems
 from oms.state.sessions import Session

@@ -19,7 +19,7 @@ from typing import Any, Final
 from matching.types import DAY, SALES, SELL, TimeInForce
 from oms.commands import ALL_GROUPS, CHANNEL_BITS, HIGHEST_CHANNEL, Command, EnterNumberedOrder
 from oms.events import CancelReason, Event, EventKind, RejectReason
-from oms.handlers.order_commands import match_new_order, refusal_of_choice, refusal_of_entry
+from oms.handlers.orders import match_new_order, refusal_of_choice, refusal_of_entry
 from oms.state.cancels import SIDES_OF
 from oms.state.exchange_state import ExchangeState
 from oms.state.names import NAMES_NO_ORDER, number_name

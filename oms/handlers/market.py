@@ -9,7 +9,7 @@ from oms.accounts.statuses import Party
 from oms.commands import Command
 from oms.events import CancelReason, Event, EventKind, TradingState
 from oms.events.codes import DELISTING_REASON
-from oms.handlers.account_commands import RefusedError
+from oms.handlers.accounts import RefusedError
 from oms.state.exchange_state import ExchangeState
 from oms.state.protection_rules import NO_PROTECTION, protection_problems
 from oms.state.reference_data import Account, Instrument, reference_data_problems

@@ -9,7 +9,7 @@ from oms.accounts.fee_rates import NAME_OF, Schedule
 from oms.accounts.fees import Fees
 from oms.accounts.ledger import AccountState
 from oms.accounts.limits import clamped
-from oms.queries.account_facts import ACCOUNTS_PER_PAGE
+from oms.queries.accounts import ACCOUNTS_PER_PAGE
 from oms.state.exchange_state import ExchangeState
 
 

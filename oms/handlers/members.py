@@ -11,8 +11,8 @@ from oms.commands import Command, CommandKind
 from oms.events import Event, EventKind
 from oms.events.codes import ChangeEnding
 from oms.events.users import UserRole
-from oms.handlers.account_commands import RefusedError, find, refusal_by_orders, set_limits
-from oms.handlers.user_commands import firm_in, revoke_user
+from oms.handlers.accounts import RefusedError, find, refusal_by_orders, set_limits
+from oms.handlers.users import firm_in, revoke_user
 from oms.state.exchange_state import ExchangeState
 from oms.state.order_state import SpecialOrder
 from oms.state.sessions import Session

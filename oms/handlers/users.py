@@ -10,8 +10,8 @@ from oms.commands import Command
 from oms.credentials import WITHHELD
 from oms.events import Event, EventKind
 from oms.events.users import TO_OPERATIONS_PAGES, TO_WEB_GATEWAYS, UserRole
-from oms.handlers.account_commands import RefusedError, no_such
-from oms.handlers.query_commands import in_parts
+from oms.handlers.accounts import RefusedError, no_such
+from oms.handlers.queries import in_parts
 from oms.state.exchange_state import ExchangeState
 from oms.state.users import ENDED_LOGINS_MAX, USERS_MAX, User, user_problem, web_session
 from oms.state.work import Cursor, JobKind

@@ -14,7 +14,7 @@ from oms.accounts.ledger import AccountState
 from oms.accounts.limits import HIGHEST_VALUE
 from oms.commands import Command, TransferAssets
 from oms.events import BookingReason, Event, EventKind
-from oms.handlers.account_commands import RefusedError, find, ledger_of, refuse_if
+from oms.handlers.accounts import RefusedError, find, ledger_of, refuse_if
 from oms.price import format_amount
 from oms.state import bookings
 from oms.state.bookings import Reversible

@@ -1,4 +1,4 @@
-"""Order entry, cancel and mass cancel. Replaces are in replace_commands.py.
+"""Order entry, cancel and mass cancel. Replaces are in replaces.py.
 
 The first request with a name (ClOrdID) uses it up, even if it is rejected, so each name has one
 meaning and one outcome for the whole day. The public helpers are shared with numbered orders.

@@ -14,8 +14,8 @@ from matching.types import BUY, OrderType, TimeInForce, is_better, is_within, op
 from oms.commands import Command, CommandKind, EnterOrder
 from oms.events import CancelReason, Event, EventKind, OrderExecuted, OrderRejected, RejectReason
 from oms.faults import COUNTERPARTY_SESSION
-from oms.handlers.account_commands import RefusedError
-from oms.handlers.order_commands import enter_order
+from oms.handlers.accounts import RefusedError
+from oms.handlers.orders import enter_order
 from oms.price import format_price
 from oms.state.exchange_state import ExchangeState
 from oms.state.order_state import Order

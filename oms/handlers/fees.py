@@ -9,7 +9,7 @@ from oms.accounts.fees import Fees
 from oms.accounts.limits import clamped
 from oms.commands import Command
 from oms.events import Event, EventKind
-from oms.handlers.account_commands import NOT_COUNTED, RefusedError, find
+from oms.handlers.accounts import NOT_COUNTED, RefusedError, find
 from oms.state.exchange_state import ExchangeState
 from oms.trading.fee_changes import changes_of, put_in_force
 

@@ -18,7 +18,7 @@ from oms.events.kyc import (
     KycState,
 )
 from oms.events.users import TO_WEB_GATEWAYS
-from oms.handlers.account_commands import RefusedError, find
+from oms.handlers.accounts import RefusedError, find
 from oms.state.exchange_state import ExchangeState
 from oms.state.kyc import ENDED_STATES, FINAL_STATES, KycRecord
 from oms.trading.cancels import continue_cancels

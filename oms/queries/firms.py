@@ -9,7 +9,7 @@ from typing import Any, Final
 from oms.accounts.limits import NO_LIMITS, OF_FIRMS, Limits, Scope, Setter, Status, clamped
 from oms.accounts.sums import DaySums
 from oms.events.users import TO_WEB_GATEWAYS
-from oms.queries.account_facts import account_row
+from oms.queries.accounts import account_row
 from oms.state.exchange_state import ExchangeState
 from oms.trading.margin_calls import call_facts
 

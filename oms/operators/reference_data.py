@@ -10,8 +10,9 @@ from typing import Any, Final
 from oms.accounts.limits import HIGHEST_VALUE, AccountType
 from oms.commands import Command, CommandKind
 from oms.events import Event
-from oms.handlers import account_commands, corporate_actions, reference_commands
-from oms.handlers.account_commands import RefusedError, find
+from oms.handlers import accounts as account_commands
+from oms.handlers import corporate_actions, reference_data
+from oms.handlers.accounts import RefusedError, find
 from oms.operators.accounts import ledger_of, type_text
 from oms.operators.declaration import ByValues, OperatorCommand
 from oms.operators.margin_effects import effect_lines, liquidates_at_once, survey_margins
@@ -175,7 +176,7 @@ def _add(state: ExchangeState, command: Command) -> list[Event]:
     for _, account in sessions if state.rules.lists_what_passes_alone else ():
         if account not in new:
             find("account", account, state.accounts)
-    return reference_commands.add_reference_data(state, command)
+    return reference_data.add_reference_data(state, command)
 
 
 COMMANDS: Final = (
@@ -190,7 +191,7 @@ COMMANDS: Final = (
     ),
     OperatorCommand(
         kind=CommandKind.CHANGE_ACCOUNTS,
-        handler=reference_commands.change_accounts,
+        handler=reference_data.change_accounts,
         text=_change_text("accounts change", _ORDER_LIMITS),
         alone=ByValues,
         settings=_order_limits,

@@ -8,7 +8,7 @@ from typing import NamedTuple
 from gateway.web.order_entry import new_name
 from matching.types import BUY, LIMIT, SELL, OrderType
 from oms.commands import Leg
-from oms.links import OrderClass
+from oms.linked_orders import OrderClass
 from oms.terms import Terms, as_terms
 
 

@@ -24,7 +24,7 @@ from oms.trading.account_descriptions import report_positions
 from oms.trading.action_checks import price_after
 from oms.trading.bust_reversal import refusal_of_reversal, reverse_trade
 from oms.trading.day_prices import Counted, DayPrices, count_further
-from oms.trading.links import exits_of
+from oms.trading.linked_orders import exits_of
 from oms.trading.past_prices import correct_past_prices
 from oms.trading.special_trading import SpecialTrading
 

@@ -27,7 +27,7 @@ from oms.accounts.statuses import Party
 from oms.accounts.sums import DaySums
 from oms.commands import Command
 from oms.events import BookingReason, Event, EventKind
-from oms.handlers.query_commands import POSITION_UNITS, charge, in_parts
+from oms.handlers.queries import POSITION_UNITS, charge, in_parts
 from oms.price import format_amount
 from oms.state.exchange_state import ExchangeState
 from oms.state.reference_data import Account

@@ -20,7 +20,7 @@ from oms.state.sessions import Session
 from oms.state.trading_state import Listing
 from oms.trading.delays import delayed_with
 from oms.trading.kill_switch import watch_limits
-from oms.trading.list_status import open_orders_of
+from oms.trading.linked_orders import open_orders_of
 from oms.trading.special_trading import SpecialTrading
 from oms.trading.work import spend
 

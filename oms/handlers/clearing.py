@@ -16,14 +16,14 @@ from oms.accounts.ledger import AccountState
 from oms.accounts.limits import HIGHEST_VALUE
 from oms.commands import BuyIn, Command, LendShares, NoteClearing, SetClearingRules
 from oms.events import BookingReason, Event, EventKind
-from oms.handlers.account_commands import (
+from oms.handlers.accounts import (
     HIGHEST_TRANSFER,
     RefusedError,
     find,
     ledger_of,
     refuse_if,
 )
-from oms.handlers.transfer_commands import note_problem
+from oms.handlers.bookings import note_problem
 from oms.price import HIGHEST_AMOUNT, HIGHEST_PRICE, format_amount, format_price
 from oms.settlement_dates import (
     FIRST_DATE,

@@ -6,7 +6,7 @@ from collections.abc import Iterator
 from typing import Final
 
 from oms.commands import Command, CommandKind
-from oms.handlers import transfer_commands
+from oms.handlers import bookings
 from oms.operators.clearing import is_correction_of, movement_text
 from oms.operators.declaration import OperatorCommand
 from oms.operators.settings import price_text
@@ -39,29 +39,29 @@ def _block_text(account: str, is_blocked: bool, note: str) -> str:
 COMMANDS: Final = (
     OperatorCommand(
         kind=CommandKind.TRANSFER_ASSETS,
-        handler=transfer_commands.transfer_assets,
+        handler=bookings.transfer_assets,
         text=_transfer_text,
         alone=False,
-        check=transfer_commands.check_transfer,
+        check=bookings.check_transfer,
         overtakes=lambda done, waiting: is_correction_of(
             waiting, ((account, done[4]) for account in done[1:3])
         ),
     ),
     OperatorCommand(
         kind=CommandKind.REVERSE_BOOKING,
-        handler=transfer_commands.reverse_booking,
+        handler=bookings.reverse_booking,
         text=lambda number, force: f"accounts reverse {number}{' --force' if force else ''}",
         alone=False,
-        check=transfer_commands.check_reversal,
+        check=bookings.check_reversal,
         rows=_reversed_rows,
         is_idempotent=True,
     ),
     OperatorCommand(
         kind=CommandKind.BLOCK_PAYOUTS,
-        handler=transfer_commands.block_payouts,
+        handler=bookings.block_payouts,
         text=_block_text,
         alone=lambda state, command: bool(command[2]),
-        check=transfer_commands.check_block,
+        check=bookings.check_block,
         overtakes=lambda command, waiting: tuple(waiting[:2]) == tuple(command[:2]),
         is_idempotent=True,
     ),

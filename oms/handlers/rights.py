@@ -8,7 +8,7 @@ from oms.accounts.ledger import Ledger
 from oms.accounts.limits import HIGHEST_VALUE, AccountType
 from oms.commands import Command
 from oms.events import BookingReason, Event, EventKind
-from oms.handlers.account_commands import NOT_COUNTED, RefusedError, find
+from oms.handlers.accounts import NOT_COUNTED, RefusedError, find
 from oms.price import format_amount, format_due
 from oms.state.exchange_state import ExchangeState
 from oms.trading.account_checks import available_cash

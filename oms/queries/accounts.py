@@ -23,7 +23,7 @@ from oms.accounts.sums import DAY_LOSS, DaySums
 from oms.commands import CommandKind
 from oms.events.kyc import KycState
 from oms.price import BASIS_POINTS
-from oms.queries.margin_facts import payout_facts
+from oms.queries.margin import payout_facts
 from oms.state.exchange_state import ExchangeState
 from oms.state.reference_data import Account, Instrument
 from oms.state.steps import Steps, Stepwise, mapped

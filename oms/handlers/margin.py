@@ -8,7 +8,7 @@ from oms.accounts.ledger import Security
 from oms.accounts.margin import HIGHEST_RATE_BPS, MarginRules, rule_problems
 from oms.commands import Command
 from oms.events import Event, EventKind
-from oms.handlers.account_commands import RefusedError, find, ledger_of
+from oms.handlers.accounts import RefusedError, find, ledger_of
 from oms.state.exchange_state import ExchangeState
 from oms.trading.restatement import restate_positions
 

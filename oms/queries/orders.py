@@ -9,7 +9,7 @@ from collections.abc import Container, Iterable, Sequence
 from typing import Any, Final
 
 from oms.accounts.limits import Status
-from oms.handlers.account_commands import no_such
+from oms.handlers.accounts import no_such
 from oms.state.exchange_state import ExchangeState
 from oms.state.order_state import Order
 from oms.state.sessions import Session

@@ -12,7 +12,7 @@ from typing import Final
 from gateway.fix.application.terms import not_supported
 from matching.types import LIMIT
 from oms.commands import Leg
-from oms.links import OrderClass
+from oms.linked_orders import OrderClass
 from protocols.fix import FixMessage
 
 _ONE_TRIGGERS_THE_OTHER: Final = "2"  # ContingencyType(1385)
