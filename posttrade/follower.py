@@ -26,7 +26,7 @@ _Result = TypeVar("_Result")
 logger = logging.getLogger(__name__)
 
 
-class Follower:
+class ConsumerRunner:
     """Reads the next events while the consumer writes, and holds at most two writes' worth."""
 
     def __init__(self, consumer: Consumer, source: EventSource) -> None:

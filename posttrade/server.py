@@ -20,7 +20,7 @@ from posttrade.gateway_port import GatewayPort, answer_refusals
 
 
 class Part(Protocol):
-    """A Follower, or other work of the process. One part's outage does not hold up the others."""
+    """A ConsumerRunner, or other work of the process. One part's outage does not hold up the others."""
 
     name: str
 

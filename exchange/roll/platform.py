@@ -59,7 +59,7 @@ class Platform(Protocol):
         """The sentence for a process that has not returned."""
 
 
-class Turn(NamedTuple):
+class Restart(NamedTuple):
     """The restart of one process."""
 
     process: str
@@ -67,7 +67,7 @@ class Turn(NamedTuple):
     seconds: float
 
 
-def roll(platform: Platform, names: Sequence[str]) -> Iterator[Turn]:
+def roll(platform: Platform, names: Sequence[str]) -> Iterator[Restart]:
     """Restart the processes in this order. The first failure ends the roll. Raises RollStopped, and
     RollInterrupted after Ctrl-C."""
     try:
@@ -91,7 +91,7 @@ def roll(platform: Platform, names: Sequence[str]) -> Iterator[Turn]:
         except KeyboardInterrupt:
             text = f"interrupted at {name}, which may be stopped or starting. {rest}"
             raise RollInterrupted(text) from None
-        yield Turn(name, new_leader, round(time.monotonic() - begun_s, 1))
+        yield Restart(name, new_leader, round(time.monotonic() - begun_s, 1))
 
 
 def wait_until(obstacle: Callable[[], str], what: str, timeout_s: float, poll_s: float) -> None:

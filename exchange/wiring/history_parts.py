@@ -15,7 +15,7 @@ from exchange.exchange_ids import configured_exchange
 from marketdata.feed import ItchFeed
 from marketdata.feed_orders import new_orders
 from posttrade.consumer import Consumer
-from posttrade.follower import Follower
+from posttrade.follower import ConsumerRunner
 from posttrade.history.recorder import Recorder
 from posttrade.history.service import HistoryService
 from posttrade.history.writer import HistoryWriter
@@ -24,8 +24,8 @@ _PATIENCE_S = 2.0
 
 
 def history_parts(
-    config: Config, process: Process, follow: Callable[[Consumer], Follower]
-) -> tuple[Follower, HistoryService]:
+    config: Config, process: Process, follow: Callable[[Consumer], ConsumerRunner]
+) -> tuple[ConsumerRunner, HistoryService]:
     """The part that records, and the one that makes and serves the files."""
     folder, zone = config.data_dir / "history", config.trading_day.time_zone
 
@@ -44,7 +44,7 @@ def history_parts(
     return follower, HistoryService(folder, zone, partial(_is_level, reader, follower))
 
 
-async def _is_level(reader: EventReader, follower: Follower) -> bool:
+async def _is_level(reader: EventReader, follower: ConsumerRunner) -> bool:
     try:
         end = (await reader.extent()).end.number
     except (ClientRefused, NoQuorum, Unreachable):

@@ -15,7 +15,7 @@ from exchange.config.keys import ConfigError
 from exchange.config.process_table import Process
 from exchange.exchange_ids import configured_exchange
 from exchange.records.archive_location import event_source
-from posttrade.follower import Follower
+from posttrade.follower import ConsumerRunner
 from posttrade.notifications.database import Database
 from posttrade.notifications.dispatcher import Dispatcher
 from posttrade.notifications.mail import Mailer
@@ -45,7 +45,7 @@ def notification_parts(
     mailer = Mailer(own, tls, _password(own))
     dispatcher = Dispatcher(database, own, Webhooks(own, tls), mailer)
     wake = partial(asyncio.get_running_loop().call_soon_threadsafe, dispatcher.wake)
-    follower = Follower(Watcher(database, own, wake), NewEvents(source, reader))
+    follower = ConsumerRunner(Watcher(database, own, wake), NewEvents(source, reader))
     standing = Standing(database, own, reader, follower, wake)
     for_web += Requests(database, own, standing, wake).routes()
     return [follower, dispatcher, standing]

@@ -21,7 +21,7 @@ from exchange.records.store_location import alerts_path, store_location, store_z
 from gateway.http.tokens import Tokens, read_or_make_key
 from posttrade.business import BusinessCounter
 from posttrade.consumer import Consumer, EventSource
-from posttrade.follower import Follower
+from posttrade.follower import ConsumerRunner
 from posttrade.gateway_port import Certificates, GatewayPort, Refusal
 from posttrade.gateway_roles import GatewayRoles
 from posttrade.reports.routes import ReportRoutes
@@ -50,8 +50,8 @@ def _server(config: Config, process: Process) -> PostTradeServer:
         store = store_writer(config)
         extent = _reader(config, process, store).extent
         counters.append(business := BusinessCounter(_of_store(config, process, store), extent))
-        parts.append(Follower(store, business))
-        of_ledger = Follower(ledger, _of_store(config, process, ledger))
+        parts.append(ConsumerRunner(store, business))
+        of_ledger = ConsumerRunner(ledger, _of_store(config, process, ledger))
         parts.append(StatingFollower(of_ledger, ledger, connect))
         for_web += ReportRoutes(store_location(config)).routes()
     if config.kafka.brokers:
@@ -82,12 +82,12 @@ def _server(config: Config, process: Process) -> PostTradeServer:
     return PostTradeServer(bind, names, parts, for_operators, port, counters)
 
 
-def _surveillance(config: Config, process: Process) -> Follower:
+def _surveillance(config: Config, process: Process) -> ConsumerRunner:
     from posttrade.surveillance.writer import CANNOT_CONTINUE, AlertWriter  # noqa: PLC0415
 
     writer = AlertWriter(alerts_path(config), {each.account: each.firm for each in config.accounts})
     events, nodes = event_source(config, process, writer), _reader(config, process, writer)
-    return Follower(writer, StoreSource(events, nodes, writer, CANNOT_CONTINUE))
+    return ConsumerRunner(writer, StoreSource(events, nodes, writer, CANNOT_CONTINUE))
 
 
 def _supplements(config: Config, process: Process) -> list[Supplement]:
@@ -137,9 +137,9 @@ async def _is_operator(config: Config, process: Process, certificate: Names) -> 
     return any(name in operators for name in names_in(certificate))
 
 
-def follower(config: Config, process: Process, consumer: Consumer) -> Follower:
+def follower(config: Config, process: Process, consumer: Consumer) -> ConsumerRunner:
     """The part that feeds a consumer."""
-    return Follower(consumer, event_source(config, process, consumer))
+    return ConsumerRunner(consumer, event_source(config, process, consumer))
 
 
 def event_source(config: Config, process: Process, consumer: Consumer) -> EventSource:

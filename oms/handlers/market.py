@@ -25,7 +25,16 @@ from oms.trading.market_changes import day_end, put
 from oms.trading.restatement import restate_positions
 from oms.trading.revaluation import revaluation_is_due, revalue
 from oms.trading.safeguards import WATCH, protection_stages, watch_is_due
-from oms.trading.stages import StageKind, Stages, Turn, batch_of, next_of, stage, stage_of, submit
+from oms.trading.stages import (
+    StageKind,
+    StageRun,
+    Stages,
+    batch_of,
+    next_of,
+    stage,
+    stage_of,
+    submit,
+)
 from oms.trading.start_of_day import first_day
 from oms.version import CURRENT_RULES, Rules
 
@@ -67,7 +76,7 @@ def _phase_is_due(state: ExchangeState, now_ns: int) -> bool:
 
 
 @stage_of(StageKind.START_PHASES)
-def _start_phases(turn: Turn) -> Stages:
+def _start_phases(turn: StageRun) -> Stages:
     state = turn.state
     if state.work.has(JobKind.END_DAY) or state.work.has(JobKind.START_DAY):
         return turn.wait()
@@ -85,7 +94,7 @@ def _start_phases(turn: Turn) -> Stages:
 
 
 @stage_of(StageKind.WATCH_ACCOUNTS)
-def _watch_accounts(turn: Turn) -> Stages:
+def _watch_accounts(turn: StageRun) -> Stages:
     for duty in (unfreeze, revalue, liquidate):
         turn.events += duty(turn.state)
     turn.spend(len(turn.state.listings) // 2)
@@ -93,7 +102,7 @@ def _watch_accounts(turn: Turn) -> Stages:
 
 
 @stage_of(StageKind.INDICATE_ALL)
-def _indicate_all(turn: Turn, done: int) -> Stages:
+def _indicate_all(turn: StageRun, done: int) -> Stages:
     state = turn.state
     for listing in next_of(turn, state.listings.values(), done):
         done += 1
@@ -188,7 +197,7 @@ def set_trading_state(state: ExchangeState, command: Command) -> list[Event]:
 
 
 @stage_of(StageKind.SET_STATE)
-def _set_state(turn: Turn, symbol: str, trading_state: int, reason: str) -> Stages:
+def _set_state(turn: StageRun, symbol: str, trading_state: int, reason: str) -> Stages:
     state = turn.state
     if state.work.has(JobKind.START_DAY):
         return turn.wait()
@@ -213,7 +222,7 @@ def _set_state(turn: Turn, symbol: str, trading_state: int, reason: str) -> Stag
     return (notices, change, *cancel) if is_brief else (change, notices, *cancel)
 
 
-def _hold_all(turn: Turn, listings: list[Listing], held: Held, leaves_held: bool) -> None:
+def _hold_all(turn: StageRun, listings: list[Listing], held: Held, leaves_held: bool) -> None:
     """The work of a busy instrument may still pause it, so the operator's word comes after that."""
     for listing in listings:
         if listing.is_busy:
@@ -224,7 +233,7 @@ def _hold_all(turn: Turn, listings: list[Listing], held: Held, leaves_held: bool
 
 
 @stage_of(StageKind.HOLD)
-def _hold_in_turn(turn: Turn, held: Held, leaves_held: bool) -> Stages:
+def _hold_in_turn(turn: StageRun, held: Held, leaves_held: bool) -> Stages:
     _hold(turn.listing, held, leaves_held)
     return ()
 
@@ -236,7 +245,7 @@ def _hold(listing: Listing, held: Held, leaves_held: bool) -> None:
 
 
 @stage_of(StageKind.REPORT_EMERGENCY)
-def _report_emergency(turn: Turn, symbol: str, reason: str, done: int) -> Stages:
+def _report_emergency(turn: StageRun, symbol: str, reason: str, done: int) -> Stages:
     sessions = turn.state.sessions
     names = batch_of(turn, sessions, done, _NOTICE_UNITS)
     turn.events += [(int(EventKind.EMERGENCY_CLOSED), name, symbol, reason) for name in names]
@@ -247,7 +256,7 @@ def _report_emergency(turn: Turn, symbol: str, reason: str, done: int) -> Stages
 
 
 @stage_of(StageKind.CANCEL_IN_EMERGENCY)
-def _cancel_in_emergency(turn: Turn, symbol: str) -> Stages:
+def _cancel_in_emergency(turn: StageRun, symbol: str) -> Stages:
     turn.events += cancel_for_everybody(turn.state, CancelReason.EMERGENCY_CLOSED, symbol)
     return ()
 
@@ -267,7 +276,7 @@ def resume_trading(state: ExchangeState, command: Command) -> list[Event]:
 
 
 @stage_of(StageKind.RESUME)
-def _resume(turn: Turn, symbol: str, reason: str) -> Stages:
+def _resume(turn: StageRun, symbol: str, reason: str) -> Stages:
     state, day = turn.state, turn.state.trading_day
     if state.work.has(JobKind.FOLLOW_SCHEDULE):
         return turn.wait()
@@ -305,7 +314,7 @@ def end_day(state: ExchangeState, command: Command) -> list[Event]:
 
 
 @stage_of(StageKind.END_DAY_NOW)
-def _end_day_now(turn: Turn) -> Stages:
+def _end_day_now(turn: StageRun) -> Stages:
     """A phase that has started reaches its instruments first."""
     state = turn.state
     if state.work.has(JobKind.FOLLOW_SCHEDULE) or state.work.has(JobKind.END_DAY):

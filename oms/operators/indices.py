@@ -18,8 +18,8 @@ from oms.state.indices import (
     HIGHEST_SHARES,
     INDICES_MAX,
     MEMBERS_MAX,
+    Constituent,
     Index,
-    Member,
     Scale,
     divisor_for,
 )
@@ -38,13 +38,13 @@ def _check_title(title: str) -> None:
         raise RefusedError(f"a title has at most {LONGEST_TITLE} printable characters: shorten it")
 
 
-def _check_level(state: ExchangeState, members: dict[str, Member], level: int) -> None:
+def _check_level(state: ExchangeState, members: dict[str, Constituent], level: int) -> None:
     if not _LOWEST_LEVEL <= level <= HIGHEST_PRICE:
         raise RefusedError(f"a level is from 1.00 to {format_price(HIGHEST_PRICE)}, such as 1000")
     _check_precision(state, members, level)
 
 
-def _check_precision(state: ExchangeState, members: dict[str, Member], level: int) -> None:
+def _check_precision(state: ExchangeState, members: dict[str, Constituent], level: int) -> None:
     value = value_of(state, members)
     if Scale(divisor_for(value, level)).level_at(value) != level:
         raise RefusedError(
@@ -54,12 +54,12 @@ def _check_precision(state: ExchangeState, members: dict[str, Member], level: in
 
 
 def _with_rows(
-    state: ExchangeState, weighting: int, known: dict[str, Member], rows: Rows
-) -> dict[str, Member]:
+    state: ExchangeState, weighting: int, known: dict[str, Constituent], rows: Rows
+) -> dict[str, Constituent]:
     """The members that the rows name. A value of 0 is taken from `known`."""
     if len(rows) > MEMBERS_MAX:
         raise RefusedError(f"an index has at most {MEMBERS_MAX:,} members, not {len(rows):,}")
-    members: dict[str, Member] = {}
+    members: dict[str, Constituent] = {}
     for symbol, shares, free_float_bps in rows:
         find("instrument", symbol, state.listings)
         if symbol in members:
@@ -74,8 +74,8 @@ def _with_rows(
             raise RefusedError(
                 f"an index by value needs the shares of {symbol}: write {symbol}=5000000"
             )
-        old = known.get(symbol, Member())
-        member = Member(shares or old.shares, free_float_bps or old.free_float_bps)
+        old = known.get(symbol, Constituent())
+        member = Constituent(shares or old.shares, free_float_bps or old.free_float_bps)
         if not 0 < member.shares <= HIGHEST_SHARES:
             raise RefusedError(
                 f"{symbol} has {shares:,} shares: allowed are 1 to {HIGHEST_SHARES:,}"
@@ -97,7 +97,7 @@ def _check_size(state: ExchangeState, name: str, count: int) -> None:
         )
 
 
-def _check_new(state: ExchangeState, command: Command) -> dict[str, Member]:
+def _check_new(state: ExchangeState, command: Command) -> dict[str, Constituent]:
     """Return the members of a valid AddIndex."""
     _, name, title, weighting, _, level, rows = command
     if not _NAME.fullmatch(name):
@@ -136,7 +136,7 @@ def _index(state: ExchangeState, command: Command) -> Index:
     return index
 
 
-def _check_change(state: ExchangeState, command: Command) -> dict[str, Member]:
+def _check_change(state: ExchangeState, command: Command) -> dict[str, Constituent]:
     """Return the members after a valid ChangeIndex."""
     index, change = _index(state, command), ChangeIndex(*command)
     _check_title(change.title or "")
@@ -230,7 +230,9 @@ def _changed_rows(state: ExchangeState, command: Command) -> Iterator[str]:
         symbol, member = row[0], old.get(row[0])
         if member is None:
             yield f"{_member_text(*row)} joins"
-        elif (new := Member(row[1] or member.shares, row[2] or member.free_float_bps)) != member:
+        elif (
+            new := Constituent(row[1] or member.shares, row[2] or member.free_float_bps)
+        ) != member:
             yield f"{_member_text(symbol, *member)} -> {_member_text(symbol, *new)}"
     named = {row[0] for row in change.members}
     left_out = [each for each in old if change.replaces_members and each not in named]

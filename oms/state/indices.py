@@ -47,7 +47,7 @@ def divisor_text(divisor: int) -> str:
     return f"{whole}.{fraction:0{DIVISOR_DECIMALS}d}".rstrip("0").rstrip(".")
 
 
-class Member(NamedTuple):
+class Constituent(NamedTuple):
     shares: int = 1
     free_float_bps: int = BASIS_POINTS
 
@@ -133,7 +133,7 @@ class Index:
     is_total_return: bool
     added_ns: int
     scale: Scale = field(default_factory=Scale)
-    members: dict[str, Member] = field(default_factory=dict)
+    members: dict[str, Constituent] = field(default_factory=dict)
     steps: list[Step] = field(default_factory=list)  # the oldest first
 
     def repeat_steps(self) -> None:
@@ -158,7 +158,7 @@ class Indices:
                 terms = title, weighting, is_total_return, added_ns
                 self.by_name[name] = Index(name, *terms, Scale(*map(int, scale)))
             elif kind == _MEMBER:
-                self.by_name[name].members[values[0]] = Member(*values[1:])
+                self.by_name[name].members[values[0]] = Constituent(*values[1:])
             elif kind == _STEP:
                 step_kind, number, level, before, after, *start = map(int, values)
                 step = Step(step_kind, number, level, before, after, Scale(*start))

@@ -31,8 +31,8 @@ class Stage(IntEnum):
 
 
 @dataclass(slots=True)
-class Turn:
-    """The turn of one order."""
+class MatchProgress:
+    """How far the turn of one order has come."""
 
     order: Order
     stage: int
@@ -70,7 +70,7 @@ class Progress:
     """The price of the last trade, while it has further stop orders to trigger."""
     peg_rounds: int = 0
     peg_round: PegRound | None = None
-    turn: Turn | None = None
+    turn: MatchProgress | None = None
     reduced: Order | None = None
     """The minimum-quantity order that the command has reduced in place."""
 
@@ -97,7 +97,7 @@ class Progress:
             name, stage, limit, covered, objection, counted, leaving = of_turn
             order = _order_of(state, name)
             assert order is not None, f"order {name} has a turn, and is not open"
-            progress.turn = Turn(
+            progress.turn = MatchProgress(
                 order, stage, limit, covered, objection, None, dict(leaving), counted
             )
         return progress

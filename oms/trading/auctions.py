@@ -26,8 +26,8 @@ from oms.trading.stages import (
     Reader,
     Stage,
     StageKind,
+    StageRun,
     Stages,
-    Turn,
     for_each_order,
     stage,
     stage_of,
@@ -92,7 +92,7 @@ def read_indication(listing: Listing) -> Reader[Event]:
 
 
 @stage_of(StageKind.INDICATE)
-def _indicate(turn: Turn, read: int) -> Stages:
+def _indicate(turn: StageRun, read: int) -> Stages:
     read, indicated = turn.read(read, partial(read_indication, turn.listing))
     if indicated is None:
         return (stage(StageKind.INDICATE, read),)
@@ -117,7 +117,7 @@ def uncross(state_after: int) -> Stage:
 
 
 @stage_of(StageKind.FIND_PRICE)
-def _find_price(turn: Turn, closes: bool, attempt: int, read: int) -> Stages:
+def _find_price(turn: StageRun, closes: bool, attempt: int, read: int) -> Stages:
     read, auction = turn.read(read, partial(_read_auction, turn.listing, closes))
     if auction is None:
         return (stage(StageKind.FIND_PRICE, closes, attempt, read),)
@@ -143,11 +143,11 @@ def _read_sides(listing: Listing, auction: Auction) -> Reader[Auction]:
     return auction
 
 
-def _auction_of(turn: Turn) -> Auction:
+def _auction_of(turn: StageRun) -> Auction:
     return turn.state.auctions.running[turn.symbol]
 
 
-def _queue_of(turn: Turn, place: int, unchecked: int = 0) -> deque[Order]:
+def _queue_of(turn: StageRun, place: int, unchecked: int = 0) -> deque[Order]:
     """The remaining orders of a side. A node that has loaded a snapshot reads them again: they are
     the last ones, and the check of cover has moved all but `unchecked` to the end."""
     auction = _auction_of(turn)
@@ -167,7 +167,7 @@ def _check_of(auction: Auction, place: int) -> Stage:
 
 
 @stage_of(StageKind.CHECK_COVER)
-def _check_cover(turn: Turn, place: int, unchecked: int) -> Stages:
+def _check_cover(turn: StageRun, place: int, unchecked: int) -> Stages:
     """Hold the orders of a side at the auction price, and cancel those that their accounts cannot
     cover. The orders of an account count together, in priority order. The holds stay raised until
     the trades are done, so that an order in another instrument cannot use the same money.
@@ -206,7 +206,7 @@ def _check_cover(turn: Turn, place: int, unchecked: int) -> Stages:
 
 
 @stage_of(StageKind.JUDGE_COVER)
-def _judge_cover(turn: Turn, closes: bool, attempt: int) -> Stages:
+def _judge_cover(turn: StageRun, closes: bool, attempt: int) -> Stages:
     if not _auction_of(turn).has_canceled:
         return (stage(StageKind.TRADE), *_CLEAN_UP, stage(StageKind.REPORT_AUCTION))
     doubled = (stage(StageKind.QUEUE_AT_DOUBLE_PRICE, 0),) if attempt >= _EXACT_ATTEMPTS else ()
@@ -214,7 +214,7 @@ def _judge_cover(turn: Turn, closes: bool, attempt: int) -> Stages:
 
 
 @stage_of(StageKind.QUEUE_AT_DOUBLE_PRICE)
-def _queue_at_double_price(turn: Turn, read: int) -> Stages:
+def _queue_at_double_price(turn: StageRun, read: int) -> Stages:
     doubled = Auction(2 * _auction_of(turn).price)
     read, auction = turn.read(read, partial(_read_sides, turn.listing, doubled))
     if auction is None:
@@ -224,7 +224,7 @@ def _queue_at_double_price(turn: Turn, read: int) -> Stages:
 
 
 @stage_of(StageKind.LOWER_HOLDS)
-def _lower_holds(turn: Turn) -> Stages:
+def _lower_holds(turn: StageRun) -> Stages:
     raised, sessions = _auction_of(turn).raised, turn.state.sessions
     count = min(len(raised), turn.items(_HOLD_UNITS))
     for _ in range(count):
@@ -236,7 +236,7 @@ def _lower_holds(turn: Turn) -> Stages:
 
 
 @stage_of(StageKind.DROP_QUEUES)
-def _drop_queues(turn: Turn) -> Stages:
+def _drop_queues(turn: StageRun) -> Stages:
     """Release the orders that have not traded."""
     for side in _auction_of(turn).sides:
         count = min(side.queued, turn.room)
@@ -253,7 +253,7 @@ def _drop_queues(turn: Turn) -> Stages:
 
 
 @stage_of(StageKind.TRADE)
-def _trade(turn: Turn) -> Stages:
+def _trade(turn: StageRun) -> Stages:
     """Match buyers and sellers in priority order at the auction price."""
     state, listing, auction, trading = turn.state, turn.listing, _auction_of(turn), turn.trading()
     price, (buys, sales) = auction.price, auction.sides
@@ -326,7 +326,7 @@ def _deduct(listing: Listing, side: AuctionSide, queue: deque[Order], quantity: 
 
 
 @stage_of(StageKind.REPORT_AUCTION)
-def _report_auction(turn: Turn) -> Stages:
+def _report_auction(turn: StageRun) -> Stages:
     """The day's statistics count the auction at this point, as the feed does."""
     listing, auction = turn.listing, _auction_of(turn)
     price, quantity = auction.price, auction.paired_qty
@@ -346,7 +346,7 @@ def _report_auction(turn: Turn) -> Stages:
 
 
 @stage_of(StageKind.REFILL)
-def _refill(turn: Turn) -> Stages:
+def _refill(turn: StageRun) -> Stages:
     """Display the next part of each iceberg whose displayed part has traded."""
     collected, trading = turn.listing.collected, turn.trading()
     buys, sales = _auction_of(turn).sides
@@ -371,7 +371,7 @@ def _for_close(listing: Listing) -> Iterable[Order]:
 
 
 @for_each_order(StageKind.RELEASE, _collected, _REST_UNITS)
-def _release(turn: Turn, trading: SpecialTrading, order: Order) -> None:
+def _release(turn: StageRun, trading: SpecialTrading, order: Order) -> None:
     """Cancel a collected order that was only for the auction, and rest any other. After a closing
     auction at its collar, the others keep waiting."""
     if order.order_type in WITHOUT_LIMIT or order.time_in_force in FOR_AUCTIONS:
@@ -382,7 +382,7 @@ def _release(turn: Turn, trading: SpecialTrading, order: Order) -> None:
 
 
 @stage_of(StageKind.TRIGGER_STOPS)
-def _trigger_stops(turn: Turn) -> Stages:
+def _trigger_stops(turn: StageRun) -> Stages:
     listing, price = turn.listing, _auction_of(turn).price
     listing.books.invalidate_search()
     if not price:
@@ -408,14 +408,14 @@ def stages_for_the_close(listing: Listing, state_after: int) -> Stages:
 
 
 @for_each_order(StageKind.JOIN_THE_CLOSE, _for_close, _MOVE_UNITS)
-def _join_the_close(turn: Turn, trading: SpecialTrading, order: Order) -> None:
+def _join_the_close(turn: StageRun, trading: SpecialTrading, order: Order) -> None:
     """Collect an order that was waiting for the closing auction."""
     trading.listing.take_out(order)
     trading.listing.collected.add(order)
 
 
 @for_each_order(StageKind.LEAVE_THE_CLOSE, _collected, _MOVE_UNITS)
-def _leave_the_close(turn: Turn, trading: SpecialTrading, order: Order) -> None:
+def _leave_the_close(turn: StageRun, trading: SpecialTrading, order: Order) -> None:
     """Return an order of a called-off closing auction to waiting. It must not trade in another
     auction that ends the call, such as the reopening after a halt."""
     if order.time_in_force == TimeInForce.AT_THE_CLOSE:
@@ -425,6 +425,6 @@ def _leave_the_close(turn: Turn, trading: SpecialTrading, order: Order) -> None:
 
 
 @for_each_order(StageKind.CANCEL_FOR_CLOSE, _for_close, CANCEL_UNITS)
-def _cancel_for_close(turn: Turn, trading: SpecialTrading, order: Order) -> None:
+def _cancel_for_close(turn: StageRun, trading: SpecialTrading, order: Order) -> None:
     """Cancel an order for a closing auction that will not take place."""
     trading.cancel(order, CancelReason.AUCTION_OVER)

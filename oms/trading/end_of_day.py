@@ -12,7 +12,7 @@ from oms.trading.indices import record_index_closes
 from oms.trading.past_prices import record_close
 from oms.trading.records import state_closing
 from oms.trading.revaluation import close_some_accounts
-from oms.trading.stages import StageKind, Stages, Turn, batch_of, stage, stage_of, submit
+from oms.trading.stages import StageKind, StageRun, Stages, batch_of, stage, stage_of, submit
 from oms.trading.work import Piece, start_job, step_of, take_turn
 
 _ENDING_JOBS: Final = (JobKind.END_DAY, JobKind.CLOSE_ACCOUNTS, JobKind.STATE_CLOSING)
@@ -31,7 +31,7 @@ def end_trading_day(state: ExchangeState) -> list[Event]:
 
 
 @stage_of(StageKind.END_MARKET_HOURS)
-def _end_market_hours(turn: Turn, done: int) -> Stages:
+def _end_market_hours(turn: StageRun, done: int) -> Stages:
     state = turn.state
     if state.market_hours_started:
         for listing in batch_of(turn, state.listings.values(), done, _INSTRUMENT_UNITS):
@@ -84,7 +84,7 @@ def _end_system_hours(state: ExchangeState) -> list[Event]:
 
 
 @stage_of(StageKind.END_SESSIONS)
-def _end_sessions(turn: Turn, done: int) -> Stages:
+def _end_sessions(turn: StageRun, done: int) -> Stages:
     state = turn.state
     names = batch_of(turn, state.sessions, done, _SESSION_UNITS)
     turn.events += [(int(EventKind.TRADING_DAY_ENDED), name) for name in names]

@@ -16,8 +16,8 @@ from oms.state.exchange_state import ExchangeState
 from oms.state.indices import (
     HIGHEST_SHARES,
     STEPS_KEPT,
+    Constituent,
     Index,
-    Member,
     Part,
     Step,
     StepKind,
@@ -28,7 +28,7 @@ SPECIAL_DIVIDEND_PARTS: Final = 4
 """A dividend of a quarter of the price or more returns capital, and lowers no index."""
 
 
-def value_of(state: ExchangeState, members: Mapping[str, Member]) -> int:
+def value_of(state: ExchangeState, members: Mapping[str, Constituent]) -> int:
     listings = state.listings
     return sum(
         listings[symbol].auction_reference * shares * free_float_bps
@@ -46,7 +46,7 @@ def index_set(state: ExchangeState, index: Index, cause: IndexCause, symbol: str
 
 
 def set_members(
-    state: ExchangeState, index: Index, members: dict[str, Member], level: int = 0
+    state: ExchangeState, index: Index, members: dict[str, Constituent], level: int = 0
 ) -> None:
     """Replace the members. The level stays unless one is given."""
     step = _new_step(state, index, StepKind.REBASE if level else StepKind.CARRY, members)
@@ -117,11 +117,11 @@ def _having(state: ExchangeState, symbol: str) -> list[Index]:
     return [index for index in state.indices if symbol in index.members]
 
 
-def _without(index: Index, symbol: str) -> dict[str, Member]:
+def _without(index: Index, symbol: str) -> dict[str, Constituent]:
     return {each: member for each, member in index.members.items() if each != symbol}
 
 
-def _members_after(index: Index, terms: ActionTerms) -> dict[str, Member]:
+def _members_after(index: Index, terms: ActionTerms) -> dict[str, Constituent]:
     """An index by value counts the shares of a split, and those that a member issues to take
     another over."""
     members = _without(index, terms.symbol) if terms.ends_instrument else dict(index.members)
@@ -134,12 +134,12 @@ def _members_after(index: Index, terms: ActionTerms) -> dict[str, Member]:
     return members
 
 
-def _with_shares(member: Member, shares: int) -> Member:
+def _with_shares(member: Constituent, shares: int) -> Constituent:
     return member._replace(shares=min(max(shares, 1), HIGHEST_SHARES))
 
 
 def _new_step(
-    state: ExchangeState, index: Index, kind: StepKind, members: Mapping[str, Member]
+    state: ExchangeState, index: Index, kind: StepKind, members: Mapping[str, Constituent]
 ) -> Step:
     """The step from the present members to these, at the present prices."""
     step = Step(int(kind), state.match_numbers.last, 0, 0, 0, index.scale)

@@ -24,7 +24,7 @@ from oms.trading.phases import (
 )
 from oms.trading.records import finish_closing_balances, note_closing_date
 from oms.trading.safeguards import end_pause, start_market_hours
-from oms.trading.stages import Stage, StageKind, Stages, Turn, is_small, stage, stage_of
+from oms.trading.stages import Stage, StageKind, StageRun, Stages, is_small, stage, stage_of
 from oms.trading.start_of_day import DAY_START
 from oms.trading.work import finish_job
 
@@ -42,7 +42,7 @@ def put(symbol: str, trading_state: int, reason: str, *, by_clock: bool = False)
 
 @stage_of(StageKind.PUT)
 def _put(
-    turn: Turn, symbol: str, trading_state: int, reason: str, by_clock: bool, since_ns: int
+    turn: StageRun, symbol: str, trading_state: int, reason: str, by_clock: bool, since_ns: int
 ) -> Stages:
     state = turn.state
     listings, since_ns = state.listings_of(symbol), since_ns or state.last_time_ns
@@ -60,7 +60,7 @@ def _put(
     return ()
 
 
-def _day_has_started(turn: Turn, since_ns: int) -> bool:
+def _day_has_started(turn: StageRun, since_ns: int) -> bool:
     """Start the next day if the last one is over. Return False while either is under way."""
     state = turn.state
     if turn.is_whole and not state.work.has(JobKind.END_DAY):
@@ -77,7 +77,9 @@ def _day_has_started(turn: Turn, since_ns: int) -> bool:
     return not state.work.has(JobKind.START_DAY)
 
 
-def _must_wait(turn: Turn, listings: Iterable[Listing], trading_state: int, since_ns: int) -> bool:
+def _must_wait(
+    turn: StageRun, listings: Iterable[Listing], trading_state: int, since_ns: int
+) -> bool:
     """Whether a change that has waited since then would let orders trade that must go first."""
     waiting = turn.state.work.waiting
     if turn.is_whole or trading_state not in (TRADING, _CLOSED):
@@ -90,7 +92,7 @@ def _must_wait(turn: Turn, listings: Iterable[Listing], trading_state: int, sinc
     )
 
 
-def _start_market_hours(turn: Turn) -> None:
+def _start_market_hours(turn: StageRun) -> None:
     state = turn.state
     state.market_hours_started = True
     for listing in state.listings.values():
@@ -104,7 +106,7 @@ def _start_market_hours(turn: Turn) -> None:
 
 @stage_of(StageKind.FOLLOW_PHASE)
 def _follow_phase(
-    turn: Turn, trading_state: int, reason: str, by_clock: bool, has_actions: bool
+    turn: StageRun, trading_state: int, reason: str, by_clock: bool, has_actions: bool
 ) -> Stages:
     """An instrument with a waiting corporate action does not open, nor does one that has ended."""
     state, listing = turn.state, turn.listing
@@ -124,7 +126,7 @@ def _follow_phase(
 
 
 @stage_of(StageKind.EXPIRE)
-def _expire(turn: Turn, time_ns: int) -> Stages:
+def _expire(turn: StageRun, time_ns: int) -> Stages:
     """Cancel the orders that expire by this time, and wait until they are gone."""
     state = turn.state
     if turn.is_whole:
@@ -147,7 +149,7 @@ def day_end(time_ns: int) -> Stages:
 
 
 @stage_of(StageKind.CLOSE_ALL)
-def _close_all(turn: Turn, time_ns: int, since_ns: int) -> Stages:
+def _close_all(turn: StageRun, time_ns: int, since_ns: int) -> Stages:
     state = turn.state
     if state.work.has(JobKind.START_DAY):
         return turn.wait()
@@ -161,7 +163,7 @@ def _close_all(turn: Turn, time_ns: int, since_ns: int) -> Stages:
 
 
 @stage_of(StageKind.CLOSE_FOR_THE_DAY)
-def _close_for_the_day(turn: Turn) -> Stages:
+def _close_for_the_day(turn: StageRun) -> Stages:
     listing = turn.listing
     is_paused = listing.phase_ends_ns > 0
     stages = () if listing.trading_state in CLOSED_STATES else change_state(turn, _CLOSED, "")
@@ -171,7 +173,7 @@ def _close_for_the_day(turn: Turn) -> Stages:
 
 
 @stage_of(StageKind.AWAIT_CLOSE)
-def _await_close(turn: Turn) -> Stages:
+def _await_close(turn: StageRun) -> Stages:
     return turn.wait() if _instruments_change(turn.state) else ()
 
 
@@ -197,7 +199,7 @@ def _changes(stages: Stages) -> bool:
 
 
 @stage_of(StageKind.CANCEL_DAY_ORDERS)
-def _cancel_day_orders(turn: Turn) -> Stages:
+def _cancel_day_orders(turn: StageRun) -> Stages:
     choice = {"is_for_all": True, "spares_lasting": True, "ends_day": True}
     turn.events += start_cancel(turn.state, CancelReason.EXPIRED, **choice)
     return ()

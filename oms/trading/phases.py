@@ -22,7 +22,15 @@ from oms.trading.auction_orders import read_result
 from oms.trading.auctions import collar, is_beyond_collar, is_over, stages_for_the_close, uncross
 from oms.trading.cancels import finish_cancels
 from oms.trading.special_trading import SpecialTrading
-from oms.trading.stages import SMALL_BOOKS, StageKind, Stages, Turn, for_each_order, stage, stage_of
+from oms.trading.stages import (
+    SMALL_BOOKS,
+    StageKind,
+    StageRun,
+    Stages,
+    for_each_order,
+    stage,
+    stage_of,
+)
 from oms.trading.work import CANCEL_UNITS
 
 CANCELS_AWAITED_NS: Final = 3_000_000_000
@@ -44,7 +52,7 @@ def lets_orders_trade(listing: Listing, state_after: int) -> bool:
     return state_after == TRADING != listing.trading_state or is_over(listing, state_after)
 
 
-def awaited_cancels(turn: Turn, since_ns: int) -> set[str]:
+def awaited_cancels(turn: StageRun, since_ns: int) -> set[str]:
     """The instruments ("": all) in which trading must not start yet, because mass cancels are
     pending. The change has waited since `since_ns`."""
     state = turn.state
@@ -53,7 +61,7 @@ def awaited_cancels(turn: Turn, since_ns: int) -> set[str]:
     return {cancel.lane[-1] for cancel in awaited}
 
 
-def change_state(turn: Turn, trading_state: int, reason: str, pause_ends_ns: int = 0) -> Stages:
+def change_state(turn: StageRun, trading_state: int, reason: str, pause_ends_ns: int = 0) -> Stages:
     """Change an instrument's state: the trades of an auction that ends, then TradingAction, then
     the turns of waiting orders. With `pause_ends_ns` it overrides the schedule until then."""
     listing = turn.listing
@@ -64,7 +72,7 @@ def change_state(turn: Turn, trading_state: int, reason: str, pause_ends_ns: int
     return (*_giving_way(turn), *auction, *stages_for_the_close(listing, trading_state), entry)
 
 
-def change_state_by_clock(turn: Turn, trading_state: int, reason: str) -> Stages:
+def change_state_by_clock(turn: StageRun, trading_state: int, reason: str) -> Stages:
     """Like `change_state`, unless the call must be extended because the auction price is outside
     its collar. A closing auction is never extended; it trades within the collar."""
     listing = turn.listing
@@ -74,7 +82,7 @@ def change_state_by_clock(turn: Turn, trading_state: int, reason: str) -> Stages
     return (*_giving_way(turn), stage(StageKind.CHECK_COLLAR, reason, 0))
 
 
-def _giving_way(turn: Turn) -> Stages:
+def _giving_way(turn: StageRun) -> Stages:
     """An instrument with many orders lets the others have their turns first."""
     listing = turn.listing
     is_large = len(listing.collected) + len(listing.for_close) > SMALL_BOOKS
@@ -82,7 +90,7 @@ def _giving_way(turn: Turn) -> Stages:
 
 
 @stage_of(StageKind.GIVE_WAY)
-def _give_way(turn: Turn) -> Stages:
+def _give_way(turn: StageRun) -> Stages:
     """Others may join the queue behind this job within its command, so it waits for a turn there,
     and passes that one."""
     again = turn.wait()
@@ -90,7 +98,7 @@ def _give_way(turn: Turn) -> Stages:
 
 
 @stage_of(StageKind.CHECK_COLLAR)
-def _check_collar(turn: Turn, reason: str, read: int) -> Stages:
+def _check_collar(turn: StageRun, reason: str, read: int) -> Stages:
     """After an extension the schedule skips the instrument until the next decision."""
     state, listing = turn.state, turn.listing
     read, result = turn.read(read, partial(read_result, listing))
@@ -106,7 +114,7 @@ def _check_collar(turn: Turn, reason: str, read: int) -> Stages:
 
 
 @stage_of(StageKind.ENTER_STATE)
-def _enter_state(turn: Turn, trading_state: int, reason: str, pause_ends_ns: int) -> Stages:
+def _enter_state(turn: StageRun, trading_state: int, reason: str, pause_ends_ns: int) -> Stages:
     state, listing = turn.state, turn.listing
     auction = state.auctions.running.pop(listing.symbol, None)
     auction_price = 0 if auction is None else auction.price
@@ -126,7 +134,7 @@ def _enter_state(turn: Turn, trading_state: int, reason: str, pause_ends_ns: int
 
 
 @stage_of(StageKind.ANNOUNCE_STATE)
-def _announce_state(turn: Turn, begins: bool) -> Stages:
+def _announce_state(turn: StageRun, begins: bool) -> Stages:
     """Under rules 3 an emergency close cancels all orders here."""
     listing = turn.listing
     turn.events.append(reports.trading_action(listing))
@@ -139,7 +147,7 @@ def _announce_state(turn: Turn, begins: bool) -> Stages:
 
 
 @stage_of(StageKind.COLLECT_STOPS)
-def _collect_stops(turn: Turn) -> Stages:
+def _collect_stops(turn: StageRun) -> Stages:
     """Stop orders that an earlier trade has triggered take part in the auction."""
     triggered = turn.listing.triggered
     if count := min(len(triggered), turn.items(_COLLECT_UNITS)):
@@ -149,7 +157,7 @@ def _collect_stops(turn: Turn) -> Stages:
 
 
 @stage_of(StageKind.SETTLE)
-def _settle(turn: Turn, starts_trading: bool) -> Stages:
+def _settle(turn: StageRun, starts_trading: bool) -> Stages:
     trading = SpecialTrading(turn.state, turn.listing)
     if starts_trading:
         trading.start_trading()
@@ -157,7 +165,7 @@ def _settle(turn: Turn, starts_trading: bool) -> Stages:
     return ()
 
 
-def set_band(turn: Turn) -> Stages:
+def set_band(turn: StageRun) -> Stages:
     """Center the limit-up-limit-down band on the reference price and cancel the resting orders
     beyond it: PriceBandSet if it changes, then OrderCanceled and BookDeleted, buys before sells,
     each in priority order. The stage SETTLE must follow."""
@@ -182,7 +190,7 @@ def _beyond_band(listing: Listing, side: int) -> Iterator[Order]:
 
 
 @for_each_order(StageKind.CANCEL_OUT_OF_BAND, _beyond_band, CANCEL_UNITS)
-def _cancel_out_of_band(turn: Turn, trading: SpecialTrading, order: Order) -> None:
+def _cancel_out_of_band(turn: StageRun, trading: SpecialTrading, order: Order) -> None:
     if order not in trading.listing.pegs:  # those are repriced instead
         trading.cancel(order, CancelReason.PRICE_OUT_OF_BAND)
 
@@ -195,7 +203,7 @@ def band_at(
     return luld_band(protection.reference_price, width, listing.tick_size)
 
 
-def report_band(turn: Turn, reference_price: int) -> None:
+def report_band(turn: StageRun, reference_price: int) -> None:
     """Publish the band. A reference price of 0 means that there is none."""
     listing = turn.listing
     band = (listing.band_low, listing.band_high) if reference_price else (0, 0)

@@ -30,7 +30,7 @@ from oms.trading.phases import (
     set_band,
 )
 from oms.trading.special_trading import VOLATILITY_HALT, SpecialTrading
-from oms.trading.stages import StageKind, Stages, Turn, next_of, stage, stage_of
+from oms.trading.stages import StageKind, StageRun, Stages, next_of, stage, stage_of
 from oms.version import CURRENT_RULES, Rules
 
 LIMIT_STATE_PAUSE: Final = "LUDP"
@@ -73,7 +73,7 @@ def protection_stages(values: Sequence[int], rows: Sequence[Sequence[Any]]) -> S
 
 
 @stage_of(StageKind.SET_PROTECTION)
-def _set_protection(turn: Turn, values: Sequence[int], rows: Sequence[Sequence[Any]]) -> Stages:
+def _set_protection(turn: StageRun, values: Sequence[int], rows: Sequence[Sequence[Any]]) -> Stages:
     state = turn.state
     had_levels = breaker_levels(state)
     state.protection = ProtectionRules(*values)
@@ -84,7 +84,7 @@ def _set_protection(turn: Turn, values: Sequence[int], rows: Sequence[Sequence[A
 
 
 @stage_of(StageKind.PROTECT_ALL)
-def _protect_all(turn: Turn, settings: Sequence[Sequence[int]], done: int) -> Stages:
+def _protect_all(turn: StageRun, settings: Sequence[Sequence[int]], done: int) -> Stages:
     for listing, own in next_of(
         turn, zip(turn.state.listings.values(), settings, strict=False), done
     ):
@@ -94,7 +94,7 @@ def _protect_all(turn: Turn, settings: Sequence[Sequence[int]], done: int) -> St
 
 
 @stage_of(StageKind.LIFT_RESTRICTIONS)
-def _lift_restrictions(turn: Turn, had_levels: tuple[int, ...]) -> Stages:
+def _lift_restrictions(turn: StageRun, had_levels: tuple[int, ...]) -> Stages:
     state = turn.state
     if not state.protection.short_sale_decline:
         restricted = [each for each in state.listings.values() if each.short_sale_days]
@@ -106,14 +106,14 @@ def _lift_restrictions(turn: Turn, had_levels: tuple[int, ...]) -> Stages:
 
 
 @stage_of(StageKind.LIFT_RESTRICTION)
-def _lift_restriction(turn: Turn) -> Stages:
+def _lift_restriction(turn: StageRun) -> Stages:
     turn.spend(_CHANGE_UNITS)
     turn.events += restrict_short_sales(turn.state, turn.listing, 0)
     return ()
 
 
 @stage_of(StageKind.PROTECT)
-def _protect(turn: Turn, luld_bps: int, volatility_bps: int, index_weight: int) -> Stages:
+def _protect(turn: StageRun, luld_bps: int, volatility_bps: int, index_weight: int) -> Stages:
     """Set an instrument's protection. Its price history is kept unless the window length
     changes."""
     state, listing = turn.state, turn.listing
@@ -161,7 +161,7 @@ def breaker_levels(state: ExchangeState) -> tuple[int, ...]:
 
 
 @stage_of(StageKind.WATCH)
-def _watch(turn: Turn, done: int) -> Stages:
+def _watch(turn: StageRun, done: int) -> Stages:
     """A busy instrument is left to the next tick."""
     state = turn.state
     for listing in next_of(turn, state.listings.values(), done):
@@ -180,7 +180,7 @@ def _watch(turn: Turn, done: int) -> Stages:
     return (stage(StageKind.WATCH, done),) if done < len(state.listings) else ()
 
 
-def _start_reopening(turn: Turn, listing: Listing) -> None:
+def _start_reopening(turn: StageRun, listing: Listing) -> None:
     """A reopening leaves the instrument to a phase that is starting. It waits for the pending mass
     cancels in a job of its own, so that the ticks go on."""
     state = turn.state
@@ -197,7 +197,7 @@ def _phase_is_starting(state: ExchangeState) -> bool:
 
 
 @stage_of(StageKind.REOPEN_ALL)
-def _reopen_all(turn: Turn, since_ns: int) -> Stages:
+def _reopen_all(turn: StageRun, since_ns: int) -> Stages:
     state = turn.state
     if awaited_cancels(turn, since_ns):
         return turn.wait()
@@ -251,7 +251,7 @@ def restrict_short_sales(state: ExchangeState, listing: Listing, days: int) -> l
 
 
 @stage_of(StageKind.REOPEN)
-def _reopen(turn: Turn) -> Stages:
+def _reopen(turn: StageRun) -> Stages:
     """Advance a paused instrument: first to a call, then to trading or to the phase that the
     trading day has since reached."""
     state, listing = turn.state, turn.listing
@@ -271,7 +271,7 @@ def _reopen(turn: Turn) -> Stages:
 
 
 @stage_of(StageKind.REPORT_COLLAR)
-def _report_collar(turn: Turn) -> Stages:
+def _report_collar(turn: StageRun) -> Stages:
     turn.events.append(collar(turn.listing))
     return ()
 
@@ -285,7 +285,7 @@ def end_pause(listing: Listing) -> None:
 
 
 @stage_of(StageKind.WATCH_PRICES)
-def _watch_prices(turn: Turn) -> Stages:
+def _watch_prices(turn: StageRun) -> Stages:
     """Pause an instrument that has been in a limit state for too long. Otherwise update its band
     and match the orders that can then trade."""
     state, listing = turn.state, turn.listing
@@ -313,7 +313,7 @@ def _band_moves(
 
 
 @stage_of(StageKind.WATCH_INDEX)
-def _watch_index(turn: Turn) -> Stages:
+def _watch_index(turn: StageRun) -> Stages:
     """Trip the highest level that the index has reached, each at most once a day."""
     state = turn.state
     level, index = _level_to_trip(state, state.last_time_ns, state.rules)
@@ -331,7 +331,7 @@ def _watch_index(turn: Turn) -> Stages:
 
 
 @stage_of(StageKind.HALT_BY_BREAKER)
-def _halt_by_breaker(turn: Turn, reason: str, ends_ns: int) -> Stages:
+def _halt_by_breaker(turn: StageRun, reason: str, ends_ns: int) -> Stages:
     """Halt an instrument that is trading or would resume without an operator."""
     listing = turn.listing
     was_halted = listing.trading_state == _HALTED and not listing.phase_ends_ns
@@ -341,14 +341,14 @@ def _halt_by_breaker(turn: Turn, reason: str, ends_ns: int) -> Stages:
 
 
 @stage_of(StageKind.INTERRUPT_ALL)
-def _interrupt_all(turn: Turn, call_ns: int) -> Stages:
+def _interrupt_all(turn: StageRun, call_ns: int) -> Stages:
     ends_ns = call_ns and turn.state.last_time_ns + call_ns
     turn.submit_for_each(turn.state.listings.values(), (stage(StageKind.INTERRUPT, ends_ns),))
     return ()
 
 
 @stage_of(StageKind.INTERRUPT)
-def _interrupt(turn: Turn, ends_ns: int) -> Stages:
+def _interrupt(turn: StageRun, ends_ns: int) -> Stages:
     """Start a call that ends then, or with 0 a halt. A pause lasts at least as long. The schedule
     extends its own calls after an outage (exchange/service/outage.py)."""
     listing = turn.listing

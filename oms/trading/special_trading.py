@@ -51,7 +51,7 @@ from oms.state.order_state import (
     terms_of,
     with_first_terms,
 )
-from oms.state.progress import BestPrices, PegRound, Progress, Stage, Turn
+from oms.state.progress import BestPrices, MatchProgress, PegRound, Progress, Stage
 from oms.state.trading_state import COLLECTING, TRADING, Listing
 from oms.state.work import Cursor, JobKind
 from oms.terms import Terms
@@ -440,7 +440,9 @@ class SpecialTrading:
         can trade now, including with other minimum-quantity orders."""
         self._progress.reduced = None
         if order in self.books.minimum_quantity:
-            self._progress.turn = Turn(order, _PROBE, order.price, order.price, 0, None, {})
+            self._progress.turn = MatchProgress(
+                order, _PROBE, order.price, order.price, 0, None, {}
+            )
 
     # --- turns ------------------------------------------------------------------------------------
 
@@ -493,13 +495,15 @@ class SpecialTrading:
         else:
             covered, objection = hold_for_turn(self.state, listing, order, limit, has_waited)
         stage = _END if covered <= 0 else _SWEEP if _needed_qty(order) == 1 else _CHECK
-        turn = Turn(order, stage, limit, covered, objection, replaced_number, listing.leaving)
+        turn = MatchProgress(
+            order, stage, limit, covered, objection, replaced_number, listing.leaving
+        )
         if (listing.away_bid or listing.away_ask) and not routing.may_route(order):
             self._protect(turn)
         self._progress.turn = turn
         self._continue_turn(turn)
 
-    def _resume_turn(self, turn: Turn) -> bool:
+    def _resume_turn(self, turn: MatchProgress) -> bool:
         """Continue a turn at the expense of its order's firm. Trades with plain orders are free,
         because somebody must enter a new order for each."""
         state, before = self.state, self._room + self._plain_units
@@ -509,7 +513,7 @@ class SpecialTrading:
             state.debts.add(state.sessions[turn.order.owner].account, units)
         return has_ended
 
-    def _continue_turn(self, turn: Turn) -> bool:
+    def _continue_turn(self, turn: MatchProgress) -> bool:
         """Return whether the turn has ended."""
         place, is_probe = len(self.events), turn.stage == _PROBE
         if turn.stage <= _CHECK and (is_enough := self._count_shares(turn)) is not None:
@@ -534,7 +538,7 @@ class SpecialTrading:
             turn.replaced_number = None
         return turn.stage == _END
 
-    def _end_turn(self, turn: Turn, place: int) -> None:
+    def _end_turn(self, turn: MatchProgress, place: int) -> None:
         """Rest or cancel what is left of an order. Its trades are the events from `place` on."""
         order, replaced_number = turn.order, turn.replaced_number
         ends_because = turn.objection and self._obstacle(turn)
@@ -563,7 +567,7 @@ class SpecialTrading:
         elif order.ord_status == OrdStatus.FILLED:
             self.close(order)
 
-    def _obstacle(self, turn: Turn) -> int:
+    def _obstacle(self, turn: MatchProgress) -> int:
         """The turn's objection if it has kept the order from a trade, otherwise 0."""
         if not turn.covered:
             return turn.objection
@@ -594,7 +598,7 @@ class SpecialTrading:
         bid = self.listing.book.best_bid
         return bid is not None and limit <= bid
 
-    def _count_shares(self, turn: Turn) -> bool | None:
+    def _count_shares(self, turn: MatchProgress) -> bool | None:
         """Whether the order can get the shares that it needs at once, without a price move that
         would halt the instrument. None if the count is interrupted."""
         listing, order = self.listing, turn.order
@@ -629,7 +633,7 @@ class SpecialTrading:
         listing.shares_counted = counting
         return None
 
-    def _may_count_at_once(self, turn: Turn, reach: int) -> bool:
+    def _may_count_at_once(self, turn: MatchProgress, reach: int) -> bool:
         """Whether the totals of the price levels decide about an arriving order, so that the
         compiled core can add them up."""
         order = turn.order
@@ -639,7 +643,7 @@ class SpecialTrading:
         meets_minimums = price is not None and is_within(price, order.side, reach)
         return order.self_trade_group is None and not meets_minimums
 
-    def _sweep(self, turn: Turn, limit: int, out_qty: int = 0) -> bool:
+    def _sweep(self, turn: MatchProgress, limit: int, out_qty: int = 0) -> bool:
         """Trade, except for `out_qty` shares. Return whether the order has met all that it can."""
         while (is_done := self._meet_orders(turn, limit, out_qty)) is None:
             most, now_ns = -(-self._room // _PLAIN_UNITS), self._progress.now_ns
@@ -667,7 +671,7 @@ class SpecialTrading:
         self._room -= _PLAIN_UNITS * trades
         self._plain_units += _PLAIN_UNITS * trades
 
-    def _meet_orders(self, turn: Turn, limit: int, out_qty: int) -> bool | None:
+    def _meet_orders(self, turn: MatchProgress, limit: int, out_qty: int) -> bool | None:
         """Like `_sweep`. Return None after a plain trade, so that the compiled core can go on."""
         state, listing, progress = self.state, self.listing, self._progress
         free_range = listing.free_range_at(progress.now_ns)
@@ -954,14 +958,14 @@ class SpecialTrading:
 
     # --- other venues -----------------------------------------------------------------------------
 
-    def _protect(self, turn: Turn) -> None:
+    def _protect(self, turn: MatchProgress) -> None:
         """Keep a turn from passing a better price of another venue."""
         if turn.covered:
             limit = routing.protected_limit(self.state, self.listing, turn.order, turn.covered)
             if limit != turn.covered:
                 turn.covered, turn.objection = limit, _TRADE_THROUGH
 
-    def _sweep_all_venues(self, turn: Turn) -> bool:
+    def _sweep_all_venues(self, turn: MatchProgress) -> bool:
         """Like `_sweep` for an order that may route: it trades here while that is as good as the
         best offer of another venue, sends that venue a child, and starts again."""
         state, listing, order = self.state, self.listing, turn.order
@@ -988,7 +992,7 @@ class SpecialTrading:
                 self.events += routing.send_child(state, listing, order, offer, free_qty)
         return True
 
-    def _follow_other_children(self, turn: Turn) -> None:
+    def _follow_other_children(self, turn: MatchProgress) -> None:
         """Send the rest of an order to a venue whose best price other orders have just taken. It
         returns with the venue's next price, instead of ending or resting across that."""
         state, listing, order = self.state, self.listing, turn.order
@@ -1135,7 +1139,7 @@ def _needed_qty(order: Order) -> int:
     return order.leaves_qty if order.time_in_force == TimeInForce.FOK else order.least_qty
 
 
-def _barred_in(turn: Turn) -> Callable[[Order], bool] | None:
+def _barred_in(turn: MatchProgress) -> Callable[[Order], bool] | None:
     """Listing.is_leaving as at the start of a turn; None if no order was leaving."""
     leaving = turn.leaving
     return (lambda order: order.order_id <= leaving.get(order.owner, 0)) if leaving else None

@@ -127,7 +127,7 @@ _PERFORM: Final[dict[int, Callable[..., Stages]]] = {}
 
 
 def stage_of(kind: StageKind) -> Callable[[F], F]:
-    """Declare the function of a kind of stage. It takes a Turn and the stage's arguments."""
+    """Declare the function of a kind of stage. It takes a StageRun and the stage's arguments."""
 
     def declare(perform: F) -> F:
         assert kind not in _PERFORM, f"{kind.name} has two functions"
@@ -141,7 +141,7 @@ def stage(kind: StageKind, *arguments: Any) -> Stage:
     return int(kind), *arguments
 
 
-class Turn:
+class StageRun:
     """The work on one list of stages in one log entry. `symbol` is "" for a list of the market.
 
     With `is_whole` the stages have no budget, and complete other work instead of waiting for it.
@@ -281,7 +281,7 @@ def is_small(state: ExchangeState) -> bool:
 def _submit(
     state: ExchangeState, kind: JobKind, symbol: str, stages: Stages, end: int | None
 ) -> list[Event]:
-    turn = Turn(state, symbol, end, is_job=False)
+    turn = StageRun(state, symbol, end, is_job=False)
     if turn.has_room and not state.work.has(kind, symbol):
         stages = turn.run(stages)
     if stages:
@@ -290,7 +290,7 @@ def _submit(
 
 
 def _continue(kind: JobKind, state: ExchangeState, symbol: str, stages: Cursor, room: int) -> Piece:
-    turn = Turn(
+    turn = StageRun(
         state, symbol, min(state.work.spent(state.last_time_ns) + room, sys.maxsize), is_job=True
     )
     rest = turn.run(stages)
@@ -304,7 +304,7 @@ for _kind in (JobKind.CHANGE_INSTRUMENT, *OF_THE_MARKET):
 
 def for_each_order(
     kind: StageKind, source: Callable[..., Iterable[Order]], units_each: int
-) -> Callable[[Callable[[Turn, SpecialTrading, Order], None]], None]:
+) -> Callable[[Callable[[StageRun, SpecialTrading, Order], None]], None]:
     """Declare a stage that applies a function to each order of `source(listing, *arguments)`. The
     function may remove its order from the source, but must leave the later ones in place.
 
@@ -312,9 +312,9 @@ def for_each_order(
     first number. The second one then counts the orders that remain.
     """
 
-    def declare(act: Callable[[Turn, SpecialTrading, Order], None]) -> None:
+    def declare(act: Callable[[StageRun, SpecialTrading, Order], None]) -> None:
         @stage_of(kind)
-        def perform(turn: Turn, read: int, left: int, *arguments: Any) -> Stages:
+        def perform(turn: StageRun, read: int, left: int, *arguments: Any) -> Stages:
             of_listing = partial(source, turn.listing, *arguments)
             if left:
                 orders = turn.resume(0, lambda: drain(deque(of_listing(), maxlen=left)))
@@ -350,7 +350,7 @@ def drain(items: deque[T]) -> Iterator[T]:
         yield items.popleft()
 
 
-def next_of(turn: Turn, items: Iterable[T], done: int) -> Iterator[T]:
+def next_of(turn: StageRun, items: Iterable[T], done: int) -> Iterator[T]:
     """Yield the items after the first `done` while the turn has room, and at least one. The caller
     spends the units of each."""
     for item in islice(items, done, None):
@@ -359,7 +359,7 @@ def next_of(turn: Turn, items: Iterable[T], done: int) -> Iterator[T]:
             return
 
 
-def batch_of(turn: Turn, items: Iterable[T], done: int, units_each: int) -> list[T]:
+def batch_of(turn: StageRun, items: Iterable[T], done: int, units_each: int) -> list[T]:
     """The items after the first `done` that fit into the turn, whose units this spends."""
     batch = list(islice(islice(items, done, None), turn.items(units_each)))
     turn.spend(units_each * len(batch))

@@ -17,7 +17,7 @@ from oms.state.exchange_state import ExchangeState
 from oms.trading import reports, settled_cash
 from oms.trading.fee_changes import start_fee_day
 from oms.trading.safeguards import restrict_short_sales
-from oms.trading.stages import StageKind, Stages, Turn, next_of, stage, stage_of
+from oms.trading.stages import StageKind, StageRun, Stages, next_of, stage, stage_of
 
 DAY_START: Final = (
     stage(StageKind.RESET_SESSIONS, 0),
@@ -44,7 +44,7 @@ def _system_events(*first: SystemEventCode) -> Iterator[Event]:
 
 
 @stage_of(StageKind.RESET_SESSIONS)
-def _reset_sessions(turn: Turn, done: int) -> Stages:
+def _reset_sessions(turn: StageRun, done: int) -> Stages:
     """Each session resets its names and numbers."""
     state = turn.state
     for session in next_of(turn, state.sessions.values(), done):
@@ -56,7 +56,7 @@ def _reset_sessions(turn: Turn, done: int) -> Stages:
 
 
 @stage_of(StageKind.BEGIN_DAY)
-def _begin_day(turn: Turn) -> Stages:
+def _begin_day(turn: StageRun) -> Stages:
     """Trades older than the previous day can no longer be busted. TradingDayStarted of all sessions
     stands in one entry with the start of system hours: the gateways derive the day of each event
     from them. So it precedes the announcements if these are divided."""
@@ -91,7 +91,7 @@ def _announcements(state: ExchangeState) -> Iterator[Event]:
 
 
 @stage_of(StageKind.ANNOUNCE_DAY)
-def _announce_day(turn: Turn, done: int) -> Stages:
+def _announce_day(turn: StageRun, done: int) -> Stages:
     units_each = _DIRECTORY_UNITS if done < len(turn.state.listings) else _ORDER_UNITS
     rest, most = turn.resume(done, partial(_announcements, turn.state)), turn.items(units_each)
     events = list(islice(rest, most))
@@ -104,7 +104,7 @@ def _announce_day(turn: Turn, done: int) -> Stages:
 
 
 @stage_of(StageKind.START_ACCOUNTS)
-def _start_accounts(turn: Turn, done: int) -> Stages:
+def _start_accounts(turn: StageRun, done: int) -> Stages:
     """Reset the day's totals: those of the firms first, because an account's warnings read them."""
     state, ledger = turn.state, turn.state.ledger
     if ledger is None:
@@ -130,7 +130,7 @@ def _start_accounts(turn: Turn, done: int) -> Stages:
 
 
 @stage_of(StageKind.COUNT_RESTRICTIONS)
-def _count_restrictions(turn: Turn, done: int) -> Stages:
+def _count_restrictions(turn: StageRun, done: int) -> Stages:
     """Count down the restrictions of short sales. A waiting fee schedule then comes into force."""
     state = turn.state
     for listing in next_of(turn, state.listings.values(), done):

@@ -18,7 +18,7 @@ from oms.events.clearing import OF_THE_LEDGER
 from oms.trading.fails import FAILS_TOGETHER
 from posttrade.clearing.fails import OpenFail
 from posttrade.clearing.venues import is_venue
-from posttrade.follower import Follower
+from posttrade.follower import ConsumerRunner
 from posttrade.ledger.writer import LedgerWriter
 
 Row: TypeAlias = tuple[str, str, int, int, int, int]
@@ -65,7 +65,7 @@ class StatingFollower:
     which changes nothing if the nodes have them."""
 
     def __init__(
-        self, follower: Follower, ledger: LedgerWriter, connect: Callable[..., ClusterClient]
+        self, follower: ConsumerRunner, ledger: LedgerWriter, connect: Callable[..., ClusterClient]
     ) -> None:
         """`connect` takes `on_batch` and `on_state`, and returns a client without events."""
         self.name, self.facts, self.close = follower.name, follower.facts, follower.close

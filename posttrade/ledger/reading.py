@@ -21,7 +21,8 @@ _BOOK: Final = "kind, asset, symbol, serial, account"
 
 
 def saved_position(database: Database) -> LedgerPosition | None:
-    """None if the store has no ledger. Refuses that of another release."""
+    """Return the ledger's saved position, or None without a ledger. Raises Unavailable for another
+    schema version."""
     if not database.has_table(schema.POSITION.name):
         return None
     row = database.one(f"SELECT * FROM {schema.POSITION.name}") or (0,)

@@ -18,7 +18,7 @@ from cluster.errors import ClientRefused
 from cluster.reader import EventReader
 from oms.queries.standing import NAMES_PER_QUERY
 from posttrade.consumer import Unavailable
-from posttrade.follower import Follower
+from posttrade.follower import ConsumerRunner
 from posttrade.gateway_port import Refusal
 from posttrade.notifications.database import Database, now_ms
 from posttrade.notifications.outbox import Outbox
@@ -43,7 +43,7 @@ class Standing:
         database: Database,
         settings: NotificationSettings,
         reader: EventReader,
-        follower: Follower,
+        follower: ConsumerRunner,
         on_queued: Callable[[], object],
     ) -> None:
         self._database, self._settings, self._on_queued = database, settings, on_queued

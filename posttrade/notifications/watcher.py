@@ -208,7 +208,7 @@ class Watcher(Consumer):
             self._database.wipe_log()
 
     def close(self) -> None:
-        """The senders still need the database."""
+        """Leave the database open, because the senders still use it."""
 
 
 class NewEvents:

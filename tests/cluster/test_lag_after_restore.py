@@ -15,7 +15,7 @@ from exchange.records import posttrade_status
 from harness.local import wait_for
 from oms.events import EventKind
 from posttrade.consumer import Consumer
-from posttrade.follower import Follower
+from posttrade.follower import ConsumerRunner
 
 EVENT = (int(EventKind.ORDER_ACCEPTED), "A", "order")
 RESUMED = 62_704_412_345_001
@@ -74,7 +74,7 @@ async def test_a_part_that_writes_across_the_gap_counts_the_events_of_that_write
     async with port_lab() as lab:
         lab.commit(EVENT)
         restore(lab, 1)
-        follower = Follower(Slow(), lab.reader())
+        follower = ConsumerRunner(Slow(), lab.reader())
         task = asyncio.create_task(follower.run())
         try:
             await wait_for(is_writing.is_set, "it writes the first new event", 10)

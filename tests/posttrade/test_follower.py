@@ -15,7 +15,7 @@ from cluster.reader import Position, ReadBatch
 from harness.local import wait_for
 from posttrade import follower as module
 from posttrade.consumer import Consumer, Unavailable
-from posttrade.follower import Follower
+from posttrade.follower import ConsumerRunner
 
 
 class Log:
@@ -59,7 +59,7 @@ class Rows(Consumer):
 
 @contextlib.asynccontextmanager
 async def following(consumer, log):
-    follower = Follower(consumer, log)
+    follower = ConsumerRunner(consumer, log)
     task = asyncio.create_task(follower.run())
     try:
         yield follower
@@ -125,7 +125,7 @@ async def test_a_consumer_may_go_back_after_lost_history():
 async def test_a_bug_is_not_taken_for_an_outage():
     consumer = Rows()
     consumer.write = lambda batches: {}["bug"]
-    follower = Follower(consumer, Log(3))
+    follower = ConsumerRunner(consumer, Log(3))
     with pytest.raises(ExceptionGroup) as raised:
         await follower.run()
     assert raised.group_contains(KeyError)
