@@ -20,7 +20,7 @@ from posttrade.gateway_port import GatewayPort, answer_refusals
 
 
 class Part(Protocol):
-    """A ConsumerRunner, or other work of the process. One part's outage does not hold up the others."""
+    """A ConsumerRunner, or other work of the process. A part's outage holds up no other part."""
 
     name: str
 

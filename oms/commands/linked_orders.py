@@ -24,8 +24,9 @@ class Leg(NamedTuple):
 
 class EnterLinkedOrders(NamedTuple):
     """Enter all orders of a bracket, an OCO or an OTO, or none. `legs` are Leg tuples in the order
-    that oms.linked_orders.OrderClass gives. Uses up all their names. Answered by an OrderAccepted for each
-    and the resulting events, or by an OrderRejected for each. `is_late` is as in ChangeOrder.
+    that oms.linked_orders.OrderClass gives. Uses up all their names. Answered by an OrderAccepted
+    for each and the resulting events, or by an OrderRejected for each. `is_late` is as in
+    ChangeOrder.
 
     May end with `is_reported`. If that is true, the command also uses up `list_id`, and a
     ListReported precedes the first event of the list and follows its last one.

@@ -8,7 +8,7 @@ from typing import Final
 from oms.accounts.ledger import AccountState, Ledger
 from oms.accounts.limits import HIGHEST_VALUE, AccountType
 from oms.commands import Command, CommandKind
-from oms.handlers import accounts as account_commands
+from oms.handlers import accounts as handlers
 from oms.handlers.accounts import NOT_COUNTED, RefusedError, find
 from oms.operators.clearing import is_correction_of
 from oms.operators.declaration import ByValues, OperatorCommand, Sender
@@ -87,7 +87,7 @@ def _located(state: ExchangeState, command: Command) -> Iterator[Setting]:
 COMMANDS: Final = (
     OperatorCommand(
         kind=CommandKind.START_LEDGER,
-        handler=account_commands.start_ledger,
+        handler=handlers.start_ledger,
         text=lambda revalue_ns, accounts: "risk start",
         alone=False,
         check=_check_start,
@@ -96,7 +96,7 @@ COMMANDS: Final = (
     ),
     OperatorCommand(
         kind=CommandKind.SET_ACCOUNT_TYPES,
-        handler=account_commands.set_account_types,
+        handler=handlers.set_account_types,
         text=lambda rows: table_text(
             "accounts type", rows, lambda name, kind: f"{name} {type_text(kind)}"
         ),
@@ -108,16 +108,16 @@ COMMANDS: Final = (
     ),
     OperatorCommand(
         kind=CommandKind.ADJUST_CASH,
-        handler=account_commands.adjust_cash,
+        handler=handlers.adjust_cash,
         text=_payment_text,
         alone=False,
         senders=Sender.VERBS | Sender.PAGE,
-        check=account_commands.check_payment,
+        check=handlers.check_payment,
         overtakes=lambda done, waiting: is_correction_of(waiting, [(done[1], "")]),
     ),
     OperatorCommand(
         kind=CommandKind.ADJUST_POSITIONS,
-        handler=account_commands.adjust_positions,
+        handler=handlers.adjust_positions,
         text=lambda rows: table_text("accounts import-positions", rows, _position_text),
         alone=False,
         rows=lambda state, command: (_position_text(*row) for row in command[1]),
@@ -127,7 +127,7 @@ COMMANDS: Final = (
     ),
     OperatorCommand(
         kind=CommandKind.LOCATE_SHARES,
-        handler=account_commands.locate_shares,
+        handler=handlers.locate_shares,
         text=lambda account, symbol, shares: f"accounts locate {account} {symbol} {shares}",
         alone=ByValues,
         settings=_located,

@@ -10,9 +10,8 @@ from typing import Any, Final
 from oms.accounts.limits import HIGHEST_VALUE, AccountType
 from oms.commands import Command, CommandKind
 from oms.events import Event
-from oms.handlers import accounts as account_commands
 from oms.handlers import corporate_actions, reference_data
-from oms.handlers.accounts import RefusedError, find
+from oms.handlers.accounts import RefusedError, find, set_securities
 from oms.operators.accounts import ledger_of, type_text
 from oms.operators.declaration import ByValues, OperatorCommand
 from oms.operators.margin_effects import effect_lines, liquidates_at_once, survey_margins
@@ -205,7 +204,7 @@ COMMANDS: Final = (
     ),
     OperatorCommand(
         kind=CommandKind.SET_SECURITIES,
-        handler=account_commands.set_securities,
+        handler=set_securities,
         text=_terms_text,
         alone=ByValues,
         check=_check_sectors,

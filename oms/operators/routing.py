@@ -10,7 +10,7 @@ from oms.accounts.fee_rates import HIGHEST_PER_SHARE, HIGHEST_PER_VALUE, Rate
 from oms.commands import Command, CommandKind
 from oms.events import Event, EventKind
 from oms.events.routing import MOST_VENUES, OF_THE_ROUTER, VENUE_NAME
-from oms.handlers import routing as router_commands
+from oms.handlers import routing as handlers
 from oms.handlers.accounts import RefusedError
 from oms.operators.declaration import OperatorCommand
 from oms.price import format_price
@@ -81,7 +81,7 @@ def _checked_child(state: ExchangeState, command: Command) -> Child:
             f"{child.filled_qty}, which are booked, to {child.quantity}"
         )
     more = filled_qty - child.filled_qty
-    if more and (problem := router_commands.problem_of_fill(state, child, more, price)):
+    if more and (problem := handlers.problem_of_fill(state, child, more, price)):
         raise RefusedError(f"the fill of {more} further shares is refused: {problem}")
     return child
 
@@ -89,9 +89,9 @@ def _checked_child(state: ExchangeState, command: Command) -> Child:
 def _resolve_child(state: ExchangeState, command: Command) -> list[Event]:
     child, (_, _, filled_qty, price) = _checked_child(state, command), command
     if more := filled_qty - child.filled_qty:
-        router_commands.add_fill(child, "operator", more, price)
+        handlers.add_fill(child, "operator", more, price)
     child.final_qty, child.problem = filled_qty, ""
-    return router_commands.book_or_wait(state, child)
+    return handlers.book_or_wait(state, child)
 
 
 def _resolve_text(child_id: int, filled_qty: int, price: int) -> str:
