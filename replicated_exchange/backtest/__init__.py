@@ -3,6 +3,9 @@
 These are the public names (docs/backtest.md).
 """
 
+import sys
+from types import ModuleType
+
 from replicated_exchange.backtest.desk import Order
 from replicated_exchange.backtest.result import Result
 from replicated_exchange.backtest.run import Settings, StrategyError, backtest
@@ -20,3 +23,12 @@ __all__ = [
     "Trade",
     "backtest",
 ]
+
+
+class _CallablePackage(ModuleType):
+    """`from replicated_exchange import backtest` finds this package, so it acts as the function."""
+
+    __call__ = staticmethod(backtest)
+
+
+sys.modules[__name__].__class__ = _CallablePackage

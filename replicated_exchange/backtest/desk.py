@@ -11,19 +11,17 @@ from matching.types import BUY, SELL, Side
 from oms.events import Event, EventKind, RejectReason
 from oms.events.table import decode
 from oms.terms import Terms
+from replicated_exchange.arguments import UNIT, price_units, whole_shares
 from replicated_exchange.backtest.views import (
-    UNIT,
     Fill,
     Quote,
     Trade,
     clock,
     day_seconds,
     fill_view,
-    price_units,
     quote_view,
     side_name,
     trade_view,
-    whole_shares,
 )
 from replicated_exchange.market import floor as market_floor
 from replicated_exchange.market import messages

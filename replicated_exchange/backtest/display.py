@@ -10,8 +10,9 @@ from typing import Any, Final
 
 from exchange.output import Table
 from oms.price import format_cents, format_exactly, format_price
+from replicated_exchange.arguments import UNIT
 from replicated_exchange.backtest.result import Curves, Result
-from replicated_exchange.backtest.views import UNIT, Fill, clock
+from replicated_exchange.backtest.views import Fill, clock
 
 FILLS_SHOWN: Final = 10
 _COLUMNS: Final = 64

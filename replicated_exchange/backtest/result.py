@@ -11,8 +11,9 @@ from typing import Any, NamedTuple
 from matching.types import BUY
 from oms.events import Event, EventKind, OrderExecuted, OrderRejected
 from oms.events.table import decode
+from replicated_exchange.arguments import UNIT
 from replicated_exchange.backtest.desk import ACCOUNT, rejection_text
-from replicated_exchange.backtest.views import UNIT, Fill, day_seconds, fill_view
+from replicated_exchange.backtest.views import Fill, day_seconds, fill_view
 from replicated_exchange.market.messages import SECOND_NS
 from replicated_exchange.market.offline import OfflineMarket
 

@@ -16,11 +16,12 @@ from oms.accounts.limits import AccountType
 from oms.accounts.margin import US_RULES
 from oms.commands import CommandKind, SetMarginRules
 from oms.state.reference_data import HIGHEST_QUANTITY, Instrument
+from replicated_exchange.arguments import UNIT, price_units
 from replicated_exchange.backtest.desk import ACCOUNT, Desk, StrategyError
 from replicated_exchange.backtest.recorded import RecordedFlow
 from replicated_exchange.backtest.result import Recorder, Result
 from replicated_exchange.backtest.strategy import Strategy
-from replicated_exchange.backtest.views import MIDNIGHT_NS, UNIT, price_units
+from replicated_exchange.backtest.views import MIDNIGHT_NS
 from replicated_exchange.market.messages import MILLISECOND_NS, SECOND_NS
 from replicated_exchange.market.offline import START_NS, Funds, OfflineMarket, usual_instruments
 from replicated_exchange.market.population import REALISTIC_PACE, populate

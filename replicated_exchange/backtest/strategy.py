@@ -8,17 +8,9 @@ from typing import Final, TypedDict, Unpack
 
 from matching.types import OrderType, TimeInForce
 from oms.terms import NO_TERMS, Instruction, Terms
+from replicated_exchange.arguments import UNIT, price_units, whole_shares
 from replicated_exchange.backtest.desk import Desk, Order
-from replicated_exchange.backtest.views import (
-    UNIT,
-    Fill,
-    Quote,
-    Trade,
-    day_seconds,
-    price_units,
-    quote_view,
-    whole_shares,
-)
+from replicated_exchange.backtest.views import Fill, Quote, Trade, day_seconds, quote_view
 from replicated_exchange.market.messages import SECOND_NS
 
 SHORTEST_INTERVAL_S: Final = 0.001

@@ -5,17 +5,15 @@ Floats exist only at this edge. The exchange and the result count in 1/10,000.
 
 from __future__ import annotations
 
-import math
 from typing import Final, NamedTuple
 
 from matching.types import BUY
 from oms.events import Liquidity, TradingState
-from oms.price import HIGHEST_PRICE
+from replicated_exchange.arguments import UNIT
 from replicated_exchange.market import messages
 from replicated_exchange.market.messages import SECOND_NS
 from replicated_exchange.market.offline import START_NS
 
-UNIT: Final = 10_000
 MIDNIGHT_NS: Final = START_NS - (9 * 3600 + 1800) * SECOND_NS
 _STATES: Final = {int(each): each.name.lower() for each in TradingState}
 
@@ -96,32 +94,6 @@ def fill_view(
 ) -> Fill:
     amounts = price / UNIT, fee / UNIT, Liquidity(liquidity).name.lower()
     return Fill(day_seconds(time_ns), symbol, side_name(side), quantity, *amounts)
-
-
-def price_units(name: str, price: float | str) -> int:
-    """A price in 1/10,000, without the noise of float arithmetic. Raises ValueError."""
-    try:
-        units = round(float(price) * UNIT)
-    except (TypeError, ValueError, OverflowError):
-        units = 0
-    if isinstance(price, bool) or not 0 < units <= HIGHEST_PRICE:
-        raise ValueError(
-            f"{name} is {price!r}: give a number from 0.0001 to {HIGHEST_PRICE // UNIT:,}"
-        )
-    return units
-
-
-def whole_shares(name: str, quantity: float) -> int:
-    """A whole number of shares above 0. Raises ValueError."""
-    try:
-        is_valid = 0 < quantity < 2**32 and quantity == math.floor(quantity)
-    except (TypeError, ValueError):
-        is_valid = False
-    if isinstance(quantity, bool) or not is_valid:
-        raise ValueError(
-            f"{name} is {quantity!r}: give a whole number of shares above 0 and below 2**32"
-        )
-    return int(quantity)
 
 
 def clock(time: float) -> str:

@@ -359,7 +359,7 @@ def add_terms(found: Any, terms: Terms) -> None:
         found.expireTime = time_text(terms.expire_time_ns)
 
 
-_LIQUIDITY: Final[dict[int, str]] = {
+LIQUIDITY_NAMES: Final[dict[int, str]] = {
     each: each.name.partition("_")[0] if each.name[:2] in ("AD", "RE") else "AUCTION"
     for each in Liquidity
 }
@@ -375,7 +375,7 @@ def trade_of(fill: Fill) -> Trade:
         side=SIDE_NAMES[fill.side],
         quantity=fill.quantity,
         price=price_text(fill.price),
-        liquidity=_LIQUIDITY[fill.liquidity],
+        liquidity=LIQUIDITY_NAMES[fill.liquidity],
         fee=money_text(fill.fee),
         timestamp=time_text(fill.time_ns),
         sequence=fill.seq,

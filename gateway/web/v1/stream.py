@@ -48,6 +48,7 @@ from gateway.web.orders import (
 )
 from gateway.web.v1.calls import CallUpdate, call_of
 from gateway.web.v1.models import (
+    LIQUIDITY_NAMES,
     SIDE_NAMES,
     STATUS_NAMES,
     TIME_NAMES,
@@ -125,6 +126,7 @@ class OrderUpdate(Struct, omit_defaults=True, tag_field="type", tag="ORDER_UPDAT
     fee: str = ""
     reason: str = ""
     link: LinkAnswer | None = None
+    liquidity: str = ""
 
 
 class Heartbeat(Struct, tag_field="type", tag="HEARTBEAT"):
@@ -206,6 +208,7 @@ def order_update(account: str, seq: int, time_ns: int, event: Event) -> bytes:
         update.lastPrice = price_text(order.last_price)
         update.tradeId = str(order.match_number or "")
         update.venue = order.venue if order.kind == EXECUTED_AWAY else ""
+        update.liquidity = "" if order.kind == BUSTED else LIQUIDITY_NAMES[order.liquidity]
         update.fee = money_text(order.fee) if order.fee else ""
     elif order.kind in (CANCELED, REJECTED):
         update.reason = reason_name(order.reason, is_reject=order.kind == REJECTED)

@@ -1,0 +1,225 @@
+"""Requests to the web gateways of one exchange. A request is repeated until it has a result."""
+
+from __future__ import annotations
+
+import asyncio
+import json
+import ssl
+from collections.abc import Awaitable, Callable, Iterator, Mapping, Sequence
+from pathlib import Path
+from typing import Final
+from urllib.parse import urlsplit
+
+from cluster import system
+from cluster.server.http_library import aiohttp
+from replicated_exchange.clients.errors import ExchangeError, OutcomeUnknown, Rejected, Unavailable
+from replicated_exchange.clients.values import Json
+
+ANSWER_S: Final = 15.0
+"""A gateway answers within about 10 s, also without a majority."""
+CONNECT_S: Final = 5.0
+_FIRST_PAUSE_S: Final = 0.05
+_LONGEST_PAUSE_S: Final = 1.0
+_SEQUENCE: Final = "Exchange-Sequence"
+_CHANGED_NOTHING: Final = (50310000, 50310001, 50310002, 50310003)
+_NOT_ADMITTED: Final = 40110000
+_NOT_CONNECTED: Final = (aiohttp.ClientConnectorError, aiohttp.ConnectionTimeoutError)
+
+
+def pauses() -> Iterator[float]:
+    """Growing pauses between attempts, with jitter so that clients do not return together."""
+    pause_s = _FIRST_PAUSE_S
+    while True:
+        yield system.uniform(pause_s / 2, pause_s)
+        pause_s = min(2 * pause_s, _LONGEST_PAUSE_S)
+
+
+class _Again(Exception):
+    """An attempt has no result. `is_in_doubt` if it may have changed something."""
+
+    def __init__(self, text: str, *, is_in_doubt: bool = False, wait_s: float = 0) -> None:
+        super().__init__(text)
+        self.is_in_doubt, self.wait_s = is_in_doubt, wait_s
+
+
+class Gateways:
+    """Uses one gateway until it fails, and then the next one."""
+
+    def __init__(
+        self,
+        url: str | Sequence[str],
+        key_id: str,
+        secret: str,
+        timeout_s: float,
+        tls: ssl.SSLContext | str | Path | None,
+    ) -> None:
+        self.urls = [_checked_url(each) for each in ([url] if isinstance(url, str) else url)]
+        if not self.urls:
+            raise ValueError('url is empty: give one, such as "http://127.0.0.1:8080"')
+        for name, text in (("key_id", key_id), ("secret", secret)):
+            if not (isinstance(text, str) and text and text.isascii() and text.isprintable()):
+                raise ValueError(f"{name} is empty or not text: `exchange users add` prints it")
+        if not isinstance(timeout_s, int | float) or not timeout_s > 0:
+            raise ValueError(f"timeout is {timeout_s!r}: give a number of seconds above 0")
+        self.url = self.urls[0]
+        self.timeout_s = timeout_s
+        self.sequence = 0
+        """The last event that any gateway is known to have seen. No read falls behind it."""
+        self._seen = dict.fromkeys(self.urls, 0)
+        self._headers = {"APCA-API-KEY-ID": key_id, "APCA-API-SECRET-KEY": secret}
+        self._tls = _tls_context(self.urls, tls)
+        self._session: aiohttp.ClientSession | None = None
+
+    @property
+    def session(self) -> aiohttp.ClientSession:
+        if self._session is None or self._session.closed:
+            raise ExchangeError("the trader is not connected: connect again")
+        return self._session
+
+    async def open(self) -> Json:
+        """Return the answer of /v1/me. Raises Unavailable at once if no gateway listens."""
+        self._session = aiohttp.ClientSession(
+            connector=aiohttp.TCPConnector(ssl=self._tls or True),
+            headers=self._headers,
+            timeout=aiohttp.ClientTimeout(sock_connect=CONNECT_S),
+            cookie_jar=aiohttp.DummyCookieJar(),
+        )
+        problems = []
+        for url in self.urls:
+            try:
+                return await self._attempt(url, "GET", "/v1/me", {}, None)
+            except _Again as again:
+                if again.__cause__ is not None:
+                    problems.append(f"{url}: {again}")
+                self.leave(url)
+        if len(problems) < len(self.urls):
+            return await self.ask("GET", "/v1/me")
+        raise Unavailable(
+            f"no web gateway answers ({'; '.join(problems)}). Check the URL, and that the exchange "
+            "runs. For a private certificate authority, pass its file as `tls`"
+        )
+
+    async def close(self) -> None:
+        if self._session is not None:
+            await self._session.close()
+
+    def leave(self, url: str) -> None:
+        """This gateway has failed, so the next one takes over."""
+        if url == self.url:
+            self.url = self.urls[(self.urls.index(url) + 1) % len(self.urls)]
+
+    def note(self, url: str, sequence: int) -> None:
+        """This gateway has seen this event."""
+        self._seen[url] = sequence
+        self.sequence = max(self.sequence, sequence)
+
+    async def ask(
+        self,
+        method: str,
+        path: str,
+        query: Mapping[str, str | int | None] | None = None,
+        body: Json | None = None,
+        find_result: Callable[[], Awaitable[Json | None]] | None = None,
+    ) -> Json:
+        """The answer to a request that may be sent twice. After an attempt that may have taken
+        effect, `find_result` is asked first. Raises Rejected, Unavailable and OutcomeUnknown."""
+        given = {name: value for name, value in (query or {}).items() if value is not None}
+        problem, is_in_doubt, waits = "the gateway has not answered", False, pauses()
+        try:
+            async with asyncio.timeout(self.timeout_s):
+                while True:
+                    if is_in_doubt and find_result and (found := await find_result()):
+                        return found
+                    url, was_in_doubt, is_in_doubt = self.url, is_in_doubt, method != "GET"
+                    try:
+                        return await self._attempt(url, method, path, given, body)
+                    except Rejected as refusal:
+                        is_in_doubt = was_in_doubt and refusal.code == _NOT_ADMITTED
+                        raise
+                    except _Again as again:
+                        problem = f"{url}: {again}"
+                        is_in_doubt = was_in_doubt or (is_in_doubt and again.is_in_doubt)
+                        if not again.wait_s:
+                            self.leave(url)
+                        await asyncio.sleep(again.wait_s or next(waits))
+        except TimeoutError:
+            problem = f"no result within {self.timeout_s:g} s; {problem}"
+        except ExchangeError as error:
+            if not is_in_doubt:
+                raise
+            problem = str(error)
+        if not is_in_doubt:
+            raise Unavailable(f"the request has changed nothing, so try again later ({problem})")
+        name = str((body or given).get("clientOrderId", ""))
+        advice = f"repeat it with client_order_id={name!r}" if name else "repeat it"
+        raise OutcomeUnknown(f"the request may still take effect: {advice} ({problem})", name)
+
+    async def _attempt(
+        self, url: str, method: str, path: str, query: Mapping[str, str | int], body: Json | None
+    ) -> Json:
+        is_behind = method == "GET" and self._seen[url] < self.sequence
+        headers = {_SEQUENCE: str(self.sequence)} if is_behind else None
+        try:
+            async with (
+                asyncio.timeout(ANSWER_S),
+                self.session.request(
+                    *(method, url + path),
+                    params=query,
+                    json=body,
+                    headers=headers,
+                    allow_redirects=False,  # a redirect would take the secret elsewhere
+                ) as response,
+            ):
+                status, data = response.status, await response.read()
+        except (aiohttp.ClientError, OSError) as error:
+            is_sent = not isinstance(error, _NOT_CONNECTED)
+            raise _Again(str(error) or "no answer in time", is_in_doubt=is_sent) from error
+        if _SEQUENCE in response.headers:
+            self.note(url, int(response.headers[_SEQUENCE]))
+        found = _json_object(data)
+        text = found.get("detail") or f"status {status}, {data[:100].decode(errors='replace')!r}"
+        if status == 202 or found.get("stale"):
+            raise _Again("the exchange has not answered the gateway", is_in_doubt=True)
+        if status in (200, 201) and found:
+            return found
+        if status == 429:
+            wait = response.headers.get("Retry-After", "")
+            raise _Again(text, wait_s=max(int(wait), 1) if wait.isdigit() else 1)
+        if status >= 500:
+            raise _Again(text, is_in_doubt=found.get("code") not in _CHANGED_NOTHING)
+        if "code" not in found:
+            raise ExchangeError(f"{url} does not answer as a web gateway ({text}): check the URL")
+        raise Rejected(text, found["code"], found.get("reason", ""), found.get("orderId", ""))
+
+
+def _json_object(data: bytes) -> Json:
+    try:
+        found = json.loads(data)
+    except ValueError:
+        return {}
+    return found if isinstance(found, dict) else {}
+
+
+def _checked_url(url: str) -> str:
+    parts = urlsplit(str(url))
+    if parts.scheme not in ("http", "https") or not parts.hostname or parts.query:
+        raise ValueError(f'url is {url!r}: give that of a web gateway, as "http://127.0.0.1:8080"')
+    return str(url).rstrip("/").removesuffix("/v1")
+
+
+def _tls_context(urls: list[str], tls: ssl.SSLContext | str | Path | None) -> ssl.SSLContext | None:
+    """aiohttp's own context lacks the machine's authorities; see http_library."""
+    plain = [url for url in urls if urlsplit(url).scheme == "http"]
+    if tls is None:
+        return None if plain == urls else ssl.create_default_context()
+    if plain:
+        raise ValueError(f"tls is given, but {plain[0]} is not encrypted: use https://")
+    if isinstance(tls, ssl.SSLContext):
+        return tls
+    try:
+        return ssl.create_default_context(cafile=Path(tls))
+    except (OSError, TypeError) as error:
+        raise ValueError(
+            f"tls is {tls!r} ({error}): give the PEM file of a certificate authority, or an "
+            "ssl.SSLContext"
+        ) from None

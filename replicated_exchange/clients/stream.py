@@ -1,0 +1,236 @@
+"""Follows `/v1/stream` through lost connections, and keeps the orders and recent updates."""
+
+from __future__ import annotations
+
+import asyncio
+import json
+import logging
+from collections import deque
+from collections.abc import AsyncGenerator, Callable
+from contextlib import aclosing, suppress
+from itertools import takewhile
+from typing import Final
+
+from cluster.server.http_library import aiohttp
+from replicated_exchange.clients import tasks
+from replicated_exchange.clients.errors import ExchangeError, Rejected, Unavailable, UpdatesLost
+from replicated_exchange.clients.gateways import CONNECT_S, Gateways, pauses
+from replicated_exchange.clients.orders import Orders, Update
+from replicated_exchange.clients.values import Book, Json, Quote, book_of, quote_of
+
+UPDATES_KEPT: Final = 10_000
+"""A reader that is further behind gets its updates from a gateway again."""
+SILENCE_S: Final = 15.0
+"""Three heartbeats."""
+NOT_FOUND: Final = 40410000
+_QUIET_S: Final = 0.2
+_SYMBOLS_PER_REQUEST: Final = 1_000
+_NOT_KEPT: Final = 4410
+_POSITIONS: Final = ("HEARTBEAT", "SUBSCRIBED")
+
+logger = logging.getLogger(__name__)
+
+
+class _Interrupted(Exception):
+    """A connection has ended, and another one may work."""
+
+
+class Stream:
+    """`position` is the event up to which no update is missing. `quotes` and `books` have the
+    newest message of each watched instrument."""
+
+    def __init__(self, gateways: Gateways, orders: Orders) -> None:
+        self._gateways, self._orders = gateways, orders
+        self.position = 0
+        self.is_connected = False
+        self.loss: UpdatesLost | None = None
+        """The latest loss of updates, after which the stream has continued."""
+        self.quotes: dict[str, Quote] = {}
+        self.books: dict[str, Book] = {}
+        self._watched: dict[str, set[str]] = {"symbols": set(), "books": set()}
+        self._recent = deque[Update]()
+        self._recent_after = 0
+        """`_recent` has all updates after this event."""
+        self._problem = "the gateway has not answered"
+        self._changed = asyncio.Event()
+        self._socket: aiohttp.ClientWebSocketResponse | None = None
+        self._task: asyncio.Task[None] | None = None
+
+    async def start(self) -> None:
+        self._task = asyncio.create_task(self._follow())
+        self._task.add_done_callback(lambda _: self.wake())
+        if not await self.until(lambda: self.is_connected, self._gateways.timeout_s):
+            raise Unavailable(f"the stream of updates does not open: {self._problem}")
+
+    async def close(self) -> None:
+        await tasks.cancel(self._task)
+
+    def wake(self) -> None:
+        """Let all callers of `until` check their conditions."""
+        self._changed.set()
+        self._changed.clear()
+
+    async def until(self, condition: Callable[[], object], timeout_s: float | None) -> bool:
+        """Wait for a condition; False after the timeout. Raises the error that has ended the
+        stream."""
+        with suppress(TimeoutError):
+            async with asyncio.timeout(timeout_s):
+                while not condition():
+                    if self._task is None or self._task.cancelled():
+                        raise ExchangeError("the trader is not connected: connect again")
+                    if self._task.done():
+                        self._task.result()
+                    await self._changed.wait()
+        return bool(condition())
+
+    async def watch(self, kind: str, symbols: list[str]) -> None:
+        """Subscribe to "symbols" (quotes) or "books", until the stream is closed."""
+        new = sorted(set(symbols) - self._watched[kind])
+        self._watched[kind].update(new)
+        if self._socket is not None:
+            with suppress(ConnectionError):  # the next connection subscribes to all
+                await _subscribe(self._socket, kind, new)
+
+    def has_updates_after(self, sequence: int) -> bool:
+        """Whether `updates_after` may have something to report."""
+        return sequence < (self._recent[-1].sequence if self._recent else self._recent_after)
+
+    async def updates_after(self, sequence: int) -> tuple[list[Update], int]:
+        """The next updates that have happened, and the position behind them. Raises UpdatesLost
+        and Unavailable."""
+        if sequence >= self._recent_after:
+            newer = takewhile(lambda each: each.sequence > sequence, reversed(self._recent))
+            return [*newer][::-1], max(sequence, self.position)
+        waits = pauses()
+        with suppress(TimeoutError):
+            async with asyncio.timeout(self._gateways.timeout_s + SILENCE_S):
+                while True:
+                    with suppress(_Interrupted):
+                        return await self._read_again(sequence, self._recent_after)
+                    await asyncio.sleep(next(waits))
+        raise Unavailable(f"the updates after {sequence} cannot be read: {self._problem}")
+
+    async def _read_again(self, after: int, end: int) -> tuple[list[Update], int]:
+        """Read older updates over a connection of their own. Only a later update or a heartbeat
+        shows that they are complete, so a pause returns those that have arrived."""
+        found: list[Update] = []
+        with suppress(TimeoutError):
+            async with asyncio.timeout(None) as pause, aclosing(self._read(after)) as messages:
+                async for _, message in messages:
+                    is_update = message["type"] == "ORDER_UPDATE"
+                    if is_update and message["sequence"] <= end:
+                        found.append(self._orders.old_update(message))
+                        pause.reschedule(asyncio.get_running_loop().time() + _QUIET_S)
+                    if (is_update or message["type"] in _POSITIONS) and message["sequence"] >= end:
+                        return found, end
+                    if len(found) == UPDATES_KEPT:
+                        break
+        return found, found[-1].sequence
+
+    async def _follow(self) -> None:
+        after: int | None = None
+        loss = ""
+        waits = pauses()
+        while True:
+            try:
+                async with aclosing(self._read(after)) as messages:
+                    async for socket, message in messages:
+                        if after is None and message["type"] == "SUBSCRIBED":
+                            await self._start_at(message["sequence"])
+                            self.loss = UpdatesLost(loss, self.position) if loss else None
+                        if message["type"] == "SUBSCRIBED" and self._socket is None:
+                            self._socket, self.is_connected, waits = socket, True, pauses()
+                            for kind, symbols in self._watched.items():
+                                await _subscribe(socket, kind, sorted(symbols))
+                        if after is not None or self.is_connected:
+                            self._take(message)
+                            after = self.position
+            except UpdatesLost as lost:
+                logger.warning("%s", lost)
+                after, loss = None, str(lost)
+            except (_Interrupted, ConnectionError, Unavailable) as error:
+                logger.info("the stream is interrupted, and opens again: %s", error)
+            finally:
+                self._socket, self.is_connected = None, False
+            await asyncio.sleep(next(waits))
+
+    async def _start_at(self, sequence: int) -> None:
+        """Start without the updates up to an event. Orders that seem open are read again."""
+        self._gateways.sequence = sequence  # a restore may have lowered it
+        for order in list(self._orders.open.values()):
+            try:
+                found = await self._gateways.ask("GET", f"/v1/orders/{order.id}")
+            except Rejected as refusal:
+                if refusal.code != NOT_FOUND:
+                    raise
+                found = order.raw | {"status": "CANCELLED", "reason": "END_NOT_KEPT"}
+            self._orders.take(found, overrules=True)
+        self._orders.forget_closed()
+        self._recent.clear()
+        self.position = self._recent_after = sequence
+
+    def _take(self, message: Json) -> None:
+        kind = message["type"]
+        if kind == "ORDER_UPDATE" and message["sequence"] > self.position:
+            self._recent.append(self._orders.take_update(message))
+            if len(self._recent) > UPDATES_KEPT:
+                self._recent_after = self._recent.popleft().sequence
+        elif kind == "TICK":
+            self.quotes[message["symbol"]] = quote_of(message)
+        elif kind == "BOOK":
+            self.books[message["symbol"]] = book_of(message)
+        elif kind == "ERROR":
+            logger.warning("the stream reports: %s", message["message"])
+        if kind == "ORDER_UPDATE" or kind in _POSITIONS:
+            self.position = max(self.position, message["sequence"])
+            self._gateways.sequence = max(self._gateways.sequence, self.position)
+        self.wake()
+
+    async def _read(
+        self, after: int | None
+    ) -> AsyncGenerator[tuple[aiohttp.ClientWebSocketResponse, Json], None]:
+        """The messages of one connection, from SUBSCRIBED or the first update on. Raises
+        _Interrupted at its end, UpdatesLost, and Rejected for a revoked key."""
+        url, socket, is_subscribed = self._gateways.url, None, False
+        try:
+            async with asyncio.timeout(2 * CONNECT_S):
+                socket = await self._gateways.session.ws_connect(
+                    f"{url}/v1/stream",
+                    timeout=aiohttp.ClientWSTimeout(ws_receive=SILENCE_S, ws_close=_QUIET_S),
+                )
+            await socket.send_json({"action": "subscribe", "orders": {"after": after}})
+            while (frame := await socket.receive()).type == aiohttp.WSMsgType.TEXT:
+                message = json.loads(frame.data)
+                # A heartbeat from before the subscription is ahead of the updates that follow.
+                is_subscribed = is_subscribed or message["type"] != "HEARTBEAT"
+                if is_subscribed:
+                    yield socket, message
+            if frame.type == aiohttp.WSMsgType.CLOSE and frame.data == _NOT_KEPT:
+                raise UpdatesLost(
+                    f"the updates after {after} are lost ({frame.extra}): read orders, fills and "
+                    "positions again",
+                    self._recent_after,
+                )
+            problem = frame.extra or "the connection has ended"
+        except aiohttp.WSServerHandshakeError as error:
+            problem = f"status {error.status}"
+            if error.status == 401:
+                await self._gateways.ask("GET", "/v1/me")  # raises the exchange's sentence
+            elif error.status == 429:
+                problem = "the key has too many streams or requests: close other traders"
+        except (aiohttp.ClientError, OSError) as error:
+            problem = str(error) or "the gateway is silent"
+        finally:
+            if socket is not None:
+                await socket.close()
+        self._gateways.leave(url)
+        self._problem = f"{url}: {problem}"
+        raise _Interrupted(self._problem)
+
+
+async def _subscribe(
+    socket: aiohttp.ClientWebSocketResponse, kind: str, symbols: list[str]
+) -> None:
+    for start in range(0, len(symbols), _SYMBOLS_PER_REQUEST):
+        part = symbols[start : start + _SYMBOLS_PER_REQUEST]
+        await socket.send_json({"action": "subscribe", kind: part})

@@ -1,0 +1,202 @@
+"""The blocking client of a running exchange (docs/client.md).
+
+Each method runs that of an AsyncTrader on a loop, and all waiting happens there. The loop may
+therefore be that of another thread, or one in virtual time that runs only during a call.
+"""
+
+from __future__ import annotations
+
+import asyncio
+import concurrent.futures
+import ssl
+import threading
+from collections.abc import AsyncGenerator, Callable, Coroutine, Iterator, Sequence
+from functools import wraps
+from pathlib import Path
+from typing import Any, Concatenate, ParamSpec, Protocol, Self, TypeVar
+
+from replicated_exchange.clients.async_trader import TIMEOUT_S, AsyncTrader
+from replicated_exchange.clients.errors import ExchangeError
+
+Arguments = ParamSpec("Arguments")
+Value = TypeVar("Value")
+
+
+class Run(Protocol):
+    """Runs a coroutine on some loop, and blocks until it is done."""
+
+    def __call__(self, work: Coroutine[Any, Any, Value], /) -> Value: ...
+
+
+class _LoopThread:
+    """An event loop in a thread of its own."""
+
+    def __init__(self) -> None:
+        self._loop = asyncio.new_event_loop()
+        self._thread = threading.Thread(target=self._serve, name="trader", daemon=True)
+        self._thread.start()
+
+    def run(self, work: Coroutine[Any, Any, Value]) -> Value:
+        future = asyncio.run_coroutine_threadsafe(work, self._loop)
+        try:
+            return future.result()
+        except concurrent.futures.CancelledError:
+            raise ExchangeError("the trader was closed during the call: connect again") from None
+        finally:
+            future.cancel()  # after Ctrl-C, the request must not be repeated in the background
+
+    def close(self) -> None:
+        self._loop.call_soon_threadsafe(self._loop.stop)
+        self._thread.join()
+
+    def _serve(self) -> None:
+        with asyncio.Runner(loop_factory=lambda: self._loop):  # its end cancels the other calls
+            self._loop.run_forever()
+
+
+def _blocking(
+    method: Callable[Concatenate[AsyncTrader, Arguments], Coroutine[Any, Any, Value]],
+) -> Callable[Concatenate[Trader, Arguments], Value]:
+    @wraps(method)
+    def call(self: Trader, /, *arguments: Arguments.args, **named: Arguments.kwargs) -> Value:
+        return self._call(method(self._core, *arguments, **named))
+
+    return call
+
+
+def _iterating(
+    method: Callable[Concatenate[AsyncTrader, Arguments], AsyncGenerator[Value, None]],
+) -> Callable[Concatenate[Trader, Arguments], Iterator[Value]]:
+    async def next_of(items: AsyncGenerator[Value, None]) -> Value | None:
+        return await anext(items, None)
+
+    @wraps(method)
+    def call(
+        self: Trader, /, *arguments: Arguments.args, **named: Arguments.kwargs
+    ) -> Iterator[Value]:
+        items = method(self._core, *arguments, **named)
+        while (item := self._call(next_of(items))) is not None:
+            yield item
+
+    return call
+
+
+class Trader:
+    """Trades for the account of an API key; see `connect`. Any thread may call it.
+
+    `run` runs a coroutine on a loop and blocks until it is done. By default the trader has a loop
+    in a thread of its own.
+    """
+
+    def __init__(
+        self,
+        url: str | Sequence[str],
+        key_id: str,
+        secret: str,
+        *,
+        timeout: float = TIMEOUT_S,
+        tls: ssl.SSLContext | str | Path | None = None,
+        run: Run | None = None,
+    ) -> None:
+        self._core = AsyncTrader(url, key_id, secret, timeout=timeout, tls=tls)
+        self._core._orders.actions = self
+        self._thread: _LoopThread | None = None
+        if run is None:
+            self._thread = _LoopThread()
+            run = self._thread.run
+        self._run = run
+        self._is_closed = False
+        try:
+            self._call(self._core.start())
+        except BaseException:
+            self.close()
+            raise
+
+    buy = _blocking(AsyncTrader.buy)
+    sell = _blocking(AsyncTrader.sell)
+    replace = _blocking(AsyncTrader.replace)
+    cancel = _blocking(AsyncTrader.cancel)
+    cancel_all = _blocking(AsyncTrader.cancel_all)
+    wait = _blocking(AsyncTrader.wait)
+    sync = _blocking(AsyncTrader.sync)
+    order = _blocking(AsyncTrader.order)
+    open_orders = _blocking(AsyncTrader.open_orders)
+    orders = _blocking(AsyncTrader.orders)
+    fills = _blocking(AsyncTrader.fills)
+    updates = _iterating(AsyncTrader.updates)
+
+    portfolio = _blocking(AsyncTrader.portfolio)
+    positions = _blocking(AsyncTrader.positions)
+    position = _blocking(AsyncTrader.position)
+    cash = _blocking(AsyncTrader.cash)
+
+    instruments = _blocking(AsyncTrader.instruments)
+    quote = _blocking(AsyncTrader.quote)
+    book = _blocking(AsyncTrader.book)
+    trades = _blocking(AsyncTrader.trades)
+    candles = _blocking(AsyncTrader.candles)
+    watch_quotes = _iterating(AsyncTrader.watch_quotes)
+    watch_books = _iterating(AsyncTrader.watch_books)
+    get = _blocking(AsyncTrader.get)
+
+    @property
+    def account(self) -> str:
+        return self._core.account
+
+    @property
+    def url(self) -> str:
+        """The gateway that is in use."""
+        return self._core.url
+
+    @property
+    def is_connected(self) -> bool:
+        """Whether updates can arrive at present."""
+        return self._core.is_connected
+
+    @property
+    def sequence(self) -> int:
+        """The event up to which the trader has all updates."""
+        return self._core.sequence
+
+    def close(self) -> None:
+        """End all connections and the thread. Open orders stay open."""
+        if self._is_closed:
+            return
+        self._is_closed = True
+        try:
+            self._run(self._core.close())
+        finally:
+            if self._thread is not None:
+                self._thread.close()
+
+    def __enter__(self) -> Self:
+        return self
+
+    def __exit__(self, *_: object) -> None:
+        self.close()
+
+    def __repr__(self) -> str:
+        return repr(self._core).replace("Async", "", 1)
+
+    def _call(self, work: Coroutine[Any, Any, Value]) -> Value:
+        if self._is_closed:
+            work.close()
+            raise ExchangeError("the trader is closed: connect again")
+        return self._run(work)
+
+
+def connect(
+    url: str | Sequence[str],
+    key_id: str,
+    secret: str,
+    *,
+    timeout: float = TIMEOUT_S,
+    tls: ssl.SSLContext | str | Path | None = None,
+) -> Trader:
+    """Connect to a running exchange with an API key of `exchange users add`.
+
+    `url` is that of a web gateway, or a list of several. A request is repeated for `timeout`
+    seconds. `tls` is the file of a certificate authority, or an ssl.SSLContext. Raises Rejected for
+    a wrong key, and Unavailable if no gateway answers.
+    """
+    return Trader(url, key_id, secret, timeout=timeout, tls=tls)
