@@ -16,15 +16,9 @@ from marketdata.candle_store import CandleStore
 from marketdata.candles import DAY_S
 from marketdata.depth import InstrumentBook
 from marketdata.live_books import LiveBooks
-from marketdata.quotes import (
-    MAX_SYMBOLS,
-    candle_as_json,
-    positive,
-    second_parameter,
-    time_text,
-    top_of_book,
-)
+from marketdata.quotes import MAX_SYMBOLS, candle_as_json, positive, second_parameter, top_of_book
 from marketdata.trades import Trade
+from oms.local_time import time_text
 from oms.price import format_price
 from oms.state.adjustments import Adjustment, AdjustmentKind
 from protocols.itch50 import dated

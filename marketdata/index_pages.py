@@ -8,7 +8,8 @@ from typing import Final
 from cluster.server.http_library import web
 from marketdata.indices import index_as_json, series_of
 from marketdata.live_books import LiveBooks
-from marketdata.quotes import period_of, second_text, time_text
+from marketdata.quotes import period_of, second_text
+from oms.local_time import time_text
 from oms.price import format_price
 from oms.queries.indices import Composition, IndexFacts
 

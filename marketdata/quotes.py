@@ -15,6 +15,7 @@ from cluster.server.http_library import web
 from marketdata.candles import INTERVALS, Candle
 from marketdata.depth import InstrumentBook, MarketDepth, PriceLevel
 from marketdata.live_books import LiveBooks
+from oms.local_time import time_text
 from oms.price import format_price
 from protocols.itch50_messages import TradingStateCode
 
@@ -38,12 +39,6 @@ TRADING_STATES: Final = {
 def price_text(price: int | None) -> str | None:
     """A price as decimal text."""
     return None if price is None else format_price(price)
-
-
-def time_text(time_ns: int) -> str:
-    """A time in ns since 1970 as RFC 3339."""
-    seconds, ns = divmod(time_ns, 1_000_000_000)
-    return f"{datetime.fromtimestamp(seconds, UTC):%Y-%m-%dT%H:%M:%S}.{ns:09d}Z"
 
 
 def top_of_book(book: InstrumentBook) -> dict[str, Any]:

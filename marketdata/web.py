@@ -32,12 +32,12 @@ from marketdata.quotes import (
     levels_as_json,
     positive,
     price_text,
-    time_text,
 )
 from marketdata.rerequest import ReRequestCounters
 from marketdata.stream import ItchStream
 from marketdata.ticks import TickStream
 from marketdata.trades import TradePrint
+from oms.local_time import time_text
 from oms.price import format_price
 from protocols.itch50 import NS_PER_DAY, dated
 

@@ -7,7 +7,8 @@ time that occurs twice maps to its first occurrence.
 from __future__ import annotations
 
 from bisect import bisect_left
-from datetime import date, datetime, time, tzinfo
+from datetime import UTC, date, datetime, time, tzinfo
+from functools import lru_cache
 from typing import Final
 
 _NS_PER_SECOND: Final = 1_000_000_000
@@ -33,3 +34,20 @@ def local_time_ns(day: date, moment: time, zone: tzinfo) -> int:
 def local_date(now_ns: int, zone: tzinfo) -> date:
     """The date in `zone` at a time in ns since the epoch."""
     return datetime.fromtimestamp(now_ns // _NS_PER_SECOND, zone).date()
+
+
+def time_text(time_ns: int, zone: tzinfo = UTC) -> str:
+    """A time in ns since the epoch as RFC 3339 with nanoseconds.
+
+    >>> time_text(1_500_000_000)
+    '1970-01-01T00:00:01.500000000Z'
+    """
+    second, rest_ns = divmod(time_ns, _NS_PER_SECOND)
+    clock, offset = _second_text(second, zone)
+    return f"{clock}.{rest_ns:09d}{offset}"
+
+
+@lru_cache(maxsize=4_096)
+def _second_text(second: int, zone: tzinfo) -> tuple[str, str]:
+    text = datetime.fromtimestamp(second, zone).isoformat()
+    return text[:19], text[19:].replace("+00:00", "Z")

@@ -58,6 +58,27 @@ def format_price(price: int) -> str:
     return f"{whole}.{fraction:04d}".rstrip("0")
 
 
+def money_text(amount: int) -> str:
+    """Return a price or an amount as `format_price` does, also if it is below 0.
+
+    >>> money_text(-1_872_505)
+    '-187.2505'
+    """
+    return format_price(amount) if amount >= 0 else f"-{format_price(-amount)}"
+
+
+def decimal_text(number: int, places: int, least_places: int = 2, *, grouping: str = "") -> str:
+    """Return a number in units of 10**-places with `least_places` decimals, or more if needed.
+    `grouping` is "," to separate the thousands.
+
+    >>> decimal_text(-12_345_000, 4, grouping=","), decimal_text(333_333, 6), decimal_text(0, 6, 4)
+    ('-1,234.50', '0.333333', '0.0000')
+    """
+    whole, fraction = divmod(abs(number), 10**places)
+    decimals = f"{fraction:0{places}d}".rstrip("0").ljust(least_places, "0")
+    return f"{'-' if number < 0 else ''}{whole:{grouping}}.{decimals}"
+
+
 def format_amount(amount: int) -> str:
     """Return a sum of money in 1/10,000 as readable text, cut to cents. This suits limits and
     entitlements; see also `format_cents`, `format_due` and `format_exactly`.
@@ -91,6 +112,15 @@ def format_due(amount: int) -> str:
 def format_exactly(amount: int) -> str:
     """Return a sum of money with two decimals, or with four if it has a fraction of a cent."""
     return format_amount(amount) + (f"{abs(amount) % 100:02d}" if amount % 100 else "")
+
+
+def asset_text(asset: str, amount: int) -> str:
+    """Return an amount of an asset: shares if `asset` is a symbol, and cash if it is "".
+
+    >>> asset_text("AAPL", 12_000), asset_text("", 12_000)
+    ('12,000', '1.20')
+    """
+    return f"{amount:,}" if asset else format_exactly(amount)
 
 
 def parse_amount(text: str, decimals: int = 2) -> int | None:

@@ -6,13 +6,15 @@ import csv
 import io
 import json
 from collections.abc import Callable, Iterable, Iterator, Mapping, Sequence
-from datetime import UTC, date, datetime, tzinfo
+from datetime import UTC, date, tzinfo
 from enum import Enum, auto
 from functools import lru_cache
 from itertools import islice
 from typing import Any, BinaryIO, Final, NamedTuple, TypeAlias
 
 from cluster.server.plain_text import no_formula, plain
+from oms.local_time import time_text
+from oms.price import decimal_text
 from posttrade import DISTRIBUTION
 
 Rows: TypeAlias = Iterable[Sequence[Any]]
@@ -21,7 +23,6 @@ Rows: TypeAlias = Iterable[Sequence[Any]]
 ROW_GROUP: Final = 65_536
 """The rows of Parquet that are in memory at a time."""
 _CHUNK: Final = 4_096
-_NS_PER_S: Final = 1_000_000_000
 
 
 class Kind(Enum):
@@ -56,7 +57,7 @@ def write_text(file: BinaryIO, columns: Sequence[Column], rows: Rows, zone: tzin
     spell = _spellings(zone) | {
         Kind.TEXT: plain,
         Kind.COUNT: "{:,}".format,
-        Kind.MONEY: lambda value: decimal_text(value, 4, ","),
+        Kind.MONEY: lambda value: decimal_text(value, 4, grouping=","),
         Kind.TIME: lambda time_ns: time_text(time_ns, zone)[:23].replace("T", " "),
     }
     heads = [column.name.replace("_", " ") for column in columns]
@@ -168,29 +169,6 @@ def require_parquet() -> Any:
             "`python -m pip install pyarrow` in the environment of `exchange`"
         ) from None
     return pyarrow
-
-
-def decimal_text(value: int, decimals: int, grouping: str = "") -> str:
-    """An integer in units of 10**-decimals as text with two decimals, or more if needed.
-
-    >>> decimal_text(-12_345_000, 4, ","), decimal_text(333_333, 6)
-    ('-1,234.50', '0.333333')
-    """
-    whole, fraction = divmod(abs(value), 10**decimals)
-    digits = f"{fraction:0{decimals}d}"
-    return f"{'-' if value < 0 else ''}{whole:{grouping}}.{digits[:2]}{digits[2:].rstrip('0')}"
-
-
-def time_text(time_ns: int, zone: tzinfo = UTC) -> str:
-    """RFC 3339 with nanoseconds."""
-    second, rest_ns = divmod(time_ns, _NS_PER_S)
-    text = _second_text(second, zone)
-    return f"{text[:19]}.{rest_ns:09d}{text[19:]}"
-
-
-@lru_cache(maxsize=256)
-def _second_text(second: int, zone: tzinfo) -> str:
-    return datetime.fromtimestamp(second, zone).isoformat().replace("+00:00", "Z")
 
 
 def _spellings(zone: tzinfo) -> dict[Kind, Callable[[Any], Any]]:

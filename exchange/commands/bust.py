@@ -18,8 +18,7 @@ from gateway.records.trade_history import KINDS, WHY_NOT, TradeHistory
 from oms.commands import BustTrade, Command, CommandKind
 from oms.events import BookingReason, BustRefusal, BustRefused, EventKind, TradeBusted
 from oms.events.table import decode
-from oms.operators.settings import money_text
-from oms.price import format_price
+from oms.price import format_exactly, format_price
 
 
 def _match_numbers(text: str) -> range:
@@ -119,7 +118,7 @@ def _adjustments(events: list[Any]) -> list[dict[str, Any]]:
 def _adjustment_text(row: dict[str, Any]) -> str:
     quantity, amount = row["quantity"], row["amount"]
     shares = [f"{quantity:+,} share{'s' * (abs(quantity) != 1)}"] if quantity else []
-    moved = " and ".join(shares + [f"{money_text(amount)} in cash"] * bool(amount))
+    moved = " and ".join(shares + [f"{format_exactly(amount)} in cash"] * bool(amount))
     return f"{row['account']}: {moved} for corporate actions of {row['symbol']}"
 
 

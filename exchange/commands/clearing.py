@@ -15,7 +15,7 @@ from exchange.commands.clearing_reader import LedgerReader
 from exchange.commands.options import Failed, Function, cli, config_verb, confirm, reraised
 from exchange.config.file import Config
 from exchange.output import Table, counted, first_lines, report, say, tell, wants_json, warn
-from oms.price import format_exactly
+from oms.price import asset_text, format_exactly
 
 if TYPE_CHECKING:
     from cluster.reader import EventReader
@@ -37,10 +37,6 @@ def _date(number: int) -> date | None:
 
 def _number(day: datetime | None, otherwise: int = 0) -> int:
     return otherwise if day is None else day.year * 10_000 + day.month * 100 + day.day
-
-
-def _amount_text(asset: str, amount: int) -> str:
-    return f"{amount:,}" if asset else format_exactly(amount)
 
 
 def _percent(share: float | None) -> str:
@@ -316,7 +312,7 @@ def _compare(
 
 
 def _difference_line(row: dict[str, Any]) -> str:
-    ours, theirs = (_amount_text(row["asset"], row[key]) for key in ("in_ledger", "stated"))
+    ours, theirs = (asset_text(row["asset"], row[key]) for key in ("in_ledger", "stated"))
     when = f"at the close of {_date(row['date'])}" if "date" in row else "now"
     what = f"{row['account']}, {row['asset'] or 'cash'}, {when}"
     return f"{what}: {ours} in the ledger, {theirs} in the account"

@@ -25,8 +25,7 @@ from oms.events import (
     RightsExercised,
 )
 from oms.events.table import decode
-from oms.operators.settings import money_text
-from oms.price import HIGHEST_PRICE, format_price
+from oms.price import HIGHEST_PRICE, format_exactly, format_price
 from oms.trading.action_checks import HIGHEST_RATIO_TERM
 
 _NUMBER: Final = re.compile(r"[0-9]{1,13}(\.[0-9]{1,30})?")
@@ -181,7 +180,7 @@ def exercise(config: Config, account: str, rights: str, quantity: int) -> None:
     facts = {name: getattr(done, name) for name in RightsExercised._fields[2:]}
     report(
         facts | {"assigned": assigned, "in_breach": calls},
-        f"{account} has paid {quantity:,} {rights} and {money_text(done.paid)} for "
+        f"{account} has paid {quantity:,} {rights} and {format_exactly(done.paid)} for "
         f"{done.shares:,} {done.into}",
         *first_lines(lines),
         *breach_lines(calls),
@@ -209,7 +208,7 @@ def _apply(config: Config, terms: ActionTerms, *, dry_run: bool, force: bool) ->
     counts = (e.canceled for e in events if e[:4] == (EventKind.ORDERS_CANCELED, "", "", symbol))
     canceled = next(counts, effect["open_orders"])
     positions = counted(done.positions, "position")
-    sentence = f"{positions}; {money_text(done.paid)} paid, net of short ones"
+    sentence = f"{positions}; {format_exactly(done.paid)} paid, net of short ones"
     if terms.action == ActionKind.SPLIT:
         sentence = (
             f"{symbol}: {terms.new_shares} for {terms.old_shares}; "
@@ -230,7 +229,9 @@ def _effect_parts(terms: ActionTerms, effect: dict[str, Any]) -> list[str | Tabl
     rows = [
         {"what": name.replace("_", " ")}
         | {
-            side: money_text(effect[side][name]) if name in _MONEY else f"{effect[side][name]:,}"
+            side: format_exactly(effect[side][name])
+            if name in _MONEY
+            else f"{effect[side][name]:,}"
             for side in ("long", "short")
         }
         for name in effect["long"]

@@ -12,10 +12,11 @@ from exchange.commands.options import Failed, Function, acting_verb, cli, config
 from exchange.config.fees import FeeSection, fees_command
 from exchange.config.file import FILE_NAME, Config
 from exchange.output import LONGEST_LIST, Table, report
-from oms.accounts.fee_rates import LIQUIDITIES, STANDARD, Rate, decimal_text, parse_rate
+from oms.accounts.fee_rates import LIQUIDITIES, STANDARD, Rate, parse_rate
 from oms.commands import SetFees
 from oms.events import EventKind
 from oms.handlers.accounts import no_such
+from oms.price import decimal_text
 
 Facts = Mapping[str, Any]
 

@@ -34,7 +34,7 @@ from exchange.records.custodian_file import read_account_names, read_asset_names
 from oms.accounts.entitlements import ActionKind, ActionTerms
 from oms.commands import CommandKind, NoteClearing
 from oms.events import Event, EventKind
-from oms.price import format_exactly
+from oms.price import asset_text
 from oms.settlement_dates import Calendar, as_number, date_text
 from oms.state.identifiers import Identifiers
 from posttrade import tables
@@ -370,14 +370,14 @@ def correct(
     _check_still_open(found, books.holdings(found.seen_on, names))
     # Two operators who correct the same break at once book it once.
     booking = to, found.asset, amount, _tag_of(found.source) + digest_of(found[:5], found.since)
-    ours, theirs = (_amount_text(found.asset, each) for each in (found.ours, found.theirs))
+    ours, theirs = (asset_text(found.asset, each) for each in (found.ours, found.theirs))
     shown = f"ours {ours}, theirs {theirs} on {date_text(found.seen_on)}"
     command = _note(
         f"{found.account} at {found.source}: {shown}; {note}", break_text(found, "", note), *booking
     )
     if not any(each[0] == EventKind.CLEARING_NOTED for each in act_or_fail(config, command)):
         raise Failed("this break has been corrected before, so nothing was booked")
-    what = f"{_amount_text(found.asset, amount)} {_asset_name(found.asset)}"
+    what = f"{asset_text(found.asset, amount)} {_asset_name(found.asset)}"
     facts = {"source": found.source, "account": account, "asset": found.asset}
     report(
         facts | {"booked_to": to, "amount": amount}, f"booked {what} to {to}: the break is closed"
@@ -416,10 +416,6 @@ def _asset_name(asset: str) -> str:
     return asset or "cash"
 
 
-def _amount_text(asset: str, amount: int) -> str:
-    return format_exactly(amount) if asset == CASH else f"{amount:,}"
-
-
 def _table(rows: Sequence[Mapping[str, Any]], total: int, title: str = "open breaks") -> Table:
     if total > len(rows) and not wants_json():
         say(
@@ -427,7 +423,7 @@ def _table(rows: Sequence[Mapping[str, Any]], total: int, title: str = "open bre
         )
     cells = (
         {**row, "asset": _asset_name(row["asset"])}
-        | {name: _amount_text(row["asset"], row[name]) for name in _SHOWN[3:6]}
+        | {name: asset_text(row["asset"], row[name]) for name in _SHOWN[3:6]}
         for row in rows
     )
     is_closed = any(row["closed_on"] for row in rows)

@@ -20,11 +20,12 @@ from exchange.commands.events import event_reader
 from exchange.commands.options import Failed, Function, cli, config_verb, reraised
 from exchange.config.file import Config
 from exchange.output import Table, report, say, time_text, wants_json, warn
-from gateway.http.amounts import average_text, money_text
+from gateway.http.amounts import average_text
 from gateway.records.log_search import LogSearch
 from gateway.records.open_orders import open_orders
 from gateway.records.rows import NEVER_NS, Found, Members, Row, TradeQuery
 from gateway.records.store_search import new_search
+from oms.price import money_text
 from oms.terms import Instruction
 
 LIMIT: Final = 100

@@ -27,8 +27,7 @@ from oms.events import AccountBooked, Event, EventKind
 from oms.handlers.accounts import NOT_COUNTED, no_such
 from oms.handlers.bookings import note_problem
 from oms.local_time import local_time_ns
-from oms.operators.settings import money_text, price_text
-from oms.price import PAYMENT_DECIMALS
+from oms.price import PAYMENT_DECIMALS, format_exactly, money_text
 from posttrade.consumer import Unavailable
 
 TABLE_LINES: Final = 1_000
@@ -121,7 +120,7 @@ def statement(
     cash = lines[-1].cash if lines else 0
     shares = "".join(f", {quantity:,} {symbol}" for symbol, quantity in positions.items())
     if lines:
-        remarks.insert(0, f"balance at the end: {money_text(cash)} in cash{shares}")
+        remarks.insert(0, f"balance at the end: {format_exactly(cash)} in cash{shares}")
     facts = {
         "account": account,
         "since_ns": excerpt.since_ns,
@@ -152,8 +151,8 @@ async def _read(config: Config, excerpt: Excerpt, *, uses_store: bool) -> None:
 def _cells(line: Line, zone: tzinfo) -> dict[str, Any]:
     values = (
         *(time_text(line.time_ns, zone), line.event_seq or "", line.booking or "", line.reason),
-        *(line.symbol, line.quantity or "", price_text(line.price) if line.price else ""),
-        *(price_text(line.amount), price_text(line.cash), line.position if line.symbol else ""),
+        *(line.symbol, line.quantity or "", money_text(line.price) if line.price else ""),
+        *(money_text(line.amount), money_text(line.cash), line.position if line.symbol else ""),
         *(line.reference or "", line.note),
     )
     return dict(zip(_COLUMNS, values, strict=True))
@@ -165,8 +164,8 @@ def _table_row(line: Line, zone: tzinfo) -> dict[str, Any]:
     return row | {
         "time": row["time"][:19].replace("T", " "),
         "reason": line.reason.replace("_", " "),
-        "amount": money_text(line.amount) if line.amount else "",
-        "cash": money_text(line.cash),
+        "amount": format_exactly(line.amount) if line.amount else "",
+        "cash": format_exactly(line.cash),
     }
 
 
@@ -252,7 +251,7 @@ def _report_bookings(events: list[Event]) -> None:
         + (
             f"{each.position:,} {each.symbol}"
             if each.symbol
-            else f"{money_text(each.cash)} in cash"
+            else f"{format_exactly(each.cash)} in cash"
         )
         for each in booked
     )

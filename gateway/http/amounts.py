@@ -1,4 +1,4 @@
-"""Prices, amounts and times as texts of JSON, out of the exchange's integers. No float."""
+"""Prices and averages as texts of JSON, and the times of requests as integers. No float."""
 
 from __future__ import annotations
 
@@ -15,11 +15,6 @@ _LONGEST: Final = 32
 price_text = lru_cache(maxsize=65_536)(format_price)
 
 
-def money_text(value: int) -> str:
-    """An amount in 1/10,000, which may be below 0, as decimal text."""
-    return format_price(value) if value >= 0 else f"-{format_price(-value)}"
-
-
 def average_text(cum_value: int, cum_qty: int) -> str:
     """Average price with up to six decimals, rounded half up; "0" before the first execution.
     `cum_value` is the sum of quantity times price in 1/10,000."""
@@ -30,17 +25,6 @@ def average_text(cum_value: int, cum_qty: int) -> str:
     millionths = (cum_value * 200 + cum_qty) // (2 * cum_qty)
     whole, fraction = divmod(millionths, 1_000_000)
     return f"{whole}.{fraction:06d}".rstrip("0").rstrip(".")
-
-
-@lru_cache(maxsize=4_096)
-def _second_text(second: int) -> str:
-    return datetime.fromtimestamp(second, UTC).strftime("%Y-%m-%dT%H:%M:%S")
-
-
-def time_text(time_ns: int) -> str:
-    """RFC 3339, UTC, with nanoseconds."""
-    second, rest = divmod(time_ns, NS_PER_S)
-    return f"{_second_text(second)}.{rest:09d}Z"
 
 
 def parse_time(text: str) -> int | None:

@@ -13,7 +13,6 @@ from msgspec import Meta, Struct
 from cluster import admin
 from cluster.codec import REASON_LENGTH
 from cluster.settings import Address
-from gateway.http.amounts import money_text
 from gateway.http.endpoint import Access, Call, Route
 from gateway.http.errors import ApiError, Code
 from gateway.operations.facts import change_number
@@ -39,7 +38,7 @@ from oms.operators import outcomes
 from oms.operators.limits import limits_change
 from oms.operators.market import state_change
 from oms.operators.outcomes import TaskWatch, answer_to, result_of
-from oms.price import PAYMENT_DECIMALS, parse_amount
+from oms.price import PAYMENT_DECIMALS, money_text, parse_amount
 
 _NOTES_SHOWN: Final = 5
 

@@ -7,7 +7,6 @@ from typing import Annotated, Final
 from msgspec import Meta, Struct
 
 from gateway.days import DAY_EVENTS, start_of_two_days
-from gateway.http.amounts import money_text
 from gateway.http.endpoint import Access, Call, Route
 from gateway.http.errors import ApiError, Code
 from gateway.operations.actions import Actions, Outcome, Reason
@@ -16,6 +15,7 @@ from gateway.records.log_search import Readers
 from gateway.records.trade_history import KINDS, WHY_NOT, TradeHistory
 from oms.commands import BustTrade, Command, CommandKind
 from oms.events import BustRefusal, BustRefused, Event, EventKind, TradeBusted
+from oms.price import money_text
 
 _READING_S: Final = 120.0
 

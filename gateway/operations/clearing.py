@@ -9,7 +9,6 @@ from typing import Annotated, Any, Final, Literal
 
 from msgspec import Meta, Struct
 
-from gateway.http.amounts import money_text
 from gateway.http.endpoint import Access, Call, Route
 from gateway.http.errors import ApiError, Code
 from gateway.operations.actions import Actions, Outcome, Reason
@@ -18,7 +17,7 @@ from gateway.records.log_search import Readers
 from gateway.records.store_search import AskStore
 from oms.commands import BuyIn, CommandKind, Settle
 from oms.events import Event, EventKind
-from oms.price import parse_price
+from oms.price import money_text, parse_price
 
 _CATCH_UP_S: Final = 10.0
 _POLL_S: Final = 0.1

@@ -22,7 +22,6 @@ from cluster.server.http_library import aiohttp
 from cluster.settings import Address
 from cluster.topology import LAG_S_MAX, topology
 from cluster.topology import problems as member_problems
-from gateway.http.amounts import money_text, time_text
 from gateway.http.errors import ApiError, Code
 from gateway.operations.described import described, outcome_text
 from gateway.operations.health import count_instruments, leader_of, overall_state
@@ -31,6 +30,8 @@ from gateway.operations.withheld import action_for, proposals_for
 from gateway.web.page.status import Failovers, Questions, feed_lines, latency_by_stage, now
 from oms.accounts.limits import IN_MONEY
 from oms.events.users import UserRole
+from oms.local_time import time_text
+from oms.price import money_text
 
 _TIMEOUT_S: Final = 1.0
 _NODE_TIMEOUT_S: Final = 0.5

@@ -8,12 +8,11 @@ from __future__ import annotations
 import re
 from typing import Final
 
-from gateway.http.amounts import money_text
 from gateway.http.errors import ApiError, Code
 from matching.types import OrderType, TimeInForce
 from oms.accounts.limits import Status
 from oms.events import CancelRejected, OrderRejected, OrdersCanceled, RejectReason, TradingState
-from oms.price import HIGHEST_PRICE
+from oms.price import HIGHEST_PRICE, money_text
 from oms.terms import Instruction
 
 _NOT_TRADING: Final = "{symbol} is {found_state}: wait until it trades"

@@ -11,21 +11,11 @@ from enum import IntEnum
 from typing import Final, NamedTuple
 
 from oms.accounts.cost import share
+from oms.price import decimal_text
 
 CASH_DECIMALS: Final = 8
 CASH_PER_UNIT: Final = 10_000
 """The cash of an action is per share in 1/100,000,000: so many make one unit of a price."""
-
-
-def cash_text(cash: int) -> str:
-    """Format the cash for a share with two decimals, or more if needed.
-
-    >>> cash_text(13_125_000), cash_text(500_000_000)
-    ('0.13125', '5.00')
-    """
-    whole, fraction = divmod(abs(cash), 10**CASH_DECIMALS)
-    decimals = f"{fraction:0{CASH_DECIMALS}d}".rstrip("0").ljust(2, "0")
-    return f"{'-' * (cash < 0)}{whole}.{decimals}"
 
 
 def ratio_text(new: int, old: int, between: str = " ") -> str:
@@ -87,7 +77,8 @@ class ActionTerms(NamedTuple):
         new, old, cash = self.distribution
         between = f" {self.into} for " if self.into else " for "
         shares = f"{ratio_text(new, old, between)} {self.symbol}"
-        parts = [shares] * (new > 0) + [f"{cash_text(cash)} per share"] * (cash > 0)
+        paid = f"{decimal_text(cash, CASH_DECIMALS)} per share"
+        parts = [shares] * (new > 0) + [paid] * (cash > 0)
         return " and ".join(parts) or "nothing"
 
 

@@ -9,7 +9,7 @@ from dataclasses import dataclass, field
 from typing import Final, NamedTuple, TypeAlias
 
 from oms.events.codes import Liquidity
-from oms.price import HIGHEST_PRICE, format_price
+from oms.price import HIGHEST_PRICE, decimal_text, format_price
 
 STANDARD: Final = "standard"
 """The tier of every account that has no other. The other tiers inherit the rates that they omit."""
@@ -80,13 +80,6 @@ class Rate(NamedTuple):
         if not self.per_share:
             return f"{value}%"
         return f"{share}{'+' if self.per_value > 0 else ''}{value}%"
-
-
-def decimal_text(number: int, places: int, least_places: int) -> str:
-    """A number in units of its last place, without the zeros behind `least_places`."""
-    whole, fraction = divmod(abs(number), 10**places)
-    decimals = f"{fraction:0{places}d}".rstrip("0").ljust(least_places, "0")
-    return f"{'-' if number < 0 else ''}{whole}.{decimals}"
 
 
 def parse_rate(text: str) -> Rate | None:

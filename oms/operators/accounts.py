@@ -13,15 +13,8 @@ from oms.handlers.accounts import NOT_COUNTED, RefusedError, find
 from oms.operators.clearing import is_correction_of
 from oms.operators.declaration import ByValues, OperatorCommand, Sender
 from oms.operators.margin_effects import effect_lines, liquidates_at_once, survey_margins
-from oms.operators.settings import (
-    Field,
-    Setting,
-    lower_is_safer,
-    money_text,
-    price_text,
-    row_settings,
-    table_text,
-)
+from oms.operators.settings import Field, Setting, lower_is_safer, row_settings, table_text
+from oms.price import format_exactly, money_text
 from oms.state.exchange_state import ExchangeState
 
 _TYPES: Final = {int(each): each.name.lower() for each in AccountType}
@@ -49,7 +42,7 @@ def account_of(state: ExchangeState, name: str) -> AccountState:
 
 
 def funds_text(name: str, account_type: int, cash: int) -> str:
-    return f"account {name}: type {type_text(account_type)}, cash {money_text(cash)}"
+    return f"account {name}: type {type_text(account_type)}, cash {format_exactly(cash)}"
 
 
 def _check_start(state: ExchangeState, command: Command) -> None:
@@ -63,11 +56,11 @@ def _check_start(state: ExchangeState, command: Command) -> None:
 
 
 def _payment_text(account: str, amount: int) -> str:
-    return f"accounts {'deposit' if amount > 0 else 'withdraw'} {account} {price_text(abs(amount))}"
+    return f"accounts {'deposit' if amount > 0 else 'withdraw'} {account} {money_text(abs(amount))}"
 
 
 def _position_text(account: str, symbol: str, quantity: int, cost: int) -> str:
-    return f"{account} {quantity:,} {symbol} at a cost of {money_text(cost)}"
+    return f"{account} {quantity:,} {symbol} at a cost of {format_exactly(cost)}"
 
 
 def _types(state: ExchangeState, command: Command) -> Iterator[Setting]:

@@ -9,7 +9,7 @@ from oms.commands import Command, CommandKind
 from oms.handlers import bookings
 from oms.operators.clearing import is_correction_of, movement_text
 from oms.operators.declaration import OperatorCommand
-from oms.operators.settings import price_text
+from oms.price import money_text
 from oms.state.exchange_state import ExchangeState
 
 
@@ -20,7 +20,7 @@ def _note_text(note: str) -> str:
 def _transfer_text(
     source: str, target: str, amount: int, symbol: str, quantity: int, note: str
 ) -> str:
-    moved = f"--shares {quantity} {symbol}" if symbol else f"--cash {price_text(amount)}"
+    moved = f"--shares {quantity} {symbol}" if symbol else f"--cash {money_text(amount)}"
     return f"accounts transfer {source} {target} {moved}{_note_text(note)}"
 
 

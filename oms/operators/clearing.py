@@ -8,15 +8,8 @@ from typing import Any, Final
 from oms.commands import Command, CommandKind, NoteClearing, SetClearingRules
 from oms.handlers import clearing as handlers
 from oms.operators.declaration import ByValues, OperatorCommand, Sender
-from oms.operators.settings import (
-    Field,
-    Setting,
-    lower_is_safer,
-    money_text,
-    options_text,
-    price_text,
-    settings_at,
-)
+from oms.operators.settings import Field, Setting, lower_is_safer, options_text, settings_at
+from oms.price import format_exactly, money_text
 from oms.settlement_dates import WEEKDAYS, date_text
 from oms.state.exchange_state import ExchangeState
 
@@ -26,7 +19,7 @@ def _yes_or_no(value: bool) -> str:
 
 
 _OF_A_MEMBER: Final = (
-    Field("credit", lower_is_safer, money_text),
+    Field("credit", lower_is_safer, format_exactly),
     Field("market_maker", lower_is_safer, _yes_or_no),
     Field("allocates", lower_is_safer, _yes_or_no),
 )
@@ -105,7 +98,7 @@ def _loan_text(lender: str, borrower: str, symbol: str, quantity: int, reference
 
 
 def _buy_in_text(account: str, symbol: str, quantity: int, price: int, reference: str) -> str:
-    bought = f"{account} {symbol} {quantity} --price {price_text(price)}"
+    bought = f"{account} {symbol} {quantity} --price {money_text(price)}"
     return f"clearing buy-in {bought}{_reference_text(reference)}"
 
 
@@ -121,7 +114,7 @@ def movement_text(account: str, asset: str, amount: int) -> str:
     ('A pays 5.7201', 'A gets 3 AAPL')
     """
     verb = "gets" if amount >= 0 else "gives" if asset else "pays"
-    moved = f"{abs(amount):,} {asset}" if asset else money_text(abs(amount))
+    moved = f"{abs(amount):,} {asset}" if asset else format_exactly(abs(amount))
     return f"{account} {verb} {moved}"
 
 

@@ -15,7 +15,7 @@ from oms.handlers.users import add_user
 from oms.operators.accounts import ledger_of, type_text
 from oms.operators.declaration import OperatorCommand
 from oms.operators.reference_data import check_additions
-from oms.operators.settings import money_text
+from oms.price import format_exactly
 from oms.state.competition import TEAMS_MAX, Team
 from oms.state.exchange_state import ExchangeState
 from oms.state.users import USERS_MAX, User, user_problem, web_session
@@ -35,18 +35,22 @@ def is_team_name(name: str) -> bool:
 
 def start_text(cash: int, shares: Sequence[Sequence[Any]]) -> str:
     """The cash and the shares with which a team starts a round, for a sentence."""
-    return ", ".join([f"{money_text(cash)} in cash", *(f"{n:,} {symbol}" for symbol, n in shares)])
+    return ", ".join(
+        [f"{format_exactly(cash)} in cash", *(f"{n:,} {symbol}" for symbol, n in shares)]
+    )
 
 
 def _check_start(state: ExchangeState, cash: int, shares: Sequence[tuple[str, int]]) -> None:
     if not 0 <= cash <= HIGHEST_TRANSFER:
-        raise RefusedError(f"the starting cash is not between 0 and {money_text(HIGHEST_TRANSFER)}")
+        raise RefusedError(
+            f"the starting cash is not between 0 and {format_exactly(HIGHEST_TRANSFER)}"
+        )
     if len(shares) > STARTING_SYMBOLS_MAX or len(dict(shares)) < len(shares):
         raise RefusedError(f"name at most {STARTING_SYMBOLS_MAX} instruments, and each one once")
     for symbol, quantity in shares:
         security = find("instrument", symbol, ledger_of(state).securities)
         if not 0 < quantity * security.mark <= HIGHEST_TRANSFER:
-            most = money_text(HIGHEST_TRANSFER)
+            most = format_exactly(HIGHEST_TRANSFER)
             raise RefusedError(f"the starting shares of {symbol} are none, or worth above {most}")
 
 
@@ -128,7 +132,9 @@ def _teams_text(
 ) -> str:
     count = teams if isinstance(teams, int) else len(teams)
     rows = f"{count:,} {'row' if count == 1 else 'rows'}"
-    return f"competition teams ({rows}) --cash {money_text(cash)} --type {type_text(account_type)}"
+    return (
+        f"competition teams ({rows}) --cash {format_exactly(cash)} --type {type_text(account_type)}"
+    )
 
 
 def _team_rows(state: ExchangeState, command: Command) -> Iterator[str]:
@@ -164,7 +170,7 @@ def _change_round(state: ExchangeState, command: Command) -> list[Event]:
 
 def _round_text(number: int, starts_next: bool, cash: int, shares: Any) -> str:
     if starts_next:
-        return f"competition reset --round {number} --cash {money_text(cash)}"
+        return f"competition reset --round {number} --cash {format_exactly(cash)}"
     return f"competition end --round {number}"
 
 

@@ -6,7 +6,7 @@ from collections.abc import Iterator, Sequence
 from typing import Any, Final
 
 from matching.types import Side
-from oms.accounts.entitlements import ActionKind, cash_text, ratio_text
+from oms.accounts.entitlements import CASH_DECIMALS, ActionKind, ratio_text
 from oms.commands import Command, CommandKind, ExecutedSide
 from oms.events import OrderExecuted
 from oms.handlers import busts, corporate_actions, rights
@@ -14,7 +14,7 @@ from oms.handlers.accounts import RefusedError
 from oms.operators.clearing import corrects_shares_of
 from oms.operators.declaration import UNITS_OF_A_LOOK, OperatorCommand, Sender
 from oms.operators.indices import counts_shares_of
-from oms.operators.settings import price_text
+from oms.price import decimal_text, money_text
 from oms.state.exchange_state import ExchangeState
 from oms.trading.action_checks import doubts_about, no_holders, problem_of_form, problem_of_terms
 from oms.trading.action_survey import count_holders
@@ -23,7 +23,7 @@ from oms.trading.action_survey import count_holders
 def _action_text(
     symbol: str, action: int, into: str, new: int, old: int, cash: int, force: bool
 ) -> str:
-    ratio, amount = ratio_text(new, old), cash_text(cash)
+    ratio, amount = ratio_text(new, old), decimal_text(cash, CASH_DECIMALS)
     paid = f" --cash {amount}" if cash else ""
     texts: dict[int, str] = {
         ActionKind.SPLIT: f"market split {symbol} {ratio}",
@@ -38,8 +38,8 @@ def _action_text(
 
 def _conversion_text(symbol: str, into: str, new: int, old: int, cash: int, keeps: bool) -> str:
     if not new and keeps:
-        return f"instruments dividend {symbol} {price_text(cash)}"
-    paid = f" --cash {price_text(cash)}" if cash else ""
+        return f"instruments dividend {symbol} {money_text(cash)}"
+    paid = f" --cash {money_text(cash)}" if cash else ""
     if not new:
         return f"instruments expire {symbol}{paid}"
     return f"instruments convert {symbol} {into} {new} {old}{paid}{' --keep' if keeps else ''}"
@@ -59,17 +59,17 @@ def _action_rows(state: ExchangeState, command: Command) -> Iterator[str]:
     if problem := problem_of_terms(state, terms, holders):
         raise RefusedError(problem)
     if not terms.ends_instrument:
-        before, after, _ = map(price_text, holders.prices)
+        before, after, _ = map(money_text, holders.prices)
         yield f"instrument {terms.symbol}: price {before} -> {after}"
     yield from doubts_about(state, terms, holders)
 
 
 def _side_text(side: ExecutedSide | OrderExecuted) -> str:
-    fee = f", fee {price_text(side.fee)}" if side.fee else ""
+    fee = f", fee {money_text(side.fee)}" if side.fee else ""
     verb = "bought" if side.side == Side.BUY else "sold"
     return (
         f"trade {side.match_number}: {side.account} {verb} {side.last_qty:,} {side.symbol} at "
-        f"{price_text(side.last_price)}{fee}"
+        f"{money_text(side.last_price)}{fee}"
     )
 
 
@@ -83,7 +83,7 @@ def _busted_sides(state: ExchangeState, command: Command) -> Iterator[str]:
     yield from (_side_text(ExecutedSide(*fields)) for fields in sides)
     for symbol, _, count, *ends in prices:
         if count:
-            first, high, low, last = map(price_text, ends)
+            first, high, low, last = map(money_text, ends)
             yield f"{symbol} without them: open {first}, high {high}, low {low}, last {last}"
 
 

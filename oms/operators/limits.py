@@ -18,10 +18,10 @@ from oms.operators.settings import (
     Setting,
     higher_is_safer,
     lower_limit_is_safer,
-    money_text,
     options_text,
     settings_at,
 )
+from oms.price import format_exactly
 from oms.state.exchange_state import ExchangeState
 
 _MILLISECOND_NS: Final = 1_000_000
@@ -43,7 +43,7 @@ def _limit_field(name: str) -> Field:
             lambda old, new: max(new, BreachAction.WARN) >= old,
             lambda action: _ACTIONS.get(action, str(action)),
         )
-    shown = money_text if name.endswith(("_value", "_loss")) else str
+    shown = format_exactly if name.endswith(("_value", "_loss")) else str
     return Field(name, lower_limit_is_safer, lambda limit: shown(limit) if limit else "none")
 
 
@@ -107,7 +107,7 @@ def _quote_options(rules: Sequence[int] | int) -> str:
     window_ns, shares, value, pause_ns = rules
     return (
         f"--window-ms {window_ns // _MILLISECOND_NS} --shares {shares} "
-        f"--value {money_text(value)} --pause-ms {pause_ns // _MILLISECOND_NS}"
+        f"--value {format_exactly(value)} --pause-ms {pause_ns // _MILLISECOND_NS}"
     )
 
 

@@ -15,21 +15,21 @@ from oms.operators.settings import (
     Field,
     Setting,
     higher_is_safer,
-    money_text,
     never_safer,
     options_text,
     row_settings,
     settings_at,
     table_text,
 )
+from oms.price import format_exactly
 from oms.state.exchange_state import ExchangeState
 
 _RULES: Final = (
     Field("initial_bps", higher_is_safer),
     Field("short_bps", higher_is_safer),
-    Field("short_minimum", higher_is_safer, money_text),
-    Field("low_price_minimum", higher_is_safer, money_text),
-    Field("min_equity", higher_is_safer, money_text),
+    Field("short_minimum", higher_is_safer, format_exactly),
+    Field("low_price_minimum", higher_is_safer, format_exactly),
+    Field("min_equity", higher_is_safer, format_exactly),
     # Orders in a client's name are no safer for being sent sooner.
     Field("liquidate", never_safer, lambda is_on: "yes" if is_on else "no"),
     Field("call_deadline_s"),

@@ -11,18 +11,12 @@ from oms.events import Event, EventKind
 from oms.handlers.accounts import RefusedError
 from oms.operators.accounts import ledger_of
 from oms.operators.declaration import ByValues, OperatorCommand
-from oms.operators.settings import (
-    Field,
-    Setting,
-    money_text,
-    never_safer,
-    options_text,
-    settings_at,
-)
+from oms.operators.settings import Field, Setting, never_safer, options_text, settings_at
+from oms.price import format_exactly
 from oms.state.exchange_state import ExchangeState
 
 # A lower value makes marks cheaper to move, and a higher one delays margin calls.
-_FIELDS: Final = (Field("min_value", never_safer, money_text),)
+_FIELDS: Final = (Field("min_value", never_safer, format_exactly),)
 
 
 def _check(state: ExchangeState, command: Command) -> None:
@@ -30,8 +24,8 @@ def _check(state: ExchangeState, command: Command) -> None:
     ledger_of(state)
     if not 0 <= min_value <= HIGHEST_VALUE:
         raise RefusedError(
-            f"the minimum value {money_text(min_value)} is not between 0 and "
-            f"{money_text(HIGHEST_VALUE)}: 0 lets every trade between two firms move a mark"
+            f"the minimum value {format_exactly(min_value)} is not between 0 and "
+            f"{format_exactly(HIGHEST_VALUE)}: 0 lets every trade between two firms move a mark"
         )
 
 

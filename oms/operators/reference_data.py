@@ -21,23 +21,22 @@ from oms.operators.settings import (
     higher_is_safer,
     lower_is_safer,
     lower_limit_is_safer,
-    money_text,
     never_safer,
     options_text,
-    price_text,
     row_settings,
     table_text,
 )
+from oms.price import format_exactly, money_text
 from oms.state.exchange_state import ExchangeState
 from oms.state.reference_data import Account, Instrument, account_problems, instrument_problems
 from oms.state.spellings import Spellings
 
 _ORDER_LIMITS: Final = (
     Field("max_order_quantity", lower_is_safer),
-    Field("max_order_value", lower_is_safer, money_text),
+    Field("max_order_value", lower_is_safer, format_exactly),
 )
 _RULES: Final = (
-    Field("tick_size", never_safer, price_text),
+    Field("tick_size", never_safer, money_text),
     Field("lot_size"),
     Field("price_band_bps"),
     Field("max_quantity", lower_is_safer),
@@ -93,18 +92,18 @@ def _additions_text(instruments: Any, accounts: Any, sessions: Any, funds: Any =
     if isinstance(funds, int) or len(funds) != 1:
         return "apply"
     [(name, account_type, cash)] = funds
-    return f"apply {name} {type_text(account_type)} with {money_text(cash)}"
+    return f"apply {name} {type_text(account_type)} with {format_exactly(cash)}"
 
 
 def _additions(state: ExchangeState, command: Command) -> Iterator[str]:
     _, instruments, accounts, sessions, funds, *_ = *command, ()
     for symbol, tick_size, lot_size, price, *more in instruments:
         rules = options_text(_RULES, (tick_size, lot_size, *more))
-        yield f"instrument {symbol} --reference-price {price_text(price)}{rules}"
+        yield f"instrument {symbol} --reference-price {money_text(price)}{rules}"
     funds_of = {name: (account_type, cash) for name, account_type, cash in funds}
     for name, firm, *limits in accounts:
         account_type, cash = funds_of.get(name, (AccountType.HOUSE, 0))
-        money = f"--type {type_text(account_type)} --cash {money_text(cash)}"
+        money = f"--type {type_text(account_type)} --cash {format_exactly(cash)}"
         yield f"account {name} --firm {firm} {money}{options_text(_ORDER_LIMITS, limits)}"
     for name, account in sessions:
         yield f"session {name} of account {account}"

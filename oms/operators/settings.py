@@ -10,7 +10,6 @@ from collections.abc import Callable, Iterable, Iterator, Sequence
 from typing import Any, NamedTuple
 
 from oms.commands import Command, as_tuples
-from oms.price import format_exactly, format_price
 
 
 def never_safer(old: Any, new: Any) -> bool:
@@ -28,14 +27,6 @@ def lower_is_safer(old: int, new: int) -> bool:
 def lower_limit_is_safer(old: int, new: int) -> bool:
     """Compare two limits, of which 0 means unlimited."""
     return new > 0 and (old == 0 or new < old)
-
-
-money_text = format_exactly
-
-
-def price_text(price: int) -> str:
-    """Format a price in 1/10,000, even an invalid one."""
-    return "-" * (price < 0) + format_price(abs(price))
 
 
 class Field(NamedTuple):

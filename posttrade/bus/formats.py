@@ -15,8 +15,9 @@ from matching.types import OrderType, PegType, SelfTradeAction, Side, TimeInForc
 from oms.accounts.entitlements import ActionKind
 from oms.events import codes
 from oms.linked_orders import Link, LinkRole, OrderClass
+from oms.local_time import time_text
+from oms.price import decimal_text
 from oms.terms import Instruction, Terms
-from posttrade.tables import decimal_text, time_text
 from protocols.itch50_messages import HALT_REASONS
 
 VERSION: Final = 1
@@ -60,7 +61,7 @@ def _code(enumeration: type[IntEnum]) -> Form:
 
 def _decimal(decimals: int) -> Form:
     schema = {"type": "string", "pattern": rf"^-?[0-9]+\.[0-9]{{2,{decimals}}}$"}
-    return Form(schema, lru_cache(1 << 14)(partial(decimal_text, decimals=decimals)))
+    return Form(schema, lru_cache(1 << 14)(partial(decimal_text, places=decimals)))
 
 
 def _object(fields: Fields, is_whole: bool = True) -> dict[str, Any]:
@@ -85,7 +86,7 @@ def rejection_prices(reason: str, found: str, limit: str) -> dict[str, str]:
     if reason not in _ABOUT_PRICES:
         return {}
     return {
-        name: _PRICE.sub(lambda number: decimal_text(int(number[0]), decimals=4), text)
+        name: _PRICE.sub(lambda number: decimal_text(int(number[0]), places=4), text)
         for name, text in (("found", found), ("limit", limit))
     }
 

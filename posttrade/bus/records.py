@@ -18,6 +18,7 @@ from oms import events
 from oms.attribution import attribution_of
 from oms.events import Event, EventKind, Liquidity
 from oms.events.table import EVENT_TYPES
+from oms.local_time import time_text
 from posttrade.bus.formats import (
     ATTRIBUTED,
     RECORDS,
@@ -27,7 +28,6 @@ from posttrade.bus.formats import (
     link_record,
     rejection_prices,
 )
-from posttrade.tables import time_text
 
 Value: TypeAlias = dict[str, Any]
 

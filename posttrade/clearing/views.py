@@ -5,7 +5,7 @@ from __future__ import annotations
 from collections import Counter
 from typing import Final, NamedTuple
 
-from oms.price import format_exactly
+from oms.price import asset_text
 from posttrade.clearing.ledger import CASH, Kind
 from posttrade.clearing.state import CORRECTIONS, Batch, State
 
@@ -21,10 +21,6 @@ class Obligation(NamedTuple):
     account: str
     quantity: int
     amount: int
-
-
-def amount_text(asset: str, amount: int) -> str:
-    return format_exactly(amount) if asset == CASH else f"{amount:,}"
 
 
 def date_of_corrections(state: State, today: int) -> int:
@@ -90,7 +86,7 @@ def broken_invariants(state: State) -> list[str]:
         amounts = book.balances.values()
         totals[asset] += (total := sum(amounts))
         if kind in _BALANCED and total:
-            found.append(f"{name} sums to {amount_text(asset, total)}, not to 0")
+            found.append(f"{name} sums to {asset_text(asset, total)}, not to 0")
         if kind == Kind.HELD and asset and min(amounts) < 0:
             found.append(f"{name} has a balance of {min(amounts)}")
         if kind == Kind.BORROWED and max(amounts) > 0:
@@ -98,7 +94,7 @@ def broken_invariants(state: State) -> list[str]:
         if kind == Kind.DUE and state.batches.get(serial, symbol) is None:
             found.append(f"{name} has no settlement date")
     found += [
-        f"the books of {asset or 'cash'} sum to {amount_text(asset, total)}, not to 0"
+        f"the books of {asset or 'cash'} sum to {asset_text(asset, total)}, not to 0"
         for asset, total in sorted(totals.items())
         if total
     ]

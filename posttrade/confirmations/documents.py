@@ -15,7 +15,9 @@ from typing import Any, BinaryIO, Final, NamedTuple, TypeAlias
 from zoneinfo import ZoneInfo
 
 from cluster.server.plain_text import plain
-from posttrade.tables import Column, Kind, decimal_text, time_text, write_csv
+from oms.local_time import time_text
+from oms.price import decimal_text
+from posttrade.tables import Column, Kind, write_csv
 
 Row: TypeAlias = Mapping[str, Any]
 
@@ -209,8 +211,8 @@ def _table(name: str, rows: Iterable[Row], zone: ZoneInfo) -> Iterator[str]:
         Kind.TEXT: _text,
         Kind.NUMBER: str,
         Kind.COUNT: "{:,}".format,
-        Kind.MONEY: lambda value: decimal_text(value, 4, ","),
-        Kind.MILLIONTHS: lambda value: decimal_text(value, 6, ","),
+        Kind.MONEY: lambda value: decimal_text(value, 4, grouping=","),
+        Kind.MILLIONTHS: lambda value: decimal_text(value, 6, grouping=","),
         Kind.TIME: lambda time_ns: time_text(time_ns, zone)[:19].replace("T", " "),
     }
     spell = {column: spellings[COLUMNS[column]] for column in section.columns}

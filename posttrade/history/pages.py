@@ -11,9 +11,10 @@ from itertools import groupby, islice
 from operator import itemgetter
 from typing import Final, NamedTuple
 
+from oms.local_time import time_text
+from oms.price import decimal_text
 from posttrade.history.database import Database, Row
 from posttrade.history.rows import Series
-from posttrade.tables import decimal_text, time_text
 
 _TOKEN: Final = re.compile(r"(\d{1,18}|[1-8]\d{18}):(\d{1,18}):(.+)", re.ASCII)
 

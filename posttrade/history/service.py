@@ -23,7 +23,7 @@ from cluster.server.failures import report_failure
 from cluster.server.http_library import web
 from cluster.server.http_server import in_turn
 from cluster.server.reader_share import ReaderShare
-from oms.local_time import local_date
+from oms.local_time import local_date, time_text
 from posttrade.consumer import Unavailable
 from posttrade.gateway_port import Refusal
 from posttrade.history.database import LAST_NS, Database, reading
@@ -31,7 +31,6 @@ from posttrade.history.files import FILE_TYPES, File, Files, FileType, offered_t
 from posttrade.history.pages import Selection, page
 from posttrade.history.recorder import closing_messages
 from posttrade.history.rows import Day, Series
-from posttrade.tables import time_text
 
 INTERVAL_S: Final = 2.0
 RETRY_S: Final = 30.0

@@ -11,6 +11,7 @@ from typing import Any, Final
 from zoneinfo import ZoneInfo
 
 from oms.local_time import local_date
+from oms.price import asset_text
 from oms.settlement_dates import as_number
 from posttrade.clearing import inputs, views
 from posttrade.clearing.fails import open_fails
@@ -245,5 +246,5 @@ def _unexplained(database: Database, state: State) -> Iterator[str]:
     for kind, asset, symbol, serial, account, more in database.rows(query):
         balance = state.ledger.book(kind, asset, symbol, serial).of(account)
         name = f"the book {schema.KIND_NAMES.get(kind, kind)} of {asset or 'cash'}"
-        ours, summed = (views.amount_text(asset, each) for each in (balance, balance + more))
+        ours, summed = (asset_text(asset, each) for each in (balance, balance + more))
         yield f"{name}{account and f' of {account}'} has {ours}, and its transfers sum to {summed}"

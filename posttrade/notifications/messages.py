@@ -6,7 +6,6 @@ Names and formats of fields are those of /v1.
 from __future__ import annotations
 
 import json
-from datetime import UTC, datetime
 from enum import StrEnum
 from typing import Any, Final, NamedTuple
 
@@ -23,7 +22,8 @@ from oms.events import (
     OrderExecuted,
     OrderExecutedAway,
 )
-from oms.price import format_price
+from oms.local_time import time_text
+from oms.price import format_price, money_text
 
 CODE_MINUTES: Final = 30
 
@@ -85,16 +85,6 @@ class Message(NamedTuple):
         return json.dumps(head | rest, separators=(",", ":"))
 
 
-def time_text(time_ns: int) -> str:
-    """RFC 3339, UTC, with nanoseconds."""
-    second, rest = divmod(time_ns, 1_000_000_000)
-    return f"{datetime.fromtimestamp(second, UTC):%Y-%m-%dT%H:%M:%S}.{rest:09d}Z"
-
-
-def _money(value: int) -> str:
-    return f"{'-' if value < 0 else ''}{format_price(abs(value))}"
-
-
 def _trade(
     event: OrderExecuted | OrderExecutedAway | ExecutionBusted,
 ) -> tuple[str, dict[str, Any]]:
@@ -112,7 +102,7 @@ def _trade(
         "side": Side(event.side).name,
         "quantity": event.last_qty,
         "price": price,
-        "fee": _money(event.fee),
+        "fee": money_text(event.fee),
         "filledQty": event.cum_qty,
         "leavesQty": event.leaves_qty,
         **({"venue": venue} if venue else {}),
@@ -136,9 +126,9 @@ def call(seq: int, time_ns: int, event: AccountCalled) -> Message:
     data = {
         "account": event.account,
         "reason": CallReason(event.reason).name,
-        "equity": _money(event.equity),
-        "maintenanceMargin": _money(event.maintenance),
-        "amount": _money(event.amount),
+        "equity": money_text(event.equity),
+        "maintenanceMargin": money_text(event.maintenance),
+        "amount": money_text(event.amount),
         "since": time_text(event.since_ns),
         "deadline": time_text(event.deadline_ns) if event.deadline_ns else None,
     }

@@ -14,10 +14,11 @@ from base64 import b64encode
 from collections.abc import Sequence
 from typing import Any, Final, TypeAlias
 
+from oms.local_time import time_text
 from oms.price import format_price
 from posttrade.gateway_port import Refusal
 from posttrade.notifications import messages
-from posttrade.notifications.messages import Topic, Type, time_text
+from posttrade.notifications.messages import Topic, Type
 from posttrade.notifications.outbox import Outbox
 from posttrade.notifications.settings import NotificationSettings
 from posttrade.notifications.targets import Forbidden, checked_mail_address, checked_url

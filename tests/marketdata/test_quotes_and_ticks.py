@@ -17,9 +17,9 @@ from order_flow import START_NS, SYMBOLS
 from cluster.server.websockets import TOO_SLOW
 from harness.deadlines import scaled
 from marketdata import history, ticks
-from marketdata.quotes import time_text
 from marketdata.server import MarketDataServer
 from oms.events import EventKind, Liquidity, OrderExecuted
+from oms.local_time import time_text
 from oms.price import format_price
 from protocols.itch50 import NS_PER_DAY, dated
 

@@ -3,16 +3,21 @@
 from __future__ import annotations
 
 from decimal import Decimal
+from zoneinfo import ZoneInfo
 
 import pytest
 from hypothesis import given
 from hypothesis import strategies as st
 
+from oms.local_time import time_text
 from oms.price import (
     HIGHEST_PRICE,
+    asset_text,
+    decimal_text,
     format_cents,
     format_due,
     format_price,
+    money_text,
     parse_amount,
     parse_price,
 )
@@ -146,3 +151,27 @@ def test_a_payment_has_up_to_four_decimals(text, amount):
 def test_a_balance_is_rounded_to_the_nearest_cent_and_a_debt_up(amount, nearest, due):
     assert (format_cents(amount), format_due(amount)) == (nearest, due)
     assert format_cents(-amount) == (f"-{nearest}" if amount > 1 else nearest)
+
+
+@given(st.integers(-(10**18), 10**18))
+def test_an_amount_is_written_with_its_sign_and_all_its_digits(amount):
+    assert money_text(amount) == decimal_text(amount, 4)
+    assert money_text(amount) == "-" * (amount < 0) + format_price(abs(amount))
+
+
+def test_decimals_end_at_the_last_digit_that_counts():
+    assert decimal_text(-12_345_000, 4, grouping=",") == "-1,234.50"
+    assert [decimal_text(each, 6, 4) for each in (0, 3_000, -25)] == [
+        "0.0000",
+        "0.0030",
+        "-0.000025",
+    ]
+
+
+def test_an_asset_is_written_as_shares_or_as_cash():
+    assert (asset_text("AAPL", -12_001), asset_text("", -12_001)) == ("-12,001", "-1.2001")
+
+
+def test_a_time_is_written_with_nanoseconds_and_its_zone():
+    assert time_text(1_000_000_007) == "1970-01-01T00:00:01.000000007Z"
+    assert time_text(7, ZoneInfo("America/New_York")) == "1969-12-31T19:00:00.000000007-05:00"

@@ -12,7 +12,7 @@ from dataclasses import dataclass
 from typing import Any, Final, NamedTuple, TypeAlias
 
 from oms.events import CancelReason, OrdStatus, RejectReason, TradingState
-from oms.price import format_price
+from oms.price import format_price, money_text
 from protocols.fix import format_utc_timestamp
 
 Message: TypeAlias = tuple[str, str]
@@ -100,9 +100,7 @@ def news(headline: str, line: str) -> Message:
 
 def money(value: int | str) -> str:
     """Format a price or an order value given in 1/10,000. Text is returned unchanged."""
-    if isinstance(value, str):
-        return value
-    return format_price(value) if value >= 0 else f"-{format_price(-value)}"
+    return value if isinstance(value, str) else money_text(value)
 
 
 def _band(limit: int | str) -> str:

@@ -6,7 +6,6 @@ from collections.abc import Awaitable, Callable
 from typing import Any, Final
 
 from gateway.currency import Currency
-from gateway.http.amounts import money_text
 from gateway.http.endpoint import Call, Route
 from gateway.web.alpaca.ids import named_uuid
 from gateway.web.alpaca.parameters import Json
@@ -15,7 +14,7 @@ from gateway.web.order_entry import WebOrderEntry
 from gateway.web.portfolio import report_account
 from oms.accounts.limits import AccountType, Status
 from oms.events import AccountReported
-from oms.price import BASIS_POINTS
+from oms.price import BASIS_POINTS, money_text
 from oms.state.users import web_session
 
 _NOT_OFFERED: Final = {

@@ -8,7 +8,7 @@ from typing import Annotated, Final, Literal
 
 from msgspec import Meta, Struct
 
-from gateway.http.amounts import money_text, price_text, time_text
+from gateway.http.amounts import price_text
 from gateway.http.endpoint import Call, Route
 from gateway.web.alpaca.ids import named_uuid, order_uuid, version_of
 from gateway.web.alpaca.models import STATUS_NAMES, side_name
@@ -18,7 +18,8 @@ from gateway.web.journal_statements import shelf_of
 from gateway.web.lookup import Lookup
 from oms.accounts.statement import Line
 from oms.events import BookingReason
-from oms.local_time import local_date
+from oms.local_time import local_date, time_text
+from oms.price import money_text
 
 _NON_TRADE: Final = 1 << 60
 """Added to the number of its event, it numbers an activity that is not a fill."""

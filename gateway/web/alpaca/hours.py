@@ -9,11 +9,10 @@ from typing import Final, Literal, NamedTuple
 
 from msgspec import Struct
 
-from gateway.http.amounts import time_text
 from gateway.http.endpoint import Call, Route
 from gateway.web.alpaca.facts import Facts
 from gateway.web.alpaca.parameters import Json, date_of, invalid
-from oms.local_time import local_date, local_time_ns
+from oms.local_time import local_date, local_time_ns, time_text
 from oms.queries.public_facts import Hours, WeeklyHours
 
 CALENDAR_DAYS_MAX: Final = 3_660

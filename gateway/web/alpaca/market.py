@@ -15,12 +15,12 @@ from typing import Annotated, Any, Final, Literal, NamedTuple
 from msgspec import Meta, Struct
 
 from gateway.currency import Currency
-from gateway.http.amounts import NS_PER_S, time_text
+from gateway.http.amounts import NS_PER_S
 from gateway.http.endpoint import Call, Route
 from gateway.http.errors import ApiError, Code
 from gateway.web.alpaca.parameters import LAST_NS, Json, date_of, day_of, invalid, listed, time_of
 from gateway.web.market_data import MarketData
-from oms.local_time import local_date
+from oms.local_time import local_date, time_text
 from oms.state.reference_data import is_symbol
 
 SYMBOLS_MAX: Final = 500

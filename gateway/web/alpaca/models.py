@@ -8,7 +8,7 @@ from typing import Annotated, Any, Final, Literal
 from msgspec import Meta, Struct
 from msgspec.structs import replace
 
-from gateway.http.amounts import average_text, money_text, price_text, time_text
+from gateway.http.amounts import average_text, price_text
 from gateway.http.fields import (
     MISSING,
     AmountOrNull,
@@ -28,6 +28,8 @@ from matching.stop_orders import WHOLE_TRAIL
 from matching.types import OrderType, Side, TimeInForce
 from oms.events import OrdStatus
 from oms.linked_orders import OrderClass
+from oms.local_time import time_text
+from oms.price import money_text
 from oms.terms import NO_TERMS, Instruction, Terms, as_terms
 
 SIDES: Final = {"buy": int(Side.BUY), "sell": int(Side.SELL)}

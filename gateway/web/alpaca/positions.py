@@ -8,7 +8,7 @@ from typing import Final, NamedTuple
 
 from msgspec import Raw, Struct
 
-from gateway.http.amounts import average_text, money_text, price_text
+from gateway.http.amounts import average_text, price_text
 from gateway.http.endpoint import Access, Answer, Call, Route
 from gateway.http.errors import ApiError, Code
 from gateway.http.fields import quantity
@@ -23,6 +23,7 @@ from gateway.web.portfolio import numbered_report, report_account
 from gateway.web.sources import OrderSources
 from gateway.web.trading import Trading
 from oms.commands import WHOLE_POSITION
+from oms.price import money_text
 from oms.queries.public_facts import ListingFacts
 from oms.state.reference_data import is_symbol
 

@@ -9,12 +9,12 @@ from collections.abc import Callable, Iterable
 from datetime import tzinfo
 from typing import Final
 
-from gateway.http.amounts import NS_PER_S, time_text
+from gateway.http.amounts import NS_PER_S
 from gateway.http.errors import ApiError
 from gateway.web.alpaca.market import SYMBOLS_MAX, bar_of
 from gateway.web.alpaca.parameters import Json, day_of
 from gateway.web.market_data import MarketData
-from oms.local_time import local_date
+from oms.local_time import local_date, time_text
 
 BAR_KINDS: Final = {"bars": "b", "updatedBars": "u", "dailyBars": "d"}
 """The type of message, by channel."""

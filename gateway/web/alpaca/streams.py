@@ -18,7 +18,7 @@ from msgspec import Meta, Struct
 from cluster.server.failures import report_failure
 from cluster.server.http_library import aiohttp, web
 from cluster.server.websockets import Pacer, new_socket
-from gateway.http.amounts import NS_PER_S, price_text, time_text
+from gateway.http.amounts import NS_PER_S, price_text
 from gateway.http.authentication import LOGIN_ENDED, Authentication, Identity
 from gateway.http.endpoint import Access, Call, Route
 from gateway.http.errors import ApiError, Code
@@ -44,6 +44,7 @@ from gateway.web.orders import (
 )
 from oms.events import OrdStatus
 from oms.events.table import decode
+from oms.local_time import time_text
 
 _LOGIN_S: Final = 10.0
 _SYMBOLS_MAX: Final = 1_000

@@ -7,7 +7,6 @@ from typing import Annotated, Any, Final
 
 from msgspec import Meta, Struct
 
-from gateway.http.amounts import time_text
 from gateway.http.endpoint import Access, Call, Route
 from gateway.http.errors import ApiError, Code
 from gateway.web.alpaca.assets import asset_of
@@ -17,6 +16,7 @@ from gateway.web.alpaca.parameters import Json, invalid
 from gateway.web.order_entry import WebOrderEntry
 from oms.commands import ChangeWatchlist, Command, CommandKind, QueryWatchlists, WatchlistAction
 from oms.events import EventKind, WatchlistsReported
+from oms.local_time import time_text
 from oms.state.users import web_session
 from oms.state.watchlists import LONGEST_WATCHLIST_NAME, SYMBOLS_PER_WATCHLIST, Watchlist
 

@@ -8,11 +8,12 @@ from typing import Annotated, Any, Final, Literal
 
 from msgspec import Meta, Struct
 
-from gateway.http.amounts import price_text, time_text
+from gateway.http.amounts import price_text
 from gateway.http.endpoint import Call, Route
 from gateway.http.errors import ApiError, Code
 from gateway.web.market_data import MarketData
 from gateway.web.page.status import Questions
+from oms.local_time import time_text
 from oms.queries.public_facts import ListingFacts
 from oms.settlement_dates import date_text
 from oms.state.users import web_session

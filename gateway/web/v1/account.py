@@ -8,7 +8,7 @@ from typing import Annotated
 
 from msgspec import Meta, Struct
 
-from gateway.http.amounts import average_text, money_text, price_text, time_text
+from gateway.http.amounts import average_text, price_text
 from gateway.http.endpoint import Call, Route
 from gateway.http.fields import time_parameter
 from gateway.web.journal_queries import LAST, Span
@@ -23,6 +23,8 @@ from gateway.web.v1.models import (
     TradeList,
     trade_of,
 )
+from oms.local_time import time_text
+from oms.price import money_text
 
 
 class HistoryQuery(Struct, forbid_unknown_fields=True, rename={"from_": "from"}, kw_only=True):

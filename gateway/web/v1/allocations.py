@@ -9,7 +9,7 @@ from msgspec import Meta, Struct
 
 from gateway.average_price import StatedPrice, stated_price
 from gateway.http import fields
-from gateway.http.amounts import average_text, money_text
+from gateway.http.amounts import average_text
 from gateway.http.endpoint import Access, Answer, Call, Route
 from gateway.http.errors import ApiError, Code
 from gateway.web.order_entry import Unanswered, WebOrderEntry, allocation_name
@@ -17,6 +17,7 @@ from gateway.web.v1.models import SIDE_NAMES, ClientOrderId
 from oms.commands import AllocateShares, CommandKind
 from oms.events import AllocationAnswered
 from oms.events.clearing import AllocationRefusal
+from oms.price import money_text
 from oms.state.users import web_session
 
 _CODES: Final[dict[int, Code]] = {

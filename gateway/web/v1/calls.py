@@ -4,10 +4,11 @@ from __future__ import annotations
 
 from msgspec import Struct
 
-from gateway.http.amounts import money_text, time_text
 from oms.accounts.call_texts import call_text
 from oms.accounts.calls import CallReason
 from oms.events import AccountCalled, AccountReported, EventKind
+from oms.local_time import time_text
+from oms.price import money_text
 
 
 class MarginCall(Struct):

@@ -10,13 +10,15 @@ import msgspec
 from msgspec import Meta, Struct
 
 from cluster.server.http_library import web
-from gateway.http.amounts import average_text, money_text, time_text
+from gateway.http.amounts import average_text
 from gateway.http.endpoint import Call, Route
 from gateway.http.errors import ApiError, Code
 from gateway.web.journal_queries import LAST
 from gateway.web.order_entry import WebOrderEntry
 from gateway.web.post_trade import PostTrade
 from gateway.web.v1.models import Symbol, TimeText
+from oms.local_time import time_text
+from oms.price import money_text
 
 StatusName = Literal["PENDING", "SETTLED", "PART", "FAILED", "BOUGHT_IN", "CANCELED"]
 Stored = TypeVar("Stored")

@@ -6,13 +6,12 @@ from collections.abc import Iterable
 
 from msgspec import Struct
 
-from gateway.http.amounts import money_text
 from gateway.http.endpoint import Call, Route
 from gateway.http.errors import ApiError, Code
 from gateway.web.order_entry import WebOrderEntry, new_name
-from oms.accounts.fee_rates import decimal_text
 from oms.commands import CommandKind, QueryFees
 from oms.events import EventKind, FeesReported, Liquidity
+from oms.price import decimal_text, money_text
 from oms.state.users import web_session
 
 

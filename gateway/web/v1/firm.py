@@ -9,7 +9,6 @@ from __future__ import annotations
 from collections import Counter
 from typing import Any, Final
 
-from gateway.http.amounts import money_text, time_text
 from gateway.http.endpoint import Access, Call, Route
 from gateway.http.errors import ApiError, Code
 from gateway.web.order_entry import WebOrderEntry, new_name
@@ -34,7 +33,9 @@ from oms.commands import CommandKind
 from oms.events import FirmRequestAnswered
 from oms.events.firms import FirmRefusal
 from oms.events.users import TO_WEB_GATEWAYS
+from oms.local_time import time_text
 from oms.operators.table import command_text
+from oms.price import money_text
 
 _CODES: Final = {
     FirmRefusal.NO_RISK_USER: Code.NOT_AUTHENTICATED,

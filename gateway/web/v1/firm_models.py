@@ -7,11 +7,11 @@ from typing import Annotated, Any, Final, Literal
 
 from msgspec import Meta, Struct
 
-from gateway.http.amounts import money_text, time_text
 from gateway.http.errors import ApiError, Code
 from oms.accounts.calls import CallReason
 from oms.accounts.limits import IN_MONEY, BreachAction, Limits, limit_text
-from oms.price import HIGHEST_AMOUNT, parse_amount
+from oms.local_time import time_text
+from oms.price import HIGHEST_AMOUNT, money_text, parse_amount
 from oms.queries.firms import ACCOUNTS_PER_PAGE
 from oms.state.firm_actions import REASON_LENGTH_MAX
 

@@ -8,13 +8,14 @@ from typing import Annotated, Final
 
 from msgspec import Meta, Struct
 
-from gateway.http.amounts import NS_PER_S, time_text
+from gateway.http.amounts import NS_PER_S
 from gateway.http.authentication import TOKEN_S, Authentication, Identity, credentials_of
 from gateway.http.endpoint import Access, Call, Route
 from gateway.http.errors import ApiError, Code
 from gateway.login.logins import Logins
 from gateway.login.routes import routes_of
 from oms.events.users import UserRole
+from oms.local_time import time_text
 
 _GRANT_TYPE: Final = "client_credentials"
 

@@ -8,11 +8,12 @@ from typing import Annotated, Final, Literal
 
 from msgspec import Meta, Raw, Struct
 
-from gateway.http.amounts import price_text, time_text
+from gateway.http.amounts import price_text
 from gateway.http.endpoint import Access, Call, Handler, Route
 from gateway.web.instruments import Instruments
 from gateway.web.market_data import MarketData, path_of
 from gateway.web.v1.models import InstrumentAnswer, InstrumentList, Time, TimeText
+from oms.local_time import time_text
 
 Symbols = Annotated[
     str,

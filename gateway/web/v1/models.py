@@ -6,7 +6,7 @@ from typing import Annotated, Any, Final, Literal, get_args
 
 from msgspec import Meta, Struct
 
-from gateway.http.amounts import average_text, money_text, price_text, time_text
+from gateway.http.amounts import average_text, price_text
 from gateway.http.fields import MISSING, Amount, AmountOrNull, OffsetOrNull
 from gateway.web.journal_queries import Fill
 from gateway.web.orders import END_NOT_KEPT, PENDING, Order
@@ -14,6 +14,8 @@ from gateway.web.v1.calls import MarginCall
 from matching.types import OrderType, PegType, SelfTradeAction, Side, TimeInForce
 from oms.events import CancelReason, Liquidity, OrdStatus, RejectReason
 from oms.linked_orders import Link, LinkRole, OrderClass
+from oms.local_time import time_text
+from oms.price import money_text
 from oms.state.users import web_session
 from oms.terms import Instruction, Terms, as_terms
 

@@ -11,12 +11,12 @@ from typing import Annotated, Any, Final, NamedTuple
 
 from msgspec import Meta, Struct
 
-from gateway.http.amounts import money_text, time_text
 from gateway.http.endpoint import Call, Route
 from gateway.http.errors import ApiError, Code
 from gateway.web.order_entry import WebOrderEntry
-from oms.accounts.fee_rates import decimal_text
 from oms.events.users import TO_WEB_GATEWAYS
+from oms.local_time import time_text
+from oms.price import decimal_text, money_text
 from oms.queries.competition import Ranked, ranked
 from oms.state.competition import TEAMS_MAX
 

@@ -8,7 +8,7 @@ from typing import Final
 
 from msgspec import Struct
 
-from gateway.http.amounts import money_text, parse_time, price_text, time_text
+from gateway.http.amounts import parse_time, price_text
 from gateway.http.endpoint import Call, Route
 from gateway.web.lookup import Lookup
 from gateway.web.old_statement import continued
@@ -16,7 +16,8 @@ from gateway.web.post_trade import PostTrade
 from gateway.web.v1.account import HistoryQuery, span_of
 from gateway.web.v1.models import TimeText
 from oms.accounts.statement import Line
-from oms.local_time import local_time_ns
+from oms.local_time import local_time_ns, time_text
+from oms.price import money_text
 
 _DATE: Final = re.compile(r"[0-9]{4}-[0-9]{2}-[0-9]{2}")
 

@@ -18,7 +18,7 @@ from msgspec import Meta, Struct
 from cluster.server.failures import report_failure
 from cluster.server.http_library import aiohttp, web
 from cluster.server.websockets import Pacer, SharedState, new_socket
-from gateway.http.amounts import average_text, money_text, price_text
+from gateway.http.amounts import average_text, price_text
 from gateway.http.authentication import Authentication
 from gateway.http.decoding import invalid
 from gateway.http.endpoint import Call, Route
@@ -61,6 +61,7 @@ from gateway.web.v1.models import (
 from oms.events import Event, EventKind
 from oms.events.table import decode
 from oms.linked_orders import Link
+from oms.price import money_text
 from oms.state.users import web_session
 from oms.terms import as_terms
 
