@@ -9,29 +9,27 @@ order.
 
 from __future__ import annotations
 
-from collections.abc import Callable, Mapping
-from operator import itemgetter
-from typing import Any, Final, TypeAlias
+from collections.abc import Mapping
+from typing import Final
 
 from oms import commands as c
-from oms.commands import HIGHEST_CHANNEL, Command, CommandKind
+from oms.commands import Command, CommandKind
 from oms.compiled import is_ordinary
 from oms.events import Event, EventKind
 from oms.handlers.accounts import RefusedError
-from oms.handlers.allocations import symbol_of_allocation
-from oms.handlers.early_cancels import cancel_early, cancels_an_open_order
-from oms.handlers.fair_access import awaited_line, release_orders, release_until
-from oms.handlers.linked_orders import symbol_of_list
+from oms.handlers.fair_access import release_orders, release_until
+from oms.handlers.targets import by_number
+from oms.members import MEMBER_COMMANDS
 from oms.operators.declaration import Handler
 from oms.state import waiting, work
 from oms.state.exchange_state import ExchangeState
-from oms.state.order_state import Order
+from oms.state.fair_access import line_of
 from oms.state.sessions import Session
 from oms.state.waiting import Waiter
 from oms.state.work import JobKind
 from oms.trading.cancels import continue_cancels
+from oms.trading.delays import delayed_with
 from oms.trading.kill_switch import watch_limits
-from oms.trading.linked_orders import open_orders_of
 from oms.trading.work import continue_jobs, finish_instrument, room_left, spend
 
 _EVENT_UNITS: Final = 3
@@ -44,82 +42,8 @@ _COMMAND_UNITS: Final = 30
 _NEWCOMER_UNITS: Final = 8 * _ORDINARY_UNITS
 """Each command that joins a free line lets so much go ahead, so a line shrinks under any load."""
 
-_SymbolOf: TypeAlias = Callable[[Session, Command], str]
-
-
-def _in_field(command_class: Any) -> _SymbolOf:
-    field = itemgetter(command_class._fields.index("symbol"))
-    return lambda _, command: str(field(command))
-
-
-def _symbol_of(order: object) -> str:
-    return order.symbol if isinstance(order, Order) else ""
-
-
-def _by_number(session: Session, command: Command) -> str:
-    return _symbol_of(session.names.order_of_number(command[2] & HIGHEST_CHANNEL, command[3]))
-
-
-def _by_id(session: Session, command: Command) -> str:
-    return _symbol_of(session.open_orders.get(command[4])) if 0 < command[4] < 2**63 else ""
-
-
-def _by_name(session: Session, command: Command) -> str:
-    return _symbol_of(session.names.target(command[3]))
-
-
-def _no_symbol(session: Session, command: Command) -> str:
-    return ""
-
-
-_OF_SESSIONS: Final[dict[int, _SymbolOf]] = {
-    int(kind): symbol_of
-    for kind, symbol_of in {
-        CommandKind.ENTER_ORDER: _in_field(c.EnterOrder),
-        CommandKind.ENTER_LINKED_ORDERS: symbol_of_list,
-        CommandKind.ENTER_NOTIONAL_ORDER: _in_field(c.EnterNotionalOrder),
-        CommandKind.REPLACE_ORDER: _in_field(c.ReplaceOrder),
-        CommandKind.CANCEL_ORDER: _in_field(c.CancelOrder),
-        CommandKind.CANCEL_ORDERS: _in_field(c.CancelOrders),
-        CommandKind.ENTER_NUMBERED_ORDER: _in_field(c.EnterNumberedOrder),
-        CommandKind.REPLACE_NUMBERED_ORDER: _by_number,
-        CommandKind.REDUCE_NUMBERED_ORDER: _by_number,
-        CommandKind.MODIFY_NUMBERED_ORDER: _by_number,
-        CommandKind.MASS_CANCEL: _in_field(c.MassCancel),
-        CommandKind.CANCEL_ORDER_BY_ID: _by_id,
-        CommandKind.CHANGE_ORDER: _by_id,
-        CommandKind.CLOSE_POSITION: _in_field(c.ClosePosition),
-        CommandKind.QUERY_BOOK: _in_field(c.QueryBook),
-        CommandKind.PROVOKE_ORDER: _by_name,
-        CommandKind.ENTER_FILLED_ORDER: _in_field(c.EnterFilledOrder),
-        CommandKind.ALLOCATE_SHARES: symbol_of_allocation,
-        **dict.fromkeys(
-            (
-                CommandKind.ENTER_LATE_ORDER,
-                CommandKind.REPLACE_BY_LATE_ORDER,
-                CommandKind.OPEN_SESSION,
-                CommandKind.CLOSE_SESSION,
-                CommandKind.SET_ORDER_ENTRY,
-                CommandKind.QUERY_NUMBERS,
-                CommandKind.QUERY_ORDER,
-                CommandKind.QUERY_ORDERS,
-                CommandKind.QUERY_INSTRUMENTS,
-                CommandKind.QUERY_INSTRUMENT_STATUS,
-                CommandKind.QUERY_MARKET_STATUS,
-                CommandKind.QUERY_ACCOUNT_ORDERS,
-                CommandKind.DESCRIBE_ACCOUNT,
-                CommandKind.QUERY_ACCOUNT,
-                CommandKind.QUERY_POSITIONS,
-                CommandKind.QUERY_FEES,
-                CommandKind.QUERY_LIST,
-                CommandKind.CANCEL_LIST,  # see Dispatcher._symbol_for
-            ),
-            _no_symbol,
-        ),
-    }.items()
-}
-"""The commands that keep the order of their session, each with the way to its instrument. Kill
-switches and limits of risk users are not among them: they never wait."""
+_OF_SESSIONS: Final = {kind: each for kind, each in MEMBER_COMMANDS.items() if each.may_wait}
+"""The commands that keep the order of their session."""
 
 _CONTINUE_WORK: Final = int(CommandKind.CONTINUE_WORK)
 _GATEWAY_LOST: Final = int(CommandKind.GATEWAY_LOST)
@@ -225,10 +149,11 @@ class Dispatcher:
         if is_busy and may_join and symbol not in state.waiting.lines:
             state.work.prefer(JobKind.CHANGE_INSTRUMENT, symbol)  # thousands may await their phase
         has_line = is_busy or symbol in state.waiting.lines
-        of_order = awaited_line(state, session, command)
+        of_order = self._awaited_line(session, command)
         if not (has_line or of_order or session.waits):
             return None
-        if not (has_line or of_order) and cancels_an_open_order(state, session, command):
+        cancels_one = _OF_SESSIONS[command[0]].cancels_one
+        if not (has_line or of_order) and cancels_one and cancels_one(state, session, command):
             return self._run(command)
         events = self._queue(session, symbol if has_line and may_join else of_order, command)
         if not has_line:
@@ -250,8 +175,8 @@ class Dispatcher:
         return [] if is_told else [(_SESSION_WAITS, name)]
 
     def _cancel_early(self, session: Session, command: Command) -> list[Event]:
-        state = self._state
-        events = cancel_early(state, session, command)
+        state, cancels_many = self._state, _OF_SESSIONS[command[0]].cancels_many
+        events = cancels_many(state, session, command) if cancels_many else []
         return events + watch_limits(state) if events and state.ledger is not None else events
 
     def _lose_gateway(self, command: Command) -> list[Event]:
@@ -266,14 +191,26 @@ class Dispatcher:
     def _symbol_for(self, session: Session, command: Command) -> str:
         """The instrument that a command needs. While a day starts, all are busy and the sessions
         are being reset, so a command without one stands in the line of the first."""
-        symbol_of, listings = _OF_SESSIONS[command[0]], self._state.listings
-        symbol = symbol_of(session, command)
-        if command[0] == CommandKind.CANCEL_LIST:
-            orders = open_orders_of(self._state, session.name, command[3])
-            symbol = orders[0].symbol if orders else ""
-        if symbol in listings or symbol_of is _by_number:
+        declared, listings = _OF_SESSIONS[command[0]], self._state.listings
+        symbol = declared.symbol(self._state, session, command)
+        if symbol in listings or declared.changes is by_number:
             return symbol
         return next(iter(listings), "") if self._state.work.has(JobKind.START_DAY) else symbol
+
+    def _awaited_line(self, session: Session, command: Command) -> str:
+        """The line in which a command waits because it would change or end a delayed order of its
+        session; otherwise "". An order that its owner could withdraw would be a free option."""
+        state = self._state
+        if (of_session := state.fair_access.of_sessions.get(session.name)) is None:
+            return ""
+        declared = _OF_SESSIONS[command[0]]
+        if declared.cancels_many and (command[0] != _CLOSE_SESSION or session.cancel_on_disconnect):
+            chosen = declared.symbol(state, session, command)
+            order_ids = [number for number, symbol in of_session.values() if chosen in ("", symbol)]
+            return line_of(max(order_ids)) if order_ids else ""
+        order = declared.changes(state, session, command) if declared.changes else None
+        delayed = delayed_with(state, order) if order is not None and order.leaves_qty else None
+        return "" if delayed is None else line_of(delayed.order_id)
 
     def _is_busy(self, symbol: str) -> bool:
         listing = self._state.listings.get(symbol)
@@ -286,7 +223,7 @@ class Dispatcher:
             return symbol
         if command and not self._is_busy(symbol):
             # Its order may have come into being since it was queued.
-            if of_order := awaited_line(state, state.sessions[name], command):
+            if of_order := self._awaited_line(state.sessions[name], command):
                 return of_order
             symbol = self._symbol_for(state.sessions[name], command)
         return symbol if self._is_busy(symbol) else ""

@@ -10,7 +10,6 @@ creates (unknown kind, wrong number of fields) is a bug and raises.
 from __future__ import annotations
 
 from collections.abc import Iterable, Iterator
-from functools import partial
 from typing import Final
 
 import native
@@ -20,30 +19,12 @@ from oms.compiled import core_bounds
 from oms.dispatch import Dispatcher
 from oms.events import Event
 from oms.handlers import (
-    account_orders,
-    accounts,
-    allocations,
     audit,
     disks,
-    faults,
-    fees,
-    firms,
-    kyc,
-    linked_orders,
-    logins,
     market,
-    notional_orders,
-    numbered_orders,
-    numbered_replaces,
-    orders,
-    queries,
-    replaces,
-    routing,
     sessions,
-    users,
-    watchlists,
 )
-from oms.operators.approvals import with_overtaking
+from oms.members import MEMBER_COMMANDS
 from oms.operators.declaration import Handler
 from oms.operators.table import DECLARED
 from oms.operators.turns import in_turn
@@ -54,7 +35,6 @@ from oms.state.parts import Part
 from oms.state.sessions import Session
 from oms.state.snapshot import hash_state, restore_parts, snapshot_parts
 from oms.state.trading_state import Listing
-from oms.trading.fails import state_fails
 from oms.trading.kill_switch import watch_limits
 from oms.trading.records import state_opening
 from oms.trading.special_trading import SpecialTrading
@@ -63,74 +43,21 @@ from oms.version import SHARED_RULES_VERSION
 _AT_ONCE, _AHEAD, _AFTER_WAITING = range(3)
 """The ways on which the compiled core has come to a command (native/src/run.h)."""
 
-
-def _of_risk_user(handler: Handler) -> Handler:
-    return partial(with_overtaking, DECLARED, handler)
-
-
 HANDLERS: Final[dict[int, Handler]] = {
-    CommandKind.ENTER_ORDER: orders.enter_order,
-    CommandKind.ENTER_LINKED_ORDERS: linked_orders.enter_linked_orders,
-    CommandKind.QUERY_LIST: linked_orders.query_list,
-    CommandKind.CANCEL_LIST: linked_orders.cancel_list,
-    CommandKind.ENTER_NOTIONAL_ORDER: notional_orders.enter_notional_order,
-    CommandKind.REPLACE_ORDER: replaces.replace_order,
-    CommandKind.CANCEL_ORDER: orders.cancel_order,
-    CommandKind.CANCEL_ORDERS: orders.cancel_orders,
-    CommandKind.CANCEL_ORDER_BY_ID: account_orders.cancel_order_by_id,
-    CommandKind.CHANGE_ORDER: account_orders.change_order,
-    CommandKind.CLOSE_POSITION: account_orders.close_position,
-    CommandKind.QUERY_ACCOUNT_ORDERS: account_orders.query_account_orders,
-    CommandKind.DESCRIBE_ACCOUNT: accounts.query_description,
-    CommandKind.ENTER_NUMBERED_ORDER: numbered_orders.enter_numbered_order,
-    CommandKind.REPLACE_NUMBERED_ORDER: numbered_replaces.replace_numbered_order,
-    CommandKind.REDUCE_NUMBERED_ORDER: numbered_orders.reduce_numbered_order,
-    CommandKind.MODIFY_NUMBERED_ORDER: numbered_orders.modify_numbered_order,
-    CommandKind.MASS_CANCEL: numbered_orders.mass_cancel,
-    CommandKind.OPEN_SESSION: sessions.open_session,
-    CommandKind.CLOSE_SESSION: sessions.close_session,
-    CommandKind.GATEWAY_LOST: sessions.gateway_lost,
-    CommandKind.REOPEN_MARKET: market.reopen_market,
-    CommandKind.SET_SHORT_DISKS: disks.set_short_disks,
-    CommandKind.START_AUDIT_TREE: audit.start_audit_tree,
-    CommandKind.SET_ORDER_ENTRY: numbered_orders.set_order_entry,
-    CommandKind.QUERY_NUMBERS: numbered_orders.query_numbers,
-    CommandKind.QUERY_ORDER: queries.query_order,
-    CommandKind.QUERY_ORDERS: queries.query_orders,
-    CommandKind.QUERY_INSTRUMENTS: queries.query_instruments,
-    CommandKind.QUERY_INSTRUMENT_STATUS: queries.query_instrument_status,
-    CommandKind.QUERY_MARKET_STATUS: queries.query_market_status,
-    CommandKind.QUERY_BOOK: queries.query_book,
-    CommandKind.ENTER_LATE_ORDER: orders.enter_late_order,
-    CommandKind.REPLACE_BY_LATE_ORDER: replaces.replace_by_late_order,
-    CommandKind.PROVOKE_ORDER: faults.provoke_order,
-    CommandKind.ENTER_FILLED_ORDER: faults.enter_filled_order,
-    CommandKind.CLOCK_TICK: market.clock_tick,
-    CommandKind.STATE_OPENING: state_opening,
     CommandKind.LOAD_REFERENCE_DATA: market.load_reference_data,
     CommandKind.SCHEDULE_TRADING_DAY: market.schedule_trading_day,
-    CommandKind.QUERY_ACCOUNT: accounts.query_account,
-    CommandKind.QUERY_FEES: fees.query_fees,
-    CommandKind.QUERY_POSITIONS: accounts.query_positions,
-    CommandKind.CHANGE_WATCHLIST: watchlists.change_watchlist,
-    CommandKind.QUERY_WATCHLISTS: watchlists.query_watchlists,
-    CommandKind.CHANGE_FIRM_LIMITS: _of_risk_user(firms.change_firm_limits),
-    CommandKind.USE_KILL_SWITCH: _of_risk_user(firms.use_kill_switch),
-    CommandKind.QUERY_USERS: users.query_users,
-    CommandKind.END_LOGIN: users.end_login,
-    CommandKind.CHANGE_PASSWORD: users.change_password,
-    CommandKind.SET_FACTOR: logins.set_factor,
-    CommandKind.USE_CODE: logins.use_code,
-    CommandKind.ALLOCATE_SHARES: allocations.allocate_shares,
-    CommandKind.STATE_FAILS: state_fails,
-    CommandKind.REPORT_KYC: kyc.report_kyc,
-    CommandKind.REPORT_VENUE: routing.report_venue,
-    CommandKind.FILL_CHILD: routing.fill_child,
-    CommandKind.END_CHILD: routing.end_child,
+    CommandKind.CLOCK_TICK: market.clock_tick,
+    CommandKind.REOPEN_MARKET: market.reopen_market,
+    CommandKind.STATE_OPENING: state_opening,
+    CommandKind.GATEWAY_LOST: sessions.gateway_lost,
+    CommandKind.SET_SHORT_DISKS: disks.set_short_disks,
+    CommandKind.START_AUDIT_TREE: audit.start_audit_tree,
+    **{kind: each.handler for kind, each in MEMBER_COMMANDS.items()},
     **dict.fromkeys(DECLARED, in_turn),
 }
-"""The handler of each command kind: it changes the state and returns the events. The commands of
-operators are declared in oms/operators. The dispatcher handles ContinueWork and ReleaseOrders."""
+"""The handler of each command kind: it changes the state and returns the events. The leader's
+commands are listed here, those of members in oms/members.py, and those of operators in
+oms/operators. The dispatcher handles ContinueWork and ReleaseOrders."""
 
 
 class ExchangeStateMachine:

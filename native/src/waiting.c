@@ -74,7 +74,7 @@ static bool is_busy(PyObject *listing)
     return listing && NUMBER(listing, Listing, busy_jobs) != 0;
 }
 
-/* oms.handlers.early_cancels.cancels_an_open_order */
+/* oms.members.MemberCommand.cancels_one */
 static bool cancels_an_open_order(const Command *command, const Record *order)
 {
     if (order == NULL || !(order->flags & OPEN))

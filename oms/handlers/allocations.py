@@ -48,7 +48,7 @@ class _RefusedError(Exception):
         self.refusal = refusal
 
 
-def symbol_of_allocation(session: Session, command: Command) -> str:
+def symbol_of_allocation(state: ExchangeState, session: Session, command: Command) -> str:
     """The instrument for which the command must wait, as far as it is known without a search."""
     asked = with_names(AllocateShares, command)
     named = session.names.target(asked.orders[0][1]) if asked.orders else None

@@ -1,4 +1,4 @@
-"""The release of waiting orders, and the commands of a session that must wait for it.
+"""The release of the orders that wait under the rules of fair access.
 
 The leader puts ReleaseOrders at the head of a log entry, so an order whose time has come has its
 turn before all other commands of that entry. See docs/fair-access.md.
@@ -11,31 +11,18 @@ from collections import defaultdict
 from itertools import takewhile, zip_longest
 from typing import Final
 
-from oms.commands import HIGHEST_CHANNEL, Command, CommandKind
+from oms.commands import Command
 from oms.events import Event
 from oms.state.exchange_state import ExchangeState
-from oms.state.fair_access import Access, Ticket, line_of
-from oms.state.order_state import Order
-from oms.state.sessions import Session
+from oms.state.fair_access import Access, Ticket
 from oms.state.trading_state import Listing
-from oms.trading.delays import delayed_with
 from oms.trading.kill_switch import watch_limits
-from oms.trading.linked_orders import open_orders_of
 from oms.trading.special_trading import SpecialTrading
 from oms.trading.work import spend
 
 EVENTS_TOGETHER = 600
 """A ReleaseOrders gives no further turn after so many events. The next entry continues."""
 _EVENT_UNITS: Final = 5
-
-_BY_NAME: Final = (CommandKind.CANCEL_ORDER, CommandKind.REPLACE_ORDER)
-_BY_ID: Final = (CommandKind.CANCEL_ORDER_BY_ID, CommandKind.CHANGE_ORDER)
-_BY_NUMBER: Final = (
-    CommandKind.REPLACE_NUMBERED_ORDER,
-    CommandKind.REDUCE_NUMBERED_ORDER,
-    CommandKind.MODIFY_NUMBERED_ORDER,
-)
-_MASS_CANCELS: Final = (CommandKind.CANCEL_ORDERS, CommandKind.MASS_CANCEL)
 
 
 def next_release_ns(state: ExchangeState) -> int | None:
@@ -121,27 +108,3 @@ def _draw(listing: Listing, random_number: bytes) -> None:
     for order_id in reversed([each for one_round in rounds for each in one_round if each]):
         listing.delayed.move_to_end(order_id, last=False)
         tickets[order_id] = tickets[order_id]._replace(awaits_draw=False)
-
-
-def awaited_line(state: ExchangeState, session: Session, command: Command) -> str:
-    """The line in which a command waits because it would change or end a waiting order of its
-    session; otherwise "". An order that its owner could withdraw would be a free option."""
-    waiting = state.fair_access.of_sessions.get(session.name)
-    if waiting is None:
-        return ""
-    kind, order = command[0], None
-    is_end = kind == CommandKind.CLOSE_SESSION and session.cancel_on_disconnect
-    if is_end or kind in _MASS_CANCELS:
-        chosen = "" if is_end else command[4]
-        order_ids = [number for number, symbol in waiting.values() if chosen in ("", symbol)]
-        return line_of(max(order_ids)) if order_ids else ""
-    if kind in _BY_NAME:
-        order = session.names.target(command[4])
-    elif kind in _BY_NUMBER:
-        order = session.names.order_of_number(command[2] & HIGHEST_CHANNEL, command[3])
-    elif kind in _BY_ID and 0 < command[4] < 2**63:
-        order = session.open_orders.get(command[4])
-    elif kind == CommandKind.CANCEL_LIST:
-        order = next(iter(open_orders_of(state, session.name, command[3])), None)
-    delayed = delayed_with(state, order) if isinstance(order, Order) and order.leaves_qty else None
-    return "" if delayed is None else line_of(delayed.order_id)

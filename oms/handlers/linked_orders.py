@@ -118,7 +118,7 @@ def _keep_list(
         state.lists.end(session.name, list_id)
 
 
-def symbol_of_list(session: Session, command: Command) -> str:
+def symbol_of_list(state: ExchangeState, session: Session, command: Command) -> str:
     """The instrument for which an EnterLinkedOrders may have to wait."""
     legs = command[_LEGS]
     return str(Leg(*legs[0]).symbol) if legs else ""
