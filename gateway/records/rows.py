@@ -17,6 +17,7 @@ from oms.events import (
     OrdStatus,
     RejectReason,
 )
+from oms.events.table import FILLS
 from oms.linked_orders import Link
 from oms.terms import Terms
 
@@ -26,8 +27,7 @@ NEVER_NS: Final = 2**63 - 1
 STEPS: Final[dict[int, str]] = {
     EventKind.ORDER_ACCEPTED: "accepted",
     EventKind.ORDER_REJECTED: "rejected",
-    EventKind.ORDER_EXECUTED: "executed",
-    EventKind.ORDER_EXECUTED_AWAY: "executed",
+    **dict.fromkeys(FILLS, "executed"),
     EventKind.ORDER_CANCELED: "canceled",
     EventKind.ORDER_REPLACED: "replaced",
     EventKind.ORDER_REDUCED: "reduced",

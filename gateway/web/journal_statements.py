@@ -16,6 +16,7 @@ from cluster.storage.database import insert_rows
 from oms.accounts.limits import clamped
 from oms.accounts.statement import BOOKINGS, CASH, FEE, Line, Statement
 from oms.events import AccountBooked, BookingReason, Event, EventKind, ExecutionBusted
+from oms.events.table import FILLS
 
 TABLES: Final = """
 -- `cash` and `position` lack the opening balances. Rows with a `shelf` are Alpaca's activities
@@ -34,7 +35,6 @@ CREATE TABLE statement_sums (
 ) WITHOUT ROWID;
 """
 
-_EXECUTED: Final = (int(EventKind.ORDER_EXECUTED), int(EventKind.ORDER_EXECUTED_AWAY))
 _BUSTED: Final = int(EventKind.EXECUTION_BUSTED)
 _pack: Final = msgspec.msgpack.Encoder().encode
 
@@ -101,12 +101,12 @@ def store(connection: sqlite3.Connection, posted: Sequence[Posted]) -> None:
             of_account[line.symbol] = line.position
             of_account[CASH] = line.cash
         last, kind = lines[-1], event[0]
-        is_stated = kind not in (*_EXECUTED, _BUSTED, *BOOKINGS)
+        is_stated = kind not in (*FILLS, _BUSTED, *BOOKINGS)
         balances = clamped(last.cash), clamped(last.position)
         rows.append((last.event_seq, account, _shelf(event, last), is_stated, *balances))
         if kind == _BUSTED:
             busted.append((ExecutionBusted(*event).execution_seq,))
-        elif kind not in _EXECUTED:
+        elif kind not in FILLS:
             text = "INSERT INTO events VALUES (?, ?, ?, 0, 0, 0, NULL, NULL, 0, ?)"
             blob = _pack([_fitting(line) for line in lines] if is_stated else event)
             connection.execute(text, (last.event_seq, last.time_ns, account, blob))
@@ -119,7 +119,7 @@ def store(connection: sqlite3.Connection, posted: Sequence[Posted]) -> None:
 def _shelf(event: Event, last: Line) -> int:
     if event[0] in BOOKINGS and (last.amount or last.quantity):
         return shelf_of(AccountBooked(*event).reason, moves_shares=last.quantity != 0)
-    is_fee = event[0] in _EXECUTED and last.reason == FEE
+    is_fee = event[0] in FILLS and last.reason == FEE
     return shelf_of(BookingReason.FEE, moves_shares=False) if is_fee else 0
 
 

@@ -27,7 +27,7 @@ from oms.events import (
     OrdStatus,
     RejectReason,
 )
-from oms.events.table import EVENT_TYPES
+from oms.events.table import EVENT_TYPES, FILLS, ORDER_CHANGES
 from oms.linked_orders import Link
 from oms.sources import notional_in
 from oms.state.users import web_session
@@ -35,7 +35,6 @@ from oms.state.users import web_session
 ACCEPTED: Final = int(EventKind.ORDER_ACCEPTED)
 EXECUTED: Final = int(EventKind.ORDER_EXECUTED)
 EXECUTED_AWAY: Final = int(EventKind.ORDER_EXECUTED_AWAY)
-FILLS: Final = (EXECUTED, EXECUTED_AWAY)
 CANCELED: Final = int(EventKind.ORDER_CANCELED)
 REPLACED: Final = int(EventKind.ORDER_REPLACED)
 REJECTED: Final = int(EventKind.ORDER_REJECTED)
@@ -48,11 +47,8 @@ RELEASED: Final = int(EventKind.ORDER_RELEASED)
 ACTIVATED: Final = int(EventKind.ORDER_ACTIVATED)
 BUSTED: Final = int(EventKind.EXECUTION_BUSTED)
 LISTED: Final = int(EventKind.ORDER_LISTED)
-ORDER_EVENTS: Final = frozenset(
-    {ACCEPTED, EXECUTED, CANCELED, REPLACED, REJECTED, REDUCED, MODIFIED, TRIGGERED, RESTATED}
-    | {DELAYED, RELEASED, ACTIVATED, BUSTED, EXECUTED_AWAY}
-)
-"""The events that change an order."""
+ORDER_EVENTS: Final = ORDER_CHANGES - {int(EventKind.CANCEL_PENDING)}
+"""The events that make a new version of an order. The journal notes a pending cancel itself."""
 
 PENDING: Final = ord("A")
 """The status of an order that the exchange has not answered (FIX: Pending New)."""

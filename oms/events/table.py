@@ -10,7 +10,7 @@ from enum import StrEnum
 from typing import Any, Final, NamedTuple
 
 from oms import events
-from oms.events import Event, EventKind
+from oms.events import ORDER_FIELDS, Event, EventKind
 
 
 class Category(StrEnum):
@@ -95,6 +95,18 @@ def _row(kind: EventKind) -> EventType:
 
 EVENT_TYPES: Final[dict[int, EventType]] = {int(kind): _row(kind) for kind in EventKind}
 """By the first field of an event."""
+
+ORDER_CHANGES: Final = frozenset(
+    kind
+    for kind, row in EVENT_TYPES.items()
+    if row.category in RECORDED and row.tuple_class._fields[: len(ORDER_FIELDS)] == ORDER_FIELDS
+)
+"""The kinds that change an order, from its acceptance or rejection on. Each states the order as it
+is afterwards. tests/test_readers.py requires each reader to handle or expressly ignore them all."""
+
+FILLS: Final = frozenset(map(int, (EventKind.ORDER_EXECUTED, EventKind.ORDER_EXECUTED_AWAY)))
+"""The kinds that fill an order, here or at another venue. Each has the fields of OrderExecuted up
+to `fee`."""
 
 _CLASSES: Final = {kind: row.tuple_class for kind, row in EVENT_TYPES.items()}
 

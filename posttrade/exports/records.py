@@ -17,6 +17,7 @@ from typing import Final, NamedTuple
 from matching.types import MARKET, PEGGED, STOPS, TimeInForce
 from oms.events import EventKind as Kind
 from oms.events import Liquidity, TradingState
+from oms.events.table import FILLS
 from oms.terms import Instruction, Terms
 from posttrade.consumer import Unavailable
 from posttrade.reports.selection import NEVER_NS, SIDES, Selection, Store, among
@@ -29,9 +30,7 @@ NO_PHASE: Final = -1
 _NOT_DISPLAYED: Final = int(Instruction.HIDDEN | Instruction.ALL_OR_NONE)
 _NEVER_DISPLAYED: Final = (TimeInForce.IOC, TimeInForce.FOK, TimeInForce.AT_THE_CLOSE)
 _AFTER_AUCTIONS: Final = (TradingState.TRADING, TradingState.CLOSED)
-_OF_A_TRIGGERED_ORDER: Final = (
-    *(Kind.ORDER_TRIGGERED, Kind.ORDER_EXECUTED, Kind.ORDER_EXECUTED_AWAY, Kind.ORDER_RESTATED),
-)
+_OF_A_TRIGGERED_ORDER: Final = FILLS | {Kind.ORDER_TRIGGERED, Kind.ORDER_RESTATED}
 _OF_CHILDREN: Final = (Kind.ORDER_ROUTED, Kind.CHILD_ENDED)
 _USES_DISPLAYED_SHARES: Final = frozenset(
     {Liquidity.ADDED, Liquidity.AUCTION, Liquidity.OPENING_AUCTION, Liquidity.CLOSING_AUCTION}

@@ -19,7 +19,7 @@ from oms.events import (
     OrderExecuted,
     UserRevoked,
 )
-from oms.events.table import decode
+from oms.events.table import FILLS, decode
 from oms.price import HIGHEST_PRICE
 from posttrade.consumer import Consumer, EventSource
 from posttrade.notifications import messages
@@ -29,8 +29,7 @@ from posttrade.notifications.outbox import Outbox
 from posttrade.notifications.settings import NotificationSettings
 
 _OF_ACCOUNTS: Final[dict[int, tuple[Topic, Callable[[int, int, Any], Message]]]] = {
-    EventKind.ORDER_EXECUTED: (Topic.FILLS, messages.fill),
-    EventKind.ORDER_EXECUTED_AWAY: (Topic.FILLS, messages.fill),
+    **dict.fromkeys(FILLS, (Topic.FILLS, messages.fill)),
     EventKind.EXECUTION_BUSTED: (Topic.FILLS, messages.bust),
     EventKind.ACCOUNT_CALLED: (Topic.MARGIN_CALLS, messages.call),
     EventKind.CALL_ENDED: (Topic.MARGIN_CALLS, messages.call_ended),

@@ -7,6 +7,7 @@ from operator import itemgetter
 from typing import Any, Final, TypeAlias
 
 from oms.events import EventKind, RejectReason
+from oms.events.table import FILLS
 from posttrade.reports.lists import aggressor, both_sides
 from posttrade.reports.selection import NEVER_NS, Selection, Store, Where, among
 from posttrade.store.database import Row
@@ -32,7 +33,7 @@ _OF_EVENTS: Final = (
 )
 _CANCELING: Final = (EventKind.ORDER_CANCELED, EventKind.ORDER_REDUCED, EventKind.ORDER_MODIFIED)
 _OF_FILLS: Final = {
-    **dict.fromkeys((EventKind.ORDER_EXECUTED, EventKind.ORDER_EXECUTED_AWAY), "executions"),
+    **dict.fromkeys(FILLS, "executions"),
     EventKind.EXECUTION_BUSTED: "busts",
 }
 _OF_CANCEL_REJECTS: Final = "event_seq", "time_ns", "cl_ord_id", "reason"

@@ -18,7 +18,7 @@ from oms.attribution import FIX_MEMO
 from oms.events import BookingReason, Event, EventKind, Liquidity, OrdStatus
 from oms.events.marks import MarkRulesSet
 from oms.events.routing import ChildEnded, ChildRecalled, OrderRouted, VenueReportRefused
-from oms.events.table import EVENT_TYPES
+from oms.events.table import EVENT_TYPES, FILLS
 from oms.local_time import local_date, local_time_ns
 from oms.sources import EXCHANGE, source_of
 from posttrade.store import schema as tables
@@ -48,8 +48,7 @@ NEW_PRIORITY: Final = "new priority"
 """The `detail` of a replace over OUCH, which never keeps the order's place."""
 _CHANGED_QTY: Final = {
     _ACCEPTED: "",
-    _EXECUTED: "last_qty",
-    _AWAY: "last_qty",
+    **dict.fromkeys(FILLS, "last_qty"),
     _CANCELED: "canceled_qty",
     _REPLACED: "",
     _BUSTED: "last_qty",

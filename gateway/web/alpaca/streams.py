@@ -35,7 +35,6 @@ from gateway.web.orders import (
     ACTIVATED,
     CANCELED,
     DELAYED,
-    FILLS,
     REJECTED,
     RELEASED,
     REPLACED,
@@ -43,7 +42,7 @@ from gateway.web.orders import (
     Order,
 )
 from oms.events import OrdStatus
-from oms.events.table import decode
+from oms.events.table import FILLS, decode
 from oms.local_time import time_text
 
 _LOGIN_S: Final = 10.0
