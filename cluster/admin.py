@@ -10,8 +10,6 @@ from __future__ import annotations
 import asyncio
 import errno
 import os
-import secrets
-import time
 from collections import Counter
 from collections.abc import Callable, Iterable
 from contextlib import closing, suppress
@@ -19,7 +17,7 @@ from functools import partial
 from ssl import SSLContext
 from typing import Any, Final, TypeAlias
 
-from cluster import codec
+from cluster import codec, system
 from cluster.client import ClientRefused, ClusterClient, ConnectionState, EventBatch
 from cluster.codec import MARK_STATE, NO_HASH, NO_ROOM, OPERATE, CodecError, FrameKind
 from cluster.directory import note_members, voters_among
@@ -202,10 +200,10 @@ def _exchange_in(statuses: dict[int, dict[str, Any]], addresses: Addresses) -> s
 async def find_leader(addresses: Addresses, tls: Tls, wait_s: float = 0.5) -> int:
     """The node that takes orders. If the others still follow a silent node when `wait_s` has
     passed, that node gets more time: the leader is the busiest node."""
-    deadline_s = time.monotonic() + wait_s
+    deadline_s = system.monotonic() + wait_s
     while True:
         facts = await _statuses(addresses, tls)
-        is_late = time.monotonic() > deadline_s
+        is_late = system.monotonic() > deadline_s
         if is_late and _follow_a_silent_node(facts):
             facts = await _statuses(addresses, tls, (_LATE_S,))
         if ready := [node for node, one in facts.items() if one["ready"]]:
@@ -262,7 +260,7 @@ async def grants(addresses: Addresses, *, tls: Tls = None) -> dict[str, dict[str
 
 def tool_name() -> str:
     """A new name for a short-lived client or reader of an operator."""
-    return f"{codec.TOOL_PREFIX}{secrets.token_hex(4)}"
+    return f"{codec.TOOL_PREFIX}{system.token_hex(4)}"
 
 
 async def submit(
@@ -362,14 +360,14 @@ async def transfer(
     """Hand leadership over; returns (old leader, new leader, seconds it took). A leader other than
     `only_from` stays. Raises ValueError with the leader's reason when it refuses, and NoQuorum also
     if no node took over in time."""
-    old, begun_s = await find_leader(addresses, tls), time.monotonic()
+    old, begun_s = await find_leader(addresses, tls), system.monotonic()
     if only_from not in (None, old):
         return old, old, 0.0
     request = ("transfer", to)
     await query(addresses[old], "node", request, timeout_s=_TRANSFER_S, node_id=old, tls=tls)
-    while time.monotonic() < begun_s + _TRANSFER_S:
+    while system.monotonic() < begun_s + _TRANSFER_S:
         if (new := await find_leader(addresses, tls, wait_s=_TRANSFER_S)) != old:
-            return old, new, time.monotonic() - begun_s
+            return old, new, system.monotonic() - begun_s
         await asyncio.sleep(0.005)
     raise NoQuorum(f"node {old} still leads after {_TRANSFER_S} s")
 
@@ -379,11 +377,11 @@ async def take_snapshot(address: Address, node_id: int, *, tls: Tls = None) -> d
     durable. Returns the fields of its status that start with `snapshot`. Raises CommonCause, and
     ValueError with the node's reason if it refuses or fails."""
     before = await status(address, node_id=node_id, tls=tls)
-    deadline_s = time.monotonic() + _SNAPSHOT_S
+    deadline_s = system.monotonic() + _SNAPSHOT_S
     try:
         index = await query(address, "node", ("snapshot",), node_id=node_id, tls=tls)
         is_there = index == before["snapshot_index"]
-        while time.monotonic() < deadline_s:
+        while system.monotonic() < deadline_s:
             facts = await status(address, node_id=node_id, tls=tls)
             if facts["snapshots_failed"] > before["snapshots_failed"]:
                 raise ValueError(facts["snapshot_problem"])
@@ -430,14 +428,14 @@ async def state_hash(
     node that does not answer or has not come there within `timeout_s`. A node that is computing
     hashes has `hashing_s` more. If a node passes over the mark, a new one is set."""
     silent = await _silent_observers(addresses, tls)
-    give_up_s = time.monotonic() + timeout_s + hashing_s
+    give_up_s = system.monotonic() + timeout_s + hashing_s
     for attempt in range(1, _MARKS_MAX + 1):
-        mark_id = secrets.token_hex(8)
+        mark_id = system.token_hex(8)
         await submit(addresses, (MARK_STATE, mark_id), timeout_s=timeout_s, tls=tls)
         wait = partial(_hash_at, addresses, mark_id, timeout_s, hashing_s, tls)
         nodes = [node for node in addresses if node not in silent]
         found = dict(zip(nodes, await asyncio.gather(*map(wait, nodes)), strict=True))
-        if _PASSED_OVER not in found.values() or time.monotonic() > give_up_s:
+        if _PASSED_OVER not in found.values() or system.monotonic() > give_up_s:
             break
         await asyncio.sleep(_AGAIN_S * attempt)
     marks = {node: mark for node, mark in found.items() if mark != _PASSED_OVER}
@@ -464,10 +462,10 @@ async def _hash_at(
     addresses: Addresses, mark_id: str, timeout_s: float, hashing_s: float, tls: Tls, node: int
 ) -> tuple[int, str] | None:
     ask = partial(query, addresses[node], "node", node_id=node, tls=tls)
-    begun_s = time.monotonic()
+    begun_s = system.monotonic()
     try:
         while True:
-            waited_s = time.monotonic() - begun_s
+            waited_s = system.monotonic() - begun_s
             is_over = waited_s > timeout_s + hashing_s or (
                 waited_s > timeout_s and not (await ask(("status",))).get("hashes_running")
             )

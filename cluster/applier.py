@@ -5,12 +5,12 @@ It does not know where the entries come from, so it is the same on leader, follo
 
 from __future__ import annotations
 
-import time
 from collections import deque
 from collections.abc import Callable, Mapping
 from pathlib import Path
 from typing import Any, Final, Protocol
 
+from cluster import system
 from cluster.access import Grant, narrowed
 from cluster.garbage import EVENTS_PER_COLLECTION
 from cluster.interface import AppliedBatch, EventSink
@@ -51,7 +51,7 @@ class Applier:
         self.events = storage.events
         self.sinks = sinks
         self.recent_commits: deque[tuple[int, float]] = deque(maxlen=RECENT_COMMITS)
-        """Time stamp of a batch, and when it was committed here, by time.perf_counter."""
+        """Time stamp of a batch, and when it was committed here, by system.monotonic."""
         self._events_dir = storage.folders.events
         self._needed_grants = needed_grants
         self._identity, self._grants = self.replica.identity, self.replica.grants
@@ -74,7 +74,7 @@ class Applier:
     ) -> AppliedBatch:
         """Apply a committed batch and return its events. The leader passes a clock that measures
         each frame, and the times at which it proposed and committed the batch."""
-        begun_s = time.perf_counter()
+        begun_s = system.monotonic()
         trace, replica, events = self._trace, self.replica, self.events
         batch = replica.apply(index, term, payload, cpu_clock_ns)
         sampled = trace and trace.select(replica.last_frames, replica.clients, batch.time_ns)

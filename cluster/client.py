@@ -10,9 +10,7 @@ from __future__ import annotations
 import asyncio
 import contextlib
 import logging
-import secrets
 import ssl
-import time
 from collections import deque
 from collections.abc import Callable, Collection, Sequence
 from dataclasses import dataclass
@@ -20,6 +18,7 @@ from enum import StrEnum
 from typing import Any, Final, NamedTuple
 
 import native
+from cluster import system
 from cluster.codec import (
     FROM_OLDEST_EVENT,
     MAX_FRAME_BYTES,
@@ -280,7 +279,7 @@ class ClusterClient:
         self._fills_gaps = fills_gaps
         self._filler: asyncio.Task[None] | None = None
         self._client_id = client_id
-        self._incarnation = secrets.randbits(62) if incarnation is None else incarnation
+        self._incarnation = system.chance().getrandbits(62) if incarnation is None else incarnation
         self._on_batch = on_batch
         self._on_state = on_state
         self._owners = None if owners is None else tuple(owners)
@@ -570,7 +569,7 @@ class ClusterClient:
         """Send all frames in one write. Frames that arrive together form one log entry, so after a
         failover no command waits for a second entry."""
         if frames:
-            sent_s, values = time.perf_counter(), []
+            sent_s, values = system.monotonic(), []
             for made in frames:
                 made.sent_s = sent_s
                 values.append((_SUBMIT, made.first_number, made.commands))
@@ -759,11 +758,11 @@ class ClusterClient:
         if 0 < first <= passed:
             events = [numbered for numbered in events if numbered[0] > passed]
         self.last_event_seq = max(passed, last_event_seq)
-        arrived_s = time.perf_counter()
+        arrived_s = system.monotonic()
         for completed in self._queue.answer(answered):
             self.round_trips.add(arrived_s - completed.sent_s)
         self._on_batch(EventBatch(time_ns, self.last_event_seq, self._queue.answered, events))
-        self.batch_timings.add(time.perf_counter() - arrived_s)
+        self.batch_timings.add(system.monotonic() - arrived_s)
         if self.trace.under_way:
             self.trace.answered(answered, arrived_s)
 

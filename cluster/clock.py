@@ -21,7 +21,6 @@ Only `now_ns` and `log_reached` are on the path of an order.
 from __future__ import annotations
 
 import logging
-import time
 from collections.abc import Callable
 from typing import Any, Final, NamedTuple
 
@@ -33,19 +32,12 @@ _ASK_EVERY_NS: Final = 250_000_000
 _SLOWER: Final = 20
 """While the log is ahead of the clocks, its time runs slower by 1/20: a lead of two hours is gone
 after 40 hours, and no auction or pause takes noticeably longer."""
-_STEADY: Final[int] = getattr(time, "CLOCK_BOOTTIME", time.CLOCK_MONOTONIC)
-"""Continues while the host sleeps, like the wall clock."""
 _DRIFT: Final = 2_000
 """Two clocks that are not set drift apart by at most 1/2,000 of the elapsed time: time services
 slew a clock by at most 500 ppm."""
 _NS_PER_MS: Final = 1_000_000
 
 logger = logging.getLogger(__name__)
-
-
-def steady_clock_ns() -> int:
-    """A clock that cannot be set."""
-    return time.clock_gettime_ns(_STEADY)
 
 
 class Distance(NamedTuple):

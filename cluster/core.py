@@ -10,14 +10,13 @@ from __future__ import annotations
 
 import logging
 import random
-import time
 from collections.abc import Callable, Mapping
 from functools import partial
 from typing import Any, Protocol
 
+from cluster import system
 from cluster.access import Grant, Names
 from cluster.applier import Applier, CommandKeeper
-from cluster.clock import steady_clock_ns
 from cluster.consensus.epochs import Site
 from cluster.consensus.member import Consensus
 from cluster.gaps import Gaps
@@ -77,8 +76,8 @@ class NodeCore:
         on_snapshot_received: Callable[[int], None],
         on_fatal: Callable[[BaseException], None],
         on_removed: Callable[[str], None] = lambda why: None,
-        wall_clock_ns: Callable[[], int] = time.time_ns,
-        steady_clock_ns: Callable[[], int] = steady_clock_ns,
+        wall_clock_ns: Callable[[], int] = system.time_ns,
+        steady_clock_ns: Callable[[], int] = system.steady_ns,
         rng: random.Random | None = None,
         scheduled_commands: LeaderTask | None = None,
         collect_garbage: Callable[[], None] = lambda: None,
@@ -130,7 +129,7 @@ class NodeCore:
             on_removed=on_removed,
         )
         self.upgrades = Upgrades(self.replica, self.membership, lambda: self.members.current)
-        self._rng = rng or random.SystemRandom()
+        self._rng = rng or system.chance()
         self.raft: Consensus = Consensus(
             settings,
             storage,

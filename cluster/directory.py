@@ -10,13 +10,13 @@ import fcntl
 import json
 import logging
 import os
-import threading
 from collections.abc import Callable, Collection, Mapping
 from pathlib import Path
 from typing import Any, Final, NamedTuple
 
 from crc32c import crc32c
 
+from cluster import system
 from cluster.codec import CodecError, pack
 from cluster.membership import Member, Membership, membership_of, with_addresses
 from cluster.server.small_files import write_file
@@ -83,7 +83,7 @@ def keep_in_background(folder: Path, new: Learned) -> None:
         except OSError as error:
             logger.warning("the next start will not know the present nodes: %s", error)
 
-    threading.Thread(target=keep, name="keep nodes").start()
+    system.start_thread(keep, "keep nodes", is_daemon=False)
 
 
 class NodeDirectory(dict[int, Address]):

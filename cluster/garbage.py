@@ -11,6 +11,8 @@ from collections.abc import Iterator
 from contextlib import contextmanager
 from typing import Final
 
+from cluster import system
+
 _YOUNG_ONLY: Final = (50_000, 10, 1 << 30)
 """Thresholds. Python's first threshold, 700, scans the events of every batch several times,
 although all are released with the batch. A full collection scans every order: half a second for a
@@ -23,6 +25,9 @@ EVENTS_PER_COLLECTION: Final = 2_000
 def no_collection() -> Iterator[None]:
     """Disable the collector, then freeze all objects created meanwhile: they are long-lived, and
     scanning them would take a quarter of a replay. Full collections stay off afterwards."""
+    if not system.owns_process():
+        yield
+        return
     gc.collect()
     gc.disable()
     try:
@@ -49,8 +54,8 @@ class IncrementalGc:
     _found_some = False
 
     def collect(self) -> None:
-        """Take one step, unless the collector is disabled."""
-        if gc.isenabled():
+        """Take one step, unless the collector is disabled or also serves others."""
+        if gc.isenabled() and system.owns_process():
             self._found_some = gc.collect(1 if self._found_some else 0) > 0
             if not self._found_some:
                 gc.freeze()

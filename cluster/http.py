@@ -14,14 +14,11 @@ import asyncio
 import errno
 import logging
 import socket
-import subprocess
-import time
 from collections.abc import Callable, Sequence
 from typing import Any, Final, Protocol
 
-from cluster.build import run_module
+from cluster import system
 from cluster.codec import pack
-from cluster.cores import move_helper
 from cluster.server.limited_log import LimitedLog
 from cluster.settings import Address
 from cluster.status import Condition, Progress
@@ -73,7 +70,7 @@ class NodeHttp:
         self._names = names
         self._peers: Sequence[int] = []
         self._port: socket.socket | None = None
-        self._process: subprocess.Popen[bytes] | None = None
+        self._process: system.Helper | None = None
         self._socket: socket.socket | None = None
         self._again_s = _AGAIN_S
         self._restart: asyncio.TimerHandle | None = None
@@ -103,19 +100,15 @@ class NodeHttp:
         self._socket.setblocking(False)
         port = self._port.fileno()
         with theirs:
-            self._process = subprocess.Popen(
-                [*run_module("cluster.pages"), str(port), *self._names],
-                stdin=theirs.fileno(),
-                stdout=subprocess.DEVNULL,
-                pass_fds=[port],
+            self._process = system.start_helper(
+                "cluster.pages", theirs, str(port), *self._names, shared=[port]
             )
-        move_helper(self._process.pid)
         asyncio.get_running_loop().add_reader(self._socket, self._on_readable, self._socket)
         self.tell_condition()
 
     def _on_readable(self, theirs: socket.socket) -> None:
         is_timed = self.answers % _TIMED == 0
-        begun_s = time.thread_time() if is_timed else 0.0
+        begun_s = system.thread_time() if is_timed else 0.0
         try:
             data = theirs.recv(LINE_BYTES_MAX)
         except BlockingIOError:
@@ -127,8 +120,8 @@ class NodeHttp:
             self.answers += 1
             self._tell(PROGRESS, self._progress)
             if is_timed:
-                ended_s = time.thread_time()
-                clock_s = time.thread_time() - ended_s
+                ended_s = system.thread_time()
+                clock_s = system.thread_time() - ended_s
                 self.used_s += _TIMED * (ended_s - begun_s - clock_s)
         elif data:
             logger.warning("HTTP: %s", data.decode("utf-8", "replace"))
@@ -147,12 +140,12 @@ class NodeHttp:
         """Send the condition now and once a second."""
         if self._socket is None:
             return
-        begun_s = time.thread_time()
+        begun_s = system.thread_time()
         if self._report is not None:
             self._report.cancel()
         self._report = asyncio.get_running_loop().call_later(CONDITION_S, self.tell_condition)
         self._tell(CONDITION, self._node.condition)
-        self.used_s += time.thread_time() - begun_s
+        self.used_s += system.thread_time() - begun_s
 
     def _tell(self, kind: bytes, collect: Callable[[], tuple[Any, ...]]) -> None:
         assert self._socket is not None, "the HTTP process is not running"

@@ -9,10 +9,12 @@ from __future__ import annotations
 
 from collections.abc import Callable
 from dataclasses import dataclass
-from random import Random, SystemRandom
+from random import Random
 from typing import Any, Final, NamedTuple, Protocol
 
 from crc32c import crc32c
+
+from cluster import system
 
 ID_LENGTH_MAX: Final = 32
 
@@ -35,7 +37,7 @@ class PeerRemoved(PeerMismatch):
 
 def new_cluster_id(rng: Random | None = None) -> str:
     """An id that no other exchange has."""
-    return f"{(rng or SystemRandom()).getrandbits(64):016x}"
+    return f"{(rng or system.chance()).getrandbits(64):016x}"
 
 
 NO_IDENTITY: Final = Identity()

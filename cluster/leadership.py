@@ -9,11 +9,11 @@ from __future__ import annotations
 
 import logging
 import random
-import time
 from collections import deque
 from collections.abc import Callable, Sequence
 from typing import Final, Protocol
 
+from cluster import system
 from cluster.applier import RECENT_COMMITS, Applier
 from cluster.clock import LeaderClock
 from cluster.codec import GRANT, IDENTIFY, RENUMBER, STOP, ClientFrame, pack_commands
@@ -137,10 +137,10 @@ class Leadership:
 
     def _queue(self, client_frame: ClientFrame) -> None:
         if not self.sequencer.pending_bytes:
-            self._first_waiting_s = time.perf_counter()
+            self._first_waiting_s = system.monotonic()
         if self._trace is not None:
             _, incarnation, first_number, _ = client_frame
-            self._trace.arrivals.append((incarnation, first_number, time.perf_counter()))
+            self._trace.arrivals.append((incarnation, first_number, system.monotonic()))
         self.sequencer.add(client_frame)
         if not self._propose_scheduled:
             self._propose_scheduled = True
@@ -192,7 +192,7 @@ class Leadership:
         if payload is None:
             return
         self._in_flight = True
-        self._proposed_s = time.perf_counter()
+        self._proposed_s = system.monotonic()
         if has_others:
             self.timings["batch_wait"].add(self._proposed_s - self._first_waiting_s)
         self._first_waiting_s = self._proposed_s
@@ -225,7 +225,7 @@ class Leadership:
         if membership_of(stop[1]).serial != (recorded.serial if recorded else 0) + 1:
             return False
         frame = ClientFrame("", 0, 0, pack_commands([stop]))
-        self._in_flight, self._proposed_s = True, time.perf_counter()
+        self._in_flight, self._proposed_s = True, system.monotonic()
         self.raft.propose(self.sequencer.batch_of(frame, self.raft.clock.now_ns()), is_stop=True)
         return True
 
@@ -239,7 +239,7 @@ class Leadership:
             committed, last = self.raft.commit_index, self.raft.journal.last_index
             assert committed == last, f"entry {last} is in flight, {committed} is committed"
             self._in_flight = False
-            self._counted_s, self._counted_proposed_s = time.perf_counter(), self._proposed_s
+            self._counted_s, self._counted_proposed_s = system.monotonic(), self._proposed_s
             self.timings["replicate"].add(self._counted_s - self._proposed_s)
             self._propose_next()
 
@@ -254,14 +254,14 @@ class Leadership:
 
     def apply_and_publish(self, index: int, term: int, payload: bytes) -> None:
         """Apply a committed batch, and send its events to the clients."""
-        begun_s, cpu_clock_ns = time.perf_counter(), self._cpu_clock_ns
+        begun_s, cpu_clock_ns = system.monotonic(), self._cpu_clock_ns
         begun_cpu_ns = cpu_clock_ns()
         committed_s, self._counted_s = self._counted_s, 0.0
         batch = self._applier.apply(
             index, term, payload, cpu_clock_ns, self._counted_proposed_s, committed_s
         )
         self.raft.clock.log_reached(batch.time_ns)
-        applied_s = time.perf_counter()
+        applied_s = system.monotonic()
         self.timings["apply"].add(applied_s - begun_s)
         self.clients.publish(batch, self.replica.last_client_ids)
         for client_id in self.replica.last_gaps:
@@ -273,7 +273,7 @@ class Leadership:
         if (more := self.service.continuation()) is not None and not self.sequencer.is_full:
             self.submit_own(more)
         self._timer.arm()
-        self.timings["egress"].add(time.perf_counter() - applied_s)
+        self.timings["egress"].add(system.monotonic() - applied_s)
 
     # --- the term ---
 

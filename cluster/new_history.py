@@ -14,11 +14,11 @@ The first batch of the new history has the new term, which removes the evidence.
 
 from __future__ import annotations
 
-import secrets
 from collections.abc import Callable
 from enum import IntEnum
 from typing import Final
 
+from cluster import system
 from cluster.codec import batch_payload
 from cluster.storage.journal import Journal
 
@@ -47,13 +47,12 @@ def term_of_restored_entry(least: int) -> int:
 
 def term_after_restore(entry_term: int, now_s: int) -> int:
     """A random term in which a restored node starts."""
-    return max(entry_term, now_s * SECOND) + 1 + secrets.randbelow(_HALF - _ELECTIONS)
+    return max(entry_term, now_s * SECOND) + 1 + system.chance().randrange(_HALF - _ELECTIONS)
 
 
-def term_after_rescue(
-    survivor_term: int, randbelow: Callable[[int], int] = secrets.randbelow
-) -> int:
+def term_after_rescue(survivor_term: int, randbelow: Callable[[int], int] | None = None) -> int:
     """A random term in which a rescued node or a promoted site starts."""
+    randbelow = randbelow or system.chance().randrange
     while True:
         term = survivor_term + TERM_STEP + randbelow(TERM_STEP)
         if _HALF <= term % SECOND < SECOND - _ELECTIONS:

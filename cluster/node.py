@@ -4,7 +4,6 @@ from __future__ import annotations
 
 import asyncio
 import logging
-import time
 from collections.abc import Callable, Generator, Iterator, Mapping
 from contextlib import contextmanager
 from functools import partial
@@ -12,7 +11,7 @@ from pathlib import Path
 from typing import TYPE_CHECKING, Any, Final
 
 import native
-from cluster import process_metrics
+from cluster import process_metrics, system
 from cluster.access import ARCHIVE_QUERY, operators_among
 from cluster.clients.long_answers import Steps
 from cluster.clients.port import ClientPort
@@ -31,6 +30,7 @@ from cluster.server.failures import handle_failures
 from cluster.server.limited_log import LimitedLog
 from cluster.service import Service
 from cluster.settings import NodeSettings
+from cluster.shared_runtime import SharedRuntime
 from cluster.snapshots.node_storage import NodeFolders, NodeStorage
 from cluster.snapshots.replay_process import ReplayProcess
 from cluster.status import Condition, Progress, status_of
@@ -81,7 +81,7 @@ class Node:
         self._sinks = sinks
         self._scheduled_commands = scheduled_commands
         self._queries = {**service.queries, **service.operator_queries, **(queries or {})}
-        self._started_s = time.monotonic()
+        self._started_s = system.monotonic()
         self._start_facts = {"load_s": 0.0, "replay_s": 0.0, "replayed_commands": 0}
         self._has_replayed = False
         self._stopped: asyncio.Future[None]
@@ -102,7 +102,7 @@ class Node:
             logger.info("orders are matched in plain Python, which is slower: %s", native.WHY_NOT)
 
     async def _open_and_replay(self) -> None:
-        begun_s = time.monotonic()
+        begun_s = system.monotonic()
         folders = NodeFolders(
             self.settings.data_dir,
             {name: sink.day_files()[0] for name, sink in self._sinks.items()},
@@ -117,12 +117,12 @@ class Node:
             node_id=self.node_id,
             configured=self.settings.identity,
         )
-        self._start_facts["load_s"] = round(time.monotonic() - begun_s, 3)
+        self._start_facts["load_s"] = round(system.monotonic() - begun_s, 3)
         self.events = storage.events
         for name, sink in self._sinks.items():
             sink.restore(None if storage.base is None else storage.base.derived[name])
         self._replay = ReplayProcess(self._service, folders)
-        runtime = LiveRuntime()
+        runtime = LiveRuntime() if system.owns_process() else SharedRuntime()
         self._forks = runtime.forks
         self._keeper = self._make_keeper(storage, runtime)
         self.core = NodeCore(
@@ -136,7 +136,7 @@ class Node:
             on_removed=self._removed,
             scheduled_commands=self._scheduled_commands,
             collect_garbage=IncrementalGc().collect,
-            cpu_clock_ns=time.thread_time_ns,
+            cpu_clock_ns=system.thread_time_ns,
             keeper=self._keeper,
             trace=self._trace,
             make_site=partial(_site_member, storage, runtime) if self.settings.sites else None,
@@ -155,7 +155,7 @@ class Node:
         for sink in self._sinks.values():
             await sink.start()
         await self._http.start()
-        begun_s, loaded_commands = time.monotonic(), storage.replica.applied_commands
+        begun_s, loaded_commands = system.monotonic(), storage.replica.applied_commands
         await self.core.start(self._port)
         self._has_replayed = True
         self._keep_members()
@@ -165,7 +165,7 @@ class Node:
 
             self._keeper.start(self._space.reserve)
             self._archive_source = ArchiveSource(self.core, storage, self._keeper, runtime)
-        self._start_facts["replay_s"] = round(time.monotonic() - begun_s, 3)
+        self._start_facts["replay_s"] = round(system.monotonic() - begun_s, 3)
         replayed = storage.replica.applied_commands - loaded_commands
         self._start_facts["replayed_commands"] = replayed
         self._http.tell_condition()

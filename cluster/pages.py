@@ -13,10 +13,10 @@ import os
 import signal
 import socket
 import sys
-import time
 from collections.abc import Sequence
 from typing import Any, Final, NoReturn
 
+from cluster import system
 from cluster.codec import unpack
 from cluster.http import CONDITION, LINE_BYTES_MAX, QUESTION
 from cluster.metrics import CONTENT_TYPE, metrics_page
@@ -42,7 +42,7 @@ def _end() -> NoReturn:
     takes a core for some milliseconds, and other nodes on this machine may be electing a leader."""
     try:
         os.closerange(0, max(map(int, os.listdir("/proc/self/fd"))) + 1)
-        time.sleep(_ELECTION_S)
+        system.sleep(_ELECTION_S)
     finally:  # listing fails when no descriptor is left
         os._exit(0)
 
@@ -53,6 +53,7 @@ class NodeLink:
 
     def __init__(self, node: socket.socket) -> None:
         self.condition: Condition | None = None
+        self.has_ended = asyncio.Event()
         self._node = node
         self._loop = asyncio.get_running_loop()
         self._wanted: asyncio.Future[Progress] | None = None
@@ -76,10 +77,18 @@ class NodeLink:
         except TimeoutError:
             raise _not_ready() from None
 
+    def close(self) -> None:
+        """Stop reading from the node."""
+        self._loop.remove_reader(self._node)
+        self.has_ended.set()
+
     def _ask(self) -> None:
+        if self.has_ended.is_set():
+            return
         self._next_s = self._loop.time() + _QUESTION_EVERY_S
         self._asked, self._wanted = self._wanted, None
-        self._node.send(QUESTION)
+        with contextlib.suppress(ConnectionError):  # the node has just ended
+            self._node.send(QUESTION)
 
     def _on_readable(self) -> None:
         try:
@@ -87,7 +96,10 @@ class NodeLink:
         except OSError:
             data = b""
         if not data:
-            _end()
+            if system.owns_process():
+                _end()
+            self.close()
+            return
         values = unpack(data[1:])
         if data[:1] == CONDITION:
             self.condition = Condition(*values)
@@ -167,8 +179,20 @@ class _NodeLog(logging.Handler):
 
 
 async def _serve(node: socket.socket, port: socket.socket, names: Sequence[str]) -> None:
-    await HttpServer(Pages(NodeLink(node)).application(), names).start(port)
-    await asyncio.Event().wait()  # until the node ends
+    link = NodeLink(node)
+    server = HttpServer(Pages(link).application(), names)
+    try:
+        await server.start(port)
+        await link.has_ended.wait()
+    finally:
+        link.close()
+        await server.close()
+
+
+def serve(node: socket.socket, port: str, *names: str) -> None:
+    """Serve until the node ends. `port` is the descriptor of a listening socket."""
+    with socket.socket(fileno=os.dup(int(port))) as listening:
+        system.run(_serve(node, listening, names))
 
 
 def _main(port: str, *names: str) -> None:
@@ -181,7 +205,7 @@ def _main(port: str, *names: str) -> None:
         signal.signal(number, signal.SIG_IGN)  # this process ends with the node
     node = socket.socket(fileno=os.dup(sys.stdin.fileno()))
     logging.basicConfig(handlers=[_NodeLog(node)])
-    asyncio.run(_serve(node, socket.socket(fileno=int(port)), names))
+    serve(node, port, *names)
 
 
 if __name__ == "__main__":

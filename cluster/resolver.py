@@ -13,10 +13,10 @@ import contextlib
 import ipaddress
 import socket
 import ssl
-import threading
 from collections.abc import Callable
 from typing import Any, Final
 
+from cluster import system
 from cluster.settings import Address
 
 _PATIENCE_S: Final = 0.2
@@ -89,7 +89,7 @@ class Resolver:
         self._under_way[host] = result
         try:
             # No pool: the interpreter waits for the threads of one before it ends.
-            threading.Thread(target=run, name=f"look up {host}", daemon=True).start()
+            system.start_thread(run, f"look up {host}")
         except RuntimeError as error:  # the system has no thread left
             finish(OSError(f"{host} cannot be looked up: {error}"))
         return result

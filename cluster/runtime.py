@@ -8,11 +8,10 @@ from __future__ import annotations
 
 import asyncio
 import contextlib
-import threading
-import time
 from collections.abc import Callable, Iterable
 from typing import Any, Protocol, TypeVar
 
+from cluster import system
 from cluster.forks import Done, Forks
 from cluster.identity import Introductions
 from cluster.settings import Address, NodeSettings
@@ -117,7 +116,7 @@ class LiveRuntime:
                 error = raised
             self._from_thread(lambda: done(result, error))
 
-        threading.Thread(target=run, name="background", daemon=True).start()
+        system.start_thread(run, "background")
 
     def fork(
         self,
@@ -144,7 +143,7 @@ class LiveRuntime:
             on_message=on_message,
             on_connected=on_connected,
             on_disconnected=on_disconnected,
-            first_epoch=time.time_ns(),
+            first_epoch=system.time_ns(),
             members=members,
             tls=settings.tls,
         )

@@ -8,10 +8,10 @@ node for a query on the client port.
 
 from __future__ import annotations
 
-import time
 from collections.abc import Mapping, Sequence
 from typing import Any, Final, NamedTuple
 
+from cluster import system
 from cluster.interface import NodeRole
 from cluster.timings import Pauses, Timings
 
@@ -47,7 +47,7 @@ class Condition(NamedTuple):
     status: dict[str, Any]
     """The fields of the status that are neither in Progress nor derived."""
     started_s: float
-    """By time.monotonic."""
+    """By system.monotonic."""
     lags: Sequence[tuple[int, int]]
     """On the leader: log entries that each connected peer lacks."""
     clock_offsets_ns: Sequence[tuple[int, int]]
@@ -94,5 +94,5 @@ def status_of(
         "stages_us": {name: timings.summary() for name, timings in stages.items()},
         "pauses_longer_than_ms": pauses.longer_than(),
         "longest_pause_ms": round(1000 * pauses.longest_s, 1),
-        "uptime_s": round(time.monotonic() - condition.started_s, 3),
+        "uptime_s": round(system.monotonic() - condition.started_s, 3),
     }

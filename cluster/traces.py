@@ -7,15 +7,14 @@ Spans are made later, by the tool that reads the rings.
 
 from __future__ import annotations
 
-import time
 from collections import deque
 from collections.abc import Callable, Mapping, Sequence
 from dataclasses import dataclass
 from hashlib import blake2b
 from itertools import islice
-from time import perf_counter
 from typing import TYPE_CHECKING, Any, Final, NamedTuple
 
+from cluster import system
 from cluster.codec import TOOL_PREFIX, ClientFrame, array_length, split_array, unpack
 from cluster.service import Command
 
@@ -59,8 +58,8 @@ def trace_id(client_id: str, incarnation: int, number: int) -> str:
 
 
 def _wall_ns(*times_s: float) -> list[int]:
-    """Convert recent readings of perf_counter to ns since 1970. 0 stays 0: not measured."""
-    offset_ns = time.time_ns() - time.perf_counter_ns()
+    """Convert recent readings of the monotonic clock to ns since 1970. 0 stays 0: not measured."""
+    offset_ns = system.time_ns() - system.monotonic_ns()
     return [offset_ns + int(time_s * 1e9) if time_s else 0 for time_s in times_s]
 
 
@@ -104,7 +103,7 @@ class ClientTrace:
 
     def submitted(self, last_number: int, count: int, age_s: float) -> None:
         """Note the last `count` commands, whose requests were received `age_s` ago."""
-        now_s = perf_counter()
+        now_s = system.monotonic()
         number = next_sampled(self._incarnation, last_number - count + 1, self._one_in)
         while number <= last_number:
             self.under_way.append(_UnderWay(number, now_s - max(age_s, 0.0), now_s))
@@ -131,7 +130,7 @@ class ClientTrace:
             self.after_reports(lambda: self._finish(done, time_s))
 
     def _finish(self, done: list[_UnderWay], answered_s: float) -> None:
-        now_s = perf_counter()
+        now_s = system.monotonic()
         for each in done:
             before = each.received_s, each.submitted_s, each.sent_s, each.resent_s
             name = trace_id(self._client_id, self._incarnation, each.number)
@@ -193,7 +192,7 @@ class NodeTrace:
         """The next sampled number of each incarnation."""
         self._samples: deque[NodeSample] = deque(maxlen=SAMPLES_KEPT)
         self._serial = 0
-        self._started_ns = time.time_ns()
+        self._started_ns = system.time_ns()
 
     def select(
         self, frames: Sequence[ClientFrame], clients: Mapping[str, ClientRecord], time_ns: int
@@ -210,7 +209,7 @@ class NodeTrace:
     def _select(
         self, frames: Sequence[ClientFrame], clients: Mapping[str, ClientRecord]
     ) -> Selected | None:
-        applied_s, commands, total = perf_counter(), [], 0
+        applied_s, commands, total = system.monotonic(), [], 0
         if len(self._due) > _INCARNATIONS_KEPT:
             self._due.clear()
         for frame in frames:
@@ -244,7 +243,7 @@ class NodeTrace:
     ) -> None:
         """Keep the samples of the entry with this index and term, whose messages have been sent.
         `committed_s` is 0 unless this node has proposed it."""
-        after = applying_s, selected.applied_s, perf_counter()
+        after = applying_s, selected.applied_s, system.monotonic()
         feed = selected.first_message, self._next_message()
         for (client_id, incarnation, _, _), number, described in selected.commands:
             before = (0.0, 0.0, 0.0)

@@ -6,13 +6,12 @@ folder. A gateway records in its folder which exchange its stores belong to.
 
 from __future__ import annotations
 
-import asyncio
 import logging
 from dataclasses import replace
 from pathlib import Path
 from typing import Final
 
-from cluster import admin
+from cluster import admin, system
 from cluster.codec import CodecError, pack, unpack
 from cluster.server.small_files import write_file
 from cluster.server.tls import TlsError, client_context, node_name
@@ -111,7 +110,7 @@ def learn_nodes(config: Config, node_id: int) -> Config:
         except TlsError as error:
             raise tls_problem(error) from error
     nodes = node_addresses(config)
-    asyncio.run(admin.ask_each(nodes, "ping", 2.0, tls))
+    system.run(admin.ask_each(nodes, "ping", 2.0, tls))
     known = nodes.membership
     return replace(config, learned=known) if known.serial else config
 

@@ -71,6 +71,9 @@ class LogFile:
         os.close(self._descriptor)
         self._descriptor = descriptor
 
+    def close(self) -> None:
+        os.close(self._descriptor)
+
     def _open(self) -> int:
         return os.open(self.path, os.O_WRONLY | os.O_CREAT | os.O_APPEND | os.O_CLOEXEC, 0o644)
 

@@ -2,13 +2,13 @@
 
 from __future__ import annotations
 
-import secrets
 import string
 import tomllib
 from dataclasses import replace
 from pathlib import Path
 from typing import Final
 
+from cluster import system
 from cluster.identity import new_cluster_id
 from cluster.server.admission.passwords import MAX_CASELESS_LENGTH, PasswordHash, hash_password
 from cluster.server.small_files import PRIVATE, write_file
@@ -180,4 +180,6 @@ def _with_passwords(config: Config) -> tuple[Config, str]:
 
 
 def _random_text(length: int) -> str:
-    return "".join(secrets.choice(string.ascii_lowercase + string.digits) for _ in range(length))
+    return "".join(
+        system.chance().choice(string.ascii_lowercase + string.digits) for _ in range(length)
+    )

@@ -11,6 +11,7 @@ import threading
 import tomllib
 from collections.abc import Iterable, Iterator, Mapping, Sequence
 from contextlib import contextmanager
+from contextvars import copy_context
 from datetime import UTC, datetime, tzinfo
 from pathlib import Path
 from typing import Any, Final, NamedTuple
@@ -76,7 +77,7 @@ def warn(sentence: str) -> None:
 @contextmanager
 def warning_if_slow(sentence: str, after_s: float = 5.0) -> Iterator[None]:
     """Print a warning while the block still runs after this time."""
-    timer = threading.Timer(after_s, warn, [sentence])
+    timer = threading.Timer(after_s, copy_context().run, [warn, sentence])
     timer.start()
     try:
         yield

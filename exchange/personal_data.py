@@ -10,7 +10,6 @@ from __future__ import annotations
 import fcntl
 import hashlib
 import os
-import secrets
 from collections.abc import Callable, Iterator, Mapping, Sequence
 from contextlib import contextmanager, suppress
 from pathlib import Path
@@ -20,6 +19,7 @@ import msgspec
 from cryptography.exceptions import InvalidTag
 from cryptography.hazmat.primitives.ciphers.aead import AESGCM
 
+from cluster import system
 from cluster.server.small_files import PRIVATE, write_file
 
 RECORDS: Final = "personal-data"
@@ -158,7 +158,7 @@ class PersonalData:
             if key is None or not key.secret or replaces:
                 key = Key(account, _generation(key, record) + 1, AESGCM.generate_key(256))
             rank = key.generation, record.revision + 1 if record else 1
-            nonce, plain = secrets.token_bytes(_NONCE_BYTES), msgspec.json.encode(fields)
+            nonce, plain = system.token_bytes(_NONCE_BYTES), msgspec.json.encode(fields)
             sealed = AESGCM(key.secret).encrypt(nonce, plain, _bound_to(account, *rank))
             announce()
             self._spread(_name(account), key, Record(account, *rank, nonce + sealed))
@@ -280,7 +280,7 @@ class PersonalData:
                     write_file(path, wanted, PRIVATE)
                     old.write(bytes(os.fstat(old.fileno()).st_size))
                     old.flush()
-                    os.fsync(old.fileno())
+                    system.sync(old.fileno())
             else:
                 write_file(path, wanted, PRIVATE)
         return len(differing)

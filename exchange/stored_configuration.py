@@ -6,12 +6,11 @@ applies only the journal's configuration commands.
 
 from __future__ import annotations
 
-import asyncio
 import contextlib
 from itertools import islice
 from pathlib import Path
 
-from cluster import admin
+from cluster import admin, system
 from cluster.codec import CodecError, batch_payload, decode_batch, given_command, unpack_commands
 from cluster.snapshots.rebuild import read_journal
 from cluster.snapshots.store import SnapshotStore
@@ -71,7 +70,7 @@ def held_on_this_machine(config: Config) -> ReplicatedConfiguration | None:
     names = [f"node-{node_id}" for node_id in config.node_ids]
     if any(running_pid(config, name) is not None for name in names):
         with contextlib.suppress(admin.Unreachable):
-            return asyncio.run(configuration(node_addresses(config), tls=client_tls(config)))
+            return system.run(configuration(node_addresses(config), tls=client_tls(config)))
     for name in names:
         folder = config.data_dir / name
         if (folder / "wal").is_dir() and (held := stored_configuration(folder)) is not None:

@@ -6,7 +6,6 @@ from __future__ import annotations
 import csv
 import io
 import re
-import secrets
 import string
 import unicodedata
 from collections.abc import Iterable, Sequence
@@ -15,6 +14,7 @@ from itertools import count
 from pathlib import Path
 from typing import Annotated, Any, Final, NamedTuple
 
+from cluster import system
 from cluster.server.plain_text import no_formula
 from cluster.server.small_files import PRIVATE, write_file
 from exchange.config.csv_file import Warn, read_csv_members
@@ -106,7 +106,7 @@ def account_for(team: str, taken: set[str]) -> str:
 def draw_credentials(team: str, account: str) -> Credentials:
     """The password has 72 bits, and can be typed from paper. No value starts like a formula."""
     groups = (
-        "".join(secrets.choice(_PASSWORD_LETTERS) for _ in range(_GROUP_LENGTH))
+        "".join(system.chance().choice(_PASSWORD_LETTERS) for _ in range(_GROUP_LENGTH))
         for _ in range(_PASSWORD_GROUPS)
     )
     key = new_key()

@@ -5,10 +5,10 @@ from __future__ import annotations
 import contextlib
 import json
 import os
-import time
 from pathlib import Path
 from typing import Any, Final
 
+from cluster import system
 from cluster.server.small_files import write_file
 from exchange.config.file import Config
 from exchange.output import config_words, listed, program
@@ -43,7 +43,7 @@ def status_path(config: Config) -> Path:
 
 def write_status(config: Config, facts: dict[str, Any]) -> None:
     """A full disk does not stop the traders; their status then becomes stale."""
-    whole = {"version": _VERSION, "pid": os.getpid(), "time_s": time.time(), **facts}
+    whole = {"version": _VERSION, "pid": os.getpid(), "time_s": system.time(), **facts}
     with contextlib.suppress(OSError):
         write_file(status_path(config), json.dumps(whole).encode(), is_synced=False)
 
@@ -52,7 +52,7 @@ def read_status(config: Config) -> dict[str, Any] | None:
     """The facts of the traders that run on this machine; None if there are none."""
     try:
         facts: dict[str, Any] = json.loads(status_path(config).read_bytes())
-        if facts.pop("version") != _VERSION or abs(time.time() - facts.pop("time_s")) > _FRESH_S:
+        if facts.pop("version") != _VERSION or abs(system.time() - facts.pop("time_s")) > _FRESH_S:
             return None
         arguments = Path(f"/proc/{facts['pid']:d}/cmdline").read_bytes().split(b"\0")
     except (OSError, ValueError, KeyError, TypeError, AttributeError):

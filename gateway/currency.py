@@ -4,9 +4,10 @@ from __future__ import annotations
 
 from collections.abc import Awaitable, Callable
 from contextlib import suppress
-from datetime import datetime, tzinfo
+from datetime import tzinfo
 from typing import Any
 
+from cluster import system
 from oms.identifiers import DEFAULT_CURRENCY
 from oms.settlement_dates import as_number
 
@@ -22,7 +23,7 @@ class Currency:
     async def read(self) -> str:
         """Today's code of ISO 4217. The last answer stays if no node answers, or if the node has
         an earlier release."""
-        today = max(datetime.now(zone).date() for zone in self._zones)
+        today = max(system.now(zone).date() for zone in self._zones)
         with suppress(TimeoutError, ValueError):
             self._code = await self._ask(("currency", as_number(today)))
         return self._code

@@ -6,9 +6,9 @@ Such a process does not learn of revocations, and the operators may have withdra
 from __future__ import annotations
 
 import logging
-import time
 from collections.abc import Callable
 
+from cluster import system
 from cluster.client import ClusterClient
 
 logger = logging.getLogger(__name__)
@@ -18,7 +18,7 @@ class CutOffMonitor:
     """A process is cut off once the leader has denied its role, or after `limit_s` without a
     leader. That ends when it has received all events that it has missed."""
 
-    def __init__(self, limit_s: int, clock_s: Callable[[], float] = time.monotonic) -> None:
+    def __init__(self, limit_s: int, clock_s: Callable[[], float] = system.monotonic) -> None:
         self.reason = ""
         """Why the process is cut off; "" while it is not."""
         self._limit_s = limit_s

@@ -2,7 +2,6 @@
 
 from __future__ import annotations
 
-import time
 from bisect import bisect_left
 from collections.abc import Callable, Iterator, Mapping, Sequence
 from itertools import accumulate
@@ -18,6 +17,7 @@ from prometheus_client.core import (
 )
 from prometheus_client.registry import Collector
 
+from cluster import system
 from cluster.timings import Timings
 
 _LATENCY_BUCKETS_S: Final = (
@@ -41,7 +41,7 @@ class GatewayMetrics(Collector):
         self.registry = CollectorRegistry()
         self._latency_counts = [0] * (len(_LATENCY_BUCKETS_S) + 1)
         self._latency_total_s = 0.0
-        self._created_s = time.time()
+        self._created_s = system.time()
         self.stages: dict[str, tuple[str, Timings]] = {}
         """The stages of an order: the name of a metric -> its help, its timings."""
         self._prefix = prefix

@@ -8,7 +8,6 @@ from __future__ import annotations
 import asyncio
 import logging
 import resource
-import time
 from abc import ABC, abstractmethod
 from collections.abc import Awaitable, Callable
 from itertools import takewhile
@@ -16,7 +15,7 @@ from typing import Any, Final, Generic, Protocol, TypeAlias, TypeVar
 
 from prometheus_client import generate_latest
 
-from cluster import process_metrics
+from cluster import process_metrics, system
 from cluster.client import ClusterClient, ConnectionState
 from cluster.codec import Refusal
 from cluster.errors import ClientRefused
@@ -166,6 +165,11 @@ class GatewayProcess(ABC, Generic[Settings]):
         assert self._http is not None, "start() comes first"
         return self._http.address
 
+    @property
+    def pending(self) -> int:
+        """The number of commands that the nodes have not answered."""
+        return 0 if self._cluster is None else self._cluster.pending
+
     async def start(self) -> None:
         """Open the order entry, serve HTTP, wait for the cluster, then listen for clients.
 
@@ -173,7 +177,8 @@ class GatewayProcess(ABC, Generic[Settings]):
         errors.
         """
         settings = self.settings
-        _allow_open_files()
+        if system.owns_process():
+            _allow_open_files()
         loop = asyncio.get_running_loop()
         handle_failures(loop, self._fail)
         self._stopped = stopped = loop.create_future()
@@ -258,7 +263,7 @@ class GatewayProcess(ABC, Generic[Settings]):
 
     def _on_cluster_state(self, state: ConnectionState) -> None:
         logger.info("cluster: %s", state)
-        self._metrics.observe_leader(state is ConnectionState.READY, time.monotonic())
+        self._metrics.observe_leader(state is ConnectionState.READY, system.monotonic())
         if state is ConnectionState.REFUSED:
             assert self._cluster is not None, "start() comes first"
             code, refusal = self._cluster.refusal_code, self._cluster.refusal
@@ -345,8 +350,8 @@ def _page(text: str) -> Callable[[web.Request], Awaitable[web.Response]]:
 async def _until(is_done: Callable[[], bool], timeout_s: float) -> bool:
     """Wait for a condition; False after `timeout_s`. Polling keeps the start and the end of the
     process out of the path of events."""
-    deadline_s = time.monotonic() + timeout_s
-    while time.monotonic() < deadline_s:
+    deadline_s = system.monotonic() + timeout_s
+    while system.monotonic() < deadline_s:
         if is_done():
             return True
         await asyncio.sleep(_POLL_S)

@@ -5,10 +5,11 @@ The feed does not show which orders are sampled, so every delivery is noted, in 
 
 from __future__ import annotations
 
-import time
 from array import array
 from bisect import bisect_right
 from typing import Final
+
+from cluster import system
 
 ARRIVALS_MAX: Final = 200
 """Messages in one request."""
@@ -31,7 +32,7 @@ class Arrivals:
         elif len(firsts) >= 2 * DELIVERIES_KEPT:
             del firsts[:DELIVERIES_KEPT], self._times_ns[:DELIVERIES_KEPT]
         firsts.append(first)
-        self._times_ns.append(time.time_ns())
+        self._times_ns.append(system.time_ns())
         self._end = first + count
 
     def time_ns(self, number: int) -> int | None:

@@ -8,11 +8,11 @@ bust makes the longer candles again from the minutes.
 from __future__ import annotations
 
 import asyncio
-import time
 from collections.abc import Iterable
 from functools import partial
 from typing import Final
 
+from cluster import system
 from marketdata.candle_store import CandleStore
 from marketdata.candles import DAY_S
 from marketdata.history import TradeHistory
@@ -28,7 +28,7 @@ async def expire_candles(history: TradeHistory, nodes: Nodes, kept_days: int) ->
     """Remove old candles a few times a day, until it is canceled."""
     await asyncio.sleep(_FIRST_ROUND_S)
     while True:
-        await expire_once(history, nodes, int(time.time()) - kept_days * DAY_S)
+        await expire_once(history, nodes, int(system.time()) - kept_days * DAY_S)
         await asyncio.sleep(_ROUND_S)
 
 

@@ -15,10 +15,10 @@ log in too soon after the last snapshot wait and share the next one.
 from __future__ import annotations
 
 import asyncio
-import time
 from collections.abc import Callable
 from dataclasses import dataclass
 
+from cluster import system
 from cluster.access import Names
 from marketdata.depth import MarketDepth
 from marketdata.settings import GlimpseSettings
@@ -97,7 +97,7 @@ class GlimpseServer(SoupPort["_Connection"]):
 
     def _serve(self, connection: _Connection, login: LoginRequest) -> None:
         """Queue the connection for the next snapshot."""
-        now_s = time.monotonic()
+        now_s = system.monotonic()
         if not self._waiting:
             self._timer.set(max(0, self._earliest_s - now_s), self._serve_waiting)
         self._waiting[connection] = now_s + COMPLETE_WITHIN_S
@@ -105,7 +105,7 @@ class GlimpseServer(SoupPort["_Connection"]):
     def _serve_waiting(self) -> None:
         if not self._waiting:
             return
-        started_s = time.monotonic()
+        started_s = system.monotonic()
         depth = self._books()
         if depth is None:
             for connection, until_s in list(self._waiting.items()):
@@ -121,7 +121,7 @@ class GlimpseServer(SoupPort["_Connection"]):
         waiting, self._waiting = self._waiting, {}
         for connection in waiting:
             connection.send(packets)
-        now_s = time.monotonic()
+        now_s = system.monotonic()
         self._earliest_s = now_s + (now_s - started_s) / BUSY_SHARE
 
 
@@ -156,7 +156,7 @@ class _Connection(SoupConnection):
         """Write the next piece. One per turn, so that a fast client cannot stall the feed."""
         if self.is_ended or self._paused or not self._rest:
             return
-        self._moved_s = time.monotonic()
+        self._moved_s = system.monotonic()
         self._transport.write(bytes(self._rest[:PIECE_BYTES]))
         self._rest = self._rest[PIECE_BYTES:]
         if self._rest:

@@ -10,16 +10,15 @@ from __future__ import annotations
 import asyncio
 import logging
 import sqlite3
-import time
 from array import array
 from collections.abc import Callable, Coroutine, Iterable
-from concurrent.futures import ThreadPoolExecutor
 from datetime import date, datetime, tzinfo
 from functools import partial
 from itertools import chain
 from pathlib import Path
 from typing import Final, TypeVar
 
+from cluster import system
 from cluster.storage.database import DamagedDatabase, noting_damage
 from marketdata.candle_store import Breaks, CandleStore, Trades
 from marketdata.candles import Candle
@@ -73,7 +72,7 @@ class TradeHistory:
         self._zone = zone
         self._nodes = nodes
         self._dates = FeedDates()
-        self._thread = ThreadPoolExecutor(1, "candles")
+        self._thread = system.executor(1, "candles")
         self._store: CandleStore | None = None
         self._depth = MarketDepth()
         self._waiting = TradeTape()
@@ -85,7 +84,7 @@ class TradeHistory:
     @property
     def today(self) -> date:
         """The date of the daily candles that are not finished."""
-        return datetime.fromtimestamp(time.time(), self._zone).date()
+        return datetime.fromtimestamp(system.time(), self._zone).date()
 
     async def start(self) -> None:
         """Open the file. File errors do not stop trading; `failed` reports them."""
@@ -165,14 +164,14 @@ class TradeHistory:
         """Remove the trades that a restore or a rescue has undone, and record the messages that
         the process missed as a gap."""
         stored = await self._do(lambda store: store.next_number) or 1
-        deadline_s = time.monotonic() + FEED_WAIT_S
+        deadline_s = system.monotonic() + FEED_WAIT_S
         while True:
             answer = await self._nodes.dates(1)
             if answer is not None and await self._nodes.first_kept():  # which brings the gaps
                 self._dates.merge(answer.dates)
                 if answer.next_sequence_number >= stored:
                     break
-                if time.monotonic() > deadline_s:
+                if system.monotonic() > deadline_s:
                     text = "%s has candles up to message %d but the feed is at %d: the feed is a "
                     text += "different one, so the candles are cleared"
                     log.warning(text, self._path, stored, answer.next_sequence_number)
@@ -252,7 +251,7 @@ class TradeHistory:
         depth.write_to(tape := TradeTape())
         number, end, failures = start, gap[1], 0
         while number < end:
-            begun_s = time.monotonic()
+            begun_s = system.monotonic()
             messages = await self._nodes.messages(number, min(end - number, MAX_QUERY_MESSAGES))
             failures = 0 if messages else failures + 1
             if failures > ATTEMPTS:
@@ -268,7 +267,7 @@ class TradeHistory:
                     if not await self._store_part(noted, gap, number):
                         return
                     gap = (number, end)
-            await asyncio.sleep(max(0.001, (time.monotonic() - begun_s) / BUSY_SHARE))
+            await asyncio.sleep(max(0.001, (system.monotonic() - begun_s) / BUSY_SHARE))
 
     async def _store_part(self, tape: TradeTape, gap: tuple[int, int], number: int) -> bool:
         """Store the trades of a gap up to message `number`; False if that fails."""

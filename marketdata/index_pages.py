@@ -2,9 +2,9 @@
 
 from __future__ import annotations
 
-import time
 from typing import Final
 
+from cluster import system
 from cluster.server.http_library import web
 from marketdata.indices import index_as_json, series_of
 from marketdata.live_books import LiveBooks
@@ -30,12 +30,12 @@ class IndexPages:
         return web.json_response({"indices": rows, "timestamp": timestamp})
 
     async def index(self, request: web.Request) -> web.Response:
-        name, now_s = self._named(request).name, time.monotonic()
+        name, now_s = self._named(request).name, system.monotonic()
         self._members = {k: v for k, v in self._members.items() if now_s - v[0] < _FRESH_S}
         if (known := self._members.get(name)) is None:
             if not (found := await self._live.nodes.index(name)):
                 raise web.HTTPServiceUnavailable(text=_NO_ANSWER)
-            known = self._members[name] = now_s, time.time_ns(), found[0]
+            known = self._members[name] = now_s, system.time_ns(), found[0]
         _, time_ns, (facts, members) = known
         rows = [
             {

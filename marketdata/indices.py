@@ -7,11 +7,11 @@ divisor with an old price, and a process that has just started has the levels of
 from __future__ import annotations
 
 import asyncio
-import time
 from collections import deque
 from collections.abc import Callable
 from typing import Any, Final
 
+from cluster import system
 from marketdata.history import TradeHistory
 from marketdata.index_candles import Sample
 from marketdata.nodes import Nodes
@@ -28,7 +28,7 @@ async def next_levels(nodes: Nodes) -> Levels:
     """Wait for the next whole second at which the leader answers."""
     while True:
         # A timer may fire a moment early, and must not read one second twice.
-        await asyncio.sleep(INTERVAL_S * 1.01 - time.time() % INTERVAL_S)
+        await asyncio.sleep(INTERVAL_S * 1.01 - system.time() % INTERVAL_S)
         if (levels := await nodes.indices()) is not None:
             return levels
 
@@ -72,7 +72,7 @@ class LiveIndices:
     async def follow(self) -> None:
         """Read the levels until canceled."""
         while True:
-            self.take(await next_levels(self._nodes), time.time_ns())
+            self.take(await next_levels(self._nodes), system.time_ns())
 
     def take(self, levels: Levels, now_ns: int) -> None:
         """Publish levels. Candles get those of market hours, and the close that ends them."""

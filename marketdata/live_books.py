@@ -11,10 +11,10 @@ from __future__ import annotations
 
 import asyncio
 import logging
-import time
 from collections.abc import Callable, Coroutine, Sequence
 from typing import Protocol
 
+from cluster import system
 from cluster.client import ClusterClient
 from cluster.gaps import Gap
 from cluster.server.failures import report_failure
@@ -90,7 +90,7 @@ class LiveBooks:
         self._settings = settings
         self._cluster = cluster
         self._on_failure = on_failure
-        self._clock_offset_ns = time.time_ns() - time.monotonic_ns()
+        self._clock_offset_ns = system.time_ns() - system.monotonic_ns()
         """A node's clock minus the monotonic one."""
         self._applied_ns = 0
         """When the last message was applied, by a node's clock."""
@@ -157,7 +157,7 @@ class LiveBooks:
 
     def fetch_older(self, first: int) -> None:
         """Fetch messages from before this process started, for the client's next request."""
-        if self.has_books and time.monotonic() >= self._older_s:
+        if self.has_books and system.monotonic() >= self._older_s:
             self._older_s = float("inf")  # one query at a time
             self._spawn(self._fetch_older(first))
 
@@ -174,7 +174,7 @@ class LiveBooks:
         if self.arrivals is not None:
             self.arrivals.note(first, len(messages))
         store.append(messages)
-        self._applied_ns = time.monotonic_ns() + self._clock_offset_ns
+        self._applied_ns = system.monotonic_ns() + self._clock_offset_ns
         for follower in self.followers:
             follower.on_messages(messages)
 
@@ -223,13 +223,13 @@ class LiveBooks:
         """Correct all books, page by page; False if that must be tried again."""
         depth, first = self.depth, 0
         while True:
-            asked_at, deadline_s = depth.next_sequence_number, time.monotonic() + CATCH_UP_S
+            asked_at, deadline_s = depth.next_sequence_number, system.monotonic() + CATCH_UP_S
             watched = len(depth.books)
             with awaiting_page(depth, first):
                 if (page := await self.nodes.facts(first)) is None:
                     return False
                 while depth.next_sequence_number < page.next_sequence_number:
-                    if time.monotonic() > deadline_s:
+                    if system.monotonic() > deadline_s:
                         return False
                     await asyncio.sleep(0.005)
                 # The page would undo the later trades of a book that was listed meanwhile.
@@ -245,15 +245,15 @@ class LiveBooks:
         last = self.nodes.gaps.at_or_before(depth.next_sequence_number - 1)
         answer = await self.nodes.dates(max(1, last))
         if answer is None:
-            return time.time_ns()
-        self._clock_offset_ns = answer.now_ns - time.monotonic_ns()
+            return system.time_ns()
+        self._clock_offset_ns = answer.now_ns - system.monotonic_ns()
         return depth.timestamp + (FeedDates(answer.dates).day_of(last) or 0) * NS_PER_DAY
 
     async def _fetch_older(self, first: int) -> None:
-        begun_s = time.monotonic()
+        begun_s = system.monotonic()
         if messages := await self.nodes.messages(first, MAX_QUERY_MESSAGES):
             self.store.remember(first, messages)
-        now_s = time.monotonic()
+        now_s = system.monotonic()
         self._older_s = now_s + (now_s - begun_s) / BUSY_SHARE
 
     def _spawn(self, work: Coroutine[None, None, None]) -> None:

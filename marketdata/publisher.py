@@ -14,14 +14,13 @@ from __future__ import annotations
 
 import asyncio
 import errno
-import secrets
 import socket
-import time
 from collections import Counter
 from contextlib import ExitStack
 from pathlib import Path
 from typing import Any
 
+from cluster import system
 from cluster.interface import AppliedBatch, NodeRole
 from cluster.settings import Address
 from cluster.storage.day_files import DayFiles
@@ -112,7 +111,9 @@ class ItchPublisher:
         self._last_sent_s = 0.0
         self._heartbeats = 0
         self._snapshots = SnapshotPieces()
-        self._first_revision = secrets.randbits(62)  # differs between nodes and between starts
+        self._first_revision = system.chance().getrandbits(
+            62
+        )  # differs between nodes and between starts
 
     def snapshot(self) -> Any:
         """Return the feed's state."""
@@ -162,7 +163,7 @@ class ItchPublisher:
             limit = self._settings.max_payload
             for datagram in moldudp64.encode_data(self._session, first, messages, limit):
                 self._send(datagram, line)
-            self._last_sent_s = time.monotonic()
+            self._last_sent_s = system.monotonic()
         self._store.append(messages)
 
     def on_role(self, role: NodeRole) -> None:
@@ -182,7 +183,7 @@ class ItchPublisher:
                 last_number = self.feed.gaps.at_or_before(next_number - 1)
                 last = self._store.read(max(1, last_number), 1, MAX_QUERY_BYTES)
                 timestamp = itch50.timestamp_of(last[0]) if last else 0
-                return self._snapshots.read(key, state, next_number, time.monotonic(), timestamp)
+                return self._snapshots.read(key, state, next_number, system.monotonic(), timestamp)
             case ["facts", int(first)] if 0 <= first <= len(state.listings):
                 return facts_page(state, first, self.feed.next_sequence_number)
             case ["details", int(page)] if 0 <= page <= len(state.listings):
@@ -191,7 +192,7 @@ class ItchPublisher:
                 return self._first_revision + self.feed.revisions
             case ["dates", int(first)]:
                 feed = self.feed
-                return feed.next_sequence_number, time.time_ns(), feed.dates.since(first)
+                return feed.next_sequence_number, system.time_ns(), feed.dates.since(first)
             case ["position"]:
                 return self.feed.next_sequence_number
             case ["status"]:
@@ -243,7 +244,7 @@ class ItchPublisher:
 
     def _on_timer(self) -> None:
         """Send a heartbeat if the line was idle for the interval, and schedule the next check."""
-        now_s, interval_s = time.monotonic(), self._settings.heartbeat_ms / 1_000
+        now_s, interval_s = system.monotonic(), self._settings.heartbeat_ms / 1_000
         self._snapshots.forget_idle(now_s)
         if now_s - self._last_sent_s >= interval_s:
             self._send_heartbeat()
@@ -257,7 +258,7 @@ class ItchPublisher:
             self._unicast.send(datagram, line)
 
     def _send_heartbeat(self) -> None:
-        self._last_sent_s = time.monotonic()
+        self._last_sent_s = system.monotonic()
         if self._line is not None:
             heartbeat = moldudp64.encode_heartbeat(self._session, self.feed.next_sequence_number)
             self._send(heartbeat, self._line)

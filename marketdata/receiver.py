@@ -18,7 +18,6 @@ from __future__ import annotations
 
 import asyncio
 import socket
-import time
 from collections.abc import Callable, Sequence
 from dataclasses import dataclass, field
 from ipaddress import IPv4Address
@@ -26,6 +25,7 @@ from itertools import takewhile
 from typing import NamedTuple
 
 import native
+from cluster import system
 from cluster.gaps import Gap
 from cluster.settings import Address
 from marketdata.rerequest import ReRequestClient
@@ -111,7 +111,7 @@ class Arbitrator:
         timing: GapTiming | None = None,
         max_ahead: int = 65_536,
         accept: Callable[[list[bytes]], bool] = itch50.are_well_formed,
-        clock_ns: Callable[[], int] = time.monotonic_ns,
+        clock_ns: Callable[[], int] = system.monotonic_ns,
     ) -> None:
         """`start_at` None starts with the first message received. With `hold`, no message is
         delivered or requested before `continue_at`. `max_ahead` limits the messages buffered beyond

@@ -8,7 +8,6 @@ from __future__ import annotations
 
 import asyncio
 import gzip
-import time
 import zlib
 from collections.abc import Iterable, Iterator
 from contextlib import ExitStack, closing
@@ -17,6 +16,7 @@ from itertools import groupby, islice
 from pathlib import Path
 from typing import Final
 
+from cluster import system
 from cluster.settings import Address
 from marketdata.depth import MarketDepth
 from marketdata.glimpse import snapshot_messages
@@ -120,7 +120,7 @@ class Replay:
         """Send messages at a multiple of their recorded speed, which may be infinite."""
         progress, origin, free_s = self.progress, None, 0.0
         for timestamp, group in groupby(messages, itch50.timestamp_of):
-            origin = origin or (time.monotonic(), timestamp)
+            origin = origin or (system.monotonic(), timestamp)
             due_s = origin[0] + (timestamp - origin[1]) / 1e9 / speed
             while burst := list(islice(group, _BURST)):
                 await self.wait_until(max(due_s, free_s))
@@ -141,7 +141,7 @@ class Replay:
         if has_ended:
             self._send(encode(self._session, self.progress.messages + 1))
         await asyncio.sleep(0)
-        while (now_s := time.monotonic()) < end_s:
+        while (now_s := system.monotonic()) < end_s:
             if now_s >= self._sent_s + interval_s:
                 self._send(encode(self._session, self.progress.messages + 1))
             await asyncio.sleep(min(end_s, self._sent_s + interval_s) - now_s)
@@ -149,4 +149,4 @@ class Replay:
     def _send(self, datagram: bytes) -> None:
         for line in self._lines:
             self._sender.send(datagram, line)
-        self._sent_s = time.monotonic()
+        self._sent_s = system.monotonic()

@@ -18,11 +18,11 @@ from __future__ import annotations
 
 import asyncio
 import socket
-import time
 from collections.abc import Callable
 from dataclasses import dataclass
 from ipaddress import ip_address
 
+from cluster import system
 from cluster.gaps import Gaps
 from cluster.settings import Address
 from marketdata.message_store import MessageStore
@@ -151,7 +151,7 @@ class ReRequestServer:
                 data, source = server_socket.recvfrom(LARGEST_REQUEST)
             except OSError:  # nothing left, or an ICMP error from a requester
                 return
-            answer = self.answer(data, source[0], time.monotonic())
+            answer = self.answer(data, source[0], system.monotonic())
             if answer is None:
                 continue
             try:
@@ -184,10 +184,10 @@ class ReRequestServer:
         if self._store.is_in_memory(first):
             messages = self._store.read(first, count, self._max_payload)
         elif self._file_time.refill(now_s) >= 0:
-            begun_s = time.perf_counter()
+            begun_s = system.monotonic()
             messages = self._store.read(first, count, self._max_payload)
             # The debt is capped, so that a hung disk is not charged in full.
-            took_s = time.perf_counter() - begun_s
+            took_s = system.monotonic() - begun_s
             self._file_time.left = max(-BURST_S, self._file_time.left - took_s)
         else:
             counters.rate_limited += 1

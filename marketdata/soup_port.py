@@ -8,13 +8,13 @@ from __future__ import annotations
 
 import asyncio
 import logging
-import time
 from abc import ABC, abstractmethod
 from collections import Counter
 from collections.abc import Callable
 from dataclasses import dataclass
 from typing import Any, Generic, TypeVar, cast
 
+from cluster import system
 from cluster.access import Names
 from cluster.server.admission.addresses import objection, origin
 from cluster.server.admission.password_checks import RIGHT, TOO_MANY, CheckThreads, PasswordChecks
@@ -76,7 +76,7 @@ class Logins:
         self._settings = settings
         self._threads = CheckThreads()
         self.passwords = PasswordChecks(
-            time.monotonic_ns, self._threads.run_aside, max_per_name=max_connections
+            system.monotonic_ns, self._threads.run_aside, max_per_name=max_connections
         )
         self._timer = Timer()
 
@@ -217,7 +217,7 @@ class SoupConnection(asyncio.Protocol):
         self.is_logged_in = False
         self.is_ended = False
         """Whether the last packet is written."""
-        self.heard_s = time.monotonic()
+        self.heard_s = system.monotonic()
         """When the client last sent anything."""
         self._has_asked = False
         """Whether a Login Request was received."""
@@ -253,7 +253,7 @@ class SoupConnection(asyncio.Protocol):
         """Handle the client's packets; a protocol violation disconnects it."""
         if self.is_ended:
             return
-        self.heard_s = time.monotonic()
+        self.heard_s = system.monotonic()
         try:
             for packet_type, payload in self._reader.feed(data):
                 if not self.is_ended and packet_type != soupbintcp.DEBUG:
@@ -277,7 +277,7 @@ class SoupConnection(asyncio.Protocol):
     @property
     def is_stalled(self) -> bool:
         """Whether the client does not read, or does not close a finished connection."""
-        return self._moved_s is not None and time.monotonic() - self._moved_s > STALLED_S
+        return self._moved_s is not None and system.monotonic() - self._moved_s > STALLED_S
 
     def refuse(self, reason: LoginRejectReason, text: str = "") -> None:
         """Send Login Rejected and end. A debug packet with `text` precedes it."""
@@ -301,7 +301,7 @@ class SoupConnection(asyncio.Protocol):
         would discard unsent data. TLS has no half-close, so a TLS client sees only the packets.
         """
         self.is_ended = True
-        self._moved_s = time.monotonic()
+        self._moved_s = system.monotonic()
         if self._transport.can_write_eof():
             self._transport.write_eof()
 

@@ -17,11 +17,11 @@ packet gives the reason in both cases.
 from __future__ import annotations
 
 import asyncio
-import time
 from collections.abc import Awaitable, Callable, Coroutine, Sequence
 from dataclasses import dataclass
 from typing import Final
 
+from cluster import system
 from cluster.access import Names
 from cluster.gaps import Gap
 from cluster.server.failures import report_failure
@@ -89,7 +89,7 @@ class Reader(SoupConnection):
 
     def pause_writing(self) -> None:
         if self.has_room and not self.is_ended:
-            self.has_room, self._moved_s = False, time.monotonic()
+            self.has_room, self._moved_s = False, system.monotonic()
             self._timer.set(self._server.settings.glimpse_send_timeout_s, self._on_timeout)
             self._server.withdraw(self)
 
@@ -126,9 +126,9 @@ class _Replays:
             while not self.waiting:
                 self._has_readers.clear()
                 await self._has_readers.wait()
-            reader, begun_s = next(iter(self.waiting)), time.monotonic()
+            reader, begun_s = next(iter(self.waiting)), system.monotonic()
             await self._send_piece(reader)
-            owed_s += (time.monotonic() - begun_s) * (1 / BUSY_SHARE - 1)
+            owed_s += (system.monotonic() - begun_s) * (1 / BUSY_SHARE - 1)
             pause_s = min(owed_s, HEARTBEAT_S) if owed_s >= SHORTEST_PAUSE_S else 0
             owed_s = 0 if pause_s else owed_s
             await asyncio.sleep(pause_s)
@@ -206,8 +206,8 @@ class ItchStream(SoupPort[Reader]):
 
     async def _answer(self, reader: Reader, wanted: int) -> None:
         """Answer a login. After a restart this process may be behind its former readers."""
-        deadline_s = time.monotonic() + LOGIN_WAIT_S
-        while not self._has_reached(wanted) and time.monotonic() < deadline_s:
+        deadline_s = system.monotonic() + LOGIN_WAIT_S
+        while not self._has_reached(wanted) and system.monotonic() < deadline_s:
             await asyncio.sleep(RETRY_S)
             if reader.is_ended:
                 return
@@ -249,7 +249,7 @@ class ItchStream(SoupPort[Reader]):
         else:
             self.counters.accepted += 1
             reader.next_number = first
-            reader.heard_s = now_s = time.monotonic()
+            reader.heard_s = now_s = system.monotonic()
             reader.send(soupbintcp.encode_login_accepted(self.session, first), 0, now_s)
             self.place(reader)
 
@@ -298,7 +298,7 @@ class ItchStream(SoupPort[Reader]):
         if self._unsent_count + len(messages) > PIECE_MESSAGES:
             self._flush()
         if not self._unsent:
-            pause_s = self._earliest_s - time.monotonic()
+            pause_s = self._earliest_s - system.monotonic()
             self._flush_timer.set(pause_s if pause_s >= SHORTEST_PAUSE_S else 0, self._flush)
         self._unsent.append(soupbintcp.encode_sequenced(messages))
         self._unsent_count += len(messages)
@@ -315,7 +315,7 @@ class ItchStream(SoupPort[Reader]):
         packets, count = b"".join(self._unsent), self._unsent_count
         self._unsent, self._unsent_count = [], 0
         self.counters.live_messages += count * len(self._live)
-        now_s = time.monotonic()
+        now_s = system.monotonic()
         self._earliest_s = now_s + len(self._live) * WRITE_S / BUSY_SHARE
         for reader in list(self._live):
             reader.send(packets, count, now_s)
@@ -324,11 +324,11 @@ class ItchStream(SoupPort[Reader]):
 
     async def _send_stored(self, reader: Reader) -> None:
         messages: list[bytes] = []
-        until_s = time.monotonic() + PIECE_S
+        until_s = system.monotonic() + PIECE_S
         while len(messages) + READ_MESSAGES <= PIECE_MESSAGES:
             more = self._store.read(reader.next_number + len(messages), READ_MESSAGES, PIECE_BYTES)
             messages += more
-            if len(more) < READ_MESSAGES or time.monotonic() > until_s:
+            if len(more) < READ_MESSAGES or system.monotonic() > until_s:
                 break
         self.counters.stored_messages += len(messages)
         if messages:
@@ -363,16 +363,16 @@ class ItchStream(SoupPort[Reader]):
         reader.end_with(soupbintcp.encode_debug(text))
 
     def _send_piece(self, reader: Reader, messages: list[bytes]) -> None:
-        reader.send(soupbintcp.encode_sequenced(messages), len(messages), time.monotonic())
+        reader.send(soupbintcp.encode_sequenced(messages), len(messages), system.monotonic())
         self.place(reader)
 
     # ---- time ----
 
     async def _keep_time(self) -> None:
         while True:
-            asleep_s = time.monotonic()
+            asleep_s = system.monotonic()
             await asyncio.sleep(TICK_S)
-            now_s = time.monotonic()
+            now_s = system.monotonic()
             for reader in list(self._connections):
                 if now_s - asleep_s > HEARTBEAT_S:  # a pause of this process is not their silence
                     reader.heard_s = now_s

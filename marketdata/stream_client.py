@@ -7,10 +7,10 @@ from __future__ import annotations
 
 import asyncio
 import ssl
-import time
 from collections.abc import AsyncGenerator, Callable
 from contextlib import aclosing
 
+from cluster import system
 from cluster.gaps import Gap
 from cluster.settings import Address
 from marketdata.glimpse_client import READ_BYTES, SILENCE_S, send_heartbeats
@@ -78,8 +78,8 @@ async def read_stream(
             raise StreamError(f"ITCH at {address}: {error}") from error
         except OSError as error:
             reason = reason or str(error) or f"no answer for {SILENCE_S:.0f} s"
-        deadline_s = deadline_s or time.monotonic() + reconnect_s
-        if not has_answered or time.monotonic() >= deadline_s:
+        deadline_s = deadline_s or system.monotonic() + reconnect_s
+        if not has_answered or system.monotonic() >= deadline_s:
             raise StreamError(f"ITCH at {address}: {reason or 'the server closed the connection'}")
         await asyncio.sleep(RETRY_S)
 

@@ -5,11 +5,10 @@ from __future__ import annotations
 import asyncio
 import contextlib
 import logging
-import time
 from collections.abc import Callable
-from concurrent.futures import ThreadPoolExecutor
 from typing import Any, Final, TypeVar
 
+from cluster import system
 from cluster.codec import Refusal
 from cluster.errors import ClientRefused
 from cluster.reader import Position, ReadBatch
@@ -34,7 +33,7 @@ class ConsumerRunner:
         self.position: Position | None = None
         self.behind = self.failures = 0
         self._consumer, self._source = consumer, source
-        self._thread = ThreadPoolExecutor(1, consumer.name)
+        self._thread = system.executor(1, consumer.name)
         self._problem = ""
         self._busy_since_s: float | None = None
         self._wait_s = FIRST_WAIT_S
@@ -43,7 +42,7 @@ class ConsumerRunner:
     def problem(self) -> str:
         """Why the consumer does not advance; "" if it does."""
         since_s = self._busy_since_s
-        if since_s is not None and time.monotonic() - since_s > STUCK_S:
+        if since_s is not None and system.monotonic() - since_s > STUCK_S:
             return (
                 f"its destination has not answered for {STUCK_S:.0f} s: check that server or disk, "
                 "and whether another program holds a lock there"
@@ -113,7 +112,7 @@ class ConsumerRunner:
         return self.position.number if self.position else 0
 
     async def _call(self, method: Callable[..., _Result], *arguments: Any) -> _Result:
-        self._busy_since_s = time.monotonic()
+        self._busy_since_s = system.monotonic()
         try:
             return await asyncio.get_running_loop().run_in_executor(
                 self._thread, method, *arguments

@@ -4,10 +4,10 @@ from __future__ import annotations
 
 import asyncio
 import contextlib
-import time
 from collections.abc import Awaitable, Callable
 from typing import Any, Final
 
+from cluster import system
 from cluster.access import EVERYBODY, Names, names_in
 from cluster.errors import ClientRefused
 
@@ -29,12 +29,12 @@ class GatewayRoles:
     async def allows(self, certificate: Names) -> bool | None:
         """None if the nodes have never answered."""
         async with self._turn:
-            if time.monotonic() - self._asked_s >= FRESH_S:
+            if system.monotonic() - self._asked_s >= FRESH_S:
                 with contextlib.suppress(TimeoutError, ClientRefused, ValueError):
                     async with asyncio.timeout(_PATIENCE_S):
                         _, found = await self._ask("web_gateways", EVERYBODY, *self._gateways)
                     self._allowed = frozenset(found)
-                self._asked_s = time.monotonic()
+                self._asked_s = system.monotonic()
         if self._allowed is None:
             return None
         return not self._allowed.isdisjoint(names_in(certificate))

@@ -6,12 +6,11 @@ time shows the difference: each of its events is later than all events of the ea
 
 from __future__ import annotations
 
-import asyncio
 from collections.abc import Coroutine
-from concurrent.futures import ThreadPoolExecutor
 from contextlib import aclosing, suppress
 from typing import Final
 
+from cluster import system
 from cluster.errors import ClientRefused, NoQuorum, Unreachable
 from cluster.reader import EventReader, Position
 from posttrade.consumer import Unavailable
@@ -56,7 +55,7 @@ async def is_foreign(nodes: EventReader, event_seq: int, time_ns: int) -> bool:
 def if_nodes_answer(check: Coroutine[None, None, None]) -> bool:
     """Run a check, and return whether the nodes have answered it. This blocks, also in a thread
     that has an event loop."""
-    with ThreadPoolExecutor(1) as thread, suppress(ClientRefused, NoQuorum, Unreachable):
-        thread.submit(asyncio.run, check).result()
+    with suppress(ClientRefused, NoQuorum, Unreachable):
+        system.run(check)
         return True
     return False

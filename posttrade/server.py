@@ -51,7 +51,7 @@ class PostTradeServer:
         collectors: Sequence[Collector] = (),
     ) -> None:
         self._gateway_port = gateway_port
-        self._bind, self._parts = bind, parts
+        self._bind, self.parts = bind, parts
         self._registry = CollectorRegistry()
         for collector in (self, *collectors):
             self._registry.register(collector)
@@ -81,7 +81,7 @@ class PostTradeServer:
         handle_failures(
             loop, lambda error: None if failure.done() else failure.set_exception(error)
         )
-        for part in self._parts:
+        for part in self.parts:
             self._tasks.append(asyncio.create_task(part.run(), name=part.name))
             self._tasks[-1].add_done_callback(report_failure)
         await failure
@@ -92,12 +92,12 @@ class PostTradeServer:
         for task in self._tasks:
             task.cancel()
         await asyncio.gather(*self._tasks, return_exceptions=True)
-        await asyncio.gather(self._http.close(), *(part.close() for part in self._parts))
+        await asyncio.gather(self._http.close(), *(part.close() for part in self.parts))
 
     def collect(self) -> Iterator[Metric]:
         """For prometheus_client."""
         families: dict[str, GaugeMetricFamily | CounterMetricFamily] = {}
-        for part in self._parts:
+        for part in self.parts:
             for key, value in (part.facts() | {"waits": bool(part.problem)}).items():
                 if isinstance(value, int | float):
                     if key not in families:
@@ -111,11 +111,11 @@ class PostTradeServer:
         return web.Response(text="ok\n")
 
     async def _readiness(self, request: web.Request) -> web.Response:
-        problems = "".join(f"{each.name}: {each.problem}\n" for each in self._parts if each.problem)
+        problems = "".join(f"{each.name}: {each.problem}\n" for each in self.parts if each.problem)
         return web.Response(status=503 if problems else 200, text=problems or "ready\n")
 
     async def _status(self, request: web.Request) -> web.Response:
-        parts = {each.name: each.facts() | {"problem": each.problem} for each in self._parts}
+        parts = {each.name: each.facts() | {"problem": each.problem} for each in self.parts}
         return web.json_response({"parts": parts})
 
     async def _metrics(self, request: web.Request) -> web.Response:

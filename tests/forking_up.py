@@ -25,7 +25,7 @@ ROOM = " " * 2_000
 COMMAND = [sys.executable, "-P", __file__, ROOM]
 LOADED = (
     "exchange.commands.run",
-    "exchange.wiring.services",
+    "exchange.wiring.running",
     "exchange.service.replicated",
     "exchange.tracing.requests",
     "cluster.node",

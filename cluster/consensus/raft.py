@@ -7,7 +7,6 @@ its log. Proposing, committing and applying bypass it.
 
 from __future__ import annotations
 
-import time
 from collections.abc import Callable
 from operator import attrgetter
 from types import SimpleNamespace
@@ -19,6 +18,7 @@ from pysyncobj.node import Node
 from pysyncobj.transport import Transport
 from pysyncobj.version import VERSION
 
+from cluster import system
 from cluster.runtime import Message, Network
 from cluster.settings import NodeSettings
 from cluster.storage.epoch_entries import open_stop
@@ -49,7 +49,7 @@ if VERSION != STOCK_VERSION:  # this file uses private names of that version
 stock.createJournal = lambda journal: journal
 stock.createPoller = lambda _kind: SimpleNamespace(poll=lambda _timeout: None)
 stock.PIPE_NOTIFIER_ENABLED = False
-stock.monotonicTime = time.monotonic
+stock.monotonicTime = system.monotonic
 
 
 def use_clock(clock: Callable[[], float]) -> None:

@@ -3,11 +3,11 @@
 from __future__ import annotations
 
 import asyncio
-import time
 from collections.abc import AsyncIterator
 from contextlib import suppress
 from typing import Any, Final, NamedTuple
 
+from cluster import system
 from cluster.access import ARCHIVE_QUERY
 from cluster.codec import CodecError, FrameKind, LogFacts, decode_log_answer
 from cluster.directory import voters_among
@@ -123,7 +123,7 @@ class ArchiveClient(EventReader):
     async def query(self, node_id: int, sink: str, *request: int | str) -> Any:
         """Send any query. Afterwards rest for as long as it took, so that the archive never has
         more than half of a node's time."""
-        begun_s = time.monotonic()
+        begun_s = system.monotonic()
         try:
             connection = self._connections.get(node_id)
             if connection is None or connection.transport is None:  # a node ends an idle one
@@ -136,5 +136,5 @@ class ArchiveClient(EventReader):
             raise NodeFailure(f"node {node_id}: {str(error) or 'no answer'}") from error
         if not is_good:
             raise NodeFailure(answer)
-        await asyncio.sleep(min(time.monotonic() - begun_s, _COPY_EVERY_S))
+        await asyncio.sleep(min(system.monotonic() - begun_s, _COPY_EVERY_S))
         return answer

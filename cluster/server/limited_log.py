@@ -3,8 +3,9 @@
 from __future__ import annotations
 
 import logging
-import time
 from typing import Final
+
+from cluster import system
 
 _AT_ONCE: Final = 10
 _PER_S: Final = 1.0
@@ -16,12 +17,13 @@ class LimitedRecords(logging.Filter):
     def __init__(self) -> None:
         super().__init__()
         self._allowed = float(_AT_ONCE)
-        self._counted_s = time.monotonic()
+        self._counted_s = system.monotonic()
 
     def filter(self, record: logging.LogRecord | None = None) -> bool:
         """Whether one more line may be written now."""
-        now_s = time.monotonic()
-        self._allowed = min(_AT_ONCE, self._allowed + (now_s - self._counted_s) * _PER_S)
+        now_s = system.monotonic()
+        passed_s = max(0.0, now_s - self._counted_s)  # embedded exchanges have their own clocks
+        self._allowed = min(_AT_ONCE, self._allowed + passed_s * _PER_S)
         self._counted_s = now_s
         if self._allowed < 1:
             return False

@@ -9,9 +9,10 @@ the feed.
 from __future__ import annotations
 
 import asyncio
-import time
 from collections.abc import AsyncIterator, Callable
 from contextlib import asynccontextmanager
+
+from cluster import system
 
 SHARE = 0.25
 """Default for the largest share of the time."""
@@ -29,7 +30,7 @@ class ReaderShare:
     """Build a page inside `async with share.turn():`, without any await."""
 
     def __init__(
-        self, clock: Callable[[], float] = time.perf_counter, *, share: float = SHARE
+        self, clock: Callable[[], float] = system.monotonic, *, share: float = SHARE
     ) -> None:
         self.waiting = 0
         """Readers that wait or are being served."""

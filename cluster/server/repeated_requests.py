@@ -9,13 +9,13 @@ could disagree with aiohttp about where a request ends. Credentials are checked 
 from __future__ import annotations
 
 import asyncio
-import time
 from collections.abc import Awaitable, Callable, Mapping
 from email.utils import formatdate
 from functools import lru_cache
 from http import HTTPStatus
 from typing import Final, NamedTuple
 
+from cluster import system
 from cluster.server.http_library import aiohttp, web
 
 HEADS_MAX: Final = 16
@@ -214,7 +214,7 @@ def _is_plain(request: web.Request, head: bytes, response: web.StreamResponse) -
 def _as_bytes(reply: Reply) -> bytes:
     lines = "".join([f"{name}: {value}\r\n" for name, value in reply.headers.items()])
     head = f"{_STATUS_LINES[reply.status]}{lines}Content-Length: {len(reply.body)}\r\n"
-    return head.encode() + _last_lines(int(time.time())) + reply.body
+    return head.encode() + _last_lines(int(system.time())) + reply.body
 
 
 @lru_cache(maxsize=1)

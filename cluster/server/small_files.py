@@ -6,10 +6,11 @@ A node writes its own files through cluster/storage/disk.py, whose failures the 
 from __future__ import annotations
 
 import os
-import secrets
 from collections.abc import Iterable
 from pathlib import Path
 from typing import Final
+
+from cluster import system
 
 PRIVATE: Final = 0o600
 """The mode of a file with secrets."""
@@ -32,7 +33,7 @@ def write_file(
       one or a damaged one, and the reader must cope with that.
     """
     # A file that is replaced has one writer, so its next attempt removes what a crash has left.
-    temporary = path.with_name(f"{path.name}.{secrets.token_hex(4) if is_new else 'tmp'}")
+    temporary = path.with_name(f"{path.name}.{system.token_hex(4) if is_new else 'tmp'}")
     temporary.unlink(missing_ok=True)
     try:
         flags = os.O_WRONLY | os.O_CREAT | os.O_EXCL
@@ -42,7 +43,7 @@ def write_file(
             file.writelines((content,) if isinstance(content, bytes) else content)
             if is_synced:
                 file.flush()
-                os.fsync(file.fileno())
+                system.sync(file.fileno())
         if is_new:
             os.link(temporary, path)
         else:
@@ -54,7 +55,7 @@ def write_file(
     if is_synced:
         folder = os.open(path.parent, os.O_RDONLY | os.O_DIRECTORY)
         try:
-            os.fsync(folder)
+            system.sync(folder)
         finally:
             os.close(folder)
 

@@ -8,12 +8,12 @@ reader with one system call, in time that the other work of the process leaves.
 from __future__ import annotations
 
 import asyncio
-import time
 from collections import deque
 from collections.abc import Callable, Hashable, Iterator
 from functools import lru_cache
 from typing import Final
 
+from cluster import system
 from cluster.server.http_library import aiohttp, web
 
 UNREAD_BYTES_MAX: Final = 4 << 20
@@ -69,8 +69,8 @@ class Pacer:
 
     def __init__(
         self,
-        clock: Callable[[], float] = time.perf_counter,
-        cpu_clock: Callable[[], float] = time.thread_time,
+        clock: Callable[[], float] = system.monotonic,
+        cpu_clock: Callable[[], float] = system.thread_time,
     ) -> None:
         self.share = SHARE_MAX
         self.round_s = 0.0

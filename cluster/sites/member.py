@@ -16,9 +16,9 @@ from typing import Any, Final, NamedTuple, Protocol
 
 import msgspec
 
+from cluster import system
 from cluster.access import Denied, Names, Role, grant_of, names_in
 from cluster.clock import MESSAGES as CLOCK_MESSAGES
-from cluster.clock import steady_clock_ns
 from cluster.codec import RENUMBER, TOOL_PREFIX, ClientFrame, encode_batch, pack_commands
 from cluster.core import NodeCore
 from cluster.errors import Superseded
@@ -93,7 +93,7 @@ class SiteMember:
         storage: NodeStorage,
         runtime: Runtime,
         asker: Asker,
-        steady_clock_ns: Callable[[], int] = steady_clock_ns,
+        steady_clock_ns: Callable[[], int] = system.steady_ns,
     ) -> None:
         if (found := read_loss(storage.disk, storage.folders.wal.parent)) is not None:
             raise Superseded(found[0].sentence())

@@ -9,9 +9,8 @@ from functools import partial
 from pathlib import Path
 from typing import Any, Final
 
-from cluster import process_metrics
+from cluster import process_metrics, system
 from cluster.access import Names, names_in
-from cluster.clock import steady_clock_ns
 from cluster.codec import CodecError, FrameKind, FrameReader, Query, decode_client_frame, frame
 from cluster.server.connection_slots import ConnectionSlots
 from cluster.server.http_library import web
@@ -75,7 +74,7 @@ class WitnessServer:
             settings.data_dir,
             settings.cluster_id,
             settings.lease_s,
-            lambda: steady_clock_ns() / 1e9,
+            lambda: system.steady_ns() / 1e9,
         )
         await self.listener.start(settings.bind)
         await self.http.start(settings.http_bind)

@@ -20,6 +20,7 @@ from pathlib import Path
 from pkgutil import resolve_name
 from typing import NamedTuple
 
+from cluster import system
 from cluster.build import run_module
 from cluster.cores import move_helper
 from cluster.forks import ChildFailed, give_way
@@ -60,6 +61,11 @@ class ReplayProcess:
 
     def run(self, index: int, limit_s: float) -> Replayed:
         """Replay up to entry `index`, for at most `limit_s`. Raises ChildFailed, OSError."""
+        if not system.owns_process():
+            try:
+                return _replay(index, *self._arguments)
+            except JournalError as error:
+                raise ChildFailed(str(error)) from error
         command = [*run_module("cluster.snapshots.replay_process"), str(index), *self._arguments]
         lifeline, held = os.pipe()
         try:
@@ -90,6 +96,10 @@ class ReplayProcess:
             self._process.kill()
 
 
+def _replay(index: int, service: str, wal: str, snapshots: str) -> Replayed:
+    return replay(resolve_name(service), RealDisk(), Path(wal), Path(snapshots), index)
+
+
 def _end_with_parent() -> None:
     """Exit when the node does: it holds the other end of this process's stdin."""
 
@@ -105,7 +115,7 @@ def _main(index: str, service: str, wal: str, snapshots: str) -> int:
     gc.disable()  # a replay leaves no garbage, and collecting would take a quarter of the time
     _end_with_parent()
     try:
-        replayed = replay(resolve_name(service), RealDisk(), Path(wal), Path(snapshots), int(index))
+        replayed = _replay(int(index), service, wal, snapshots)
     except (OSError, JournalError) as error:
         print(error, file=sys.stderr)
         return 1

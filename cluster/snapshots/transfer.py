@@ -23,7 +23,6 @@ mixed, since their blocks need not start at the same numbers.
 from __future__ import annotations
 
 import logging
-import secrets
 from collections.abc import Callable
 from contextlib import closing
 from dataclasses import KW_ONLY, dataclass, field
@@ -32,6 +31,7 @@ from typing import Any, Final
 
 from crc32c import crc32c
 
+from cluster import system
 from cluster.snapshots.install import SNAPSHOTS, OfferedFile
 from cluster.snapshots.store import DamagedSnapshot, SnapshotStore
 from cluster.storage.disk import Disk
@@ -67,7 +67,7 @@ class SnapshotSender:
     _: KW_ONLY
     chunk_bytes: int
     background: Background
-    source: int = field(default_factory=lambda: secrets.randbits(63))
+    source: int = field(default_factory=lambda: system.chance().getrandbits(63))
     """Names this run of the node."""
     first_index: Callable[[], int] = lambda: 0
     """The first entry that the journal still has: an older snapshot is of no use."""
@@ -190,7 +190,7 @@ class SnapshotSender:
                 # new source name, peers start the transfer again.
                 logger.warning("the snapshot for node %d is offered again: %s", peer_id, error)
                 self._lists.clear()
-                self.source = secrets.randbits(63)
+                self.source = system.chance().getrandbits(63)
 
         self._reading.add(peer_id)
         self.background(read, done)

@@ -15,13 +15,14 @@ import logging
 import os
 import sqlite3
 from collections.abc import Callable, Hashable, Iterable, Iterator, Sequence
-from concurrent.futures import Future, ThreadPoolExecutor, wait
+from concurrent.futures import Future
 from functools import lru_cache
 from itertools import chain, islice
 from pathlib import Path
 from typing import Any, Final, Generic, TypeAlias, TypeVar
 from weakref import WeakValueDictionary
 
+from cluster import system
 from cluster.codec import Position
 from cluster.server.failures import report_failure
 from cluster.server.small_files import write_file
@@ -235,7 +236,7 @@ class Writer(Generic[Row]):
         self._has_ended = False
         self._is_awaited = asyncio.Event()
         self._has_committed = asyncio.Event()
-        self._thread = ThreadPoolExecutor(1, thread_name_prefix="database-write")
+        self._thread = system.executor(1, "database-write")
         self._transaction: Future[None] = self._thread.submit(lambda: None)
         self._task = asyncio.create_task(self._write(), name="database writer")
         self._task.add_done_callback(report_failure)
@@ -256,7 +257,7 @@ class Writer(Generic[Row]):
             self._is_awaited.set()
             if not self._transaction.done():
                 logger.warning("the disk does not keep up with the database; the process waits")
-                wait([self._transaction])
+                self._transaction.exception()
 
     async def written(self) -> None:
         """Return when all rows that were added so far are committed. Raises OSError if the writer
@@ -313,7 +314,7 @@ class Readers:
     def __init__(self, path: Path) -> None:
         self._path = path
         self._connection = open_database(path)
-        self._thread = ThreadPoolExecutor(1, thread_name_prefix="database-read")
+        self._thread = system.executor(1, "database-read")
         self._turns: WeakValueDictionary[Hashable, asyncio.Lock] = WeakValueDictionary()
 
     async def read(self, party: Hashable, query: Callable[[sqlite3.Connection], Result]) -> Result:

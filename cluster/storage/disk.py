@@ -31,6 +31,8 @@ from contextlib import ExitStack
 from pathlib import Path
 from typing import Final, Protocol
 
+from cluster import system
+
 _libc: Final = ctypes.CDLL(None, use_errno=True)
 _WRITE: Final = 2
 """SYNC_FILE_RANGE_WRITE"""
@@ -218,12 +220,14 @@ class RealDiskFile:
     def sync_data(self) -> None:
         """fdatasync; on macOS, where that only reaches the drive's cache, F_FULLFSYNC."""
         if sys.platform == "darwin":
-            fcntl.fcntl(self._descriptor, fcntl.F_FULLFSYNC)
+            system.sync(self._descriptor, lambda file: fcntl.fcntl(file, fcntl.F_FULLFSYNC))
         else:
-            os.fdatasync(self._descriptor)
+            system.sync_data(self._descriptor)
 
     def write_back(self, offset: int, size: int) -> None:
         """sync_file_range. An error is reported only once, so it must not be lost here."""
+        if not system.owns_process():
+            return  # it only spreads the writes of a large file over time
         code = _sync_file_range(self._descriptor, offset, size, _WRITE_AND_WAIT)
         if code and code not in _CANNOT:
             raise OSError(code, os.strerror(code))
@@ -231,7 +235,8 @@ class RealDiskFile:
     def begin_write_back(self, offset: int, size: int) -> None:
         """sync_file_range in a thread: while the disk is busy even a call that does not wait for
         the writes blocks, until its queue has room."""
-        _write_backs.add(self._descriptor, offset, size)
+        if system.owns_process():
+            _write_backs.add(self._descriptor, offset, size)
 
     def allocate(self, size: int) -> None:
         """posix_fallocate where the file system has it; else a sparse file of that size."""
@@ -296,7 +301,7 @@ class RealDisk:
     def sync_directory(self, path: Path) -> None:
         descriptor = os.open(path, os.O_RDONLY)
         try:
-            os.fsync(descriptor)
+            system.sync(descriptor)
         finally:
             os.close(descriptor)
 

@@ -18,12 +18,12 @@ import functools
 import logging
 import queue
 import threading
-import time
 from collections.abc import Callable
 from dataclasses import dataclass
 from pathlib import Path
 from typing import Final, overload
 
+from cluster import system
 from cluster.storage.disk import Disk, RealDisk, is_full
 from cluster.storage.replay import Entry, LogReplay, recover
 from cluster.storage.segment import (
@@ -363,10 +363,10 @@ class Journal:
         Removes files that are no longer needed, after the record that says so is on disk."""
         with self._writer_lock:
             self._refuse_after_failure()
-            started_s = time.perf_counter()
+            started_s = system.monotonic()
             try:
                 self._writer.append(job.data, job.before, job.highest_index)
-                job.seconds = time.perf_counter() - started_s
+                job.seconds = system.monotonic() - started_s
                 self.fsync_count += 1
                 self.bytes_written += len(job.data)
                 self._writer.remove_below(job.first_index)
@@ -453,7 +453,7 @@ class FlushThread:
 
     def run(self, job: FlushJob) -> None:
         """Run a flush on the loop. No submitted flush may be unfinished."""
-        self._done(job, self._flush(job))
+        self._done(job, try_flush(self._journal, job))
 
     def close(self) -> None:
         """Finish the submitted flushes, unless the disk hangs."""
@@ -462,11 +462,13 @@ class FlushThread:
 
     def _serve(self) -> None:
         while (job := self._jobs.get()) is not None:
-            self._on_loop(functools.partial(self._done, job, self._flush(job)))
+            self._on_loop(functools.partial(self._done, job, try_flush(self._journal, job)))
 
-    def _flush(self, job: FlushJob) -> Exception | None:
-        try:
-            self._journal.flush_run(job)
-        except Exception as error:  # `done` stops the node
-            return error
-        return None
+
+def try_flush(journal: Journal, job: FlushJob) -> Exception | None:
+    """Run a flush, and return its error, for which the caller stops the node."""
+    try:
+        journal.flush_run(job)
+    except Exception as error:
+        return error
+    return None

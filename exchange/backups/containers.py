@@ -5,12 +5,12 @@ from __future__ import annotations
 import hashlib
 import shutil
 import tarfile
-import time
 from collections.abc import Iterator
 from contextlib import ExitStack, closing, contextmanager
 from pathlib import Path
 from typing import BinaryIO, Final, Protocol
 
+from cluster import system
 from cluster.rescue import appearing_whole, partial_of
 from cluster.storage.copying import Copied, copy_file, describe_file
 from cluster.storage.disk import DiskFile, RealDisk
@@ -147,7 +147,7 @@ class _Archive:
         with source.open("rb") as file:
             member = tarfile.TarInfo(name)
             member.size = file.seek(0, 2) if size is None else size
-            member.mode, member.mtime = 0o600, int(time.time())
+            member.mode, member.mtime = 0o600, int(system.time())
             file.seek(0)
             reader = _DigestingReader(file)
             self._archive.addfile(member, reader)

@@ -22,7 +22,7 @@ from importlib.metadata import version
 from pathlib import Path
 from typing import Any, Final, NamedTuple
 
-from cluster import admin
+from cluster import admin, system
 from cluster.interface import NodeRole
 from cluster.new_history import SECOND
 from cluster.rescue import partial_of
@@ -126,7 +126,7 @@ def make_backup(
             f"{partial}: another backup is running or was interrupted. If none is running, "
             "remove it"
         )
-    chosen, status = asyncio.run(_choose_node(config, node_id)) if has_node else (0, {})
+    chosen, status = system.run(_choose_node(config, node_id)) if has_node else (0, {})
     try:
         with ExitStack() as stack:
             sources = [_Source(config.data_dir, is_part=False)]
@@ -292,7 +292,7 @@ class _Copier:
             if (position := self._add_database(source, path, name, form)) is not None
         }
         manifest = Manifest(
-            version("replicated-exchange"), _utc(time.time()), configured_exchange(config)
+            version("replicated-exchange"), _utc(system.time()), configured_exchange(config)
         )
         if node_id:
             manifest = self._add_node(node_id, manifest)
@@ -379,8 +379,8 @@ class _Copier:
 
     def _add_node(self, node_id: int, manifest: Manifest) -> Manifest:
         """Set the position, and add the node's files up to it."""
-        index = asyncio.run(_take_snapshot(self._config, node_id))
-        node, made_at_s = _node_folder(self._config, node_id), int(time.time())
+        index = system.run(_take_snapshot(self._config, node_id))
+        node, made_at_s = _node_folder(self._config, node_id), int(system.time())
         copies = SnapshotStore(_DISK, self._container.scratch)
         original = node / "snapshots" / snapshot_name(index)
         copy_file(_DISK, original, copies.path(index))
@@ -420,10 +420,10 @@ def _wait_for_candles(path: Path, last: int) -> None:
         with closing(open_to_read(path)) as connection:
             position = last_message(connection)
         if position > reached:
-            reached, deadline_s = position, time.monotonic() + _CANDLES_PATIENCE_S
-        if reached >= last or time.monotonic() > deadline_s:
+            reached, deadline_s = position, system.monotonic() + _CANDLES_PATIENCE_S
+        if reached >= last or system.monotonic() > deadline_s:
             return
-        time.sleep(_LOOK_EVERY_S)
+        system.sleep(_LOOK_EVERY_S)
 
 
 def _utc(seconds: float) -> str:
@@ -445,7 +445,7 @@ async def _take_snapshot(config: Config, node_id: int) -> int:
         admin.status, addresses[node_id], _LATE_ANSWER_S, node_id=node_id, tls=tls
     )
     wanted = (await status())["applied_index"]
-    deadline_s = time.monotonic() + _SNAPSHOT_TIMEOUT_S
+    deadline_s = system.monotonic() + _SNAPSHOT_TIMEOUT_S
     while True:
         try:
             if not (await status())["snapshot_running"]:
@@ -455,6 +455,6 @@ async def _take_snapshot(config: Config, node_id: int) -> int:
         except ValueError as error:
             if not (await status())["snapshot_running"]:  # else the node has just started its own
                 raise BackupError(f"node {node_id}: {error}") from error
-        if time.monotonic() > deadline_s:
+        if system.monotonic() > deadline_s:
             raise BackupError(f"node {node_id} has no snapshot of entry {wanted} yet")
         await asyncio.sleep(_LOOK_EVERY_S)

@@ -12,6 +12,7 @@ from itertools import count
 from pathlib import Path
 from typing import Final
 
+from cluster import system
 from cluster.storage.copying import copy_database, copy_file
 from cluster.storage.disk import RealDisk, is_full
 from exchange.backups.contents import Unusable, check_not_ahead, open_file
@@ -273,7 +274,7 @@ def to_be_reset(data: Path, *, for_restore: bool = False) -> list[Path]:
 def set_aside(data: Path, paths: Iterable[Path]) -> Path:
     """Move entries of a data folder into a new folder below DATA/aside, and return that. Raises
     OSError."""
-    now = time.strftime("%Y%m%dT%H%M%SZ", time.gmtime())
+    now = time.strftime("%Y%m%dT%H%M%SZ", time.gmtime(system.time()))
     names = (f"{now}-{number}" if number > 1 else now for number in count(1))
     folder = next(data / ASIDE / name for name in names if not (data / ASIDE / name).exists())
     _DISK.make_directory(folder)

@@ -18,14 +18,12 @@ These terms also make the first leader skip all numbers that were given out afte
 
 from __future__ import annotations
 
-import asyncio
 import shutil
-import time
 from collections.abc import Iterable, Sequence
 from pathlib import Path
 from typing import Final
 
-from cluster import admin
+from cluster import admin, system
 from cluster.identity import Identity
 from cluster.member_view import configured_membership
 from cluster.new_history import term_after_restore, term_of_restored_entry
@@ -59,7 +57,7 @@ def running_processes(config: Config) -> list[str]:
     """The processes that run on this machine, and the nodes that answer on any."""
     running = [each.name for each in config.processes() if running_pid(config, each.name)]
     tls = any_client_tls(config)
-    answers = asyncio.run(admin.ask_each(node_addresses(config), "ping", 1.0, tls))
+    answers = system.run(admin.ask_each(node_addresses(config), "ping", 1.0, tls))
     running += [f"node-{node}" for node in answers if answers[node] == "pong"]
     return list(dict.fromkeys(running))
 
@@ -133,7 +131,7 @@ def restore(
         replica.membership = first._replace(serial=old.serial + 1, epoch=old.epoch, rules=old.rules)
         replica.membership_index = 0
     header = header._replace(term=term_of_restored_entry(manifest.restore_term))
-    term = term_after_restore(header.term, int(time.time()))
+    term = term_after_restore(header.term, int(system.time()))
     session = moldudp64.session_field(config.marketdata.feed_session)
     staging = unfinished_restore(config)
     made = [*(f"node-{node_id}" for node_id in node_ids), *gateways]

@@ -2,12 +2,11 @@
 
 from __future__ import annotations
 
-import asyncio
 import json
 from collections import Counter
 from collections.abc import Iterator, Mapping, Sequence
 from contextlib import ExitStack, contextmanager, suppress
-from datetime import date, datetime, timedelta, tzinfo
+from datetime import date, timedelta, tzinfo
 from functools import partial
 from itertools import zip_longest
 from pathlib import Path
@@ -15,6 +14,7 @@ from typing import Any, Final
 
 import click
 
+from cluster import system
 from cluster.admin import tool_name
 from cluster.errors import ClientRefused, NoQuorum, Unreachable
 from cluster.reader import EventReader
@@ -74,7 +74,7 @@ def _nodes(config: Config) -> EventReader:
 def _log_end(config: Config) -> int:
     """0 while the nodes cannot be asked: the alerts can still be read."""
     with suppress(ClientRefused, NoQuorum, Unreachable, ConfigError):
-        return asyncio.run(_nodes(config).extent()).end.number
+        return system.run(_nodes(config).extent()).end.number
     return 0
 
 
@@ -82,7 +82,7 @@ def _refuse_unknown(config: Config, account: str, symbol: str) -> None:
     """A misspelled name must not look like an account without alerts."""
     try:
         with suppress(ClientRefused, NoQuorum, Unreachable, ConfigError):
-            asyncio.run(_nodes(config).ask("selected_sessions", "", account, "", symbol))
+            system.run(_nodes(config).ask("selected_sessions", "", account, "", symbol))
     except ValueError as error:
         if str(error).startswith("there is no "):  # else this certificate may not ask
             raise Failed(str(error)) from error
@@ -313,7 +313,7 @@ def omnibus(config: Config, account: str, remove: bool) -> None:
 
 def _date(config: Config, option: str, text: str) -> date:
     if text in ("today", "yesterday"):
-        return datetime.now(store_zone(config)).date() - timedelta(days=text == "yesterday")
+        return system.now(store_zone(config)).date() - timedelta(days=text == "yesterday")
     with suppress(ValueError):
         if (day := date.fromisoformat(text)).year >= 1970:
             return day

@@ -2,7 +2,6 @@
 
 from __future__ import annotations
 
-import time
 from collections.abc import Sequence
 from functools import partial
 from operator import attrgetter
@@ -10,7 +9,7 @@ from typing import Any, Final
 
 import click
 
-from cluster import admin
+from cluster import admin, system
 from cluster.access import EVERYBODY, Role
 from cluster.codec import GRANT
 from exchange.commands.approvals import rule_text, warn_of_one_person
@@ -227,8 +226,8 @@ def _let_gateways_serve(config: Config) -> list[int]:
 
 def _check_taken(config: Config, wanted: dict[str, Any]) -> None:
     """Raise ExitWith unless the exchange has all names. The node that is asked may be behind."""
-    deadline_s = time.monotonic() + admin.TIMEOUT_S
+    deadline_s = system.monotonic() + admin.TIMEOUT_S
     while left := [row[0] for rows in _missing(wanted, _held(config)).values() for row in rows]:
-        if time.monotonic() > deadline_s:
+        if system.monotonic() > deadline_s:
             raise Failed(f"the exchange has not taken {listed(left)}: see `exchange check-config`")
-        time.sleep(_AGAIN_S)
+        system.sleep(_AGAIN_S)

@@ -3,7 +3,6 @@
 from __future__ import annotations
 
 import asyncio
-import time
 from collections.abc import Iterator, Sequence
 from contextlib import contextmanager
 from dataclasses import asdict
@@ -14,6 +13,7 @@ from zoneinfo import ZoneInfo
 
 import click
 
+from cluster import system
 from exchange.commands.options import (
     EXIT_OK,
     EXIT_PROBLEM,
@@ -118,7 +118,7 @@ def list_days(config: Config, location: str, date: str | None) -> None:
 
 def _day(config: Config, option: str, text: str | None) -> datetime | None:
     if text in ("today", "yesterday"):
-        return datetime.now(config.trading_day.time_zone) - timedelta(days=text == "yesterday")
+        return system.now(config.trading_day.time_zone) - timedelta(days=text == "yesterday")
     try:
         return None if text is None else datetime.fromisoformat(f"{text}T00:00")
     except ValueError:
@@ -218,7 +218,7 @@ def verify(config: Config, location: str, key: Path | None, **options: Any) -> i
     node_keys = [read_keys([each]) for each in options["node_keys"]]
     with opened(config, location, key) as found:
         verifier = Verifier(found, ExchangeService if options["replay"] else None)
-        parts = verifier.check_chain(int(time.time()), options["head"].lower())
+        parts = verifier.check_chain(int(system.time()), options["head"].lower())
         parts = [part for part in parts if _is_of(part.day, first, last)]
         closed = sum(not found.can_read(part) for part in parts)
         if closed and (options["replay"] or node_keys):
@@ -293,7 +293,7 @@ def flush(config: Config, timeout: int | None) -> None:
         raise click.UsageError("no archive is configured: add [archive] to exchange.toml")
     waits = "the archive has not finished yet: `exchange status` shows whether it waits"
     with reraised(NodeFailure, Failed), reraised(ClientRefused, Failed), warning_if_slow(waits):
-        event_seq = asyncio.run(_flush(config, timeout))
+        event_seq = system.run(_flush(config, timeout))
     report({"event_seq": event_seq}, f"the archive has all events up to {event_seq}")
 
 
@@ -302,19 +302,19 @@ async def _flush(config: Config, timeout_s: int | None) -> int:
     from exchange.records.posttrade_status import post_trade_status
 
     watched = None if timeout_s else config.addresses.posttrade
-    timeout_s, answered_s = timeout_s or _FLUSH_S, time.monotonic()
+    timeout_s, answered_s = timeout_s or _FLUSH_S, system.monotonic()
     nodes, deadline_s = archive_client(config), answered_s + timeout_s
     try:
         wanted = (await nodes.holdings())[0].last
         while (archived := await nodes.flush(wanted)) < wanted:
-            if time.monotonic() > deadline_s:
+            if system.monotonic() > deadline_s:
                 raise Failed(
                     f"after {timeout_s} s the nodes know the archive up to event {archived} of "
                     f"{wanted}. `exchange status` shows whether the post-trade process waits"
                 )
             if watched is None or (await post_trade_status(watched, wanted))["reachable"]:
-                answered_s = time.monotonic()
-            elif time.monotonic() - answered_s >= _SILENCE_S:
+                answered_s = system.monotonic()
+            elif system.monotonic() - answered_s >= _SILENCE_S:
                 raise Failed(
                     f"the post-trade process, which writes the archive, does not answer at "
                     f"{watched}, and the archive ends at event {archived} of {wanted}: start the "

@@ -2,12 +2,12 @@
 
 from __future__ import annotations
 
-import asyncio
 from itertools import starmap
 from typing import Any, Final
 
 import click
 
+from cluster import system
 from cluster.replica import ACTIONS_MAX, Action
 from exchange.commands.archive import archive_key_option, opened
 from exchange.commands.nodes import ask
@@ -91,13 +91,13 @@ def _reaching_back(
     reader, found, after = event_reader(config, None, kinds=KINDS), [], 0
     with reraised(ClientRefused, Failed):
         if config.archive.is_configured:
-            gaps = asyncio.run(reader.gaps())
+            gaps = system.run(reader.gaps())
             with opened(config, "", options["key"]) as archive:
                 confirm_archive(config, archive.location, archive.parts())
                 after = end_of(archive.parts(), gaps)
                 found = archived_actions(archive, wanted, gaps)
             found = [one for one in found if one.event_seq <= after or gaps.around(one.event_seq)]
-        found += asyncio.run(recent_actions(reader, after))
+        found += system.run(recent_actions(reader, after))
     return wanted.of([one.action for one in with_details(found, of_nodes)])
 
 

@@ -3,12 +3,12 @@
 from __future__ import annotations
 
 import os
-import time
 from pathlib import Path
 from typing import TYPE_CHECKING, Final
 
 import click
 
+from cluster import system
 from exchange.backups.undone import undone_facts, undone_warning, warnings_of
 from exchange.commands import options
 from exchange.commands.options import PATH, Failed, check_nodes, cli, confirm, reraised
@@ -86,10 +86,10 @@ def backup(
         )
     keys = keys_in(key)
     os.nice(_NICENESS)  # matching goes first
-    begun_s = time.monotonic()
+    begun_s = system.monotonic()
     with reraised(BackupError, Failed):
         made = make_backup(config, target, node, has_node=not no_node, included=include, keys=keys)
-    manifest, seconds = made.manifest, time.monotonic() - begun_s
+    manifest, seconds = made.manifest, system.monotonic() - begun_s
     for warning in first_lines(list(made.warnings())):
         say(warning)
     facts = {"backup": str(target), "seconds": round(seconds, 3), **manifest.facts()}

@@ -2,7 +2,6 @@
 
 from __future__ import annotations
 
-import asyncio
 import sys
 from collections.abc import Callable, Iterable, Iterator, Sequence
 from datetime import date, datetime
@@ -11,6 +10,7 @@ from typing import TYPE_CHECKING, Any, Final
 
 import click
 
+from cluster import system
 from exchange.commands.clearing_reader import LedgerReader
 from exchange.commands.options import Failed, Function, cli, config_verb, confirm, reraised
 from exchange.config.file import Config
@@ -254,7 +254,7 @@ def check(config: Config, names: Sequence[str], quick: bool) -> None:
 
     reader, stated, known = LedgerReader(config), None, 0
     try:
-        known, stated = asyncio.run(_balances_now(reader.nodes(_FAILOVER_S), names))
+        known, stated = system.run(_balances_now(reader.nodes(_FAILOVER_S), names))
     except (ClientRefused, NoQuorum, Unreachable, ValueError) as error:
         warn(f"the accounts are not compared as they are now: {error}")
     is_current = reader.catch_up(max((at for at, _ in (stated or {}).values()), default=0))
@@ -339,7 +339,7 @@ def rebuild(config: Config, force: bool, yes: bool) -> None:
         with read_store(location) as database:
             first = 0 if force else reading.position(database).first_event_seq
         if first:
-            asyncio.run(check_readable(config, first, "the ledger"))
+            system.run(check_readable(config, first, "the ledger"))
         confirm(yes, f"Discard the ledger in {location}?", "nothing was changed")
         saving.discard(location)
     sentence = "the ledger is empty, and the post-trade process computes it again"

@@ -2,14 +2,12 @@
 
 from __future__ import annotations
 
-import asyncio
 import contextlib
-import time
 from collections.abc import Iterator
 from dataclasses import asdict
 from typing import TYPE_CHECKING, Any, Final
 
-from cluster import admin
+from cluster import admin, system
 from cluster.errors import ClientRefused, NoQuorum, Unreachable
 from cluster.reader import EventReader
 from exchange.commands.options import ExitWith, Failed, reraised
@@ -79,7 +77,7 @@ class LedgerReader:
     def _last_event(self) -> int:
         """That of the nodes; 0 if they do not answer."""
         with contextlib.suppress(ClientRefused, NoQuorum, Unreachable, ConfigError):
-            return asyncio.run(self.nodes().extent()).end.number
+            return system.run(self.nodes().extent()).end.number
         return 0
 
     def catch_up(self, event_seq: int = 0) -> bool:
@@ -87,17 +85,17 @@ class LedgerReader:
         run. Return whether it has; if not, warn."""
         self._has_waited = True
         event_seq = event_seq or self._last_event()
-        start_s = moved_s = time.monotonic()
+        start_s = moved_s = system.monotonic()
         last = None
         while True:
             try:
                 (found,) = self._items("clearing_position", {})
             except ExitWith:
-                if not event_seq or time.monotonic() > start_s + STALLED_S:
+                if not event_seq or system.monotonic() > start_s + STALLED_S:
                     raise
-                time.sleep(10 * _POLL_S)  # the post-trade process may be starting
+                system.sleep(10 * _POLL_S)  # the post-trade process may be starting
                 continue
-            behind, now_s = event_seq - found["event_seq"], time.monotonic()
+            behind, now_s = event_seq - found["event_seq"], system.monotonic()
             is_ahead = behind < 0 < event_seq and 0 < self._last_event() < found["event_seq"]
             if event_seq and behind <= 0 and not (is_ahead or found["is_settling"]):
                 return True
@@ -105,7 +103,7 @@ class LedgerReader:
             is_stalled = now_s > moved_s + STALLED_S and not found["is_settling"]
             if not event_seq or is_stalled or now_s > start_s + CATCH_UP_S:
                 break
-            time.sleep(_POLL_S)
+            system.sleep(_POLL_S)
         if not event_seq:
             sentence = f"the ledger ends at event {last['event_seq']}, and the nodes do not answer"
         elif is_ahead:

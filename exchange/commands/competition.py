@@ -8,12 +8,12 @@ import fcntl
 import os
 import sys
 from collections.abc import Iterator, Sequence
-from concurrent.futures import ThreadPoolExecutor
 from pathlib import Path
 from typing import Any, Final, TypeAlias
 
 import click
 
+from cluster import system
 from cluster.server.admission.passwords import hash_password
 from cluster.server.plain_text import no_formula
 from exchange.commands import options
@@ -227,7 +227,7 @@ def _add(
 ) -> list[int]:
     """Add teams, and return the numbers of the changes that wait for a second operator."""
     waiting: list[int] = []
-    with ThreadPoolExecutor(_HASHING_THREADS) as threads:
+    with system.executor(_HASHING_THREADS, "passwords") as threads:
         for first in range(0, len(new), TEAMS_TOGETHER):
             part = new[first : first + TEAMS_TOGETHER]
             lines = [line for _, line in part]

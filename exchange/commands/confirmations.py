@@ -12,6 +12,7 @@ from zoneinfo import ZoneInfo
 
 import click
 
+from cluster import system
 from exchange.commands.clearing import TABLE_ROWS, clearing
 from exchange.commands.clearing_reader import LedgerReader
 from exchange.commands.options import Failed, config_verb
@@ -116,7 +117,7 @@ def period_named(config: Config, day: str | None, month: str | None) -> str:
     """The period of --day or --month, as 2030-01-31 or 2030-01."""
     from posttrade.reports.period_statements import Period
 
-    today = datetime.now(store_zone(config)).date()
+    today = system.now(store_zone(config)).date()
     before = timedelta(days=1)
     if month is None:
         text = str({"today": today, "yesterday": today - before}.get(day or "", day))

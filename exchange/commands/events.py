@@ -2,7 +2,6 @@
 
 from __future__ import annotations
 
-import asyncio
 import json
 import sys
 from collections.abc import Collection
@@ -10,7 +9,7 @@ from dataclasses import replace
 
 import click
 
-from cluster import admin
+from cluster import admin, system
 from cluster.errors import ClientRefused
 from cluster.reader import EventReader, Position, ReadBatch
 from exchange.commands.options import Failed, cli, config_option, config_verb, reraised, verb
@@ -99,7 +98,7 @@ def read(
                 sys.stdout.flush()
 
     with reraised(ClientRefused, Failed):
-        asyncio.run(print_events())
+        system.run(print_events())
 
 
 def _lines(batch: ReadBatch) -> str:
@@ -116,7 +115,7 @@ def _lines(batch: ReadBatch) -> str:
 def show_range(config: Config, name: str | None) -> None:
     """Show the numbers of the oldest event that a node keeps and of the newest one."""
     with reraised(ClientRefused, Failed):
-        first, end = asyncio.run(event_reader(config, name).extent())
+        first, end = system.run(event_reader(config, name).extent())
     facts = {"first": first, "last": end.number, "shard": end.shard, "epoch": end.epoch}
     report(facts, f"events {first} to {end.number}, epoch {end.epoch}")
 

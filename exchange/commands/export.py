@@ -7,13 +7,13 @@ import gzip
 import hashlib
 import os
 import tempfile
-import time
 from collections.abc import Callable, Iterable, Iterator
 from pathlib import Path
 from typing import IO, Any, Final
 
 import click
 
+from cluster import system
 from cluster.errors import ClientRefused, NoQuorum, Unreachable
 from exchange.commands.options import Failed, Function, cli, config_verb
 from exchange.commands.reference import identifiers_of_nodes
@@ -73,7 +73,7 @@ class _Export:
         self.event_seq: int = self._reading.state["event_seq"]
         self.exchange_id: str = self._reading.state["exchange_id"]
         self.warnings = self._reading.gaps()
-        self.now_ns = time.time_ns()
+        self.now_ns = system.time_ns()
         if self.selection.from_ns < self.now_ns < self.selection.to_ns:
             self.warnings.append("the period has not ended, so more records may follow")
         filters = zip(self.selection._fields[2:], self.selection[2:], strict=True)

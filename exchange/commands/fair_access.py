@@ -2,12 +2,11 @@
 
 from __future__ import annotations
 
-import asyncio
-import time
 from typing import Any, Final
 
 import click
 
+from cluster import system
 from cluster.errors import ClientRefused
 from cluster.reader import Position
 from exchange.commands.events import event_reader
@@ -82,7 +81,7 @@ def show_report(config: Config, symbol: str, minutes: int | None, first: int | N
     events, so the report does not slow trading.
     """
     reader, races = event_reader(config, None, kinds=(int(EventKind.ORDER_RELEASED),)), Races()
-    since_ns = time.time_ns() - minutes * 60 * 10**9 if minutes else 0
+    since_ns = system.time_ns() - minutes * 60 * 10**9 if minutes else 0
 
     async def read() -> None:
         end = (await reader.extent()).end
@@ -95,7 +94,7 @@ def show_report(config: Config, symbol: str, minutes: int | None, first: int | N
                     races.take(batch.time_ns, order)
 
     with reraised(ClientRefused, Failed):
-        asyncio.run(read())
+        system.run(read())
     facts = races.facts()
     if not facts["instruments"]:
         report(facts, "no such order has waited: `exchange fair-access show` lists the rules")

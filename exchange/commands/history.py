@@ -6,7 +6,6 @@ import asyncio
 import contextlib
 import math
 import re
-import secrets
 import signal
 import tempfile
 import time
@@ -20,6 +19,7 @@ from typing import Any, Final, TypeVar
 
 import click
 
+from cluster import system
 from cluster.server.http_library import aiohttp
 from cluster.settings import Address
 from exchange.commands.options import (
@@ -67,7 +67,7 @@ def _address(config: Config) -> Address:
 
 def _run(config: Config, work: Coroutine[None, None, _Result]) -> _Result:
     try:
-        return asyncio.run(work)
+        return system.run(work)
     except HistoryError as error:
         raise Failed(str(error)) from error
     except (aiohttp.ClientError, TimeoutError) as error:
@@ -250,7 +250,7 @@ def replay(
     with reraised(ValueError, click.UsageError):
         lines = replace(
             live,
-            session=f"REPLAY{secrets.token_hex(2).upper()}" if session is None else session,
+            session=f"REPLAY{system.token_hex(2).upper()}" if session is None else session,
             line_a=line_a or moved(REPLAY_LINE_A),
             line_b=line_b or moved(REPLAY_LINE_B),
         )
@@ -268,7 +268,7 @@ def replay(
             if (first := next(messages, None)) is None:
                 raise Failed(f"{source} has no message in that time: see `exchange history list`")
             played = chain([first], messages)
-            facts = asyncio.run(_replay(config, lines, rerequest, folder, played, speed, wait_s))
+            facts = system.run(_replay(config, lines, rerequest, folder, played, speed, wait_s))
         except ValueError as error:
             raise Failed(f"{source} is not a whole ITCH 5.0 file: {error}") from error
         except OSError as error:
@@ -302,10 +302,10 @@ async def _replay(
 
     async def run() -> None:
         nonlocal has_ended
-        await sender.wait_until(time.monotonic() + wait_s)
+        await sender.wait_until(system.monotonic() + wait_s)
         await sender.play(messages, speed)
         has_ended = True
-        await sender.wait_until(time.monotonic() + wait_s, has_ended=True)
+        await sender.wait_until(system.monotonic() + wait_s, has_ended=True)
 
     with contextlib.closing(sender):
         running = asyncio.create_task(run())

@@ -4,7 +4,6 @@ from __future__ import annotations
 
 import json
 import re
-import secrets
 import time
 from base64 import b64encode
 from collections.abc import Iterator
@@ -15,6 +14,7 @@ from typing import TYPE_CHECKING, Any, BinaryIO, Final
 
 import click
 
+from cluster import system
 from cluster.server.small_files import PRIVATE, write_file
 from exchange.commands.nodes import (
     act,
@@ -140,7 +140,7 @@ def set_state(config: Config, accounts: tuple[str, ...], state: int) -> None:
 def make_secret(file: Path) -> None:
     """Write a new secret for the provider's webhook to FILE."""
     try:
-        write_file(file, b"whsec_%s\n" % b64encode(secrets.token_bytes(32)), PRIVATE, is_new=True)
+        write_file(file, b"whsec_%s\n" % b64encode(system.token_bytes(32)), PRIVATE, is_new=True)
     except OSError as error:
         raise Failed(f"{file} was not written: {error.strerror}. Choose another name") from error
     sentence = f"wrote {file}: give it to the provider, and name it in kyc.webhook_secret_file"
@@ -235,7 +235,7 @@ def erase(config: Config, account: str, yes: bool) -> None:
     confirm(yes, f"Erase the personal data of {account} for good?", "nothing was erased")
     announce = partial(_note, config, account, DataChange.ERASE)
     with _personal_data(config) as data:
-        if not data.erase(account, operator_name(config), _time_text(time.time_ns()), announce):
+        if not data.erase(account, operator_name(config), _time_text(system.time_ns()), announce):
             raise Failed(f"these folders have no personal data of {account!r}")
     sentence = f"the personal data of {account} is erased, and no backup of it can be read"
     report({"erased": account}, sentence)

@@ -2,13 +2,13 @@
 
 from __future__ import annotations
 
-import asyncio
 from collections.abc import Iterable, Iterator
 from dataclasses import dataclass, field
 from typing import Any, Final
 
 import click
 
+from cluster import system
 from exchange.commands.accounts import accounts
 from exchange.commands.nodes import act, act_or_fail, proposals_in
 from exchange.commands.options import acting_verb
@@ -102,7 +102,7 @@ def remove_clients(config: Config, held: ReplicatedConfiguration, *, is_trusted:
 def _drop_copies_left(config: Config, gateway: Process) -> list[str]:
     """The clients of a drop copy gateway on another machine that the file does not have."""
     try:
-        rows = asyncio.run(get_json(gateway.http, "/sessions"))
+        rows = system.run(get_json(gateway.http, "/sessions"))
     except CONNECT_ERRORS:
         return []
     named = config.by_name("drop_copy_sessions")

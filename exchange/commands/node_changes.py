@@ -4,13 +4,12 @@ from __future__ import annotations
 
 import asyncio
 import dataclasses
-import time
 from collections.abc import Sequence
 from typing import Any, Final
 
 import click
 
-from cluster import admin
+from cluster import admin, system
 from cluster.directory import FILE_NAME, Learned, keep_learned
 from cluster.member_changes import NOT_LEADING
 from cluster.membership import Member, Membership, membership_of
@@ -192,7 +191,7 @@ def _prepare(config: Config, planned: Membership, added: Sequence[Member]) -> No
 async def _ask(addresses: admin.Addresses, *request: Any, tls: admin.Tls) -> Any:
     """The leader's answer to ("nodes", ...). Raises ValueError with its reason."""
     asked = ("change_nodes", *request) if request else ("nodes",)
-    deadline_s = time.monotonic() + _RECORD_S
+    deadline_s = system.monotonic() + _RECORD_S
     while True:  # the leader may change between the two questions, and may even be removed
         leader = await admin.find_leader(addresses, tls, wait_s=_RECORD_S)
         try:
@@ -201,7 +200,7 @@ async def _ask(addresses: admin.Addresses, *request: Any, tls: admin.Tls) -> Any
             is_lasting = isinstance(error, ValueError) and NOT_LEADING not in str(error)
             if is_lasting:
                 raise
-            if time.monotonic() > deadline_s:
+            if system.monotonic() > deadline_s:
                 raise admin.Unreachable(str(error)) from error
         await asyncio.sleep(_POLL_S)
 
@@ -209,9 +208,9 @@ async def _ask(addresses: admin.Addresses, *request: Any, tls: admin.Tls) -> Any
 async def _record(addresses: admin.Addresses, *, tls: admin.Tls) -> int:
     """Let the leader write the configured nodes into the log, and return their serial."""
     await _ask(addresses, "record", tls=tls)
-    deadline_s = time.monotonic() + _RECORD_S
+    deadline_s = system.monotonic() + _RECORD_S
     while not (serial := membership_of((await _ask(addresses, tls=tls))["membership"]).serial):
-        if time.monotonic() > deadline_s:
+        if system.monotonic() > deadline_s:
             raise admin.NoQuorum(f"the leader has not committed within {_RECORD_S:g} s")
         await asyncio.sleep(_POLL_S)
     return serial
@@ -221,13 +220,13 @@ async def _wait(
     addresses: admin.Addresses, facts: dict[str, Any], wait_s: float, *, tls: admin.Tls
 ) -> dict[str, Any]:
     """Return the facts at the end of the change, or after `wait_s`."""
-    begun_s = said_s = time.monotonic()
-    while time.monotonic() - begun_s < wait_s:
+    begun_s = said_s = system.monotonic()
+    while system.monotonic() - begun_s < wait_s:
         now = membership_of(facts["membership"])
         if not now.wanted and not now.leaving:
             break
-        if time.monotonic() - said_s > _PROGRESS_S and facts["waits_for"]:
-            said_s = time.monotonic()
+        if system.monotonic() - said_s > _PROGRESS_S and facts["waits_for"]:
+            said_s = system.monotonic()
             say(f"waiting: {facts['waits_for']}")
         await asyncio.sleep(_POLL_S)
         try:

@@ -3,7 +3,6 @@ reason. All raise Unreachable and NoQuorum."""
 
 from __future__ import annotations
 
-import asyncio
 import getpass
 import os
 from collections.abc import Callable, Coroutine, Sequence
@@ -11,7 +10,7 @@ from typing import Any, TypeVar
 
 import click
 
-from cluster import admin
+from cluster import admin, system
 from exchange.commands.options import EXIT_OK, ExitWith, Failed
 from exchange.config.file import Config
 from exchange.config.settings import client_tls, node_addresses
@@ -27,7 +26,7 @@ def on_nodes(
     config: Config, call: Callable[..., Coroutine[Any, Any, T]], *values: Any, **options: Any
 ) -> T:
     """Run a function that takes the nodes' addresses and `tls`, as those of cluster.admin do."""
-    return asyncio.run(call(node_addresses(config), *values, tls=client_tls(config), **options))
+    return system.run(call(node_addresses(config), *values, tls=client_tls(config), **options))
 
 
 def ask(config: Config, question: str, *values: Any) -> Any:

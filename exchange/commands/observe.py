@@ -2,13 +2,12 @@
 
 from __future__ import annotations
 
-import asyncio
 from pathlib import Path
 from typing import Any
 
 import click
 
-from cluster import topology
+from cluster import system, topology
 from cluster.admin import NoQuorum, Unreachable, state_hash
 from cluster.settings import Durability
 from exchange.commands.archive import archive_key_option, is_archive, opened, replayed
@@ -77,7 +76,7 @@ def status(config: Config) -> int:
     if config.addresses.posttrade is not None:
         newest: Any = max(answering, key=lambda node: node.get("event_seq", 0), default={})
         events = newest.get("event_seq", 0), newest.get("event_gaps", ())
-        facts["posttrade"] = asyncio.run(post_trade_status(config.addresses.posttrade, *events))
+        facts["posttrade"] = system.run(post_trade_status(config.addresses.posttrade, *events))
         here = config.sites.here
         if here and newest.get("active_site", here) != here:
             lines.append(f"post-trade: runs only at site {newest['active_site']}")
@@ -94,7 +93,7 @@ def status(config: Config) -> int:
 
 def _status(config: Config) -> dict[str, Any]:
     addresses = config.node_addresses("node_http")
-    answers = asyncio.run(node_statuses(addresses))
+    answers = system.run(node_statuses(addresses))
     statuses, aliases = without_aliases(answers), aliases_in(answers)
     leader = leader_of(statuses)
     hashes: dict[int, tuple[int, str] | None] = {}

@@ -2,12 +2,10 @@
 
 from __future__ import annotations
 
-import asyncio
 import os
 import shutil
 import signal
 import tempfile
-import time
 from collections.abc import Iterator
 from dataclasses import asdict
 from pathlib import Path
@@ -15,7 +13,7 @@ from typing import TYPE_CHECKING, Any
 
 import click
 
-from cluster import admin
+from cluster import admin, system
 from exchange.backups.undone import undone_facts, undone_warning
 from exchange.commands.nodes import on_nodes
 from exchange.commands.options import (
@@ -57,7 +55,7 @@ def kill() -> None:
 @changing_verb(kill, "leader", "exchange kill leader --config my-exchange/exchange.toml")
 def kill_leader(config: Config) -> None:
     """Send SIGKILL to the leader of a local `exchange up`."""
-    found = asyncio.run(node_statuses(config.node_addresses("node_http")))
+    found = system.run(node_statuses(config.node_addresses("node_http")))
     if not found:
         raise ExitWith(EXIT_UNREACHABLE, "no node answers: is `exchange up` running?")
     if (leader := leader_of(found)) is None:
@@ -71,12 +69,12 @@ def kill_leader(config: Config) -> None:
         )
         raise ExitWith(EXIT_UNREACHABLE, problem)
     os.kill(pid, signal.SIGKILL)
-    deadline_s = time.monotonic() + KILL_TIMEOUT_S
+    deadline_s = system.monotonic() + KILL_TIMEOUT_S
     while running_pid(config, name) is not None:
-        if time.monotonic() > deadline_s:
+        if system.monotonic() > deadline_s:
             hint = "; from inside a container its process cannot be killed" if pid == 1 else ""
             raise Failed(f"{name} (pid {pid}) is still running after SIGKILL{hint}")
-        time.sleep(0.005)
+        system.sleep(0.005)
     again = f"{program()} node --id {leader}{config_words(config)}"
     report({"killed": name, "pid": pid}, f"killed {name} (pid {pid}); start it again with:", again)
 
@@ -112,7 +110,7 @@ def snapshot(config: Config, node: int | None, check: bool) -> None:
     """
     check_nodes(config, "--node", node)
     nodes = list(config.node_ids) if node is None else [node]
-    found = asyncio.run(_take_snapshots(config, nodes, check))
+    found = system.run(_take_snapshots(config, nodes, check))
     lines = []
     for one in (one for one in found if "problem" not in one):
         size, seconds = one["snapshot_bytes"], one["snapshot_seconds"]

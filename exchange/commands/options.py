@@ -2,7 +2,6 @@
 
 from __future__ import annotations
 
-import asyncio
 import contextlib
 import copy
 import difflib
@@ -17,6 +16,7 @@ from typing import Any, Final, TypeVar
 import click
 
 import native
+from cluster import system
 from cluster.admin import Unreachable, exchange_of_majority
 from cluster.codec import REASON_LENGTH
 from exchange import commands, verb_index
@@ -113,7 +113,7 @@ class _Verbs(_Group):
 @cache
 def _import_verbs(module: str) -> None:
     """Add the verbs of one module to `cli`, if there is such a module."""
-    with loading():
+    with loading() if system.owns_process() else contextlib.nullcontext():
         if module in _TOOLS:
             import_module(f"harness.verbs.{module}").register(cli)
         elif module in _modules():
@@ -239,7 +239,7 @@ def name_exchange(config: Config) -> None:
 
     meant, found = configured_exchange(config), {}
     with contextlib.suppress(Unreachable):  # the verb itself reports unreachable nodes
-        found = asyncio.run(running_exchanges(config))
+        found = system.run(running_exchanges(config))
     majority = exchange_of_majority(found.values(), len(config.voter_ids))
     for node, cluster_id in found.items():
         if meant and cluster_id not in ("", meant):

@@ -2,7 +2,6 @@
 
 from __future__ import annotations
 
-import asyncio
 import json
 from collections.abc import Callable, Iterator, Sequence
 from contextlib import contextmanager
@@ -12,6 +11,7 @@ from typing import TYPE_CHECKING, Any, Final
 
 import click
 
+from cluster import system
 from cluster.errors import NoQuorum, Unreachable
 from exchange.commands.archive import archive_key_option, opened, signatures_option
 from exchange.commands.audit import audit
@@ -193,7 +193,7 @@ def _event_on_exchange(config: Config, order_id: int, match_number: int, side: s
                 confirm_store(config, state.event_seq, state.time_ns)
     except Unavailable:
         rows = []
-    found = rows[0][0] if rows else asyncio.run(_search(config, order_id, match_number, side))
+    found = rows[0][0] if rows else system.run(_search(config, order_id, match_number, side))
     return int(found or 0)
 
 

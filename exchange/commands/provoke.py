@@ -3,12 +3,12 @@
 from __future__ import annotations
 
 import asyncio
-import time
 from collections.abc import Callable
 from typing import Any, Final, TypeAlias
 
 import click
 
+from cluster import system
 from cluster.admin import Unreachable
 from exchange.commands.nodes import act_or_fail, on_nodes
 from exchange.commands.options import Failed, Function, acting_verb, cli, config_verb
@@ -226,7 +226,7 @@ def clear(config: Config, session: str) -> None:
 @click.argument("session", required=False)
 def list_faults(config: Config, session: str | None) -> None:
     """Show the pending faults, and the last 20 of each session that have ended."""
-    sessions = asyncio.run(_faults(config, session))
+    sessions = system.run(_faults(config, session))
     rows = [{"session": name, **row} for name, faults in sessions.items() for row in faults]
     rows.sort(key=lambda row: row["number"])
     shown = [{key: value for key, value in row.items() if key not in _IN_TEXT} for row in rows]
@@ -236,12 +236,12 @@ def list_faults(config: Config, session: str | None) -> None:
 def _provoke(config: Config, session: str, fault: Fault) -> None:
     if problem := fault_problem(fault):
         raise click.UsageError(problem)
-    earlier = asyncio.run(_faults(config, session))[session]
+    earlier = system.run(_faults(config, session))[session]
     if fault.name == FaultName.FILL:
         _add_counterparty(config)
     act_or_fail(config, Provoke(CommandKind.PROVOKE, session, *fault))
     after = max((row["number"] for row in earlier), default=0)
-    row = asyncio.run(_taken(config, session, fault, after))
+    row = system.run(_taken(config, session, fault, after))
     if row["state"] == "refused":
         raise Failed(row["result"])
     report({"session": session, **row}, f"{row['fault']}: {row['result'] or row['state']}")
@@ -259,8 +259,8 @@ def _add_counterparty(config: Config) -> None:
 
 async def _taken(config: Config, session: str, fault: Fault, after: int) -> Row:
     """The gateway's row of a fault, once it waits for the client or has ended."""
-    deadline_s = time.monotonic() + _ANSWER_S
-    while time.monotonic() < deadline_s:
+    deadline_s = system.monotonic() + _ANSWER_S
+    while system.monotonic() < deadline_s:
         rows = (await _faults(config, session))[session]
         new = (row for row in rows if row["number"] > after and row["name"] == fault.name)
         if (row := next(new, None)) is not None and row["state"] != "submitted":

@@ -2,7 +2,6 @@
 
 from __future__ import annotations
 
-import asyncio
 import sys
 from collections import Counter
 from collections.abc import Callable, Iterable, Mapping, Sequence
@@ -13,6 +12,7 @@ from typing import Any, Final
 
 import click
 
+from cluster import system
 from exchange.commands.clearing import clearing
 from exchange.commands.clearing_reader import LedgerReader
 from exchange.commands.nodes import act, act_or_fail, operator_name, proposals_in
@@ -92,7 +92,7 @@ class _Books:
     def __init__(self, config: Config, *, writes: bool = True) -> None:
         self.ledger = LedgerReader(config)
         if not (is_current := self.ledger.catch_up()) and writes:
-            asyncio.run(self.ledger.nodes().extent())  # raises if the nodes are the cause
+            system.run(self.ledger.nodes().extent())  # raises if the nodes are the cause
         has_notes, (state,) = _ask_store(self.ledger, "custody_state")
         if writes and not (is_current and has_notes):
             raise Failed("the store is behind the exchange, so nothing was changed: try again")

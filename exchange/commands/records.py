@@ -2,7 +2,6 @@
 
 from __future__ import annotations
 
-import asyncio
 import csv
 import json
 import sys
@@ -13,6 +12,7 @@ from typing import Any, Final
 
 import click
 
+from cluster import system
 from cluster.access import OPERATOR
 from cluster.errors import ClientRefused
 from cluster.server.plain_text import no_formula
@@ -161,7 +161,7 @@ def _safe(cells: Row) -> Row:
 
 def _run(work: Coroutine[Any, Any, Any]) -> Any:
     with reraised(ClientRefused, Failed), reraised(ValueError, Failed):
-        return asyncio.run(work)
+        return system.run(work)
 
 
 def _search(config: Config) -> LogSearch:
@@ -305,7 +305,7 @@ def time_option(option: str, text: str, zone: tzinfo, day: date | None = None) -
             moment = datetime.fromisoformat(text)
             is_day = len(text) == len("2030-01-31")
         else:
-            today = day or datetime.now(zone).date()
+            today = day or system.now(zone).date()
             moment, is_day = datetime.combine(today, time.fromisoformat(text.zfill(5))), False
             if ":" not in text:
                 raise ValueError(text)

@@ -11,6 +11,7 @@ from typing import Annotated, Any, Final, TypeAlias
 
 import click
 
+from cluster import system
 from exchange.commands import options
 from exchange.commands.nodes import act_in_parts, ask_all, end_if_waiting
 from exchange.commands.options import FILE, Function, acting_verb, cli, config_verb
@@ -67,7 +68,7 @@ class _Line:
 def date_of(config: Config, text: str) -> int:
     """A day of the store as YYYYMMDD; "" is today. Raises BadParameter."""
     try:
-        found = datetime.strptime(text, "%Y-%m-%d") if text else datetime.now(store_zone(config))
+        found = datetime.strptime(text, "%Y-%m-%d") if text else system.now(store_zone(config))
         if is_date(date := as_number(found.date())):
             return date
     except ValueError:

@@ -2,7 +2,6 @@
 
 from __future__ import annotations
 
-import asyncio
 import contextlib
 import os
 import sys
@@ -14,6 +13,7 @@ from typing import Any, BinaryIO, Final
 
 import click
 
+from cluster import system
 from cluster.errors import ClientRefused, NoQuorum, Unreachable
 from cluster.reader import EventReader
 from exchange.commands.events import event_reader
@@ -81,7 +81,7 @@ class Reading:
         with contextlib.suppress(ClientRefused, NoQuorum, Unreachable, ConfigError):
             nodes = event_reader(self._config, None, kinds=())
             nodes.patience_s = 0
-            return asyncio.run(ask(nodes))
+            return system.run(ask(nodes))
         return None
 
     def open(self, question: str, **values: Any) -> Iterator[Any]:
@@ -217,7 +217,7 @@ def _by(groups: Sequence[str], default: str) -> Callable[[Function], Function]:
 
 def days_of_month(text: str, zone: tzinfo) -> tuple[date, date]:
     """Its first day, and that of the next month."""
-    first = datetime.now(zone).date().replace(day=1)
+    first = system.now(zone).date().replace(day=1)
     if text == "last":
         first = (first - timedelta(days=1)).replace(day=1)
     elif text != "this":
@@ -236,7 +236,7 @@ def _period(options: dict[str, Any], zone: tzinfo) -> tuple[int, int]:
     day, month, start, end = (options[key] for key in ("day", "month", "start", "end"))
     if month and (day or start or end):
         raise click.UsageError("choose --month, or --day, --from and --to")
-    first = datetime.now(zone).date() - timedelta(days=day == "yesterday")
+    first = system.now(zone).date() - timedelta(days=day == "yesterday")
     if day not in (None, "today", "yesterday"):
         first = _date("--day", day, "%Y-%m-%d", "a date such as 2030-01-31, today or yesterday")
     dates = days_of_month(month, zone) if month else (first, first + timedelta(days=1))

@@ -2,13 +2,13 @@
 
 from __future__ import annotations
 
-import asyncio
 import os
 from functools import partial
 from pathlib import Path
 
 import click
 
+from cluster import system
 from cluster.server.tls import is_node_name
 from cluster.settings import Address
 from exchange.commands import options
@@ -100,7 +100,7 @@ def up(
     unwise = warnings(config)
     for sentence in unwise if supervised is None else ():  # a program finds them in the logs
         say(f"warning: {sentence}")
-    return asyncio.run(Supervisor(config, has_traders=traders, restarts=restart).run())
+    return system.run(Supervisor(config, has_traders=traders, restarts=restart).run())
 
 
 def _check_traders(config: Config) -> None:
@@ -140,7 +140,7 @@ def _add_process(kind: ProcessKind) -> None:
     @config_option
     @_supervised_option
     def run(config: Config, supervised: int | None, number: int = 1) -> int:
-        from exchange.wiring.services import run_process
+        from exchange.wiring.running import run_process
 
         if kind is NODE and number not in config.node_ids:
             config = learn_nodes(config, number)

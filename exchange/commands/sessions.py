@@ -8,6 +8,7 @@ from typing import Any, Final, TypeAlias
 
 import click
 
+from cluster import system
 from cluster.admin import Unreachable
 from exchange.commands.nodes import on_nodes
 from exchange.commands.options import Failed, cli, config_verb, name_exchange
@@ -80,7 +81,7 @@ def sessions(config: Config, disconnect: str | None, reset: str | None, reload: 
 
 
 def _show(config: Config) -> None:
-    found = asyncio.run(_sessions(config))
+    found = system.run(_sessions(config))
     with contextlib.suppress(Unreachable, ConfigError):  # no node, or no operator's certificate
         if (held := on_nodes(config, configuration)) is not None:
             for name in unknown_sessions(config, held) & found.keys():
@@ -128,13 +129,13 @@ def _tell(config: Config, order: str, name: str, result: str) -> None:
     """Send a command to the gateway that has the session: one for FIX, any for OUCH."""
     with contextlib.suppress(ConfigError):  # a gateway's machine may have no operator's certificate
         name_exchange(config)
-    gateways = asyncio.run(_gateways_of(config, name))
+    gateways = system.run(_gateways_of(config, name))
     if not gateways:
         raise click.UsageError(f"{name!r} is not a session of this configuration or of a gateway")
     refusals, has_answer = [], False
     for gateway in gateways:
         try:
-            refusal = asyncio.run(tell_gateway(config.data_dir / gateway, order, name))
+            refusal = system.run(tell_gateway(config.data_dir / gateway, order, name))
         except CONNECT_ERRORS as error:
             refusals.append(f"{gateway} does not answer on this machine ({error})")
             continue
@@ -184,7 +185,7 @@ def reload_gateways(config: Config, *, only_removes: bool = False) -> Reloads:
     for name in (process.name for process in possible_gateways(config)):
         try:
             reload = reload_gateway(config.data_dir / name, only_removes=only_removes)
-            results[name] = _NOTHING | asyncio.run(reload)
+            results[name] = _NOTHING | system.run(reload)
         except Refused as refusal:
             results[name] = _NOTHING | {"refused": str(refusal)}
         except TimeoutError:

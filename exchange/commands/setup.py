@@ -4,13 +4,13 @@ from __future__ import annotations
 
 import json
 import shlex
-import time
 from datetime import UTC, datetime
 from pathlib import Path
 from typing import Any
 
 import click
 
+from cluster import system
 from cluster.server.admission.passwords import hash_password
 from exchange.commands import options
 from exchange.commands.options import PATH, cli, config_verb, report_option, reraised, verb
@@ -162,7 +162,7 @@ def check_config(config: Config, processes: tuple[str, ...]) -> None:
         for found in certificates_of(config, process):
             facts[f"{found.path.name} is valid until"] = f"{found.not_after:%Y-%m-%d}"
     days = trading_days(config)
-    if days is not None and (schedule := days.schedule_at(time.time_ns())) is not None:
+    if days is not None and (schedule := days.schedule_at(system.time_ns())) is not None:
         phases = facts[f"trading day {schedule.date} in UTC"] = {}
         for time_ns, trading_state in schedule.phases:
             begins = datetime.fromtimestamp(time_ns // NS_PER_SECOND, UTC)

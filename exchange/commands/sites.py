@@ -4,9 +4,7 @@ from __future__ import annotations
 
 import asyncio
 import json
-import secrets
 import sys
-import time
 from collections import Counter
 from collections.abc import Generator, Iterable, Mapping, Sequence
 from datetime import UTC, datetime
@@ -15,6 +13,7 @@ from typing import Any, Final
 
 import click
 
+from cluster import system
 from cluster.directory import FILE_NAME as NODES_FILE
 from cluster.identity import listed
 from cluster.settings import WaitForDisk
@@ -135,11 +134,11 @@ def promote(
 
     steps = promotion.hand_over(request, say)
     if not planned:
-        steps = promotion.promote(request, ask_operator, say, secrets.randbelow)
-    begun_s = time.monotonic()
+        steps = promotion.promote(request, ask_operator, say, system.chance().randrange)
+    begun_s = system.monotonic()
     with reraised(promotion.NotPromoted, Failed):
-        result = asyncio.run(_perform(config, steps))
-    seconds = time.monotonic() - begun_s
+        result = system.run(_perform(config, steps))
+    seconds = system.monotonic() - begun_s
     kept = result.promotion.kept_event_seq if result.promotion and not planned else None
     facts = {"site": site, "epoch": result.epoch, "leader": result.leader_id}
     facts |= {"changed": result.is_new, "kept_event_seq": kept, "seconds": round(seconds, 1)}

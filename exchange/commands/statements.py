@@ -2,7 +2,6 @@
 
 from __future__ import annotations
 
-import asyncio
 import csv
 import sys
 from contextlib import closing
@@ -11,6 +10,7 @@ from typing import Any, Final
 
 import click
 
+from cluster import system
 from cluster.errors import ClientRefused
 from cluster.server.plain_text import no_formula
 from exchange.commands.accounts import accounts, amount_of
@@ -99,11 +99,11 @@ def statement(
     excerpt = Excerpt(Statement(account), range(start_ns, stop_ns))
     with reraised(ClientRefused, Failed), reraised(ValueError, Failed):
         try:
-            asyncio.run(_read(config, excerpt, uses_store=config.has_store))
+            system.run(_read(config, excerpt, uses_store=config.has_store))
         except Unavailable as error:
             warn(f"only the events of the nodes are read: {error}")
             excerpt = Excerpt(Statement(account), excerpt.period)
-            asyncio.run(_read(config, excerpt, uses_store=False))
+            system.run(_read(config, excerpt, uses_store=False))
     lines = excerpt.lines()
     remarks = [f"the statement reaches back to {time_text(excerpt.since_ns, zone)}"]
     if any(line.reason == UNEXPLAINED for line in lines):

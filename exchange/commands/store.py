@@ -10,6 +10,7 @@ from typing import TYPE_CHECKING
 
 import click
 
+from cluster import system
 from exchange.commands.options import Failed, cli, config_verb, confirm, reraised
 from exchange.config.file import Config
 from exchange.config.keys import ConfigError
@@ -92,7 +93,7 @@ def rebuild(config: Config, force: bool, yes: bool) -> None:
             with read_store(location) as database:
                 found = database.state(), reading.saved_position(database)
             if starts := [each.first_event_seq for each in found if each and each.event_seq]:
-                asyncio.run(check_readable(config, min(starts), "the store"))
+                system.run(check_readable(config, min(starts), "the store"))
         confirm(yes, f"Discard all rows of {location}?", "nothing was changed")
         with warning_if_slow("waiting for the database: an open transaction may lock the store"):
             discard(location, str(store_zone(config)))

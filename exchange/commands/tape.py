@@ -2,12 +2,10 @@
 
 from __future__ import annotations
 
-import asyncio
 import contextlib
 import json
 import ssl
 import sys
-import time
 from collections.abc import AsyncGenerator, Callable, Iterator
 from functools import partial
 from itertools import islice
@@ -15,6 +13,7 @@ from pathlib import Path
 
 import click
 
+from cluster import system
 from cluster.gaps import Gap
 from cluster.settings import Address
 from exchange.commands.options import (
@@ -97,7 +96,7 @@ def tape(
     read_live = _over_tcp(config) if tcp else partial(_over_lines, config, listen=receiver)
     first = None
     if source is None and (from_start or validate or capture is not None):
-        first = asyncio.run(_first_kept(config))
+        first = system.run(_first_kept(config))
         not_kept = f"messages 1 to {first - 1} are no longer stored"
         if first > 1 and validate:
             raise Failed(f"tape: {not_kept}, and cannot be validated")
@@ -125,7 +124,7 @@ def tape(
                     take(sequence, message)
             else:
                 with contextlib.suppress(KeyboardInterrupt):
-                    asyncio.run(_show_live(read_live(first, on_gap), count, take))
+                    system.run(_show_live(read_live(first, on_gap), count, take))
     except BrokenPipeError:  # as in `exchange tape | head`
         raise
     except (OSError, ValueError, StreamError) as error:  # ItchError, BinaryFileError, DayFileError
@@ -140,7 +139,7 @@ def _captured(path: Path, show: Show) -> Iterator[Show]:
     """Wrap `show` so that it also writes each message to a new capture file."""
     if path.exists():
         raise click.UsageError(f"{path} already exists; a capture needs a new file")
-    written, said_s = 0, time.monotonic()
+    written, said_s = 0, system.monotonic()
     with CaptureWriter(path) as writer:
 
         def write(sequence: int, message: bytes) -> None:
@@ -148,8 +147,8 @@ def _captured(path: Path, show: Show) -> Iterator[Show]:
             writer.write((message,))
             written += 1
             show(sequence, message)
-            if time.monotonic() - said_s >= PROGRESS_EVERY_S:
-                said_s = time.monotonic()
+            if system.monotonic() - said_s >= PROGRESS_EVERY_S:
+                said_s = system.monotonic()
                 writer.flush()
                 say(f"{written} messages in {path}")
 

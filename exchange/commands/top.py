@@ -12,6 +12,7 @@ import threading
 
 import click
 
+from cluster import system
 from exchange.commands.options import (
     EXIT_BUG,
     EXIT_NO_QUORUM,
@@ -52,12 +53,12 @@ def top(config: Config, symbol: str | None, interval: float, once: bool) -> int:
         raise click.UsageError("--interval must be a number from 0.5 to 5")
     logging.getLogger("cluster").addHandler(logging.NullHandler())  # the screen has the problems
     if once:
-        return asyncio.run(_print_once(config, symbol, interval))
+        return system.run(_print_once(config, symbol, interval))
     if wants_json():
         raise click.UsageError("--json needs --once")
     if not (sys.stdin.isatty() and sys.stdout.isatty()):
         raise click.UsageError("the full screen needs a terminal: add --once for text or JSON")
-    return asyncio.run(_show(config, symbol, interval))
+    return system.run(_show(config, symbol, interval))
 
 
 async def _show(config: Config, symbol: str | None, interval_s: float) -> int:

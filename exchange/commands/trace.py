@@ -2,11 +2,9 @@
 
 from __future__ import annotations
 
-import asyncio
 import contextlib
 import logging
 import signal
-import time
 from collections.abc import Callable, Sequence
 from datetime import UTC, datetime
 from typing import Any, Final, NamedTuple
@@ -14,6 +12,7 @@ from urllib.parse import urlsplit
 
 import click
 
+from cluster import system
 from cluster.errors import Unreachable
 from exchange.commands.options import EXIT_OK, EXIT_USAGE, ExitWith, Failed, cli, config_verb
 from exchange.config.file import Config
@@ -72,7 +71,7 @@ def trace(
         raise click.UsageError("choose --otlp or --zipkin")
     url = otlp or zipkin
     receiver = _receiver(config, "otlp" if otlp else "zipkin", url) if url else None
-    first_ns = time.time_ns() - since * 10**9 if since else 0
+    first_ns = system.time_ns() - since * 10**9 if since else 0
 
     def is_wanted(each: Trace) -> bool:
         facts = each.request._asdict() | {"gateway": each.root.process}
@@ -92,7 +91,7 @@ def trace(
         if unsent:
             warn(f"{counted(len(unsent), 'trace', 'was', 'were')} not sent")
         return EXIT_OK
-    sampled = asyncio.run(collector.read())
+    sampled = system.run(collector.read())
     traces = list(filter(is_wanted, sampled))
     for problem in collector.problems.values():
         warn(problem)
@@ -159,7 +158,7 @@ def _follow(
     while True:
         traces: list[Trace] = []
         with contextlib.suppress(Unreachable):
-            traces = list(filter(is_wanted, asyncio.run(collector.read())))
+            traces = list(filter(is_wanted, system.run(collector.read())))
         problems = dict(collector.problems)
         if receiver is not None:
             unsent[:] = [*unsent, *traces][-_UNSENT_MAX:]
@@ -178,7 +177,7 @@ def _follow(
         for name in sorted(known - problems.keys()):
             say(f"{name} answers again")
         known = set(problems)
-        time.sleep(_FOLLOW_S)
+        system.sleep(_FOLLOW_S)
 
 
 def _time_text(time_ns: int) -> str:

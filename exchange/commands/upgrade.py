@@ -3,12 +3,11 @@
 from __future__ import annotations
 
 import asyncio
-import time
 from typing import Any, Final
 
 import click
 
-from cluster import admin
+from cluster import admin, system
 from cluster.identity import rules_text
 from exchange.commands.nodes import operator_name, reason
 from exchange.commands.options import Failed, acting_verb, cli, confirm, yes_option
@@ -48,7 +47,7 @@ def upgrade(config: Config, finish: bool, yes: bool) -> None:
             warn(f"the program of {joined(unknown)} is unknown: it must know rules {newest}, too")
         question = f"Switch from rules {active} to rules {newest}? Older programs cannot return."
         confirm(yes, question, f"the exchange stays under rules {active}")
-        active = asyncio.run(_finish(config, newest))
+        active = system.run(_finish(config, newest))
     facts = {"active_rules": active, "newest_rules": newest or None, "obstacles": obstacles}
     facts |= {"finished": active != was, "processes": rows}
     if active != was:
@@ -71,7 +70,7 @@ def _survey(config: Config) -> tuple[int | None, list[Row]]:
         return await asyncio.gather(*map(labels, processes))
 
     rows = []
-    for process, build in zip(processes, asyncio.run(builds()), strict=True):
+    for process, build in zip(processes, system.run(builds()), strict=True):
         row = {"process": process.name, "role": "", "version": build.get("version")}
         rules = build.get("rules", "")
         known = {"oldest_rules": None, "newest_rules": int(rules) if rules.isdecimal() else None}
@@ -116,7 +115,7 @@ async def _finish(config: Config, rules: int) -> int:
     to a change of the nodes that comes first."""
     addresses, tls = node_addresses(config), client_tls(config)
     values = rules, operator_name(config), reason()
-    deadline_s = time.monotonic() + _FINISH_S
+    deadline_s = system.monotonic() + _FINISH_S
     while True:
         problem = "no leader has committed it"
         try:
@@ -126,7 +125,7 @@ async def _finish(config: Config, rules: int) -> int:
             if isinstance(error.__cause__, ValueError) and "not the leader" not in str(error):
                 raise Failed(str(error.__cause__)) from error
             problem = str(error)
-        if time.monotonic() > deadline_s:
+        if system.monotonic() > deadline_s:
             raise admin.NoQuorum(
                 f"the finish is not confirmed after {_FINISH_S:g} s ({problem}); "
                 "`exchange upgrade` shows the active rules"

@@ -2,14 +2,13 @@
 
 from __future__ import annotations
 
-import secrets
 from functools import partial
 from itertools import starmap
 from typing import Any
 
 import click
 
-from cluster import admin
+from cluster import admin, system
 from cluster.server.admission.passwords import hash_password
 from exchange.commands.nodes import act, act_or_fail, end_if_waiting, on_nodes, proposals_in
 from exchange.commands.options import acting_verb, cli, config_verb, read_password, reraised
@@ -98,7 +97,7 @@ def add(config: Config, name: str, account: str, firm: str, role: str, ask_passw
 
 def _new_password(is_asked: bool) -> tuple[str, dict[str, str]]:
     """The hash of a password that is typed or drawn, and the values to print."""
-    password = read_password() if is_asked else secrets.token_urlsafe(_PASSWORD_BYTES)
+    password = read_password() if is_asked else system.token_urlsafe(_PASSWORD_BYTES)
     with reraised(ValueError, click.UsageError):
         return str(hash_password(password)), {} if is_asked else {"password": password}
 
@@ -128,7 +127,7 @@ def list_users(config: Config) -> None:
 
 def user_rows(config: Config) -> list[dict[str, Any]]:
     """All users, including revoked ones."""
-    question = QueryUsers(CommandKind.QUERY_USERS, "", secrets.token_hex(8))
+    question = QueryUsers(CommandKind.QUERY_USERS, "", system.token_hex(8))
     is_done = partial(has_last_users, request_id=question.request_id)
     events = on_nodes(config, partial(admin.submit, is_done=is_done), question)
     return [

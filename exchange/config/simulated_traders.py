@@ -8,12 +8,12 @@ them.
 from __future__ import annotations
 
 import re
-import secrets
 import string
 import zlib
 from pathlib import Path
 from typing import Final, NamedTuple
 
+from cluster import system
 from cluster.server.admission.passwords import MAX_CASELESS_LENGTH
 from cluster.server.small_files import PRIVATE, write_file
 from gateway.ouch.settings import OuchUserSettings
@@ -45,7 +45,7 @@ ACCOUNTS: Final = frozenset(seat.account for seat in SEATS.values())
 def new_password() -> str:
     """A random password that SoupBinTCP can carry."""
     letters = string.ascii_lowercase + string.digits
-    return "".join(secrets.choice(letters) for _ in range(MAX_CASELESS_LENGTH))
+    return "".join(system.chance().choice(letters) for _ in range(MAX_CASELESS_LENGTH))
 
 
 def write_password(gateway_folder: Path, password: str) -> None:

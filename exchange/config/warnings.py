@@ -2,11 +2,11 @@
 
 from __future__ import annotations
 
-import time
 from collections import defaultdict
 from collections.abc import Collection
 from typing import Final
 
+from cluster import system
 from exchange.config.exposure import check_exposure
 from exchange.config.file import LISTS, Config, tcp_addresses
 from exchange.config.keys import several
@@ -32,7 +32,7 @@ def exchange_warnings(config: Config) -> list[str]:
     """Warnings about instruments, names and the calendar."""
     found = [*config.file_warnings, *_reference_data_warnings(config), *_time_zone_warnings(config)]
     days = trading_days(config)
-    if days is not None and days.schedule_at(time.time_ns()) is None:
+    if days is not None and days.schedule_at(system.time_ns()) is None:
         found.append(
             "[trading_day] has no trading day within a year: see its weekdays and holidays"
         )

@@ -14,7 +14,7 @@ from exchange.doctor.check import Check, Fault, of_faults, skipped
 from exchange.doctor.machine import Machine
 from exchange.processes import check_no_unfinished_restore
 from exchange.stored_configuration import check_feed_session
-from exchange.wiring.services import WARN_DAYS
+from exchange.wiring.running import WARN_DAYS
 
 
 def checks(machine: Machine) -> Iterator[Check]:

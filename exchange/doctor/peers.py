@@ -20,7 +20,7 @@ from exchange.doctor.clock import ERROR_S_MAX, SET_THE_CLOCK
 from exchange.doctor.machine import Machine
 from exchange.exchange_ids import configured_exchange
 from exchange.http_client import build_of, is_ready, leader_of
-from exchange.wiring.services import build_labels
+from exchange.wiring.running import build_labels
 
 TIMEOUT_S: Final = 3.0
 _NAMES: Final = ("nodes", "processes", "quorum", "observers", "identity", "clocks", "versions")

@@ -4,12 +4,12 @@ from __future__ import annotations
 
 import asyncio
 import hashlib
-import time
 from collections.abc import AsyncIterator, Mapping
 from contextlib import asynccontextmanager
 from pathlib import Path
 from typing import Any, Final
 
+from cluster import system
 from cluster.server.http_library import aiohttp
 from cluster.settings import Address
 
@@ -72,14 +72,14 @@ async def download(address: Address, name: str, folder: Path) -> dict[str, Any]:
 
 
 async def _described(address: Address, name: str) -> dict[str, Any]:
-    end_s = time.monotonic() + PATIENCE_S
+    end_s = system.monotonic() + PATIENCE_S
     while True:
         try:
             async with _get(address, "file", {"name": name, "fresh": "1"}) as response:
                 facts: dict[str, Any] = await response.json()
                 return facts
         except HistoryError as error:
-            if "is being written" not in str(error) or time.monotonic() > end_s:
+            if "is being written" not in str(error) or system.monotonic() > end_s:
                 raise
         await asyncio.sleep(0.1)
 

@@ -11,6 +11,7 @@ from concurrent.futures import Future
 from contextlib import closing
 from typing import Any, Final
 
+from cluster import system
 from cluster.access import OPERATOR
 from exchange.config import settings
 from exchange.config.file import Config
@@ -120,7 +121,7 @@ class StoreReader:
         try:
             if not self._threads.acquire(blocking=False):
                 raise TimeoutError
-            threading.Thread(target=work, name="store", daemon=True).start()
+            system.start_thread(work, "store")
             async with asyncio.timeout(self._patience_s):
                 return await asyncio.wrap_future(result)
         except (Unavailable, OSError) as error:

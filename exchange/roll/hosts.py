@@ -3,11 +3,11 @@
 from __future__ import annotations
 
 import re
-import time
 from collections.abc import Sequence
 from pathlib import Path
 from typing import Any, Final
 
+from cluster import system
 from exchange.config.file import Config
 from exchange.processes import find_process, has_started
 from exchange.roll.control import SupervisorLink
@@ -100,12 +100,12 @@ class Commanded(_Direct):
         process, words = find_process(self._config, name), list(self._words)
         for key, value in {"name": name, "id": process.number, "host": process.http.host}.items():
             words = [word.replace(f"{{{key}}}", str(value)) for word in words]
-        self._begun_s = time.monotonic()
+        self._begun_s = system.monotonic()
         output_of(words, self._steps.timeout_s)
 
     def wait_for(self, name: str) -> None:
         def not_restarted(status: dict[str, Any]) -> str:
-            if status.get("uptime_s", 0.0) > time.monotonic() - self._begun_s:
+            if status.get("uptime_s", 0.0) > system.monotonic() - self._begun_s:
                 return "the old process still runs, so the command has not restarted it"
             return ""
 

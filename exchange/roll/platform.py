@@ -5,10 +5,10 @@ from __future__ import annotations
 import re
 import shlex
 import subprocess
-import time
 from collections.abc import Callable, Iterator, Sequence
 from typing import Final, NamedTuple, Protocol
 
+from cluster import system
 from exchange.output import joined
 
 _LONGEST_QUOTE: Final = 600
@@ -80,7 +80,7 @@ def roll(platform: Platform, names: Sequence[str]) -> Iterator[Restart]:
         advice = f"The roll has not stopped {name}"
         try:
             new_leader = platform.prepare(name)
-            begun_s, advice = time.monotonic(), f"Check whether {name} still runs"
+            begun_s, advice = system.monotonic(), f"Check whether {name} still runs"
             platform.restart(name)
             advice = platform.remedy(name)
             platform.wait_for(name)
@@ -91,16 +91,16 @@ def roll(platform: Platform, names: Sequence[str]) -> Iterator[Restart]:
         except KeyboardInterrupt:
             text = f"interrupted at {name}, which may be stopped or starting. {rest}"
             raise RollInterrupted(text) from None
-        yield Restart(name, new_leader, round(time.monotonic() - begun_s, 1))
+        yield Restart(name, new_leader, round(system.monotonic() - begun_s, 1))
 
 
 def wait_until(obstacle: Callable[[], str], what: str, timeout_s: float, poll_s: float) -> None:
     """Wait until `obstacle` returns "". `what` is the sentence for the case that it never does."""
-    deadline_s = time.monotonic() + timeout_s
+    deadline_s = system.monotonic() + timeout_s
     while problem := obstacle():
-        if time.monotonic() > deadline_s:
+        if system.monotonic() > deadline_s:
             raise RollStopped(f"{what} within {timeout_s:g} s: {problem}")
-        time.sleep(poll_s)
+        system.sleep(poll_s)
 
 
 def output_of(words: Sequence[str], timeout_s: float, stdin: str = "") -> str:

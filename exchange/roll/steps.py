@@ -3,12 +3,11 @@ and are the same under every service manager."""
 
 from __future__ import annotations
 
-import asyncio
 import contextlib
 from collections.abc import Callable, Sequence
 from typing import Any, Final
 
-from cluster import admin
+from cluster import admin, system
 from cluster.status import CLOSE_ENTRIES
 from exchange.active_rules import OldProgram, require_known
 from exchange.config.file import Config
@@ -32,7 +31,7 @@ def statuses_of(config: Config) -> Statuses:
     """The status of each node that answers. Raises Unreachable if none does."""
     for timeout_s in (_ANSWER_S, _LATE_ANSWER_S):
         asking = admin.ask_each(node_addresses(config), "status", timeout_s, any_client_tls(config))
-        answers = asyncio.run(asking)
+        answers = system.run(asking)
         if found := {node: one for node, one in answers.items() if isinstance(one, dict)}:
             return without_aliases(found)
     problems = "; ".join(map(str, answers.values()))
@@ -150,7 +149,7 @@ class Steps:
                 return ""
             addresses, tls = node_addresses(self.config), client_tls(self.config)
             handing = admin.transfer(addresses, None, only_from=process.number, tls=tls)
-            _, new_leader, _ = asyncio.run(handing)
+            _, new_leader, _ = system.run(handing)
             return obstacle()
 
         if process.kind is NODE:
@@ -173,7 +172,7 @@ class Steps:
                 return problem
             if process.kind is NODE:
                 return obstacle_of(process.number, statuses)
-            why = asyncio.run(readiness(process.http, has_https=has_https(self.config, process)))
+            why = system.run(readiness(process.http, has_https=has_https(self.config, process)))
             return "" if why == waiting_text(self.config.sites) and self._site_waits() else why
 
         self._wait(obstacle, f"{name} has not become ready")

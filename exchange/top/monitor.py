@@ -4,7 +4,6 @@ from __future__ import annotations
 
 import asyncio
 import contextlib
-import time
 from collections import Counter, deque
 from collections.abc import Mapping
 from datetime import UTC, datetime
@@ -14,7 +13,7 @@ from urllib.parse import quote
 
 from prometheus_client.parser import text_string_to_metric_families
 
-from cluster import admin
+from cluster import admin, system
 from cluster.client import ClusterClient, ConnectionState
 from cluster.errors import ClientRefused
 from cluster.reader import EventReader
@@ -172,7 +171,7 @@ class Monitor:
         }
 
     async def _read_answers(self, gateway: Process) -> None:
-        readings, now_s = self._answers.setdefault(gateway.name, deque()), time.monotonic()
+        readings, now_s = self._answers.setdefault(gateway.name, deque()), system.monotonic()
         try:
             lines = (await get_text(gateway.http, "/metrics", _TIMEOUT_S)).splitlines()
             wanted = "\n".join(line for line in lines if _ANSWER_BUCKET + "{" in line)
@@ -208,7 +207,7 @@ class Monitor:
         return facts
 
     async def _read_instruments(self) -> list[Facts]:
-        known, now_s = self._instruments, time.monotonic()
+        known, now_s = self._instruments, system.monotonic()
         is_due = now_s - self._instruments_s > _MANY_INSTRUMENTS_S
         if known is None or len(known) <= _FEW_INSTRUMENTS or is_due:
             known = self._instruments = list((await self._get("/symbols"))["symbols"])

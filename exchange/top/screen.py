@@ -4,7 +4,6 @@ from __future__ import annotations
 
 import asyncio
 import contextlib
-import time
 from collections import deque
 from collections.abc import Callable
 from typing import Any, Final
@@ -16,6 +15,7 @@ from textual.containers import Horizontal
 from textual.widget import Widget
 from textual.widgets import Footer, Input
 
+from cluster import system
 from exchange.top import panels
 from exchange.top.monitor import LATENCY_WINDOW_S, Facts, Monitor
 
@@ -131,13 +131,13 @@ class Top(App[None]):
 
     async def _follow_cluster(self) -> None:
         while True:
-            started_s = time.monotonic()
+            started_s = system.monotonic()
             facts = await self._monitor.cluster()
             if not self._is_paused:
                 self._cluster = facts
                 self._history.append(facts["rates_per_s"])
                 self._redraw()
-            await asyncio.sleep(started_s + self._interval_s - time.monotonic())
+            await asyncio.sleep(started_s + self._interval_s - system.monotonic())
 
     async def _follow_market(self) -> None:
         while True:

@@ -1,72 +1,25 @@
-"""Runs a process from its settings: components, logging, signals and exit codes.
+"""Makes the services of the process table from the configuration.
 
 Each process imports only its own components.
 """
 
 from __future__ import annotations
 
-import asyncio
-import contextlib
 import dataclasses
-import errno
-import gc
-import logging
-import os
-import resource
-import signal
-from collections.abc import AsyncIterator, Awaitable, Callable
+from collections.abc import Callable
 from functools import partial
-from importlib import metadata
-from pkgutil import resolve_name
 from typing import Any, Protocol, TypeAlias, TypeVar
 
-import uvloop
-
-import native
-from cluster import process_metrics
-from cluster.admin import Unreachable
-from cluster.client import ClientRefused, ClusterClient
-from cluster.errors import NodeRemoved, Superseded
-from cluster.server.small_files import write_file
-from cluster.storage.segment import JournalError
-from exchange import DISTRIBUTION, log, processes, tuning
-from exchange.active_rules import OldProgram, RulesCheck
+from cluster.client import ClusterClient
 from exchange.config import settings
-from exchange.config.differences import DIFFERS, differences
 from exchange.config.exposure import Unsafe, check_exposure
 from exchange.config.file import FILE_NAME, Config, load, with_learned
 from exchange.config.keys import ConfigError
-from exchange.config.process_table import FIX, NODE, OPERATIONS, OUCH, Process
+from exchange.config.process_table import Process
 from exchange.config.simulated_traders import users_at
-from exchange.config.sites import check_here
-from exchange.config.warnings import exchange_warnings
 from exchange.exchange_ids import configured_exchange, exchange_of_gateway, note_exchange_once
-from exchange.loading import loading
-from exchange.node_queries import configuration
-from oms.state.replicated_configuration import replicated_configuration
-from oms.version import RULES_VERSION
-
-EXIT_OK = 0
-EXIT_SUPERSEDED = 1
-EXIT_CONFIG = 2
-EXIT_BUG = 70
-
-WARN_DAYS = 30
-"""A certificate that expires sooner is logged as a warning."""
-
-_STOP = (signal.SIGTERM, signal.SIGINT, signal.SIGQUIT)
-_REOPEN = (signal.SIGHUP, signal.SIGUSR1)
-"""Signals of log rotation tools. Without a handler they would end the process."""
-_POLL_S = 1.0
-_LONGEST_POLL_S = 30.0
 
 _Settings = TypeVar("_Settings")
-
-logger = logging.getLogger(__name__)
-
-
-class CannotStart(Exception):
-    """A resource is unavailable: a port, a folder or a multicast group."""
 
 
 class Service(Protocol):
@@ -83,9 +36,6 @@ class Service(Protocol):
 
 
 Factory: TypeAlias = Callable[[], Service]
-
-
-# --- the services of the process table ------------------------------------------------------------
 
 
 def node(config: Config, process: Process) -> Factory:
@@ -272,212 +222,3 @@ def _cluster_client(config: Config, process: Process) -> Callable[..., ClusterCl
         on_cluster_id=partial(note_exchange_once, config.data_dir / process.name),
         trace_one_in=config.trace.one_in,
     )
-
-
-# --- running a service ----------------------------------------------------------------------------
-
-
-def run_process(config: Config, process: Process, supervised_by: int | None) -> int:
-    """Run a process until SIGTERM or SIGINT; returns the exit code. Raises ConfigError if its
-    ports, files, cores or certificates are unsafe or unusable."""
-    tuning.use_huge_pages(config.tuning, process)
-    warnings = check_exposure(config, {process.name})
-    expiries_s: dict[str, float] = {}
-    if config.tls.authority or settings.listener_tls(config, process.kind):
-        from exchange.certificates import certificates_of  # slow to import
-
-        for found in certificates_of(config, process.name):
-            expiries_s[found.path.name] = found.not_after.timestamp()
-            if found.authority is not None:
-                expiries_s[found.authority.path.name] = found.authority.not_after.timestamp()
-            if found.days_left < WARN_DAYS:
-                warnings.append(f"{found.path} expires in {found.days_left} days")
-    process_metrics.describe(build_labels(), expiries_s)
-    with loading():
-        waits = bool(config.sites.of_nodes and process.client_id)
-        only_site = config.sites.here if waits and process.kind is not OPERATIONS else ""
-        own = dataclasses.replace(config, only_site=only_site)
-        make = resolve_name(process.kind.service)(own, process)
-        if waits:
-            from exchange.wiring.waiting import AtActiveSite
-
-            check_here(config.sites)
-            make = partial(AtActiveSite, config, process, make)
-    tuning.use_cores(config.tuning, process)  # after the imports, which any core may do
-    if process.kind is NODE:
-        warnings += exchange_warnings(config)
-    return _run_until_stopped(config, process, make, supervised_by, warnings)
-
-
-def build_labels() -> dict[str, str]:
-    """The labels of exchange_build_info for this program."""
-    try:
-        version = metadata.version(DISTRIBUTION)
-    except metadata.PackageNotFoundError:  # it runs from a folder of source
-        version = "unknown"
-    compiled = str(native.IS_COMPILED).lower()
-    return {"version": version, "rules": str(RULES_VERSION), "compiled": compiled}
-
-
-def _run_until_stopped(
-    config: Config, process: Process, make: Factory, supervised_by: int | None, warnings: list[str]
-) -> int:
-    """Log, pid file, event loop and exit code of one process. Any exception that arrives here
-    stops the process."""
-    if supervised_by is not None:
-        processes.end_with_parent(supervised_by)
-    _ignore_signals()  # until the event loop takes them
-    # The usual soft limit of 1,024 open files exists for programs that use select().
-    _, most_files = resource.getrlimit(resource.RLIMIT_NOFILE)
-    resource.setrlimit(resource.RLIMIT_NOFILE, (most_files, most_files))
-    name, source = process.name, config.source or "defaults"
-    log_path = config.data_dir / "log" / f"{name}.log"
-    with processes.writing_to(log_path):
-        as_json = config.log_format == "json"
-        log.set_up(log_path, config.log_level, to_stderr=supervised_by is None, as_json=as_json)
-    processes.check_no_unfinished_restore(config)
-
-    def report(level: int, sentence: str) -> None:
-        logger.log(level, "%s", sentence)
-        if supervised_by is not None:  # else the log is on stderr, too
-            log.say(sentence)
-
-    with processes.pid_file(config, name):
-        try:
-            logger.info("%s starts, pid %d, config %s", name, os.getpid(), source)
-            for warning in warnings:
-                logger.warning("%s", warning)
-            uvloop.run(_serve(config, process, make))
-        except (ConfigError, CannotStart, OldProgram) as error:
-            report(logging.ERROR, f"{name} cannot run: {error}")
-            return EXIT_CONFIG
-        except NodeRemoved as error:
-            report(logging.WARNING, f"{name} stops: {error}. Its folder is no longer needed")
-        except Superseded as error:
-            report(logging.ERROR, f"{name} stops: {error}")
-            return EXIT_SUPERSEDED
-        except JournalError as error:
-            report(logging.CRITICAL, f"{name} stops: {error}")
-            return EXIT_BUG
-        except Exception as error:
-            logger.critical("%s stops because of a bug", name, exc_info=True)
-            log.say(f"{name} stops: {error}; the trace is in {log_path}")
-            return EXIT_BUG
-        finally:
-            _ignore_signals()
-    logger.info("%s has stopped", name)
-    return EXIT_OK
-
-
-def _ignore_signals() -> None:
-    """Ignore signals that would end the process by default but are not meant to."""
-    for number in (*_REOPEN, signal.SIGUSR2):
-        signal.signal(number, signal.SIG_IGN)
-
-
-async def _serve(config: Config, process: Process, make: Factory) -> None:
-    """Run a service until a signal or a failure; recreate it when it returns.
-
-    Raises CannotStart for an unavailable resource, OldProgram, and whatever the service raises.
-    """
-    loop = asyncio.get_running_loop()
-    stop = asyncio.Event()
-    for number in _STOP:
-        loop.add_signal_handler(number, stop.set)
-    for number in _REOPEN:
-        loop.add_signal_handler(number, log.reopen)
-    async with _under_known_rules(config, process, stop):
-        while await _serve_once(config, process, make, stop):
-            logger.info("starting again")
-
-
-@contextlib.asynccontextmanager
-async def _under_known_rules(
-    config: Config, process: Process, stop: asyncio.Event
-) -> AsyncIterator[None]:
-    """Raise OldProgram before the block. If a leader answers only later, set `stop`, and raise it
-    after the block."""
-    if not process.client_id:
-        yield
-        return
-
-    async def watch() -> None:
-        try:
-            await check.until_answered()
-        except Exception:
-            stop.set()
-            raise
-
-    check = RulesCheck(config, process)
-    await check.ask()
-    watching = asyncio.create_task(watch())
-    try:
-        yield
-    finally:
-        if not watching.cancel():
-            watching.result()
-
-
-async def _serve_once(config: Config, process: Process, make: Factory, stop: asyncio.Event) -> bool:
-    """Run a service once; returns True if it returned by itself."""
-    try:
-        service = make()
-        # The start may wait for other processes, so a signal must interrupt it too.
-        if not await _finishes_before(service.start(), stop):
-            return False
-    except OSError as error:
-        hint = " (is another exchange running? base_port in exchange.toml shifts all ports)"
-        raise CannotStart(f"{error}{hint if error.errno == errno.EADDRINUSE else ''}") from error
-    except ClientRefused as error:
-        raise CannotStart(f"the cluster refuses the connection: {error}") from error
-    # These objects live as long as the service, so the collector can skip them.
-    gc.collect()
-    gc.freeze()
-    comparison = asyncio.create_task(_log_differences(config, process, service))
-    try:
-        try:
-            mark = processes.started_mark_path(config, process.name)
-            write_file(mark, b"%d\n" % os.getpid(), is_synced=False)
-        except OSError as error:
-            raise CannotStart(str(error)) from error
-        return await _finishes_before(service.run(), stop)
-    finally:
-        logger.info("stopping")
-        comparison.cancel()
-        await service.close()
-        gc.unfreeze()  # so that a recreated service frees the old one
-
-
-async def _finishes_before(work: Awaitable[None], stop: asyncio.Event) -> bool:
-    """Wait for `work`, and cancel it if `stop` is set first. Raises what `work` raised."""
-    working, stopping = asyncio.ensure_future(work), asyncio.create_task(stop.wait())
-    await asyncio.wait({working, stopping}, return_when=asyncio.FIRST_COMPLETED)
-    stopping.cancel()
-    if working.done():
-        working.result()
-        return True
-    working.cancel()
-    await asyncio.gather(working, return_exceptions=True)
-    return False
-
-
-async def _log_differences(config: Config, process: Process, service: Any) -> None:
-    """Log where the file differs from the cluster, once there is something to compare it with."""
-    if process.kind not in (NODE, FIX, OUCH):
-        return
-    held, wait_s = None, _POLL_S
-    try:
-        while held is None:
-            await asyncio.sleep(wait_s)  # a node that has just started may lack the last entries
-            wait_s = min(2 * wait_s, _LONGEST_POLL_S)
-            if process.kind is NODE:
-                held = replicated_configuration(service.state)
-            else:
-                with contextlib.suppress(Unreachable):
-                    tls = settings.client_tls(config, process.name)
-                    held = await configuration(settings.node_addresses(config), tls=tls)
-        # With thousands of instruments this takes longer than a node may block its loop.
-        for sentence in await asyncio.to_thread(differences, config, held):
-            logger.warning("%s: %s", DIFFERS, sentence)
-    except Exception:  # a node stops on an unhandled error in its loop
-        logger.exception("%s cannot be compared with the exchange", FILE_NAME)

@@ -13,12 +13,12 @@ sends another message than a Logout.
 
 from __future__ import annotations
 
-import time
 from contextlib import closing
 from enum import IntEnum
 from pathlib import Path
 from typing import Final
 
+from cluster import system
 from cluster.gaps import ORIGIN_NS
 from gateway.fix.application.texts import Message, news
 from gateway.fix.session_layer.store import Numbering, SessionStore
@@ -73,7 +73,7 @@ def mark_as_moved(path: Path, *, is_planned: bool) -> None:
     with closing(SessionStore(path, sync=True)) as store:
         numbering = store.numbering._replace(next_logon=NextLogon.RESETS, is_only_copy=False)
         if is_planned:  # the time keeps the ExecIDs of both sites' own rejections apart
-            now_s = (time.time_ns() - ORIGIN_NS) // NS_PER_SECOND
+            now_s = (system.time_ns() - ORIGIN_NS) // NS_PER_SECOND
             moved_s = max(now_s, numbering.restored_s + 1)
             numbering = numbering._replace(restored_s=moved_s, has_moved=True)
         store.append_numbering(numbering)

@@ -3,10 +3,10 @@
 from __future__ import annotations
 
 import asyncio
-import time
 from datetime import UTC
 from functools import partial
 
+from cluster import system
 from cluster.client import ClusterClient
 from gateway.currency import Currency
 from gateway.fix.connection import Connection
@@ -35,7 +35,7 @@ class FixGateway(SessionGateway[FixGatewaySettings]):
     def _open_order_entry(self, loop: asyncio.AbstractEventLoop) -> OrderEntry:
         self._fix = order_entry = self._order_entry_class(
             self.settings,
-            clock_ns=time.time_ns,
+            clock_ns=system.time_ns,
             call_soon=loop.call_soon,
             run_aside=self._threads.run_aside,
             observe_latency_s=self._metrics.observe_latency_s,

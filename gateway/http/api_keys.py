@@ -7,9 +7,10 @@ microseconds: each request shows one.
 from __future__ import annotations
 
 import hashlib
-import secrets
 import string
 from typing import Final, NamedTuple
+
+from cluster import system
 
 _ID_ALPHABET: Final = string.ascii_uppercase + string.digits
 _ID_LENGTH: Final = 20
@@ -26,8 +27,8 @@ class NewKey(NamedTuple):
 
 def new_key() -> NewKey:
     """Draw a key."""
-    key_id = "".join(secrets.choice(_ID_ALPHABET) for _ in range(_ID_LENGTH))
-    secret = secrets.token_urlsafe(_SECRET_BYTES)
+    key_id = "".join(system.chance().choice(_ID_ALPHABET) for _ in range(_ID_LENGTH))
+    secret = system.token_urlsafe(_SECRET_BYTES)
     return NewKey(key_id, secret, digest_of(secret))
 
 

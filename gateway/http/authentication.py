@@ -4,11 +4,11 @@ from __future__ import annotations
 
 import asyncio
 import hmac
-import time
 from collections.abc import Callable, Iterable
 from enum import StrEnum
 from typing import Final, NamedTuple, Protocol
 
+from cluster import system
 from cluster.server.admission.password_checks import RIGHT, TOO_MANY, PasswordChecks
 from cluster.server.admission.passwords import PasswordHash
 from cluster.server.http_library import aiohttp, web
@@ -123,7 +123,7 @@ class Authentication:
 
     def by_token(self, token: str) -> Identity | None:
         """The owner of a token; None if it has expired or ended."""
-        claims = self.tokens.check(token, time.time())
+        claims = self.tokens.check(token, system.time())
         user = None if claims is None else self._users.get(claims.sub)
         if claims is None or user is None or self.directory.distrust:
             return None
@@ -174,7 +174,7 @@ class Authentication:
         self, user: User, key_id: str, lasts_s: int, pending: Pending = Pending.NOTHING
     ) -> tuple[str, Identity]:
         """Return a new token for a user, and the identity that it proves."""
-        now_ns = time.time_ns()
+        now_ns = system.time_ns()
         now_s = now_ns // _NS_PER_S
         # A process whose clock is ahead may have numbered the ended logins.
         login = max(now_ns, max(user.ended_logins, default=0) + 1)

@@ -7,7 +7,6 @@ parameters are msgspec types, from which gateway/http/openapi.py makes the defin
 from __future__ import annotations
 
 import asyncio
-import time
 from collections.abc import Awaitable, Callable, Sequence
 from enum import StrEnum
 from functools import partial
@@ -15,6 +14,7 @@ from typing import Any, Final, NamedTuple
 
 import msgspec
 
+from cluster import system
 from cluster.server.http_library import web
 from cluster.server.repeated_requests import REPEAT, Reply, reply_of
 from gateway.http.authentication import NOBODY, Authentication, Identity
@@ -220,7 +220,7 @@ class Endpoints:
                 raise ApiError(Code.LOGIN_PENDING)
             return NOBODY
         limit = self._limit_of(identity.user)
-        remaining, reset_s, wait_s = limit.take(identity.rate_key, time.time())
+        remaining, reset_s, wait_s = limit.take(identity.rate_key, system.time())
         headers["X-RateLimit-Limit"] = str(limit.burst)
         headers["X-RateLimit-Remaining"] = str(remaining)
         headers["X-RateLimit-Reset"] = str(reset_s)

@@ -11,13 +11,13 @@ import fcntl
 import hashlib
 import hmac
 import os
-import secrets
 from base64 import urlsafe_b64decode, urlsafe_b64encode
 from pathlib import Path
 from typing import Final
 
 import msgspec
 
+from cluster import system
 from cluster.server.small_files import PRIVATE, is_missing_or_empty, write_file
 
 _KEY_BYTES: Final = 32
@@ -99,7 +99,7 @@ def read_or_make_key(path: Path) -> bytes:
         try:
             fcntl.flock(folder, fcntl.LOCK_EX)  # gateways that start together need the same key
             if is_missing_or_empty(path):
-                write_file(path, f"{secrets.token_hex(_KEY_BYTES)}\n".encode(), PRIVATE)
+                write_file(path, f"{system.token_hex(_KEY_BYTES)}\n".encode(), PRIVATE)
         finally:
             os.close(folder)
     try:

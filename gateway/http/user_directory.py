@@ -3,11 +3,11 @@
 from __future__ import annotations
 
 import asyncio
-import secrets
 from collections import deque
 from collections.abc import Callable, Iterable
 from typing import Final
 
+from cluster import system
 from cluster.client import ClientRefused, ClusterClient, EventBatch, QueueFull
 from gateway.http.errors import ApiError, Code
 from oms.commands import (
@@ -85,7 +85,7 @@ class UserDirectory:
     def query(self) -> None:
         """Ask for all users. The answer follows all earlier events."""
         kind = int(CommandKind.QUERY_USERS)
-        self._awaited = secrets.token_hex(8)
+        self._awaited = system.token_hex(8)
         self._cluster.submit(QueryUsers(kind, self.owner, self._awaited))
 
     @property
@@ -143,14 +143,14 @@ class UserDirectory:
         """Use a code up at all processes. Returns None if another request or change came first.
         Raises ApiError if the exchange does not confirm it."""
         head = int(CommandKind.USE_CODE), self.owner, user.name, user.generation
-        return await self._request(UseCode(*head, secrets.token_hex(8), step, digest))
+        return await self._request(UseCode(*head, system.token_hex(8), step, digest))
 
     async def set_factor(
         self, user: User, step: int, secret: str, digests: tuple[bytes, ...]
     ) -> User | None:
         """The same for a new second factor."""
         head = int(CommandKind.SET_FACTOR), self.owner, user.name, user.generation
-        return await self._request(SetFactor(*head, secrets.token_hex(8), step, secret, digests))
+        return await self._request(SetFactor(*head, system.token_hex(8), step, secret, digests))
 
     async def _request(self, command: UseCode | SetFactor) -> User | None:
         """The user as this very command has left it; None if it has changed nothing."""

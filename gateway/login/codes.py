@@ -5,14 +5,13 @@ from __future__ import annotations
 import hashlib
 import hmac
 import logging
-import secrets
-import time
 from base64 import b32encode
 from collections.abc import Callable
 from pathlib import Path
 from typing import Final, NamedTuple
 from urllib.parse import quote
 
+from cluster import system
 from cluster.server.admission.delays import NS_PER_SECOND, Delays
 from cluster.server.limited_log import LimitedLog
 from cluster.server.small_files import is_missing_or_empty
@@ -65,7 +64,7 @@ def uri_of(secret: bytes, exchange: str, user: str) -> str:
 def new_recovery_codes() -> dict[str, bytes]:
     """Codes such as `k7qm-2xwd-p5ra-3nfe`, each with its digest."""
     texts = (
-        b32encode(secrets.token_bytes(_RECOVERY_BYTES)).decode().lower()
+        b32encode(system.token_bytes(_RECOVERY_BYTES)).decode().lower()
         for _ in range(RECOVERY_CODES)
     )
     codes = ("-".join(text[at : at + 4] for at in range(0, len(text), 4)) for text in texts)
@@ -84,7 +83,7 @@ def _digest(typed: str) -> bytes:
 class Codes:
     """Checks the codes of users, and encrypts their secrets with the key in a file."""
 
-    def __init__(self, key_file: Path, clock_ns: Callable[[], int] = time.time_ns) -> None:
+    def __init__(self, key_file: Path, clock_ns: Callable[[], int] = system.time_ns) -> None:
         """The file is made with the first secret. It is read at each use, so a copy from another
         machine takes effect at once."""
         self._key_file = key_file

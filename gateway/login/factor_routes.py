@@ -2,12 +2,11 @@
 
 from __future__ import annotations
 
-import secrets
-import time
 from typing import Final, Literal
 
 from msgspec import Struct
 
+from cluster import system
 from cluster.server.http_library import web
 from gateway.http.authentication import Identity, Pending
 from gateway.http.endpoint import Access, Call, Route, json_response
@@ -125,7 +124,7 @@ class FactorHandlers:
             call, user.name, asked.password, ""
         ):
             raise ApiError(Code.NOT_THE_PASSWORD)
-        secret = secrets.token_bytes(codes.SECRET_BYTES)
+        secret = system.token_bytes(codes.SECRET_BYTES)
         uri = codes.uri_of(secret, logins.settings.authenticator_name, user.name)
         rows = ["".join(map(str, row)) for row in segno.make_qr(uri, error="m").matrix]
         ticket = logins.tickets.make(secret, _purpose(user))
@@ -136,7 +135,7 @@ class FactorHandlers:
         user = _person(call)
         asked: FirstCode = call.body
         secret = self._logins.tickets.read(asked.ticket, _purpose(user))
-        step = 0 if secret is None else codes.step_of(secret, asked.code, time.time())
+        step = 0 if secret is None else codes.step_of(secret, asked.code, system.time())
         if secret is None or not step:
             raise ApiError(Code.WRONG_CODE)
         return await self._set(user, step, self._logins.codes.sealed(user.name, secret))
@@ -191,7 +190,7 @@ def _person(call: Call) -> User:
 def _confirmation(identity: Identity) -> _Confirmation:
     if identity.user.secret:
         return "code"
-    if identity.claims is not None and time.time() < identity.claims.iat + PENDING_S:
+    if identity.claims is not None and system.time() < identity.claims.iat + PENDING_S:
         return "nothing"
     return "login" if identity.user.subject else "password"
 

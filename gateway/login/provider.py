@@ -4,15 +4,14 @@ from __future__ import annotations
 
 import asyncio
 import hashlib
-import secrets
 import ssl
-import time
 from base64 import b64encode, urlsafe_b64encode
 from typing import Any, Final, NamedTuple, TypeVar
 from urllib.parse import quote_plus, urlencode
 
 import msgspec
 
+from cluster import system
 from cluster.server.http_library import aiohttp
 from gateway.login.settings import LoginSettings, is_protected
 
@@ -45,7 +44,7 @@ class Flow(NamedTuple):
 
     @classmethod
     def new(cls, redirect_uri: str) -> Flow:
-        state, nonce, verifier = (secrets.token_urlsafe(32) for _ in range(3))
+        state, nonce, verifier = (system.token_urlsafe(32) for _ in range(3))
         return cls(state, nonce, verifier, redirect_uri)
 
 
@@ -148,7 +147,7 @@ class Provider:
         # The keys are read for each login, so a new or withdrawn key counts at once.
         keys = await self._ask(metadata.jwks_uri, dict[str, Any])
         issuer = settings.provider_issuer
-        return subject_in(tokens.id_token, keys, issuer, client_id, flow.nonce, time.time())
+        return subject_in(tokens.id_token, keys, issuer, client_id, flow.nonce, system.time())
 
     def _secret(self) -> str:
         path = self._settings.provider_secret_file
@@ -158,7 +157,7 @@ class Provider:
             raise Unavailable(f"login.provider_secret_file cannot be read: {error}") from error
 
     async def _discover(self) -> _Metadata:
-        if self._metadata is None or self._metadata[1] < time.monotonic():
+        if self._metadata is None or self._metadata[1] < system.monotonic():
             issuer = self._settings.provider_issuer
             url = f"{issuer.rstrip('/')}/.well-known/openid-configuration"
             found = await self._ask(url, _Metadata)
@@ -171,7 +170,7 @@ class Provider:
                 is_weaker = issuer.startswith("https:") and not each.startswith("https:")
                 if is_weaker or not (is_protected(each) and each.isascii() and each.isprintable()):
                     raise Unavailable(f"the provider's endpoint {each!r:.200} is no HTTPS URL")
-            self._metadata = found, time.monotonic() + _METADATA_S
+            self._metadata = found, system.monotonic() + _METADATA_S
         return self._metadata[0]
 
     async def _ask(

@@ -2,10 +2,10 @@
 
 from __future__ import annotations
 
-import secrets
-import time
 from base64 import urlsafe_b64decode, urlsafe_b64encode
 from typing import Final
+
+from cluster import system
 
 _VERSION: Final = "v1."
 _NONCE_BYTES: Final = 12
@@ -16,7 +16,7 @@ def seal(key: bytes, value: bytes, purpose: str) -> str:
     """Encrypt a value. It opens only with the same key and the same `purpose`."""
     from cryptography.hazmat.primitives.ciphers.aead import AESGCM  # noqa: PLC0415
 
-    nonce = secrets.token_bytes(_NONCE_BYTES)
+    nonce = system.token_bytes(_NONCE_BYTES)
     sealed = nonce + AESGCM(key).encrypt(nonce, value, purpose.encode())
     return _VERSION + urlsafe_b64encode(sealed).decode().rstrip("=")
 
@@ -44,12 +44,12 @@ class Tickets:
 
     def make(self, value: bytes, purpose: str) -> str:
         """A ticket that hides the value."""
-        until_s = int(time.time()) + self._lasts_s
+        until_s = int(system.time()) + self._lasts_s
         return seal(self._key, until_s.to_bytes(_TIME_BYTES) + value, purpose)
 
     def read(self, ticket: str, purpose: str) -> bytes | None:
         """The value; None if the ticket is wrong or has expired."""
         opened = unseal(self._key, ticket, purpose)
-        if opened is None or int.from_bytes(opened[:_TIME_BYTES]) <= time.time():
+        if opened is None or int.from_bytes(opened[:_TIME_BYTES]) <= system.time():
             return None
         return opened[_TIME_BYTES:]

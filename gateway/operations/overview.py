@@ -8,7 +8,6 @@ operator the leader is asked for a moment, because a follower may not have carri
 from __future__ import annotations
 
 import asyncio
-import time
 from collections.abc import Awaitable, Callable, Collection, Mapping, Sequence
 from contextlib import AbstractAsyncContextManager
 from datetime import UTC, datetime
@@ -17,6 +16,7 @@ from typing import Any, Final
 
 import msgspec
 
+from cluster import system
 from cluster.replica import Action
 from cluster.server.http_library import aiohttp
 from cluster.settings import Address
@@ -69,14 +69,14 @@ class _Part:
     async def read(self) -> Any:
         """The answer."""
         async with self._reading:
-            if time.monotonic() >= self._good_until_s:
+            if system.monotonic() >= self._good_until_s:
                 # Set before the question: the answer may lack what changes meanwhile.
-                begun_s = time.monotonic()
+                begun_s = system.monotonic()
                 self._good_until_s = begun_s + self._age_s
                 try:
                     self._newest = await self._ask()
                     if self._is_long and self._good_until_s > begun_s:
-                        self._good_until_s += _PAUSE * (time.monotonic() - begun_s)
+                        self._good_until_s += _PAUSE * (system.monotonic() - begun_s)
                 except (aiohttp.ClientError, OSError, ValueError, msgspec.MsgspecError):
                     self._newest = None
         return self._newest
@@ -139,7 +139,7 @@ class Overview:
 
     def on_command(self) -> None:
         """An operator has changed something."""
-        self._leader_until_s = time.monotonic() + _AFTER_COMMAND_S
+        self._leader_until_s = system.monotonic() + _AFTER_COMMAND_S
         for part in (self._market, self._statuses, self._proposals, self._audit, self._calls):
             part.forget()
 
@@ -267,7 +267,7 @@ class Overview:
 
     async def _ask(self, question: str, *values: int) -> Any:
         """Facts about the exchange from one node."""
-        is_soon = time.monotonic() < self._leader_until_s
+        is_soon = system.monotonic() < self._leader_until_s
         node_id = None if is_soon else self._follower
         return await self._cluster.query(
             "node", (question, *values), timeout_s=_TIMEOUT_S, node_id=node_id

@@ -7,11 +7,11 @@ the leader. Durations are the differences of each node's own counters, which a r
 from __future__ import annotations
 
 import asyncio
-import time
 from collections import Counter
 from collections.abc import Collection, Mapping, Sequence
 from typing import Any, Final, NamedTuple
 
+from cluster import system
 from cluster.errors import ClientRefused, NoQuorum, Unreachable
 from cluster.reader import Position
 from gateway.operations.health import leader_of
@@ -107,14 +107,14 @@ class Sampler:
         """Measure at each multiple of SAMPLE_S, until canceled."""
         before = Reading(0.0, {})
         while True:
-            await asyncio.sleep(SAMPLE_S - time.time() % SAMPLE_S)
+            await asyncio.sleep(SAMPLE_S - system.time() % SAMPLE_S)
             now = await self.read()
             await self.take(before, now)
             before = now
 
     async def read(self) -> Reading:
         """Ask all nodes."""
-        time_s = time.time()
+        time_s = system.time()
         answers = await asyncio.gather(*map(self._ask, self._node_ids))
         return Reading(time_s, {each["node_id"]: each for each in answers if each})
 

@@ -10,7 +10,6 @@ import asyncio
 import contextlib
 import logging
 import ssl
-import time
 from collections.abc import Awaitable, Callable
 from functools import partial
 from pathlib import Path
@@ -18,7 +17,7 @@ from typing import Annotated, Any, Final, Literal
 
 from msgspec import Meta, Struct
 
-from cluster import process_metrics
+from cluster import process_metrics, system
 from cluster.client import ClientRefused, ClusterClient, ConnectionState, EventBatch
 from cluster.codec import Refusal
 from cluster.reader import EventReader
@@ -153,7 +152,7 @@ class OperationsSite:
         loop = asyncio.get_running_loop()
         self._stopped = loop.create_future()
         handle_failures(loop, self._fail)
-        passwords = PasswordChecks(time.monotonic_ns, self._threads.run_aside)
+        passwords = PasswordChecks(system.monotonic_ns, self._threads.run_aside)
         authentication = Authentication(
             self._users,
             Tokens(read_or_make_key(self._settings.token_key)),

@@ -3,8 +3,8 @@
 from __future__ import annotations
 
 import asyncio
-import time
 
+from cluster import system
 from cluster.client import ClusterClient
 from gateway.metrics import Gauge
 from gateway.ouch.connection import Connection
@@ -26,7 +26,7 @@ class OuchGateway(SessionGateway[OuchGatewaySettings]):
     def _open_order_entry(self, loop: asyncio.AbstractEventLoop) -> OuchOrderEntry:
         self._ouch = order_entry = OuchOrderEntry(
             self.settings,
-            clock_ns=time.monotonic_ns,  # messages carry the time of their events
+            clock_ns=system.monotonic_ns,  # messages carry the time of their events
             call_soon=loop.call_soon,
             run_aside=self._threads.run_aside,
             observe_latency_s=self._metrics.observe_latency_s,

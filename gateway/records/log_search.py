@@ -6,11 +6,11 @@ matching. A search holds one window of matching events, whatever the length of t
 
 from __future__ import annotations
 
-import time
 from collections.abc import AsyncGenerator, Callable, Collection
 from contextlib import aclosing
 from typing import Any, Final, NamedTuple, TypeAlias
 
+from cluster import system
 from cluster.gaps import Gaps
 from cluster.reader import EventReader, Position
 from gateway.records.rows import (
@@ -61,7 +61,7 @@ class LogSearch:
     def __init__(self, readers: Readers, patience_s: float | None = None) -> None:
         self._readers = readers
         self._nodes = readers(kinds=())
-        self._give_up_s = float("inf") if patience_s is None else time.monotonic() + patience_s
+        self._give_up_s = float("inf") if patience_s is None else system.monotonic() + patience_s
         self._start = self._end = -1
         """The positions before the oldest event and at the newest."""
         self._gaps = Gaps()
@@ -80,7 +80,7 @@ class LogSearch:
         return frozenset(names) if any(members) else None
 
     def _is_late(self, window: _Window) -> bool:
-        return time.monotonic() > self._give_up_s and window.after > self._start
+        return system.monotonic() > self._give_up_s and window.after > self._start
 
     # --- trades ---
 

@@ -4,13 +4,12 @@ from __future__ import annotations
 
 import asyncio
 import logging
-import time
 from collections.abc import Callable, Coroutine
 from typing import Any, Final
 
 from prometheus_client import generate_latest
 
-from cluster import process_metrics
+from cluster import process_metrics, system
 from cluster.client import ClusterClient, ConnectionState, EventBatch
 from cluster.metrics import CONTENT_TYPE
 from cluster.server.failures import handle_failures, report_failure, reports_disk_errors
@@ -44,14 +43,14 @@ class _Connection(asyncio.Protocol):
     def connection_made(self, transport: Any) -> None:
         self.transport = transport
         self.server.connections.append(self)
-        self.venue.log_on(self.initiator, time.time_ns())
+        self.venue.log_on(self.initiator, system.time_ns())
         self.server.flush()
 
     @reports_disk_errors
     def data_received(self, data: bytes) -> None:
         if self.server.cluster.pending > _PENDING_MAX:
-            self.initiator.end("the exchange is not available", time.time_ns())
-        self.initiator.receive(data, time.time_ns())
+            self.initiator.end("the exchange is not available", system.time_ns())
+        self.initiator.receive(data, system.time_ns())
         self.server.flush()
 
     def connection_lost(self, exc: Exception | None) -> None:
@@ -107,7 +106,7 @@ class RouterServer:
         handle_failures(asyncio.get_running_loop(), self._fail)
         await self._http.start(self.settings.http_bind)
         await self.cluster.start()
-        self.router.report(time.time_ns())
+        self.router.report(system.time_ns())
         # Behind these answers no command of an earlier router can take effect.
         while self.cluster.pending and not self._stopped.done():  # noqa: ASYNC110
             await asyncio.sleep(_TICK_S / 10)
@@ -151,7 +150,7 @@ class RouterServer:
             task.cancel()
         await asyncio.gather(*self._tasks, return_exceptions=True)
         for connection in self.connections:
-            connection.initiator.end("the router stops", time.time_ns())
+            connection.initiator.end("the router stops", system.time_ns())
         self.flush()
         has_failed = self._stopped.done()
         self._fail(None)
@@ -173,7 +172,7 @@ class RouterServer:
 
     def flush(self) -> None:
         """Submit changed prices and reports, and write what the sessions have stored."""
-        now_ns = time.time_ns()
+        now_ns = system.time_ns()
         if self._tasks and not self._stopped.done():
             self.router.report(now_ns)
             for connection in list(self.connections):
@@ -181,18 +180,18 @@ class RouterServer:
 
     def _on_batch(self, batch: EventBatch) -> None:
         events = (event for _, event in batch.events)
-        self.router.on_events(events, batch.answered, batch.time_ns, time.time_ns())
+        self.router.on_events(events, batch.answered, batch.time_ns, system.time_ns())
         self.flush()
 
     def _on_state(self, state: ConnectionState) -> None:
         logger.info("cluster: %s", state)
-        self._metrics.observe_leader(state is ConnectionState.READY, time.monotonic())
+        self._metrics.observe_leader(state is ConnectionState.READY, system.monotonic())
         if state is ConnectionState.REFUSED and self._tasks:
             self._fail(RuntimeError(f"the cluster refuses the router: {self.cluster.refusal}"))
 
     async def _tick(self) -> None:
         while not self._stopped.done():
-            self.router.on_time(time.time_ns())
+            self.router.on_time(system.time_ns())
             self.flush()
             await asyncio.sleep(_TICK_S)
 

@@ -7,10 +7,10 @@ and accounts.py compares its open orders with those of the exchange.
 from __future__ import annotations
 
 import logging
-import time
 from contextlib import aclosing
 from typing import Final
 
+from cluster import system
 from cluster.client import ClusterClient
 from cluster.codec import Position, Refusal
 from cluster.errors import ClientRefused
@@ -68,7 +68,7 @@ async def _take_old_rows(journal: Journal, first_seq: int) -> None:
 
 
 async def _take_events(journal: Journal, reader: EventReader, end: Position) -> None:
-    report_s = time.monotonic() + _PROGRESS_S
+    report_s = system.monotonic() + _PROGRESS_S
     if journal.orders.of_session:
         async with aclosing(reader.batches(Position(number=journal.last_seq), end)) as batches:
             async for batch in batches:
@@ -76,7 +76,7 @@ async def _take_events(journal: Journal, reader: EventReader, end: Position) -> 
                     journal.take(seq, batch.time_ns, event)
                 journal.passed(batch.position.number)
                 await journal.keep_up()
-                if time.monotonic() > report_s:
+                if system.monotonic() > report_s:
                     report_s += _PROGRESS_S
                     logger.info("reading event %d of %d", journal.last_seq, end.number)
     journal.passed(end.number)

@@ -5,13 +5,13 @@ from __future__ import annotations
 import asyncio
 import base64
 import contextlib
-import time
 from collections import Counter
 from collections.abc import Iterator
 from typing import Final
 
 import msgspec
 
+from cluster import system
 from cluster.server.http_library import aiohttp, web
 from gateway.http.endpoint import Call
 from gateway.http.errors import ApiError, Code
@@ -88,7 +88,7 @@ class Downloads:
 
     async def _copy(self, source: aiohttp.ClientResponse, response: web.StreamResponse) -> None:
         async for piece in source.content.iter_chunked(PIECE_BYTES):
-            now_s = time.monotonic()
+            now_s = system.monotonic()
             turn_s = max(self._free_s, now_s)
             self._free_s = turn_s + len(piece) / self._bytes_per_s
             await asyncio.sleep(turn_s - now_s)

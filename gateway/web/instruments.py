@@ -2,10 +2,10 @@
 
 from __future__ import annotations
 
-import time
 from collections.abc import Awaitable, Callable, Collection, Mapping
 from typing import Final
 
+from cluster import system
 from gateway.http.errors import ApiError, Code
 from oms.state.reference_data import Account, Instrument
 from oms.state.replicated_configuration import ReplicatedConfiguration
@@ -30,7 +30,7 @@ class Instruments:
     async def all(self, fresh_s: float = _FRESH_S) -> list[Instrument]:
         """In the order of loading, at most `fresh_s` old if a node answers. Raises ApiError when
         no node has ever answered."""
-        now_s = time.monotonic()
+        now_s = system.monotonic()
         if now_s - self._asked_s > fresh_s:
             try:
                 values = await self._ask()

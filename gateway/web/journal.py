@@ -7,7 +7,6 @@ earlier rows are committed, so it reads the file and nothing else.
 from __future__ import annotations
 
 import sqlite3
-import time
 from collections.abc import Callable
 from functools import partial
 from pathlib import Path
@@ -15,6 +14,7 @@ from typing import Final, TypeVar
 
 import msgspec
 
+from cluster import system
 from cluster.codec import Position
 from cluster.gaps import Gap, Gaps
 from cluster.storage.database import (
@@ -312,10 +312,13 @@ class Journal:
     def _store(self, connection: sqlite3.Connection, rows: list[Row]) -> None:
         """Runs in the writer's thread. Old rows leave faster than new ones arrive."""
         tables.store(connection, rows)
-        if time.monotonic() >= self._drop_at_s:
-            before_ns, at_most = time.time_ns() - self._kept_ns, tables.DROPPED_TOGETHER + len(rows)
+        if system.monotonic() >= self._drop_at_s:
+            before_ns, at_most = (
+                system.time_ns() - self._kept_ns,
+                tables.DROPPED_TOGETHER + len(rows),
+            )
             if not tables.drop_old(connection, before_ns, at_most):
-                self._drop_at_s = time.monotonic() + _DROP_INTERVAL_S
+                self._drop_at_s = system.monotonic() + _DROP_INTERVAL_S
 
 
 def _decoding(

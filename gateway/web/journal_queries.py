@@ -4,7 +4,6 @@ answer, plus a binary search for each bound in time."""
 from __future__ import annotations
 
 import sqlite3
-import time
 from bisect import bisect_left
 from collections.abc import Callable, Collection
 from functools import partial
@@ -12,6 +11,7 @@ from typing import Final, Generic, NamedTuple, TypeVar
 
 from msgspec import Struct
 
+from cluster import system
 from gateway.web.journal_statements import read_head
 from gateway.web.journal_tables import (
     ALL_SYMBOLS,
@@ -241,7 +241,7 @@ def reach(connection: sqlite3.Connection, account: str) -> Reach | None:
     since_ns, kept_seq = head.first_ns, read_fact(connection, DROPPED_SEQ)
     if kept_seq > head.first_seq:
         text = "SELECT time_ns FROM events WHERE sequence >= ? ORDER BY sequence LIMIT 1"
-        (since_ns,) = connection.execute(text, (kept_seq,)).fetchone() or (time.time_ns(),)
+        (since_ns,) = connection.execute(text, (kept_seq,)).fetchone() or (system.time_ns(),)
     text = "SELECT sum FROM statement_sums WHERE account = ? AND symbol = ?"
     (cash,) = connection.execute(text, (account, CASH)).fetchone() or (0,)
     is_whole = head.is_whole and kept_seq <= head.first_seq

@@ -7,13 +7,13 @@ NotKnown if it cannot.
 from __future__ import annotations
 
 import contextlib
-import time
 from collections.abc import Awaitable, Callable, Collection
 from itertools import islice
 from typing import Final, TypeVar
 
 from msgspec.structs import replace
 
+from cluster import system
 from gateway.http.errors import ApiError, Code
 from gateway.web import journal_queries as queries
 from gateway.web.accounts import Accounts
@@ -245,7 +245,7 @@ def _pending(account: str, request: Request, positions: dict[str, int]) -> Order
         values = side, MARKET, closing.time_in_force, quantity, 0
     else:
         return None
-    sent_ns = time.time_ns() - int((time.monotonic() - request.sent_s) * 1e9)
+    sent_ns = system.time_ns() - int((system.monotonic() - request.sent_s) * 1e9)
     progress = 0, 0, 0, PENDING
     history = 0, sent_ns, 0, sent_ns, 0, 0, sent_ns
     return Order(0, account, *request.key, symbol, *values, *progress, terms, 0, *history)

@@ -8,13 +8,13 @@ from __future__ import annotations
 import asyncio
 import contextlib
 import logging
-import secrets
 from collections.abc import Callable, Mapping
 from typing import Any, Final
 from urllib.parse import quote
 
 import msgspec
 
+from cluster import system
 from cluster.server.failures import report_failure
 from cluster.server.http_library import aiohttp
 from cluster.server.limited_log import LimitedLog
@@ -153,7 +153,7 @@ class MarketData:
             except (aiohttp.ClientError, TimeoutError, OSError) as error:
                 _of_ticks.warning("ticks of %s: %r; trying again", self._base, error)
             self.is_interrupted = True
-            await asyncio.sleep(pause_s * (0.5 + secrets.randbelow(1000) / 1000))
+            await asyncio.sleep(pause_s * (0.5 + system.chance().randrange(1000) / 1000))
             pause_s = min(2 * pause_s, _LONGEST_PAUSE_S)
 
     async def _follow_once(self) -> None:

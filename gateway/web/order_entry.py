@@ -10,12 +10,12 @@ from __future__ import annotations
 
 import asyncio
 import itertools
-import secrets
-import time
 from collections import deque
 from collections.abc import Callable, Iterator
 from typing import Final
+from weakref import WeakKeyDictionary
 
+from cluster import system
 from cluster.client import ClientRefused, ClusterClient, EventBatch, QueueFull
 from gateway.http.counters import Counters
 from gateway.http.errors import ApiError, Code
@@ -45,13 +45,15 @@ _SESSION_CONTINUES: Final = int(EventKind.SESSION_CONTINUES)
 _WAITING_MAX: Final = 1_000
 """Requests of one account that may wait in the state machine."""
 
-_NAME_PREFIX: Final = secrets.token_hex(8)
-_name_numbers: Final = itertools.count()
+_names: Final = WeakKeyDictionary[system.System, tuple[str, Iterator[int]]]()
+"""The prefix and the numbers of each gateway in this process."""
 
 
 def new_name() -> str:
     """A name that no other request has. Successive ones are adjacent in the journal's index."""
-    return f"{_NAME_PREFIX}{next(_name_numbers):08x}"
+    if (own := _names.get(gateway := system.CURRENT.get())) is None:
+        own = _names[gateway] = system.token_hex(8), itertools.count()
+    return f"{own[0]}{next(own[1]):08x}"
 
 
 def allocation_name(alloc_id: str) -> str:
@@ -106,7 +108,7 @@ class Request:
         self.key = key
         """Session and name."""
         self.number = number
-        self.sent_s = time.monotonic()
+        self.sent_s = system.monotonic()
         self.events: list[tuple[int, Event]] = []
         self.changes: list[Change] = []
         self.waiters: list[asyncio.Future[bool]] = []
@@ -158,7 +160,7 @@ class WebOrderEntry:
     def is_current(self) -> bool:
         """False if the gateway has lost the leader, or the leader does not answer."""
         unanswered = self._unanswered
-        is_stuck = bool(unanswered) and time.monotonic() - unanswered[0].sent_s > DOUBT_S
+        is_stuck = bool(unanswered) and system.monotonic() - unanswered[0].sent_s > DOUBT_S
         return not (self._outage.is_long or is_stuck)
 
     # --- called by the process ---
@@ -239,7 +241,7 @@ class WebOrderEntry:
         self._outage.tick(self.cluster.state)
         if self._outage.expires_orders:
             self.cluster.change_pending(expire_stale)
-        waits, since_s = self._waits, time.monotonic() - PATIENCE_S
+        waits, since_s = self._waits, system.monotonic() - PATIENCE_S
         while waits and (waits[0][1].done() or waits[0][0] <= since_s):
             _, waiter = waits.popleft()
             if not waiter.done():
@@ -261,7 +263,7 @@ class WebOrderEntry:
 
     def note_request(self) -> None:
         """An HTTP request has arrived. The trace of the next command starts here."""
-        self._request_s = time.monotonic()
+        self._request_s = system.monotonic()
 
     def under_way(self, session: str, name: str) -> Request | None:
         """The request of this name that has no answer yet."""
@@ -294,7 +296,7 @@ class WebOrderEntry:
         waiter: asyncio.Future[bool] = self._loop.create_future()
         request.waiters.append(waiter)
         if not is_patient:
-            self._waits.append((time.monotonic(), waiter))
+            self._waits.append((system.monotonic(), waiter))
         return waiter
 
     async def ask(

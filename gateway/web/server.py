@@ -4,12 +4,12 @@ from __future__ import annotations
 
 import asyncio
 import contextlib
-import time
 from collections.abc import Callable
 from datetime import UTC
 from functools import partial
 from typing import Any, Final
 
+from cluster import system
 from cluster.client import ClusterClient
 from cluster.server.admission.password_checks import CheckThreads, PasswordChecks
 from cluster.server.failures import report_failure
@@ -171,7 +171,7 @@ class WebSite:
         entry.on_batches.append(self._kyc.on_batch)
         self.accounts = Accounts(entry, self.users)
         self.instruments = Instruments(self._configuration, settings.company_names)
-        passwords = PasswordChecks(time.monotonic_ns, threads.run_aside)
+        passwords = PasswordChecks(system.monotonic_ns, threads.run_aside)
         self._authentication = Authentication(
             self.users, tokens, passwords, needs_factor=settings.login.role_needs_factor
         )

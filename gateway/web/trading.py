@@ -7,10 +7,10 @@ client order ID was used before. The journal then has the first result, which a 
 from __future__ import annotations
 
 import asyncio
-import time
 from collections.abc import Callable, Sequence
 from typing import Any, Final, NamedTuple
 
+from cluster import system
 from gateway.http.errors import ApiError, Code
 from gateway.web import order_entry
 from gateway.web.linked_orders import Exits
@@ -375,10 +375,13 @@ class Trading:
 
     async def still_open(self, account: str, orders: Sequence[Order], wait_s: float) -> list[Order]:
         """Wait for the end of these orders. Return those that are open after `wait_s`."""
-        open_orders, until_s = self._orders.accounts[account].open_orders, time.monotonic() + wait_s
+        open_orders, until_s = (
+            self._orders.accounts[account].open_orders,
+            system.monotonic() + wait_s,
+        )
         while True:
             left = [each for each in orders if each.key in open_orders]
-            if not left or time.monotonic() >= until_s:
+            if not left or system.monotonic() >= until_s:
                 return left
             await asyncio.sleep(_POLL_S)
 
@@ -387,9 +390,9 @@ class Trading:
     ) -> tuple[int, int]:
         """The count of the first request with this name, and the number of its event. Many orders
         are canceled in parts, so its answer may be yet to come."""
-        until_s = time.monotonic() + order_entry.PATIENCE_S
+        until_s = system.monotonic() + order_entry.PATIENCE_S
         while (use := await self.lookup.use_today(account, name)) is None:
-            if request is None or time.monotonic() > until_s:
+            if request is None or system.monotonic() > until_s:
                 raise _result_unknown(name, request)
             await asyncio.sleep(_POLL_S)
         answer = decode(use.event)
@@ -446,7 +449,7 @@ def _entered_long_ago(
             listed = decode((LISTED, *first[1 : len(ORDER_FIELDS)], "", 0, 0, *first[-2:]))
             if not is_same(listed):
                 raise _name_used(name)
-            order = adopted(account, seq, time.time_ns(), listed)
+            order = adopted(account, seq, system.time_ns(), listed)
             return Entered(order, order, False)
     raise _result_unknown(name, request)
 

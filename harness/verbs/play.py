@@ -9,6 +9,7 @@ from typing import Final
 
 import click
 
+from cluster import system
 from exchange.commands.nodes import operator_name
 from exchange.commands.options import EXIT_USAGE, FILE, ExitWith, Failed, changing_verb, reraised
 from exchange.config.file import Config
@@ -137,8 +138,6 @@ def register(cli: click.Group) -> None:
         Ctrl-C cancels the open orders and prints the result so far. Exit 0 when the whole file was
         played, even with rejections; 1 if something prevents the play; 2 for a damaged file.
         """
-        import uvloop
-
         from replicated_exchange.play import display, run
         from replicated_exchange.play.entries import Obstacle
         from replicated_exchange.play.files import FlowFile
@@ -156,7 +155,7 @@ def register(cli: click.Group) -> None:
         plan = run.Plan(wishes, Pace(speed, from_ns or 0), add_instruments, keep_orders)
         market = Market(config, operator_name(config), f"play {file.name}")
         with reraised(Obstacle, Failed):
-            facts, error = uvloop.run(run.run(market, flow, survey, plan))
+            facts, error = system.run(run.run(market, flow, survey, plan), is_busy=True)
             report(facts, *display.tables(facts))
             if error is not None:
                 raise error

@@ -3,14 +3,13 @@
 from __future__ import annotations
 
 import logging
-import secrets
-import time
 from collections.abc import Callable
 from pathlib import Path
 from typing import TYPE_CHECKING, Any, Final
 
 import click
 
+from cluster import system
 from exchange import log, processes
 from exchange.commands.nodes import ask, operator_name
 from exchange.commands.options import FILE, Failed, acting_verb, check_symbol, reraised
@@ -107,8 +106,6 @@ def register(cli: click.Group) -> None:
         They wait through outages, halts and nights. Ctrl-C cancels their orders and prints their
         counts. Exit 1 if something prevents them from trading.
         """
-        import uvloop
-
         from replicated_exchange.market.live import run, set_up
         from replicated_exchange.market.live.blotter import CannotTrade
         from replicated_exchange.market.live.driver import Access, Plan
@@ -129,7 +126,7 @@ def register(cli: click.Group) -> None:
                 f"the traders are running already, as pid {running['pid']}: stop them first"
             )
         set_up.wait_for_exchange(config, wait_s)
-        deadline_s = time.monotonic() + wait_s
+        deadline_s = system.monotonic() + wait_s
         held = set_up.patiently(lambda: set_up.held_by(config), deadline_s)
         if remove:
             removed = set_up.remove_traders(config, held)
@@ -140,7 +137,7 @@ def register(cli: click.Group) -> None:
         for symbol in symbols:
             check_symbol(symbol, known)
         episodes = () if scenario is None else _scenario(config, scenario, symbols, known)
-        seed = secrets.randbelow(10**6) if seed is None else seed
+        seed = system.chance().randrange(10**6) if seed is None else seed
         plan = Plan(seed, pace or REALISTIC_PACE, symbols, episodes)
         with reraised(CannotTrade, Failed), reraised(Obstacle, Failed):
             tls = gateway_tls(config, "ouch", certificate)
@@ -148,7 +145,8 @@ def register(cli: click.Group) -> None:
             with processes.pid_file(config, NAME):
                 with processes.writing_to(path := config.data_dir / "log" / f"{NAME}.log"):
                     as_json = config.log_format == "json"
-                    log.set_up(path, config.log_level, to_stderr=False, as_json=as_json)
+                    if system.owns_process():
+                        log.set_up(path, config.log_level, to_stderr=False, as_json=as_json)
                 password = set_up.patiently(
                     lambda: set_up.add_traders(config, set_up.held_by(config), add_accounts, note),
                     deadline_s,
@@ -164,7 +162,7 @@ def register(cli: click.Group) -> None:
                     keeps_orders=keep_orders,
                     say=note,
                 )
-                facts = uvloop.run(trading)
+                facts = system.run(trading, is_busy=True)
         logger.info("stopped: %s", facts)
         if supervised is None:  # the stdout of `exchange up` has only its events
             report(facts, _table(facts))

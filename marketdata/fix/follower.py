@@ -11,10 +11,10 @@ from __future__ import annotations
 
 import asyncio
 import logging
-import time
 from collections.abc import Collection, Coroutine, Sequence
 from typing import Final
 
+from cluster import system
 from cluster.client import ClusterClient
 from cluster.gaps import Gap
 from cluster.server.failures import report_failure
@@ -159,15 +159,15 @@ class _Run:
         self._silent_after_s = silent_after_s
         self._tasks: set[asyncio.Task[None]] = set()
         self._has_stale_pages = asyncio.Event()
-        self._polled_s = time.monotonic()
+        self._polled_s = system.monotonic()
         """When the leader last reported the feed's position."""
 
     async def start(self, max_waiting_trades: int) -> None:
         """Return once a node has supplied the books."""
         depth = await self._nodes.books(trades_kept=1)
         call_soon = asyncio.get_running_loop().call_soon
-        hub = self.hub = Subscriptions(Market(depth), max_waiting_trades, time.time_ns, call_soon)
-        self._polled_s = time.monotonic()
+        hub = self.hub = Subscriptions(Market(depth), max_waiting_trades, system.time_ns, call_soon)
+        self._polled_s = system.monotonic()
         self.receiver.continue_at(depth.next_sequence_number)
         for follow in (self._read_levels, self._read_details, self._poll, self._watch):
             self._spawn(follow(hub))
@@ -229,7 +229,7 @@ class _Run:
         levels = await self._nodes.indices()
         while True:
             if levels is not None and (levels.indices or hub.market.indices):
-                hub.market.take_levels(levels.indices, time.time_ns())
+                hub.market.take_levels(levels.indices, system.time_ns())
                 hub.wake()
             levels = await next_levels(self._nodes)
 
@@ -238,9 +238,9 @@ class _Run:
         if (page := await self._nodes.details(index)) is None:
             return False
         self.receiver.announce(page.next_sequence_number)
-        deadline_s = time.monotonic() + CATCH_UP_S
+        deadline_s = system.monotonic() + CATCH_UP_S
         while market.depth.next_sequence_number < page.next_sequence_number:
-            if time.monotonic() > deadline_s:
+            if system.monotonic() > deadline_s:
                 return False
             await asyncio.sleep(_STEP_S)
         return market.take_page(index, page, asked_at)
@@ -255,7 +255,7 @@ class _Run:
                 hub.market.outdate_details()
                 self._has_stale_pages.set()
             if self._silent_s() > self._silent_after_s / 2 and (position := await nodes.position()):
-                self._polled_s = time.monotonic()
+                self._polled_s = system.monotonic()
                 receiver.announce(position)
             if receiver.missing and (first_kept := await nodes.first_kept()):
                 wanted = nodes.gaps.number_after(receiver.next_sequence_number - 1)
@@ -265,7 +265,7 @@ class _Run:
 
     def lines_heard(self) -> int:
         """The number of lines that do not count as silent."""
-        since_ns = time.monotonic_ns() - self._silent_after_s * 1e9
+        since_ns = system.monotonic_ns() - self._silent_after_s * 1e9
         heard = (line.last_heard_ns for line in self.receiver.counters.lines.values())
         return sum(each is not None and each > since_ns for each in heard)
 
@@ -277,7 +277,7 @@ class _Run:
         """Inform subscribers while the books may be out of date."""
         receiver, number, moved_s = self.receiver, 0, 0.0
         while True:
-            now_s = time.monotonic()
+            now_s = system.monotonic()
             if not receiver.missing or receiver.next_sequence_number != number:
                 number, moved_s = receiver.next_sequence_number, now_s
             if now_s - moved_s > GAP_S:

@@ -11,14 +11,13 @@ import asyncio
 import dataclasses
 import json
 import logging
-import time
 from collections.abc import Awaitable, Callable, Sequence
-from concurrent.futures import ThreadPoolExecutor
 from contextlib import suppress
-from datetime import datetime, tzinfo
+from datetime import tzinfo
 from pathlib import Path
 from typing import Any, Final, NamedTuple, TypeAlias, TypeVar
 
+from cluster import system
 from cluster.codec import LogFacts, Standing
 from cluster.errors import ClientRefused, NoQuorum, Unreachable
 from cluster.gaps import Gaps
@@ -88,11 +87,11 @@ class Archiver:
         self._settings, self._open_archive, self._nodes = settings, open_archive, nodes
         self._supplements = supplements
         self._drafts, self._noted = settings.folder / "draft", settings.folder / "last-part.json"
-        self._thread = ThreadPoolExecutor(1, self.name)
+        self._thread = system.executor(1, self.name)
         self._last: Manifest | None = None
         self._behind = self._drafted = self._failures = self._flush_through = 0
         self._wait_s = FIRST_WAIT_S
-        self._reported_s = self._advanced_s = time.monotonic()
+        self._reported_s = self._advanced_s = system.monotonic()
 
     def facts(self) -> dict[str, Any]:
         last = self._last
@@ -113,7 +112,7 @@ class Archiver:
                 await self._archive_part(archive)
                 continue
             except _OF_NODES as error:
-                if time.monotonic() - self._advanced_s > _FAILOVER_S:
+                if system.monotonic() - self._advanced_s > _FAILOVER_S:
                     self._note_problem(str(error))
             except (Unavailable, OSError) as error:
                 archive = None
@@ -137,7 +136,7 @@ class Archiver:
     def _note_progress(self) -> None:
         if self.problem:
             logger.info("archive continues")
-        self.problem, self._wait_s, self._advanced_s = "", FIRST_WAIT_S, time.monotonic()
+        self.problem, self._wait_s, self._advanced_s = "", FIRST_WAIT_S, system.monotonic()
 
     # --- the storage; these methods run in the thread ---
 
@@ -246,7 +245,7 @@ class Archiver:
 
     async def _gather(self, draft: Draft, leader: LogFacts, holding: Holding, first: int) -> None:
         """Fill a draft with events until it is due."""
-        node_id, chosen_s = holding.node_id, time.monotonic()
+        node_id, chosen_s = holding.node_id, system.monotonic()
         while True:
             facts, records = await self._nodes.records(node_id, first)
             is_same = (facts.cluster_id, facts.gaps) == (leader.cluster_id, leader.gaps)
@@ -259,16 +258,16 @@ class Archiver:
                 first = records[-1].first_event_seq + records[-1].events
             self._behind = Gaps(facts.gaps).count(first - 1, facts.last)
             self._note_progress()
-            if time.monotonic() - self._reported_s > _REPORT_EVERY_S:
+            if system.monotonic() - self._reported_s > _REPORT_EVERY_S:
                 await self._report()
             if not self._behind:
                 is_wanted = draft.first and draft.first.first_event_seq <= self._flush_through
-                if is_wanted or draft.is_due(time.time_ns()):
+                if is_wanted or draft.is_due(system.time_ns()):
                     return
                 await asyncio.sleep(_POLL_S)
-            if facts.standing is not Standing.FOLLOWS and time.monotonic() - chosen_s > _STAY_S:
+            if facts.standing is not Standing.FOLLOWS and system.monotonic() - chosen_s > _STAY_S:
                 _, holdings = await self._nodes.holdings()
-                node_id, chosen_s = _best(holdings, first).node_id, time.monotonic()
+                node_id, chosen_s = _best(holdings, first).node_id, system.monotonic()
 
     async def _report(self) -> None:
         end, last = Archived(), self._last
@@ -277,14 +276,14 @@ class Archiver:
                 last.last_event, last.epochs[-1][1], last.last_time_ns, last.next_message
             )
         self._flush_through = await self._nodes.report(end)
-        self._reported_s = time.monotonic()
+        self._reported_s = system.monotonic()
 
     async def _seal(self, archive: Archive, draft: Draft, leader: LogFacts, after: int) -> None:
         """Add everything else to a draft that has its events."""
         first, last, before = draft.first, draft.last, self._last
         assert first is not None, "a draft without events is never due"
         assert last is not None
-        now_s, last_event = int(time.time()), last.first_event_seq + last.events - 1
+        now_s, last_event = int(system.time()), last.first_event_seq + last.events - 1
         part = Manifest(
             number=before.number + 1 if before else 1,
             previous=before.sha256 if before else "",
@@ -419,4 +418,4 @@ def _best(holdings: Sequence[Holding], event_seq: int) -> Holding:
 
 
 def _today(zone: tzinfo) -> str:
-    return datetime.now(zone).date().isoformat()
+    return system.now(zone).date().isoformat()

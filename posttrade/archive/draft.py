@@ -8,7 +8,6 @@ nodes.
 from __future__ import annotations
 
 import dataclasses
-import os
 import shutil
 from collections.abc import Iterable
 from datetime import datetime, time, timedelta, tzinfo
@@ -17,6 +16,7 @@ from typing import Any, BinaryIO, Final
 
 import zstandard
 
+from cluster import system
 from cluster.codec import embedded, event_heads, frame, unpack
 from cluster.server.small_files import write_file
 from cluster.storage.event_store import Record
@@ -125,7 +125,7 @@ class Draft:
             output.file.close()
             path = output.path if cipher is None else _encrypted(output.path, cipher)
             with path.open("rb") as file:
-                os.fsync(file.fileno())
+                system.sync(file.fileno())
             digest, size = sha256_of(path), path.stat().st_size
             files[name] = Stored(file_key(manifest, name, digest), size, digest, output.size)
             path.rename(self._folder / Path(files[name].key).name)

@@ -3,7 +3,6 @@
 from __future__ import annotations
 
 from collections.abc import Callable, Collection, Iterator
-from concurrent.futures import ThreadPoolExecutor
 from contextlib import AbstractContextManager, ExitStack, contextmanager
 from itertools import pairwise
 from pathlib import Path
@@ -11,6 +10,7 @@ from typing import Any, BinaryIO, Final, Protocol
 
 import zstandard
 
+from cluster import system
 from cluster.codec import MAX_FRAME_BYTES, SHARD, CodecError, FrameReader, Position, Refusal, unpack
 from cluster.errors import ClientRefused
 from cluster.gaps import Gaps
@@ -72,7 +72,7 @@ class Archive:
 
     def parts(self) -> list[Manifest]:
         """All parts, oldest first. Raises Damaged unless they form one chain."""
-        with ThreadPoolExecutor(_THREADS) as threads:
+        with system.executor(_THREADS, "archive") as threads:
             parts = list(threads.map(self.part, self.numbers()))
         for before, part in pairwise(parts):
             if part.previous != before.sha256:

@@ -10,6 +10,7 @@ from contextlib import AbstractContextManager, contextmanager
 from pathlib import Path
 from typing import Final, Protocol
 
+from cluster import system
 from cluster.storage.disk import RealDisk
 from posttrade.archive.manifest import Damaged
 from posttrade.consumer import Unavailable
@@ -123,7 +124,7 @@ def _copy(source: Path, target: Path) -> None:
             shutil.copyfileobj(content, file)
             file.flush()
             os.fchmod(file.fileno(), _READ_ONLY)
-            os.fsync(file.fileno())
+            system.sync(file.fileno())
     except OSError:
         target.unlink(missing_ok=True)  # the disk may be full
         raise

@@ -13,11 +13,11 @@ from __future__ import annotations
 import asyncio
 import json
 import logging
-import threading
 from collections.abc import Callable, Container, Iterable, Iterator, Sequence
 from concurrent.futures import Future
 from typing import Final, NamedTuple, TypeAlias
 
+from cluster import system
 from cluster.codec import pack
 from oms.events import Event
 from posttrade.audit.leaves import Tree
@@ -49,7 +49,7 @@ async def supplement(nodes: Witnesses, first_event: int, last_event: int) -> dic
         except Exception as error:
             result.set_exception(error)
 
-    threading.Thread(target=work, name="checkpoint", daemon=True).start()
+    system.start_thread(work, "checkpoint")
     try:
         return await asyncio.wrap_future(result)
     except (Unavailable, Invalid) as why:

@@ -6,7 +6,6 @@ Each text has exactly one spelling, so that no changed byte goes unnoticed.
 from __future__ import annotations
 
 import re
-import secrets
 from base64 import b64decode, b64encode
 from collections.abc import Collection
 from contextlib import suppress
@@ -16,6 +15,7 @@ from typing import Final, NamedTuple
 from cryptography.exceptions import InvalidSignature
 from cryptography.hazmat.primitives.asymmetric.ed25519 import Ed25519PrivateKey, Ed25519PublicKey
 
+from cluster import system
 from posttrade.audit.merkle import HASH_BYTES
 
 _ED25519: Final = b"\1"
@@ -181,7 +181,7 @@ class PrivateKey:
 
     @classmethod
     def new(cls, signer: str) -> PrivateKey:
-        return cls(f"{signer}.{secrets.token_hex(4)}", secrets.token_bytes(_KEY_BYTES))
+        return cls(f"{signer}.{system.token_hex(4)}", system.token_bytes(_KEY_BYTES))
 
     @classmethod
     def parse(cls, text: str) -> PrivateKey:

@@ -12,12 +12,12 @@ its tiles, because they are removed last.
 
 from __future__ import annotations
 
-import time
 from collections.abc import Iterator
 from contextlib import suppress
 from pathlib import Path
 from typing import Final
 
+from cluster import system
 from cluster.server.small_files import write_file
 from cluster.storage.event_store import Record, stored_records
 from posttrade.audit.leaves import Tree
@@ -82,7 +82,7 @@ class OwnTree:
 
     def grow(self, size: int, for_s: float) -> None:
         """Hash events until the tree has this size or the time is over, and sign the result."""
-        edge, give_up_s = self._edge, time.monotonic() + for_s
+        edge, give_up_s = self._edge, system.monotonic() + for_s
         # A checkpoint that was handed out needs its tile after the events have been deleted.
         kept = Tile(0, edge.size // TILE_WIDTH)
         sizes = range(kept.number * TILE_WIDTH + 1, edge.size + 1)
@@ -91,7 +91,7 @@ class OwnTree:
             for tile, content in edge.append(hashes):
                 if tile.level or (is_kept and tile == kept):
                     self._write(tile.path, content)
-            if time.monotonic() > give_up_s:
+            if system.monotonic() > give_up_s:
                 break
         self._store_edge()
 

@@ -14,14 +14,13 @@ again. All calls block.
 from __future__ import annotations
 
 import asyncio
-import time
 from collections.abc import Iterable, Mapping
 from enum import StrEnum
 from functools import partial
 from ssl import SSLContext
 from typing import Any, Final, NamedTuple
 
-from cluster import admin
+from cluster import admin, system
 from cluster.directory import note_members, voters_among
 from cluster.errors import Unreachable
 from cluster.settings import Address
@@ -65,21 +64,21 @@ class NodeClient:
     ) -> dict[int, Answer]:
         """The answer of each node. Once a majority has a result, the others get only a tenth of
         the patience."""
-        return asyncio.run(self._ask_all(list(nodes), request, patience_s))
+        return system.run(self._ask_all(list(nodes), request, patience_s))
 
     async def _ask_all(
         self, nodes: list[int], request: tuple[int | str, ...], patience_s: float
     ) -> dict[int, Answer]:
         answers = dict.fromkeys(nodes, Answer(State.WAITS, ""))
-        give_up_s, pause_s = time.monotonic() + patience_s, _FIRST_POLL_S
+        give_up_s, pause_s = system.monotonic() + patience_s, _FIRST_POLL_S
         while True:
             waiting = [node for node in nodes if answers[node].state == State.WAITS]
             asked = await asyncio.gather(*(self._ask_one(node, request) for node in waiting))
             answers.update(zip(waiting, asked, strict=True))
             states = [answer.state for answer in answers.values()]
             if 2 * states.count(State.DONE) > len(nodes):
-                give_up_s = min(give_up_s, time.monotonic() + patience_s / 10)
-            if State.WAITS not in states or time.monotonic() > give_up_s:
+                give_up_s = min(give_up_s, system.monotonic() + patience_s / 10)
+            if State.WAITS not in states or system.monotonic() > give_up_s:
                 return answers
             await asyncio.sleep(pause_s)
             pause_s = min(1.5 * pause_s, _LONGEST_POLL_S)

@@ -14,10 +14,11 @@ import signal
 import socket
 import sys
 from collections.abc import Callable
-from contextlib import suppress
+from contextlib import ExitStack, suppress
 from pathlib import Path
 from typing import Any, Final, TypeAlias
 
+from cluster import system
 from cluster.access import EDGE_QUERY
 from cluster.codec import pack, unpack
 from cluster.server.small_files import PRIVATE, is_missing_or_empty, write_file
@@ -187,14 +188,26 @@ def _main() -> None:
         os.sched_setscheduler(0, os.SCHED_BATCH, os.sched_param(0))
     for number in (signal.SIGINT, signal.SIGTERM):
         signal.signal(number, signal.SIG_IGN)  # this process ends with the node
-    node = socket.socket(fileno=os.dup(sys.stdin.fileno()))
-    stream = node.makefile("rb")
+    serve(socket.socket(fileno=os.dup(sys.stdin.fileno())))
+
+
+def serve(node: socket.socket) -> None:
+    """Answer the node until it ends."""
+    with suppress(ConnectionError), ExitStack() as at_end:
+        _answer(node, at_end)
+
+
+def _answer(node: socket.socket, at_end: ExitStack) -> None:
+    def read(size: int) -> bytes:
+        data = b""
+        while len(data) < size:
+            if not (more := system.receive(node, size - len(data))):
+                raise ConnectionError
+            data += more
+        return data
 
     def receive() -> Any:
-        length = int.from_bytes(stream.read(LENGTH_BYTES))
-        if not length or len(message := stream.read(length)) < length:
-            sys.exit()
-        return unpack(message)
+        return unpack(read(int.from_bytes(read(LENGTH_BYTES))))
 
     node_id, folder, events, peers, tls_files = receive()
 
@@ -209,7 +222,8 @@ def _main() -> None:
     try:
         Path(folder).mkdir(mode=0o700, exist_ok=True)
         # The signer of a killed node finishes its request first.
-        fcntl.flock(os.open(folder, os.O_RDONLY), fcntl.LOCK_EX)
+        at_end.callback(os.close, lock := os.open(folder, os.O_RDONLY))
+        fcntl.flock(lock, fcntl.LOCK_EX)
         signer = Signer(node_id, Path(folder), Path(events), ask_peers)
         while True:
             (trees, *extent), request = receive()

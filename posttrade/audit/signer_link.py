@@ -4,13 +4,11 @@ from __future__ import annotations
 
 import asyncio
 import socket
-import subprocess
 from pathlib import Path
 from typing import Any, Final, NamedTuple
 
-from cluster.build import run_module
+from cluster import system
 from cluster.codec import pack, unpack
-from cluster.cores import move_helper
 from cluster.member_view import configured_membership
 from cluster.membership import with_addresses
 from cluster.settings import NodeSettings
@@ -55,7 +53,7 @@ class SignerLink:
             [] if tls is None else [str(tls.certificate), str(tls.private_key), str(tls.authority)]
         )
         self._greeting = framed(pack((own, str(folder), str(events), peers, files)))
-        self._process: subprocess.Popen[bytes] | None = None
+        self._process: system.Helper | None = None
         self._streams: tuple[asyncio.StreamReader, asyncio.StreamWriter] | None = None
 
     async def call(self, situation: Situation, request: tuple[Any, ...]) -> tuple[Answer, Progress]:
@@ -77,13 +75,7 @@ class SignerLink:
         ours, theirs = socket.socketpair()
         with theirs:
             self._streams = await asyncio.open_unix_connection(sock=ours)
-            # Popen uses vfork. The loop's own method would copy the page tables of the node.
-            self._process = subprocess.Popen(  # noqa: ASYNC220
-                run_module("posttrade.audit.signer"),
-                stdin=theirs.fileno(),
-                stdout=subprocess.DEVNULL,
-            )
-        move_helper(self._process.pid)
+            self._process = system.start_helper("posttrade.audit.signer", theirs)
         self._streams[1].write(self._greeting)
         return self._streams
 

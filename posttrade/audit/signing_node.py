@@ -6,11 +6,10 @@ from __future__ import annotations
 import asyncio
 import contextlib
 import logging
-import secrets
-import time
 from pathlib import Path
 from typing import Any, Final
 
+from cluster import system
 from cluster.access import EDGE_QUERY, TREE_QUERY
 from cluster.node import Node
 from cluster.server.failures import report_failure
@@ -47,7 +46,7 @@ class SigningNode(Node):
         self._answers: dict[_Request, Answer] = {}
         self._has_requests = asyncio.Event()
         self._progress, self._problem = Progress(), ""
-        self._due_s = time.monotonic() + checkpoint_s
+        self._due_s = system.monotonic() + checkpoint_s
         self._was_over = self._ends_day = False
         self._started_tree_s = 0.0
         self._task: asyncio.Task[None] | None = None
@@ -120,7 +119,7 @@ class SigningNode(Node):
     def _start_tree_if_needed(self) -> None:
         """On the leader: start the first tree at its oldest event, and another one there if no node
         can continue the newest."""
-        trees, now_s = self._trees(), time.monotonic()
+        trees, now_s = self._trees(), system.monotonic()
         is_needed = not trees or (
             self._progress.needs_tree and trees[-1].name in self._progress.lacking
         )
@@ -131,7 +130,7 @@ class SigningNode(Node):
                 logger.warning("no node can continue the tree: a new one starts at event %d", first)
             number, key = (
                 len(self.state.audit_trees.starts) + 1,
-                secrets.token_bytes(SALT_KEY_BYTES),
+                system.token_bytes(SALT_KEY_BYTES),
             )
             self.core.submit_own(StartAuditTree(CommandKind.START_AUDIT_TREE, number, first, key))
 
@@ -145,7 +144,7 @@ class SigningNode(Node):
                     del self._answers[next(iter(self._answers))]
             if self._is_due():
                 await self._grow()
-            if time.monotonic() < self._due_s:
+            if system.monotonic() < self._due_s:
                 with contextlib.suppress(TimeoutError):
                     await asyncio.wait_for(self._has_requests.wait(), _LOOK_EVERY_S)
 
@@ -154,12 +153,12 @@ class SigningNode(Node):
         if is_over and not self._was_over:
             self._ends_day, self._due_s = True, 0.0
         self._was_over = is_over
-        return time.monotonic() >= self._due_s
+        return system.monotonic() >= self._due_s
 
     async def _grow(self) -> None:
         self._start_tree_if_needed()
         if not self._trees():
-            self._due_s = time.monotonic() + _LOOK_EVERY_S
+            self._due_s = system.monotonic() + _LOOK_EVERY_S
             return
         before, (state, sentence) = self._progress.signed_event, Answer(State.DONE, "")
         if self._ends_day or self._problem or before != self.events.next_event_seq - 1:
@@ -172,7 +171,7 @@ class SigningNode(Node):
             wait_s = min(_AGAIN_S, self._checkpoint_s)
         if sentence and sentence != self._problem:
             logger.warning("this node signs no checkpoints: %s", sentence)
-        self._problem, self._due_s = sentence, time.monotonic() + wait_s
+        self._problem, self._due_s = sentence, system.monotonic() + wait_s
 
     async def _call(self, request: _Request) -> Answer:
         events = self.events

@@ -3,13 +3,12 @@
 from __future__ import annotations
 
 import logging
-import secrets
-import time
 from collections.abc import Sequence
 from typing import TYPE_CHECKING, Any
 
 from msgspec.structs import replace
 
+from cluster import system
 from cluster.reader import Position, ReadBatch
 from posttrade import DISTRIBUTION
 from posttrade.bus.bookmark import Bookmark, decode, encode
@@ -38,7 +37,7 @@ class Bridge(Consumer):
 
     def __init__(self, settings: BusSettings, nodes: Nodes, timeout_s: float = 10.0) -> None:
         self._settings, self._nodes, self._timeout_s = settings, nodes, timeout_s
-        self._id = secrets.token_hex(8)
+        self._id = system.token_hex(8)
         self._has_written = False
         self._broker: Broker | None = None
         self._bookmark = Bookmark("")
@@ -169,7 +168,7 @@ class Bridge(Consumer):
         if position is None:
             return bookmark.moved(first), []
         moved = replace(bookmark.moved(first), dead_letters=bookmark.dead_letters + 1)
-        return moved, [skipped(passed + 1, first - 1, time.time_ns())]
+        return moved, [skipped(passed + 1, first - 1, system.time_ns())]
 
     def _other_history(self, event_seq: int) -> str:
         return (

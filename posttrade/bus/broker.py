@@ -5,7 +5,6 @@ from __future__ import annotations
 
 import contextlib
 import re
-import time
 from collections.abc import Iterable, Iterator
 from typing import Any, Final, TypeAlias
 
@@ -19,6 +18,7 @@ from confluent_kafka import (
 )
 from confluent_kafka.admin import AdminClient, ConfigResource, NewTopic, OffsetSpec
 
+from cluster import system
 from cluster.codec import SHARD
 from posttrade.bus.formats import VERSION, Topic
 from posttrade.bus.records import SMALLEST_LIMIT_BYTES, Record
@@ -121,10 +121,10 @@ class Broker:
             except KafkaException as error:
                 if error.args[0].code() != KafkaError.TOPIC_ALREADY_EXISTS:
                     raise
-        deadline_s = time.monotonic() + self._timeout_s
+        deadline_s = system.monotonic() + self._timeout_s
         for topic in topics:  # the brokers learn of a topic a moment after the controller
-            while not self._partitions(topic.topic) and time.monotonic() < deadline_s:
-                time.sleep(_RETRY_S)
+            while not self._partitions(topic.topic) and system.monotonic() < deadline_s:
+                system.sleep(_RETRY_S)
 
     def _check(self, each: str) -> None:
         name = self.names[each]
@@ -182,7 +182,7 @@ class Broker:
         return list(found.values())
 
     def _offsets(self, places: list[_Place], which: Any, level: Any) -> dict[_Place, int]:
-        deadline_s = time.monotonic() + self._timeout_s
+        deadline_s = system.monotonic() + self._timeout_s
         while True:
             question = {TopicPartition(*place): which for place in places}
             answers = self._admin.list_offsets(
@@ -193,9 +193,9 @@ class Broker:
                     (at.topic, at.partition): one.result().offset for at, one in answers.items()
                 }
             except KafkaException as error:
-                if error.args[0].code() not in _NO_LEADER or time.monotonic() > deadline_s:
+                if error.args[0].code() not in _NO_LEADER or system.monotonic() > deadline_s:
                     raise
-            time.sleep(_RETRY_S)
+            system.sleep(_RETRY_S)
 
     def _last_between(
         self, starts: dict[_Place, int], ends: dict[_Place, int]

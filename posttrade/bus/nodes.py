@@ -2,11 +2,11 @@
 
 from __future__ import annotations
 
-import asyncio
 from collections.abc import Coroutine
 from contextlib import aclosing
 from typing import Any, NamedTuple, TypeVar
 
+from cluster import system
 from cluster.codec import Refusal
 from cluster.errors import ClientRefused, NoQuorum, Unreachable
 from cluster.gaps import Gaps
@@ -72,6 +72,6 @@ class Nodes:
 
 def _run(question: Coroutine[Any, Any, _Answer]) -> _Answer:
     try:
-        return asyncio.run(question)
+        return system.run(question)
     except (Unreachable, NoQuorum, ClientRefused, OSError) as error:
         raise Unavailable(str(error)) from None

@@ -113,7 +113,6 @@ def _candles(database: Database, day: Day) -> _Rows:
 
 def main(folder: str, date: str, state: str, *names: str) -> str | None:
     """Returns a sentence if it fails."""
-    os.nice(_NICENESS)
     try:
         export(Path(folder), date, names, is_complete=state == "complete")
     except (Unavailable, MissingExtra, OSError) as error:
@@ -122,4 +121,5 @@ def main(folder: str, date: str, state: str, *names: str) -> str | None:
 
 
 if __name__ == "__main__":
+    os.nice(_NICENESS)
     sys.exit(main(*sys.argv[1:]))

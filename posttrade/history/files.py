@@ -15,6 +15,7 @@ from importlib.util import find_spec
 from pathlib import Path
 from typing import BinaryIO, Final, NamedTuple
 
+from cluster import system
 from cluster.server.small_files import write_file
 
 TABLES: Final = ("trades", "quotes", "candles")
@@ -89,7 +90,7 @@ class Files:
             with unfinished.open("w+b") as file:
                 write(file)
                 file.flush()
-                os.fsync(file.fileno())
+                system.sync(file.fileno())
                 file.seek(0)
                 sha256 = hashlib.file_digest(file, "sha256").hexdigest()
             unfinished.replace(path)

@@ -10,7 +10,6 @@ import asyncio
 import logging
 import os
 import sys
-import time
 from collections.abc import Awaitable, Callable
 from contextlib import suppress
 from datetime import tzinfo
@@ -18,6 +17,7 @@ from functools import partial
 from pathlib import Path
 from typing import Any, Final, NamedTuple, TypeVar
 
+from cluster import system
 from cluster.cores import move_helper
 from cluster.server.failures import report_failure
 from cluster.server.http_library import web
@@ -26,6 +26,7 @@ from cluster.server.reader_share import ReaderShare
 from oms.local_time import local_date, time_text
 from posttrade.consumer import Unavailable
 from posttrade.gateway_port import Refusal
+from posttrade.history import export
 from posttrade.history.database import LAST_NS, Database, reading
 from posttrade.history.files import FILE_TYPES, File, Files, FileType, offered_types
 from posttrade.history.pages import Selection, page
@@ -123,7 +124,7 @@ class HistoryService:
         if len(days) != self._days:
             self._days = len(days)
             await asyncio.to_thread(self._files.keep_only, {day.date for day in days})
-        today = local_date(time.time_ns() - CLOCK_MARGIN_NS, self._zone).isoformat()
+        today = local_date(system.time_ns() - CLOCK_MARGIN_NS, self._zone).isoformat()
         if days and self._over_before <= days[-1].date < today and await self._is_level():
             self._over_before = today
             return
@@ -149,32 +150,17 @@ class HistoryService:
             entry = entry._replace(files=await asyncio.to_thread(self._files.of, date))
             if not (names := [name for name in names if not entry.current(name)]):
                 return 0.0
-            started_s = time.monotonic()
-            child = await asyncio.create_subprocess_exec(
-                *(sys.executable, "-m", "posttrade.history.export"),
-                *(str(self._folder), date, state, *names),
-                cwd=Path(__file__).parents[2],  # the child finds the same package
-                stdin=asyncio.subprocess.DEVNULL,
-                stderr=asyncio.subprocess.PIPE,
-            )
-            move_helper(child.pid)
-            try:
-                _, errors = await child.communicate()
-            finally:
-                if child.returncode is None:
-                    child.kill()
-                    await child.wait()
-        if child.returncode:
-            lines = errors.decode(errors="replace").splitlines()
-            cause = lines[-1] if lines else f"the writer has ended with {child.returncode}"
+            started_s = system.monotonic()
+            cause = await _in_a_child(str(self._folder), date, state, *names)
+        if cause is not None:
             raise Unavailable(f"the files of {date} cannot be written: {cause}")
-        return time.monotonic() - started_s
+        return system.monotonic() - started_s
 
     async def _make(self, entry: _Entry, file_type: FileType) -> None:
         name = file_type.name(entry.day.date)
         try:
             took_s = await self._export(entry, [name])
-            self._reused_until_s[file_type] = time.monotonic() + took_s / RUNNING_SHARE - took_s
+            self._reused_until_s[file_type] = system.monotonic() + took_s / RUNNING_SHARE - took_s
         except (Unavailable, OSError) as error:
             self._note_failure(str(error))
         finally:
@@ -252,7 +238,7 @@ class HistoryService:
         """Size and checksum of a file, which is made if necessary. With `resumes`, a running day's
         file is not made again. With `fresh`, it has all that is recorded."""
         entry, file_type = await self._find(name := request.query.get("name", ""))
-        asked_s, file = time.monotonic(), entry.current(name)
+        asked_s, file = system.monotonic(), entry.current(name)
         # A file beyond the revision has events that a restore has lost.
         older = [each for each in entry.files.get(name, ()) if each.revision < entry.day.revision]
         is_reused = "resumes" in request.query or asked_s < self._reused_until_s.get(file_type, 0)
@@ -324,3 +310,25 @@ def _number(request: web.Request, name: str, default: int) -> int:
     if not (text.isascii() and text.isdigit() and len(text) < 20 and int(text) <= LAST_NS):
         raise Refusal(400, f"{name} must be a number from 0 to {LAST_NS}")
     return int(text)
+
+
+async def _in_a_child(*arguments: str) -> str | None:
+    """Run export.main, which would hold the interpreter for long. Returns why it has failed."""
+    if not system.owns_process():
+        return await asyncio.to_thread(export.main, *arguments)
+    child = await asyncio.create_subprocess_exec(
+        *(sys.executable, "-m", export.__name__, *arguments),
+        cwd=Path(__file__).parents[2],  # the child finds the same package
+        stdin=asyncio.subprocess.DEVNULL,
+        stderr=asyncio.subprocess.PIPE,
+    )
+    move_helper(child.pid)
+    try:
+        _, errors = await child.communicate()
+    finally:
+        if child.returncode is None:
+            child.kill()
+            await child.wait()
+    lines = errors.decode(errors="replace").splitlines()
+    cause = lines[-1] if lines else f"the writer has ended with {child.returncode}"
+    return cause if child.returncode else None

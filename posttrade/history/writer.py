@@ -10,12 +10,12 @@ from __future__ import annotations
 import contextlib
 import logging
 import re
-import time
 from collections.abc import Callable, Sequence
 from datetime import date
 from pathlib import Path
 from typing import Final
 
+from cluster import system
 from cluster.reader import Position, ReadBatch
 from cluster.storage.database import open_database
 from posttrade.consumer import Consumer, Unavailable
@@ -72,7 +72,7 @@ class HistoryWriter(Consumer):
     def write(self, batches: Sequence[ReadBatch]) -> None:
         database, recorder, self._recorder = self._database, self._recorder, None
         assert database is not None and recorder is not None, "open() comes first"  # noqa: PT018
-        is_due = time.monotonic() >= self._due_s
+        is_due = system.monotonic() >= self._due_s
         with explained(self._path):
             with database.connection:
                 for batch in batches:
@@ -121,9 +121,9 @@ class HistoryWriter(Consumer):
         self._position = batch.position
 
     def _checkpoint(self, database: Database, recorder: Recorder) -> None:
-        started_s = time.monotonic()
+        started_s = system.monotonic()
         database.add_checkpoint(self._position, recorder.snapshot(), is_daily=False)
-        now_s = time.monotonic()
+        now_s = system.monotonic()
         self._due_s = now_s + max(CHECKPOINT_S, (now_s - started_s) / CHECKPOINT_SHARE)
 
     def _expire(self, database: Database, today: str) -> None:

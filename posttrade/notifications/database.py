@@ -9,13 +9,12 @@ import asyncio
 import os
 import sqlite3
 import threading
-import time
 from collections.abc import Callable, Iterator
-from concurrent.futures import ThreadPoolExecutor
 from contextlib import contextmanager
 from pathlib import Path
 from typing import Final, TypeVar
 
+from cluster import system
 from cluster.reader import Position
 from cluster.server.small_files import PRIVATE
 from cluster.storage.database import NewerFormat, is_damage, open_database, version_of
@@ -88,7 +87,7 @@ _Result = TypeVar("_Result")
 
 
 def now_ms() -> int:
-    return time.time_ns() // 1_000_000
+    return system.time_ns() // 1_000_000
 
 
 def position_of(db: sqlite3.Connection) -> Position | None:
@@ -109,7 +108,7 @@ class Database:
         self._path = path
         self._connection: sqlite3.Connection | None = None
         self._lock = threading.Lock()
-        self._thread = ThreadPoolExecutor(1, "notifications-database")
+        self._thread = system.executor(1, "notifications-database")
 
     @contextmanager
     def transaction(self, *, is_durable: bool = False) -> Iterator[sqlite3.Connection]:

@@ -15,6 +15,7 @@ from typing import Final
 
 import aiosmtplib
 
+from cluster import system
 from cluster.server.plain_text import plain
 from posttrade.notifications.messages import Type
 from posttrade.notifications.outbox import Delivery, Outcome, Result
@@ -108,7 +109,7 @@ class Mailer:
     async def _submit(self, delivery: Delivery) -> None:
         settings = self._settings
         assert settings.mail_server is not None, "send() has checked it"
-        mail = compose(delivery, settings.mail_from, datetime.now(UTC))
+        mail = compose(delivery, settings.mail_from, system.now(UTC))
         client = aiosmtplib.SMTP(
             hostname=settings.mail_server.host,
             port=settings.mail_server.port,

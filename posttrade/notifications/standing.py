@@ -8,11 +8,11 @@ from __future__ import annotations
 
 import asyncio
 import sqlite3
-import time
 from collections.abc import Callable, Sequence
 from functools import partial
 from typing import Any, Final
 
+from cluster import system
 from cluster.access import EVERYBODY
 from cluster.errors import ClientRefused
 from cluster.reader import EventReader
@@ -56,7 +56,7 @@ class Standing:
     async def run(self) -> None:
         users_s = instruments_s = float("-inf")
         while True:
-            now_s = time.monotonic()
+            now_s = system.monotonic()
             try:
                 doubts = await self._column("SELECT doubts FROM state")
                 if doubts[0] or now_s - users_s >= _USERS_S:
@@ -128,7 +128,7 @@ class Standing:
     def _end_alerts(self, seq: int, symbols: list[str], db: sqlite3.Connection) -> None:
         outbox = Outbox(db, self._settings, now_ms())
         for symbol in symbols:
-            Reactions(db, outbox).end_alerts(seq, time.time_ns(), symbol)
+            Reactions(db, outbox).end_alerts(seq, system.time_ns(), symbol)
         outbox.schedule()
 
     async def _ask(self, question: str, *values: str) -> tuple[int, Any]:

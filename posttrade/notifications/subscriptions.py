@@ -8,12 +8,12 @@ from __future__ import annotations
 import hashlib
 import hmac
 import json
-import secrets
 import sqlite3
 from base64 import b64encode
 from collections.abc import Sequence
 from typing import Any, Final, TypeAlias
 
+from cluster import system
 from oms.local_time import time_text
 from oms.price import format_price
 from posttrade.gateway_port import Refusal
@@ -128,7 +128,7 @@ class Subscriptions:
         if len(own) >= (most := self._settings.max_destinations):
             raise Refusal(400, f"a user may have {most} destinations: delete one first")
         self._check_known()
-        destination, is_mail = secrets.token_hex(8), channel == "MAIL"
+        destination, is_mail = system.token_hex(8), channel == "MAIL"
         self._db.execute(
             "INSERT INTO destinations (id, user, channel, address, topics, status, created_ms, "
             "key_id) VALUES (?, ?, ?, ?, ?, ?, ?, ?)",
@@ -167,7 +167,7 @@ class Subscriptions:
         row = self._destination(destination)
         if row["channel"] != "WEBHOOK":
             raise Refusal(400, "only a webhook has a secret")
-        secret = f"whsec_{b64encode(secrets.token_bytes(32)).decode()}"
+        secret = f"whsec_{b64encode(system.token_bytes(32)).decode()}"
         until_ms = self._now_ms + OLD_SECRET_MS if row["secret"] else 0
         self._set(destination, secret=secret, old_secret=row["secret"], valid_until_ms=until_ms)
         return self.show_destination(destination) | {"secret": secret}
@@ -179,11 +179,11 @@ class Subscriptions:
         self._count_request(f"codes of {self._user}", CODES_PER_HOUR, "codes for one user")
         digest = hashlib.sha256(row["address"].lower().encode()).hexdigest()
         self._count_request(f"codes to {digest}", CODES_PER_HOUR, "codes for one address")
-        code = f"{secrets.randbelow(10**8):08d}"
+        code = f"{system.chance().randrange(10**8):08d}"
         until_ms = self._now_ms + 60_000 * messages.CODE_MINUTES
         self._set(destination, secret=code, valid_until_ms=until_ms, wrong_codes=0)
         self._drop_codes(destination)
-        message = messages.code(self._now_ms * 1_000_000, secrets.token_hex(6), self._user, code)
+        message = messages.code(self._now_ms * 1_000_000, system.token_hex(6), self._user, code)
         self.outbox.add_requested(destination, message)
         return self.show_destination(destination)
 
@@ -203,7 +203,7 @@ class Subscriptions:
     def send_test(self, destination: str) -> Json:
         _require_active(self._destination(destination))
         self._count_request(f"tests of {self._user}", TESTS_PER_HOUR, "tests")
-        message = messages.test(self._now_ms * 1_000_000, secrets.token_hex(6), self._user)
+        message = messages.test(self._now_ms * 1_000_000, system.token_hex(6), self._user)
         return {"notificationId": self.outbox.add_requested(destination, message)}
 
     def _checked(self, channel: str, address: str) -> str:
@@ -241,7 +241,7 @@ class Subscriptions:
         self._check_known()
         for row in [row for row in own if row["status"] != "ACTIVE"][most:]:
             self.delete_alert(row["id"])
-        alert = secrets.token_hex(8)
+        alert = system.token_hex(8)
         self._db.execute(
             "INSERT INTO alerts VALUES (?, ?, ?, ?, ?, ?, 'ACTIVE', ?, NULL, NULL, NULL)",
             (alert, self._user, *terms, self._now_ms),

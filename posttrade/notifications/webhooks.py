@@ -6,14 +6,13 @@ import asyncio
 import hmac
 import socket
 import ssl
-import time
 from base64 import b64decode, b64encode
 from collections.abc import Callable, Sequence
-from concurrent.futures import ThreadPoolExecutor
 from typing import Any, Final
 
 from yarl import URL
 
+from cluster import system
 from cluster.server.http_library import aiohttp
 from cluster.server.tls import reason
 from posttrade.notifications.outbox import Delivery, Outcome, Result
@@ -47,7 +46,7 @@ class _CheckedResolver(aiohttp.abc.AbstractResolver):
 
     def __init__(self, look_up: Callable[[str], list[str]], networks: Networks) -> None:
         self._look_up, self._networks = look_up, networks
-        self._threads = ThreadPoolExecutor(_LOOKUP_THREADS, "notifications-lookup")
+        self._threads = system.executor(_LOOKUP_THREADS, "notifications-lookup")
 
     async def resolve(self, host: str, port: int = 0, family: int = 0) -> list[Any]:
         found = await asyncio.wrap_future(self._threads.submit(self._look_up, host))
@@ -111,7 +110,7 @@ class Webhooks:
         return Outcome(Result.RETRY, problem)
 
     async def _post(self, url: URL, delivery: Delivery) -> Outcome:
-        body, time_s = delivery.bodies[0].encode(), int(time.time())
+        body, time_s = delivery.bodies[0].encode(), int(system.time())
         headers = {
             "Content-Type": "application/json",
             "User-Agent": "exchange-notifications",

@@ -2,11 +2,11 @@
 
 from __future__ import annotations
 
-import time
 from collections import Counter, defaultdict
 from collections.abc import Iterator
 from typing import Any, Final, NamedTuple
 
+from cluster import system
 from oms.accounts.entitlements import ActionKind, ActionTerms
 from oms.settlement_dates import date_text
 from posttrade.clearing.ledger import Code, Kind
@@ -25,7 +25,7 @@ _OF_ACCOUNTS: Final = tuple(kind for kind in Kind if kind < Kind.BANK and kind !
 def _today(store: Store) -> int:
     """The present date, or that of a settlement run which was ordered ahead of it."""
     last_run = store.number("SELECT max(date) FROM clearing_runs")
-    return max(store.day_of(max(time.time_ns(), store.state.time_ns)), last_run)
+    return max(store.day_of(max(system.time_ns(), store.state.time_ns)), last_run)
 
 
 class _Action(NamedTuple):

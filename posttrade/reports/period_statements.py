@@ -8,12 +8,12 @@ from __future__ import annotations
 
 import json
 import re
-import time
 from collections import Counter
 from collections.abc import Iterable, Iterator
 from datetime import date, timedelta
 from typing import Any, Final, NamedTuple, TypeAlias
 
+from cluster import system
 from matching.types import BUY
 from oms.accounts.statement import trade_note
 from oms.events import BookingReason
@@ -106,7 +106,7 @@ class PeriodStatement:
             since = as_number(as_date(removed) + timedelta(1))
         if period.last_day < since:
             raise ValueError(f"the statements of {account} start on {date_text(since)}")
-        if period.first_day > store.day_of(max(time.time_ns(), store.state.time_ns)):
+        if period.first_day > store.day_of(max(system.time_ns(), store.state.time_ns)):
             raise ValueError(f"{period.name} has not begun in {store.state.time_zone}")
         seqs = self._entries.seqs_of(period.first_day, period.last_day)
         # Stated balances are the opening ones. The first booking is a movement.

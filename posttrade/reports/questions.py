@@ -2,12 +2,12 @@
 
 from __future__ import annotations
 
-import time
 from collections.abc import Callable, Generator, Iterable, Mapping
 from functools import partial
 from importlib import import_module
 from typing import Any, Final, TypeAlias
 
+from cluster import system
 from posttrade.reports import equity, lists, search, statements, sums
 from posttrade.reports.selection import Selection, Store
 from posttrade.store.connect import read_store
@@ -94,11 +94,11 @@ def answer(
     """Answer from one moment of the store. This blocks. `values` are the keywords of the question,
     and optionally `at_least`. Raises Unavailable, and ValueError for a wrong value."""
     values = dict(values)
-    at_least, give_up_s = values.pop("at_least", 0), time.monotonic() + CATCH_UP_S
+    at_least, give_up_s = values.pop("at_least", 0), system.monotonic() + CATCH_UP_S
     while True:
         with read_store(location) as database:
             store = Store(database)
-            if store.state.event_seq >= at_least or time.monotonic() >= give_up_s:
+            if store.state.event_seq >= at_least or system.monotonic() >= give_up_s:
                 on_open(database)
                 yield store.state._replace(carry="")._asdict()
                 if "selection" in values:
@@ -107,4 +107,4 @@ def answer(
                     values["selection"] = asked._replace(account=account)
                 yield from QUESTIONS[question](store, **values)
                 return
-        time.sleep(_POLL_S)
+        system.sleep(_POLL_S)

@@ -8,8 +8,10 @@ import socket
 import ssl
 from collections.abc import Generator, Mapping
 from contextlib import closing
+from functools import partial
 from typing import Any, Final, NamedTuple
 
+from cluster import system
 from cluster.server.tls import reason
 from cluster.settings import Address
 from posttrade.consumer import Unavailable
@@ -39,6 +41,14 @@ def ask(
     remote: Remote, question: str, values: Mapping[str, Any], silence_s: float, path: str = PATH
 ) -> Generator[Any, None, None]:
     """As questions.answer. An answer that breaks off raises Unavailable, and never just ends."""
+    with closing(_pieces(remote, question, values, silence_s, path)) as pieces:
+        while (items := system.blocking(partial(next, pieces, None))) is not None:
+            yield from items
+
+
+def _pieces(
+    remote: Remote, question: str, values: Mapping[str, Any], silence_s: float, path: str
+) -> Generator[list[Any], None, None]:
     host, port = remote.address
     host = "127.0.0.1" if host == "0.0.0.0" else host
     headers = {} if remote.tls else {"Authorization": f"Bearer {remote.key}"}
@@ -55,7 +65,7 @@ def ask(
                     raise Unavailable(f"{remote} refuses: {_refusal(response, path)}")
                 link.settimeout(silence_s)
                 while isinstance(items := json.loads(response.readline()), list):
-                    yield from items
+                    yield items
     except (OSError, http.client.HTTPException, json.JSONDecodeError) as error:
         cause = reason(error) if isinstance(error, OSError) else "its answer broke off"
         raise Unavailable(f"{remote} cannot be read ({cause}): check that it runs") from error

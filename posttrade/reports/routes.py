@@ -10,10 +10,10 @@ import asyncio
 import contextlib
 import json
 from collections.abc import AsyncIterator, Callable, Mapping
-from concurrent.futures import ThreadPoolExecutor
 from itertools import islice
 from typing import Any, Final
 
+from cluster import system
 from cluster.server.http_library import web
 from posttrade.consumer import Unavailable
 from posttrade.gateway_port import Refusal
@@ -36,7 +36,7 @@ class _Reading:
     """An answer that is computed in a thread of its own."""
 
     def __init__(self, location: Location, question: str, values: Mapping[str, Any]) -> None:
-        self._thread = ThreadPoolExecutor(1, "report")
+        self._thread = system.executor(1, "report")
         self._databases: list[Database] = []
         self._items = answer(location, question, values, self._databases.append)
         self._is_busy = False

@@ -5,13 +5,13 @@ from __future__ import annotations
 
 import json
 import sqlite3
-import time
 import zlib
 from collections.abc import Callable, Mapping
 from contextlib import closing
 from pathlib import Path
 from typing import Any, Final
 
+from cluster import system
 from cluster.storage.database import open_to_read, version_of
 from oms.operators.surveillance import CLOSE
 from posttrade.consumer import Unavailable
@@ -49,7 +49,7 @@ def answer(path: Path, question: str, values: Mapping[str, Any]) -> dict[str, An
     """Answer from one moment of the file. This blocks. Raises Unavailable, and ValueError for a
     wrong value."""
     _check(question, values)
-    at_least, give_up_s = values.get("at_least", 0), time.monotonic() + CATCH_UP_S
+    at_least, give_up_s = values.get("at_least", 0), system.monotonic() + CATCH_UP_S
     missing = NoAlerts(f"{path} does not exist yet: the post-trade process creates it")
     if not path.exists():
         raise missing
@@ -58,9 +58,9 @@ def answer(path: Path, question: str, values: Mapping[str, Any]) -> dict[str, An
             if not version_of(db, MIGRATIONS):
                 raise missing
             (event_seq,) = db.execute("SELECT event_seq FROM progress").fetchone()
-            if event_seq >= at_least or time.monotonic() >= give_up_s:
+            if event_seq >= at_least or system.monotonic() >= give_up_s:
                 return {"event_seq": event_seq, **_QUESTIONS[question](db, values)}
-        time.sleep(_POLL_S)
+        system.sleep(_POLL_S)
 
 
 def _check(question: str, values: Mapping[str, Any]) -> None:

@@ -8,10 +8,10 @@ from __future__ import annotations
 
 import asyncio
 import json
-from concurrent.futures import ThreadPoolExecutor
 from pathlib import Path
 from typing import Any, Final
 
+from cluster import system
 from cluster.server.http_library import web
 from posttrade.consumer import Unavailable
 from posttrade.gateway_port import Refusal
@@ -23,7 +23,7 @@ WAITING_MAX: Final = 32
 
 
 def alert_routes(path: Path) -> list[web.AbstractRouteDef]:
-    threads, places = ThreadPoolExecutor(AT_ONCE, "alerts"), asyncio.Semaphore(WAITING_MAX)
+    threads, places = system.executor(AT_ONCE, "alerts"), asyncio.Semaphore(WAITING_MAX)
 
     async def ask(request: web.Request) -> web.Response:
         try:

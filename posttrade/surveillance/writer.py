@@ -9,11 +9,11 @@ from __future__ import annotations
 import contextlib
 import logging
 import sqlite3
-import time
 from collections.abc import Mapping, Sequence
 from pathlib import Path
 from typing import Any, Final
 
+from cluster import system
 from cluster.gaps import Gaps
 from cluster.reader import Position, ReadBatch
 from cluster.storage.database import open_database
@@ -110,7 +110,7 @@ class AlertWriter(Consumer):
             if early or monitor.alerts or notes:
                 self._store_alerts(db, monitor, {row[0] for row in early})
             self._facts = self._facts | {"forgotten_total": memory.forgotten}
-            if time.monotonic() >= self._due_s:
+            if system.monotonic() >= self._due_s:
                 self._checkpoint(db, memory)
         self._monitor = monitor
 
@@ -153,7 +153,7 @@ class AlertWriter(Consumer):
         return self._facts
 
     def _checkpoint(self, db: sqlite3.Connection, memory: Memory) -> None:
-        started_s = time.monotonic()
+        started_s = system.monotonic()
         shard, epoch, number = self._position
         with without_collector():
             row = number, shard, epoch, memory.time_ns, checkpoints.encode(memory)
@@ -163,7 +163,7 @@ class AlertWriter(Consumer):
             (number, DAY_NS, CHECKPOINT_DAYS),
         )
         db.execute("REPLACE INTO checkpoints VALUES (?, ?, ?, ?, ?)", row)
-        now_s, self._saved = time.monotonic(), self._position
+        now_s, self._saved = system.monotonic(), self._position
         self._due_s = now_s + max(CHECKPOINT_S, (now_s - started_s) / CHECKPOINT_SHARE)
 
     def on_lost_history(self, after: Position, sentence: str) -> None:

@@ -12,10 +12,10 @@ from __future__ import annotations
 import asyncio
 import contextlib
 import ssl
-import time
 from collections.abc import Callable, Iterable, Iterator
 from typing import Any
 
+from cluster import system
 from cluster.settings import Address
 from gateway.fix.connection import Connection
 from gateway.fix.inbox import Inbox
@@ -32,7 +32,7 @@ TURNS_PER_HEARTBEAT = 20
 
 Fields = list[tuple[int, object]]
 MessageCallback = Callable[[FixMessage, int], None]
-"""(message, receive time from time.perf_counter_ns)."""
+"""(message, receive time from system.monotonic_ns)."""
 
 
 class FixClientError(Exception):
@@ -106,7 +106,7 @@ class FixClient:
         `messages_kept` bounds the messages that can be resent."""
         self.address = address
         self.comp_id = comp_id
-        self.clock_ns = time.time_ns
+        self.clock_ns = system.time_ns
         self.traffic = Traffic()
         self.disconnects = 0
         self.last_logout_text = ""
@@ -270,7 +270,7 @@ class FixClient:
             event = session.receive(message, received_ns, received_ns)
             while event is not None:
                 if isinstance(event, Received):
-                    self._on_message(event.message, time.perf_counter_ns())
+                    self._on_message(event.message, system.monotonic_ns())
                 elif isinstance(event, LoggedOn):
                     self._reset_numbers = False
                     connection.is_logged_on = True
@@ -302,7 +302,7 @@ def new_order_single(
     time_in_force: str = "0",
 ) -> Fields:
     """Fields of NewOrderSingle(D): a limit order, or a market order when `price` is None."""
-    now = format_utc_timestamp(time.time_ns())
+    now = format_utc_timestamp(system.time_ns())
     fields: Fields = [(11, cl_ord_id), (55, symbol), (54, side), (60, now), (38, quantity)]
     fields += [(40, "1")] if price is None else [(40, "2"), (44, price)]
     return [*fields, (59, time_in_force)]
@@ -310,7 +310,7 @@ def new_order_single(
 
 def order_cancel_request(cl_ord_id: str, orig_cl_ord_id: str, symbol: str, side: str) -> Fields:
     """Fields of OrderCancelRequest(F)."""
-    now = format_utc_timestamp(time.time_ns())
+    now = format_utc_timestamp(system.time_ns())
     return [(41, orig_cl_ord_id), (11, cl_ord_id), (55, symbol), (54, side), (60, now)]
 
 

@@ -4,13 +4,13 @@ from __future__ import annotations
 
 import contextlib
 import sys
-import time
 from collections.abc import Callable, Iterator
 from typing import Any, Final
 
 from rich.console import Console
 from rich.progress import BarColumn, Progress, TaskProgressColumn, TextColumn, TimeRemainingColumn
 
+from cluster import system
 from cluster.server.plain_text import plain
 from exchange.output import Table, say
 
@@ -35,13 +35,13 @@ def progress(title: str, total: int) -> Iterator[Callable[[int, str], None]]:
     task = bar.add_task(plain(title), total=total, text="")
     is_terminal = sys.stderr.isatty()
     every_s = _BAR_EVERY_S if is_terminal else _LINE_EVERY_S
-    shown_s = time.monotonic()
+    shown_s = system.monotonic()
 
     def show(done: int, text: str) -> None:
         nonlocal shown_s
-        if time.monotonic() - shown_s < every_s:
+        if system.monotonic() - shown_s < every_s:
             return
-        shown_s = time.monotonic()
+        shown_s = system.monotonic()
         if is_terminal:
             bar.update(task, completed=done, text=text, refresh=True)
         else:

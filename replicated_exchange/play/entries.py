@@ -6,14 +6,13 @@ requests again, and the exchange carries out each of them once.
 
 from __future__ import annotations
 
-import secrets
 import ssl
-import time
 from abc import ABC, abstractmethod
 from collections.abc import Callable, Sequence
 from functools import lru_cache
 from typing import Final, NamedTuple
 
+from cluster import system
 from cluster.server.tls import reason
 from cluster.settings import Address
 from gateway.fix.application.requests import NOT_AVAILABLE
@@ -108,7 +107,7 @@ class FixEntry(Entry):
 
     def __init__(self, login: Login, sequencer: Sequencer, on_report: Callable[[], None]) -> None:
         super().__init__(login, sequencer, on_report)
-        self._prefix = f"P{secrets.token_hex(4)}-"
+        self._prefix = f"P{system.token_hex(4)}-"
         self._client = FixClient(
             login.addresses[0],
             login.name,
@@ -141,7 +140,7 @@ class FixEntry(Entry):
         return self._client.last_logout_text
 
     def send(self, messages: Sequence[Message]) -> None:
-        now = format_utc_timestamp(time.time_ns())
+        now = format_utc_timestamp(system.time_ns())
         self._client.send_all([self._encode(message, now) for message in messages], now)
 
     def _encode(self, message: Message, now: str) -> tuple[str, str]:

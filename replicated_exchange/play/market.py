@@ -3,13 +3,12 @@
 from __future__ import annotations
 
 import asyncio
-import time
 from collections import deque
 from collections.abc import Awaitable, Callable
 from math import gcd
 from typing import Any, Final, TypeVar
 
-from cluster import admin
+from cluster import admin, system
 from exchange.config.file import Config
 from exchange.config.members import InstrumentSection
 from exchange.config.settings import client_tls, node_addresses
@@ -66,12 +65,12 @@ class Market:
 
     async def _patiently(self, call: Callable[[], Awaitable[T]]) -> T:
         """Every command of a play may be repeated."""
-        deadline_s = time.monotonic() + self.patience_s
+        deadline_s = system.monotonic() + self.patience_s
         while True:
             try:
                 return await call()
             except (admin.Unreachable, admin.NoQuorum):
-                if time.monotonic() >= deadline_s:
+                if system.monotonic() >= deadline_s:
                     raise
             await asyncio.sleep(_AGAIN_S)
 

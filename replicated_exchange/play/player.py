@@ -4,10 +4,10 @@ from __future__ import annotations
 
 import asyncio
 import math
-import time
 from collections.abc import Collection, Iterable, Iterator
 from typing import Any, Final, NamedTuple
 
+from cluster import system
 from cluster.admin import NoQuorum
 from replicated_exchange.play.entries import Entry, FixEntry, Login, Obstacle, OuchEntry
 from replicated_exchange.play.market import PATIENCE_S, Market, python_share
@@ -74,7 +74,7 @@ class Player:
         self._behind_s_max = 0.0
         self._python_share: float | None = None
         self._answers = 0
-        self._answered_s = self._tried_s = time.monotonic()
+        self._answered_s = self._tried_s = system.monotonic()
         """When the exchange last answered or owed nothing; when a probe or retry was last sent."""
         self._sent_s = 0.0
         """When the oldest of the requests since the last answer was sent."""
@@ -112,12 +112,12 @@ class Player:
         """Send the rows, until they end or `is_stopping` is set, and wait for all reports."""
         self._symbols = symbols
         before = await self._market.command_counts()
-        self._started_s = time.monotonic()
+        self._started_s = system.monotonic()
         try:
             await self._send_all(iter(pieces))
             await self._settle()
         finally:
-            self._ended_s = time.monotonic()
+            self._ended_s = system.monotonic()
             self._open_orders = self.sequencer.open_orders
             self.sequencer.stop()
         after = await self._market.command_counts()
@@ -164,7 +164,7 @@ class Player:
         """Send the waiting requests and those of `pieces`; return when all are answered."""
         sequencer = self.sequencer
         may_stop = pieces is not None
-        self._answered_s = time.monotonic()
+        self._answered_s = system.monotonic()
         while True:
             if may_stop and self.is_stopping:
                 sequencer.stop()
@@ -187,7 +187,7 @@ class Player:
     def _send_due(self) -> float | None:
         """Send all requests that may go now. Returns the seconds until the next one is due, or None
         if it is an operator's and due now."""
-        sequencer, now_s = self.sequencer, time.monotonic()
+        sequencer, now_s = self.sequencer, system.monotonic()
         if not sequencer.unanswered:
             self._sent_s = now_s
         elif now_s - self._sent_s > _STALL_S:
@@ -231,7 +231,7 @@ class Player:
             await self._market.set_states([request.symbol], request.action)
         )
         self.sequencer.operated(has_changed)
-        self._answered_s = time.monotonic()
+        self._answered_s = system.monotonic()
 
     # ---- waiting ----
 
@@ -244,7 +244,7 @@ class Player:
 
     def _watch(self) -> None:
         """Retry or probe where answers are missing. Raises Obstacle and NoQuorum."""
-        sequencer, now_s = self.sequencer, time.monotonic()
+        sequencer, now_s = self.sequencer, system.monotonic()
         if sequencer.answers != self._answers or not (sequencer.unanswered or sequencer.deferred):
             self._answers = sequencer.answers
             self._answered_s = self._tried_s = self._sent_s = now_s
@@ -269,11 +269,11 @@ class Player:
 
     async def _settle(self) -> None:
         """Wait until both sessions have the reports of everything that has been answered."""
-        started_s = time.monotonic()
+        started_s = system.monotonic()
         sent = {entry: entry.probes_sent for entry in self._entries}
         probed_s = dict.fromkeys(sent, -math.inf)
         while behind := [entry for entry in sent if entry.probes_answered <= sent[entry]]:
-            now_s = time.monotonic()
+            now_s = system.monotonic()
             self._check(now_s - started_s)
             for entry in behind:
                 if now_s - probed_s[entry] > _PROBE_S and not self._limits[entry].take(now_s):

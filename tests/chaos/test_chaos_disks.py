@@ -13,7 +13,7 @@ import pytest
 from chaos_exchange import HANGS, SMALL_SEGMENTS, WITHOUT_RESERVE, exchange_with_disks, small_disk
 from story import RunStory, followers, name
 
-from exchange.wiring.services import EXIT_BUG
+from exchange.wiring.running import EXIT_BUG
 from harness.drill import Drill
 from harness.local import LocalExchange, wait_for
 

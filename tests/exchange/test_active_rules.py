@@ -14,7 +14,7 @@ from exchange.active_rules import OldProgram, RulesCheck
 from exchange.config.file import load
 from exchange.config.process_table import FIX
 from exchange.new_folder import write_exchange_folder
-from exchange.wiring import services as wiring
+from exchange.wiring import running as wiring
 from exchange.wiring.waiting import AtActiveSite
 from oms.version import RULES_VERSION
 
@@ -50,7 +50,7 @@ def no_service() -> Any:
 
 async def test_an_old_gateway_opens_nothing(config, leader):
     with pytest.raises(OldProgram, match=REFUSAL):
-        await wiring._serve(config, config.process(FIX, 1), no_service)
+        await wiring.serve(config, config.process(FIX, 1), no_service)
 
 
 async def test_an_old_gateway_that_starts_before_the_nodes_stops_when_one_leads(config, leader):
@@ -61,7 +61,7 @@ async def test_an_old_gateway_that_starts_before_the_nodes_stops_when_one_leads(
 
     leader["ready"] = False
     with pytest.raises(OldProgram, match=REFUSAL):
-        await wiring._serve(config, config.process(FIX, 1), Gateway)
+        await wiring.serve(config, config.process(FIX, 1), Gateway)
 
 
 async def test_an_old_gateway_that_has_waited_does_not_take_over(config, leader, monkeypatch):

@@ -21,7 +21,7 @@ from exchange.config.keys import ConfigError
 from exchange.config.process_table import FIX, NODE
 from exchange.config.settings import tls_settings
 from exchange.new_folder import write_exchange_folder
-from exchange.wiring.services import run_process
+from exchange.wiring.running import run_process
 
 NAMES = {
     "node-1",

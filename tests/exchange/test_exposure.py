@@ -15,7 +15,7 @@ from exchange.config.file import Config, load, parse
 from exchange.config.process_table import DROP_COPY
 from exchange.config.settings import certificate_names
 from exchange.new_folder import write_exchange_folder
-from exchange.wiring import services as wiring
+from exchange.wiring import running as wiring
 
 HASH = "scrypt$16$1$1$000102030405060708090a0b0c0d0e0f$" + "00" * 32
 ALLOWED = "allow_plaintext_on_network = true\n"

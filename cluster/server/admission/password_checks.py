@@ -14,14 +14,13 @@ from __future__ import annotations
 import asyncio
 import hashlib
 import hmac
-import secrets
 from collections import Counter
 from collections.abc import Callable, Hashable
-from concurrent.futures import ThreadPoolExecutor
 from dataclasses import dataclass
 from functools import partial
 from typing import Final
 
+from cluster import system
 from cluster.server.admission.addresses import origin
 from cluster.server.admission.delays import NS_PER_SECOND, Delays, bound
 from cluster.server.admission.passwords import MAX_PASSWORD_LENGTH, NOBODYS_HASH, PasswordHash
@@ -90,7 +89,7 @@ class PasswordChecks:
     """How many may be under way for one name from one address."""
 
     def __post_init__(self) -> None:
-        self._key = secrets.token_bytes(hashlib.blake2b.MAX_KEY_SIZE)
+        self._key = system.token_bytes(hashlib.blake2b.MAX_KEY_SIZE)
         self._right: dict[tuple[str, str], tuple[bytes, int]] = {}  # digest, remembered until
         self._checks: dict[Hashable, _Check] = {}
         self._running = 0
@@ -239,7 +238,7 @@ class CheckThreads:
     """The threads of PasswordChecks in a process with an event loop."""
 
     def __init__(self) -> None:
-        self._threads = ThreadPoolExecutor(AT_ONCE, thread_name_prefix="passwords")
+        self._threads = system.executor(AT_ONCE, "passwords")
 
     def run_aside(self, work: Callable[[], bool], done: Callable[[bool], None]) -> None:
         """A RunAside. Work that is unfinished when the process closes is dropped."""

@@ -9,8 +9,9 @@ from __future__ import annotations
 
 import hashlib
 import hmac
-import secrets
 from typing import Final, NamedTuple
+
+from cluster import system
 
 MAX_PASSWORD_LENGTH: Final = 128
 MAX_CASELESS_LENGTH: Final = 10
@@ -88,11 +89,11 @@ def hash_password(password: str, *, is_caseless: bool = False) -> PasswordHash:
         raise ValueError(f"a password has 1 to {longest} characters")
     if not (password.isascii() and password.isprintable()):
         raise ValueError("a password consists of printable ASCII characters")
-    salt = secrets.token_bytes(_SALT_BYTES)
+    salt = system.token_bytes(_SALT_BYTES)
     return PasswordHash(_N, _R, _P, salt, _scrypt(password, salt, _N, _R, _P), is_caseless)
 
 
 NOBODYS_HASH: Final = PasswordHash(
-    _N, _R, _P, secrets.token_bytes(_SALT_BYTES), secrets.token_bytes(_DIGEST_BYTES)
+    _N, _R, _P, system.token_bytes(_SALT_BYTES), system.token_bytes(_DIGEST_BYTES)
 )
 """Matches no password, and takes as long to check as any other hash."""

@@ -42,7 +42,6 @@ from __future__ import annotations
 import mmap
 import os
 import struct
-import time
 from array import array
 from collections.abc import Callable, Iterable, Iterator
 from contextlib import suppress
@@ -52,6 +51,7 @@ from typing import NamedTuple, TypeAlias
 from crc32c import crc32c
 
 import native
+from cluster import system
 from cluster.server.small_files import is_missing_or_empty, write_file
 from gateway.fix.session_layer import closed_files
 from gateway.fix.session_layer.closed_files import ClosedFile, ClosedFiles
@@ -144,7 +144,7 @@ class SessionStore:
         path: Path,
         *,
         sync: bool = False,
-        clock_ns: Callable[[], int] = time.time_ns,
+        clock_ns: Callable[[], int] = system.time_ns,
         is_read_only: bool = False,
     ) -> None:
         """Open or create. Raises StoreError when the file is damaged or of a newer version."""
@@ -156,7 +156,8 @@ class SessionStore:
         if not is_read_only and (is_missing_or_empty(path) or _is_unwritten(path)):
             self._start_without_file()
         self._file = os.open(path, os.O_RDONLY if is_read_only else os.O_RDWR | os.O_APPEND)
-        written_s = int(os.fstat(self._file).st_mtime)
+        # The times of files say nothing about the clock of an embedded exchange.
+        written_s = int(os.fstat(self._file).st_mtime) if system.owns_process() else self._now_s()
         self._day = min(written_s, self._now_s()) // _DAY_S
         """The UTC day at whose end the file is closed."""
         try:
@@ -229,7 +230,7 @@ class SessionStore:
             with self.path.open("r+b", buffering=0) as file:  # self._file would append
                 file.write(_header(resets, event_seq_at_reset))
                 if self._sync:
-                    os.fdatasync(file.fileno())
+                    system.sync_data(file.fileno())
 
     def close(self) -> None:
         """Flush and close the file."""
@@ -299,7 +300,7 @@ class SessionStore:
         while written < len(data):  # only on a nearly full disk; the next write raises
             written += os.write(self._file, data[written:])
         if self._sync:
-            os.fdatasync(self._file)
+            system.sync_data(self._file)
         if self.size >= FILE_BYTES:
             self.skip_to(self.next_out)
 
@@ -521,7 +522,7 @@ class ProgressFile:
         at = _PROGRESS_HEADER.size + (self._writes % 2) * _PROGRESS_SLOT.size
         os.pwrite(self._file, slot + _U32.pack(crc32c(slot)), at)
         if self._sync:
-            os.fdatasync(self._file)
+            system.sync_data(self._file)
 
     def close(self) -> None:
         """Close the file."""

@@ -3,10 +3,10 @@
 from __future__ import annotations
 
 import asyncio
-import time
 from collections.abc import Callable
 from functools import partial
 
+from cluster import system
 from cluster.client import ClusterClient
 from gateway.fix.session_layer.settings import FixGatewaySettings
 from gateway.fix.unstored.acceptor import Acceptor
@@ -38,7 +38,7 @@ class MarketDataGateway(SessionGateway[FixGatewaySettings]):
     def _open_order_entry(self, loop: asyncio.AbstractEventLoop) -> Acceptor:
         self._acceptor = Acceptor(
             self.settings,
-            clock_ns=time.time_ns,
+            clock_ns=system.time_ns,
             call_soon=loop.call_soon,
             run_aside=self._threads.run_aside,
         )

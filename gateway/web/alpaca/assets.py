@@ -3,12 +3,12 @@
 from __future__ import annotations
 
 import asyncio
-import time
 from collections.abc import Mapping
 from typing import Final, Literal
 
 from msgspec import Struct
 
+from cluster import system
 from gateway.http.amounts import price_text
 from gateway.http.endpoint import Call, Route
 from gateway.http.errors import ApiError, Code
@@ -59,10 +59,10 @@ class AssetHandlers:
         if query.asset_class not in ("", ASSET_CLASS) or query.exchange or listed(query.attributes):
             return []
         async with self._reading:
-            if time.monotonic() - self._read_s > _LIST_FRESH_S:
+            if system.monotonic() - self._read_s > _LIST_FRESH_S:
                 listings = await self._facts.all_listings()
                 self._all = [asset_of(each, self._facts.names) for each in listings]
-                self._read_s = time.monotonic()
+                self._read_s = system.monotonic()
         return [each for each in self._all if query.status in ("", each["status"])]
 
     async def asset(self, call: Call) -> Json:

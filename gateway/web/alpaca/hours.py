@@ -2,13 +2,13 @@
 
 from __future__ import annotations
 
-import time
 from collections.abc import Iterator
 from datetime import date, datetime, timedelta, tzinfo
 from typing import Final, Literal, NamedTuple
 
 from msgspec import Struct
 
+from cluster import system
 from gateway.http.endpoint import Call, Route
 from gateway.web.alpaca.facts import Facts
 from gateway.web.alpaca.parameters import Json, date_of, invalid
@@ -57,7 +57,7 @@ class HoursHandlers:
 
     async def clock(self, call: Call) -> Json:
         """GET /v2/clock."""
-        hours, now_ns = await self._facts.hours(), time.time_ns()
+        hours, now_ns = await self._facts.hours(), system.time_ns()
         open_ns, close_ns = next_open_and_close(hours, now_ns, self._zone)
         return {
             "timestamp": time_text(now_ns),
@@ -68,7 +68,7 @@ class HoursHandlers:
 
     async def calendar(self, call: Call) -> list[Json]:
         """GET /v2/calendar."""
-        first, last = _period(call.query, local_date(time.time_ns(), self._zone))
+        first, last = _period(call.query, local_date(system.time_ns(), self._zone))
         return [_row(day) for day in trading_days(await self._facts.hours(), first, last)]
 
 

@@ -7,13 +7,13 @@ one symbol answers 404 instead, except for bars.
 from __future__ import annotations
 
 import re
-import time
 from datetime import tzinfo
 from functools import partial
 from typing import Annotated, Any, Final, Literal, NamedTuple
 
 from msgspec import Meta, Struct
 
+from cluster import system
 from gateway.currency import Currency
 from gateway.http.amounts import NS_PER_S
 from gateway.http.endpoint import Call, Route
@@ -156,7 +156,7 @@ class MarketHandlers:
         if query.asof not in ("", "-"):
             date_of("asof", query.asof)
         zone = self._zone
-        today = day_of(local_date(time.time_ns(), zone), zone)
+        today = day_of(local_date(system.time_ns(), zone), zone)
         start_ns = time_of("start", query.start, today.start, zone)
         end_ns = time_of("end", query.end, LAST_NS, zone, ends_day=True)
         if end_ns < start_ns:

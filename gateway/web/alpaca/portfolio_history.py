@@ -2,7 +2,6 @@
 
 from __future__ import annotations
 
-import time
 from collections.abc import Collection, Sequence
 from datetime import timedelta, tzinfo
 from itertools import accumulate
@@ -10,6 +9,7 @@ from typing import Any, Final
 
 import msgspec
 
+from cluster import system
 from gateway.http.amounts import NS_PER_S
 from gateway.http.endpoint import Call, Route
 from gateway.http.errors import ApiError, Code
@@ -63,7 +63,7 @@ class PortfolioHistoryHandlers:
         return self._today(report)
 
     async def _stored(self, query: HistoryQuery, seq: int, report: AccountReported) -> Json:
-        now_ns, flows = time.time_ns(), query.cashflow_types.upper()
+        now_ns, flows = system.time_ns(), query.cashflow_types.upper()
         period = Period(query, await self._facts.hours(), now_ns, self._zone)
         types = set() if flows in ("", "NONE") else types_named("" if flows == "ALL" else flows)
         nothing = {"from_ns": 0, "to_ns": 0, "before_seq": 0, "limit": 0}
@@ -96,7 +96,7 @@ class PortfolioHistoryHandlers:
         return found
 
     def _today(self, report: AccountReported) -> Json:
-        today = day_of(local_date(time.time_ns(), self._zone), self._zone)
+        today = day_of(local_date(system.time_ns(), self._zone), self._zone)
         before, result = report.equity_before, report.equity - report.equity_before
         return {
             "timestamp": [today.start // NS_PER_S],

@@ -4,11 +4,11 @@ from __future__ import annotations
 
 import asyncio
 import contextlib
-import time
 from collections.abc import Callable, Iterable
 from datetime import tzinfo
 from typing import Final
 
+from cluster import system
 from gateway.http.amounts import NS_PER_S
 from gateway.http.errors import ApiError
 from gateway.web.alpaca.market import SYMBOLS_MAX, bar_of
@@ -52,8 +52,8 @@ class StreamBars:
     async def run(self) -> None:
         """Send bars until the task is canceled."""
         while True:
-            await asyncio.sleep(_HALF_MINUTE_S - time.time() % _HALF_MINUTE_S + _LATE_S)
-            minute, rest_ns = divmod(time.time_ns(), _MINUTE_NS)
+            await asyncio.sleep(_HALF_MINUTE_S - system.time() % _HALF_MINUTE_S + _LATE_S)
+            minute, rest_ns = divmod(system.time_ns(), _MINUTE_NS)
             send = self.send_minute if rest_ns < _MINUTE_NS // 2 else self.send_updates
             with contextlib.suppress(ApiError):  # a client can request a missed bar over HTTP
                 await send((minute - 1) * _MINUTE_NS)

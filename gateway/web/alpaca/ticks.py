@@ -3,13 +3,13 @@
 from __future__ import annotations
 
 import re
-import time
 from datetime import tzinfo
 from functools import partial
 from typing import Annotated, Final, Literal
 
 from msgspec import Meta, Raw
 
+from cluster import system
 from gateway.currency import Currency
 from gateway.http.endpoint import Call, Route
 from gateway.web.alpaca.market import SourceQuery, Symbols, check_source, named, symbols_of
@@ -68,7 +68,7 @@ class TickHandlers:
         await check_source(query, self._currency)
         if query.asof not in ("", "-"):
             date_of("asof", query.asof)
-        today = day_of(local_date(time.time_ns(), zone), zone)
+        today = day_of(local_date(system.time_ns(), zone), zone)
         first_ns = time_of("start", query.start, today.start, zone) + _nanoseconds(query.start)
         last_ns = time_of("end", query.end, LAST_NS, zone, ends_day=True) + _nanoseconds(query.end)
         if last_ns < first_ns:

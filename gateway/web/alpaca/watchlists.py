@@ -2,11 +2,11 @@
 
 from __future__ import annotations
 
-import secrets
 from typing import Annotated, Any, Final
 
 from msgspec import Meta, Struct
 
+from cluster import system
 from gateway.http.endpoint import Access, Call, Route
 from gateway.http.errors import ApiError, Code
 from gateway.web.alpaca.assets import asset_of
@@ -140,13 +140,13 @@ class WatchlistHandlers:
         self, call: Call, action: WatchlistAction, name: str | None, symbols: list[str] | None
     ) -> list[Watchlist]:
         target = (0, "") if action == WatchlistAction.CREATE else _target(call)
-        session, change_id = web_session(call.identity.user.account), secrets.token_hex(8)
+        session, change_id = web_session(call.identity.user.account), system.token_hex(8)
         named = None if symbols is None else tuple(symbols)
         command = ChangeWatchlist(_CHANGE, session, change_id, int(action), *target, name, named)
         return await self._ask(command, change_id)
 
     async def _query(self, call: Call, number: int, name: str) -> list[Watchlist]:
-        session, request_id = web_session(call.identity.user.account), secrets.token_hex(8)
+        session, request_id = web_session(call.identity.user.account), system.token_hex(8)
         command = QueryWatchlists(_QUERY, session, request_id, number, name)
         return await self._ask(command, request_id)
 

@@ -7,12 +7,12 @@ changes of the leader are noted all the time, which costs the nodes nothing.
 from __future__ import annotations
 
 import asyncio
-import time
 from collections import deque
 from collections.abc import Awaitable, Callable, Collection
-from datetime import UTC, datetime
+from datetime import UTC
 from typing import Any, Final, Protocol
 
+from cluster import system
 from cluster.topology import topology
 
 AGE_S: Final = 1.0
@@ -87,9 +87,9 @@ class ExchangeStatus:
     async def read(self) -> dict[str, Any]:
         """The state, at most AGE_S old."""
         async with self._reading:
-            if time.monotonic() - self._read_s >= AGE_S:
+            if system.monotonic() - self._read_s >= AGE_S:
                 self._newest = await self._ask()
-                self._read_s = time.monotonic()
+                self._read_s = system.monotonic()
         return self._newest
 
     async def _ask(self) -> dict[str, Any]:
@@ -182,4 +182,4 @@ def feed_lines(feed: dict[str, Any]) -> dict[str, Any]:
 
 def now() -> str:
     """The time, as RFC 3339 has it."""
-    return datetime.now(UTC).isoformat(timespec="milliseconds").replace("+00:00", "Z")
+    return system.now(UTC).isoformat(timespec="milliseconds").replace("+00:00", "Z")

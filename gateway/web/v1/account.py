@@ -2,12 +2,12 @@
 
 from __future__ import annotations
 
-import time
 from collections.abc import Sequence
 from typing import Annotated
 
 from msgspec import Meta, Struct
 
+from cluster import system
 from gateway.http.amounts import average_text, price_text
 from gateway.http.endpoint import Call, Route
 from gateway.http.fields import time_parameter
@@ -83,7 +83,7 @@ class AccountHandlers:
             if report.unsettled < 0
             else money_text(report.cash - report.unsettled),
             call=call_in(report),
-            timestamp=time_text(time.time_ns()),
+            timestamp=time_text(system.time_ns()),
         )
 
     async def history(self, call: Call) -> TradeList:

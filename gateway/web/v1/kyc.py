@@ -10,8 +10,6 @@ import asyncio
 import hmac
 import logging
 import re
-import secrets
-import time
 from base64 import b64decode, b64encode
 from codecs import BOM_UTF8
 from collections.abc import Mapping, Sequence
@@ -20,6 +18,7 @@ from typing import Annotated, Final, Literal
 
 from msgspec import Meta, Struct
 
+from cluster import system
 from cluster.client import ClientRefused, ClusterClient, EventBatch, QueueFull
 from gateway.http.amounts import parse_time
 from gateway.http.decoding import json_decoder
@@ -143,7 +142,7 @@ class KycWebhook:
     async def deliver(self, call: Call) -> None:
         """POST /v1/kyc/webhook."""
         headers = call.request.headers
-        if not is_signed(self._keys(), headers, call.body, time.time()):
+        if not is_signed(self._keys(), headers, call.body, system.time()):
             raise ApiError(Code.WRONG_SIGNATURE)
         delivery: KycDelivery = self._decode(call.body)
         time_ns = parse_time(delivery.timestamp)
@@ -152,7 +151,7 @@ class KycWebhook:
             raise ApiError(Code.INVALID_FIELD, detail)
         refusal = await self._submit(
             ReportKyc(
-                *(CommandKind.REPORT_KYC, TO_WEB_GATEWAYS, secrets.token_hex(8)),
+                *(CommandKind.REPORT_KYC, TO_WEB_GATEWAYS, system.token_hex(8)),
                 delivery_id=headers["webhook-id"],
                 account=delivery.data.account,
                 kyc_state=int(KycState[delivery.data.status]),

@@ -2,12 +2,12 @@
 
 from __future__ import annotations
 
-import time
 from datetime import tzinfo
 from typing import Annotated, Final, Literal
 
 from msgspec import Meta, Raw, Struct
 
+from cluster import system
 from gateway.http.amounts import price_text
 from gateway.http.endpoint import Access, Call, Handler, Route
 from gateway.web.instruments import Instruments
@@ -231,4 +231,4 @@ class MarketHandlers:
 
     async def time(self, call: Call) -> Time:
         """GET /v1/time."""
-        return Time(time_text(time.time_ns()), str(self._zone))
+        return Time(time_text(system.time_ns()), str(self._zone))

@@ -7,7 +7,6 @@ same bytes, and a reader continues at any of them after the last number that it 
 from __future__ import annotations
 
 import asyncio
-import time
 from collections import defaultdict
 from functools import partial
 from typing import Annotated, Any, Final, Literal
@@ -15,6 +14,7 @@ from typing import Annotated, Any, Final, Literal
 import msgspec
 from msgspec import Meta, Struct
 
+from cluster import system
 from cluster.server.failures import report_failure
 from cluster.server.http_library import aiohttp, web
 from cluster.server.websockets import Pacer, SharedState, new_socket
@@ -299,10 +299,10 @@ class Stream:
 
     def on_time(self) -> None:
         """Heartbeats. To be called about ten times a second."""
-        now_s = time.monotonic()
+        now_s = system.monotonic()
         if now_s >= self._beat_s:
             self._beat_s = now_s + HEARTBEAT_S
-            beat = _encode(Heartbeat(self._entry.last_seq, time.time_ns() // 1_000_000))
+            beat = _encode(Heartbeat(self._entry.last_seq, system.time_ns() // 1_000_000))
             for reader in self._readers:
                 if reader.resuming is None or reader.is_live:
                     reader.put_state(Heartbeat, beat)

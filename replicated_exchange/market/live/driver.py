@@ -9,11 +9,11 @@ from __future__ import annotations
 import asyncio
 import contextlib
 import ssl
-import time
 from collections import Counter
 from collections.abc import Callable, Sequence
 from typing import Any, Final, NamedTuple
 
+from cluster import system
 from cluster.server.http_library import aiohttp
 from cluster.settings import Address
 from exchange.config.simulated_traders import SEATS
@@ -98,17 +98,17 @@ class _Session:
 
     def end_if_stuck(self) -> None:
         """The gateway drops requests in some outages, and the next login starts again."""
-        is_late = time.monotonic() - self._login_s > _ANSWER_S
+        is_late = system.monotonic() - self._login_s > _ANSWER_S
         if self.client.is_logged_in and not self.blotter.is_ready and is_late:
             self.client.move()
 
     def _logged_in(self) -> None:
-        self._login_s = time.monotonic()
+        self._login_s = system.monotonic()
         self.blotter.logged_in(self.client.session)
         self.flush()
 
     def _receive(self, number: int, data: bytes) -> None:
-        self.blotter.receive(time.monotonic_ns(), ouch50.decode_outbound(data))
+        self.blotter.receive(system.monotonic_ns(), ouch50.decode_outbound(data))
         self.flush()
 
 
@@ -181,9 +181,9 @@ class Driver:
             if session.is_ready:  # the others cancel at their login
                 session.blotter.cancel_all()
                 session.flush()
-        deadline_s = time.monotonic() + _STOP_S
+        deadline_s = system.monotonic() + _STOP_S
         while not all(each.is_ready for each in sessions):
-            if time.monotonic() > deadline_s:
+            if system.monotonic() > deadline_s:
                 return False
             await asyncio.sleep(_TURN_S)
         return True
@@ -193,7 +193,7 @@ class Driver:
     async def _trade(self, stop: asyncio.Event) -> None:
         while not stop.is_set():
             if not self.waits_for:
-                self._turn(time.monotonic_ns())
+                self._turn(system.monotonic_ns())
             await asyncio.sleep(_TURN_S)
 
     def _turn(self, now_ns: int) -> None:
@@ -213,7 +213,7 @@ class Driver:
 
     def _take_tick(self, symbol: str, tick: Tick) -> None:
         if (desk := self._desks.get(symbol)) is not None:
-            desk.take(time.monotonic_ns(), tick)
+            desk.take(system.monotonic_ns(), tick)
             if desk.resumed_ns is not None:
                 self._look_now.set()
 
@@ -233,7 +233,7 @@ class Driver:
 
     async def _look(self) -> float:
         """Bring the desks into line with the listings. Returns the seconds until the next look."""
-        prices, named, asked_ns = self._prices, self._plan.symbols, time.monotonic_ns()
+        prices, named, asked_ns = self._prices, self._plan.symbols, system.monotonic_ns()
         if not named:
             await prices.read_symbols()
         found = await prices.listings(named or prices.symbols[:_CANDIDATES])
@@ -273,12 +273,12 @@ class Driver:
                 session.blotter.cancel_orders_of(desk.floor)
                 session.flush()
         for desk in self._desks.values():
-            desk.confirm(time.monotonic_ns(), asked_ns)
+            desk.confirm(system.monotonic_ns(), asked_ns)
         return bool(stale)
 
     def _open_desks(self, listings: list[Listing]) -> None:
         """Desks that open together share a seed, and so the common part of their moves."""
-        now_ns, plan = time.monotonic_ns(), self._plan
+        now_ns, plan = system.monotonic_ns(), self._plan
         if self._character is None:
             self._character = Character(plan.seed, plan.pace, plan.scenario, now_ns)
         else:

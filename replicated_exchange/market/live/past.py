@@ -2,10 +2,10 @@
 
 from __future__ import annotations
 
-import time
 from collections.abc import Iterable
 from contextlib import closing
 
+from cluster import system
 from exchange.config.file import Config, reference_data
 from exchange.config.process_table import MARKET_DATA
 from marketdata.candle_store import CandleStore, Minute, file_name
@@ -20,7 +20,7 @@ def write_past(config: Config, seed: int, seconds: int) -> None:
     if the exchange has ever been started."""
     if any(config.data_dir.iterdir()):
         raise ValueError(f"{config.data_dir} is not empty: only a new exchange gets a past")
-    end_ns = int(time.time()) // MINUTE_S * MINUTE_S * SECOND_NS
+    end_ns = int(system.time()) // MINUTE_S * MINUTE_S * SECOND_NS
     instruments, _, _ = reference_data(config)
     path = config.data_dir / MARKET_DATA.name / file_name(config.marketdata.feed_session)
     with closing(CandleStore(path, config.trading_day.time_zone)) as store:

@@ -5,10 +5,10 @@ from __future__ import annotations
 import asyncio
 import contextlib
 import json
-import time
 from collections.abc import Callable, Collection, Sequence
 from typing import Any, Final
 
+from cluster import system
 from cluster.server.http_library import aiohttp
 from cluster.settings import Address
 from exchange.http_client import CONNECT_ERRORS
@@ -81,9 +81,9 @@ class Prices:
 
     async def read_symbols(self) -> None:
         """Renew `symbols`, if that is due. Raises one of CONNECT_ERRORS."""
-        if time.monotonic() >= self._symbols_due_s:
+        if system.monotonic() >= self._symbols_due_s:
             self.symbols = [row["symbol"] for row in (await self._get("/symbols"))["symbols"]]
-            self._symbols_due_s = time.monotonic() + len(self.symbols) / _SYMBOLS_PER_S
+            self._symbols_due_s = system.monotonic() + len(self.symbols) / _SYMBOLS_PER_S
 
     async def listings(self, symbols: Sequence[str]) -> dict[str, Listing]:
         """Those of the symbols that exist. Raises one of CONNECT_ERRORS."""

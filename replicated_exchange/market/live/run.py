@@ -10,6 +10,7 @@ import time
 from collections.abc import Callable
 from typing import Any, Final
 
+from cluster import system
 from cluster.server.http_library import aiohttp
 from cluster.server.small_files import write_file
 from exchange import log
@@ -46,7 +47,7 @@ async def trade(
     if seconds is not None:
         loop.call_later(seconds, stop.set)
     halts = Halts(config, operator, say)
-    started_s, cpu_s = time.monotonic(), time.process_time()
+    started_s, cpu_s = system.monotonic(), time.process_time()
     async with aiohttp.ClientSession() as http:
         driver = Driver(access, plan, http, say, halts.put)
         helpers = [asyncio.create_task(each) for each in (halts.run(), _show(config, driver, say))]
@@ -62,7 +63,7 @@ async def trade(
         raise error
     if has_left_orders and not keeps_orders:
         say("the exchange does not answer, so orders may be left; the next start cancels them")
-    cpu_s, seconds = time.process_time() - cpu_s, time.monotonic() - started_s
+    cpu_s, seconds = time.process_time() - cpu_s, system.monotonic() - started_s
     facts = driver.facts()
     del facts["trading"], facts["waits_for"]
     return facts | {"seconds": round(seconds, 1), "cpu_percent": round(100 * cpu_s / seconds, 1)}
@@ -79,8 +80,8 @@ async def _show(config: Config, driver: Driver, say: Callable[[str], None]) -> N
             with contextlib.suppress(OSError):
                 write_file(started_mark_path(config, NAME), b"%d\n" % os.getpid(), is_synced=False)
         if facts["waits_for"] != waits_for:
-            waits_for, since_s = facts["waits_for"], time.monotonic()
-        if waits_for != reported and (not waits_for or time.monotonic() - since_s > _QUIET_S):
+            waits_for, since_s = facts["waits_for"], system.monotonic()
+        if waits_for != reported and (not waits_for or system.monotonic() - since_s > _QUIET_S):
             reported = waits_for
             say(f"waiting for {waits_for}" if waits_for else "trading continues")
         await asyncio.sleep(_STATUS_S if has_started else _POLL_S)

@@ -6,14 +6,12 @@ next start. The password comes last: a gateway may follow only sessions that its
 
 from __future__ import annotations
 
-import asyncio
 import contextlib
-import time
 from collections.abc import Callable
 from functools import partial
 from typing import Final, TypeVar
 
-from cluster import admin
+from cluster import admin, system
 from cluster.access import EVERYBODY, Role
 from cluster.codec import GRANT
 from exchange.commands.nodes import (
@@ -56,23 +54,23 @@ _USERS: Final = tuple(each.session for each in SESSIONS)
 def wait_for_exchange(config: Config, wait_s: int) -> None:
     """Return when an OUCH gateway is ready, or after `wait_s`. One that is still starting would
     miss the password."""
-    deadline_s = time.monotonic() + wait_s
-    while time.monotonic() < deadline_s:
-        if any(asyncio.run(is_ready(each.http)) for each in config.processes(OUCH)):
+    deadline_s = system.monotonic() + wait_s
+    while system.monotonic() < deadline_s:
+        if any(system.run(is_ready(each.http)) for each in config.processes(OUCH)):
             return
-        time.sleep(_AGAIN_S)
+        system.sleep(_AGAIN_S)
 
 
 def patiently(step: Callable[[], _Result], deadline_s: float) -> _Result:
-    """Repeat a step while the nodes have no leader, until a time of time.monotonic(). An exchange
+    """Repeat a step while the nodes have no leader, until a time of system.monotonic(). An exchange
     that starts on a busy machine may elect several times."""
     while True:
         try:
             return step()
         except (admin.NoQuorum, admin.Unreachable):
-            if time.monotonic() >= deadline_s:
+            if system.monotonic() >= deadline_s:
                 raise
-        time.sleep(_AGAIN_S)
+        system.sleep(_AGAIN_S)
 
 
 def held_by(config: Config) -> ReplicatedConfiguration:
@@ -145,7 +143,7 @@ def add_traders(
         if has != password:
             with writing_to(folder / PASSWORD_FILE):
                 simulated_traders.write_password(folder, password)
-        if has != password or not asyncio.run(_serves_traders(gateway)):
+        if has != password or not system.run(_serves_traders(gateway)):
             _reload(config, gateway, say)
     return password
 
@@ -199,7 +197,7 @@ async def _serves_traders(gateway: Process) -> bool:
 def _reload(config: Config, gateway: Process, say: Callable[[str], None]) -> None:
     """A gateway that is down reads the password at its start."""
     try:
-        changes = asyncio.run(reload_gateway(config.data_dir / gateway.name))
+        changes = system.run(reload_gateway(config.data_dir / gateway.name))
     except Refused as refusal:
         raise CannotTrade(f"{gateway.name} does not take the traders: {refusal}") from refusal
     except CONNECT_ERRORS:
@@ -219,5 +217,5 @@ def remove_traders(config: Config, held: ReplicatedConfiguration) -> list[str]:
         with writing_to(folder / PASSWORD_FILE):
             (folder / PASSWORD_FILE).unlink(missing_ok=True)
         with contextlib.suppress(Refused, *CONNECT_ERRORS):  # the nodes refuse the users anyway
-            asyncio.run(reload_gateway(folder, only_removes=True))
+            system.run(reload_gateway(folder, only_removes=True))
     return names

@@ -1,0 +1,80 @@
+"""Sends the log lines of each embedded service to its own file, and none to the user's handlers."""
+
+from __future__ import annotations
+
+import contextlib
+import logging
+import threading
+from collections.abc import Iterator
+from pathlib import Path
+from typing import Final
+
+from exchange.config.file import Config
+from exchange.installation import PACKAGES
+from exchange.log import JsonFormatter, LogFile, UtcFormatter
+from replicated_exchange.embedded.host import Host, host_of
+
+
+class _ByHost(logging.Handler):
+    def emit(self, record: logging.LogRecord) -> None:
+        host = host_of()
+        if host is not None and host.write_log is not None:
+            if not host.is_killed:
+                host.write_log(record)
+        elif record.levelno >= (logging.getLogger(record.name).level or logging.root.level):
+            logging.root.handle(record)
+
+
+_HANDLER: Final = _ByHost()
+_LOCK: Final = threading.Lock()
+_levels: Final[list[int]] = []
+"""One for each host that has a log."""
+_before: Final[dict[logging.Logger, tuple[int, bool]]] = {}
+
+
+def log_path(config: Config, name: str) -> Path:
+    """DATA/log/NAME.log."""
+    return config.data_dir / "log" / f"{name}.log"
+
+
+@contextlib.contextmanager
+def own_log(config: Config, host: Host) -> Iterator[None]:
+    """Write the lines of a host to its file meanwhile."""
+    level: int = logging.getLevelNamesMapping()[config.log_level.upper()]
+    formatter = JsonFormatter(host.name) if config.log_format == "json" else UtcFormatter()
+    file = LogFile(log_path(config, host.name))
+
+    def write(record: logging.LogRecord) -> None:
+        if record.levelno >= level:
+            seconds, record.msecs = divmod(host.time_ns() // 1_000_000, 1_000)
+            record.created = seconds
+            with contextlib.suppress(OSError):
+                file.write(f"{formatter.format(record)}\n".encode(errors="backslashreplace"))
+
+    host.write_log = write
+    with _LOCK:
+        _levels.append(level)
+        _adjust()
+    try:
+        yield
+    finally:
+        host.write_log = lambda _: None
+        file.close()
+        with _LOCK:
+            _levels.remove(level)
+            _adjust()
+
+
+def _adjust() -> None:
+    """Take over the loggers of the exchange's packages for the first log, and give them back after
+    the last one."""
+    for logger in map(logging.getLogger, PACKAGES):
+        if _levels:
+            _before.setdefault(logger, (logger.level, logger.propagate))
+            level, logger.propagate = min(_levels), False
+            logger.addHandler(_HANDLER)
+        else:
+            level, logger.propagate = _before.pop(logger)
+            logger.removeHandler(_HANDLER)
+        if logger.level != level:
+            logger.setLevel(level)

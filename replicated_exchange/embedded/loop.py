@@ -1,0 +1,285 @@
+"""One event loop for many services, on the real clock or in virtual time.
+
+It knows the host of each task, timer and connection, so that it can pause and end one service as
+the kernel does with a process. asyncio offers no hooks for that; its private names are used in this
+file and in poller.py only.
+"""
+
+from __future__ import annotations
+
+import asyncio
+import contextlib
+import itertools
+import selectors
+import time
+from collections import Counter, deque
+from collections.abc import Callable, Coroutine, Iterator
+from concurrent.futures import Executor
+from contextvars import Context, copy_context
+from functools import partial
+from random import Random
+from typing import Any, Final, TypeVar, cast
+from weakref import WeakKeyDictionary, WeakValueDictionary
+
+from replicated_exchange.embedded.clock import VirtualClock
+from replicated_exchange.embedded.fibers import FiberPool, block, in_fiber
+from replicated_exchange.embedded.host import Host, host_of
+from replicated_exchange.embedded.poller import Poller
+
+_ENDING_ROUNDS: Final = 100
+_ENDING_S: Final = 0.05
+"""A task that needs longer to end is canceled again."""
+
+T = TypeVar("T")
+
+
+class _Task(asyncio.Task[T]):
+    """Sets of tasks have the same order in each run."""
+
+    def __init__(self, number: int, work: Any, context: Context, **options: Any) -> None:
+        self.number, self._own_context = number, context
+        super().__init__(work, context=context, **options)
+
+    def __hash__(self) -> int:
+        return self.number
+
+    def get_context(self) -> Context:
+        return self._own_context
+
+
+class EmbeddedLoop(asyncio.SelectorEventLoop):
+    """`start_ns` is the start of virtual time; None selects the real clock. With a `seed`, all
+    random values of its hosts repeat."""
+
+    def __init__(self, start_ns: int | None = None, seed: int | None = None) -> None:
+        self.clock = None if start_ns is None else VirtualClock(start_ns)
+        self.poller = Poller(self.clock)
+        self.poller.awaits_outside = self._awaits_outside
+        self.time = time.monotonic if self.clock is None else self.clock.monotonic  # type: ignore[method-assign]
+        super().__init__(self.poller)
+        self._base: Any = super()
+        self._inner: Any = self
+        self._seed = seed
+        self._host_names: Counter[str] = Counter()
+        self._task_numbers = itertools.count()
+        self._owners: WeakKeyDictionary[asyncio.Transport, Host] = WeakKeyDictionary()
+        self._by_ends: WeakValueDictionary[Any, asyncio.Transport] = WeakValueDictionary()
+        self._outside_count = 0
+        self._children: list[asyncio.SubprocessTransport] = []
+        self._held: dict[Host, list[asyncio.Handle]] = {}
+        self.clients = self.new_host("clients")
+        """The host of the user's own code. Its threads are real."""
+
+    def new_host(self, name: str, *, repeats: bool = True) -> Host:
+        """Make a host. Its random values depend on no other host."""
+        self._host_names[name] += 1
+        seed = f"{self._seed}/{name}/{self._host_names[name]}"
+        chance = Random(seed) if repeats and self._seed is not None else None
+        return Host(name, self, self.clock, chance)
+
+    def call(self, work: Callable[[], T]) -> T:
+        """Run the loop in this thread until a function returns, which may use `block`."""
+        return self.run_until_complete(self.clients.start(in_fiber(work)))
+
+    def run(self, work: Coroutine[Any, Any, T]) -> T:
+        """The same for a coroutine."""
+        return self.call(partial(block, work))
+
+    def finish(self) -> None:
+        """End all tasks and threads, and close the loop."""
+        try:
+            self.run_until_complete(self._finish())
+        finally:
+            self.close()
+
+    async def _finish(self) -> None:
+        await self._end(lambda _: True)
+        await self.shutdown_asyncgens()
+        with self.real_pace():
+            await self.shutdown_default_executor()
+
+    @contextlib.contextmanager
+    def real_pace(self) -> Iterator[None]:
+        """Skip no virtual time meanwhile, because something outside this loop takes part."""
+        self._outside_count += 1
+        try:
+            yield
+        finally:
+            self._outside_count -= 1
+
+    def _awaits_outside(self) -> bool:
+        if self._children:
+            self._children = [each for each in self._children if each.get_returncode() is None]
+        return bool(self._outside_count or self._children)
+
+    # --- faults ---
+
+    def delay_delivery(self, delay_s: Callable[[Host | None, Host | None], float] | None) -> None:
+        """Let bytes wait for delay_s(sender, receiver) from now on. The sender of a datagram or a
+        new connection is None."""
+
+        def of_socket(key: selectors.SelectorKey) -> float:
+            assert delay_s is not None
+            receiver = _host_of_key(key)
+            transport = self._inner._transports.get(key.fd)
+            return delay_s(self._peer_of(transport), receiver) if receiver else 0.0
+
+        self.poller.delay_s = None if delay_s is None else of_socket
+        self.poller.forget_delays()
+
+    def break_links(self, is_broken: Callable[[Host, Host | None], bool]) -> None:
+        """Close each connection for which is_broken(host of one end, host of the other) holds."""
+        for transport, host in list(self._owners.items()):
+            if is_broken(host, self._peer_of(transport)):
+                self._abort(transport, host)
+
+    def pause(self, host: Host) -> None:
+        """Run nothing of a host until `resume`, as after SIGSTOP."""
+        host.is_paused = True
+        self._held.setdefault(host, [])
+        self._inner._ready = _Holding(self._inner._ready, self._held)
+        self.poller.is_paused = lambda key: _host_of_key(key) in self._held
+
+    def resume(self, host: Host) -> None:
+        """Undo `pause`."""
+        host.is_paused = False
+        self._inner._ready.extend(self._held.pop(host, ()))
+        if not self._held:
+            self._inner._ready, self.poller.is_paused = deque(self._inner._ready), None
+
+    def cut_off(self, host: Host) -> None:
+        """Close all connections of a host, and give it no new ones."""
+        host.is_killed = True
+        host.hurry()
+        self.break_links(lambda own, _: own is host)
+        self.resume(host)
+
+    async def end(self, host: Host) -> None:
+        """Remove what a host has left on the loop, as the end of its process would."""
+        self.cut_off(host)
+        await self._end(lambda each: each is host)
+        for timer in self._inner._scheduled:
+            if host_of(timer._context) is host:
+                timer.cancel()
+        for key in list(self.poller.get_map().values()):
+            if _host_of_key(key) is host:
+                self.poller.unregister(key.fd)
+
+    async def _end(self, is_meant: Callable[[Host | None], bool]) -> None:
+        for _ in range(_ENDING_ROUNDS):
+            others = asyncio.all_tasks(self) - {asyncio.current_task()}
+            tasks = [each for each in others if is_meant(_host_of_task(each))]
+            for task in sorted(tasks, key=hash):
+                task.cancel()
+            if not tasks:
+                break
+            ended, _running = await asyncio.wait(tasks, timeout=_ENDING_S)
+            for task in ended:
+                if not task.cancelled():
+                    task.exception()
+        self.break_links(lambda own, _: is_meant(own))
+        await asyncio.sleep(0)  # a transport closes its socket in the next turn
+
+    def _abort(self, transport: asyncio.Transport, host: Host) -> None:
+        if cast(Any, transport)._sock is not None:
+            host.context().run(transport.abort)
+
+    def _peer_of(self, transport: asyncio.Transport | None) -> Host | None:
+        peer = None if transport is None else self._by_ends.get(_ends(transport)[::-1])
+        return None if peer is None else self._owners.get(peer)
+
+    # --- asyncio's methods, for the host that calls them ---
+
+    def create_task(self, coro: Any, *, context: Context | None = None, **options: Any) -> Any:
+        self._inner._check_closed()
+        context = copy_context() if context is None else context
+        return _Task(next(self._task_numbers), coro, context, loop=self, **options)
+
+    def call_soon_threadsafe(self, callback: Any, *args: Any, context: Any = None) -> Any:
+        if asyncio._get_running_loop() is self:
+            return self.call_soon(callback, *args, context=context)
+        return super().call_soon_threadsafe(callback, *args, context=context)
+
+    def run_in_executor(self, executor: Executor | None, func: Any, *args: Any) -> Any:
+        if executor is None and (host := host_of()) not in (None, self.clients):
+            executor = cast(Host, host).pool
+        result = super().run_in_executor(executor, func, *args)
+        if not isinstance(executor, FiberPool):
+            pace = contextlib.ExitStack()
+            pace.enter_context(self.real_pace())
+            result.add_done_callback(lambda _: pace.close())
+        return result
+
+    async def subprocess_exec(self, *arguments: Any, **options: Any) -> Any:
+        transport, protocol = await super().subprocess_exec(*arguments, **options)
+        self._children.append(transport)
+        return transport, protocol
+
+    async def sock_connect(self, sock: Any, address: Any) -> None:
+        if (host := host_of()) is not None and host.is_killed:
+            raise ConnectionRefusedError(f"{host.name} has ended")
+        await super().sock_connect(sock, address)
+
+    def add_signal_handler(self, sig: int, callback: Any, *args: Any) -> None:
+        (host_of() or self.clients).signal_handlers[sig] = partial(callback, *args)
+
+    def remove_signal_handler(self, sig: int) -> bool:
+        return (host_of() or self.clients).signal_handlers.pop(sig, None) is not None
+
+    def set_exception_handler(self, handler: Any) -> None:
+        (host_of() or self.clients).exception_handler = handler
+
+    def call_exception_handler(self, context: dict[str, Any]) -> None:
+        if (handle := context.get("handle")) is not None:
+            host = host_of(handle._context)
+        elif (task := context.get("task") or context.get("future")) is not None:
+            host = _host_of_task(task)  # the collector may call this on behalf of any host
+        else:
+            host = host_of()
+        if host is None or not (host.is_killed or host.exception_handler):
+            self.default_exception_handler(context)
+        elif not host.is_killed and host.exception_handler is not None:
+            host.context().run(host.exception_handler, self, context)
+
+    def _make_socket_transport(self, sock: Any, *arguments: Any, **options: Any) -> Any:
+        return self._own(sock, self._base._make_socket_transport(sock, *arguments, **options))
+
+    def _make_ssl_transport(self, sock: Any, *arguments: Any, **options: Any) -> Any:
+        return self._own(sock, self._base._make_ssl_transport(sock, *arguments, **options))
+
+    def _own(self, sock: Any, made: T) -> T:
+        transport, host = self._inner._transports[sock.fileno()], host_of() or self.clients
+        self._owners[transport] = host
+        if all(ends := _ends(transport)):
+            self._by_ends[ends] = transport
+        if host.is_killed:
+            self.call_soon(self._abort, transport, host)
+        return made
+
+
+class _Holding(deque[asyncio.Handle]):
+    """The loop's queue while a host is paused. It sets the callbacks of that host aside."""
+
+    def __init__(self, ready: deque[asyncio.Handle], held: dict[Host, list[asyncio.Handle]]):
+        super().__init__(ready)
+        self._held = held
+
+    def popleft(self) -> asyncio.Handle:
+        handle: Any = super().popleft()
+        if (host := host_of(handle._context)) is None or host not in self._held:
+            return cast(asyncio.Handle, handle)
+        self._held[host].append(handle)
+        return asyncio.Handle(int, (), handle._loop)
+
+
+def _ends(transport: asyncio.Transport) -> tuple[Any, Any]:
+    return transport.get_extra_info("sockname"), transport.get_extra_info("peername")
+
+
+def _host_of_key(key: selectors.SelectorKey) -> Host | None:
+    reader, writer = key.data
+    return host_of((reader or writer)._context)
+
+
+def _host_of_task(task: Any) -> Host | None:
+    return host_of(task.get_context()) if hasattr(task, "get_context") else None

@@ -1,0 +1,104 @@
+"""The selector of an embedded loop. It decides when a socket's bytes arrive, and when virtual time
+moves: as soon as no socket is ready, to the next timer."""
+
+from __future__ import annotations
+
+import math
+import selectors
+import sys
+import time
+from collections.abc import Callable
+from typing import Any, Final, TypeAlias
+
+from replicated_exchange.embedded.clock import VirtualClock
+
+_KERNEL_S: Final = 0.002
+"""How long the kernel may take to move bytes between two sockets of this process. Linux does so
+within the call that sends, unless a buffer is full."""
+_HELD_S: Final = 0.001
+
+Ready: TypeAlias = list[tuple[selectors.SelectorKey, int]]
+
+
+class Poller(selectors.PollSelector):
+    """poll() reports sockets in the order of their registration, so a run repeats."""
+
+    def __init__(self, clock: VirtualClock | None) -> None:
+        super().__init__()
+        self._clock = clock
+        self.delay_s: Callable[[selectors.SelectorKey], float] | None = None
+        """Returns how long the bytes wait that a socket has just received."""
+        self.is_paused: Callable[[selectors.SelectorKey], bool] | None = None
+        self.awaits_outside: Callable[[], bool] = lambda: False
+        """Whether a thread or a process is at work, for which virtual time keeps the real pace."""
+        self._due_s: dict[int, float] = {}
+        self._holds_some = False
+
+    def unregister(self, fileobj: Any) -> selectors.SelectorKey:
+        key = super().unregister(fileobj)
+        self._due_s.pop(key.fd, None)
+        return key
+
+    def select(self, timeout: float | None = None) -> Ready:
+        clock = self._clock
+        if clock is None and self.delay_s is None and self.is_paused is None:
+            return super().select(timeout)
+        if clock is not None:
+            clock.turn()
+        if (ready := self._poll(0)) or timeout == 0:
+            return ready
+        wait_s = math.inf if timeout is None else timeout
+        if self._due_s:
+            wait_s = max(0.0, min(wait_s, min(self._due_s.values()) - self._now_s()))
+        if clock is None or wait_s == math.inf or self.awaits_outside():
+            begun_s = time.monotonic()
+            ready = self._wait(wait_s)
+            if clock is not None:
+                clock.wait(min(wait_s, time.monotonic() - begun_s))
+        elif not (self._kernel_is_busy() and (ready := self._wait(min(wait_s, _KERNEL_S)))):
+            clock.wait(wait_s)
+        return ready
+
+    def _kernel_is_busy(self) -> bool:
+        keys = self._fd_to_key.values()  # type: ignore[attr-defined]
+        return sys.platform != "linux" or any(key.events & selectors.EVENT_WRITE for key in keys)
+
+    def _now_s(self) -> float:
+        return time.monotonic() if self._clock is None else self._clock.monotonic()
+
+    def _wait(self, wait_s: float) -> Ready:
+        if self._holds_some:  # poll() would return at once
+            time.sleep(min(wait_s, _HELD_S))
+            wait_s = 0
+        return self._poll(None if wait_s == math.inf else wait_s)
+
+    def _poll(self, timeout_s: float | None) -> Ready:
+        found = ready = super().select(timeout_s)
+        if (is_paused := self.is_paused) is not None:
+            ready = [each for each in ready if not is_paused(each[0])]
+        if self.delay_s is not None:
+            ready = [(key, due) for key, events in ready if (due := self._due(key, events))]
+        elif self._due_s:
+            self._due_s.clear()
+        self._holds_some = len(ready) < len(found)
+        return ready
+
+    def _due(self, key: selectors.SelectorKey, events: int) -> int:
+        if events & selectors.EVENT_READ and self.delay_s is not None:
+            now_s = self._now_s()
+            if key.fd not in self._due_s:
+                self._due_s[key.fd] = now_s + self.delay_s(key)
+            if self._due_s[key.fd] > now_s:
+                return events & ~selectors.EVENT_READ
+            del self._due_s[key.fd]
+        return events
+
+    def forget_delays(self) -> None:
+        """Ask `delay_s` again for all bytes that wait."""
+        self._due_s.clear()
+
+    def modify(self, fileobj: Any, events: int, data: Any = None) -> selectors.SelectorKey:
+        key = super().modify(fileobj, events, data)
+        if not events & selectors.EVENT_READ:
+            self._due_s.pop(key.fd, None)
+        return key

@@ -1,0 +1,288 @@
+"""All services of one configuration on the running embedded loop: the asynchronous core of
+`Exchange`, which the tests and the simulation of the whole use directly."""
+
+from __future__ import annotations
+
+import asyncio
+import contextlib
+from collections.abc import Awaitable, Callable, Iterator
+from datetime import UTC, time, timedelta
+from typing import TYPE_CHECKING, Final
+
+from cluster import process_metrics, system
+from cluster.http import CONDITION_S
+from exchange import processes
+from exchange.config.file import Config, load
+from exchange.config.process_table import NODE, POST_TRADE
+from exchange.config.settings import has_https
+from exchange.http_client import readiness
+from exchange.wiring.running import build_labels
+from oms.local_time import local_date, local_time_ns
+from replicated_exchange.embedded.commands import Command, Outcome, with_options
+from replicated_exchange.embedded.fibers import in_fiber
+from replicated_exchange.embedded.folders import Image
+from replicated_exchange.embedded.host import Host
+from replicated_exchange.embedded.logs import log_path
+from replicated_exchange.embedded.loop import EmbeddedLoop
+from replicated_exchange.embedded.service import RunningService
+
+if TYPE_CHECKING:
+    from cluster.node import Node
+
+PATIENCE_S: Final = 60.0
+_FIRST_POLL_S: Final = 0.001
+_POLL_S: Final = 0.05
+_VIEWS_S: Final = 1.1 * CONDITION_S
+"""The pages, metrics and candles follow within this time."""
+_SECOND_NS: Final = 10**9
+
+
+class EmbeddedError(Exception):
+    """A service of an embedded exchange has failed, or did not get ready in time."""
+
+
+class Services:
+    """`on_host` sees the host of each service before that starts."""
+
+    def __init__(self, config: Config, on_host: Callable[[Host], None] | None = None) -> None:
+        loop = asyncio.get_running_loop()
+        assert isinstance(loop, EmbeddedLoop), "services share only an EmbeddedLoop"
+        assert config.source is not None, "commands need an exchange.toml"
+        self.loop, self.config, self._source = loop, config, config.source
+        self.running: dict[str, RunningService] = {}
+        """The latest service of each name, also if it has ended."""
+        self._on_host = on_host
+        self._commands: list[Command] = []
+        # The same random values would give a gateway the incarnation that it has had before.
+        self._repeats = not any(config.data_dir.glob("node-*"))
+
+    # --- life ---
+
+    async def start(self) -> None:
+        """Start every service, and wait until all are ready. Raises EmbeddedError."""
+        processes.check_data_dir(self.config)
+        processes.check_no_unfinished_restore(self.config)
+        if not process_metrics.page():
+            process_metrics.describe(build_labels(), {})
+        names = [each.name for each in self.config.local_processes()]
+        nodes = [name for name in names if name.startswith(NODE.name)]
+        for name in nodes:
+            self.spawn(name, self.config)
+        if not self.config.sites.of_nodes:
+            await self.leading_node()
+        for name in names[len(nodes) :]:
+            self.spawn(name, self.config)
+        for name in names:
+            await self.until_ready(name)
+
+    def spawn(self, name: str, config: Config | None = None) -> RunningService:
+        """Start a service with the file as it is now, without waiting for it."""
+        config = config or load(self._source)
+        if name in self.running and not self.running[name].ended.done():
+            raise ValueError(f"{name} is running: kill or stop it first")
+        known = {each.name: each for each in config.processes()}
+        if name not in known:
+            raise ValueError(f"there is no service {name!r}: the names are {', '.join(known)}")
+        started = RunningService(self.loop, config, known[name], repeats=self._repeats)
+        self.running[name] = started
+        if self._on_host is not None:
+            self._on_host(started.host)
+        return started
+
+    async def until_ready(self, name: str) -> None:
+        """Wait until a service answers /readyz with 200. Raises EmbeddedError."""
+        started = self.running[name]
+        process = started.process
+
+        async def obstacle() -> str:
+            if not started.runs:
+                raise EmbeddedError(self._ending_of(started)) from started.error
+            if not started.has_started:
+                return f"{name} is starting"
+            why = await readiness(process.http, has_https=has_https(self.config, process))
+            return why and f"{name} is not ready ({why})"
+
+        await self._until_none(obstacle)
+
+    async def kill(self, name: str, damage: Callable[[Image], None] | None = None) -> None:
+        """End a service as SIGKILL does. `damage` may change the files that it leaves."""
+        await self.service(name).kill(damage)
+
+    async def terminate(self, name: str) -> None:
+        """End a service as SIGTERM does."""
+        await self.service(name).stop()
+
+    def pause(self, name: str) -> None:
+        """As SIGSTOP."""
+        self.loop.pause(self.service(name).host)
+
+    def resume(self, name: str) -> None:
+        """As SIGCONT."""
+        self.loop.resume(self.service(name).host)
+
+    def service(self, name: str) -> RunningService:
+        """Raises ValueError unless a service of this name runs."""
+        names = [each for each, started in self.running.items() if started.runs]
+        if name not in names:
+            raise ValueError(f"{name!r} is not running; these are: {', '.join(names) or 'none'}")
+        return self.running[name]
+
+    async def stop(self) -> None:
+        """End the commands, then the clients of the nodes, and then the nodes."""
+        for command in self._commands:
+            command.interrupt()
+        with contextlib.suppress(TimeoutError):
+            async with asyncio.timeout(PATIENCE_S):
+                await asyncio.gather(*(each.outcome() for each in self._commands))
+        for started in self.running.values():
+            self.loop.resume(started.host)
+        for are_nodes in (False, True):
+            some = [e for e in self.running.values() if (e.process.kind is NODE) == are_nodes]
+            await asyncio.gather(*(each.stop() for each in some))
+
+    def check(self) -> None:
+        """Raise EmbeddedError if a service has ended with an error."""
+        for started in self.running.values():
+            if started.error is not None:
+                raise EmbeddedError(self._ending_of(started)) from started.error
+
+    def _ending_of(self, started: RunningService) -> str:
+        name = started.process.name
+        if started.error is None:
+            return f"{name} has ended"
+        return f"{name} has failed: {started.error}. Its log is {log_path(self.config, name)}"
+
+    # --- commands ---
+
+    async def start_command(self, *words: str, stdin: str = "", as_json: bool = False) -> Command:
+        """Start `exchange WORDS` for this exchange."""
+        finding = in_fiber(lambda: with_options(words, self._source, as_json=as_json))
+        command = Command(self.loop, await finding, stdin)
+        self._commands = [*(each for each in self._commands if not each.has_ended), command]
+        return command
+
+    async def command(self, *words: str, stdin: str = "", as_json: bool = False) -> Outcome:
+        """Run `exchange WORDS` to its end."""
+        return await (await self.start_command(*words, stdin=stdin, as_json=as_json)).outcome()
+
+    # --- waiting ---
+
+    def nodes(self) -> Iterator[Node]:
+        """The nodes that run, and are not paused."""
+        for started in self.running.values():
+            is_up = started.runs and started.has_started and not started.host.is_paused
+            if is_up and started.process.kind is NODE:
+                yield started.service
+
+    def leader_now(self) -> Node | None:
+        """The node that takes orders."""
+        leaders = (node for node in self.nodes() if node.core.is_ready)
+        return max(leaders, key=lambda node: node.core.raft.term, default=None)
+
+    async def leading_node(self) -> Node:
+        """Wait for a leader. Raises EmbeddedError."""
+
+        async def obstacle() -> str:
+            if self.leader_now() is not None:
+                return ""
+            up = [each for each in self.running.values() if each.process.kind is NODE and each.runs]
+            if 2 * len(up) <= len(self.config.voter_ids):
+                self.check()
+                raise EmbeddedError("no node can lead without a majority: restart a node")
+            return "no node leads"
+
+        await self._until_none(obstacle)
+        leader = self.leader_now()
+        assert leader is not None
+        return leader
+
+    async def settle(self) -> None:
+        """Return when all requests are answered, no long work remains, and every reader and
+        periodic view has reached the leader's last event. While simulated traders or other
+        commands run, that is the last event at the time of the call. Raises EmbeddedError."""
+        while True:
+            reached = await self.catch_up()
+            await asyncio.sleep(_VIEWS_S)
+            is_busy = any(not each.has_ended for each in self._commands)
+            if is_busy or await self.catch_up() <= reached + self._noise_since(reached):
+                return
+
+    def _noise_since(self, event_seq: int) -> int:
+        """The events that follow by the clock alone: each auction call is indicated every second."""
+        leader = self.leader_now()
+        if leader is None or not any(each.indicated_ns for each in leader.state.listings.values()):
+            return 0
+        return leader.events.next_event_seq - 1 - event_seq
+
+    async def catch_up(self) -> int:
+        """`settle` without the periodic views. Returns the event that all readers have reached."""
+        await asyncio.sleep(_FIRST_POLL_S)
+        await self.leading_node()
+        await self._until_none(self._unanswered)
+        last = (await self.leading_node()).events.next_event_seq - 1
+        await self._until_none(lambda: self._behind(last))
+        return last
+
+    def _awake(self) -> Iterator[RunningService]:
+        return (each for each in self.running.values() if each.runs and not each.host.is_paused)
+
+    async def _unanswered(self) -> str:
+        self.check()
+        for started in self._awake():
+            if not started.has_started or getattr(started.service, "pending", 0):
+                return f"{started.process.name} waits for the nodes"
+        if (leader := self.leader_now()) is None:
+            return "no node leads"
+        raft = leader.core.raft
+        is_idle = raft.applied_index == raft.journal.last_index
+        return "" if is_idle and leader.core.service.continuation() is None else "work remains"
+
+    async def _behind(self, event_seq: int) -> str:
+        self.check()
+        for node in self.nodes():
+            if node.events.next_event_seq <= event_seq:
+                return f"node {node.node_id} is behind"
+        for started in self._awake():
+            if started.process.kind is POST_TRADE and started.has_started:
+                for part in getattr(started.service, "parts", ()):
+                    if part.facts().get("event_seq", event_seq) < event_seq:
+                        return f"{part.name} is behind{part.problem and f' ({part.problem})'}"
+        return ""
+
+    async def _until_none(self, obstacle: Callable[[], Awaitable[str]]) -> None:
+        deadline_s, pause_s = self.loop.time() + PATIENCE_S, _FIRST_POLL_S
+        while found := await obstacle():
+            if self.loop.time() > deadline_s:
+                logs = self.config.data_dir / "log"
+                raise EmbeddedError(f"after {PATIENCE_S:g} s, {found}. The logs are in {logs}")
+            await asyncio.sleep(pause_s)
+            pause_s = min(2 * pause_s, _POLL_S)
+
+    # --- virtual time ---
+
+    async def jump_to(self, time_ns: int) -> None:
+        """Skip time as if all machines slept, and wake them for each phase of the schedule, each
+        expiry of an order and each midnight on the way."""
+        clock = self.loop.clock
+        assert clock is not None, "only virtual time can jump"
+        tick_s = self.config.cluster.clock_tick_ms / 1_000
+        await self.catch_up()
+        while (now_ns := clock.time_ns()) < time_ns:
+            stop_ns = min(time_ns, await self._next_duty_ns(now_ns))
+            # Whole seconds, because the leader's timer is set for the next full second.
+            clock.suspend(max(0, stop_ns - clock.time_ns() - 1) // _SECOND_NS * _SECOND_NS)
+            await asyncio.sleep((stop_ns - clock.time_ns()) / 1e9)
+            if stop_ns % _SECOND_NS:
+                await asyncio.sleep(tick_s - system.time() % tick_s if tick_s else 0)
+            await self.catch_up()
+
+    async def _next_duty_ns(self, now_ns: int) -> int:
+        state = (await self.leading_node()).state
+        moments = [
+            local_time_ns(local_date(now_ns, zone) + timedelta(days=1), time(), zone)
+            for zone in (self.config.trading_day.time_zone, UTC)
+        ]
+        for duty in (state.trading_day.next_phase, next(iter(state.expiries), None)):
+            if duty is not None:
+                moments.append(max(duty[0], now_ns + 1))
+        return min(moments)
