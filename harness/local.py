@@ -104,7 +104,94 @@ async def wait_for(
         await asyncio.sleep(poll_s)
 
 
-class LocalExchange:
+class WatchedExchange:
+    """What the nodes' pages and the logs show of a running exchange."""
+
+    config: Config
+
+    @property
+    def node_http(self) -> dict[int, Address]:
+        """HTTP address of each node."""
+        return self.config.node_addresses("node_http")
+
+    def log_tails(self, lines: int = 5) -> str:
+        """The last lines of every log, for an error message."""
+        tails = []
+        for path in sorted((self.config.data_dir / "log").glob("*.log")):
+            tail = path.read_text(errors="replace").splitlines()[-lines:]
+            tails.append(f"--- {path}\n" + "\n".join(tail))
+        return "\n".join(tails)
+
+    async def statuses(self) -> Statuses:
+        """/status of the nodes that answer."""
+        return await node_statuses(self.node_http)
+
+    async def leader(self, timeout_s: float = 20.0) -> int:
+        """The node that leads, waiting for one."""
+
+        async def find() -> int | None:
+            return leader_of(await self.statuses())
+
+        found: int = await wait_for(find, "a node leads", timeout_s)
+        return found
+
+    async def term(self) -> int:
+        """The highest term of all nodes that answer."""
+        statuses = await self.statuses()
+        return max((int(status["term"]) for status in statuses.values()), default=0)
+
+    async def state_hashes(self, timeout_s: float = 20.0) -> dict[int, tuple[int, str] | None]:
+        """(event_seq, state hash) of each node, once all are level; None for a silent one."""
+        await self.wait_until_level()
+        addresses, tls = node_addresses(self.config), client_tls(self.config)
+        return await state_hash(addresses, timeout_s=scaled(timeout_s), tls=tls)
+
+    async def wait_until_level(self, timeout_s: float = 30.0) -> Statuses:
+        """Return the statuses once every node has applied all that any node has in its log.
+
+        Needs traffic to have stopped."""
+
+        def is_level(statuses: Statuses) -> bool:
+            applied = {status["applied_index"] for status in statuses.values()}
+            last = max(status["last_log_index"] for status in statuses.values())
+            return len(statuses) == len(self.config.node_ids) and applied == {last}
+
+        return await self._led(is_level, "all nodes have applied the whole log", timeout_s, 0.05)
+
+    async def wait_until_caught_up(self, node_id: int, timeout_s: float = 30.0) -> None:
+        """Return once a restarted node follows closely (traffic may continue)."""
+        what = f"node {node_id} has caught up"
+        await self._led(lambda statuses: _follows_closely(statuses, node_id), what, timeout_s)
+
+    async def wait_until_whole(self, timeout_s: float = 30.0) -> None:
+        """Return once one node leads and every node is connected to every voter, has its vote if
+        it is a voter, and follows closely (traffic may continue)."""
+        voters = self.config.voter_ids
+
+        def is_whole(statuses: Statuses) -> bool:
+            return all(
+                _follows_closely(statuses, node_id)
+                and len(statuses[node_id]["peers_connected"]) == len({*voters} - {node_id})
+                and (statuses[node_id]["may_vote"] or node_id not in voters)
+                for node_id in self.config.node_ids
+            )
+
+        await self._led(is_whole, "the cluster is whole again", timeout_s)
+
+    async def _led(
+        self, holds: Callable[[Statuses], bool], what: str, timeout_s: float, poll_s: float = POLL_S
+    ) -> Statuses:
+        """The first statuses that show a leader and for which `holds` is true."""
+
+        async def look() -> Statuses:
+            statuses = await self.statuses()
+            return statuses if leader_of(statuses) is not None and holds(statuses) else {}
+
+        found: Statuses = await wait_for(look, what, timeout_s, poll_s)
+        return found
+
+
+class LocalExchange(WatchedExchange):
     """An `exchange up` as a child, with fault injection."""
 
     def __init__(self, config: Config, program: Path | None = None) -> None:
@@ -126,11 +213,6 @@ class LocalExchange:
         self._reader: asyncio.Task[None] | None = None
         self._children: dict[str, asyncio.subprocess.Process] = {}
         """Processes that were started one by one, the latest of each name."""
-
-    @property
-    def node_http(self) -> dict[int, Address]:
-        """HTTP address of each node."""
-        return self.config.node_addresses("node_http")
 
     async def start(self) -> dict[str, Any]:
         """Start every process and wait for all; returns the ready line. Raises
@@ -180,14 +262,6 @@ class LocalExchange:
                 self.restarted.append(event)
             if self.ready and not late:
                 all_ready.set()
-
-    def log_tails(self, lines: int = 5) -> str:
-        """The last lines of every log, for an error message."""
-        tails = []
-        for path in sorted((self.config.data_dir / "log").glob("*.log")):
-            tail = path.read_text(errors="replace").splitlines()[-lines:]
-            tails.append(f"--- {path}\n" + "\n".join(tail))
-        return "\n".join(tails)
 
     def pid(self, name: str) -> int | None:
         """Pid of a process by its name (node-1, gateway-fix, marketdata); None when it is down."""
@@ -260,74 +334,6 @@ class LocalExchange:
             return self.pid(name) == child.pid
 
         await wait_for(runs, f"{name} runs again", 15.0)
-
-    async def statuses(self) -> Statuses:
-        """/status of the nodes that answer."""
-        return await node_statuses(self.node_http)
-
-    async def leader(self, timeout_s: float = 20.0) -> int:
-        """The node that leads, waiting for one."""
-
-        async def find() -> int | None:
-            return leader_of(await self.statuses())
-
-        found: int = await wait_for(find, "a node leads", timeout_s)
-        return found
-
-    async def term(self) -> int:
-        """The highest term of all nodes that answer."""
-        statuses = await self.statuses()
-        return max((int(status["term"]) for status in statuses.values()), default=0)
-
-    async def state_hashes(self, timeout_s: float = 20.0) -> dict[int, tuple[int, str] | None]:
-        """(event_seq, state hash) of each node, once all are level; None for a silent one."""
-        await self.wait_until_level()
-        addresses, tls = node_addresses(self.config), client_tls(self.config)
-        return await state_hash(addresses, timeout_s=scaled(timeout_s), tls=tls)
-
-    async def wait_until_level(self, timeout_s: float = 30.0) -> Statuses:
-        """Return the statuses once every node has applied all that any node has in its log.
-
-        Needs traffic to have stopped."""
-
-        def is_level(statuses: Statuses) -> bool:
-            applied = {status["applied_index"] for status in statuses.values()}
-            last = max(status["last_log_index"] for status in statuses.values())
-            return len(statuses) == len(self.config.node_ids) and applied == {last}
-
-        return await self._led(is_level, "all nodes have applied the whole log", timeout_s, 0.05)
-
-    async def wait_until_caught_up(self, node_id: int, timeout_s: float = 30.0) -> None:
-        """Return once a restarted node follows closely (traffic may continue)."""
-        what = f"node {node_id} has caught up"
-        await self._led(lambda statuses: _follows_closely(statuses, node_id), what, timeout_s)
-
-    async def wait_until_whole(self, timeout_s: float = 30.0) -> None:
-        """Return once one node leads and every node is connected to every voter, has its vote if
-        it is a voter, and follows closely (traffic may continue)."""
-        voters = self.config.voter_ids
-
-        def is_whole(statuses: Statuses) -> bool:
-            return all(
-                _follows_closely(statuses, node_id)
-                and len(statuses[node_id]["peers_connected"]) == len({*voters} - {node_id})
-                and (statuses[node_id]["may_vote"] or node_id not in voters)
-                for node_id in self.config.node_ids
-            )
-
-        await self._led(is_whole, "the cluster is whole again", timeout_s)
-
-    async def _led(
-        self, holds: Callable[[Statuses], bool], what: str, timeout_s: float, poll_s: float = POLL_S
-    ) -> Statuses:
-        """The first statuses that show a leader and for which `holds` is true."""
-
-        async def look() -> Statuses:
-            statuses = await self.statuses()
-            return statuses if leader_of(statuses) is not None and holds(statuses) else {}
-
-        found: Statuses = await wait_for(look, what, timeout_s, poll_s)
-        return found
 
     async def stop(self) -> int:
         """Stop everything; returns the exit code of `exchange up`."""

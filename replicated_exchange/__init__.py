@@ -17,11 +17,17 @@ if TYPE_CHECKING:
     from replicated_exchange.clients.orders import Order as Order
     from replicated_exchange.clients.trader import Trader as Trader
     from replicated_exchange.clients.trader import connect as connect
+    from replicated_exchange.embedded.exchange import CommandFailed as CommandFailed
+    from replicated_exchange.embedded.exchange import Exchange as Exchange
+    from replicated_exchange.embedded.services import EmbeddedError as EmbeddedError
 
 DISTRIBUTION = "replicated-exchange"  # see exchange/installation.py
 
 _MODULES = {
     "AsyncTrader": "clients.async_trader",
+    "CommandFailed": "embedded.exchange",
+    "EmbeddedError": "embedded.services",
+    "Exchange": "embedded.exchange",
     "ExchangeError": "clients.errors",
     "Order": "clients.orders",
     "OutcomeUnknown": "clients.errors",

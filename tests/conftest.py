@@ -12,6 +12,7 @@ import socket
 import sys
 import uuid
 from collections.abc import Callable, Generator, Iterator
+from functools import partial
 from pathlib import Path
 from typing import TYPE_CHECKING, Any
 
@@ -31,6 +32,7 @@ if TYPE_CHECKING:
 pytest_plugins = ["services.fixtures"]
 
 PROCESSES = "processes"
+EMBEDDED_LOOP = "embedded_loop"
 MAY_START_AN_EXCHANGE = {PROCESSES, "chaos", "docker", "interop", "services"}
 NO_FORKS = {"no_forks", "chaos", "interop"}
 CALM = {"cluster.heartbeat_ms": "50", "cluster.suspect_after_ms": "400"}
@@ -82,6 +84,8 @@ def pytest_collection_modifyitems(config: pytest.Config, items: list[pytest.Item
     for item in items:
         if PROCESSES in getattr(item, "fixturenames", ()):
             item.add_marker(PROCESSES)
+        if item.get_closest_marker("embedded") and EMBEDDED_LOOP not in item.fixturenames:
+            item.fixturenames.append(EMBEDDED_LOOP)
         parameters = item.callspec.params if hasattr(item, "callspec") else {}
         if "seed" in parameters:
             seeds = seeds_of.setdefault(item.nodeid.partition("[")[0], [])
@@ -103,12 +107,28 @@ def pytest_collection_modifyitems(config: pytest.Config, items: list[pytest.Item
 
 @pytest.hookimpl(tryfirst=True)
 def pytest_pyfunc_call(pyfuncitem: pytest.Function) -> bool | None:
-    """Run a coroutine test on uvloop, as the processes of the exchange run."""
-    if not inspect.iscoroutinefunction(pyfuncitem.obj):
-        return None
+    """Run a test on its embedded loop if it has one, and any other coroutine test on uvloop, as the
+    processes of the exchange run."""
     wanted = pyfuncitem._fixtureinfo.argnames
-    uvloop.run(pyfuncitem.obj(**{name: pyfuncitem.funcargs[name] for name in wanted}))
+    test = partial(pyfuncitem.obj, **{name: pyfuncitem.funcargs[name] for name in wanted})
+    is_coroutine = inspect.iscoroutinefunction(pyfuncitem.obj)
+    if (loop := pyfuncitem.funcargs.get(EMBEDDED_LOOP)) is not None:
+        loop.run(test()) if is_coroutine else loop.call(test)
+    elif is_coroutine:
+        uvloop.run(test())
+    else:
+        return None
     return True
+
+
+@pytest.fixture
+def embedded_loop(request: pytest.FixtureRequest) -> Iterator[Any]:
+    """The loop of a test that is marked `embedded`; the marker takes the arguments of own_loop."""
+    from support.embedded import own_loop  # noqa: PLC0415
+
+    marker = request.node.get_closest_marker("embedded")
+    with own_loop(**(marker.kwargs if marker else {})) as loop:
+        yield loop
 
 
 class ExchangeGuard:

@@ -135,7 +135,8 @@ def test_some_libraries_are_imported_only_where_they_have_their_home(path: Path)
 
 @pytest.mark.parametrize("path", FILES)
 def test_nothing_imports_tests(path: Path) -> None:
-    assert not {name.split(".")[0] for name in imports_of(path)} & {"tests", "pytest", "hypothesis"}
+    found = {name.split(".")[0] for name in imports_of(path)} & {"tests", "pytest", "hypothesis"}
+    assert found == ({"pytest"} if path.name == "pytest_plugin.py" else set())
 
 
 def test_there_is_no_drawer_for_everything() -> None:

@@ -66,7 +66,7 @@ class Command:
             for name, text in zip(_STREAMS, (stdin, "", ""), strict=True)
         }
         self._running = self.host.start(self._run(list(words)))
-        self._ending = loop.create_task(self._end(), context=loop.clients.context())
+        self._ending = loop.clients.start(self._end())
 
     @property
     def has_ended(self) -> bool:
@@ -112,7 +112,9 @@ def with_options(words: Sequence[str], config: Path, *, as_json: bool) -> list[s
         if isinstance(command, click.Group):
             command = command.get_command(context, word)
     known = {name for each in (command.params if command else ()) for name in each.opts}
-    wanted = {"--config": [str(config)]} | ({"--json": []} if as_json else {})
+    wanted = {"--config": [str(config)]}
+    if as_json:
+        wanted["--json"] = []
     end = words.index("--") if "--" in words else len(words)
     added = [(name, *values) for name, values in wanted.items() if name in known - {*words}]
     return [*words[:end], *(word for option in added for word in option), *words[end:]]

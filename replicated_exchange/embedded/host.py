@@ -52,7 +52,7 @@ class Host(system.System):
         self.signal_handlers: dict[int, Callable[[], object]] = {}
         self.exception_handler: Callable[[Any, dict[str, Any]], object] | None = None
         self.write_log: Callable[[logging.LogRecord], None] | None = None
-        self.on_sync: Callable[[int, Callable[[int], object]], None] = lambda *_: None
+        self.on_sync: Callable[[int, Callable[[int], object]], object] = lambda *_: None
         """Gets the arguments of `sync`. By default nothing waits for the disk."""
         self.job_delay_s: Callable[[], float] = lambda: 0.0
         """Returns how long the next job of a thread waits, such as a write of the journal."""

@@ -195,14 +195,14 @@ class EmbeddedLoop(asyncio.SelectorEventLoop):
         context = copy_context() if context is None else context
         return _Task(next(self._task_numbers), coro, context, loop=self, **options)
 
-    def call_soon_threadsafe(self, callback: Any, *args: Any, context: Any = None) -> Any:
+    def call_soon_threadsafe(self, callback: Any, *args: Any, context: Any = None) -> Any:  # type: ignore[override]
         if asyncio._get_running_loop() is self:
             return self.call_soon(callback, *args, context=context)
         return super().call_soon_threadsafe(callback, *args, context=context)
 
-    def run_in_executor(self, executor: Executor | None, func: Any, *args: Any) -> Any:
+    def run_in_executor(self, executor: Executor | None, func: Any, *args: Any) -> Any:  # type: ignore[override]
         if executor is None and (host := host_of()) not in (None, self.clients):
-            executor = cast(Host, host).pool
+            executor = host.pool
         result = super().run_in_executor(executor, func, *args)
         if not isinstance(executor, FiberPool):
             pace = contextlib.ExitStack()
@@ -220,7 +220,7 @@ class EmbeddedLoop(asyncio.SelectorEventLoop):
             raise ConnectionRefusedError(f"{host.name} has ended")
         await super().sock_connect(sock, address)
 
-    def add_signal_handler(self, sig: int, callback: Any, *args: Any) -> None:
+    def add_signal_handler(self, sig: int, callback: Any, *args: Any) -> None:  # type: ignore[override]
         (host_of() or self.clients).signal_handlers[sig] = partial(callback, *args)
 
     def remove_signal_handler(self, sig: int) -> bool:
@@ -242,6 +242,9 @@ class EmbeddedLoop(asyncio.SelectorEventLoop):
             host.context().run(host.exception_handler, self, context)
 
     def _make_socket_transport(self, sock: Any, *arguments: Any, **options: Any) -> Any:
+        if (server := options.get("server")) is not None and not server.is_serving():
+            sock.close()  # asyncio would leave it open
+            raise ConnectionAbortedError("the port has closed")
         return self._own(sock, self._base._make_socket_transport(sock, *arguments, **options))
 
     def _make_ssl_transport(self, sock: Any, *arguments: Any, **options: Any) -> Any:

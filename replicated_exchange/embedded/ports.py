@@ -15,6 +15,7 @@ import os
 import random
 import socket
 import tempfile
+import threading
 from collections.abc import Iterable, Sequence
 from pathlib import Path
 from typing import Final
@@ -39,6 +40,7 @@ RESERVED_MAX: Final = 600
 """A process keeps only its latest reservations, so that a long run does not use up all ports."""
 TRIES: Final = 1_000
 
+_ONE_THREAD: Final = threading.Lock()
 _reserved: list[int] = []
 """The ports of this process, oldest first. Its own locks do not conflict with each other."""
 
@@ -97,8 +99,9 @@ def _reserve_shifted(ports: Sequence[int]) -> int:
     chooser = random.SystemRandom()
     for _ in range(TRIES):
         shift = chooser.randrange(LOWEST_SHIFT, HIGHEST_SHIFT)
-        if reserve([port + shift for port in ports]):
-            return shift
+        with _ONE_THREAD:
+            if reserve([port + shift for port in ports]):
+                return shift
     raise NoFreePorts(f"found no free ports on 127.0.0.1 in {TRIES} tries; stop other exchanges")
 
 

@@ -34,6 +34,7 @@ _FIRST_POLL_S: Final = 0.001
 _POLL_S: Final = 0.05
 _VIEWS_S: Final = 1.1 * CONDITION_S
 """The pages, metrics and candles follow within this time."""
+_COURTESY_S: Final = 5.0
 _SECOND_NS: Final = 10**9
 
 
@@ -174,6 +175,12 @@ class Services:
             if is_up and started.process.kind is NODE:
                 yield started.service
 
+    @property
+    def has_majority(self) -> bool:
+        """Whether enough nodes run to elect a leader."""
+        up = [each for each in self._awake() if each.process.kind is NODE]
+        return 2 * len(up) > len(self.config.voter_ids)
+
     def leader_now(self) -> Node | None:
         """The node that takes orders."""
         leaders = (node for node in self.nodes() if node.core.is_ready)
@@ -185,8 +192,7 @@ class Services:
         async def obstacle() -> str:
             if self.leader_now() is not None:
                 return ""
-            up = [each for each in self.running.values() if each.process.kind is NODE and each.runs]
-            if 2 * len(up) <= len(self.config.voter_ids):
+            if not self.has_majority:
                 self.check()
                 raise EmbeddedError("no node can lead without a majority: restart a node")
             return "no node leads"
@@ -208,7 +214,7 @@ class Services:
                 return
 
     def _noise_since(self, event_seq: int) -> int:
-        """The events that follow by the clock alone: each auction call is indicated every second."""
+        """The events that the clock alone causes: an auction call is indicated every second."""
         leader = self.leader_now()
         if leader is None or not any(each.indicated_ns for each in leader.state.listings.values()):
             return 0
@@ -223,13 +229,21 @@ class Services:
         await self._until_none(lambda: self._behind(last))
         return last
 
+    async def caught_up_if_possible(self) -> None:
+        """`catch_up`, unless the exchange has a fault that prevents it."""
+        if self.has_majority:
+            with contextlib.suppress(EmbeddedError, TimeoutError):
+                async with asyncio.timeout(_COURTESY_S):
+                    await self.catch_up()
+
     def _awake(self) -> Iterator[RunningService]:
         return (each for each in self.running.values() if each.runs and not each.host.is_paused)
 
     async def _unanswered(self) -> str:
         self.check()
         for started in self._awake():
-            if not started.has_started or getattr(started.service, "pending", 0):
+            pending: int = getattr(started.service, "pending", 0)
+            if pending or not started.has_started:
                 return f"{started.process.name} waits for the nodes"
         if (leader := self.leader_now()) is None:
             return "no node leads"

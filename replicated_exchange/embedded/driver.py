@@ -1,0 +1,78 @@
+"""The thread of an embedded exchange."""
+
+from __future__ import annotations
+
+import asyncio
+import contextlib
+import threading
+from collections.abc import Coroutine
+from concurrent.futures import Future
+from functools import partial
+from typing import Any, TypeVar
+
+from replicated_exchange.embedded.fibers import block, in_fiber
+from replicated_exchange.embedded.loop import EmbeddedLoop
+
+T = TypeVar("T")
+
+
+class Driver:
+    """Runs a loop beside the user's code: on the real clock all the time, and in virtual time only
+    during a call, so that the speed of the user's code changes nothing."""
+
+    def __init__(self, loop: EmbeddedLoop) -> None:
+        self._loop = loop
+        self._is_virtual = loop.clock is not None
+        self._turn = threading.Lock() if self._is_virtual else contextlib.nullcontext()
+        self._may_run = threading.Semaphore(0 if self._is_virtual else 1)
+        self._has_stopped = threading.Semaphore(0)
+        self._is_closed = False
+        self._thread = threading.Thread(target=self._serve, name="exchange", daemon=True)
+        self._thread.start()
+
+    def run(self, work: Coroutine[Any, Any, T]) -> T:
+        """Run a coroutine on the loop, and wait for its end. Ctrl-C cancels it."""
+        if self._is_closed:
+            work.close()
+            raise RuntimeError("this exchange is closed: start another one")
+        result: Future[asyncio.Task[T]] = Future()
+        tasks: list[asyncio.Task[T]] = []
+
+        def begin() -> None:
+            tasks.append(self._loop.clients.start(in_fiber(partial(block, work))))
+            tasks[0].add_done_callback(end)
+
+        def cancel() -> None:
+            tasks[0].cancel()
+
+        def end(task: asyncio.Task[T]) -> None:
+            result.set_result(task)
+            if self._is_virtual:
+                self._loop.stop()
+
+        with self._turn:
+            self._loop.call_soon_threadsafe(begin)
+            if self._is_virtual:
+                self._may_run.release()
+            try:
+                return result.result().result()
+            finally:
+                if not result.done():
+                    self._loop.call_soon_threadsafe(cancel)
+                if self._is_virtual:
+                    self._has_stopped.acquire()
+
+    def close(self) -> None:
+        """End all tasks, the loop and the thread."""
+        with self._turn:
+            self._is_closed = True
+            if not self._is_virtual:
+                self._loop.call_soon_threadsafe(self._loop.stop)
+            self._may_run.release()
+        self._thread.join()
+
+    def _serve(self) -> None:
+        while self._may_run.acquire() and not self._is_closed:
+            self._loop.run_forever()
+            self._has_stopped.release()
+        self._loop.finish()

@@ -1,0 +1,429 @@
+"""A whole exchange inside the caller's process (docs/embedded.md)."""
+
+from __future__ import annotations
+
+import asyncio
+import atexit
+import contextlib
+import difflib
+import inspect
+import os
+import shlex
+import shutil
+import tempfile
+from collections.abc import Callable, Mapping
+from datetime import UTC, date, datetime, time, timedelta, tzinfo
+from pathlib import Path
+from typing import Any, Final, NamedTuple, Self
+
+from cluster import system
+from cluster.settings import Address
+from exchange.config.file import FILE_NAME, Config
+from exchange.config.process_table import NODE
+from exchange.processes import started_mark_path
+from replicated_exchange.clients.trader import Trader
+from replicated_exchange.embedded.commands import Command, Outcome
+from replicated_exchange.embedded.configuration import Members, write_configuration
+from replicated_exchange.embedded.driver import Driver
+from replicated_exchange.embedded.host import Host
+from replicated_exchange.embedded.loop import EmbeddedLoop
+from replicated_exchange.embedded.services import PATIENCE_S, EmbeddedError, Services
+
+LONGEST_EXACT: Final = timedelta(minutes=10)
+"""`advance` jumps over the start of a longer time, unless simulated traders run."""
+_EXACT_END: Final = timedelta(seconds=10)
+_YEARS: Final = range(1980, 2200)
+_EPOCH: Final = datetime.fromtimestamp(0, UTC)
+_TRADERS: Final = "traders"
+
+
+class CommandFailed(Exception):
+    """A command has ended with an exit code other than 0. The text is that of its stderr."""
+
+    def __init__(self, words: list[str], outcome: Outcome) -> None:
+        said = (outcome.stderr.strip() or outcome.stdout.strip()).removeprefix("exchange: ")
+        super().__init__(f"`{shlex.join(words)}` has ended with {outcome.returncode}: {said}")
+        self.returncode, self.stdout, self.stderr = outcome
+
+
+class Credentials(NamedTuple):
+    """A user of the web gateway: for the trading page, and for clients such as alpaca-py."""
+
+    user: str
+    password: str
+    key_id: str
+    secret: str
+
+
+class Exchange:
+    """Three nodes, the gateways, market data, the post-trade process and the pages, on free ports
+    of 127.0.0.1. It is ready when the constructor returns, and runs until `close`.
+
+    `start` selects virtual time, and is a time in the exchange's zone unless it names another. With
+    the same `start` and `seed`, the same calls give the same results.
+
+    `instruments` and `accounts` are lists of names, dicts, or CSV files. `settings` are keys of
+    exchange.toml, such as {"trading_day.enabled": True}, and `config` is such a file. `traders`
+    starts simulated traders: True, or the options of `exchange traders`. `folder` is an empty
+    folder that keeps the data and logs afterwards.
+
+    Raises ValueError for a wrong argument, and EmbeddedError if a service does not start.
+    """
+
+    def __init__(
+        self,
+        *,
+        start: str | datetime | None = None,
+        seed: int | None = None,
+        instruments: Members | None = None,
+        accounts: Members | None = None,
+        settings: Mapping[str, Any] | None = None,
+        config: str | Path | None = None,
+        traders: bool | str = False,
+        folder: str | Path | None = None,
+        **unknown: object,
+    ) -> None:
+        _check_arguments(unknown, start, seed, settings, traders)
+        self._at_close = at_close = contextlib.ExitStack()
+        self._traders: dict[str, Trader] = {}
+        self._credentials: dict[str, Credentials] = {}
+        self._market: Command | None = None
+        self._is_closed = False
+        try:
+            self.folder = _own_folder(folder, at_close)
+            """Has exchange.toml, and the data and logs."""
+            loop = EmbeddedLoop(None if start is None else 0, None if start is None else seed or 0)
+            self._driver = Driver(loop)
+            at_close.callback(self._driver.close)
+
+            def write() -> Config:
+                return write_configuration(
+                    self.folder,
+                    source=None if config is None else Path(config),
+                    instruments=instruments,
+                    accounts=accounts,
+                    settings=settings or {},
+                    is_virtual=start is not None,
+                )
+
+            self._services = self._driver.run(_prepare(write, start, syncs=folder is not None))
+            at_close.callback(lambda: self._driver.run(self._services.stop()))
+            self._driver.run(self._services.start())
+            if traders:
+                self._driver.run(self._start_traders("" if traders is True else traders))
+        except BaseException:
+            at_close.close()
+            raise
+        atexit.register(self._close_quietly)
+
+    # --- addresses ---
+
+    @property
+    def config_path(self) -> Path:
+        """The exchange.toml, for `--config` of commands in other processes."""
+        return self.folder / FILE_NAME
+
+    @property
+    def fix_address(self) -> Address:
+        """Host and port of order entry over FIX."""
+        return self._config.addresses.fix[0]
+
+    @property
+    def ouch_address(self) -> Address:
+        """Host and port of order entry over OUCH."""
+        return self._config.addresses.ouch[0]
+
+    @property
+    def web_url(self) -> str:
+        """The web gateway: the trading page, /v1, and Alpaca's /v2."""
+        return self._web_urls()[0]
+
+    @property
+    def operations_url(self) -> str:
+        """The operations page."""
+        scheme = "https" if self._config.operations.tls_certificate else "http"
+        return f"{scheme}://{self._config.addresses.operations[0]}"
+
+    def address(self, key: str) -> Address:
+        """Any other address, by its key in [addresses], such as "itch" or "fix_market_data"."""
+        addresses = self._config.addresses
+        values = {name: getattr(addresses, name) for name in addresses.__dataclass_fields__}
+        known = [name for name, value in values.items() if value and isinstance(value, tuple)]
+        if key not in known:
+            raise ValueError(f"there is no address {key!r}: the keys are {', '.join(known)}")
+        return self._config.addresses_of(key)[0]
+
+    @property
+    def _config(self) -> Config:
+        return self._services.config
+
+    def _web_urls(self) -> list[str]:
+        scheme = "https" if self._config.web.tls_certificate else "http"
+        return [f"{scheme}://{address}" for address in self._config.addresses.web]
+
+    # --- clients ---
+
+    def trader(self, account: str = "ACC1") -> Trader:
+        """The client of an account. Each call returns the same one."""
+        if account not in self._traders:
+            _, _, key_id, secret = self.credentials(account)
+            self._traders[account] = Trader(self._web_urls(), key_id, secret, run=self._driver.run)
+        return self._traders[account]
+
+    def credentials(self, account: str = "ACC1") -> Credentials:
+        """The password and the API key of an account's user, who is added at the first call."""
+        if account not in self._credentials:
+            user = f"trader{len(self._credentials) + 1}"
+            try:
+                added = self.run("users", "add", user, f"--account={account}")
+            except CommandFailed:
+                known = [each["account"] for each in self.run("accounts list")]
+                if account in known:
+                    raise
+                names = ", ".join(known[:20])
+                raise ValueError(f"there is no account {account!r}: they are {names}") from None
+            values = (added[name] for name in Credentials._fields[1:])
+            self._credentials[account] = Credentials(user, *values)
+        return self._credentials[account]
+
+    # --- operators ---
+
+    def run(self, command: str, *words: object, stdin: str = "") -> Any:
+        """Run a command of `exchange`, such as run("market halt AAPL"), and return its JSON, or its
+        text if it prints none. Further `words` are added unchanged. Raises CommandFailed."""
+        line = [*shlex.split(command), *map(str, words)]
+        line = line[1:] if line[:1] == ["exchange"] else line
+
+        async def run() -> Outcome:
+            await self._services.caught_up_if_possible()
+            outcome = await self._services.command(*line, stdin=stdin, as_json=True)
+            await self._services.caught_up_if_possible()
+            return outcome
+
+        outcome = self._driver.run(run())
+        if outcome.returncode:
+            raise CommandFailed(line, outcome)
+        try:
+            return outcome.json()
+        except ValueError:
+            return outcome.stdout
+
+    def provoke(self, fault: str, session: str = "", **options: object) -> Any:
+        """Make a FIX session meet a fault: provoke("fill", "CLIENT1", quantity=40) runs
+        `exchange provoke fill CLIENT1 --quantity 40`."""
+        words = [
+            f"--{name.replace('_', '-')}{'' if value is True else f'={value}'}"
+            for name, value in options.items()
+            if value is not False and value is not None
+        ]
+        return self.run(f"provoke {fault}", *filter(None, [session]), *words)
+
+    def events(self, last: int = 20) -> list[dict[str, Any]]:
+        """The last events of business and market, as `exchange events read` prints them."""
+        if not isinstance(last, int) or last < 1:
+            raise ValueError(f"last is {last!r}: give a number of events, such as 20")
+        store = self._driver.run(self._services.leading_node()).events
+        span = last
+        while True:
+            first = max(store.first_event_seq, store.next_event_seq - (span := 4 * span))
+            read = self.run("events read --from", first)
+            found: list[dict[str, Any]] = [read] if isinstance(read, dict) else read
+            if len(found) >= last or first == store.first_event_seq:
+                return found[-last:]
+
+    # --- faults ---
+
+    @property
+    def services(self) -> list[str]:
+        """The names of the services that run."""
+        return [name for name, each in self._services.running.items() if each.runs]
+
+    @property
+    def leader(self) -> str:
+        """The name of the node that leads, such as "node-2". Waits for an election."""
+        node = self._driver.run(self._services.leading_node())
+        return NODE.numbered(NODE.name, node.node_id)
+
+    def kill(self, name: str) -> None:
+        """End a service as `kill -9` does. Its connections break, and its files stay as they
+        are."""
+        self._driver.run(self._services.kill(name))
+
+    def kill_leader(self) -> str:
+        """Kill the node that leads, and return its name. The others elect a new leader."""
+        self.kill(name := self.leader)
+        return name
+
+    def restart(self, name: str) -> None:
+        """Start a service again, and wait until it is ready. One that runs is stopped first. A
+        service that is ready only with a leader is not waited for while there can be none."""
+
+        async def restart() -> None:
+            if name in self.services:
+                await self._services.terminate(name)
+            self._services.spawn(name)
+            if self._services.has_majority:
+                await self._services.until_ready(name)
+
+        self._driver.run(restart())
+
+    def settle(self) -> None:
+        """Wait until all requests are answered, and all feeds, pages and records show them."""
+        self._driver.run(self._services.settle())
+
+    # --- time ---
+
+    @property
+    def now(self) -> datetime:
+        """The exchange's clock, in its time zone."""
+        microseconds = self._services.loop.clients.time_ns() // 1_000
+        return (_EPOCH + timedelta(microseconds=microseconds)).astimezone(self._zone)
+
+    def advance(
+        self, *, days: float = 0, hours: float = 0, minutes: float = 0, seconds: float = 0
+    ) -> None:
+        """Let virtual time pass, with every timer, heartbeat and simulated trader. Without
+        simulated traders, a time above ten minutes is a `jump_to`."""
+        span = timedelta(days=days, hours=hours, minutes=minutes, seconds=seconds)
+        self._check_virtual("advance")
+        if span < timedelta():
+            raise ValueError(f"time cannot go back by {-span}: give a positive duration")
+        end_ns = _ns_of(self.now.astimezone(UTC) + span, self._zone)
+        if span > LONGEST_EXACT and (self._market is None or self._market.has_ended):
+            self.jump_to(self.now.astimezone(UTC) + span - _EXACT_END)
+        self._driver.run(self._sleep_until(end_ns))
+
+    def jump_to(self, moment: str | datetime) -> None:
+        """Skip to a time, such as "2027-03-02T09:30", or "15:55" for the next such time of day.
+        Each phase of the schedule, each expiry and each settlement on the way happens on time."""
+        self._check_virtual("jump_to")
+        now = self.now
+        if isinstance(moment, str) and moment[2:3] == ":":
+            with contextlib.suppress(ValueError):
+                today = datetime.combine(now.date(), time.fromisoformat(moment), self._zone)
+                moment = today + timedelta(days=today < now)
+        time_ns = _ns_of(moment, self._zone)
+        if time_ns < _ns_of(now, self._zone):
+            raise ValueError(f"{moment} has passed: it is {now.isoformat(timespec='seconds')}")
+        self._driver.run(self._services.jump_to(time_ns))
+
+    @property
+    def _zone(self) -> tzinfo:
+        return self._config.trading_day.time_zone
+
+    async def _sleep_until(self, time_ns: int) -> None:
+        await asyncio.sleep((time_ns - system.time_ns()) / 1e9)
+        self._services.check()
+
+    def _check_virtual(self, method: str) -> None:
+        if self._services.loop.clock is None:
+            raise ValueError(
+                f'{method} needs virtual time: use Exchange(start="2027-03-01T09:00"), or sleep'
+            )
+
+    async def _start_traders(self, options: str) -> None:
+        self._market = market = await self._services.start_command(_TRADERS, *shlex.split(options))
+        mark = started_mark_path(self._config, _TRADERS)
+        deadline_s = system.monotonic() + PATIENCE_S
+        # Outside of trading hours, they wait for the opening.
+        while not (mark.exists() or "waiting for" in market.output("stderr")):
+            if market.has_ended or system.monotonic() > deadline_s:
+                said = market.output("stderr").strip()
+                raise (ValueError if market.has_ended else EmbeddedError)(f"traders: {said}")
+            await asyncio.sleep(0.05)
+
+    # --- the end ---
+
+    def close(self) -> None:
+        """Stop all services, and remove the folder unless it was given. Raises EmbeddedError if a
+        service has failed."""
+        was_closed = self._is_closed
+        self._close_quietly()
+        if not was_closed:
+            self._services.check()
+
+    def _close_quietly(self) -> None:
+        self._is_closed = True
+        atexit.unregister(self._close_quietly)
+        with self._at_close:
+            for trader in self._traders.values():
+                trader.close()
+
+    def __enter__(self) -> Self:
+        return self
+
+    def __exit__(self, *_: object) -> None:
+        self.close()
+
+    def __repr__(self) -> str:
+        if self._is_closed:
+            return "<Exchange, closed>"
+        clock = "virtual" if self._services.loop.clock else "real"
+        return (
+            f"<Exchange at {self.now:%Y-%m-%d %H:%M:%S} ({clock} time), FIX {self.fix_address}, "
+            f"OUCH {self.ouch_address}, {self.web_url}>"
+        )
+
+
+async def _prepare(
+    write: Callable[[], Config], start: str | datetime | None, *, syncs: bool
+) -> Services:
+    def sync_files(host: Host) -> None:
+        host.on_sync = lambda descriptor, call: call(descriptor)
+
+    services = Services(write(), sync_files if syncs else None)
+    if start is not None and (clock := services.loop.clock) is not None:
+        clock.suspend(_ns_of(start, services.config.trading_day.time_zone) - clock.time_ns())
+    return services
+
+
+def _own_folder(folder: str | Path | None, at_close: contextlib.ExitStack) -> Path:
+    if folder is None:
+        path = Path(tempfile.mkdtemp(prefix="exchange-")).resolve()
+        at_close.callback(shutil.rmtree, path, ignore_errors=True)
+        return path
+    path = Path(folder).resolve()
+    if path.exists() and (not path.is_dir() or os.listdir(path)):
+        raise ValueError(
+            f"folder {folder} is not empty: name a new one. `config` takes an exchange.toml"
+        )
+    path.mkdir(parents=True, exist_ok=True)
+    return path
+
+
+def _ns_of(moment: object, zone: tzinfo) -> int:
+    found = moment
+    if isinstance(moment, str):
+        with contextlib.suppress(ValueError):
+            found = datetime.fromisoformat(moment)
+    elif type(moment) is date:
+        found = datetime.combine(moment, time())
+    if not isinstance(found, datetime) or found.year not in _YEARS:
+        raise ValueError(
+            f'{moment!r} is not a time such as "2027-03-01T09:00", or a datetime, in the years '
+            f"{_YEARS[0]} to {_YEARS[-1]}"
+        )
+    aware = found if found.tzinfo else found.replace(tzinfo=zone)
+    return (aware - _EPOCH) // timedelta(microseconds=1) * 1_000
+
+
+def _check_arguments(
+    unknown: Mapping[str, object], start: object, seed: object, settings: object, traders: object
+) -> None:
+    known = [*inspect.signature(Exchange).parameters][:-1]
+    for name in unknown:
+        near = "".join(
+            f" Did you mean {each}?" for each in difflib.get_close_matches(name, known, 1)
+        )
+        raise TypeError(f"Exchange has no argument {name}: they are {', '.join(known)}.{near}")
+    if start is not None:
+        _ns_of(start, UTC)
+    if seed is not None and (start is None or type(seed) is not int):
+        raise ValueError(
+            'seed is a whole number, and needs virtual time: Exchange(start="2027-03-01T09:00", '
+            "seed=1)"
+        )
+    if not isinstance(settings, Mapping | None):
+        raise ValueError('settings is a dict of keys, such as {"trading_day.enabled": True}')
+    if not isinstance(traders, bool | str):
+        raise ValueError('traders is True, or options such as "--symbols AAPL --scenario crash"')

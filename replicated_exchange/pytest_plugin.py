@@ -1,0 +1,59 @@
+"""The fixture `exchange` (docs/embedded.md). pytest loads this file in every run, so it imports the
+exchange only for a test that asks for one."""
+
+from __future__ import annotations
+
+from collections.abc import Generator, Iterator
+from typing import TYPE_CHECKING
+
+import pytest
+
+if TYPE_CHECKING:
+    from replicated_exchange.embedded.exchange import Exchange
+
+_EXCHANGE = pytest.StashKey["Exchange"]()
+
+
+def pytest_configure(config: pytest.Config) -> None:
+    config.addinivalue_line("markers", "exchange(**arguments): arguments of the fixture `exchange`")
+    # pytest would rewrite the assertions in all packages of a plugin, which takes seconds.
+    marked: set[str] = getattr(config.pluginmanager.rewrite_hook, "_must_rewrite", set())
+    for plugin, distribution in config.pluginmanager.list_plugin_distinfo():
+        if getattr(plugin, "__name__", "") == __name__:
+            marked.difference_update((distribution.read_text("top_level.txt") or "").split())
+
+
+@pytest.fixture
+def exchange(request: pytest.FixtureRequest) -> Iterator[Exchange]:
+    """A new exchange in this process. @pytest.mark.exchange(...) takes the arguments of
+    replicated_exchange.Exchange."""
+    from replicated_exchange.embedded.exchange import Exchange  # noqa: PLC0415
+
+    markers = reversed([*request.node.iter_markers("exchange")])
+    arguments = {name: value for each in markers for name, value in each.kwargs.items()}
+    with Exchange(**arguments) as started:
+        request.node.stash[_EXCHANGE] = started
+        yield started
+        del request.node.stash[_EXCHANGE]
+
+
+@pytest.hookimpl(wrapper=True)
+def pytest_runtest_makereport(
+    item: pytest.Item,
+) -> Generator[None, pytest.TestReport, pytest.TestReport]:
+    report = yield
+    if report.failed and (started := item.stash.get(_EXCHANGE, None)) is not None:
+        report.sections.append(("Last events of the exchange", _last_events(started)))
+    return report
+
+
+def _last_events(started: Exchange) -> str:
+    try:
+        events = started.events()
+    except Exception as error:  # the test's own failure matters more
+        return f"They cannot be read: {error}"
+    return "\n".join(
+        f"{each['event_seq']:>6} "
+        + " ".join(f"{name}={value}" for name, value in each["event"].items() if value)
+        for each in events
+    )

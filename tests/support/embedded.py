@@ -1,0 +1,113 @@
+"""The embedded exchange for the tests of features (docs/testing.md).
+
+A test that is marked `embedded` runs on an EmbeddedLoop, in a fiber. It may be a coroutine or a
+plain function, and both may call blocking code: `verb`, `system.run(coroutine)`, `system.sleep`.
+"""
+
+from __future__ import annotations
+
+import signal
+import time
+from contextlib import asynccontextmanager, contextmanager
+from datetime import datetime
+
+from cluster import system
+from harness.local import LocalExchangeError, WatchedExchange, new_local_exchange
+from replicated_exchange.embedded.commands import Command
+from replicated_exchange.embedded.fibers import block
+from replicated_exchange.embedded.loop import EmbeddedLoop
+from replicated_exchange.embedded.services import Services
+
+START = "2027-03-01T15:00:00+00:00"
+"""A Monday, at 10:00 in New York."""
+CALM = {
+    "cluster.heartbeat_ms": "100",
+    "cluster.suspect_after_ms": "400",
+    "cluster.segment_bytes": str(1 << 18),
+    "audit.checkpoint_s": "0",  # no signers unless a test wants them
+}
+
+
+def new_loop(start=START, seed=1):
+    """`start` is a time with its zone, "now" for virtual time from now on, or None for the real
+    clock. Certificates, browsers and other programs need one of the last two."""
+    if start is None:
+        return EmbeddedLoop()
+    start_s = time.time() if start == "now" else datetime.fromisoformat(start).timestamp()
+    return EmbeddedLoop(int(start_s) * 10**9, seed)
+
+
+@contextmanager
+def own_loop(start=START, seed=1):
+    """For a fixture of wider scope. Name it `embedded_loop`, and the tests run on it."""
+    loop = new_loop(start, seed)
+    try:
+        yield loop
+    finally:
+        loop.finish()
+
+
+@contextmanager
+def entered(loop, manager):
+    """Hold an asynchronous context manager in a fixture."""
+    value = loop.run(manager.__aenter__())
+    try:
+        yield value
+    finally:
+        loop.run(manager.__aexit__(None, None, None))
+
+
+class EmbeddedExchange(Services, WatchedExchange):
+    """The embedded exchange with the methods of a LocalExchange."""
+
+    async def restart(self, name):
+        """Start a service again, without waiting until it is ready."""
+        started = self.spawn(name)
+        await self.until(lambda: started.service or not started.runs, f"{name} runs again")
+        if started.error is not None:
+            raise LocalExchangeError(f"{name} has ended: {started.error}") from started.error
+
+    async def until(self, fact, what):
+        async def obstacle():
+            return "" if fact() else f"it is not true that {what}"
+
+        await self._until_none(obstacle)
+
+    async def failure_of(self, name):
+        """Wait until a service has ended by itself, and return its error, which is expected."""
+        started = self.running[name]
+        await self.until(started.ended.done, f"{name} has ended")
+        error, started.error = started.error, None
+        return error
+
+    def signal(self, name, number):
+        {signal.SIGSTOP: self.pause, signal.SIGCONT: self.resume}[number](name)
+
+    async def verb(self, *words, stdin=""):
+        """The JSON of a command that must succeed."""
+        outcome = await self.command(*map(str, words), stdin=stdin, as_json=True)
+        assert outcome.returncode == 0, outcome
+        return outcome.json()
+
+
+def new_embedded_exchange(folder, changes=None, **options):
+    """Takes the arguments of new_local_exchange, and starts nothing."""
+    return EmbeddedExchange(new_local_exchange(folder, CALM | (changes or {}), **options).config)
+
+
+@asynccontextmanager
+async def embedded_exchange(folder, changes=None, **options):
+    """A running exchange. The test fails if a service has failed."""
+    exchange = new_embedded_exchange(folder, changes, **options)
+    try:
+        await exchange.start()
+        yield exchange
+    finally:
+        await exchange.stop()
+    exchange.check()
+
+
+def verb(*words, stdin=""):
+    """Run `exchange WORDS` as typed, on the test's loop. Returns returncode, stdout and stderr."""
+    loop = system.CURRENT.get()._loop
+    return block(Command(loop, [*map(str, words)], stdin).outcome())
