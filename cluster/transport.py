@@ -89,6 +89,7 @@ class PeerNetwork:
         self._members = members
         self._peers = tuple(peer for peer in sorted(addresses) if peer != node_id)
         self._links: dict[int, _Link] = {}
+        self._has_lost_link = asyncio.Event()
         self._unknown: ConnectionSlots[_Link] = ConnectionSlots(_UNKNOWN_CONNECTIONS_MAX)
         """Connections from outside that have not introduced themselves."""
         self._dialled: dict[int, _Link] = {}
@@ -190,6 +191,9 @@ class PeerNetwork:
                     pause_s = 0.02
                 else:
                     pause_s = min(pause_s * 1.5, 0.25)
+            while peer_id in self._links:
+                self._has_lost_link.clear()
+                await self._has_lost_link.wait()
             await asyncio.sleep(pause_s)
         self._dialling.discard(peer_id)
 
@@ -362,6 +366,7 @@ class PeerNetwork:
         self._forget(link)
         if link.peer_id is not None and self._links.get(link.peer_id) is link:
             del self._links[link.peer_id]
+            self._has_lost_link.set()
             self.on_disconnected(link.peer_id, link.epoch)
 
 

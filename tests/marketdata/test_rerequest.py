@@ -108,7 +108,7 @@ def test_answers_from_files_get_a_part_of_the_time(
     old = {"is"}
     monkeypatch.setattr(MessageStore, "is_in_memory", lambda store, number: not old)
     clock = itertools.count(step=0.001)  # each answer takes a millisecond
-    monkeypatch.setattr("marketdata.rerequest.time.perf_counter", lambda: next(clock))
+    monkeypatch.setattr("marketdata.rerequest.system.monotonic", lambda: next(clock))
     server = a_rerequest_server(tmp_path)
     request = moldudp64.encode_request(SESSION, 1, 1)
     answered = [
