@@ -2,13 +2,12 @@
 
 from __future__ import annotations
 
-import asyncio
-import secrets
 from collections.abc import AsyncIterator, Coroutine
 from contextlib import asynccontextmanager
 from pathlib import Path
 from typing import Any
 
+from cluster import system
 from cluster.server.admission.passwords import hash_password
 from cluster.server.http_library import aiohttp
 from exchange.commands.users import ROLES
@@ -23,7 +22,8 @@ ADDRESS = {"addresses.operations": '["127.0.0.1:8090"]'}
 class OperationsLab:
     """The exchange, its page, and who is logged in there."""
 
-    def __init__(self, runner: asyncio.Runner, web: WebLab, passwords: dict[str, str]) -> None:
+    def __init__(self, runner: Any, web: WebLab, passwords: dict[str, str]) -> None:
+        """`runner` is an asyncio.Runner, or `cluster.system` in an embedded test."""
         self._runner = runner
         self.web = web
         self.passwords = passwords
@@ -67,7 +67,7 @@ class OperationsLab:
 @asynccontextmanager
 async def operations_lab(
     folder: Path,
-    runner: asyncio.Runner,
+    runner: Any = system,
     changes: dict[str, str] | None = None,
     *,
     tls: bool = False,
@@ -75,7 +75,7 @@ async def operations_lab(
     """Start an exchange with risk control and an operations page."""
     settings = ADDRESS | {"risk.enabled": "true", "web.burst": "100000"} | (changes or {})
     async with web_lab(folder, settings, tls=tls) as web:
-        passwords = {name: secrets.token_urlsafe(9) for name in PEOPLE}
+        passwords = {name: system.token_urlsafe(9) for name in PEOPLE}
         for name, role in PEOPLE.items():
             credentials = (str(hash_password(passwords[name])), "", b"")
             await web.act(AddUser(CommandKind.ADD_USER, name, "", ROLES[role], credentials))

@@ -4,7 +4,6 @@ from __future__ import annotations
 
 import asyncio
 import json
-import secrets
 import subprocess
 import sys
 from collections.abc import AsyncIterator, Coroutine
@@ -12,7 +11,7 @@ from contextlib import asynccontextmanager
 from pathlib import Path
 from typing import Any, NamedTuple
 
-from cluster import admin
+from cluster import admin, system
 from cluster.server.admission.passwords import hash_password
 from cluster.server.http_library import aiohttp
 from exchange.commands.users import ROLES
@@ -21,6 +20,8 @@ from gateway.http.api_keys import new_key
 from harness.deadlines import scaled
 from harness.local import WITH_WEB, LocalExchange, local_exchange, wait_for
 from oms.commands import AddUser, CommandKind
+from replicated_exchange.embedded.loop import EmbeddedLoop
+from support.embedded import EmbeddedExchange, embedded_exchange
 
 TWO_GATEWAYS = {
     "addresses.web": '["127.0.0.1:8080", "127.0.0.1:8082"]',
@@ -91,7 +92,9 @@ class OrderStream:
 class WebLab:
     """An exchange and a client of its web gateways."""
 
-    def __init__(self, exchange: LocalExchange, http: aiohttp.ClientSession) -> None:
+    def __init__(
+        self, exchange: EmbeddedExchange | LocalExchange, http: aiohttp.ClientSession
+    ) -> None:
         self.exchange = exchange
         self.http = http
 
@@ -116,6 +119,8 @@ class WebLab:
 
     async def verb(self, *arguments: str) -> Any:
         """What a verb of `exchange` prints."""
+        if isinstance(self.exchange, EmbeddedExchange):
+            return await self.exchange.verb(*arguments)
         command = [sys.executable, "-m", "exchange", *arguments, "--json"]
         command += ["--config", str(self.exchange.config.source)]
         done = await asyncio.to_thread(
@@ -135,7 +140,7 @@ class WebLab:
         self, name: str, account: str = "ACC1", role: str = "trader", firm: str = ""
     ) -> Key:
         """Make a user with a key, as `exchange users add` does."""
-        key, password = new_key(), secrets.token_urlsafe(9)
+        key, password = new_key(), system.token_urlsafe(9)
         credentials = (str(hash_password(password)), key.key_id, key.digest)
         command = AddUser(CommandKind.ADD_USER, name, account, ROLES[role], credentials)
         await self.act((*command, firm) if firm else command)
@@ -173,7 +178,8 @@ class WebLab:
 class Site:
     """An exchange with two web gateways, two traders and a viewer, driven from plain functions."""
 
-    def __init__(self, runner: asyncio.Runner, lab: WebLab, keys: list[Key]) -> None:
+    def __init__(self, runner: Any, lab: WebLab, keys: list[Key]) -> None:
+        """`runner` is an asyncio.Runner, or `cluster.system` in an embedded test."""
         self._runner = runner
         self.lab = lab
         self.ann, self.bob, self.eve = keys
@@ -187,9 +193,12 @@ class Site:
 async def web_lab(
     folder: Path, changes: dict[str, str] | None = None, *, tls: bool = False, more: str = ""
 ) -> AsyncIterator[WebLab]:
-    """Start an exchange with a web gateway, unless `changes` say otherwise."""
+    """Start an exchange with a web gateway, unless `changes` say otherwise. It is embedded if
+    the test is, and consists of processes otherwise."""
+    is_embedded = isinstance(asyncio.get_running_loop(), EmbeddedLoop)
+    start = embedded_exchange if is_embedded else local_exchange
     async with (
-        local_exchange(folder / "x", WITH_WEB | (changes or {}), tls=tls, more=more) as exchange,
+        start(folder / "x", WITH_WEB | (changes or {}), tls=tls, more=more) as exchange,
         aiohttp.ClientSession(connector=aiohttp.TCPConnector(ssl=False)) as http,
     ):
         yield WebLab(exchange, http)
