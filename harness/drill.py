@@ -2,10 +2,10 @@
 
 from __future__ import annotations
 
-import time
 from collections.abc import Awaitable, Callable
 from contextlib import AsyncExitStack
 
+from cluster import system
 from harness.capture import capture_of
 from harness.local import LocalExchange, wait_for
 from harness.report import check_running, check_stopped, settle
@@ -83,9 +83,9 @@ class Drill:
         await wait_for(lambda: self.reports >= target, "trading continues", REPORTS_TIMEOUT_S)
 
     def fault(self, do: Callable[[], None]) -> int:
-        """Inject a fault; returns its time.perf_counter_ns()."""
+        """Inject a fault; returns its system.monotonic_ns()."""
         self.faults += 1
-        fault_ns = time.perf_counter_ns()
+        fault_ns = system.monotonic_ns()
         do()
         return fault_ns
 

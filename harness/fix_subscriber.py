@@ -4,12 +4,12 @@ from __future__ import annotations
 
 import asyncio
 import ssl
-import time
 from collections import defaultdict
 from collections.abc import Iterable, Sequence
 from dataclasses import dataclass, field
 from typing import Final, TypeAlias
 
+from cluster import system
 from cluster.settings import Address
 from harness.local import wait_for
 from protocols.fix import FixDecoder, FixEncoder, FixMessage, format_utc_timestamp
@@ -146,7 +146,10 @@ class FixSubscriber(asyncio.Protocol):
     def send(self, text: str) -> None:
         """Send a message such as `35=e|324=a|55=AAPL|263=0`."""
         msg_type, *fields = filter(None, text.removeprefix("35=").split("|"))
-        body, now = "".join(f"{each}\x01" for each in fields), format_utc_timestamp(time.time_ns())
+        body, now = (
+            "".join(f"{each}\x01" for each in fields),
+            format_utc_timestamp(system.time_ns()),
+        )
         self.transport.write(self._encoder.encode(msg_type, body, self.next_out, now))
         self.next_out += 1
 

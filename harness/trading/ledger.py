@@ -2,12 +2,12 @@
 
 from __future__ import annotations
 
-import time
 from bisect import bisect_right
 from collections.abc import Callable, Iterable
 from itertools import islice
 from typing import Final, NamedTuple
 
+from cluster import system
 from oms.price import parse_price
 from protocols.fix import FixMessage
 from replicated_exchange.clients.fix_client import (
@@ -178,7 +178,7 @@ class Ledger:
 
     def _submit(self, request: Request) -> None:
         assert self._client is not None, "attach() a client first"
-        self._note(request._replace(sent_ns=time.perf_counter_ns()))
+        self._note(request._replace(sent_ns=system.monotonic_ns()))
         self._client.send(request.msg_type, request.fields())
 
 

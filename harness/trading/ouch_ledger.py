@@ -8,11 +8,11 @@ session.
 
 from __future__ import annotations
 
-import time
 from collections.abc import Callable
 from dataclasses import dataclass
 from typing import Final
 
+from cluster import system
 from harness.trading.ledger import Ledger, Report, Request
 from oms.price import parse_price
 from protocols import ouch50
@@ -69,7 +69,7 @@ class OuchLedger(Ledger):
 
     def receive_ouch(self, number: int, message: bytes) -> None:
         """The `on_message` of the OuchClient."""
-        decoded, received_ns = ouch50.decode_outbound(message), time.perf_counter_ns()
+        decoded, received_ns = ouch50.decode_outbound(message), system.monotonic_ns()
         if isinstance(decoded, ouch.AccountQueryResponse):
             self.unanswered.pop(_BARRIER, None)
             self._ouch.answered(_BARRIER)
@@ -118,7 +118,7 @@ class OuchLedger(Ledger):
         self._ouch.send(ouch.AccountQuery(), until=_BARRIER)
 
     def _submit(self, request: Request) -> None:
-        request = request._replace(sent_ns=time.perf_counter_ns())
+        request = request._replace(sent_ns=system.monotonic_ns())
         msg_type, name, orig, symbol, side, quantity, price, time_in_force, _ = request
         if msg_type == "F":  # for all shares; it has no number of its own
             self._ouch.send(ouch.CancelOrder(int(orig), 0))
