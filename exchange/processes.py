@@ -12,6 +12,7 @@ import time
 from collections.abc import Iterator
 from pathlib import Path
 
+from cluster import system
 from cluster.build import run_module
 from cluster.server.tls import is_node_name
 from exchange.config.file import Config
@@ -19,6 +20,8 @@ from exchange.config.keys import ConfigError
 from exchange.config.process_table import NODE, Process
 
 PR_SET_PDEATHSIG = 1
+_EMBEDDED = b" embedded\n"
+"""Follows the pid of a program that has the service inside it."""
 
 
 def find_process(config: Config, name: str) -> Process:
@@ -84,7 +87,7 @@ def pid_file(config: Config, name: str) -> Iterator[None]:
                 try:
                     fcntl.flock(descriptor, fcntl.LOCK_EX | fcntl.LOCK_NB)
                 except BlockingIOError as error:
-                    pid = os.read(descriptor, 20).decode().strip()
+                    pid = os.read(descriptor, 20).decode().strip().partition(" ")[0]
                     problem = f"{name} already runs on {config.data_dir} as pid {pid}"
                     example = "exchange init other-folder --base-port 10000"
                     raise ConfigError("data_dir", problem, example) from error
@@ -92,7 +95,8 @@ def pid_file(config: Config, name: str) -> Iterator[None]:
                 if path.exists() and path.stat().st_ino == os.fstat(descriptor).st_ino:
                     break
             os.ftruncate(descriptor, 0)
-            os.write(descriptor, b"%d\n" % os.getpid())
+            end = b"\n" if system.owns_process() else _EMBEDDED
+            os.write(descriptor, b"%d%b" % (os.getpid(), end))
         at_exit.callback(path.unlink, missing_ok=True)
         at_exit.callback(started_mark_path(config, name).unlink, missing_ok=True)
         yield
@@ -131,7 +135,10 @@ def running_pid(config: Config, name: str) -> int | None:
     """Pid of the running process called `name`; None when it is not running.
 
     A pid file that was left behind by a kill is recognised: its pid is gone, or another program's.
+    For a service of an embedded exchange, this is the pid of the program around it.
     """
+    if (pid := embedding_pid(config, name)) is not None:
+        return pid
     try:
         pid = int(pid_path(config, name).read_text())
         arguments = Path(f"/proc/{pid}/cmdline").read_text(errors="replace").split("\0")
@@ -139,6 +146,18 @@ def running_pid(config: Config, name: str) -> int | None:
     except (OSError, ValueError):
         return None
     return pid if _has_verb(arguments, _verb_of(config, name)) and state != "Z" else None
+
+
+def embedding_pid(config: Config, name: str) -> int | None:
+    """Pid of the program in which `name` runs as an embedded service, or None. That program can
+    have any command line, so only the lock shows that the service runs."""
+    with contextlib.suppress(OSError, ValueError), pid_path(config, name).open("rb") as file:
+        if (text := file.read()).endswith(_EMBEDDED):
+            try:
+                fcntl.flock(file, fcntl.LOCK_SH | fcntl.LOCK_NB)
+            except BlockingIOError:
+                return int(text.removesuffix(_EMBEDDED))
+    return None
 
 
 def _verb_of(config: Config, name: str) -> tuple[str, ...]:

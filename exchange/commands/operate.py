@@ -37,7 +37,7 @@ from exchange.config.process_table import FIX
 from exchange.config.settings import client_tls, node_addresses
 from exchange.http_client import leader_of, node_statuses
 from exchange.output import config_words, joined, program, report, wants_json
-from exchange.processes import running_pid
+from exchange.processes import embedding_pid, running_pid
 
 if TYPE_CHECKING:
     from cluster.rescue import Survivor
@@ -68,6 +68,11 @@ def kill_leader(config: Config) -> None:
             f"on their host: docker kill $(docker compose ps -q node{leader})"
         )
         raise ExitWith(EXIT_UNREACHABLE, problem)
+    if embedding_pid(config, name) is not None:
+        raise Failed(
+            f"{name} is the leader, but it is embedded in the program with pid {pid}, which "
+            "SIGKILL would end as a whole. Call kill_leader() in that program"
+        )
     os.kill(pid, signal.SIGKILL)
     deadline_s = system.monotonic() + KILL_TIMEOUT_S
     while running_pid(config, name) is not None:

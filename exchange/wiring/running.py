@@ -14,6 +14,7 @@ import signal
 from collections.abc import AsyncIterator, Awaitable
 from functools import partial
 from importlib import metadata
+from pathlib import Path
 from pkgutil import resolve_name
 from typing import Any
 
@@ -130,36 +131,42 @@ def _run_until_stopped(
         log.set_up(log_path, config.log_level, to_stderr=supervised_by is None, as_json=as_json)
     processes.check_no_unfinished_restore(config)
 
-    def report(level: int, sentence: str) -> None:
-        logger.log(level, "%s", sentence)
-        if supervised_by is not None:  # else the log is on stderr, too
-            log.say(sentence)
-
     with processes.pid_file(config, name):
         try:
             logger.info("%s starts, pid %d, config %s", name, os.getpid(), source)
             for warning in warnings:
                 logger.warning("%s", warning)
             uvloop.run(serve(config, process, make))
-        except (ConfigError, CannotStart, OldProgram) as error:
-            report(logging.ERROR, f"{name} cannot run: {error}")
-            return EXIT_CONFIG
-        except NodeRemoved as error:
-            report(logging.WARNING, f"{name} stops: {error}. Its folder is no longer needed")
-        except Superseded as error:
-            report(logging.ERROR, f"{name} stops: {error}")
-            return EXIT_SUPERSEDED
-        except JournalError as error:
-            report(logging.CRITICAL, f"{name} stops: {error}")
-            return EXIT_BUG
         except Exception as error:
-            logger.critical("%s stops because of a bug", name, exc_info=True)
-            log.say(f"{name} stops: {error}; the trace is in {log_path}")
-            return EXIT_BUG
+            code, sentence = log_ending(name, error, log_path)
+            # Without a supervisor the log is on stderr, too, but it does not name its file.
+            if supervised_by is not None or str(log_path) in sentence:
+                log.say(sentence)
+            if code != EXIT_OK:
+                return code
         finally:
             _ignore_signals()
     logger.info("%s has stopped", name)
     return EXIT_OK
+
+
+def log_ending(name: str, error: Exception, log_path: Path) -> tuple[int, str]:
+    """Log the error that has ended a service. Returns the exit code, and a sentence for stderr."""
+    sentence = f"{name} stops: {error}"
+    if isinstance(error, ConfigError | CannotStart | OldProgram):
+        code, level, sentence = EXIT_CONFIG, logging.ERROR, f"{name} cannot run: {error}"
+    elif isinstance(error, NodeRemoved):
+        code, level = EXIT_OK, logging.WARNING
+        sentence += ". Its folder is no longer needed"
+    elif isinstance(error, Superseded):
+        code, level = EXIT_SUPERSEDED, logging.ERROR
+    elif isinstance(error, JournalError):
+        code, level = EXIT_BUG, logging.CRITICAL
+    else:
+        logger.critical("%s stops because of a bug", name, exc_info=error)
+        return EXIT_BUG, f"{sentence}; the trace is in {log_path}"
+    logger.log(level, "%s", sentence)
+    return code, sentence
 
 
 def _ignore_signals() -> None:

@@ -10,16 +10,15 @@ from collections.abc import Callable
 from functools import partial
 from typing import Any, Final
 
-from cluster.errors import NodeRemoved
 from exchange import processes
 from exchange.config.exposure import check_exposure
 from exchange.config.file import Config
 from exchange.config.process_table import NODE, Process
-from exchange.wiring.running import factory_of, serve
+from exchange.wiring.running import EXIT_OK, factory_of, log_ending, serve
 from exchange.wiring.services import Factory, Service
 from replicated_exchange.embedded.fibers import in_fiber
 from replicated_exchange.embedded.folders import Image, folders_of, put_back, read_image
-from replicated_exchange.embedded.logs import own_log
+from replicated_exchange.embedded.logs import log_path, own_log
 from replicated_exchange.embedded.loop import EmbeddedLoop
 
 _STOP_S: Final = 30.0
@@ -41,6 +40,8 @@ class RunningService:
         self.has_started = False
         self.error: Exception | None = None
         """Why it has ended by itself."""
+        self.exit_code = EXIT_OK
+        """The code with which its process would have ended."""
         self._loop, self._config = loop, config
         self._folders = folders_of(config, process)
         self._image: Image | None = None
@@ -82,11 +83,10 @@ class RunningService:
                 check_exposure(config, {process.name})
                 make = await in_fiber(partial(factory_of, config, process))
                 await serve(config, process, partial(self._watched, make))
-            except NodeRemoved as error:
-                logger.warning("%s stops: %s", process.name, error)
             except Exception as error:
-                logger.critical("%s stops: %s", process.name, error, exc_info=True)
-                self.error = None if self.host.is_killed else error
+                self.exit_code, _ = log_ending(process.name, error, log_path(config, process.name))
+                if self.exit_code != EXIT_OK and not self.host.is_killed:
+                    self.error = error
             finally:
                 if self.service is not None and not self.has_started:
                     await self._close_unstarted()

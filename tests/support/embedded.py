@@ -62,10 +62,10 @@ class EmbeddedExchange(Services, WatchedExchange):
 
     async def restart(self, name):
         """Start a service again, without waiting until it is ready."""
-        started = self.spawn(name)
-        await self.until(lambda: started.service or not started.runs, f"{name} runs again")
-        if started.error is not None:
-            raise LocalExchangeError(f"{name} has ended: {started.error}") from started.error
+        one = self.spawn(name)
+        await self.until(lambda: one.service or not one.runs, f"{name} runs again")
+        if one.error is not None:
+            raise LocalExchangeError(f"{name} has ended: {one.error}") from one.error
 
     async def until(self, fact, what):
         async def obstacle():
@@ -75,10 +75,25 @@ class EmbeddedExchange(Services, WatchedExchange):
 
     async def failure_of(self, name):
         """Wait until a service has ended by itself, and return its error, which is expected."""
-        started = self.running[name]
-        await self.until(started.ended.done, f"{name} has ended")
-        error, started.error = started.error, None
+        one = self.running[name]
+        await self.until(one.ended.done, f"{name} has ended")
+        error, one.error = one.error, None
         return error
+
+    async def ended(self, name):
+        """The same, but return the exit code."""
+        await self.failure_of(name)
+        return self.running[name].exit_code
+
+    def runs(self, name):
+        return name in self.running and self.running[name].runs
+
+    async def start_only(self, *names):
+        """Start some services, and wait until they are ready."""
+        for name in names:
+            self.spawn(name)
+        for name in names:
+            await self.until_ready(name)
 
     def signal(self, name, number):
         {signal.SIGSTOP: self.pause, signal.SIGCONT: self.resume}[number](name)
@@ -89,18 +104,34 @@ class EmbeddedExchange(Services, WatchedExchange):
         assert outcome.returncode == 0, outcome
         return outcome.json()
 
+    async def output(self, *words):
+        """The stdout of a command that must succeed."""
+        outcome = await self.command(*map(str, words))
+        assert outcome.returncode == 0, outcome
+        return outcome.stdout
+
+    async def refusal(self, *words, code=1):
+        """The stderr of a command that must end with this code."""
+        outcome = await self.command(*map(str, words))
+        assert outcome.returncode == code, outcome
+        return outcome.stderr
+
 
 def new_embedded_exchange(folder, changes=None, **options):
     """Takes the arguments of new_local_exchange, and starts nothing."""
     return EmbeddedExchange(new_local_exchange(folder, CALM | (changes or {}), **options).config)
 
 
+def embedded_exchange(folder, changes=None, **options):
+    """A running exchange, for `async with`."""
+    return started(new_embedded_exchange(folder, changes, **options))
+
+
 @asynccontextmanager
-async def embedded_exchange(folder, changes=None, **options):
-    """A running exchange. The test fails if a service has failed."""
-    exchange = new_embedded_exchange(folder, changes, **options)
+async def started(exchange, *names):
+    """Run all services of an exchange, or these. The test fails if a service has failed."""
     try:
-        await exchange.start()
+        await (exchange.start_only(*names) if names else exchange.start())
         yield exchange
     finally:
         await exchange.stop()
