@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import ast
+from collections.abc import Callable
 from functools import cache
 from pathlib import Path
 
@@ -88,6 +89,11 @@ def module_name(path: Path) -> str:
 
 
 @cache
+def modules() -> dict[str, Path]:
+    return {module_name(path): path for path in source_files()}
+
+
+@cache
 def imports_of(path: Path) -> frozenset[str]:
     """Full dotted name of everything that a file imports, wherever in the file it does so.
 
@@ -105,38 +111,41 @@ def imports_of(path: Path) -> frozenset[str]:
     return frozenset(found)
 
 
-FILES = [pytest.param(path, id=module_name(path)) for path in source_files()]
+def wrong_imports(is_wrong: Callable[[str, str], bool]) -> list[str]:
+    """The imports for which `is_wrong(module, imported package or library)` holds."""
+    return [
+        f"{module} imports {name}"
+        for module, path in modules().items()
+        for name in sorted({each.partition(".")[0] for each in imports_of(path)})
+        if is_wrong(module, name)
+    ]
 
 
-@pytest.mark.parametrize("path", FILES)
-def test_a_package_imports_only_packages_below_it(path: Path) -> None:
-    package = path.relative_to(ROOT).parts[0]
-    allowed = MAY_IMPORT[package] | {package}
-    ours = {name.split(".")[0] for name in imports_of(path)} & set(MAY_IMPORT)
-    assert ours <= allowed, f"{module_name(path)} imports {sorted(ours - allowed)}"
+def test_a_package_imports_only_packages_below_it() -> None:
+    def is_wrong(module: str, name: str) -> bool:
+        package = module.partition(".")[0]
+        return name in MAY_IMPORT and name not in MAY_IMPORT[package] | {package}
+
+    assert wrong_imports(is_wrong) == []
 
 
-@pytest.mark.parametrize("path", FILES)
-def test_pure_packages_import_no_clock_no_network_no_chance(path: Path) -> None:
-    package = path.relative_to(ROOT).parts[0]
-    outside = {name.split(".")[0] for name in imports_of(path)}
-    found = outside & FORBIDDEN.get(package, set())
-    assert not found, f"{module_name(path)} imports {sorted(found)}"
+def test_pure_packages_import_no_clock_no_network_no_chance() -> None:
+    def is_wrong(module: str, name: str) -> bool:
+        return name in FORBIDDEN.get(module.partition(".")[0], ())
+
+    assert wrong_imports(is_wrong) == []
 
 
-@pytest.mark.parametrize("path", FILES)
-def test_some_libraries_are_imported_only_where_they_have_their_home(path: Path) -> None:
-    module = module_name(path)
-    outside = {name.split(".")[0] for name in imports_of(path)}
-    for library, places in HOMES.items():
-        allowed = any(f"{module}.".startswith(f"{place}.") for place in places)
-        assert allowed or library not in outside, f"{module} imports {library}"
+def test_some_libraries_are_imported_only_where_they_have_their_home() -> None:
+    def is_wrong(module: str, name: str) -> bool:
+        return name in HOMES and not any(f"{module}.".startswith(f"{at}.") for at in HOMES[name])
+
+    assert wrong_imports(is_wrong) == []
 
 
-@pytest.mark.parametrize("path", FILES)
-def test_nothing_imports_tests(path: Path) -> None:
-    found = {name.split(".")[0] for name in imports_of(path)} & {"tests", "pytest", "hypothesis"}
-    assert found == ({"pytest"} if path.name == "pytest_plugin.py" else set())
+def test_nothing_imports_tests() -> None:
+    found = wrong_imports(lambda _, name: name in ("tests", "pytest", "hypothesis"))
+    assert found == ["replicated_exchange.pytest_plugin imports pytest"]
 
 
 def test_there_is_no_drawer_for_everything() -> None:
@@ -171,10 +180,9 @@ def test_no_two_folders_need_each_other(depth: int) -> None:
 
 def imports_among_files() -> dict[str, set[str]]:
     """Which of our modules each of them imports."""
-    modules = {module_name(path): path for path in source_files()}
     return {
-        module: {name for name in imports_of(path) if name in modules and name != module}
-        for module, path in modules.items()
+        module: {name for name in imports_of(path) if name in modules() and name != module}
+        for module, path in modules().items()
     }
 
 
