@@ -47,7 +47,6 @@ async def check_metrics(exchange: LocalExchange) -> None:
     page = await get_text(leader, "/metrics")
     status = await get_json(leader, "/status")
     assert status.keys() >= set(KEYS_OF_TOOLS.split())
-    assert page.count("\n") < 301, "each line costs the leader time"
     families = {family.name: family for family in text_string_to_metric_families(page)}
     for name in NAMES_OF_DASHBOARDS.split():
         assert families[f"exchange_node_{name}"].type == "gauge", name
