@@ -25,9 +25,13 @@ TWINNED := tests/oms tests/protocols tests/gateway/test_ouch_*.py tests/gateway/
 # Arguments for a single run: make demo KEEP=1, make test ARGS="-k session", make bench TRIALS=5
 KEEP   ?=
 ARGS   ?=
-# A further condition on the markers of tests: make test MARKS="not long"
+# A further condition on the markers of tests: make test-services MARKS="not long"
 MARKS  ?=
 AND_MARKS = $(if $(MARKS), and ($(MARKS)))
+# Only one share of the long tests: make test-long SHARE=7/20, also test-services and docker-test
+SHARE  ?=
+IN_SHARE = $(if $(SHARE),--long-share $(SHARE))
+SLOWEST := --durations=15
 TRIALS ?= 20
 SEED   ?= 1
 SEEDS  ?= 2000
@@ -51,7 +55,7 @@ LOCK := uv pip compile --quiet --no-config --universal --python-version 3.11 --g
   --custom-compile-command "make lock"
 
 .DEFAULT_GOAL := help
-.PHONY: help install compiled .compiler .project .dependencies wheels demo test-quick test test-python test-compiled .sanitized test-sanitized test-views test-backups test-guides test-money fuzz test-browser check bench bench-report bench-smoke bench-guard bench-stalls bench-peers simulate mutation chaos soak docker-test interop lock audit clean
+.PHONY: help install compiled .compiler .project .dependencies wheels demo test-quick test test-python test-compiled .twinned .sanitized test-sanitized test-views test-backups test-guides test-money fuzz test-browser check bench bench-report bench-smoke bench-guard bench-stalls bench-peers simulate mutation chaos soak docker-test interop lock audit clean
 
 help:  ## list the targets
 	@awk -F':[^#]*## +' '/^[a-z-]+:[^#]*## /{printf "  make %-14s %s\n", $$1, $$2}' $(MAKEFILE_LIST)
@@ -141,18 +145,27 @@ demo: $(VENV)/.runtime  ## a real exchange; its leader is killed (KEEP=1: then a
 test-quick: $(VENV)/.test  ## the suite for each commit: minutes
 	$(PYTEST) $(WORKERS) -m "$(LOCAL) and (quick or not (slow or long or processes))" $(ARGS)
 
-test: $(VENV)/.test  ## the whole suite that needs nothing but this machine
-	$(PYTEST) $(MORE_WORKERS) -m "$(LOCAL)$(AND_MARKS)" $(ARGS)
+# Tests that compute would take the processors from exchanges that have timeouts, so they go first.
+test: $(VENV)/.test  ## the suite, as CI runs it; it needs nothing but this machine
+ifeq ($(ARGS)$(MARKS),)
+	$(PYTEST) $(MORE_WORKERS) $(SLOWEST) -m "$(LOCAL) and not long and not processes"
+	$(PYTEST) $(MORE_WORKERS) $(SLOWEST) -m "$(LOCAL) and not long and processes"
+else
+	$(PYTEST) $(MORE_WORKERS) -m "$(LOCAL) and not long$(AND_MARKS)" $(ARGS)
+endif
 
 .PHONY: test-long
-test-long: $(VENV)/.test  ## only the part of the whole suite that CI leaves out
-	$(PYTEST) $(WORKERS) -m "$(LOCAL) and long" $(ARGS)
+test-long: $(VENV)/.test  ## the rest: long tests and further seeds (SHARE=7/20: one share)
+	$(PYTEST) $(WORKERS) $(SLOWEST) -m "$(LOCAL) and long$(AND_MARKS)" $(IN_SHARE) $(ARGS)
 
 test-python: $(VENV)/.test  ## the tests of what has a compiled twin, without the core
 	EXCHANGE_PYTHON_ONLY=1 $(PYTEST) $(WORKERS) $(TWINNED) $(ARGS)
 
 test-compiled: compiled  ## the same tests against an installed wheel
-	@$(MAKE) --no-print-directory COMPILED=1 test ARGS="$(TWINNED) $(ARGS)"
+	@$(MAKE) --no-print-directory COMPILED=1 .twinned
+
+.twinned:
+	$(PYTEST) $(WORKERS) -m "$(LOCAL)" $(TWINNED) $(ARGS)
 
 $(SANITIZED_CORE): $(wildcard native/*.py native/src/*) Makefile | $(BIN)/python .compiler
 	rm -rf build/sanitized && mkdir -p $(@D) && cp native/*.py $(@D)
@@ -198,7 +211,8 @@ services:  ## install PostgreSQL, Kafka, MinIO, Mailpit, Prometheus, Jaeger and 
 	$(PYTHON) tests/services/installation.py
 
 test-services: services $(VENV)/.services  ## the tests against these servers
-	$(PYTEST) -n 2 --dist loadgroup -m "services$(AND_MARKS)" tests/deploy tests/exchange/test_alerts_fire.py tests/exchange/test_spans_in_jaeger.py tests/posttrade tests/marketdata/test_history_days.py tests/web/test_login_in_a_browser.py $(ARGS)
+	$(PYTEST) -n 2 --dist loadgroup $(SLOWEST) -m "services$(AND_MARKS)" $(IN_SHARE) tests/deploy tests/exchange/test_alerts_fire.py tests/exchange/test_spans_in_jaeger.py tests/posttrade tests/marketdata/test_history_days.py tests/web/test_login_in_a_browser.py \
+	  tests/sites/test_site_drill.py tests/interop/test_routing_among_venues.py $(ARGS)
 
 .PHONY: test-kubernetes
 test-kubernetes: services $(VENV)/.test  ## the Helm chart, also with new certificates and a restore (as root)
@@ -294,7 +308,7 @@ soak: $(VENV)/.runtime  ## full load, no fault, no election (SOAK_SECONDS=1800)
 	$(BIN)/exchange bench soak --seconds $(SOAK_SECONDS) --json
 
 docker-test: $(VENV)/.test  ## containers: leader killed, paused, cut off (needs Docker)
-	$(PYTEST) -m "docker$(AND_MARKS)" tests/docker $(ARGS)
+	$(PYTEST) $(SLOWEST) -m "docker$(AND_MARKS)" $(IN_SHARE) tests/docker $(ARGS)
 
 interop: $(VENV)/.interop  ## other people's programs read what we send
 	$(PYTEST) -m interop tests/interop $(ARGS)

@@ -29,16 +29,19 @@ from exchange.loading import loading
 if TYPE_CHECKING:
     from support.client_certificates import ClientCertificates
 
-pytest_plugins = ["services.fixtures"]
+pytest_plugins = ["services.fixtures", "support.shares"]
 
 PROCESSES = "processes"
 EMBEDDED_LOOP = "embedded_loop"
-MAY_START_AN_EXCHANGE = {PROCESSES, "chaos", "docker", "interop", "services"}
+OWN_TARGETS = {"chaos", "docker", "interop", "services"}
+MAY_START_AN_EXCHANGE = {PROCESSES, *OWN_TARGETS}
 NO_FORKS = {"no_forks", "chaos", "interop"}
 CALM = {"cluster.heartbeat_ms": "50", "cluster.suspect_after_ms": "400"}
 """With the default heartbeats, nodes that wait would use a sixth of the suite's CPU time."""
 NEVER_CALM = {"cluster", "sites", "views"}
 """Folders whose subject is the failure of nodes."""
+SEEDS_OF_EACH_RUN = 2
+"""The further seeds of a random test are `long`, unless it has a make target of its own."""
 DESCRIPTORS_NEEDED = 4_096
 """Some tests open more than the 1,024 that many systems allow by default."""
 DESCRIPTORS_LEFT_MAX = 100
@@ -46,8 +49,13 @@ SEGMENT_BYTES = 1 << 20
 """Of the journals. With the default, each exchange would reserve 193 MB."""
 
 # No deadline: the time of one example says more about the machine's other work than about ours.
+# The examples are the same in each run, so that only a change of the code can make a test fail.
 settings.register_profile(
-    "exchange", deadline=None, suppress_health_check=[HealthCheck.too_slow], max_examples=50
+    "exchange",
+    deadline=None,
+    suppress_health_check=[HealthCheck.too_slow],
+    max_examples=50,
+    derandomize=True,
 )
 settings.load_profile("exchange")
 
@@ -60,7 +68,6 @@ def pytest_addoption(parser: pytest.Parser) -> None:
         action="store_true",
         help="replace the expected output of stories by that of the program",
     )
-    parser.addoption("--seeds", type=int, help="run each random test with only so many seeds")
     parser.addoption("--no-forks", action="store_true", help="start each process as a new one")
     parser.addoption("--core", type=Path, help="fail unless this file is the compiled core in use")
 
@@ -72,15 +79,14 @@ def pytest_collection() -> Generator[None, object, object]:
         return (yield)
 
 
-@pytest.hookimpl(tryfirst=True)  # before -m selects and pytest-xdist reads the groups
-def pytest_collection_modifyitems(config: pytest.Config, items: list[pytest.Item]) -> None:
+@pytest.hookimpl(tryfirst=True)  # before -m and --long-share select, and xdist reads the groups
+def pytest_collection_modifyitems(items: list[pytest.Item]) -> None:
     """Add the markers that follow from a test's fixtures and parameters, and its group.
 
     One worker runs all tests of a group. The tests of a file are a group, because they share
     fixtures, unless they name a group themselves."""
     seeds_of: dict[str, list[object]] = {}
     with_variants: set[str] = set()
-    most_seeds, left_out = config.getoption("--seeds"), set()
     for item in items:
         if PROCESSES in getattr(item, "fixturenames", ()):
             item.add_marker(PROCESSES)
@@ -93,16 +99,14 @@ def pytest_collection_modifyitems(config: pytest.Config, items: list[pytest.Item
                 seeds.append(parameters["seed"])
             if place := seeds.index(parameters["seed"]):
                 item.add_marker("slow")
-            if most_seeds and place >= most_seeds:
-                left_out.add(item)
+            if place >= SEEDS_OF_EACH_RUN and not any(map(item.get_closest_marker, OWN_TARGETS)):
+                item.add_marker("long")
         if item.get_closest_marker("long_variants"):
             if (name := item.nodeid.partition("[")[0]) in with_variants:
                 item.add_marker("long")
             with_variants.add(name)
         if not item.get_closest_marker("xdist_group"):
             item.add_marker(pytest.mark.xdist_group(str(item.path)))
-    config.hook.pytest_deselected(items=list(left_out))
-    items[:] = [item for item in items if item not in left_out]
 
 
 @pytest.hookimpl(tryfirst=True)

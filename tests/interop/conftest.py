@@ -22,8 +22,8 @@ from exchange.config.settings import AUTHORITY
 
 JUDGES = ("itch", "meatpy", "nasdaq_protocols")
 
-# test_fix_*.py, test_alpaca*.py, test_go_*.py and test_web_*.py look for their judges themselves.
-collect_ignore_glob = [] if all(map(find_spec, JUDGES)) else ["test_[!fagw]*.py"]
+# The files for FIX, Alpaca, Go, routing and the web look for their judges themselves.
+collect_ignore_glob = [] if all(map(find_spec, JUDGES)) else ["test_[!fagrw]*.py"]
 
 
 @pytest.fixture(scope="session")
