@@ -6,8 +6,9 @@ from __future__ import annotations
 from collections import Counter
 from decimal import Decimal
 
-from firm_lab import BUY, Firms, of_kind
+from firm_lab import BUY, Firms
 from support.account_script import amount_of
+from support.driver import of_kind
 
 from oms.accounts.entitlements import ActionKind
 from oms.commands import CommandKind, ExecutedSide
@@ -71,9 +72,6 @@ class Actions(Firms):
     def sell(self, quantity: int, price: str = "100.00", symbol: str = "AAPL") -> int:
         self.trade("X1", "A1", quantity, price, symbol)
         return self.state.match_numbers.last
-
-    def close(self) -> None:
-        self.do(CommandKind.END_DAY)
 
     def action(self, kind, new=0, old=1, into="", cash="0", symbol="AAPL", force=False) -> list:
         terms = symbol, kind, into, new, old, int(Decimal(cash) * 10**8)

@@ -4,27 +4,23 @@ from __future__ import annotations
 
 from random import Random
 
-from twins import Twins
+from support.driver import CONTINUE, SECOND_NS, Driver
 
-import native
-from cluster.codec import pack, unpack
 from oms.accounts.limits import AccountType
 from oms.commands import CommandKind as Kind
-from oms.events import EventKind, TradingState
-from oms.events.table import decode
+from oms.events import TradingState
 from oms.state.cancels import Cancels
 from oms.state.tasks import Tasks
 from oms.state.waiting import Waiting
 from oms.state.work import Work
 from oms.state_machine import ExchangeStateMachine
-from oms.terms import Instruction, Terms
+from oms.terms import Instruction
 
-SECOND_NS = 10**9
 BUY, SELL = 1, 2
 MARKET, LIMIT, STOP, STOP_LIMIT, PEGGED = 1, 2, 3, 4, 80
 DAY, GTC, AT_THE_OPEN, GTD, AT_THE_CLOSE = 0, 1, 2, 6, 7
 PRICE, TICK = 100_0000, 100
-CONTINUE, CLOCK_TICK, END_DAY = (Kind.CONTINUE_WORK,), (Kind.CLOCK_TICK,), (Kind.END_DAY,)
+CLOCK_TICK, END_DAY = (Kind.CLOCK_TICK,), (Kind.END_DAY,)
 MEMBERS = ("CASH", "MARGIN", "X", "Y")
 
 
@@ -32,76 +28,41 @@ def put(trading_state: TradingState, symbol: str = "") -> tuple:
     return Kind.SET_TRADING_STATE, symbol, int(trading_state), ""
 
 
-def of_kind(events: list, kind: EventKind) -> list:
-    return [decode(event) for event in events if event[0] == kind]
-
-
-class Market:
-    """Each member is an account, a firm and a session. CASH and MARGIN have little money. Where
-    there is a compiled core, every command runs in it and in Python."""
+class Auctions(Driver):
+    """Each member is an account, a firm and a session. CASH and MARGIN have little money."""
 
     def __init__(self, symbols=("AAPL",), members=MEMBERS, restores: float = 0) -> None:
         """`restores` is the share of pieces before which the state goes through a snapshot."""
-        self.machine = Twins() if native.IS_COMPILED else ExchangeStateMachine()
-        self.now_ns, self.events, self.pieces = SECOND_NS, [], 0
-        self._names, self._restores, self._random = 0, restores, Random(0)
+        super().__init__(now_ns=SECOND_NS, step_ns=0, continues=True)
+        self._restores, self._random = restores, Random(0)
         listed = [(name, n, TICK, 1, PRICE, 1_000, 10**6) for n, name in enumerate(symbols, 1)]
         accounts = [(name, name, 10**6, 10**15) for name in members]
-        self.do((Kind.LOAD_REFERENCE_DATA, listed, accounts, [(name, name) for name in members]))
+        self.load(listed, accounts)
         cash = [
             ("CASH", AccountType.CASH, 900 * PRICE),
             ("MARGIN", AccountType.MARGIN, 600 * PRICE),
         ]
-        self.do((Kind.START_LEDGER, SECOND_NS, [each for each in cash if each[0] in members]))
-
-    @property
-    def state(self):
-        return self.machine.state
-
-    @property
-    def has_work(self) -> bool:
-        return ExchangeStateMachine(self.state).continuation() is not None
-
-    def _states(self) -> list:
-        twins = isinstance(self.machine, Twins)
-        return [self.state, self.machine.compiled.state] if twins else [self.state]
+        self.run((Kind.START_LEDGER, SECOND_NS, [each for each in cash if each[0] in members]))
 
     def entry(self, *commands: tuple) -> list:
         """Apply one log entry. It has a new budget but the same time, on which icebergs and price
         protection depend."""
-        for state in self._states():
+        for state in self.states:
             state.work.spend(self.now_ns - 1, 0)
             state.debts.start_entry(10**12)
             for name in state.waiting.end_pauses(-1, lambda name: False):
                 state.sessions[name].waits = state.waiting.has(name)
             state.cancels.count(self.now_ns - 1, 0, 0)
-        events = self.machine.apply_all(commands, self.now_ns, len(self.events) + 1)
-        self.events += events
-        return events
+        return super().entry(*commands)
 
     def piece(self) -> list:
-        self.pieces += 1
-        assert self.pieces < 5_000, f"the work does not end: {self.state.work.waiting}"
         if self._random.random() < self._restores:
-            self.machine.check_invariants()
-            parts = [unpack(pack(part)) for part in self.machine.snapshot_parts()]
-            self.machine = type(self.machine).restore(parts)
+            self.restart()
         return self.entry(CONTINUE)
-
-    def finish(self) -> list:
-        events = []
-        while self.has_work:
-            events += self.piece()
-        return events
-
-    def do(self, *commands: tuple) -> list:
-        """The events of these commands, and of the work that continues them."""
-        return self.entry(*commands) + self.finish()
 
     def final_hash(self) -> str:
         """The hash without the traces of pieces: budgets, and the record of the latest commands."""
-        self.machine.check_invariants()
-        state = ExchangeStateMachine.restore(self.machine.snapshot_parts()).state
+        state = self.restored().state
         state.work, state.cancels, state.tasks, state.waiting = (
             Work(),
             Cancels(),
@@ -111,13 +72,10 @@ class Market:
         state.trades.begin_market_hours(0)
         return ExchangeStateMachine(state).state_hash()
 
-    def order(self, member, side, quantity, ticks=None, symbol="AAPL", tif=DAY, kind=0, **terms):
+    def order(self, member, side, quantity, ticks=None, symbol="AAPL", tif=DAY, **more):
         """An order whose limit is so many ticks from 100.00."""
-        self._names += 1
-        head = Kind.ENTER_ORDER, member, 1, "", f"N{self._names}", symbol, side
-        kind = kind or (MARKET if ticks is None else LIMIT)
         price = 0 if ticks is None else PRICE + ticks * TICK
-        return *head, kind, tif, quantity, price, *((tuple(Terms(**terms)),) if terms else ())
+        return self.new_order(member, side, quantity, price, symbol, tif=tif, **more)
 
     def any_orders(self, random: Random, count: int, middle: int, spread: int, symbol="AAPL"):
         """Orders of every kind, around `middle` ticks. They cross if `spread` is below 0."""

@@ -21,10 +21,10 @@ from random import Random
 
 from msgspec import inspect
 from random_commands import stored_commands
+from support.twins import python_only
 from test_linked_runs import CountedLists, Lists
 from test_routed_runs import VENUES, _of_a_router, _with_routing
 from test_state_machine import SAMPLES
-from twins import python_only
 
 import native
 import oms

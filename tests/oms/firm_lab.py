@@ -4,17 +4,13 @@ in it and in Python, and after each command the state is compared with that of i
 from __future__ import annotations
 
 from support.account_script import amount_of, operator_command
-from twins import Twins
+from support.driver import SECOND_NS, Check, Driver, of_kind
 
-import native
 from oms.commands import CommandKind
-from oms.events import EventKind, TradingState
-from oms.events.table import decode
-from oms.state_machine import ExchangeStateMachine
-from oms.terms import Terms
+from oms.events import EventKind
 
-SECOND_NS = 1_000_000_000
 BUY, SELL = 1, 2
+LIMIT = 2
 FIRMS = {"A": "F", "B": "F", "X": "G", "Y": "G", "M": "H"}
 SESSIONS = (("A1", "A"), ("A2", "A"), ("B1", "B"), ("X1", "X"), ("Y1", "Y"), ("M1", "M"))
 LOAD = (
@@ -25,59 +21,29 @@ LOAD = (
 )
 
 
-class Firms:
+class Firms(Driver):
     """Accounts A and B belong to firm F, X and Y to G, and M to H. All are house accounts."""
 
     def __init__(self, is_counted: bool = True) -> None:
-        self.machine = Twins() if native.IS_COMPILED else ExchangeStateMachine()
-        self.now_ns = self._names = 0
+        super().__init__(step_ns=SECOND_NS, check=Check.SNAPSHOT, continues=True)
         self.do(*LOAD)
         if is_counted:
             self.say("accounts: A house 0.00")
         self.open()
 
-    @property
-    def state(self):
-        return self.machine.state
-
-    def do(self, *command) -> list:
-        """The decoded events of a command, and of the work that continues it."""
-        self.now_ns += SECOND_NS
-        events = []
-        while command:
-            events += self.machine.apply_all([command], self.now_ns)
-            self.machine.check_invariants()
-            restored = ExchangeStateMachine.restore(self.machine.snapshot_parts())
-            restored.check_invariants()
-            assert restored.state_hash() == ExchangeStateMachine(self.state).state_hash()
-            command = restored.continuation()
-            self.now_ns += 1
-        return [decode(event) for event in events]
-
     def act(self, operator: str, *command) -> list:
         """Give a command in the name of an operator."""
-        for machine in (getattr(self.machine, "compiled", self.machine), self.machine):
-            machine.state.operator = operator
+        for state in self.states:
+            state.operator = operator
         return self.do(*command)
 
     def say(self, line: str) -> list:
         """Give a command of tests/support/account_script.py."""
         return self.do(*operator_command(line))
 
-    def restart(self) -> None:
-        self.machine = type(self.machine).restore(list(self.machine.snapshot_parts()))
-
-    def open(self) -> list:
-        return self.do(CommandKind.SET_TRADING_STATE, "", TradingState.TRADING, "")
-
-    def next_day(self) -> list:
-        return self.do(CommandKind.END_DAY) + self.open()
-
     def order(self, session, side, quantity, price="100.00", symbol="AAPL", tif=0, **terms) -> list:
-        self._names += 1
-        head = CommandKind.ENTER_ORDER, session, 1, "", f"N{self._names}", symbol
-        more = (tuple(Terms(**terms)),) if terms else ()
-        return self.do(*head, side, 2, tif, quantity, amount_of(price), *more)
+        limit = amount_of(price)
+        return self.do(*self.new_order(session, side, quantity, limit, symbol, LIMIT, tif, **terms))
 
     def trade(self, buyer, seller, quantity, price="100.00", symbol="AAPL") -> list:
         self.order(seller, SELL, quantity, price, symbol)
@@ -95,10 +61,6 @@ class Firms:
         """Whether an order that adds to a position is accepted. It does not stay."""
         events = self.order(session, BUY, 1, "60.00", symbol, tif=3)
         return events[0].kind == EventKind.ORDER_ACCEPTED
-
-
-def of_kind(events: list, name: str) -> list:
-    return [event for event in events if event.kind == EventKind[name]]
 
 
 def refusal(events: list) -> str:

@@ -2,8 +2,9 @@
 
 from __future__ import annotations
 
-from firm_lab import BUY, SECOND_NS, SELL, Firms, of_kind
+from firm_lab import BUY, SELL, Firms
 from support.account_script import amount_of
+from support.driver import SECOND_NS, of_kind
 
 from oms.accounts.limits import Status
 from oms.accounts.margin import US_RULES

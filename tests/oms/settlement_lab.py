@@ -5,19 +5,15 @@ from __future__ import annotations
 
 from datetime import UTC, datetime
 from decimal import Decimal
-from itertools import count
 
-from twins import Twins
+from support.driver import Driver, of_kind
 
-import native
-from matching.types import BUY, SELL, OrderType, TimeInForce
+from matching.types import BUY, SELL, TimeInForce
 from oms.accounts.limits import AccountType
 from oms.commands import AllocateShares, SetClearingRules
 from oms.commands import CommandKind as Kind
-from oms.events import EventKind, RejectReason, TradingState
+from oms.events import EventKind, RejectReason
 from oms.events.clearing import OF_THE_LEDGER
-from oms.events.table import decode
-from oms.state_machine import ExchangeStateMachine
 
 CASH, MARGIN, HOUSE = map(int, AccountType)
 MON, TUE, WED, THU, FRI = range(2027_01_04, 2027_01_09)
@@ -28,7 +24,6 @@ ACCOUNTS = {
     "X": ("G", HOUSE, 100_000),
     "Y": ("H", HOUSE, 100_000),
 }
-_Machine = Twins if native.IS_COMPILED else ExchangeStateMachine
 
 
 def money(amount) -> int:
@@ -40,60 +35,35 @@ def time_of(date: int, hour: int) -> int:
     return int(moment.timestamp()) * 10**9
 
 
-def of_kind(events, name: str) -> list:
-    return [each for each in events if each.kind == EventKind[name]]
-
-
 def refusal(events) -> str:
     return "".join(each.problem for each in of_kind(events, "COMMAND_REFUSED"))
 
 
-class Market:
+class Settlement(Driver):
     """ACME and BOLT cost 10.00. A has 100 shares of each, and only settled cash may leave."""
 
     def __init__(self, **rules) -> None:
-        self.machine, self.now_ns, self.log = _Machine(), time_of(MON, 1), []
-        self._numbers = count(1)
+        super().__init__(now_ns=time_of(MON, 1), step_ns=10**6, continues=True)
         symbols = enumerate(("ACME", "BOLT"), 1)
         instruments = tuple((name, at, 1, 1, money(10), 5_000, 10**7) for at, name in symbols)
         members = tuple((name, firm, 10**7, 10**15) for name, (firm, _, _) in ACCOUNTS.items())
-        self.do(Kind.LOAD_REFERENCE_DATA, instruments, members, tuple((n, n) for n in ACCOUNTS))
+        self.load(instruments, members)
         funds = tuple((name, kind, money(cash)) for name, (_, kind, cash) in ACCOUNTS.items())
         self.do(Kind.START_LEDGER, 10**9, funds)
         self.do(Kind.STATE_OPENING, True)
         self.do(Kind.ADJUST_POSITIONS, tuple(("A", s, 100, money(1_000)) for s in ("ACME", "BOLT")))
         assert not refusal(self.rules(**{"settled_cash": True, "restrict_fails": True} | rules))
 
-    @property
-    def state(self):
-        return self.machine.state
-
-    def do(self, *command) -> list:
-        first = len(self.log)
-        while command is not None:
-            self.now_ns += 10**6
-            self.log += map(decode, self.machine.apply(command, self.now_ns, len(self.log) + 1))
-            command = getattr(self.machine, "reference", self.machine).continuation()
-        return self.log[first:]
-
-    def restart(self) -> None:
-        """Continue from a snapshot."""
-        self.machine.check_invariants()
-        parts = list(self.machine.snapshot_parts())
-        self.machine = _Machine.restore(parts)
-        self.machine.check_invariants()
-        assert list(self.machine.snapshot_parts()) == parts
-
     def rules(self, **values) -> list:
         return self.do(*SetClearingRules(Kind.SET_CLEARING_RULES, **values))
 
     def open(self, date: int) -> None:
         self.now_ns = max(self.now_ns, time_of(date, 14))
-        self.do(Kind.SET_TRADING_STATE, "", TradingState.TRADING, "")
+        super().open()
         self.restart()
 
     def close(self) -> None:
-        self.do(Kind.END_DAY)
+        super().close()
         self.restart()
 
     def settle(self, date: int = 0) -> int:
@@ -103,8 +73,7 @@ class Market:
 
     def order(self, name, side, quantity, price=10, symbol="ACME", lasts=TimeInForce.DAY):
         """The event that answers the order."""
-        number, terms = next(self._numbers), (OrderType.LIMIT, lasts, quantity, money(price))
-        return self.do(Kind.ENTER_ORDER, name, number, "", f"N{number}", symbol, side, *terms)[0]
+        return self.run(self.new_order(name, side, quantity, money(price), symbol, tif=lasts))[0]
 
     def rejection(self, *order, **options) -> str:
         """Why an order is rejected, or "". It does not rest."""
@@ -141,7 +110,7 @@ class Market:
     def allocate(self, name, alloc_id, orders, shares, replaces="", **claims):
         """`orders` are executions, and `shares` a dict by account. Returns the answer."""
         named = tuple((each.order_id, "") for each in orders)
-        head = Kind.ALLOCATE_SHARES, name, next(self._numbers), alloc_id, replaces
+        head = Kind.ALLOCATE_SHARES, name, self.number(), alloc_id, replaces
         events = self.do(*AllocateShares(*head, named, tuple(shares.items()), **claims))
         (answer,) = of_kind(events, "ALLOCATION_ANSWERED")
         return answer

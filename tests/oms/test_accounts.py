@@ -3,19 +3,22 @@ accounts.txt has them as stories, and random runs compare them with an independe
 
 from __future__ import annotations
 
+from support.driver import SECOND_NS, Check, Driver
+
 from cluster.codec import pack
 from oms.accounts.limits import AccountType, BreachAction, Limits, Scope, Setter, Status
 from oms.accounts.sums import GROSS_VALUE, Meter
 from oms.commands import CommandKind
 from oms.events import AccountReported, EventKind, RejectReason, TradingState
+from oms.events.table import decode
 from oms.state import cancels, sessions
 from oms.state_machine import ExchangeStateMachine
 
-SECOND_NS = 1_000_000_000
 AAPL = 100_0000
 """The reference price of AAPL."""
 CASH = 1_000_000_0000
 BUY, SELL, SHORT = 1, 2, 5
+LIMIT = 2
 LOAD = (
     CommandKind.LOAD_REFERENCE_DATA,
     (("AAPL", 1, 100, 1, AAPL, 1_000, 1_000_000), ("MSFT", 2, 100, 1, 50_0000, 1_000, 1_000_000)),
@@ -24,45 +27,19 @@ LOAD = (
 )
 
 
-class Exchange:
+class Accounts(Driver):
     """An exchange that counts: A has the type that is asked for, B and C are house accounts."""
 
     def __init__(self, account_type: int = AccountType.MARGIN, counts_later: bool = False) -> None:
-        self.machine = ExchangeStateMachine()
-        self.now_ns = 0
-        self._names = 0
+        super().__init__(twins=False, step_ns=SECOND_NS, check=Check.INVARIANTS)
         self.do(*LOAD)
         self.start = (CommandKind.START_LEDGER, SECOND_NS, (("A", account_type, CASH),))
         if not counts_later:
             self.do(*self.start)
         self.open()
 
-    def do(self, *command) -> list[tuple]:
-        """Carry out a command, a second after the one before."""
-        self.now_ns += SECOND_NS
-        return self.together(command)
-
-    def together(self, *commands: tuple) -> list[tuple]:
-        """Carry out commands at the time of the last one."""
-        events = self.machine.apply_all(commands, self.now_ns)
-        self.machine.check_invariants()
-        return events
-
-    def open(self) -> list[tuple]:
-        return self.do(CommandKind.SET_TRADING_STATE, "", TradingState.TRADING, "")
-
-    def close(self) -> list[tuple]:
-        return self.do(CommandKind.END_DAY)
-
     def new_order(self, session, side, quantity, price=AAPL, tif=0, symbol="AAPL") -> tuple:
-        """The command for an order; its name is `last`."""
-        self._names += 1
-        kind = CommandKind.ENTER_ORDER
-        return (kind, session, 1, "", self.last, symbol, side, 2, tif, quantity, price)
-
-    @property
-    def last(self) -> str:
-        return f"N{self._names}"
+        return super().new_order(session, side, quantity, price, symbol, LIMIT, tif)
 
     def order(self, *terms, **more) -> list[tuple]:
         return self.do(*self.new_order(*terms, **more))
@@ -86,7 +63,7 @@ class Exchange:
 
     def report(self, session="A1") -> AccountReported:
         (event,) = self.do(CommandKind.QUERY_ACCOUNT, session, 1, "R")
-        return AccountReported(*event)
+        return event
 
     def position(self, session="A1", symbol="AAPL") -> tuple[int, ...]:
         """(shares, cost, paid, mark, open purchases, open sales, traded today)."""
@@ -101,34 +78,34 @@ def reasons(events: list[tuple]) -> list[int]:
 
 
 def test_other_terms_of_an_instrument_give_no_margin_to_accounts_that_need_none():
-    exchange = Exchange(AccountType.CASH)
+    exchange = Accounts(AccountType.CASH)
     exchange.trade("A1", "B1", 10)
     exchange.do(CommandKind.SET_SECURITIES, (("AAPL", "TECH", 5_000, 0, False),))
     assert exchange.report().margin == 0
 
 
 def test_an_account_does_not_list_a_position_that_is_none():
-    exchange = Exchange()
+    exchange = Accounts()
     exchange.do(CommandKind.LOCATE_SHARES, "A", "AAPL", 100)
     assert exchange.report().positions == ()
 
 
 def test_a_limit_below_what_is_used_already_acts_at_once():
-    exchange = Exchange()
+    exchange = Accounts()
     exchange.trade("A1", "B1", 10)
     exchange.limit(max_net_value=5 * AAPL, breach_action=BreachAction.KILL)
     assert exchange.report().status == Status.HALTED
 
 
 def test_only_accounts_that_need_margin_report_any():
-    exchange = Exchange(AccountType.CASH)
+    exchange = Accounts(AccountType.CASH)
     exchange.limit(max_concentration_bps=9_000)
     exchange.trade("A1", "B1", 10)
     assert exchange.report().margin == 0
 
 
 def test_located_shares_are_for_one_day():
-    exchange = Exchange()
+    exchange = Accounts()
     exchange.do(CommandKind.SET_SECURITIES, (("AAPL", "", 2_500, 0, True),))
     exchange.do(CommandKind.LOCATE_SHARES, "A", "AAPL", 10)
     assert reasons(exchange.order("A1", SHORT, 10)) == []
@@ -138,7 +115,7 @@ def test_located_shares_are_for_one_day():
 
 
 def test_shares_that_are_located_in_the_night_are_for_the_next_day():
-    exchange = Exchange()
+    exchange = Accounts()
     exchange.do(CommandKind.SET_SECURITIES, (("AAPL", "", 2_500, 0, True),))
     exchange.close()
     exchange.do(CommandKind.LOCATE_SHARES, "A", "AAPL", 10)
@@ -147,7 +124,7 @@ def test_shares_that_are_located_in_the_night_are_for_the_next_day():
 
 
 def test_an_order_that_needs_no_margin_passes_whatever_others_need():
-    exchange = Exchange()
+    exchange = Accounts()
     exchange.trade("A1", "B1", 20_000)
     rows = (("AAPL", "", 2_500, 0, False), ("MSFT", "", 0, 0, False))
     exchange.do(CommandKind.SET_SECURITIES, rows)
@@ -158,7 +135,7 @@ def test_an_order_that_needs_no_margin_passes_whatever_others_need():
 
 
 def test_a_short_sale_becomes_one_of_own_shares_only_if_there_are_any():
-    exchange = Exchange()
+    exchange = Accounts()
     enter = ("AAPL", SHORT, 2, 0, 10, AAPL, 0, 0, "", b"")
     exchange.do(CommandKind.ENTER_NUMBERED_ORDER, "A1", 0, 1, *enter)
     modify = (CommandKind.MODIFY_NUMBERED_ORDER, "A1", 0, 1, SELL, 10)
@@ -172,7 +149,7 @@ def test_a_short_sale_becomes_one_of_own_shares_only_if_there_are_any():
 
 
 def test_orders_that_rest_when_counting_begins_hold_their_limit():
-    exchange = Exchange(AccountType.CASH, counts_later=True)
+    exchange = Accounts(AccountType.CASH, counts_later=True)
     exchange.order("B1", BUY, 1, 95_0000, tif=1)
     peg = ("AAPL", BUY, 80, 1, 10, 99_0000, (0, 0, 0, 0, 0, 0, 1))  # follows the best bid
     exchange.do(CommandKind.ENTER_ORDER, "A1", 1, "", "PEG", *peg)
@@ -184,22 +161,22 @@ def test_orders_that_rest_when_counting_begins_hold_their_limit():
 
 def test_an_order_for_nothing_is_refused_alike_after_a_restart():
     """A snapshot leaves out positions that say nothing."""
-    exchange = Exchange()
+    exchange = Accounts()
     exchange.order("A1", BUY, 1, 90_0000)
-    fields = (CommandKind.CANCEL_ORDER, "A1", 1, "C", exchange.last, "AAPL", BUY)
+    fields = (CommandKind.CANCEL_ORDER, "A1", 1, "C", exchange.name, "AAPL", BUY)
     exchange.do(*fields)
     exchange.stop("A1", Status.REDUCING)
     restored = ExchangeStateMachine.restore(exchange.machine.snapshot_parts())
     order = exchange.new_order("A1", BUY, 0)
-    assert restored.apply(order, exchange.now_ns) == exchange.together(order)
+    assert [*map(decode, restored.apply(order, exchange.now_ns))] == exchange.entry(order)
 
 
 def test_a_reinstated_account_is_stopped_again_when_its_net_value_rises_further():
-    exchange = Exchange()
+    exchange = Accounts()
     exchange.limit(max_net_value=10 * AAPL, breach_action=BreachAction.KILL)
     exchange.trade("A1", "B1", 20)
     exchange.stop("A", Status.ACTIVE, Scope.ACCOUNT)
-    exchange.machine = ExchangeStateMachine.restore(exchange.machine.snapshot_parts())
+    exchange.restart()
     exchange.trade("B1", "A1", 5)
     assert exchange.report().status == Status.ACTIVE, "it is above the limit, but less so"
     exchange.trade("A1", "B1", 1)
@@ -207,7 +184,7 @@ def test_a_reinstated_account_is_stopped_again_when_its_net_value_rises_further(
 
 
 def test_a_suspension_in_one_instrument_is_the_restricted_list():
-    exchange = Exchange()
+    exchange = Accounts()
     exchange.stop("F", Status.SUSPENDED, Scope.FIRM, "AAPL")
     assert reasons(exchange.order("C1", BUY, 1)) == [RejectReason.RESTRICTED]
     assert reasons(exchange.order("C1", BUY, 1, 50_0000, symbol="MSFT")) == []
@@ -215,19 +192,19 @@ def test_a_suspension_in_one_instrument_is_the_restricted_list():
 
 
 def test_shares_that_are_worth_more_than_can_be_counted_are_refused():
-    exchange = Exchange()
+    exchange = Accounts()
     (refused,) = exchange.do(CommandKind.ADJUST_POSITIONS, (("A", "AAPL", 10**12, 0),))
     assert "1,000,000,000,000 shares are worth more than" in refused[2]
 
 
 # The traps: what is easily forgotten when orders and trades change the sums of an account. Each
-# command checks all sums against open orders and positions (Exchange.together).
+# command checks all sums against open orders and positions (Check.INVARIANTS).
 
 
 def test_open_orders_hold_what_is_left_after_fills_cancels_and_halts():
-    exchange = Exchange()
+    exchange = Accounts()
     exchange.order("A1", BUY, 100)
-    name = exchange.last
+    name = exchange.name
     exchange.order("B1", SELL, 30)
     assert exchange.position()[4] == 70
     exchange.do(CommandKind.CANCEL_ORDER, "A1", 1, "C", name, "AAPL", BUY)
@@ -240,7 +217,7 @@ def test_open_orders_hold_what_is_left_after_fills_cancels_and_halts():
 
 
 def test_a_session_that_closes_in_an_auction_leaves_nothing_held():
-    exchange = Exchange()
+    exchange = Accounts()
     exchange.do(CommandKind.OPEN_SESSION, "A1", "GW", True, False)
     exchange.do(CommandKind.SET_TRADING_STATE, "", TradingState.AUCTION_CALL, "")
     exchange.order("A1", BUY, 100)
@@ -251,10 +228,10 @@ def test_a_session_that_closes_in_an_auction_leaves_nothing_held():
 
 def test_an_order_that_gets_special_terms_keeps_what_it_holds():
     """The order becomes another object by it."""
-    exchange = Exchange()
+    exchange = Accounts()
     exchange.order("A1", BUY, 100)
     fields = ("AAPL", BUY, 2, 0, 100, AAPL, (0, 0, 20))  # an iceberg
-    exchange.do(CommandKind.REPLACE_ORDER, "A1", 1, "ICE", exchange.last, *fields)
+    exchange.do(CommandKind.REPLACE_ORDER, "A1", 1, "ICE", exchange.name, *fields)
     assert exchange.position()[4] == 100
     exchange.order("B1", SELL, 100)
     assert exchange.position()[4] == 0
@@ -262,7 +239,7 @@ def test_an_order_that_gets_special_terms_keeps_what_it_holds():
 
 def test_a_trade_of_a_forgotten_order_is_busted_all_the_same(monkeypatch):
     monkeypatch.setattr(sessions, "CLOSED_ORDERS_KEPT", 0)
-    exchange = Exchange()
+    exchange = Accounts()
     first = exchange.trade("A1", "B1", 10, AAPL)
     exchange.trade("B1", "A1", 10, AAPL + 5_0000)
     exchange.do(CommandKind.BUST_TRADE, first, "")
@@ -272,7 +249,7 @@ def test_a_trade_of_a_forgotten_order_is_busted_all_the_same(monkeypatch):
 
 
 def test_a_bust_that_leaves_too_high_a_net_value_stops_the_account():
-    exchange = Exchange()
+    exchange = Accounts()
     exchange.limit(max_net_value=9 * AAPL, breach_action=BreachAction.BLOCK)
     exchange.trade("A1", "B1", 5)
     exchange.trade("B1", "A1", 5)
@@ -285,7 +262,7 @@ def test_a_bust_that_leaves_too_high_a_net_value_stops_the_account():
 
 
 def test_a_bust_gives_back_value_of_the_day_but_no_open_shares():
-    exchange = Exchange()
+    exchange = Accounts()
     exchange.order("A1", BUY, 100)
     exchange.order("B1", SELL, 40)
     match = exchange.machine.state.match_numbers.last
@@ -298,18 +275,18 @@ def test_a_bust_gives_back_value_of_the_day_but_no_open_shares():
 
 
 def test_a_snapshot_keeps_what_an_order_without_a_limit_holds():
-    exchange = Exchange(AccountType.CASH)
+    exchange = Accounts(AccountType.CASH)
     stop = ("AAPL", BUY, 3, 0, 10, 0, (105_0000,))
     exchange.do(CommandKind.ENTER_ORDER, "A1", 1, "", "STOP", *stop)
     exchange.trade("B1", "C1", 1, 102_0000)  # the price band moves
     before = exchange.report()
     assert before.cash - before.available == 10 * 110_0000, "the upper edge of the band at entry"
-    exchange.machine = ExchangeStateMachine.restore(exchange.machine.snapshot_parts())
+    exchange.restart()
     assert exchange.report() == before
 
 
 def test_a_split_changes_positions_with_the_prices_of_the_next_day():
-    exchange = Exchange()
+    exchange = Accounts()
     exchange.give("A", 11)
     exchange.order("A1", BUY, 10, 99_0000, tif=1)
     exchange.close()
@@ -323,7 +300,7 @@ def test_a_split_changes_positions_with_the_prices_of_the_next_day():
 
 
 def test_a_split_changes_located_shares_and_the_average_volume():
-    exchange = Exchange()
+    exchange = Accounts()
     exchange.do(CommandKind.SET_SECURITIES, (("AAPL", "", 2_500, 1_000, True),))
     exchange.limit(max_volume_bps=1_000)
     exchange.close()
@@ -337,32 +314,32 @@ def test_a_split_changes_located_shares_and_the_average_volume():
 
 
 def test_a_trade_from_before_a_split_is_given_back_in_new_shares():
-    exchange = Exchange()
+    exchange = Accounts()
     match = exchange.trade("A1", "B1", 10)
     exchange.close()
     exchange.do(CommandKind.SPLIT_SHARES, "AAPL", 4, 1)
     assert exchange.position()[0] == 40
-    exchange.machine = ExchangeStateMachine.restore(exchange.machine.snapshot_parts())
+    exchange.restart()
     exchange.do(CommandKind.BUST_TRADE, match, "")
     assert exchange.position()[:3] == (0, 0, 0)
     assert exchange.report().cash == CASH
 
 
 def test_orders_of_one_time_use_up_the_rate_and_time_gives_it_back():
-    exchange = Exchange()
+    exchange = Accounts()
     exchange.limit(max_orders_per_s=300)
     orders = [exchange.new_order("A1", BUY, 1, 90_0000 + 100 * number) for number in range(1_000)]
-    refused = reasons(exchange.together(*orders))
+    refused = reasons(exchange.entry(*orders))
     assert refused == [RejectReason.ORDER_RATE_LIMIT] * 700
     exchange.now_ns += SECOND_NS // 100
     orders = [exchange.new_order("A1", BUY, 1, 91_0000) for _ in range(10)]
-    assert len(reasons(exchange.together(*orders))) == 7
+    assert len(reasons(exchange.entry(*orders))) == 7
 
 
 def test_a_replace_of_an_order_that_has_traded_counts_what_is_left():
-    exchange = Exchange(AccountType.CASH)
+    exchange = Accounts(AccountType.CASH)
     exchange.order("A1", BUY, 9_000)
-    name = exchange.last
+    name = exchange.name
     exchange.order("B1", SELL, 8_000)
     assert exchange.report().available == 1_000 * AAPL
     fields = ("AAPL", BUY, 2, 0, 10_000, AAPL)
@@ -372,7 +349,7 @@ def test_a_replace_of_an_order_that_has_traded_counts_what_is_left():
 
 
 def test_a_refused_replace_by_number_leaves_the_order_and_what_it_holds():
-    exchange = Exchange(AccountType.CASH)
+    exchange = Accounts(AccountType.CASH)
     enter = ("AAPL", BUY, 2, 0, 9_000, AAPL, 0, 0, "", b"")
     exchange.do(CommandKind.ENTER_NUMBERED_ORDER, "A1", 0, 1, *enter)
     more = (0, 11_000, AAPL, 2, 0, "", b"")
@@ -385,13 +362,13 @@ def test_a_refused_replace_by_number_leaves_the_order_and_what_it_holds():
 
 
 def test_a_halt_cancels_hundreds_of_orders_in_parts_and_none_of_them_trades():
-    exchange = Exchange()
-    exchange.together(*[exchange.new_order("A1", BUY, 1) for _ in range(450)])
+    exchange = Accounts()
+    exchange.entry(*[exchange.new_order("A1", BUY, 1) for _ in range(450)])
     events = exchange.stop("F", Status.HALTED, Scope.FIRM)
     out = [event for event in events if event[0] == EventKind.ORDER_CANCELED]
     assert events[0][6] == 450, "orders that are being canceled"
     assert len(out) == 200
-    assert [event[0] for event in exchange.together(exchange.new_order("A2", BUY, 1))] == [
+    assert [event[0] for event in exchange.entry(exchange.new_order("A2", BUY, 1))] == [
         EventKind.ORDER_REJECTED
     ]
     events = exchange.order("B1", SELL, 300)
@@ -402,7 +379,7 @@ def test_a_halt_cancels_hundreds_of_orders_in_parts_and_none_of_them_trades():
 
 
 def test_a_new_day_tells_at_once_how_much_open_orders_use():
-    exchange = Exchange()
+    exchange = Accounts()
     exchange.limit(max_gross_value=100 * AAPL)
     exchange.order("A1", BUY, 96, tif=1)
     exchange.close()
@@ -412,13 +389,13 @@ def test_a_new_day_tells_at_once_how_much_open_orders_use():
 
 def test_an_order_that_is_replaced_while_a_halt_cancels_it_leaves_the_market_data(monkeypatch):
     monkeypatch.setattr(cancels, "CANCELED_TOGETHER", 1)
-    exchange = Exchange()
+    exchange = Accounts()
     exchange.order("A1", BUY, 1)
     exchange.order("A1", BUY, 2)
     exchange.stop("A1", Status.HALTED)
-    exchange.together((CommandKind.SET_STATUS, Scope.SESSION, "A1", "", Status.ACTIVE))
+    exchange.entry((CommandKind.SET_STATUS, Scope.SESSION, "A1", "", Status.ACTIVE))
     fields = ("AAPL", BUY, 2, 0, 3, AAPL)
-    events = exchange.together((CommandKind.REPLACE_ORDER, "A1", 1, "R", exchange.last, *fields))
+    events = exchange.entry((CommandKind.REPLACE_ORDER, "A1", 1, "R", exchange.name, *fields))
     assert [event[0] for event in events] == [
         EventKind.ORDER_REPLACED,
         EventKind.BOOK_DELETED,
@@ -433,7 +410,7 @@ def test_a_use_below_zero_reaches_no_level():
 
 
 def test_an_account_report_fits_the_log_when_positions_cost_more_than_64_bits():
-    exchange = Exchange(AccountType.HOUSE)
+    exchange = Accounts(AccountType.HOUSE)
     exchange.do(CommandKind.ADJUST_POSITIONS, (("A", "AAPL", 1, 10**16),) * 2_000)
     events = exchange.do(CommandKind.QUERY_ACCOUNT, "A1", 1, "request")
     ((_, quantity, cost, paid, *_),) = AccountReported(*events[0]).positions

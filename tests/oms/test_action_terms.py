@@ -6,7 +6,8 @@ from itertools import permutations
 
 import pytest
 from action_lab import DIVIDEND, EXPIRY, MERGER, RIGHTS, SPIN_OFF, SPLIT, Actions, money
-from firm_lab import BUY, SELL, of_kind, refusal
+from firm_lab import BUY, SELL, refusal
+from support.driver import of_kind
 
 from oms.commands import WHOLE_POSITION, ClosePosition, CommandKind
 from oms.events import BookingReason, EventKind, RejectReason

@@ -3,19 +3,8 @@
 from random import Random
 
 import pytest
-from auction_lab import (
-    BUY,
-    CLOCK_TICK,
-    END_DAY,
-    GTC,
-    GTD,
-    PRICE,
-    SECOND_NS,
-    SELL,
-    Market,
-    of_kind,
-    put,
-)
+from auction_lab import BUY, CLOCK_TICK, END_DAY, GTC, GTD, PRICE, SELL, Auctions, put
+from support.driver import SECOND_NS, of_kind
 
 from cluster.interface import AppliedBatch
 from marketdata.feed import ItchFeed
@@ -56,32 +45,32 @@ def protection(symbols, luld_bps=0, weight=0, **rules) -> tuple:
     return Kind.SET_PROTECTION, tuple(ProtectionRules(**rules)), rows
 
 
-def two_days(market: Market, seed: int) -> None:
+def two_days(market: Auctions, seed: int) -> None:
     """Reopenings, a closing auction that is called off, the close, and the next opening."""
     random = Random(seed)
 
     def enter(count: int, middle: int, spread: int) -> None:
         for order in market.any_orders(random, count, middle, spread):
-            market.do(order)
+            market.run(order)
 
-    market.do(put(State.TRADING))
+    market.run(put(State.TRADING))
     if seed % 2:
-        market.do(protection(["AAPL"], luld_bps=10))
+        market.run(protection(["AAPL"], luld_bps=10))
     enter(40, 0, 1)
     for middle in (random.choice((-3, 2, 30)), random.choice((0, -25))):
-        market.do(put(State.AUCTION_CALL))
+        market.run(put(State.AUCTION_CALL))
         enter(25, middle, -3)
         market.now_ns += SECOND_NS
-        market.do(CLOCK_TICK)
-        market.do(put(State.TRADING))
-    market.do(put(State.CLOSING_AUCTION))
-    market.do(put(State.HALTED))
-    market.do(put(State.CLOSING_AUCTION))
+        market.run(CLOCK_TICK)
+        market.run(put(State.TRADING))
+    market.run(put(State.CLOSING_AUCTION))
+    market.run(put(State.HALTED))
+    market.run(put(State.CLOSING_AUCTION))
     enter(25, 1_500 if seed % 3 == 0 else 5, -3)  # beyond the collar
-    market.do(END_DAY)
-    market.do(put(State.PRE_OPEN))
+    market.run(END_DAY)
+    market.run(put(State.PRE_OPEN))
     enter(10, 0, -3)
-    market.do(put(State.TRADING))
+    market.run(put(State.TRADING))
 
 
 def comparable(events: list) -> list:
@@ -92,21 +81,21 @@ def comparable(events: list) -> list:
 def test_pieces_give_the_events_and_the_state_of_one_piece(monkeypatch, in_pieces, seed):
     monkeypatch.setattr(work, "UNITS_TOGETHER", 10**6)
     monkeypatch.setattr(auctions, "_EXACT_ATTEMPTS", 1 if seed % 4 == 3 else 16)
-    whole = Market()
+    whole = Auctions()
     two_days(whole, seed)
     in_pieces((1, 12, 60)[seed % 3])
-    divided = Market(restores=(0.05, 0.1, 0.4)[seed % 3])
+    divided = Auctions(restores=(0.05, 0.1, 0.4)[seed % 3])
     two_days(divided, seed)
     assert (whole.pieces, divided.pieces > 30) == (0, True)
-    assert comparable(divided.events) == comparable(whole.events)
+    assert comparable(divided.log) == comparable(whole.log)
     assert divided.final_hash() == whole.final_hash()
-    assert len(of_kind(whole.events, EventKind.ORDER_EXECUTED)) > 20
+    assert len(of_kind(whole.log, EventKind.ORDER_EXECUTED)) > 20
 
 
-def fill_call(market: Market, symbol: str, count: int) -> None:
+def fill_call(market: Auctions, symbol: str, count: int) -> None:
     """Orders of X and Y that all trade at 100.00."""
     pairs = (("X", BUY), ("Y", SELL)) * (count // 2)
-    market.do(*(market.order(member, side, 10, 0, symbol, GTC) for member, side in pairs))
+    market.run(*(market.order(member, side, 10, 0, symbol, GTC) for member, side in pairs))
 
 
 def states_in(events: list) -> list[tuple[str, State]]:
@@ -115,8 +104,8 @@ def states_in(events: list) -> list[tuple[str, State]]:
 
 
 def test_small_instruments_open_and_trade_before_a_large_one(in_pieces):
-    market = Market(["BIG", *(f"S{number}" for number in range(8))])
-    market.do(put(State.PRE_OPEN))
+    market = Auctions(["BIG", *(f"S{number}" for number in range(8))])
+    market.run(put(State.PRE_OPEN))
     fill_call(market, "BIG", 300)
     in_pieces(300)
     late = market.order("X", BUY, 10, 0, "S7"), market.order("CASH", BUY, 5, 0, "BIG")
@@ -136,8 +125,8 @@ def test_small_instruments_open_and_trade_before_a_large_one(in_pieces):
 
 
 def test_a_halt_does_not_wait_for_the_auction_of_another_instrument(in_pieces):
-    market = Market(["BIG", "MSFT"])
-    market.do(put(State.PRE_OPEN))
+    market = Auctions(["BIG", "MSFT"])
+    market.run(put(State.PRE_OPEN))
     fill_call(market, "BIG", 300)
     in_pieces(500)
     market.entry(put(State.TRADING))
@@ -151,8 +140,8 @@ def test_a_halt_does_not_wait_for_the_auction_of_another_instrument(in_pieces):
 def test_an_auction_waits_for_a_mass_cancel_but_not_for_good(
     monkeypatch, in_pieces, waited_s, traded
 ):
-    market = Market()
-    market.do(put(State.PRE_OPEN))
+    market = Auctions()
+    market.run(put(State.PRE_OPEN))
     fill_call(market, "AAPL", 40)
     in_pieces(3_000)
     monkeypatch.setattr(cancels, "CANCELED_TOGETHER", 2)
@@ -163,18 +152,18 @@ def test_an_auction_waits_for_a_mass_cancel_but_not_for_good(
 
 
 def test_late_phases_keep_their_order_and_their_expiries(in_pieces):
-    market = Market(["AAPL", "MSFT"], restores=0.1)
+    market = Auctions(["AAPL", "MSFT"], restores=0.1)
     plan = (State.PRE_OPEN, State.TRADING, State.CLOSING_AUCTION, State.CLOSED)
     times = (1, 3, 4, 5)
     day = [(time_s * SECOND_NS, int(each)) for time_s, each in zip(times, plan, strict=True)]
-    market.do((Kind.SCHEDULE_TRADING_DAY, 20260302, day, ()), CLOCK_TICK)
+    market.run((Kind.SCHEDULE_TRADING_DAY, 20260302, day, ()), CLOCK_TICK)
     for second, quantity in ((2, 1), (3, 10)) * 5:
         ends = {"tif": GTD, "expire_time_ns": second * SECOND_NS}
-        market.do(market.order("X", BUY, quantity, 0, **ends))
-    market.do(market.order("Y", SELL, 100, 0))
+        market.run(market.order("X", BUY, quantity, 0, **ends))
+    market.run(market.order("Y", SELL, 100, 0))
     in_pieces(20)
     market.now_ns = 6 * SECOND_NS
-    events = market.do(CLOCK_TICK, CLOCK_TICK)
+    events = market.run(CLOCK_TICK, CLOCK_TICK)
     for symbol in ("AAPL", "MSFT"):
         assert [each for name, each in states_in(events) if name == symbol] == list(plan[1:])
     assert max(each.quantity for each in of_kind(events, EventKind.AUCTION_EXECUTED)) == 50
@@ -183,10 +172,10 @@ def test_late_phases_keep_their_order_and_their_expiries(in_pieces):
 
 
 def test_members_wait_while_a_day_starts_and_the_feed_adds_each_order_once(in_pieces):
-    market = Market(restores=0.2)
-    market.do(put(State.TRADING))
-    market.do(*(market.order("X", BUY, 10, -1, tif=GTC) for _ in range(30)))
-    market.do(END_DAY)
+    market = Auctions(restores=0.2)
+    market.run(put(State.TRADING))
+    market.run(*(market.order("X", BUY, 10, -1, tif=GTC) for _ in range(30)))
+    market.run(END_DAY)
     in_pieces(60)
     events = market.entry(put(State.TRADING))
     events += market.entry((Kind.CANCEL_ORDERS, "X", 1, "ALL", "", 0))
@@ -203,20 +192,20 @@ def test_members_wait_while_a_day_starts_and_the_feed_adds_each_order_once(in_pi
 
 @pytest.mark.parametrize("instructions", [0, int(Instruction.HIDDEN)])
 def test_the_feed_of_an_auction_between_other_trades_is_valid_after_a_bust(in_pieces, instructions):
-    market = Market(["AAPL", "MSFT"])
-    market.do(put(State.TRADING), put(State.AUCTION_CALL, "AAPL"))
+    market = Auctions(["AAPL", "MSFT"])
+    market.run(put(State.TRADING), put(State.AUCTION_CALL, "AAPL"))
     pair = (("X", BUY), ("Y", SELL))
-    market.do(*(market.order(*each, 10, 0, instructions=instructions) for each in pair * 5))
+    market.run(*(market.order(*each, 10, 0, instructions=instructions) for each in pair * 5))
     in_pieces(30)
     market.entry(put(State.TRADING, "AAPL"))
     while market.has_work:
         market.piece()
         market.entry(*(market.order(*each, 1, 0, "MSFT") for each in pair))
-    executed = of_kind(market.events, EventKind.ORDER_EXECUTED)
+    executed = of_kind(market.log, EventKind.ORDER_EXECUTED)
     own = [each.match_number for each in executed if each.symbol == "AAPL"]
     assert own[-1] - own[0] > 4, "other trades came in between"
-    busted = market.do((Kind.BUST_TRADE, own[0], "error"))
+    busted = market.run((Kind.BUST_TRADE, own[0], "error"))
     assert len(of_kind(busted, EventKind.EXECUTION_BUSTED)) == 2
     validator = StreamValidator()
-    messages = ItchFeed().messages(AppliedBatch(0, 0, SECOND_NS, 0, market.events))
+    messages = ItchFeed().messages(AppliedBatch(0, 0, SECOND_NS, 0, market.log))
     assert [found for each in enumerate(messages, 1) for found in validator.receive(*each)] == []

@@ -4,9 +4,8 @@ instruments. The compiled core and Python stop at the same order."""
 from random import Random
 
 import pytest
-from twins import Twins
+from support.driver import CONTINUE, Driver, of_kind
 
-import native
 from matching.types import BUY, SELL
 from oms.accounts.limits import Scope, Status
 from oms.commands import ALL_GROUPS
@@ -16,40 +15,25 @@ from oms.events.table import decode
 from oms.state import cancels, open_orders, work
 from oms.state.sessions import Session
 from oms.state.work import JobKind
-from oms.state_machine import ExchangeStateMachine
 from oms.trading.work import STEPS
 
 DAY, GTC, GTD = 0, 1, 6
 SYMBOLS = ("AAPL", "MSFT")
-MORE = (Kind.CONTINUE_WORK,)
 
 
-class Market:
+class MassCancels(Driver):
     def __init__(self, sessions=("A", "B", "C")) -> None:
-        self.machine = Twins() if native.IS_COMPILED else ExchangeStateMachine()
-        self.now_ns = self._number = 0
+        super().__init__()
         listed = [(name, n, 100, 1, 100_0000, 5_000, 10**6) for n, name in enumerate(SYMBOLS, 1)]
         accounts = [(name, f"F{name}", 10**6, 10**15) for name in sessions]
-        self.do((Kind.LOAD_REFERENCE_DATA, listed, accounts, [(name, name) for name in sessions]))
-        self.do((Kind.SET_TRADING_STATE, "", 2, ""))
-
-    @property
-    def state(self):
-        return self.machine.state
-
-    def do(self, *commands) -> list:
-        self.now_ns += 1
-        return self.machine.apply_all(list(commands), self.now_ns)
-
-    def number(self) -> int:
-        self._number += 1
-        return self._number
+        self.load(listed, accounts)
+        self.open()
 
     def rest(self, session, count, symbol="AAPL", side=BUY, tif=DAY, peg=0, expires_ns=0) -> None:
         terms = [(0, 0, 0, 0, 0, 0, peg, 0, 0, 0, expires_ns)] if peg or expires_ns else []
         order = symbol, side, 80 if peg else 2, tif, 10, 99_0000 if side == BUY else 101_0000
         head = Kind.ENTER_ORDER, session, 1, ""
-        events = self.do(*[(*head, f"N{self.number()}", *order, *terms) for _ in range(count)])
+        events = self.apply(*[(*head, f"N{self.number()}", *order, *terms) for _ in range(count)])
         assert len(of_kind(events, EventKind.ORDER_ACCEPTED)) == count, events[0]
 
     def cancel(self, session, symbol="", side=0) -> tuple:
@@ -62,30 +46,21 @@ class Market:
     def entries(self, *commands) -> list[list]:
         """The events of each entry until no cancel waits. Each later one stays in the budget, and
         the state is restored from its snapshot after the first."""
-        made = [self.do(*commands)]
+        made = [self.apply(*commands)]
         self.restart()
         while self.state.cancels.waiting or self.state.waiting.count:
             assert len(made) < 2_000
-            made.append(self.do(MORE))
+            made.append(self.apply(CONTINUE))
             assert self.state.work.spent(self.now_ns) <= work.UNITS_TOGETHER
         self.machine.check_invariants()
         return made
 
-    def restart(self) -> None:
-        before = ExchangeStateMachine(self.state).state_hash()
-        self.machine = type(self.machine).restore(self.machine.snapshot_parts())
-        assert ExchangeStateMachine(self.state).state_hash() == before
-
-    def open(self, session) -> int:
+    def open_orders(self, session) -> int:
         return len(self.state.sessions[session].open_orders)
 
 
 def joined(entries) -> list:
     return [event for events in entries for event in events]
-
-
-def of_kind(events, kind) -> list:
-    return [event for event in events if event[0] == kind]
 
 
 @pytest.fixture
@@ -126,21 +101,21 @@ FIND_NOTHING = {
 def test_a_cancel_that_finds_nothing_visits_a_bounded_number_of_orders_per_entry(
     small_budget, visits, command
 ):
-    market = Market()
-    market.do((Kind.OPEN_SESSION, "A", "G", True, False))
+    market = MassCancels()
+    market.apply((Kind.OPEN_SESSION, "A", "G", True, False))
     market.rest("A", 600, tif=GTC)
-    market.do(command(market))
+    market.apply(command(market))
     total = 0
     while market.state.cancels.waiting:
         assert 0 < sum(visits) <= 100
         total += sum(visits)
         visits.clear()
-        market.do(MORE)
-    assert (total + sum(visits), market.open("A")) == (600, 600)
+        market.apply(CONTINUE)
+    assert (total + sum(visits), market.open_orders("A")) == (600, 600)
 
 
 def test_forty_cancels_that_find_nothing_delay_only_their_own_session():
-    market = Market()
+    market = MassCancels()
     market.rest("A", 3_000)
     market.rest("B", 300)
     own = [market.numbered("A", group=7) for _ in range(40)]
@@ -150,57 +125,57 @@ def test_forty_cancels_that_find_nothing_delay_only_their_own_session():
     assert len(entries) > 100
     answers = of_kind(joined(entries), EventKind.MASS_CANCELED)
     assert [(each[3], each[5]) for each in answers] == [(each[3], 0) for each in own]
-    assert (market.open("A"), market.open("B")) == (3_000, 0)
+    assert (market.open_orders("A"), market.open_orders("B")) == (3_000, 0)
 
 
 def test_new_cancels_that_use_all_room_do_not_stop_a_waiting_one():
-    market = Market()
+    market = MassCancels()
     market.rest("B", 400)
-    market.do(market.cancel("B"))
+    market.apply(market.cancel("B"))
     for _ in range(4):
         market.now_ns += 10**9  # C has paid for its last mass cancel
         market.rest("C", 200)
-        market.do(market.cancel("C"), MORE)
-    assert (market.open("B"), market.open("C")) == (0, 0)
+        market.apply(market.cancel("C"), CONTINUE)
+    assert (market.open_orders("B"), market.open_orders("C")) == (0, 0)
 
 
-@pytest.mark.parametrize("request_of", [Market.cancel, Market.numbered])
+@pytest.mark.parametrize("request_of", [MassCancels.cancel, MassCancels.numbered])
 def test_a_session_with_too_many_waiting_cancels_is_rejected(monkeypatch, request_of):
     monkeypatch.setattr(cancels, "WAITING_MAX", 3)
-    market = Market()
+    market = MassCancels()
     market.rest("A", 500)
-    *_, events = (market.do(request_of(market, "A")) for _ in range(4))
+    *_, events = (market.apply(request_of(market, "A")) for _ in range(4))
     refused = decode(events[-1])
     assert (refused.reason, refused.found) == (RejectReason.TOO_MANY_MASS_CANCELS, 3)
     assert len(market.state.cancels.waiting) == 3
-    assert len(market.do(request_of(market, "B"))) == 1
-    market.entries(MORE)
-    assert market.do(request_of(market, "A"))[0][5] == 0
+    assert len(market.apply(request_of(market, "B"))) == 1
+    market.entries(CONTINUE)
+    assert market.apply(request_of(market, "A"))[0][5] == 0
 
 
 def test_cancels_that_the_exchange_repeats_do_not_fill_the_queue(small_budget):
-    market = Market()
+    market = MassCancels()
     market.rest("A", 1_000, tif=GTC)
     market.rest("B", 3_000, tif=GTD, expires_ns=10)
     market.now_ns = 10
     for _ in range(6):
-        market.do((Kind.OPEN_SESSION, "A", "G", True, False), (Kind.CLOSE_SESSION, "A", "G"))
-        market.do((Kind.CLOCK_TICK,))
+        market.apply((Kind.OPEN_SESSION, "A", "G", True, False), (Kind.CLOSE_SESSION, "A", "G"))
+        market.apply((Kind.CLOCK_TICK,))
     assert len(market.state.cancels.waiting) == 2
-    assert len(of_kind(joined(market.entries(MORE)), EventKind.SESSION_CLOSED)) == 1
-    assert (market.open("A"), market.open("B")) == (1_000, 0)
+    assert len(of_kind(joined(market.entries(CONTINUE)), EventKind.SESSION_CLOSED)) == 1
+    assert (market.open_orders("A"), market.open_orders("B")) == (1_000, 0)
 
 
 def test_sessions_without_orders_count_as_visits(small_budget):
-    market = Market([f"S{number}" for number in range(100)])
+    market = MassCancels([f"S{number}" for number in range(100)])
     market.rest("S99", 3)
     entries = market.entries((Kind.SET_TRADING_STATE, "", 7, ""))
-    assert (len(entries), market.open("S99")) == (13, 0)
+    assert (len(entries), market.open_orders("S99")) == (13, 0)
 
 
 @pytest.mark.parametrize("plain", [300, 2_000])
 def test_pegged_orders_go_first_wherever_they_are_among_the_orders(plain):
-    market = Market()
+    market = MassCancels()
     market.rest("A", plain)
     market.rest("A", 5, peg=1)
     canceled = of_kind(joined(market.entries(market.cancel("A"))), EventKind.ORDER_CANCELED)
@@ -218,8 +193,8 @@ WAIT_FOR_AAPL = {
 
 @pytest.mark.parametrize("command", WAIT_FOR_AAPL.values(), ids=WAIT_FOR_AAPL)
 def test_orders_of_a_busy_instrument_are_canceled_when_it_is_free(monkeypatch, command):
-    market = Market()
-    market.do((Kind.OPEN_SESSION, "A", "G", True, False))
+    market = MassCancels()
+    market.apply((Kind.OPEN_SESSION, "A", "G", True, False))
     expires = {"tif": GTD, "expires_ns": 50} if command(market) == (Kind.CLOCK_TICK,) else {}
     for symbol in ("MSFT", "AAPL", "MSFT", "AAPL"):
         market.rest("A", 150, symbol, **expires)
@@ -232,38 +207,39 @@ def test_orders_of_a_busy_instrument_are_canceled_when_it_is_free(monkeypatch, c
         return [], cursor
 
     monkeypatch.setitem(STEPS, JobKind.SETTLE, keep_busy)
-    for machine in getattr(market.machine, "__dict__", {"": market.machine}).values():
-        if isinstance(machine, ExchangeStateMachine):
-            machine.state.work.waiting[int(JobKind.SETTLE), "AAPL"] = ()
-            machine.state.listings["AAPL"].busy_jobs = 1
-    events = market.do(command(market))
+    for state in market.states:
+        state.work.waiting[int(JobKind.SETTLE), "AAPL"] = ()
+        state.listings["AAPL"].busy_jobs = 1
+    events = market.apply(command(market))
     while market.now_ns < last_ns - 1:
-        events += market.do(MORE)
+        events += market.apply(CONTINUE)
     answers = EventKind.ORDERS_CANCELED, EventKind.SESSION_CLOSED
     assert {each[5] for each in of_kind(events, EventKind.ORDER_CANCELED)} == {"MSFT"}
-    assert (market.open("A"), [each for each in events if each[0] in answers]) == (300, [])
-    events = joined(market.entries(MORE))
-    assert market.open("A") == 0
+    assert (market.open_orders("A"), [each for each in events if each[0] in answers]) == (300, [])
+    events = joined(market.entries(CONTINUE))
+    assert market.open_orders("A") == 0
     assert all(600 in each for each in events if each[0] in answers)
 
 
 @pytest.mark.parametrize("seed", range(3))
 def test_the_index_of_open_orders_agrees_with_a_plain_search(monkeypatch, seed):
     monkeypatch.setattr(open_orders, "_BLOCK", 8)
-    random, market = Random(seed), Market()
+    random, market = Random(seed), MassCancels()
     for _ in range(120):
         market.rest("A", random.randint(1, 4), random.choice(SYMBOLS), random.choice((BUY, SELL)))
         session = market.state.sessions["A"]
         orders = list(session.open_orders.values())
         for order in random.sample(orders, random.randint(0, min(3, len(orders)))):
             name = f"C{market.number()}"
-            market.do((Kind.CANCEL_ORDER, "A", 1, name, order.cl_ord_id, order.symbol, order.side))
+            market.apply(
+                (Kind.CANCEL_ORDER, "A", 1, name, order.cl_ord_id, order.symbol, order.side)
+            )
         after, through, most = (random.randrange(300) for _ in range(3))
         symbol, side = random.choice(("", *SYMBOLS)), random.choice((0, BUY, SELL))
         seen = [each for each in session.open_orders.values() if after < each.order_id <= through]
         seen = seen[:most]
         fit = [o.order_id for o in seen if symbol in ("", o.symbol) and side in (0, o.side)]
         expected = fit, len(seen), seen[-1].order_id if seen else 0
-        for machine in (market.machine, getattr(market.machine, "compiled", market.machine)):
-            window = machine.state.sessions["A"].look_through(after, through, most, symbol, side)
+        for state in market.states:
+            window = state.sessions["A"].look_through(after, through, most, symbol, side)
             assert window == expected

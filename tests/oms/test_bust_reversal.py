@@ -7,7 +7,8 @@ from random import Random
 
 import pytest
 from action_lab import DIVIDEND, EXPIRY, MERGER, SPIN_OFF, SPLIT, Actions, money
-from firm_lab import BUY, SELL, of_kind
+from firm_lab import BUY, SELL
+from support.driver import of_kind
 
 from oms.accounts import cost
 from oms.commands import CommandKind

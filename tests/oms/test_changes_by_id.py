@@ -7,7 +7,7 @@ from random import Random
 
 import pytest
 from mixed_commands import MixedCommands
-from twins import Twins, in_a_log, python_only
+from support.twins import Twins, in_a_log, python_only
 
 import native
 from matching.types import WAITING

@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 import pytest
-from holds_lab import BUY, GTC, SELL, SHORT, STOP, Lab, money
+from holds_lab import BUY, GTC, SELL, SHORT, STOP, Holds, money
 
 from oms.accounts.limits import AccountType, Scope
 from oms.commands import WHOLE_POSITION
@@ -22,7 +22,7 @@ def at_a_limit(request):
     """Makes (lab, reason): A has used up a limit by trading 100 shares on a side."""
 
     def make(side=BUY):
-        lab, (reason, *of_firm) = Lab(), request.param.split()
+        lab, (reason, *of_firm) = Holds(), request.param.split()
         lab.do(Kind.SET_SECURITIES, (("AAPL", "", 2_500, 1_000, False),))
         lab.limit(Scope.FIRM if of_firm else Scope.ACCOUNT, **LIMITS[reason])
         lab.trade(*(("A", "X") if side == BUY else ("X", "A")), 100, 100)
@@ -76,7 +76,7 @@ def test_the_web_closes_a_position_at_a_limit(at_a_limit):
 
 
 def hard_to_borrow(position=0, located=100):
-    lab = Lab(AccountType.MARGIN, 1_000_000)
+    lab = Holds(AccountType.MARGIN, 1_000_000)
     lab.do(Kind.SET_SECURITIES, (("AAPL", "", 2_500, 0, True),))
     if position:
         lab.give(position)

@@ -4,7 +4,8 @@ state with that of its snapshot, after each piece of work."""
 from __future__ import annotations
 
 import pytest
-from firm_lab import BUY, SECOND_NS, SELL, Firms, of_kind, refusal
+from firm_lab import BUY, SELL, Firms, refusal
+from support.driver import SECOND_NS, of_kind
 
 from oms.accounts.limits import Scope, Status
 from oms.accounts.statement import Statement
@@ -35,16 +36,11 @@ def teams_command(*names, start=START, kind=CASH):
 
 
 class Contest(Firms):
-    """T1, T2 and T3 have 50,000.00 and 100 AAPL at 100.00. `log` has all events."""
+    """T1, T2 and T3 have 50,000.00 and 100 AAPL at 100.00."""
 
     def __init__(self, kind=CASH):
-        self.log = []
         super().__init__()
         self.do(*teams_command("T1", "T2", "T3", kind=kind))
-
-    def do(self, *command):
-        self.log += (events := super().do(*command))
-        return events
 
     def ranking(self, number=0):
         rows = ranked(round_facts(self.state, number)["standings"])

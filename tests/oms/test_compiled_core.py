@@ -13,7 +13,8 @@ import pytest
 from plain_commands import PlainCommands
 from random_commands import stored_commands
 from support.stories import read_stories
-from twins import Twins, in_a_log, play
+from support.twins import Twins, in_a_log
+from twin_runs import play
 
 import native
 from cluster.codec import pack

@@ -6,7 +6,7 @@ from random import Random
 import pytest
 from mixed_commands import MixedCommands
 from plain_commands import STEP_NS, TICKS
-from twins import Twins, in_a_log
+from support.twins import Twins, in_a_log
 
 import native
 from oms.commands import CommandKind as Kind

@@ -2,10 +2,8 @@
 
 from __future__ import annotations
 
-from itertools import count
-
 import pytest
-from twins import Twins
+from support.driver import Check, Driver
 
 import native
 from oms.commands import CommandKind as Kind
@@ -25,34 +23,30 @@ def cents(price):
     return round(price * 10_000)
 
 
-class Market:
+class CoreReach(Driver):
     """Two firms with margin accounts, and 100 shares at 99.98, 99.99, 100.01 and 100.02."""
 
     def __init__(self):
-        self.twins, self.numbers = Twins(), count(1)
+        super().__init__(now_ns=SECOND_NS, step_ns=0, check=Check.INVARIANTS)
         listed = [("AAPL", 1), ("MSFT", 2)]
         instruments = tuple((*each, 100, 1, cents(100), 1_000, 10**6) for each in listed)
         accounts = tuple((name, f"F{name}", 10**6, 2**62) for name in "AB")
-        self.apply((Kind.LOAD_REFERENCE_DATA, instruments, accounts, (("A", "A"), ("B", "B"))))
+        self.load(instruments, accounts)
         self.apply((Kind.START_LEDGER, 0, (("A", 2, 10**13), ("B", 2, 10**13))))
         self.apply((Kind.ADJUST_POSITIONS, tuple((name, "AAPL", 10**5, 0) for name in "AB")))
-        self.apply((Kind.SET_TRADING_STATE, "", 2, ""))
+        self.open()
         for side, price in ((BUY, 99.98), (BUY, 99.99), (SELL, 100.01), (SELL, 100.02)):
             self.order("A", side, 100, price)
 
-    def apply(self, command):
+    def kinds_after(self, command):
         """The kinds of the events. `in_python` says where the command ran."""
-        before = self.twins.compiled.python_commands
-        events = self.twins.apply(command, SECOND_NS)
-        self.in_python = self.twins.compiled.python_commands > before
-        self.twins.check_invariants()
-        return [EventKind(event[0]).name.partition("_")[2] for event in events]
+        before = self.machine.compiled.python_commands
+        events = self.apply(command)
+        self.in_python = self.machine.compiled.python_commands > before
+        return [EventKind(event.kind).name.partition("_")[2] for event in events]
 
-    def order(self, session, side, quantity, price=0, kind=None, tif=0, **terms):
-        self.name = f"N{next(self.numbers)}"
-        asked = side, kind or (LIMIT if price else MARKET), tif, quantity, cents(price)
-        more = (tuple(Terms(**terms)),) if terms else ()
-        return self.apply((Kind.ENTER_ORDER, session, 1, "", self.name, "AAPL", *asked, *more))
+    def order(self, session, side, quantity, price=0, **more):
+        return self.kinds_after(self.new_order(session, side, quantity, cents(price), **more))
 
     def protect(self, luld_bps, volatility_bps, **rules):
         rows = (("AAPL", luld_bps, volatility_bps, 0),)
@@ -69,7 +63,7 @@ BEHIND_THE_BEST_OFFER = {
 
 @pytest.mark.parametrize("obstacle", BEHIND_THE_BEST_OFFER)
 def test_only_the_order_that_reaches_a_rule_of_python_leaves_the_core(obstacle):
-    market = Market()
+    market = CoreReach()
     if obstacle == "volatility":
         market.order("A", SELL, 100, 100.03)
     BEHIND_THE_BEST_OFFER[obstacle](market)
@@ -82,7 +76,7 @@ def test_only_the_order_that_reaches_a_rule_of_python_leaves_the_core(obstacle):
 
 
 def test_a_trailing_stop_is_reached_by_the_trade_that_moves_it():
-    market = Market()
+    market = CoreReach()
     market.order("B", BUY, 1, 100.01)
     market.order("A", SELL, 10, kind=STOP, trail_amount=cents(1))
     market.order("B", BUY, 99, 100.01)
@@ -113,7 +107,7 @@ def test_a_trailing_stop_is_reached_by_the_trade_that_moves_it():
     ],
 )
 def test_frequent_kinds_of_order_meet_in_the_core(resting, incoming, kinds):
-    market = Market()
+    market = CoreReach()
     market.protect(500, 500)
     market.order("A", SELL, 100, 100, **resting)
     asked = {"session": "B", "side": BUY, "quantity": 30, "price": 100} | incoming
@@ -122,76 +116,78 @@ def test_frequent_kinds_of_order_meet_in_the_core(resting, incoming, kinds):
 
 
 def test_pegged_orders_follow_in_the_core_until_they_meet():
-    market = Market()
+    market = CoreReach()
     market.order("A", BUY, 100, kind=PEGGED, peg=1)
     market.order("A", BUY, 100, kind=PEGGED, peg=2)
     market.order("B", SELL, 100, 100.01, instructions=HIDDEN)
     market.order("B", BUY, 100, 100.00)
     assert not market.in_python
-    pegs = market.twins.compiled.state.listings["AAPL"].pegs
+    pegs = market.machine.compiled.state.listings["AAPL"].pegs
     assert [each.price for each in pegs] == [cents(100), cents(100)]
     assert market.order("B", BUY, 100, 100.01).count("EXECUTED") == 4, "one follows to 100.01"
     assert market.in_python
 
 
 def test_a_status_in_one_instrument_leaves_the_others_in_the_core():
-    market = Market()
-    market.apply((Kind.SET_STATUS, 0, "", "MSFT", 2))
+    market = CoreReach()
+    market.kinds_after((Kind.SET_STATUS, 0, "", "MSFT", 2))
     assert market.order("B", BUY, 10, 99) == ["ACCEPTED", "ADDED"]
     assert not market.in_python
-    market.apply((Kind.SET_STATUS, 1, "FB", "AAPL", 2))
+    market.kinds_after((Kind.SET_STATUS, 1, "FB", "AAPL", 2))
     assert market.order("B", BUY, 10, 99) == ["REJECTED"]
 
 
 def test_a_restricted_short_sale_above_the_best_bid_stays_in_the_core():
-    market = Market()
+    market = CoreReach()
     market.protect(0, 0, short_sale_decline=1)
     market.order("B", SELL, 10, 99.99)
-    assert market.apply((Kind.CLOCK_TICK,)) == ["SALES_RESTRICTED"]
+    assert market.kinds_after((Kind.CLOCK_TICK,)) == ["SALES_RESTRICTED"]
     assert market.order("B", SHORT, 10, 100) == ["ACCEPTED", "ADDED"]
     assert not market.in_python
     assert market.order("B", SHORT, 10, 99.99) == ["ACCEPTED", "CANCELED"]
 
 
 def test_the_core_goes_on_while_a_self_trade_group_holds_an_order_up():
-    market = Market()
+    market = CoreReach()
     market.protect(500, 0)
     group = {"self_trade_group": 1, "self_trade_action": 1}
     orders = [
         (Kind.ENTER_ORDER, "A", 1, "", f"M{n}", "AAPL", SELL, LIMIT, 0, 1, cents(100))
         for n in range(600)
     ]
-    market.twins.apply_all(orders, SECOND_NS)
+    market.machine.apply_all(orders, SECOND_NS)
     market.order("B", SELL, 1, 100.05, **group)
     market.order("B", BUY, 601, 100, min_qty=601, **group)
-    while market.twins.reference.continuation():
-        market.apply((Kind.CONTINUE_WORK,))
+    while market.machine.reference.continuation():
+        market.kinds_after((Kind.CONTINUE_WORK,))
     market.order("A", SELL, 1, 100)  # enough for it, but its group has an order on that side
-    assert market.twins.compiled.state.listings["AAPL"].books.groups.is_known
-    before = market.twins.compiled.python_commands
+    assert market.machine.compiled.state.listings["AAPL"].books.groups.is_known
+    before = market.machine.compiled.python_commands
     bids = [(*order[:4], f"B{order[4]}", "AAPL", BUY, LIMIT, 0, 1, cents(99)) for order in orders]
-    market.twins.apply_all(bids, SECOND_NS)
-    assert market.twins.compiled.python_commands == before
+    market.machine.apply_all(bids, SECOND_NS)
+    assert market.machine.compiled.python_commands == before
     market.order("B", SELL, 1, 100.06, **group)
     assert not market.in_python
     ends = [(Kind.CANCEL_ORDER, "B", 1, f"C{n}", f"N{n}", "AAPL", SELL) for n in (5, 8)]
-    assert market.apply(ends[0]) == ["CANCELED", "DELETED"]
+    assert market.kinds_after(ends[0]) == ["CANCELED", "DELETED"]
     assert not market.in_python
-    assert market.apply(ends[1])[-1] == "WAITS", "the last of the group has left, so it trades"
+    assert market.kinds_after(ends[1])[-1] == "WAITS", (
+        "the last of the group has left, so it trades"
+    )
 
 
 @pytest.mark.parametrize("terms", [{"min_qty": 100}, {"tif": GTD, "expire_time_ns": 2**62}])
 def test_pegged_orders_that_are_objects_follow_in_the_core(terms):
-    market = Market()
+    market = CoreReach()
     market.order("A", BUY, 100, kind=PEGGED, peg=1, **terms)
     market.order("B", BUY, 100, 100.00)
     assert not market.in_python
-    (peg,) = market.twins.compiled.state.listings["AAPL"].pegs
+    (peg,) = market.machine.compiled.state.listings["AAPL"].pegs
     assert peg.price == cents(100)
 
 
 def test_a_large_minimum_across_the_market_leaves_the_core_only_to_trade():
-    market = Market()
+    market = CoreReach()
     market.order("A", BUY, 500, 100.05, min_qty=500)
     assert market.order("B", SELL, 150, 99.99) == ["ACCEPTED", "EXECUTED", "EXECUTED", "ADDED"]
     assert not market.in_python
@@ -201,13 +197,13 @@ def test_a_large_minimum_across_the_market_leaves_the_core_only_to_trade():
 
 
 def test_orders_with_frequent_terms_are_no_python_objects():
-    market = Market()
+    market = CoreReach()
     for terms in ({"display_qty": 10}, {"instructions": HIDDEN}, {"kind": PEGGED, "peg": 1}):
         market.order("B", BUY, 100, 99, **terms)
-    store = market.twins.compiled.state.store
+    store = market.machine.compiled.state.store
     store.compact()
     assert store.record_counts() == (7, 0)
-    market.twins.check_invariants()
+    market.machine.check_invariants()
 
 
 @pytest.mark.parametrize(
@@ -221,8 +217,9 @@ def test_orders_with_frequent_terms_are_no_python_objects():
 )
 @pytest.mark.parametrize("memo", [b"", b"F528=A\x01", b"F448=" + b"x" * 1_000])
 def test_an_order_with_parties_stays_in_the_core(price, terms, first, memo):
-    market, asked = Market(), (BUY, LIMIT, 0, 10, cents(price))
+    market, asked = CoreReach(), (BUY, LIMIT, 0, 10, cents(price))
     assert (
-        market.apply((Kind.ENTER_ORDER, "B", 1, "", "P", "AAPL", *asked, terms, memo))[0] == first
+        market.kinds_after((Kind.ENTER_ORDER, "B", 1, "", "P", "AAPL", *asked, terms, memo))[0]
+        == first
     )
     assert not market.in_python

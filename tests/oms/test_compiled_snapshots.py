@@ -11,7 +11,8 @@ from pathlib import Path
 from random import Random
 
 import pytest
-from twins import Twins, in_a_log, python_only, script_of
+from support.twins import Twins, in_a_log, python_only
+from twin_runs import script_of
 
 import native
 from cluster.codec import pack, unpack

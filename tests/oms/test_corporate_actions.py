@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import pytest
+from support.driver import Check, Driver
 
 from oms.commands import AdjustPositions, ChangeInstruments, CommandKind, ConvertShares, SplitShares
 from oms.events import (
@@ -16,7 +17,6 @@ from oms.events import (
 from oms.handlers.corporate_actions import terms_in
 from oms.queries.public_facts import adjustments_of
 from oms.state.adjustments import AdjustmentKind
-from oms.state_machine import ExchangeStateMachine
 from oms.version import RULES
 
 INSTRUMENTS = (
@@ -28,22 +28,13 @@ SESSIONS = (("L", "LONG"), ("S", "SHORT"))
 MILLION = 1_000_000_0000
 
 
-class Exchange:
-    """A machine whose clock moves with each command, and which is checked after each."""
+class Holders(Driver):
+    """LONG and SHORT are house accounts with a million each."""
 
     def __init__(self):
-        self.machine = ExchangeStateMachine()
-        self.now_ns = 0
-        self.do(30, INSTRUMENTS, ACCOUNTS, SESSIONS)
+        super().__init__(twins=False, check=Check.SNAPSHOT)
+        self.load(INSTRUMENTS, ACCOUNTS, SESSIONS)
         self.do(45, 0, (("LONG", 3, MILLION), ("SHORT", 3, MILLION)))
-
-    def do(self, *command):
-        self.now_ns += 1
-        events = self.machine.apply(command, self.now_ns)
-        self.machine.check_invariants()
-        restored = ExchangeStateMachine.restore(list(self.machine.snapshot_parts()))
-        assert restored.state_hash() == self.machine.state_hash()
-        return events
 
     def account(self, session):
         (event,) = self.do(53, session, 1, "")
@@ -56,7 +47,7 @@ class Exchange:
 @pytest.fixture
 def exchange():
     """101 shares of AAPL on one account, and as many owed by the other; the market is closed."""
-    exchange = Exchange()
+    exchange = Holders()
     rows = (("LONG", "AAPL", 101, 101 * 90_0000), ("SHORT", "AAPL", -101, -101 * 90_0000))
     exchange.do(*AdjustPositions(CommandKind.ADJUST_POSITIONS, rows))
     return exchange

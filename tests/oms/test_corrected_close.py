@@ -4,8 +4,8 @@ from __future__ import annotations
 
 import pytest
 from action_lab import DIVIDEND, EXPIRY, MERGER, SPLIT, Actions, money
-from firm_lab import of_kind
 from margin_lab import Broker
+from support.driver import of_kind
 
 from gateway.records.trade_history import TradeHistory
 from oms.commands import CommandKind
@@ -18,14 +18,8 @@ class Desk(Actions):
     """A is a margin account with 10,000.00, and has bought 100 AAPL at 102.00 from X."""
 
     def __init__(self) -> None:
-        self.told: list = []
         super().__init__("margin 10000.00")
         self.first = self.buy(100, "102.00")
-
-    def do(self, *command) -> list:
-        events = super().do(*command)
-        self.told += events
-        return events
 
     def others_trade(self, price: str, quantity: int = 100, seller: str = "M1") -> int:
         self.trade("Y1", seller, quantity, price)
@@ -33,7 +27,7 @@ class Desk(Actions):
 
     def command_for(self, number: int) -> tuple:
         history = TradeHistory({number})
-        for event_seq, event in enumerate(self.told, 1):
+        for event_seq, event in enumerate(self.log, 1):
             history.take(event_seq, tuple(event))
         (command,) = history.commands("")
         return command

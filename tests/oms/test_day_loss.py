@@ -3,7 +3,8 @@
 from __future__ import annotations
 
 import pytest
-from firm_lab import BUY, Firms, of_kind, refusal
+from firm_lab import BUY, Firms, refusal
+from support.driver import of_kind
 
 import native
 from oms.accounts.limits import Limits, Scope, Setter, Status

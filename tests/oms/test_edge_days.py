@@ -8,7 +8,7 @@ from pathlib import Path
 import pytest
 from edge_days import RULES_OF_DAYS, Day
 from random_commands import LOAD, OPEN_MARKET
-from twins import python_only
+from support.twins import python_only
 
 from cluster.snapshots.store import decode_snapshot, restore_exactly
 from exchange.service.replicated import ExchangeService

@@ -4,7 +4,8 @@ from __future__ import annotations
 
 import pytest
 from action_lab import EXPIRY, MERGER, Actions, money
-from firm_lab import of_kind, refusal
+from firm_lab import refusal
+from support.driver import of_kind
 
 from oms.accounts.limits import AccountType, Scope, Status
 from oms.commands import CommandKind

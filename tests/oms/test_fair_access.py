@@ -12,14 +12,14 @@ from naive_exchange import NaiveExchange
 from random_accounts import account_commands
 from random_commands import RandomCommands, timed_commands
 from runaway_market import RunawayMarket
-from twins import Twins, in_a_log, script_of
+from support.driver import Driver, of_kind
+from support.twins import Twins, in_a_log
+from twin_runs import script_of
 
 import native
 from cluster.codec import pack
-from native.events import PackedEvents
 from oms.commands import CommandKind as Kind
 from oms.events import CancelReason, EventKind
-from oms.events.table import decode
 from oms.handlers import fair_access as fair_commands
 from oms.state import fair_access, sessions, waiting, work
 from oms.state_machine import ExchangeStateMachine
@@ -102,42 +102,31 @@ def test_nodes_agree_in_many_runs(seed, monkeypatch):
     play_twins(seed, monkeypatch)
 
 
-class Market:
+class Delays(Driver):
     """AAPL has the rule and MSFT has none. The firm BIG has ten sessions, ONE and MAKER one."""
 
     def __init__(self, delay_ms=0, batch_ms=0, cash=None):
-        self.machine, self.now_ns, self._names = ExchangeStateMachine(), MS, 0
+        super().__init__(now_ns=MS, step_ns=0)
         firms = {f"BIG{n}": "BIG" for n in range(10)} | {"ONE": "ONE", "MAKER": "MAKER"}
         listed = enumerate(("AAPL", "MSFT"), 1)
         instruments = tuple((name, n, 100, 1, PRICE, 1_000, 999_999) for n, name in listed)
         accounts = tuple((name, firm, 999_999, 10**15) for name, firm in firms.items())
-        self.do(Kind.LOAD_REFERENCE_DATA, instruments, accounts, tuple((n, n) for n in firms))
+        self.load(instruments, accounts)
         if cash is not None:
             self.do(Kind.START_LEDGER, 10**9, (("ONE", 1, cash),))
         self.do(Kind.RESUME_TRADING, "", "")
         self.do(Kind.SET_ACCESS_RULES, (("AAPL", delay_ms, batch_ms),))
 
-    def do(self, kind, *fields):
-        events = PackedEvents()
-        self.machine.apply_packed(pack([(int(kind), *fields)]), self.now_ns, 1, events)
-        return [decode(event) for event in events]
-
     def enter(self, session, side, quantity, price=PRICE, tif=0, symbol="AAPL"):
-        self._names += 1
-        order = symbol, side, 2 if price else 1, tif, quantity, price
-        return self.do(Kind.ENTER_ORDER, session, 0, "", f"N{self._names}", *order)
+        return self.apply(self.new_order(session, side, quantity, price, symbol, tif=tif))
 
     def release(self, after_ms, number=b""):
         self.now_ns += after_ms * MS
         return self.do(Kind.RELEASE_ORDERS, number, False)
 
 
-def of_kind(events, kind):
-    return [event for event in events if event.kind == kind]
-
-
 def test_a_delayed_order_holds_its_cash():
-    market = Market(delay_ms=3, cash=10 * PRICE)
+    market = Delays(delay_ms=3, cash=10 * PRICE)
     market.enter("MAKER", 2, 100)
     assert market.enter("ONE", 1, 10)[-1].kind == EventKind.ORDER_DELAYED
     (rejected,) = market.enter("ONE", 1, 1, symbol="MSFT")
@@ -145,7 +134,7 @@ def test_a_delayed_order_holds_its_cash():
 
 
 def test_a_market_order_stays_within_its_cash_if_the_price_runs_away_meanwhile():
-    market = Market(delay_ms=3, cash=10 * 110_0000)
+    market = Delays(delay_ms=3, cash=10 * 110_0000)
     market.enter("MAKER", 2, 1, 110_0000)
     market.enter("MAKER", 2, 100, 120_0000)
     market.enter("BIG0", 1, 1, 110_0000)
@@ -156,7 +145,7 @@ def test_a_market_order_stays_within_its_cash_if_the_price_runs_away_meanwhile()
 
 
 def test_a_limit_that_the_band_has_left_behind_is_canceled_at_its_release():
-    market = Market(delay_ms=3)
+    market = Delays(delay_ms=3)
     market.enter("MAKER", 2, 1, 91_0000)
     market.enter("BIG0", 1, 1, 91_0000)
     market.enter("ONE", 1, 10, 109_0000)
@@ -165,7 +154,7 @@ def test_a_limit_that_the_band_has_left_behind_is_canceled_at_its_release():
 
 def test_a_firm_has_a_bounded_number_of_waiting_orders(monkeypatch):
     monkeypatch.setattr(fair_access, "ORDERS_PER_FIRM", 2)
-    market = Market(delay_ms=3)
+    market = Delays(delay_ms=3)
     market.enter("MAKER", 2, 100)
     last = [market.enter(session, 1, 1)[-1] for session in ("BIG0", "BIG1", "BIG2", "ONE")]
     assert [getattr(event, "reason", 0) for event in last] == [0, 0, 47, 0]
@@ -175,7 +164,7 @@ def test_a_large_batch_continues_in_later_entries_in_the_sequence_of_its_first_d
     sequences = []
     for together in (10**6, 7):
         monkeypatch.setattr(fair_commands, "EVENTS_TOGETHER", together)
-        market = Market(batch_ms=3)
+        market = Delays(batch_ms=3)
         market.enter("MAKER", 2, 100)
         for session in ("BIG0", "BIG1", "BIG2", "ONE", "ONE", "MAKER", "BIG3"):
             market.enter(session, 1, 1)
@@ -188,7 +177,7 @@ def test_a_large_batch_continues_in_later_entries_in_the_sequence_of_its_first_d
 
 
 def test_a_cancel_that_came_in_time_wins_although_the_instrument_was_busy():
-    market = Market(delay_ms=3)
+    market = Delays(delay_ms=3)
     for _ in range(1_000):
         market.enter("BIG0", 1, 1, 99_0000)
     (quote, _) = market.enter("MAKER", 2, 10)
@@ -206,18 +195,18 @@ def test_a_cancel_that_came_in_time_wins_although_the_instrument_was_busy():
 
 
 def test_a_command_behind_a_delayed_order_does_not_make_the_leader_spin():
-    market = Market(delay_ms=3)
+    market = Delays(delay_ms=3)
     market.enter("MAKER", 2, 1)
     accepted, _ = market.enter("ONE", 1, 10)
     market.do(Kind.CANCEL_ORDER_BY_ID, "ONE", 0, "C1", accepted.order_id)
     assert market.machine.state.waiting.count == 1
-    assert market.machine.continuation() is None
+    assert not market.has_work
     assert fair_commands.next_release_ns(market.machine.state) == 4 * MS
 
 
 def test_too_many_waiting_commands_end_the_delay_instead_of_the_node(monkeypatch):
     monkeypatch.setattr(waiting, "WAITING_MAX", 1)
-    market = Market(delay_ms=3)
+    market = Delays(delay_ms=3)
     market.enter("MAKER", 2, 1)
     accepted, _ = market.enter("ONE", 1, 10)
     market.do(Kind.CANCEL_ORDER_BY_ID, "ONE", 0, "C1", accepted.order_id)
@@ -227,13 +216,13 @@ def test_too_many_waiting_commands_end_the_delay_instead_of_the_node(monkeypatch
 
 @needs_core
 def test_instruments_without_a_rule_stay_in_the_compiled_core():
-    market = Market(delay_ms=3)
+    market = Delays(delay_ms=3)
 
     def left_to_python(symbol):
-        before = market.machine.python_commands
+        before = market.machine.compiled.python_commands
         market.enter("MAKER", 2, 1, symbol=symbol)
         market.enter("ONE", 1, 1, symbol=symbol)
-        return market.machine.python_commands - before
+        return market.machine.compiled.python_commands - before
 
     assert (left_to_python("AAPL"), left_to_python("MSFT")) == (2, 0)
     market.do(Kind.SET_ACCESS_RULES, (("AAPL", 0, 0),))
@@ -248,7 +237,7 @@ def test_instruments_without_a_rule_stay_in_the_compiled_core():
     ids=str,
 )
 def test_one_wrong_row_refuses_all(row):
-    market = Market(delay_ms=3)
+    market = Delays(delay_ms=3)
     (refused,) = market.do(Kind.SET_ACCESS_RULES, (("MSFT", 5, 0), row))
     assert refused.kind == EventKind.COMMAND_REFUSED
     assert list(market.machine.state.fair_access.rows()) == [("AAPL", 3, 0)]
@@ -256,7 +245,7 @@ def test_one_wrong_row_refuses_all(row):
 
 def wins_of_the_big_firm(races: int, **rule: int) -> int:
     """Each of its ten sessions is faster than the other firm's only one."""
-    market, random, wins = Market(**rule), Random(1), 0
+    market, random, wins = Delays(**rule), Random(1), 0
     for _ in range(races):
         market.enter("MAKER", 2, 1)
         for session in (*(f"BIG{n}" for n in range(10)), "ONE"):

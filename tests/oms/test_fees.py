@@ -3,12 +3,11 @@
 from __future__ import annotations
 
 from collections import Counter
-from itertools import count
 from random import Random
 
 import pytest
 from random_fees import random_fees
-from twins import Twins
+from support.driver import Check, Driver, of_kind
 
 import native
 from gateway.records.trade_history import TradeHistory
@@ -19,7 +18,6 @@ from oms.events import CancelReason, EventKind, RejectReason, TradingState
 from oms.events.table import decode
 from oms.price import format_price, parse_price
 from oms.queries.fees import fee_accounts_page, fee_facts
-from oms.state.snapshot import snapshot_parts
 from oms.state_machine import ExchangeStateMachine
 from oms.terms import Instruction, Terms
 
@@ -39,10 +37,6 @@ def rows(tier="standard", below_one=False, **rates) -> tuple:
     )
 
 
-def of_kind(events, kind) -> list:
-    return [decode(event) for event in events if event[0] == kind]
-
-
 def fees_of(events, kind=EventKind.ORDER_EXECUTED) -> list[tuple[str, int]]:
     return [(each.account, each.fee) for each in of_kind(events, kind)]
 
@@ -52,62 +46,39 @@ def refusal(events) -> str:
     return refused[2]
 
 
-class Market:
+class Fees(Driver):
     """A is a cash account; B and C are house accounts of other firms. Each has one session."""
 
     def __init__(self, cash="10000.00", counts=True, **rates) -> None:
-        self.machine = Twins() if native.IS_COMPILED else ExchangeStateMachine()
-        self.numbers, self.now_ns, self.history = count(1), 0, []
+        super().__init__(step_ns=10**6, check=Check.INVARIANTS)
         listed = tuple(
             (symbol, place, 1, 1, units(price), 9_000, 10**7)
             for place, (symbol, price) in enumerate(PRICES.items(), 1)
         )
         accounts = tuple((name, f"F{name}", 10**7, 10**15) for name in "ABC")
-        self.do(Kind.LOAD_REFERENCE_DATA, listed, accounts, tuple((each, each) for each in "ABC"))
+        self.load(listed, accounts)
         if counts:
             self.do(Kind.START_LEDGER, 10**9, (("A", AccountType.CASH, units(cash)),))
         self.open()
         if rates:
             self.set(rows(**rates))
 
-    def do(self, *command) -> list[tuple]:
-        self.now_ns += 10**6
-        events = self.machine.apply(command, self.now_ns, len(self.history) + 1)
-        self.history += events
-        self.machine.check_invariants()
-        return events
-
-    def open(self, state=TradingState.TRADING) -> list[tuple]:
-        return self.do(Kind.SET_TRADING_STATE, "", state, "")
-
-    def next_day(self) -> list[tuple]:
-        self.do(Kind.END_DAY)
-        return self.open()
-
-    def restart(self) -> None:
-        before = self.machine.state
-        self.machine = type(self.machine).restore(self.machine.snapshot_parts())
-        assert list(snapshot_parts(self.machine.state)) == list(snapshot_parts(before))
-
     def set(self, rates=(), *, now=True, clear=(), **tiers) -> list[tuple]:
         return self.do(Kind.SET_FEES, clear, rates, tuple(tiers.items()), now)
 
     def order(self, who, side, quantity, symbol="AAPL", price="", tif=DAY, kind=LIMIT, **terms):
-        self.name = f"N{next(self.numbers)}"
         limit = 0 if kind == PEGGED else units(price or PRICES[symbol])
-        more = (tuple(Terms(**terms)),) if terms else ()
-        asked = symbol, side, kind, tif, quantity, limit
-        return self.do(Kind.ENTER_ORDER, who, 1, "", self.name, *asked, *more)
+        return self.apply(self.new_order(who, side, quantity, limit, symbol, kind, tif, **terms))
 
     def trade(self, quantity, symbol="AAPL", maker="B", taker="C", **more) -> list[tuple]:
         self.order(maker, SELL, quantity, symbol, **more)
         return self.order(taker, BUY, quantity, symbol, price=more.get("price", ""))
 
     def account(self, name="A"):
-        return decode(self.do(Kind.QUERY_ACCOUNT, name, 1, "R")[0])
+        return self.do(Kind.QUERY_ACCOUNT, name, 1, "R")[0]
 
     def fees(self, name="A"):
-        return decode(self.do(Kind.QUERY_FEES, name, 1, "R")[0])
+        return self.do(Kind.QUERY_FEES, name, 1, "R")[0]
 
     @property
     def fee_account(self) -> int:
@@ -133,7 +104,7 @@ class Market:
     ],
 )
 def test_an_execution_books_its_fee(rates, quantity, symbol, of_maker, of_taker):
-    market = Market(**rates)
+    market = Fees(**rates)
     events = market.trade(quantity, symbol)
     assert fees_of(events) == [("B", units(of_maker)), ("C", units(of_taker))]
     value = quantity * units(PRICES[symbol])
@@ -143,12 +114,12 @@ def test_an_execution_books_its_fee(rates, quantity, symbol, of_maker, of_taker)
 
 
 def test_without_a_fee_an_execution_has_no_field_for_it():
-    assert [len(each) for each in Market().trade(100)[1:]] == [20, 20]
-    assert [len(each) for each in Market(remove="0.0030").trade(100)[1:]] == [20, 22]
+    assert [len(each) for each in Fees().trade(100)[1:]] == [20, 20]
+    assert [len(each) for each in Fees(remove="0.0030").trade(100)[1:]] == [20, 22]
 
 
 def test_fees_lower_the_result_of_the_day_and_no_price():
-    market = Market("20000.00", remove="0.0030")
+    market = Fees("20000.00", remove="0.0030")
     executed = decode(market.trade(100, taker="A")[-1])
     assert (executed.last_price, executed.cum_value) == (units("100.00"), units("10000.00"))
     report = market.account()
@@ -157,7 +128,7 @@ def test_fees_lower_the_result_of_the_day_and_no_price():
 
 
 def test_prices_below_one_have_rates_of_their_own():
-    market = Market(add="-0.0020", remove="0.0030")
+    market = Fees(add="-0.0020", remove="0.0030")
     market.set(rows(below_one=True, add="0", remove="0.30%"))
     assert fees_of(market.trade(333, "PENNY")) == [("B", 0), ("C", units("0.4563"))]
     assert fees_of(market.trade(100)) == [("B", units("-0.20")), ("C", units("0.30"))]
@@ -167,7 +138,7 @@ def test_prices_below_one_have_rates_of_their_own():
 
 
 def test_each_liquidity_has_its_rate():
-    market = Market(**{name: f"0.00{place}" for place, name in enumerate(LIQUIDITIES, 1)})
+    market = Fees(**{name: f"0.00{place}" for place, name in enumerate(LIQUIDITIES, 1)})
     hidden = market.trade(1, instructions=Instruction.HIDDEN)
     assert fees_of(hidden) == [("B", 20), ("C", 50)]
     assert fees_of(market.trade(200, display_qty=100)) == [
@@ -180,8 +151,8 @@ def test_each_liquidity_has_its_rate():
         (TradingState.OPENING_AUCTION, TradingState.TRADING, 80),
         (TradingState.CLOSING_AUCTION, TradingState.CLOSED, 90),
     ):
-        market.open(call), market.trade(1)
-        assert fees_of(market.open(end)) == [("C", fee), ("B", fee)]
+        market.put(call), market.trade(1)
+        assert fees_of(market.put(end)) == [("C", fee), ("B", fee)]
 
 
 def test_a_rate_that_is_not_set_follows_the_standard_tier_and_then_a_more_general_one():
@@ -196,7 +167,7 @@ def test_a_rate_that_is_not_set_follows_the_standard_tier_and_then_a_more_genera
 
 
 def test_an_order_keeps_its_terms_beside_the_fee():
-    market = Market(add="0.0010")
+    market = Fees(add="0.0010")
     executed = decode(market.trade(10, tif=GTD, expire_time_ns=10**15)[1])
     assert (Terms(*executed.terms).expire_time_ns, executed.fee) == (10**15, 100)
     busted = of_kind(market.do(Kind.BUST_TRADE, 1, ""), EventKind.EXECUTION_BUSTED)[0]
@@ -205,7 +176,7 @@ def test_an_order_keeps_its_terms_beside_the_fee():
 
 @pytest.mark.skipif(not native.IS_COMPILED, reason=native.WHY_NOT)
 def test_orders_with_fees_stay_in_the_compiled_core():
-    market = Market("20000.00", add="-0.0020", remove="0.0030+0.01%")
+    market = Fees("20000.00", add="-0.0020", remove="0.0030+0.01%")
     market.trade(1, taker="A")
     before = market.machine.compiled.python_commands
     assert fees_of(market.trade(10, taker="A")) == [("B", -200), ("A", 1_300)]
@@ -213,7 +184,7 @@ def test_orders_with_fees_stay_in_the_compiled_core():
 
 
 def test_fees_count_towards_the_loss_of_the_day():
-    market = Market("30000.00", remove="0.0030")
+    market = Fees("30000.00", remove="0.0030")
     limits = Limits(max_day_loss=units("0.50"), breach_action=BreachAction.KILL)
     market.do(Kind.SET_LIMITS, Setter.EXCHANGE, Scope.ACCOUNT, "A", tuple(limits))
     market.trade(100, taker="A")
@@ -239,7 +210,7 @@ def test_fees_count_towards_the_loss_of_the_day():
     ],
 )
 def test_a_purchase_holds_the_highest_fee(cash, rates, is_accepted):
-    market = Market(cash, **rates)
+    market = Fees(cash, **rates)
     answer = decode(market.order("A", BUY, 100)[0])
     if is_accepted:
         assert (answer.kind, market.account().available) == (EventKind.ORDER_ACCEPTED, 0)
@@ -252,7 +223,7 @@ def test_a_purchase_holds_the_highest_fee(cash, rates, is_accepted):
 
 @pytest.mark.parametrize(("cash", "is_accepted"), [("2500.2999", False), ("2500.30", True)])
 def test_a_margin_account_needs_the_highest_fee_besides_its_margin(cash, is_accepted):
-    market = Market(cash, remove="0.0030")
+    market = Fees(cash, remove="0.0030")
     market.do(Kind.SET_ACCOUNT_TYPES, (("A", AccountType.MARGIN),))
     market.order("A", BUY, 60)
     assert bool(of_kind(market.order("A", BUY, 40), EventKind.ORDER_ACCEPTED)) is is_accepted
@@ -260,7 +231,7 @@ def test_a_margin_account_needs_the_highest_fee_besides_its_margin(cash, is_acce
 
 
 def test_a_bust_that_takes_back_the_cash_for_fees_cancels_the_purchase():
-    market = Market("10000.20", remove="0.0030")
+    market = Fees("10000.20", remove="0.0030")
     market.do(Kind.ADJUST_POSITIONS, (("A", "PENNY", 1, 0),))
     market.trade(1, "PENNY", maker="A")
     assert of_kind(market.order("A", BUY, 100), EventKind.ORDER_ACCEPTED)
@@ -269,7 +240,7 @@ def test_a_bust_that_takes_back_the_cash_for_fees_cancels_the_purchase():
 
 
 def test_the_fees_of_open_purchases_cannot_be_withdrawn():
-    market = Market("10001.00", remove="0.0030")
+    market = Fees("10001.00", remove="0.0030")
     market.order("A", BUY, 100)
     assert refusal(market.do(Kind.ADJUST_CASH, "A", units("-0.71")))
     market.do(Kind.ADJUST_CASH, "A", units("-0.70"))
@@ -277,7 +248,7 @@ def test_the_fees_of_open_purchases_cannot_be_withdrawn():
 
 
 def test_a_replace_to_more_shares_for_the_same_value_must_cover_their_fees():
-    market = Market("10000.30", remove="0.0030")
+    market = Fees("10000.30", remove="0.0030")
     market.order("A", BUY, 100)
     asked = "AAPL", BUY, LIMIT, DAY, 200, units("50.00")
     (refused,) = market.do(Kind.REPLACE_ORDER, "A", 1, "R1", market.name, *asked)
@@ -286,7 +257,7 @@ def test_a_replace_to_more_shares_for_the_same_value_must_cover_their_fees():
 
 @pytest.mark.parametrize("rate", ["0.000001", "0.0001%", "0.000101+0.0219%"])
 def test_fills_of_single_shares_do_not_overdraw_the_cash(rate):
-    market = Market("100.00", add=rate)
+    market = Fees("100.00", add=rate)
     market.order("A", BUY, 30, "PENNY")
     spare = market.account().available
     market.do(Kind.ADJUST_CASH, "A", -spare)
@@ -296,7 +267,7 @@ def test_fills_of_single_shares_do_not_overdraw_the_cash(rate):
 
 
 def test_a_sale_never_costs_more_than_it_brings():
-    market = Market("0", remove="0.0030")
+    market = Fees("0", remove="0.0030")
     market.do(Kind.ADJUST_POSITIONS, (("A", "DUST", 1_000, 0),))
     market.order("B", BUY, 1_000, "DUST")
     assert fees_of(market.order("A", SELL, 1_000, "DUST"))[1] == ("A", units("0.20"))
@@ -307,7 +278,7 @@ def test_a_sale_never_costs_more_than_it_brings():
 
 
 def test_a_change_waits_for_the_next_trading_day():
-    market = Market(remove="0.0030")
+    market = Fees(remove="0.0030")
     events = market.set(rows(remove="0.0025") + rows("gold", remove="0.0010"), now=False, C="gold")
     assert [decode(each).is_in_force for each in events] == [False, False]
     market.restart()
@@ -330,7 +301,7 @@ def test_a_change_waits_for_the_next_trading_day():
 
 
 def test_a_change_at_once_is_not_undone_by_one_that_waits():
-    market = Market()
+    market = Fees()
     market.set(rows(add="0.0010"), now=False)
     market.set(rows(remove="0.0030"))
     assert fees_of(market.trade(100)) == [("B", 0), ("C", units("0.30"))]
@@ -339,14 +310,14 @@ def test_a_change_at_once_is_not_undone_by_one_that_waits():
 
 
 def test_a_new_account_pays_the_standard_rates():
-    market = Market(remove="0.0030")
+    market = Fees(remove="0.0030")
     market.do(Kind.ADD_REFERENCE_DATA, (), (("D", "FD", 1_000, 10**12),), (("D", "D"),))
     assert fees_of(market.trade(100, taker="D"))[1] == ("D", units("0.30"))
 
 
 @pytest.mark.parametrize("way", ["now", "next day", "tier"])
 def test_higher_fees_cancel_the_newest_purchases_that_the_cash_does_not_cover(way):
-    market = Market("10000.20")
+    market = Fees("10000.20")
     for quantity in (50, 30, 20):
         market.order("A", BUY, quantity, tif=GTC)
     if way == "tier":
@@ -362,7 +333,7 @@ def test_higher_fees_cancel_the_newest_purchases_that_the_cash_does_not_cover(wa
 
 
 def test_higher_fees_that_the_cash_covers_cancel_nothing():
-    market = Market("10000.30")
+    market = Fees("10000.30")
     market.order("A", BUY, 100, tif=GTC)
     assert [each[0] for each in market.set(rows(add="0.0030"))] == [EventKind.FEE_RATES_SET]
     market.order("B", SELL, 100)
@@ -390,20 +361,20 @@ def test_higher_fees_that_the_cash_covers_cancel_nothing():
 )
 @pytest.mark.parametrize("now", [False, True])
 def test_a_wrong_schedule_is_refused_and_changes_nothing(rates, words, now):
-    market = Market(add="-0.0020", remove="0.0030")
+    market = Fees(add="-0.0020", remove="0.0030")
     before = fee_facts(market.machine.state, "")
     assert words in refusal(market.set(rates, now=now))
     assert fee_facts(market.machine.state, "") == before
 
 
 def test_a_change_at_once_must_also_suit_the_schedule_that_waits():
-    market = Market(remove="0.0030")
+    market = Fees(remove="0.0030")
     market.set(rows(remove="0.0010"), now=False)
     assert refusal(market.set(rows(add="-0.0020"))).startswith("on the next trading day, a trade")
 
 
 def test_tiers_and_accounts_must_exist():
-    market = Market(remove="0.0030")
+    market = Fees(remove="0.0030")
     assert "A would be in tier gold" in refusal(market.set(A="gold"))
     assert "no account Z" in refusal(market.set(Z="standard"))
     assert "no tier gold" in refusal(market.set(clear=("gold",)))
@@ -414,7 +385,7 @@ def test_tiers_and_accounts_must_exist():
 
 
 def test_an_exchange_that_counts_no_cash_has_no_fees():
-    market = Market(counts=False)
+    market = Fees(counts=False)
     assert "does not count cash" in refusal(market.set(rows(remove="0.0030")))
     assert not any(any(row[2:]) for row in market.fees().rates)
     assert fee_accounts_page(market.machine.state, 0)["total"] == 0
@@ -444,7 +415,7 @@ def test_other_texts_are_no_rates(text):
 
 @pytest.mark.parametrize("days", [0, 1])
 def test_a_bust_returns_the_fee_that_was_booked(days):
-    market = Market("20000.00", add="-0.0020", remove="0.0030")
+    market = Fees("20000.00", add="-0.0020", remove="0.0030")
     market.trade(40, taker="A")
     market.order("B", SELL, 60), market.order("B", SELL, 7)
     market.order("A", BUY, 67)
@@ -454,7 +425,7 @@ def test_a_bust_returns_the_fee_that_was_booked(days):
     if days:
         market.next_day()
         history = TradeHistory({2})
-        for number, event in enumerate(market.history, 1):
+        for number, event in enumerate(market.log, 1):
             history.take(number, event)
         (command,) = history.commands("")
     busted = fees_of(market.do(*command), EventKind.EXECUTION_BUSTED)
@@ -465,9 +436,9 @@ def test_a_bust_returns_the_fee_that_was_booked(days):
 
 @pytest.mark.parametrize("fees", [(-3_001, 3_000), (0, 10**8 + 1)])
 def test_a_bust_with_impossible_fees_is_refused(fees):
-    market, history = Market(remove="0.0030"), TradeHistory({1})
+    market, history = Fees(remove="0.0030"), TradeHistory({1})
     market.trade(100)
-    for number, event in enumerate(market.history, 1):
+    for number, event in enumerate(market.log, 1):
         history.take(number, event)
     ((kind, sides, *rest),) = history.commands("")
     sides = tuple(side._replace(fee=fee) for side, fee in zip(sides, fees, strict=True))
@@ -481,7 +452,7 @@ def test_a_bust_with_impossible_fees_is_refused(fees):
 @pytest.mark.parametrize("seed", range(3))
 def test_under_any_schedule_cash_stays_above_zero_and_no_trade_costs_the_exchange(seed):
     """A spends all its cash on orders that are filled in small parts, while the fees change."""
-    random, market = Random(seed), Market("300.00")
+    random, market = Random(seed), Fees("300.00")
     for _ in range(500):
         draw, symbol = random.random(), random.choice(("PENNY", "PENNY", "AAPL", "DUST"))
         price = format_price(units(PRICES[symbol]) + random.randint(0, 1))
@@ -503,7 +474,7 @@ def test_under_any_schedule_cash_stays_above_zero_and_no_trade_costs_the_exchang
             who, side = random.choice((("B", SELL), ("B", SELL), ("A", SELL), ("C", BUY)))
             market.order(who, side, random.choice((1, 1, 3, 20)), symbol, price, **terms)
         assert market.machine.state.ledger.accounts["A"].cash >= 0
-    executions = of_kind(market.history, EventKind.ORDER_EXECUTED)
+    executions = of_kind(market.log, EventKind.ORDER_EXECUTED)
     of_trades, of_accounts = Counter(), Counter()
     for each in executions:
         of_trades[each.match_number] += each.fee
@@ -520,7 +491,7 @@ def test_under_any_schedule_cash_stays_above_zero_and_no_trade_costs_the_exchang
 
 
 def test_a_change_waits_for_a_second_operator_and_gives_way_to_a_later_one():
-    machine = ExchangeStateMachine.restore(Market(remove="0.0030").machine.snapshot_parts())
+    machine = ExchangeStateMachine.restore(Fees(remove="0.0030").machine.snapshot_parts())
 
     def act(operator, *command):
         machine.state.operator = operator

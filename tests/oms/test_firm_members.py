@@ -5,7 +5,8 @@ from __future__ import annotations
 from random import Random
 
 import pytest
-from firm_lab import BUY, FIRMS, SELL, SESSIONS, Firms, of_kind, refusal
+from firm_lab import BUY, FIRMS, SELL, SESSIONS, Firms, refusal
+from support.driver import of_kind
 
 from oms.accounts.limits import Scope, Status
 from oms.commands import CommandKind

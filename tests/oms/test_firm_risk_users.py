@@ -3,7 +3,8 @@
 from __future__ import annotations
 
 import pytest
-from firm_lab import BUY, SELL, Firms, of_kind, refusal
+from firm_lab import BUY, SELL, Firms, refusal
+from support.driver import of_kind
 
 from exchange.service.replicated import ExchangeService
 from oms.accounts.limits import BreachAction, Limits, Scope, Setter, Status

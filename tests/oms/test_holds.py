@@ -19,12 +19,12 @@ from holds_lab import (
     SHORT,
     STOP,
     STOP_LIMIT,
-    Lab,
+    Holds,
     money,
     refusal,
 )
 from runaway_market import ORDER_VALUE, RunawayMarket
-from twins import Twins
+from support.twins import Twins
 
 import native
 from oms.accounts.limits import AccountType, Scope
@@ -132,7 +132,7 @@ every_purchase = pytest.mark.parametrize(
 
 @every_purchase
 def test_a_purchase_does_not_overdraw_a_cash_account(way):
-    lab = Lab(CASH, 11_000)
+    lab = Holds(CASH, 11_000)
     way(lab)
     assert (lab.fills(), lab.cancels()) == ([], [(100, "BUYING_POWER")])
     assert (lab.account.cash, lab.account.held_buys) == (money(11_000), 0)
@@ -140,8 +140,8 @@ def test_a_purchase_does_not_overdraw_a_cash_account(way):
 
 @every_purchase
 def test_a_purchase_trades_if_the_cash_just_covers_its_price(way):
-    price = way(Lab())
-    lab = Lab(CASH, 100 * price)
+    price = way(Holds())
+    lab = Holds(CASH, 100 * price)
     way(lab)
     assert (lab.fills(), lab.cancels(), lab.account.cash) == ([(100, price)], [], 0)
 
@@ -150,9 +150,9 @@ def test_a_purchase_trades_if_the_cash_just_covers_its_price(way):
 @pytest.mark.parametrize("limit", ["account", "firm", "order", "order without a ledger"])
 def test_a_purchase_passes_no_limit_in_money(way, limit):
     if limit.startswith("order"):
-        lab = Lab(order_value=11_000, is_counted=limit == "order")
+        lab = Holds(order_value=11_000, is_counted=limit == "order")
     else:
-        lab = Lab()
+        lab = Holds()
         lab.limit(Scope[limit.upper()], max_gross_value=money(11_000))
     way(lab)
     assert (lab.fills(), lab.cancels()) == ([], [(100, "RISK_LIMIT")])
@@ -160,13 +160,13 @@ def test_a_purchase_passes_no_limit_in_money(way, limit):
 
 @every_purchase
 def test_a_purchase_needs_margin_for_its_price(way):
-    lab = Lab(MARGIN, 3_750)  # 25 % of 11,000.00, and 1,000.00 for the price above the mark
+    lab = Holds(MARGIN, 3_750)  # 25 % of 11,000.00, and 1,000.00 for the price above the mark
     way(lab)
     assert (lab.fills(), lab.cancels()) == ([], [(100, "BUYING_POWER")])
 
 
 def test_a_stop_buys_up_to_the_price_that_the_cash_covers():
-    lab = Lab(CASH, 11_500)
+    lab = Holds(CASH, 11_500)
     lab.order("A", BUY, 100, kind=STOP, stop_price=money(110))
     lab.order("X", SELL, 60, 115)
     lab.order("X", SELL, 40, 115.01)
@@ -175,20 +175,20 @@ def test_a_stop_buys_up_to_the_price_that_the_cash_covers():
 
 
 def test_a_bounded_stop_that_finds_no_shares_keeps_the_usual_reason():
-    lab = Lab(CASH, 11_000)
+    lab = Holds(CASH, 11_000)
     lab.order("A", BUY, 100, kind=STOP, stop_price=money(110))
     lab.trade("Y", "X", 100, 110)
     assert lab.cancels() == [(100, "NO_MORE_SHARES")]
 
 
 def test_a_trailing_stop_holds_the_price_at_which_it_starts():
-    lab = Lab(CASH, 12_000)
+    lab = Holds(CASH, 12_000)
     assert lab.order("A", BUY, 100, kind=STOP, trail_amount=money(20.01)) == "BUYING_POWER"
     assert lab.order("A", BUY, 100, kind=STOP, trail_amount=money(20)) == ""
 
 
 def test_the_orders_of_an_account_count_together_in_an_auction():
-    lab = Lab(CASH, 26_000)
+    lab = Holds(CASH, 26_000)
     lab.put(TradingState.AUCTION_CALL)
     lab.order("A", BUY, 100)
     lab.order("A", BUY, 100)
@@ -198,7 +198,7 @@ def test_the_orders_of_an_account_count_together_in_an_auction():
 
 
 def test_an_auction_finds_its_price_again_without_the_canceled_order():
-    lab = Lab(CASH, 11_000)
+    lab = Holds(CASH, 11_000)
     lab.limit(Scope.FIRM, max_gross_value=money(21_000))
     lab.put(TradingState.AUCTION_CALL)
     lab.order("A", BUY, 100)
@@ -272,9 +272,9 @@ every_sale = pytest.mark.parametrize(
 @pytest.mark.parametrize("most", [11_999.99, 12_000])
 def test_a_sale_trades_up_to_a_limit_in_money_and_not_beyond(way, limit, most):
     if limit.startswith("order"):
-        lab = Lab(order_value=most, is_counted=limit == "order")
+        lab = Holds(order_value=most, is_counted=limit == "order")
     else:
-        lab = Lab()
+        lab = Holds()
         lab.limit(Scope[limit.upper()], max_gross_value=money(most))
     way(lab)
     expected = ([(100, 120)], []) if most == 12_000 else ([], [(100, "RISK_LIMIT")])
@@ -290,14 +290,14 @@ def test_a_sale_trades_up_to_a_limit_in_money_and_not_beyond(way, limit, most):
     ],
 )
 def test_a_sale_at_one_cent_does_not_count_at_one_cent(trading_state, asked):
-    lab = Lab()
+    lab = Holds()
     lab.limit(max_gross_value=money(10_000))
     lab.put(trading_state)
     assert lab.order("A", SELL, 900_000, 0.01, **asked) == "GROSS_VALUE_LIMIT"
 
 
 def test_a_stop_limit_sale_is_held_again_at_the_bid_that_it_meets():
-    lab = Lab()
+    lab = Holds()
     lab.limit(max_gross_value=money(10_000))
     lab.order("Y", BUY, 1_000, 100)
     lab.order("X", SELL, 1, 100)
@@ -311,7 +311,7 @@ def test_a_stop_limit_sale_is_held_again_at_the_bid_that_it_meets():
 @pytest.mark.parametrize("tif", [0, IOC, FOK])
 @pytest.mark.parametrize("reason", ["GROSS_VALUE_LIMIT", "ORDER_VALUE_TOO_LARGE"])
 def test_a_sale_counts_at_the_best_bid(tif, reason):
-    lab = Lab(order_value=10_000 if reason.startswith("ORDER") else 10**9)
+    lab = Holds(order_value=10_000 if reason.startswith("ORDER") else 10**9)
     lab.limit(max_gross_value=money(10_000))
     lab.order("X", BUY, 200, 100)
     assert lab.order("A", SELL, 101, 91, tif=tif) == reason
@@ -320,7 +320,7 @@ def test_a_sale_counts_at_the_best_bid(tif, reason):
 
 
 def test_a_replaced_sale_counts_at_the_best_bid():
-    lab = Lab()
+    lab = Holds()
     lab.limit(max_gross_value=money(10_100))
     lab.order("X", BUY, 200, 100)
     lab.order("A", SELL, 100, 101)
@@ -329,7 +329,7 @@ def test_a_replaced_sale_counts_at_the_best_bid():
 
 
 def test_a_numbered_sale_counts_at_the_best_bid():
-    lab = Lab()
+    lab = Holds()
     lab.limit(max_gross_value=money(10_000))
     lab.order("X", BUY, 200, 100)
     order = "AAPL", SELL, LIMIT, 0, 101, money(91), 0, 0, "", b""
@@ -337,7 +337,7 @@ def test_a_numbered_sale_counts_at_the_best_bid():
 
 
 def test_the_rest_of_a_sale_holds_its_limit_again():
-    lab = Lab()
+    lab = Holds()
     lab.order("X", BUY, 10, 105, instructions=HIDDEN)
     lab.order("X", BUY, 10, 100)
     lab.order("A", SELL, 100, 95)
@@ -345,7 +345,7 @@ def test_the_rest_of_a_sale_holds_its_limit_again():
 
 
 def test_a_hidden_bid_cancels_a_sale_without_showing_its_price():
-    lab = Lab()
+    lab = Holds()
     lab.limit(max_gross_value=money(10_000))
     lab.order("X", BUY, 100, 105, instructions=HIDDEN)
     assert lab.order("A", SELL, 100, 100) == ""
@@ -353,14 +353,14 @@ def test_a_hidden_bid_cancels_a_sale_without_showing_its_price():
 
 
 def test_a_bid_that_a_sale_cannot_meet_does_not_count():
-    lab = Lab()
+    lab = Holds()
     lab.limit(max_gross_value=money(10_000))
     lab.order("X", BUY, 500, 105, instructions=ALL_OR_NONE)
     assert (lab.order("A", SELL, 100, 100), lab.cancels()) == ("", [])
 
 
 def test_a_replace_counts_the_executions_of_an_order_at_their_prices():
-    lab = Lab(order_value=11_000)
+    lab = Holds(order_value=11_000)
     lab.order("A", BUY, 100, 110)
     lab.order("X", SELL, 50, 110)
     assert lab.replace(110, 100) == "ORDER_VALUE_TOO_LARGE"
@@ -368,14 +368,14 @@ def test_a_replace_counts_the_executions_of_an_order_at_their_prices():
 
 
 def test_a_margin_account_cannot_buy_forty_times_its_equity_in_an_auction():
-    lab = Lab(MARGIN, 10_000)
+    lab = Holds(MARGIN, 10_000)
     lab.put(TradingState.AUCTION_CALL)
     assert lab.order("A", BUY, 400, 1_000) == "BUYING_POWER"
 
 
 @pytest.mark.parametrize("kind", [MARKET, PEGGED])
 def test_a_short_sale_without_a_limit_needs_margin_for_a_price_far_below_the_mark(kind):
-    lab = Lab(MARGIN, 4_000)
+    lab = Holds(MARGIN, 4_000)
     asked = {"tif": AT_THE_CLOSE} if kind == MARKET else {"peg": 1}
     assert lab.order("A", SHORT, 100, kind=kind, **asked) == ""
     lab.put(TradingState.AUCTION_CALL)
@@ -390,7 +390,7 @@ def test_a_short_sale_without_a_limit_needs_margin_for_a_price_far_below_the_mar
 
 
 def test_a_short_stop_sells_down_to_the_price_that_its_margin_covers():
-    lab = Lab(MARGIN, 4_000)  # 25 % of 11,000.00 leave 1,250.00 for prices below the mark
+    lab = Holds(MARGIN, 4_000)  # 25 % of 11,000.00 leave 1,250.00 for prices below the mark
     lab.order("A", SHORT, 100, kind=STOP, stop_price=money(90))
     lab.order("Y", BUY, 60, 87.50)
     lab.order("Y", BUY, 40, 87.49)
@@ -400,7 +400,7 @@ def test_a_short_stop_sells_down_to_the_price_that_its_margin_covers():
 
 def test_a_chain_of_cancels_takes_an_auction_few_attempts(monkeypatch):
     """Each sale is covered up to a higher price, and the cancel of one raises the price to that."""
-    lab, count = Lab(order_value=10_000), 60
+    lab, count = Holds(order_value=10_000), 60
     lab.put(TradingState.AUCTION_CALL)
     sizes = range(100, 100 - count, -1)
     for size in sizes:
@@ -419,7 +419,7 @@ def test_a_chain_of_cancels_takes_an_auction_few_attempts(monkeypatch):
 def test_pegged_orders_leave_the_core_only_when_they_pass_their_hold():
     if not native.IS_COMPILED:
         pytest.skip(native.WHY_NOT)
-    lab = Lab(CASH, 20_000)
+    lab = Holds(CASH, 20_000)
     lab.order("A", BUY, 100, kind=PEGGED, peg=1)
     lab.trade("X", "Y", 100, 109)
     left = []

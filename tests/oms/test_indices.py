@@ -8,8 +8,9 @@ from fractions import Fraction
 
 import pytest
 from action_lab import DIVIDEND, EXPIRY, MERGER, SPIN_OFF, SPLIT, Actions
-from firm_lab import Firms, of_kind
+from firm_lab import Firms
 from naive_indices import NaiveIndices
+from support.driver import of_kind
 
 from gateway.records.trade_history import TradeHistory
 from oms.commands import CommandKind as Kind
@@ -23,21 +24,11 @@ UNIT = 12 * 12 * 100
 earlier step exactly."""
 
 
-class Recording(Actions):
-    def __init__(self) -> None:
-        self.told: list = []
-        super().__init__()
-
-    def do(self, *command) -> list:
-        self.told += (events := super().do(*command))
-        return events
-
-
 class Run:
     """Random trades, actions, changes, days and busts, told to the exchange and to the oracle."""
 
     def __init__(self, seed: int) -> None:
-        self.random, self.lab = random.Random(seed), Recording()
+        self.random, self.lab = random.Random(seed), Actions()
         self.lab.close()
         self.lab.apply(DIVIDEND, cash="0.64")
         self.lab.apply(DIVIDEND, cash="0.64", symbol="MSFT")
@@ -89,7 +80,7 @@ class Run:
         if standing := [each for each in trades if each not in self.busted][-3:]:
             self.busted.add(number := self.random.choice(standing))
             history = TradeHistory([number])  # as `exchange bust` finds it
-            for event_seq, event in enumerate(self.lab.told, 1):
+            for event_seq, event in enumerate(self.lab.log, 1):
                 history.take(event_seq, event)
             self.do(*next(history.commands("")))
             assert number in self.lab.state.trades.busted

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import pytest
 from operator_lab import ACCOUNTS, INSTRUMENTS, MILLION, SESSIONS, Operators
-from twins import Twins
+from support.twins import Twins
 
 import native
 from exchange.service.user_access import UserAccess
@@ -33,7 +33,7 @@ def entry(name, side, session="L", price=99_0000):
     return Kind.ENTER_ORDER, session, 0, "", name, "AAPL", side, 2, 0, 10, price
 
 
-class Market(Operators):
+class KycOperators(Operators):
     """LONG has bought 100 AAPL."""
 
     def __init__(self, approvals=1):
@@ -64,7 +64,7 @@ class Market(Operators):
 
 @pytest.mark.parametrize("state", UNVERIFIED)
 def test_an_account_that_is_not_active_loses_its_orders_and_enters_none(state):
-    market = Market()
+    market = KycOperators()
     assert market.refusal(BUY) is None
     market.act("ann", *kyc(state))
     assert not market.state.sessions["L"].open_orders
@@ -81,7 +81,7 @@ def test_an_account_that_is_not_active_loses_its_orders_and_enters_none(state):
 
 
 def test_neither_the_status_nor_the_kyc_state_lifts_the_other():
-    market = Market()
+    market = KycOperators()
     market.act("ann", *kyc(KycState.SUBMITTED))
     market.act("ann", *status(Status.HALTED))
     market.act("ann", *status(Status.ACTIVE))
@@ -94,7 +94,7 @@ def test_neither_the_status_nor_the_kyc_state_lifts_the_other():
 def test_a_member_cannot_tell_a_review_from_the_status_reducing():
     seen = []
     for command in (kyc(KycState.AML_REVIEW), status(Status.REDUCING)):
-        market = Market()
+        market = KycOperators()
         start = len(market.stream)
         market.act("ann", *command)
         assert market.refusal(BUY)[0] == RejectReason.STATUS_REDUCING
@@ -107,7 +107,7 @@ def test_a_member_cannot_tell_a_review_from_the_status_reducing():
 
 
 def test_a_review_blocks_payouts_and_transfers_without_naming_itself():
-    market = Market()
+    market = KycOperators()
     market.act("ann", *kyc(KycState.AML_REVIEW))
     for command in (
         (Kind.ADJUST_CASH, "LONG", -1_0000),
@@ -121,7 +121,7 @@ def test_a_review_blocks_payouts_and_transfers_without_naming_itself():
 
 
 def test_the_review_of_an_unverified_account_changes_nothing_that_it_sees():
-    market = Market()
+    market = KycOperators()
     market.act("ann", *kyc(KycState.ACTION_REQUIRED))
     before = market.refusal(SELL), entry_status(market.state, "L", "")
     market.act("ann", *kyc(KycState.AML_REVIEW))
@@ -130,7 +130,7 @@ def test_the_review_of_an_unverified_account_changes_nothing_that_it_sees():
 
 
 def test_only_accounts_that_are_added_later_start_as_submitted():
-    market = Market()
+    market = KycOperators()
     market.act("ann", Kind.SET_KYC_RULES, True, None)
     accounts = (("NEW", "FIRM1", 100, 10**12), ACCOUNTS[0])
     market.act("ann", Kind.ADD_REFERENCE_DATA, (), accounts, (("N", "NEW"),))
@@ -141,7 +141,7 @@ def test_only_accounts_that_are_added_later_start_as_submitted():
 
 
 def test_replayed_and_outdated_reports_are_refused():
-    market = Market()
+    market = KycOperators()
     assert market.report("m1", KycState.ACTIVE, 5) == 0
     assert market.report("m2", KycState.ACTION_REQUIRED, 5) == 0
     assert market.report("m1", KycState.ACTIVE, 5) == KycRefusal.REPLAYED
@@ -158,7 +158,7 @@ def test_replayed_and_outdated_reports_are_refused():
 
 @pytest.mark.parametrize("state", [KycState.REJECTED, KycState.AML_REVIEW])
 def test_a_result_that_is_dated_ahead_blocks_no_rejection_and_no_review(state):
-    market, minute_ns = Market(), 60 * 10**9
+    market, minute_ns = KycOperators(), 60 * 10**9
     before_ns = market.now_ns
     assert market.report("m1", KycState.ACTIVE, 4 * minute_ns) == 0
     assert market.report("m0", state, before_ns) == KycRefusal.OUTDATED
@@ -173,14 +173,14 @@ def test_a_result_that_is_dated_ahead_blocks_no_rejection_and_no_review(state):
 
 @pytest.mark.parametrize("state", [KycState.REJECTED, KycState.AML_REVIEW, KycState.ACCOUNT_CLOSED])
 def test_a_provider_ends_no_final_state(state):
-    market = Market()
+    market = KycOperators()
     market.act("ann", *kyc(state))
     assert market.report("m1", KycState.ACTIVE, market.now_ns + 1) == KycRefusal.RESERVED
     assert market.kyc_state() == state
 
 
 def test_wrong_reports_and_commands_change_nothing():
-    market = Market()
+    market = KycOperators()
     assert market.report("m", KycState.ACCOUNT_CLOSED, 1) == KycRefusal.INVALID
     assert market.report("m", KycState.REJECTED, 10**12) == KycRefusal.INVALID
     assert market.report("m", KycState.REJECTED, 1, "NOBODY") == KycRefusal.UNKNOWN_ACCOUNT
@@ -209,7 +209,7 @@ def test_wrong_reports_and_commands_change_nothing():
     ],
 )
 def test_one_of_two_operators_can_only_restrict(old, new, passes_alone):
-    market = Market()
+    market = KycOperators()
     assert market.act("ann", *kyc(KycState[old])).has_effect
     market.do(Kind.SET_APPROVALS, 2)
     result = market.act("ann", *kyc(KycState[new]))
@@ -222,7 +222,7 @@ def test_an_erasure_is_refused_until_two_operators_have_ended_the_account():
     def note(change, account):
         return market.act("ann", Kind.NOTE_PERSONAL_DATA, account, int(change))
 
-    market = Market(approvals=2)
+    market = KycOperators(approvals=2)
     assert note(DataChange.REPLACE, "LONG").has_effect
     assert "no change 4" in note(4, "LONG").problem
     change = market.act("ann", *kyc(KycState.ACCOUNT_CLOSED)).change
@@ -233,7 +233,7 @@ def test_an_erasure_is_refused_until_two_operators_have_ended_the_account():
 
 
 def test_an_approval_that_waits_does_not_end_a_later_review():
-    market = Market(approvals=2)
+    market = KycOperators(approvals=2)
     market.act("ann", *kyc(KycState.SUBMITTED))
     change = market.act("ann", *kyc(KycState.ACTIVE)).change
     assert market.report("m1", KycState.AML_REVIEW, market.now_ns) == 0
@@ -241,7 +241,7 @@ def test_an_approval_that_waits_does_not_end_a_later_review():
 
 
 def test_a_compliance_officer_counts_as_the_operator_who_added_the_user():
-    market = Market(approvals=2)
+    market = KycOperators(approvals=2)
     market.agree(Kind.ADD_USER, "cleo", "", int(UserRole.COMPLIANCE), ("hash", "", b""))
     access = UserAccess(market.state)
     assert access.may_give("cleo", Kind.SET_KYC_STATES)

@@ -2,7 +2,9 @@
 
 from __future__ import annotations
 
-from cluster.codec import pack, unpack
+from support.driver import Check, Driver
+
+from cluster.codec import pack
 from oms.accounts.limits import Limits, Scope, Setter
 from oms.commands import CommandKind, ExecutedSide
 from oms.events import (
@@ -18,7 +20,6 @@ from oms.events import (
 from oms.price import HIGHEST_PRICE
 from oms.queries import accounts as account_facts
 from oms.state.reference_data import HIGHEST_QUANTITY
-from oms.state_machine import ExchangeStateMachine
 from oms.terms import Terms
 from oms.version import RULES
 
@@ -28,26 +29,21 @@ BUY, SELL = 1, 2
 LIMIT, DAY, GTD = 2, 0, 6
 
 
-class Exchange:
+class LargeSums(Driver):
     """House accounts, each with its own firm and session. After each command its events, a snapshot
     and the operator's views go through the codec."""
 
     def __init__(self, price: int) -> None:
-        self.machine = ExchangeStateMachine()
-        self._orders = 0
+        super().__init__(twins=False, now_ns=10**18, step_ns=0, check=Check.RESTART)
         rules = (1, 1, price, 10_000, HIGHEST_QUANTITY)
         accounts = tuple((name, name, HIGHEST_QUANTITY, MOST) for name in NAMES)
         instruments = (("X", 1, *rules), ("Y", 2, *rules))
-        sessions = tuple((name, name) for name in NAMES)
-        self.do(CommandKind.LOAD_REFERENCE_DATA, instruments, accounts, sessions)
+        self.load(instruments, accounts)
         self.do(CommandKind.START_LEDGER, 0, ())
 
-    def do(self, *command) -> tuple:
-        events = unpack(pack(self.machine.apply(command, 10**18)))
-        restored = ExchangeStateMachine.restore(unpack(pack(list(self.machine.snapshot_parts()))))
-        restored.check_invariants()
-        assert restored.state_hash() == self.machine.state_hash()
-        self.machine, state = restored, restored.state
+    def do(self, *command) -> list:
+        events, state = super().do(*command), self.state
+        pack(events)
         pack(account_facts.accounts_page(state, 0))
         pack(account_facts.account_facts(state, "A"))
         pack(account_facts.instruments_page(state, 0))
@@ -56,13 +52,8 @@ class Exchange:
         pack(account_facts.near_limits(state, 0))
         return events
 
-    def put(self, trading_state: TradingState) -> tuple:
-        return self.do(CommandKind.SET_TRADING_STATE, "", trading_state, "")
-
     def order(self, session: str, side: int, quantity: int, price: int) -> None:
-        self._orders += 1
-        fields = (f"N{self._orders}", "X", side, LIMIT, DAY, quantity, price)
-        events = self.do(CommandKind.ENTER_ORDER, session, 1, "", *fields)
+        events = self.do(*self.new_order(session, side, quantity, price, "X"))
         assert events[0][0] == EventKind.ORDER_ACCEPTED
 
     def shares(self) -> tuple[int, int]:
@@ -73,14 +64,14 @@ class Exchange:
 
 
 def test_transfers_of_many_cheap_shares():
-    exchange = Exchange(1)
+    exchange = LargeSums(1)
     exchange.do(CommandKind.ADJUST_POSITIONS, (("A", "X", -(10**16), 0),) * 1_000)
     assert exchange.shares() == (-(2**63), -(2**63))
     assert exchange.machine.state.ledger.accounts["A"].positions["X"].quantity == -(10**19)
 
 
 def test_a_conversion_into_many_shares():
-    exchange = Exchange(1)
+    exchange = LargeSums(1)
     exchange.do(CommandKind.ADJUST_POSITIONS, (("A", "X", 10**16, 0),))
     conversion = CommandKind.CONVERT_SHARES, "X", "Y", 10_000, 1, 0, False
     assert "more than can be counted" in exchange.do(*conversion)[0][2]
@@ -90,7 +81,7 @@ def test_a_conversion_into_many_shares():
 
 
 def test_a_split_of_the_largest_locate_and_volume():
-    exchange = Exchange(100_0000)
+    exchange = LargeSums(100_0000)
     exchange.do(CommandKind.LOCATE_SHARES, "A", "X", 2**62)
     exchange.do(CommandKind.SET_SECURITIES, (("X", "", 2_500, 2**62, True),))
     exchange.do(CommandKind.SPLIT_SHARES, "X", 4, 1)
@@ -99,7 +90,7 @@ def test_a_split_of_the_largest_locate_and_volume():
 
 
 def test_closing_sales_that_trade_far_above_their_limits():
-    exchange = Exchange(1_000)
+    exchange = LargeSums(1_000)
     exchange.do(CommandKind.ADJUST_POSITIONS, (("A", "X", 6 * 2**31, 0),))
     exchange.do(CommandKind.PROTECT_QUOTES, "A", "", (10**9, MOST, 0, 0))
     exchange.put(TradingState.TRADING)
@@ -120,7 +111,7 @@ def test_closing_sales_that_trade_far_above_their_limits():
 
 
 def test_the_longest_lifetime_of_a_numbered_order():
-    exchange = Exchange(100)
+    exchange = LargeSums(100)
     exchange.put(TradingState.TRADING)
     terms = tuple(Terms(expire_time_ns=2**64 - 1))
     enter = (CommandKind.ENTER_NUMBERED_ORDER, "A", 0)
@@ -133,7 +124,7 @@ def test_the_longest_lifetime_of_a_numbered_order():
 
 
 def test_busts_of_more_shares_than_an_order_can_have():
-    exchange = Exchange(100)
+    exchange = LargeSums(100)
     exchange.put(TradingState.TRADING)
     for _ in range(2):
         exchange.order("A", SELL, 1, 100)

@@ -3,9 +3,10 @@
 from __future__ import annotations
 
 import pytest
-from firm_lab import BUY, SELL, of_kind
+from firm_lab import BUY, SELL
 from margin_lab import SHORT, Broker
 from support.account_script import amount_of
+from support.driver import of_kind
 
 from matching.types import LIMIT, OrderType, TimeInForce
 from oms.commands import CommandKind

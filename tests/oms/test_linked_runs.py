@@ -9,8 +9,8 @@ from agreement import first_difference
 from naive_links import NaiveLinks
 from random_accounts import AccountCommands
 from random_commands import RandomCommands, timed_commands
+from support.twins import Twins, in_a_log, python_only
 from test_random_runs import account_steps, small_bounds, small_oracle  # noqa: F401  fixtures
-from twins import Twins, in_a_log, python_only
 
 import native
 from oms.commands import CommandKind

@@ -7,9 +7,10 @@ from random import Random
 
 import pytest
 from random_commands import INSTRUMENTS
+from support.driver import Driver
+from support.twins import in_a_log
 from test_linked_runs import script_of
 from test_routed_runs import VENUES, WEB, Machine, around_lists
-from twins import in_a_log
 
 from oms.commands import CommandKind as Kind
 from oms.events import EventKind, OrdStatus
@@ -69,18 +70,17 @@ def test_each_report_agrees_with_the_orders_of_its_list(seed, monkeypatch):
     assert set(check_reports(events)) >= {ListOccasion.ENDED, ListOccasion.QUERIED}
 
 
-class Lab:
+class ListReports(Driver):
     """Shares are offered at 100.00."""
 
     def __init__(self) -> None:
-        self.machine, self.now_ns = Machine(), 1
-        self.machine.apply_all(START, 1)
+        super().__init__(now_ns=1, step_ns=10**6)
+        self.entry(*START)
         self.do(Kind.ENTER_ORDER, WEB, 0, "", "offer", "AAPL", 2, 2, 1, 900, 100_0000)
 
     def do(self, *command) -> list[tuple[str, ...]]:
         """The occasion of each report, and the statuses of its orders."""
-        self.now_ns += 10**6
-        events = map(decode, self.machine.apply(in_a_log(command), self.now_ns))
+        events = super().do(*command)
         return [
             (ListOccasion(each.occasion).name, *(OrdStatus(row[1]).name for row in each.orders))
             for each in events
@@ -97,7 +97,7 @@ class Lab:
 
 def test_the_next_day_frees_the_ids_of_ended_lists_only(monkeypatch):
     monkeypatch.setattr(order_lists, "ENDED_LISTS_KEPT", 1)
-    lab = Lab()
+    lab = ListReports()
     lab.oto("open")
     for name in ("old", "recent"):
         lab.oto(name)
@@ -110,7 +110,7 @@ def test_the_next_day_frees_the_ids_of_ended_lists_only(monkeypatch):
 
 
 def test_the_cancel_of_a_list_cannot_withdraw_its_delayed_entry():
-    lab = Lab()
+    lab = ListReports()
     lab.do(Kind.SET_ACCESS_RULES, (("AAPL", 2, 0),))
     lab.oto("L")
     assert lab.do(Kind.CANCEL_LIST, WEB, 0, "L") == []

@@ -4,7 +4,7 @@ import gc
 from random import Random
 
 import pytest
-from twins import Twins
+from support.twins import Twins
 
 import native
 from harness.bench.revaluation import measure_revaluation

@@ -1,8 +1,9 @@
 """Rates, minimums, the worst price of an order, and credit without the gains of the day."""
 
 import pytest
-from firm_lab import BUY, SELL, of_kind, refusal
+from firm_lab import BUY, SELL, refusal
 from margin_lab import SHORT, Broker
+from support.driver import of_kind
 
 from oms.accounts.margin import US_RULES, Rates
 from oms.commands import CommandKind

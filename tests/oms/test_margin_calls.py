@@ -1,8 +1,9 @@
 """Calls, and the liquidation of accounts that do not meet them."""
 
 import pytest
-from firm_lab import BUY, SELL, of_kind
+from firm_lab import BUY, SELL
 from margin_lab import Broker
+from support.driver import of_kind
 
 from oms.accounts.calls import CallReason
 from oms.accounts.limits import Status

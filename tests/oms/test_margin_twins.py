@@ -6,7 +6,7 @@ from random import Random
 import pytest
 from random_accounts import SYMBOLS, account_commands
 from random_commands import timed_commands
-from twins import Twins, in_a_log, python_only
+from support.twins import Twins, in_a_log, python_only
 
 import native
 from oms.accounts.margin import US_RULES

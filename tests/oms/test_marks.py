@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 import pytest
-from holds_lab import BUY, SELL, Lab, money
+from holds_lab import BUY, SELL, Holds, money
 
 from oms.accounts.limits import AccountType
 from oms.commands import CommandKind as Kind
@@ -18,9 +18,9 @@ def mark(lab) -> float:
     return lab.machine.state.ledger.securities["AAPL"].mark / 10_000
 
 
-def holder() -> Lab:
+def holder() -> Holds:
     """A has paid in 10,000.00, and bought 390 shares at 100.00."""
-    lab = Lab(AccountType.MARGIN, 10_000)
+    lab = Holds(AccountType.MARGIN, 10_000)
     lab.trade("A", "X", 390, 100)
     return lab
 
@@ -41,7 +41,7 @@ def test_a_walk_of_the_price_creates_no_equity(buyer, seller, quantity):
 
 @pytest.mark.parametrize(("buyer", "seller"), [("A", "A"), ("A", "B"), ("B", "A")])
 def test_a_trade_within_a_firm_moves_no_mark(buyer, seller):
-    lab = Lab()
+    lab = Holds()
     lab.trade("A", "X", 100, 101)
     lab.trade(buyer, seller, 1_000, 109)
     assert mark(lab) == 101
@@ -90,7 +90,7 @@ def test_an_operator_sets_the_minimum():
 
 @pytest.mark.parametrize(("value", "is_counted"), [(-1, True), (2**62 + 1, True), (1, False)])
 def test_a_wrong_minimum_is_refused(value, is_counted):
-    lab = Lab(is_counted=is_counted)
+    lab = Holds(is_counted=is_counted)
     (refused,) = lab.do(Kind.SET_MARK_RULES, value)
     assert refused.kind == EventKind.COMMAND_REFUSED
     assert lab.machine.state.mark_rules.min_value == money(1_000)

@@ -3,7 +3,8 @@
 from __future__ import annotations
 
 import pytest
-from firm_lab import Firms, of_kind, refusal
+from firm_lab import Firms, refusal
+from support.driver import of_kind
 
 from oms.commands import CommandKind
 from oms.events.users import UserRole

@@ -9,7 +9,7 @@ from typing import Union
 import msgspec
 import pytest
 from operator_lab import Operators
-from twins import Twins
+from support.twins import Twins
 
 import native
 from cluster import replica

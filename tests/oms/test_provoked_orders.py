@@ -5,14 +5,13 @@ from __future__ import annotations
 import random
 
 import pytest
+from support.driver import Check, Driver
 
 from matching.types import OrderType, TimeInForce
 from oms.commands import CommandKind as Kind
 from oms.events import EventKind, TradingState
-from oms.events.table import decode
 from oms.faults import COUNTERPARTY, COUNTERPARTY_SESSION, Fault
 from oms.state import work
-from oms.state_machine import ExchangeStateMachine
 from oms.terms import Instruction, Terms
 
 BUY, SELL = 1, 2
@@ -24,24 +23,16 @@ def cents(number):
     return 1_000_000 + 100 * number
 
 
-class Venue:
+class ProvokedOrders(Driver):
     def __init__(self, has_counterparty=True, lot_size=1):
-        self.machine, self._now_ns = ExchangeStateMachine(), 1_704_187_800 * 10**9
+        start_ns = 1_704_187_800 * 10**9
+        super().__init__(twins=False, now_ns=start_ns, check=Check.INVARIANTS, continues=True)
         instrument = ("AAPL", 1, 100, lot_size, cents(0), 1_000, 1_000_000)
         accounts = tuple((name, name, 1_000_000, 10**15) for name in "AB")
-        self.do(Kind.LOAD_REFERENCE_DATA, (instrument,), accounts, (("A", "A"), ("B", "B")))
-        self.do(Kind.SET_TRADING_STATE, "", int(TradingState.TRADING), "")
+        self.load([instrument], accounts)
+        self.open()
         if has_counterparty:
             self.do(Kind.ADD_REFERENCE_DATA, (), (tuple(COUNTERPARTY),), (COUNTERPARTY_SESSION,))
-
-    def do(self, kind, *fields):
-        events, command = [], (int(kind), *fields)
-        while command is not None:
-            self._now_ns += 1
-            events += self.machine.apply(command, self._now_ns)
-            command = self.machine.continuation()
-        self.machine.check_invariants()
-        return [*map(decode, events)]
 
     def enter(self, owner, name, side, price, terms=None, *, fill=None, tif=0, kind=2, shares=100):
         order = 0, "", name, "AAPL", side, int(kind), int(tif), shares, price
@@ -71,7 +62,7 @@ def problem(events):
 @pytest.mark.parametrize("side", [BUY, SELL])
 @pytest.mark.parametrize("terms", [None, HIDDEN, Terms(display_qty=60)])
 def test_the_first_order_is_filled_and_the_one_behind_it_is_not(side, terms):
-    venue = Venue()
+    venue = ProvokedOrders()
     venue.enter("A", "a", side, cents(0), terms)
     venue.enter("B", "b", side, cents(0), HIDDEN)
     events = venue.fill("a", 40)
@@ -84,7 +75,7 @@ def test_the_first_order_is_filled_and_the_one_behind_it_is_not(side, terms):
     [(0, None), (1, HIDDEN), (1, Terms(min_qty=10, instructions=HIDDEN.instructions))],
 )
 def test_an_order_behind_another_is_not_filled(price, terms):
-    venue = Venue()
+    venue = ProvokedOrders()
     venue.enter("B", "b", BUY, cents(price), terms)
     venue.enter("A", "a", BUY, cents(0))
     assert "another order in AAPL is ahead of a" in problem(venue.fill("a", 40))
@@ -92,7 +83,7 @@ def test_an_order_behind_another_is_not_filled(price, terms):
 
 
 def test_each_refusal_names_its_cause():
-    venue = Venue(lot_size=10)
+    venue = ProvokedOrders(lot_size=10)
     assert "A has no open order:" in venue.provoke("cancel").problem
     venue.enter("A", "ice", BUY, cents(0), Terms(display_qty=20))
     venue.enter("A", "stop", BUY, 0, Terms(stop_price=cents(50)), kind=OrderType.STOP)
@@ -109,7 +100,7 @@ def test_each_refusal_names_its_cause():
 
 @pytest.mark.parametrize("tif", [TimeInForce.DAY, TimeInForce.IOC])
 def test_without_the_counterparty_a_gateway_gets_no_fill(tif):
-    events = Venue(has_counterparty=False).enter("A", "a", BUY, cents(0), fill=10, tif=tif)
+    events = ProvokedOrders(has_counterparty=False).enter("A", "a", BUY, cents(0), fill=10, tif=tif)
     assert events[0].kind == EventKind.ORDER_ACCEPTED
     assert "no test counterparty" in problem(events)
 
@@ -119,7 +110,7 @@ def test_without_the_counterparty_a_gateway_gets_no_fill(tif):
     [(BUY, cents(1), 2, cents(1)), (SELL, cents(-1), 2, cents(-1)), (BUY, 0, 1, cents(0))],
 )
 def test_an_order_that_cannot_rest_is_filled_inside_the_spread(side, limit, kind, price):
-    venue = Venue()
+    venue = ProvokedOrders()
     venue.enter("B", "bid", BUY, cents(-3))
     venue.enter("B", "ask", SELL, cents(3))
     events = venue.enter("A", "a", side, limit, fill=40, tif=TimeInForce.IOC, kind=kind)
@@ -128,7 +119,7 @@ def test_an_order_that_cannot_rest_is_filled_inside_the_spread(side, limit, kind
 
 
 def test_no_offer_stays_in_the_book():
-    venue = Venue()
+    venue = ProvokedOrders()
     killed = venue.enter("A", "a", BUY, cents(0), fill=40, tif=TimeInForce.FOK)
     assert "own terms" in problem(killed)
     assert not venue.machine.state.sessions[PARTY].open_orders
@@ -149,11 +140,11 @@ def test_no_offer_stays_in_the_book():
     ],
 )
 def test_a_wrong_fault_never_reaches_a_gateway(fault, cause):
-    assert cause in Venue().provoke(*fault).problem
+    assert cause in ProvokedOrders().provoke(*fault).problem
 
 
 def test_the_gateway_learns_the_name_of_the_newest_order():
-    venue = Venue()
+    venue = ProvokedOrders()
     venue.enter("A", "old", BUY, cents(0))
     venue.enter("A", "new", BUY, cents(1))
     assert venue.provoke("fill", amount=5)[1:] == ("A", "fill", "", 1, 5, "new", "")
@@ -164,7 +155,7 @@ def test_the_gateway_learns_the_name_of_the_newest_order():
 def test_on_any_book_the_counterparty_trades_only_as_it_reports(seed, monkeypatch):
     if seed % 2:
         monkeypatch.setattr(work, "FEW_ORDERS", 1)
-    chance, venue, filled = random.Random(seed), Venue(), 0
+    chance, venue, filled = random.Random(seed), ProvokedOrders(), 0
     kinds = [None, None, HIDDEN, Terms(display_qty=10), HIDDEN._replace(min_qty=20)]
     for number in range(200):
         if number % 25 == 0:  # or the spread would close for good

@@ -3,7 +3,8 @@
 from __future__ import annotations
 
 import pytest
-from test_accounts import AAPL, BUY, SECOND_NS, SELL, Exchange, reasons
+from support.driver import SECOND_NS
+from test_accounts import AAPL, BUY, SELL, Accounts, reasons
 
 from oms.accounts.limits import AccountType, BreachAction, Scope, Status
 from oms.accounts.quote_guard import QuoteRules
@@ -13,9 +14,9 @@ from oms.events import RejectReason
 WINDOW_S, PAUSE_S = 100, 50
 
 
-def protected(symbol: str = "", shares: int = 0, value: int = 0) -> Exchange:
+def protected(symbol: str = "", shares: int = 0, value: int = 0) -> Accounts:
     """Account A offers 1,000 AAPL and 1,000 MSFT. Each command takes a second."""
-    exchange = Exchange(AccountType.HOUSE)
+    exchange = Accounts(AccountType.HOUSE)
     rules = QuoteRules(WINDOW_S * SECOND_NS, shares, value, PAUSE_S * SECOND_NS)
     exchange.do(CommandKind.PROTECT_QUOTES, "A", symbol, tuple(rules))
     exchange.order("A1", SELL, 1_000)
@@ -23,7 +24,7 @@ def protected(symbol: str = "", shares: int = 0, value: int = 0) -> Exchange:
     return exchange
 
 
-def wait(exchange: Exchange, seconds: int) -> None:
+def wait(exchange: Accounts, seconds: int) -> None:
     exchange.now_ns += seconds * SECOND_NS
     exchange.do(CommandKind.CLOCK_TICK)
 

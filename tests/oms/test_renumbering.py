@@ -1,7 +1,8 @@
 """The counters of the state machine after a restore or a rescue."""
 
 import pytest
-from twins import Twins, in_a_log, script_of
+from support.twins import Twins, in_a_log
+from twin_runs import script_of
 
 import native
 from oms.commands import AddUser, CommandKind

@@ -6,7 +6,8 @@ from decimal import Decimal
 
 import pytest
 from action_lab import DIVIDEND, EXPIRY, MERGER, RIGHTS, SPIN_OFF, SPLIT, Actions, money
-from firm_lab import SELL, of_kind, refusal
+from firm_lab import SELL, refusal
+from support.driver import of_kind
 
 from matching.types import Side
 from oms.accounts.limits import AccountType

@@ -3,8 +3,9 @@
 from __future__ import annotations
 
 import pytest
-from firm_lab import BUY, SECOND_NS, SELL, of_kind
+from firm_lab import BUY, SELL
 from margin_lab import Broker
+from support.driver import SECOND_NS, of_kind
 
 from oms.commands import CommandKind as Kind
 from oms.events.routing import OF_THE_ROUTER

@@ -11,8 +11,8 @@ import pytest
 from naive_routing import HERE, NaiveOrder, NaiveRouting
 from random_accounts import account_commands
 from random_commands import INSTRUMENTS, RandomCommands
+from support.twins import Twins, in_a_log
 from test_linked_runs import CountedLists, Lists, check_promise
-from twins import Twins, in_a_log
 
 import native
 from oms.commands import CommandKind as Kind

@@ -5,7 +5,8 @@ from __future__ import annotations
 from decimal import Decimal
 
 import pytest
-from settlement_lab import MARGIN, MON, TUE, Market, money, of_kind
+from settlement_lab import MARGIN, MON, TUE, Settlement, money
+from support.driver import of_kind
 
 from matching.types import BUY, Side, TimeInForce
 from oms.accounts.entitlements import ActionKind
@@ -16,7 +17,7 @@ from oms.events.clearing import AllocationRefusal as Why
 
 @pytest.fixture
 def market():
-    made = Market()
+    made = Settlement()
     for name in ("A", "M"):
         made.do(Kind.SET_CLEARING_MEMBER, name, None, None, True)
     made.open(MON)

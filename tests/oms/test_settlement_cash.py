@@ -3,7 +3,8 @@
 from __future__ import annotations
 
 import pytest
-from settlement_lab import FRI, MON, THU, TUE, WED, Market, money, of_kind, refusal, time_of
+from settlement_lab import FRI, MON, THU, TUE, WED, Settlement, money, refusal, time_of
+from support.driver import of_kind
 
 from exchange.service.replicated import ExchangeService
 from matching.types import Side
@@ -16,8 +17,8 @@ from oms.state import clearing
 from oms.state_machine import ExchangeStateMachine
 
 
-def opened(**rules) -> Market:
-    market = Market(**rules)
+def opened(**rules) -> Settlement:
+    market = Settlement(**rules)
     market.open(MON)
     return market
 
@@ -300,7 +301,7 @@ def runs_of_a_schedule(market, trading_dates, last_date):
 
 
 def test_with_a_schedule_each_settlement_day_is_settled_once_without_an_operator():
-    market = Market(automatic=True, holidays=(TUE,))
+    market = Settlement(automatic=True, holidays=(TUE,))
     market.do(Kind.SET_APPROVALS, 2)
     runs = runs_of_a_schedule(market, (MON, TUE, THU, FRI, FRI + 3), FRI + 3)
     on_time = [(date, 21, date) for date in (MON, THU, FRI, FRI + 3)]
@@ -308,4 +309,4 @@ def test_with_a_schedule_each_settlement_day_is_settled_once_without_an_operator
 
 
 def test_without_the_switch_a_schedule_settles_nothing():
-    assert runs_of_a_schedule(Market(), (MON, TUE), TUE) == []
+    assert runs_of_a_schedule(Settlement(), (MON, TUE), TUE) == []

@@ -3,7 +3,8 @@
 from __future__ import annotations
 
 import pytest
-from settlement_lab import MON, THU, TUE, WED, Market, money, of_kind, refusal
+from settlement_lab import MON, THU, TUE, WED, Settlement, money, refusal
+from support.driver import of_kind
 
 from matching.types import BUY, SELL, OrderType, Side, TimeInForce
 from oms.accounts.entitlements import ActionKind
@@ -15,9 +16,9 @@ from oms.trading.entry_status import entry_status
 LOCATE = "SHARES_NOT_LOCATED"
 
 
-def failing(close_out=WED, **rules) -> Market:
+def failing(close_out=WED, **rules) -> Settlement:
     """X has sold 40 ACME that it does not have, and the run of Tuesday has left them open."""
-    market = Market(**rules)
+    market = Settlement(**rules)
     market.open(MON)
     market.trade("X", "Y", 40)
     market.close()

@@ -1,7 +1,8 @@
 """Routine work makes no order wait, lines are cheap, and no firm gets more than its share."""
 
 import pytest
-from waiting_lab import BUY, CONTINUE, MANY, PRICE, SELL, TICK, Market, bought, is_pending, of_kind
+from support.driver import CONTINUE, of_kind
+from waiting_lab import BUY, MANY, PRICE, SELL, TICK, BusyBooks, bought
 
 import native
 from matching.types import OrderType, TimeInForce
@@ -58,9 +59,9 @@ def test_a_tick_leaves_no_instrument_busy_wherever_its_budget_ends(monkeypatch):
 
 @pytest.mark.parametrize(("orders", "waits"), [(100, False), (ROOM, False), (ROOM + 1, True)])
 def test_a_sweep_of_some_hundred_plain_orders_makes_nobody_wait(orders, waits):
-    market = Market()
+    market = BusyBooks()
     market.offer(orders)
-    events = market.do(market.order("B", BUY, 10 * orders, 0), market.order("C", BUY, 1, TICK))
+    events = market.apply(market.order("B", BUY, 10 * orders, 0), market.order("C", BUY, 1, TICK))
     assert bool(of_kind(events, EventKind.SESSION_WAITS)) is waits
     assert bought(events + market.finish(), "B") == 10 * orders
 
@@ -68,13 +69,13 @@ def test_a_sweep_of_some_hundred_plain_orders_makes_nobody_wait(orders, waits):
 @needs_the_core
 @pytest.mark.parametrize("orders", [ROOM, 5 * MANY])
 def test_the_core_makes_the_trades_of_a_sweep(orders):
-    market = Market()
+    market = BusyBooks()
     market.offer(orders)
-    market.do(market.order("B", BUY, 10 * orders, 0))
+    market.apply(market.order("B", BUY, 10 * orders, 0))
     compiled = market.machine.compiled
     objects = compiled.state.store.record_counts()[1]
-    while is_pending(market.machine):
-        market.do(CONTINUE)
+    while market.has_work:
+        market.apply(CONTINUE)
         objects = max(objects, compiled.state.store.record_counts()[1])
     assert not market.machine.state.listings["X"].book
     assert objects < 20
@@ -83,20 +84,23 @@ def test_the_core_makes_the_trades_of_a_sweep(orders):
 def line_of(market, count, **asked):
     """Orders of C and D that wait for a sweep."""
     market.offer()
-    market.do(market.order("B", BUY, 10 * MANY, 0))
-    market.do(*(market.order("CD"[n % 2], BUY, 1, TICK, **asked) for n in range(count)))
+    market.apply(market.order("B", BUY, 10 * MANY, 0))
+    market.apply(*(market.order("CD"[n % 2], BUY, 1, TICK, **asked) for n in range(count)))
     assert market.machine.state.waiting.count == count + 1
 
 
 @needs_the_core
 def test_the_core_queues_and_runs_waiting_commands():
-    market = Market()
+    market = BusyBooks()
     line_of(market, 2)
     before = in_python(market)
-    market.do(*(market.order("CDE"[n % 3], BUY, 1, TICK) for n in range(3_000)))
-    assert len(of_kind(market.do(CONTINUE) + market.do(CONTINUE), EventKind.ORDER_ACCEPTED)) > 2_900
-    market.do(CONTINUE)
-    assert not is_pending(market.machine)
+    market.apply(*(market.order("CDE"[n % 3], BUY, 1, TICK) for n in range(3_000)))
+    assert (
+        len(of_kind(market.apply(CONTINUE) + market.apply(CONTINUE), EventKind.ORDER_ACCEPTED))
+        > 2_900
+    )
+    market.apply(CONTINUE)
+    assert not market.has_work
     assert in_python(market) - before == 3, "only the three ContinueWork"
 
 
@@ -106,18 +110,18 @@ def test_the_core_queues_and_runs_waiting_commands():
     ids=["ordinary", "slow"],
 )
 def test_a_line_is_served_by_the_cost_of_its_commands(asked, of_work, of_newcomer):
-    market = Market()
+    market = BusyBooks()
     line_of(market, 2_000, **asked)
-    assert len(of_kind(market.do(CONTINUE), EventKind.ORDER_ACCEPTED)) == of_work
-    newcomer = market.do(market.order("E", BUY, 1, TICK))
+    assert len(of_kind(market.apply(CONTINUE), EventKind.ORDER_ACCEPTED)) == of_work
+    newcomer = market.apply(market.order("E", BUY, 1, TICK))
     assert len(of_kind(newcomer, EventKind.ORDER_ACCEPTED)) == of_newcomer
 
 
 def test_a_trade_of_a_waiting_command_is_remembered_under_its_event_numbers():
-    market = Market()
+    market = BusyBooks()
     market.offer(MANY + 1)
-    market.do(market.order("B", BUY, 10 * MANY, 0), market.order("C", BUY, 1, 0))
-    events = market.do(CONTINUE)
+    market.apply(market.order("B", BUY, 10 * MANY, 0), market.order("C", BUY, 1, 0))
+    events = market.apply(CONTINUE)
     last = of_kind(events, EventKind.ORDER_EXECUTED, "C")[0]
     found = market.machine.state.trades.find(last.match_number)
     assert [events[seq - 1].owner for seq, _ in found] == ["A", "C"]
@@ -138,9 +142,9 @@ def killed_in_a_group(market):
 
 
 def test_fill_or_kill_orders_across_a_thousand_prices_neither_wait_nor_cost():
-    market = Market()
+    market = BusyBooks()
     market.offer(per_level=1)
-    events = market.do(*killed_orders(market, 500))
+    events = market.apply(*killed_orders(market, 500))
     killed = [EventKind.ORDER_ACCEPTED, EventKind.ORDER_CANCELED]
     assert [each.kind for each in events] == killed * 500
 
@@ -156,53 +160,55 @@ def test_fill_or_kill_orders_across_a_thousand_prices_neither_wait_nor_cost():
 )
 @pytest.mark.parametrize(("others", "paid"), [(270, 300), (150, 1_490)])
 def test_a_firm_gets_what_others_leave_of_an_entry(orders, requests, answer, units, others, paid):
-    market = Market()
+    market = BusyBooks()
     market.offer(orders, per_level=1)
-    events, entries = market.do(*requests(market)), 0
-    while is_pending(market.machine):
-        events += market.do(*[(Kind.REDUCE_NUMBERED_ORDER, "E", 0, 1, 0)] * others, CONTINUE)
+    events, entries = market.apply(*requests(market)), 0
+    while market.has_work:
+        events += market.apply(*[(Kind.REDUCE_NUMBERED_ORDER, "E", 0, 1, 0)] * others, CONTINUE)
         entries += 1
         if entries % 25 == 0:
-            market.machine = type(market.machine).restore(list(market.machine.snapshot_parts()))
+            market.restart()
     assert len(of_kind(events, answer)) % 20 == 0 < len(of_kind(events, answer))
     assert 0.75 < entries * paid / (20 * units) < 1.1
 
 
 def test_time_pays_a_debt_off():
-    market = Market()
+    market = BusyBooks()
     market.offer(500)
-    assert of_kind(market.do(*queries("A", 3)), EventKind.SESSION_WAITS)
+    assert of_kind(market.apply(*queries("A", 3)), EventKind.SESSION_WAITS)
     market.finish()
     market.now_ns += SECOND_NS
-    assert not of_kind(market.do(*queries("A", 1)), EventKind.SESSION_WAITS)
+    assert not of_kind(market.apply(*queries("A", 1)), EventKind.SESSION_WAITS)
 
 
 def test_a_paused_session_holds_up_no_line_and_can_cancel():
-    market = Market()
+    market = BusyBooks()
     market.offer()
-    market.do(market.order("A", SELL, 1, PRICE, "Y"))
-    market.do(market.order("B", BUY, 10 * (MANY - 500), 0))
-    market.do(market.order("A", BUY, 1, TICK), *queries("A", 30), market.order("A", BUY, 1, TICK))
-    market.do(market.order("C", BUY, 1, TICK))
-    events = market.do(CONTINUE) + market.do(CONTINUE)
+    market.apply(market.order("A", SELL, 1, PRICE, "Y"))
+    market.apply(market.order("B", BUY, 10 * (MANY - 500), 0))
+    market.apply(
+        market.order("A", BUY, 1, TICK), *queries("A", 30), market.order("A", BUY, 1, TICK)
+    )
+    market.apply(market.order("C", BUY, 1, TICK))
+    events = market.apply(CONTINUE) + market.apply(CONTINUE)
     assert "A" in market.machine.state.waiting.paused
     assert (EventKind.SESSION_CONTINUES, "C") in events
-    assert market.do(market.order("D", BUY, 1, TICK))[0].kind == EventKind.ORDER_ACCEPTED
+    assert market.apply(market.order("D", BUY, 1, TICK))[0].kind == EventKind.ORDER_ACCEPTED
     cancel = (Kind.CANCEL_ORDER, "A", 0, "OUT", f"N{MANY}", "Y", SELL)
-    assert market.do(cancel)[0].kind == EventKind.ORDER_CANCELED
-    while is_pending(market.machine):
-        events += market.do(CONTINUE)
+    assert market.apply(cancel)[0].kind == EventKind.ORDER_CANCELED
+    while market.has_work:
+        events += market.apply(CONTINUE)
     assert len(of_kind(events, EventKind.ORDER_ACCEPTED, "A")) == 2
 
 
 def test_neither_a_large_sweep_nor_the_stops_that_it_triggers_make_a_lasting_debt():
-    market = Market()
+    market = BusyBooks()
     market.offer(6 * MANY)
     stop = {"kind": OrderType.STOP, "stop_price": PRICE + TICK}
-    market.do(*(market.order("C", BUY, 10, 0, **stop) for _ in range(MANY)))
-    events, debts = market.do(market.order("B", BUY, 50 * MANY, 0)), []
-    while is_pending(market.machine):
+    market.apply(*(market.order("C", BUY, 10, 0, **stop) for _ in range(MANY)))
+    events, debts = market.apply(market.order("B", BUY, 50 * MANY, 0)), []
+    while market.has_work:
         debts += market.machine.state.debts.of_firms.values()
-        events += market.do(CONTINUE)
+        events += market.apply(CONTINUE)
     assert (bought(events, "B"), bought(events, "C")) == (50 * MANY, 10 * MANY)
     assert max(debts) < 2 * work.UNITS_TOGETHER

@@ -3,9 +3,10 @@
 from __future__ import annotations
 
 import pytest
-from firm_lab import BUY, LOAD, SELL, Firms, of_kind, refusal
+from firm_lab import BUY, LOAD, SELL, Firms, refusal
 from random_accounts import account_commands
 from random_commands import timed_commands
+from support.driver import of_kind
 
 from exchange.records.statements import Excerpt
 from exchange.service.replicated import ExchangeService
@@ -22,18 +23,13 @@ CASH, MARGIN = 1, 2
 
 
 class Books(Firms):
-    """A and X are cash accounts with 20,000.00, B has none. `log` has all events."""
+    """A and X are cash accounts with 20,000.00, B has none."""
 
     def __init__(self) -> None:
-        self.log = []
         super().__init__(is_counted=False)
         self.do(Kind.END_DAY)
         self.say("accounts: A cash 20000.00, B cash 0.00, X cash 20000.00")
         self.open()
-
-    def do(self, *command):
-        self.log += (events := super().do(*command))
-        return events
 
     def lines(self, name, first=0):
         """The lines of a statement that starts after so many events. It must sum to the ledger."""

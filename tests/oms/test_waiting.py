@@ -3,21 +3,10 @@
 from random import Random
 
 import pytest
-from twins import difference, in_a_log, script_of
-from waiting_lab import (
-    BUY,
-    CONTINUE,
-    EVENTS_PER_ENTRY,
-    MANY,
-    PRICE,
-    SELL,
-    TICK,
-    Market,
-    bought,
-    is_pending,
-    new_machine,
-    of_kind,
-)
+from support.driver import CONTINUE, has_work, new_machine, of_kind
+from support.twins import difference, in_a_log
+from twin_runs import script_of
+from waiting_lab import BUY, EVENTS_PER_ENTRY, MANY, PRICE, SELL, TICK, BusyBooks, bought
 
 from matching.types import OrderType, PegType, SelfTradeAction, TimeInForce
 from oms.accounts.limits import Scope, Setter
@@ -35,12 +24,14 @@ from oms.trading import stages, terms_checks
 @pytest.mark.parametrize("price", [2 * PRICE // 3 * 2 // TICK * TICK, 0], ids=["limit", "market"])
 @pytest.mark.parametrize("terms", [{}, {"display_qty": 5}], ids=["plain", "icebergs"])
 def test_a_large_sweep_goes_in_pieces_while_another_instrument_trades(price, terms):
-    market = Market()
+    market = BusyBooks()
     market.offer(**terms)
-    first = market.do(market.order("B", BUY, 10 * MANY, price))
+    first = market.apply(market.order("B", BUY, 10 * MANY, price))
     assert 0 < bought(first, "B") < (MANY if terms else 5 * MANY)
     assert first[-1] == (EventKind.SESSION_WAITS, "B")
-    other = market.do(market.order("C", SELL, 1, PRICE, "Y"), market.order("D", BUY, 1, PRICE, "Y"))
+    other = market.apply(
+        market.order("C", SELL, 1, PRICE, "Y"), market.order("D", BUY, 1, PRICE, "Y")
+    )
     assert bought(other, "D") == 1
     rest = market.finish(restores=True)
     assert bought(first + rest, "B") == 10 * MANY
@@ -49,22 +40,22 @@ def test_a_large_sweep_goes_in_pieces_while_another_instrument_trades(price, ter
 
 @pytest.mark.parametrize("terms", [{}, {"self_trade_group": 1, "self_trade_action": 1}])
 def test_icebergs_return_in_pieces_after_the_order_has_ended(terms):
-    market = Market()
+    market = BusyBooks()
     market.offer(per_level=MANY, display_qty=5)
-    market.do(market.order("B", SELL, 1, PRICE, **terms))
+    market.apply(market.order("B", SELL, 1, PRICE, **terms))
     quantity = 5 * MANY + (2 if terms else 1)  # it is filled, or canceled at its own order
-    events = market.do(market.order("B", BUY, quantity, PRICE, **terms))
+    events = market.apply(market.order("B", BUY, quantity, PRICE, **terms))
     events += market.finish(restores=True)
     assert len(of_kind(events, EventKind.ORDER_RESTATED, "A")) == MANY
     assert market.machine.state.listings["X"].depth(SELL, 1)[0][1] == 5 * MANY + bool(terms)
 
 
 def test_the_commands_of_a_busy_instrument_wait_in_the_order_of_the_log():
-    market = Market()
+    market = BusyBooks()
     market.offer(MANY + 2, per_level=1)
-    market.do(market.order("B", BUY, 10 * MANY, 0))
+    market.apply(market.order("B", BUY, 10 * MANY, 0))
     last = (Kind.CANCEL_ORDER, "A", 0, "TOO-LATE", f"N{MANY - 1}", "X", SELL)
-    waits = market.do(market.order("C", BUY, 10, 0), last, market.order("D", BUY, 20, 0))
+    waits = market.apply(market.order("C", BUY, 10, 0), last, market.order("D", BUY, 20, 0))
     assert waits == [(EventKind.SESSION_WAITS, name) for name in "CAD"]
     events = market.finish(restores=True)
     fills = [each for each in of_kind(events, EventKind.ORDER_EXECUTED) if each.owner in "CD"]
@@ -77,10 +68,10 @@ def test_the_commands_of_a_busy_instrument_wait_in_the_order_of_the_log():
 
 
 def test_a_session_keeps_its_order_across_instruments():
-    market = Market()
+    market = BusyBooks()
     market.offer()
-    market.do(market.order("B", BUY, 10 * MANY, 0))
-    market.do(market.order("C", BUY, 1, PRICE), market.order("C", BUY, 1, PRICE, "Y"))
+    market.apply(market.order("B", BUY, 10 * MANY, 0))
+    market.apply(market.order("C", BUY, 1, PRICE), market.order("C", BUY, 1, PRICE, "Y"))
     accepted = of_kind(market.finish(), EventKind.ORDER_ACCEPTED, "C")
     assert [each.symbol for each in accepted] == ["X", "Y"]
 
@@ -88,24 +79,24 @@ def test_a_session_keeps_its_order_across_instruments():
 @pytest.mark.parametrize("terms", [{}, {"self_trade_group": 1, "self_trade_action": 1}])
 @pytest.mark.parametrize(("more", "expected"), [(0, 10 * MANY), (1, 0)])
 def test_fill_or_kill_is_all_or_nothing(terms, more, expected):
-    market = Market()
+    market = BusyBooks()
     market.offer(per_level=1)
     order = market.order("B", BUY, 10 * MANY + more, 0, tif=TimeInForce.FOK, **terms)
-    first = market.do(order)
+    first = market.apply(order)
     assert bought(first, "B") < (1 if terms else 10 * MANY)  # with a group it is still counting
     cancel = (Kind.CANCEL_ORDERS, "A", 0, "ALL", "", 0)
-    events = market.do(cancel) + market.finish(restores=True)
+    events = market.apply(cancel) + market.finish(restores=True)
     assert bought(first + events, "B") == expected
     assert len(of_kind(events, EventKind.ORDER_CANCELED, "A")) == (0 if expected else MANY)
 
 
 @pytest.mark.parametrize("step", [0, TICK], ids=["one trade triggers all", "each the next"])
 def test_a_chain_of_stops_goes_in_pieces(step):
-    market = Market()
+    market = BusyBooks()
     market.offer(MANY + 1, per_level=1)
     stops = [PRICE + number * step for number in range(MANY)]
-    market.do(*(market.order("C", BUY, 10, 0, kind=OrderType.STOP, stop_price=s) for s in stops))
-    events = market.do(market.order("B", BUY, 10, PRICE))
+    market.apply(*(market.order("C", BUY, 10, 0, kind=OrderType.STOP, stop_price=s) for s in stops))
+    events = market.apply(market.order("B", BUY, 10, PRICE))
     assert len(events) <= EVENTS_PER_ENTRY
     fills = of_kind(events + market.finish(restores=step == 0), EventKind.ORDER_EXECUTED, "C")
     assert [each.last_price for each in fills] == [PRICE + n * TICK for n in range(1, MANY + 1)]
@@ -115,47 +106,47 @@ def test_a_chain_of_stops_goes_in_pieces(step):
 @pytest.mark.parametrize(("pegs", "waits"), [(work.FEW_PEGS, False), (2 * work.FEW_PEGS, True)])
 def test_many_pegged_orders_move_in_pieces(monkeypatch, pegs, waits):
     monkeypatch.setattr(terms_checks, "PEGS_PER_ACCOUNT", pegs)
-    market = Market()
-    market.do(market.order("A", BUY, 1, PRICE))
+    market = BusyBooks()
+    market.apply(market.order("A", BUY, 1, PRICE))
     peg = {"kind": OrderType.PEGGED, "peg": PegType.PRIMARY}
-    market.do(*(market.order("C", BUY, 1, 0, **peg) for _ in range(pegs)))
-    moved = market.do(market.order("B", BUY, 1, PRICE + TICK))
+    market.apply(*(market.order("C", BUY, 1, 0, **peg) for _ in range(pegs)))
+    moved = market.apply(market.order("B", BUY, 1, PRICE + TICK))
     assert bool(of_kind(moved, EventKind.SESSION_WAITS)) is waits
-    sale = market.do(market.order("D", SELL, pegs + 1, PRICE + TICK))
+    sale = market.apply(market.order("D", SELL, pegs + 1, PRICE + TICK))
     fills = of_kind(sale + market.finish(restores=True), EventKind.ORDER_EXECUTED, "C")
     assert [each.last_price for each in fills] == [PRICE + TICK] * pegs
     assert [each.order_id for each in fills] == sorted(each.order_id for each in fills)
 
 
 def test_a_session_with_many_expensive_commands_delays_only_itself():
-    market = Market()
+    market = BusyBooks()
     market.offer(3 * MANY + 1)
     sweeps = [market.order("B", BUY, 300, 0) for _ in range(100)]
-    first = market.do(*sweeps, market.order("C", BUY, 10, 0))
+    first = market.apply(*sweeps, market.order("C", BUY, 10, 0))
     assert 0 < bought(first, "B") <= 20 * 300
     assert bought(first, "C") == 10
     rest = []
-    while is_pending(market.machine):
-        rest += (piece := market.do(CONTINUE))
+    while market.has_work:
+        rest += (piece := market.apply(CONTINUE))
         assert bought(piece, "B") <= 20 * 300
     assert bought(first + rest, "B") == 100 * 300
 
 
 def test_a_line_shrinks_although_commands_keep_arriving():
-    market = Market()
+    market = BusyBooks()
     market.offer()
-    market.do(market.order("B", BUY, 10 * MANY, 0))
+    market.apply(market.order("B", BUY, 10 * MANY, 0))
     for _ in range(40):
-        market.do(*(market.order("C", BUY, 1, PRICE // 2) for _ in range(150)), CONTINUE)
-    assert not is_pending(market.machine)
+        market.apply(*(market.order("C", BUY, 1, PRICE // 2) for _ in range(150)), CONTINUE)
+    assert not market.has_work
 
 
 def test_a_lost_gateway_ends_a_session_after_its_waiting_commands():
-    market = Market()
+    market = BusyBooks()
     market.offer()
-    market.do(*((Kind.OPEN_SESSION, name, "G", True, False) for name in "CD"))
-    market.do(market.order("B", BUY, 10 * MANY, 0), market.order("C", BUY, 1, PRICE))
-    lost = market.do((Kind.GATEWAY_LOST, "G"))
+    market.apply(*((Kind.OPEN_SESSION, name, "G", True, False) for name in "CD"))
+    market.apply(market.order("B", BUY, 10 * MANY, 0), market.order("C", BUY, 1, PRICE))
+    lost = market.apply((Kind.GATEWAY_LOST, "G"))
     assert [each.owner for each in of_kind(lost, EventKind.SESSION_CLOSED)] == ["D"]
     kinds = [each.kind for each in market.finish() if each.owner == "C"]
     assert kinds == [
@@ -169,10 +160,10 @@ def test_a_lost_gateway_ends_a_session_after_its_waiting_commands():
 def quote_and_wait(market):
     """C has two orders in Y, and a third that waits behind its order for the busy X."""
     market.offer()
-    market.do((Kind.OPEN_SESSION, "C", "G", True, False))
-    market.do(*(market.order("C", SELL, 1, PRICE, "Y") for _ in range(2)))
-    market.do(market.order("B", BUY, 10 * MANY, 0), market.order("C", BUY, 1, PRICE))
-    market.do(market.order("C", SELL, 1, 2 * PRICE, "Y"))
+    market.apply((Kind.OPEN_SESSION, "C", "G", True, False))
+    market.apply(*(market.order("C", SELL, 1, PRICE, "Y") for _ in range(2)))
+    market.apply(market.order("B", BUY, 10 * MANY, 0), market.order("C", BUY, 1, PRICE))
+    market.apply(market.order("C", SELL, 1, 2 * PRICE, "Y"))
 
 
 @pytest.mark.parametrize(
@@ -186,10 +177,10 @@ def quote_and_wait(market):
     ],
 )
 def test_a_session_that_waits_can_withdraw_its_other_orders_at_once(command, later, total):
-    market = Market()
+    market = BusyBooks()
     quote_and_wait(market)
-    assert len(of_kind(market.do(command), EventKind.ORDER_CANCELED, "C")) == 2
-    assert not bought(market.do(market.order("D", BUY, 1, PRICE, "Y")), "D")
+    assert len(of_kind(market.apply(command), EventKind.ORDER_CANCELED, "C")) == 2
+    assert not bought(market.apply(market.order("D", BUY, 1, PRICE, "Y")), "D")
     events = market.finish(restores=True)
     assert len(of_kind(events, EventKind.ORDER_CANCELED, "C")) == later
     answers = of_kind(events, EventKind.ORDERS_CANCELED) + of_kind(events, EventKind.MASS_CANCELED)
@@ -205,14 +196,14 @@ def test_a_session_that_waits_can_withdraw_its_other_orders_at_once(command, lat
     ],
 )
 def test_the_cancel_of_an_open_order_in_a_free_instrument_goes_ahead(command):
-    market = Market()
+    market = BusyBooks()
     limit = OrderType.LIMIT, TimeInForce.DAY, 1, PRICE // 2
-    market.do((Kind.ENTER_NUMBERED_ORDER, "C", 0, 7, "Y", BUY, *limit, 0, 0, "", b""))
+    market.apply((Kind.ENTER_NUMBERED_ORDER, "C", 0, 7, "Y", BUY, *limit, 0, 0, "", b""))
     quote_and_wait(market)
-    (canceled,) = of_kind(market.do(command), EventKind.ORDER_CANCELED)
+    (canceled,) = of_kind(market.apply(command), EventKind.ORDER_CANCELED)
     assert canceled.order_id == 1
     late = (Kind.CANCEL_ORDER, "C", 0, "LATE", f"N{MANY + 4}", "Y", SELL)  # its order still waits
-    assert market.do(late) == [(EventKind.SESSION_WAITS, "C")]
+    assert market.apply(late) == [(EventKind.SESSION_WAITS, "C")]
     (canceled,) = of_kind(market.finish(), EventKind.ORDER_CANCELED)
     assert canceled.price == 2 * PRICE
 
@@ -226,30 +217,30 @@ def test_the_cancel_of_an_open_order_in_a_free_instrument_goes_ahead(command):
     ],
 )
 def test_a_cancel_without_effect_has_none_while_it_waits(command):
-    market = Market()
+    market = BusyBooks()
     quote_and_wait(market)
-    assert not of_kind(market.do(command) + market.finish(), EventKind.ORDER_CANCELED, "C")
+    assert not of_kind(market.apply(command) + market.finish(), EventKind.ORDER_CANCELED, "C")
 
 
 def test_many_lasting_orders_keep_their_names_over_night():
-    market = Market()
+    market = BusyBooks()
     market.offer(3 * MANY, tif=TimeInForce.GTC)
     for command in ((Kind.END_DAY,), (Kind.SET_TRADING_STATE, "", 2, "")):
-        market.do(command)
-        while is_pending(market.machine):
-            market.do(CONTINUE)
+        market.apply(command)
+        while market.has_work:
+            market.apply(CONTINUE)
     market.machine.check_invariants()
     names = (f"N{number}" for number in range(3 * MANY))
-    events = market.do(*((Kind.CANCEL_ORDER, "A", 0, f"C{n}", n, "X", SELL) for n in names))
+    events = market.apply(*((Kind.CANCEL_ORDER, "A", 0, f"C{n}", n, "X", SELL) for n in names))
     assert len(of_kind(events, EventKind.ORDER_CANCELED)) == 3 * MANY
 
 
 def test_beyond_the_bound_the_oldest_command_is_carried_out_at_once(monkeypatch):
     monkeypatch.setattr(waiting, "WAITING_MAX", 5)
-    market = Market()
+    market = BusyBooks()
     market.offer()
-    events = market.do(market.order("B", BUY, 10 * MANY, 0))
-    events += market.do(*(market.order("C", BUY, 1, PRICE) for _ in range(20)))
+    events = market.apply(market.order("B", BUY, 10 * MANY, 0))
+    events += market.apply(*(market.order("C", BUY, 1, PRICE) for _ in range(20)))
     assert bought(events, "B") == 10 * MANY
     assert market.machine.state.waiting.count <= 5
     assert len(of_kind(events + market.finish(), EventKind.ORDER_ACCEPTED, "C")) == 20
@@ -257,11 +248,11 @@ def test_beyond_the_bound_the_oldest_command_is_carried_out_at_once(monkeypatch)
 
 @pytest.mark.parametrize(("own", "is_accepted"), [(400, True), (600, False)])
 def test_a_post_only_order_passes_only_so_many_orders_of_its_group(own, is_accepted):
-    market = Market()
+    market = BusyBooks()
     group = {"self_trade_group": 1, "self_trade_action": SelfTradeAction.CANCEL_OLDEST}
     market.offer(own, per_level=MANY, **group)
     order = market.order("A", BUY, 1, PRICE, instructions=Instruction.POST_ONLY, **group)
-    events = market.do(order) + market.finish()
+    events = market.apply(order) + market.finish()
     assert (events[0].kind == EventKind.ORDER_ACCEPTED) is is_accepted
     canceled = of_kind(events, EventKind.ORDER_CANCELED)
     assert [each.reason for each in canceled] == [CancelReason.SELF_TRADE] * own * is_accepted
@@ -311,7 +302,7 @@ def play_with_interruptions(seed: int, count: int) -> int:
     while script:
         size = random.choice((1, 1, 2, 5))
         (now_ns, _), commands = script[0], [each for _, each in script[:size]]
-        commands += [CONTINUE] * random.choice((0, 1, 1, 4, 30)) * is_pending(machine)
+        commands += [CONTINUE] * random.choice((0, 1, 1, 4, 30)) * has_work(machine)
         del script[:size]
         events = machine.apply_all(commands, now_ns)
         assert restored.apply_all(commands, now_ns) == events
@@ -335,10 +326,10 @@ def test_a_restored_machine_keeps_the_limits_in_the_same_order():
     def limit(name, most):
         return limits_change(Setter.EXCHANGE, Scope.ACCOUNT, name, {"max_long": most})
 
-    market = Market()
-    market.do((Kind.END_DAY,), (Kind.START_LEDGER, 0, ()))
-    market.do(limit("A", 5), limit("B", 5), limit("A", 0))
+    market = BusyBooks()
+    market.apply((Kind.END_DAY,), (Kind.START_LEDGER, 0, ()))
+    market.apply(limit("A", 5), limit("B", 5), limit("A", 0))
     restored = ExchangeStateMachine.restore(market.machine.snapshot_parts())
-    assert of_kind(market.do(limit("A", 7)), EventKind.LIMITS_SET)
+    assert of_kind(market.apply(limit("A", 7)), EventKind.LIMITS_SET)
     restored.apply(limit("A", 7), market.now_ns)
     assert list(restored.snapshot_parts()) == list(market.machine.snapshot_parts())

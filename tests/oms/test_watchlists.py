@@ -2,51 +2,47 @@
 
 from __future__ import annotations
 
-import msgspec
 import pytest
+from support.driver import Check, Driver
 
 from oms.commands import ChangeWatchlist, CommandKind, QueryWatchlists, WatchlistAction
-from oms.events.table import decode
 from oms.state.watchlists import SYMBOLS_PER_WATCHLIST, WATCHLISTS_PER_ACCOUNT, Watchlist
-from oms.state_machine import ExchangeStateMachine
 
 CREATE, UPDATE, ADD, REMOVE, DELETE = map(int, WatchlistAction)
 MANY = tuple(f"S{number}" for number in range(SYMBOLS_PER_WATCHLIST + 1))
 
 
-class Exchange:
+class Watchlists(Driver):
     """After each command it continues from its own snapshot, and must equal a machine that does
     not. Sessions A and A2 share an account."""
 
     def __init__(self):
-        self.machine, self.steady, self.now_ns = ExchangeStateMachine(), ExchangeStateMachine(), 0
+        super().__init__(twins=False, check=Check.RESTART)
+        self.steady = Driver(twins=False)
         instruments = tuple((each, n, 100, 1, 100, 1_000, 1_000) for n, each in enumerate(MANY, 1))
         accounts = (("ACC1", "FIRM1", 1_000, 10**12), ("ACC2", "FIRM1", 1_000, 10**12))
-        self.do((30, instruments, accounts, (("A", "ACC1"), ("A2", "ACC1"), ("B", "ACC2"))))
+        self.load(instruments, accounts, (("A", "ACC1"), ("A2", "ACC1"), ("B", "ACC2")))
 
-    def do(self, command):
-        self.now_ns += 1
-        events = self.machine.apply(command, self.now_ns)
-        assert events == self.steady.apply(command, self.now_ns)
-        parts = msgspec.msgpack.encode(list(self.machine.snapshot_parts()))
-        self.machine = ExchangeStateMachine.restore(msgspec.msgpack.decode(parts))
-        assert self.machine.state_hash() == self.steady.state_hash()
+    def do(self, *command):
+        events = super().do(*command)
+        assert events == self.steady.do(*command)
+        assert self.machine.state_hash() == self.steady.machine.state_hash()
         return events
 
     def change(self, action, number=0, new_name=None, symbols=None, name="", session="A"):
         fields = (session, "R", action, number, name, new_name, symbols)
-        (event,) = self.do(ChangeWatchlist(CommandKind.CHANGE_WATCHLIST, *fields))
-        return decode(event)
+        (event,) = self.do(*ChangeWatchlist(CommandKind.CHANGE_WATCHLIST, *fields))
+        return event
 
     def lists(self, number=0, name="", session="A"):
         (event,) = self.do(
-            QueryWatchlists(CommandKind.QUERY_WATCHLISTS, session, "R", number, name)
+            *QueryWatchlists(CommandKind.QUERY_WATCHLISTS, session, "R", number, name)
         )
-        return [Watchlist(*row) for row in decode(event).watchlists]
+        return [Watchlist(*row) for row in event.watchlists]
 
 
 def test_a_list_is_changed_by_number_or_by_name_and_keeps_the_order_of_its_symbols():
-    exchange = Exchange()
+    exchange = Watchlists()
     exchange.change(CREATE, new_name="tech", symbols=("S2", "S1", "S2"))
     exchange.change(ADD, 1, symbols=("S0",), session="A2")
     exchange.change(ADD, name="tech", symbols=("S2",))
@@ -59,7 +55,7 @@ def test_a_list_is_changed_by_number_or_by_name_and_keeps_the_order_of_its_symbo
 
 
 def test_a_number_is_never_used_again_and_an_account_has_only_its_own_lists():
-    exchange = Exchange()
+    exchange = Watchlists()
     exchange.change(CREATE, new_name="mine")
     exchange.change(CREATE, new_name="mine", session="B")
     assert exchange.lists(1, session="B") == []
@@ -88,7 +84,7 @@ def test_a_number_is_never_used_again_and_an_account_has_only_its_own_lists():
     ],
 )
 def test_a_refused_change_changes_nothing(change, text, is_unknown):
-    exchange = Exchange()
+    exchange = Watchlists()
     exchange.change(CREATE, new_name="one", symbols=("S0",))
     exchange.change(CREATE, new_name="full", symbols=MANY[:-1])
     before = list(exchange.steady.state.watchlists.rows())
@@ -101,7 +97,7 @@ def test_a_refused_change_changes_nothing(change, text, is_unknown):
 
 
 def test_the_number_of_lists_is_limited_for_each_account():
-    exchange = Exchange()
+    exchange = Watchlists()
     for number in range(WATCHLISTS_PER_ACCOUNT):
         assert exchange.change(CREATE, new_name=str(number)).problem == ""
     assert "delete one first" in exchange.change(CREATE, new_name="more").problem
@@ -111,7 +107,7 @@ def test_the_number_of_lists_is_limited_for_each_account():
 def test_the_state_hash_covers_the_lists():
     hashes = set()
     for symbols in (("S1",), ("S2",)):
-        exchange = Exchange()
+        exchange = Watchlists()
         exchange.change(CREATE, new_name="one", symbols=symbols)
-        hashes.add(exchange.steady.state_hash())
+        hashes.add(exchange.steady.machine.state_hash())
     assert len(hashes) == 2

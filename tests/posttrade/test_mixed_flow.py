@@ -9,10 +9,10 @@ from bus_lab import accounts_of, check_records
 from export_lab import ISIN
 from store_lab import DAY_NS, batches_of, events_of, select, write
 from support.store_check import assert_equals_events
+from support.twins import in_a_log
 from test_bus_records import ROOMY, seen
 from test_linked_runs import CountedLists
 from test_routed_runs import VENUES, _of_a_router, _with_routing
-from twins import in_a_log
 
 from oms.accounts.statement import UNEXPLAINED, Statement
 from oms.commands import CommandKind as Kind

@@ -34,7 +34,7 @@ _ORDER_ID = OrderAccepted._fields.index("order_id")
 SCENARIOS: dict[str, Callable[[], Leader]] = {}
 
 
-class Market:
+class LogWriter:
     """An open exchange with the instruments S0, S1 and so on, all at 100.00."""
 
     def __init__(self, name: str, instruments: int, has_ledger: bool) -> None:
@@ -171,12 +171,12 @@ class Market:
 
 
 def scenario(instruments: int = 3, ledgers: tuple[bool, ...] = (True,)):
-    def declare(play: Callable[[Market], None]) -> None:
+    def declare(play: Callable[[LogWriter], None]) -> None:
         for has_ledger in ledgers:
             name = play.__name__ + ("" if has_ledger else "_without_ledger")
 
             def run(name=name, has_ledger=has_ledger) -> Leader:
-                play(market := Market(name, instruments, has_ledger))
+                play(market := LogWriter(name, instruments, has_ledger))
                 market.finish()
                 return market.leader
 
@@ -186,7 +186,7 @@ def scenario(instruments: int = 3, ledgers: tuple[bool, ...] = (True,)):
 
 
 @scenario(ledgers=(True, False))
-def sweeps(market: Market) -> None:
+def sweeps(market: LogWriter) -> None:
     """Around each bound: 24 events, 32 orders, the units of a command and those of an entry."""
     limit = PRICE + 50 * TICK
     for turn, size in enumerate((11, 12, 13, 32, 33, 40, 70, 80, 101, 420)):
@@ -204,7 +204,7 @@ def sweeps(market: Market) -> None:
 
 
 @scenario(ledgers=(True, False))
-def long_line(market: Market) -> None:
+def long_line(market: LogWriter) -> None:
     """Hundreds of commands wait, among them a second sweep, and more arrive meanwhile."""
     market.offer(620)
     market.do(market.order("TAKER", BUY, 4_500, 0), *market.crowd(120, ["S0"]))
@@ -218,7 +218,7 @@ def long_line(market: Market) -> None:
 
 
 @scenario(ledgers=(True, False))
-def small_sweeps(market: Market) -> None:
+def small_sweeps(market: LogWriter) -> None:
     """One member uses up the budget of an entry with many small sweeps, and is paused."""
     for taker, size, sweeps_ in (("TAKER", 13, 45), ("OUCHTAKER", 30, 20), ("TAKER", 40, 6)):
         market.offer(size * sweeps_, 100)
@@ -229,7 +229,7 @@ def small_sweeps(market: Market) -> None:
 
 
 @scenario()
-def sweeps_of_special_orders(market: Market) -> None:
+def sweeps_of_special_orders(market: LogWriter) -> None:
     for terms in ({"display_qty": 5}, {"instructions": Instruction.HIDDEN}):
         market.offer(110, **terms)
         market.amid(market.order("TAKER", BUY, 1_100, PRICE + 20 * TICK))
@@ -244,7 +244,7 @@ def sweeps_of_special_orders(market: Market) -> None:
     market.amid(market.order("TAKER", BUY, 250, 0))
 
 
-def _ticks(market: Market, seconds: int, crowd: int) -> None:
+def _ticks(market: LogWriter, seconds: int, crowd: int) -> None:
     market.protect(100, 300)
     far = {"kind": OrderType.STOP, "stop_price": PRICE + 2_000 * TICK}
     market.in_entries(market.order("OTHER", BUY, 10, 0, each, **far) for each in market.symbols)
@@ -269,7 +269,7 @@ def _ticks(market: Market, seconds: int, crowd: int) -> None:
 
 
 @scenario(instruments=100, ledgers=(True, False))
-def ticks(market: Market) -> None:
+def ticks(market: LogWriter) -> None:
     """Ticks run out of budget within an instrument, also after a sweep has used most of it."""
     _ticks(market, 7, 60)
     market.next_second()
@@ -282,7 +282,7 @@ def ticks(market: Market) -> None:
 
 
 @scenario(instruments=100)
-def tick_holds_a_session(market: Market) -> None:
+def tick_holds_a_session(market: LogWriter) -> None:
     """An order for the instrument that a tick has left busy holds hundreds of its session."""
     _ticks(market, 0, 0)
     for size in (0, 13, 14):
@@ -297,7 +297,7 @@ def tick_holds_a_session(market: Market) -> None:
 
 
 @scenario()
-def listing_between_two_days(market: Market) -> None:
+def listing_between_two_days(market: LogWriter) -> None:
     market.do((Kind.END_DAY,))
     market.do((Kind.ADD_REFERENCE_DATA, [("NEW", TICK, 1, PRICE, 5_000, 10**6)], (), ()))
     market.do((Kind.SET_TRADING_STATE, "NEW", TradingState.HALTED, "T1"))
@@ -305,7 +305,7 @@ def listing_between_two_days(market: Market) -> None:
 
 
 @scenario(instruments=520)
-def ticks_of_many_instruments(market: Market) -> None:
+def ticks_of_many_instruments(market: LogWriter) -> None:
     _ticks(market, 3, 100)
     market.amid((Kind.SET_TRADING_STATE, "", TradingState.CLOSING_AUCTION, ""))
     market.next_second()
@@ -313,7 +313,7 @@ def ticks_of_many_instruments(market: Market) -> None:
 
 
 @scenario(instruments=12)
-def auctions_and_days(market: Market) -> None:
+def auctions_and_days(market: LogWriter) -> None:
     """Large opening and closing auctions of a schedule, the end of the day and the next start."""
     random = market.random
     market.amid((Kind.END_DAY,))
@@ -344,7 +344,7 @@ def auctions_and_days(market: Market) -> None:
 
 
 @scenario()
-def mass_cancels(market: Market) -> None:
+def mass_cancels(market: LogWriter) -> None:
     """Each cause of a cancel in parts, two of them at once, and many that find little."""
     market.do((Kind.OPEN_SESSION, "OTHER", "GW1", True, False))
     for session in ("MAKER", "OUCHMAKER", "OTHER"):
@@ -367,7 +367,7 @@ def mass_cancels(market: Market) -> None:
 
 
 @scenario(instruments=60)
-def queries(market: Market) -> None:
+def queries(market: LogWriter) -> None:
     """A member repeats each costly query within an entry, and then sends an order."""
     market.offer(700, 2)
     market.do((Kind.ADJUST_POSITIONS, [("MAKER", each, 10, 10 * PRICE) for each in market.symbols]))
@@ -389,7 +389,7 @@ def queries(market: Market) -> None:
 
 
 @scenario(ledgers=(True, False))
-def fill_or_kill(market: Market) -> None:
+def fill_or_kill(market: LogWriter) -> None:
     """Counts that take several entries, and many small ones that end without a trade."""
     market.offer(900, 1)
     group = {"self_trade_group": 1, "self_trade_action": 1}
@@ -404,7 +404,7 @@ def fill_or_kill(market: Market) -> None:
 
 
 @scenario()
-def pegs(market: Market) -> None:
+def pegs(market: LogWriter) -> None:
     """A member moves the best bid back and forth under 20, 100 and 300 pegged orders."""
     peg = {"kind": OrderType.PEGGED, "peg": PegType.PRIMARY}
     market.do(market.order("FIX4", BUY, 1, PRICE + 5 * TICK), market.order("FIX4", SELL, 1, 0))
@@ -421,7 +421,7 @@ def pegs(market: Market) -> None:
     market.amid(market.order("OUCHTAKER", SELL, 400, PRICE - 9 * TICK), crowd=6, entries=2)
 
 
-def _wide_trails(market: Market, send: Callable[[int], None]) -> None:
+def _wide_trails(market: LogWriter, send: Callable[[int], None]) -> None:
     """Trails that leave a stop price of one tick, of 0 and below 0. Then the price moves."""
     for trail in (PRICE - TICK, PRICE, 2 * PRICE):
         send(trail)
@@ -430,13 +430,13 @@ def _wide_trails(market: Market, send: Callable[[int], None]) -> None:
     market.do((Kind.END_DAY,))
 
 
-def _trailing(market: Market, session: str, trail: int, side: int = SELL, **terms) -> None:
+def _trailing(market: LogWriter, session: str, trail: int, side: int = SELL, **terms) -> None:
     stop = {"kind": OrderType.STOP, "tif": GTC, "trail_amount": trail}
     market.do(market.order(session, side, 10, 0, **stop, **terms))
 
 
 @scenario(ledgers=(True, False))
-def wide_trails_of_new_orders(market: Market) -> None:
+def wide_trails_of_new_orders(market: LogWriter) -> None:
     def send(trail: int) -> None:
         for session in ("TAKER", "OUCHTAKER"):
             _trailing(market, session, trail)
@@ -447,7 +447,7 @@ def wide_trails_of_new_orders(market: Market) -> None:
 
 
 @scenario()
-def wide_trails_by_replace(market: Market) -> None:
+def wide_trails_by_replace(market: LogWriter) -> None:
     def send(trail: int) -> None:
         for session in ("TAKER", "OUCHTAKER"):
             _trailing(market, session, 10 * TICK)
@@ -457,7 +457,7 @@ def wide_trails_by_replace(market: Market) -> None:
 
 
 @scenario()
-def wide_trails_by_change(market: Market) -> None:
+def wide_trails_by_change(market: LogWriter) -> None:
     def send(trail: int) -> None:
         for terms in ((None, trail), (0, trail)):
             _trailing(market, "TAKER", 10 * TICK)
@@ -468,7 +468,7 @@ def wide_trails_by_change(market: Market) -> None:
 
 
 @scenario()
-def commands_of_the_cluster_and_of_surveillance(market: Market) -> None:
+def commands_of_the_cluster_and_of_surveillance(market: LogWriter) -> None:
     """The kinds that no test of the rules gives."""
     market.do((Kind.START_AUDIT_TREE, 1, 1, bytes(32)))
     market.do((OPERATE, "olga", "recorded", (GRANT, "bob", "operator", ())))
@@ -478,7 +478,7 @@ def commands_of_the_cluster_and_of_surveillance(market: Market) -> None:
 
 
 @scenario()
-def routed_sale_whose_limit_moves_into_the_band(market: Market) -> None:
+def routed_sale_whose_limit_moves_into_the_band(market: LogWriter) -> None:
     """Its margin shows in the answers to queries while a venue has the order."""
     market.do((Kind.SET_ACCOUNT_TYPES, [("OTHER", MARGIN)]))
     market.do(market.order("MAKER", SELL, 5, PRICE), market.order("TAKER", BUY, 5, PRICE))
@@ -491,7 +491,7 @@ def routed_sale_whose_limit_moves_into_the_band(market: Market) -> None:
 
 
 @scenario()
-def pegs_of_several_accounts(market: Market) -> None:
+def pegs_of_several_accounts(market: LogWriter) -> None:
     """More pegged orders follow the best bid than one command moves at no cost."""
     market.do(market.order("MAKER", BUY, 10, PRICE - 20 * TICK))
     peg = {"kind": OrderType.PEGGED, "peg": PegType.PRIMARY, "peg_offset": -TICK}

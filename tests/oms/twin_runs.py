@@ -1,0 +1,71 @@
+"""Random runs of the compiled core and the Python reference side by side.
+
+    PYTHONPATH=.:tests python tests/oms/twin_runs.py FIRST_SEED LAST_SEED COMMANDS
+
+plays so many random commands for each seed, and prints the first difference (exit code 1) or how
+many commands the core has carried out itself.
+"""
+
+from __future__ import annotations
+
+import sys
+from itertools import islice
+from random import Random
+
+from mixed_commands import MixedCommands
+from plain_commands import PlainCommands
+from random_accounts import account_commands
+from random_commands import RandomCommands, timed_commands
+from support.twins import Twins, in_a_log, python_only
+
+from oms.state import sessions, trades
+
+
+def script_of(seed: int, count: int) -> list[tuple[int, tuple]]:
+    """Commands of all kinds, commands about accounts, nearly only plain ones, or the core's own
+    mix, by the seed."""
+    with python_only():
+        if seed % 8 == 0:
+            return timed_commands(RandomCommands(seed, 0.01, Random(seed).random() / 4, 4), count)
+        if seed % 8 == 1:
+            return timed_commands(account_commands(seed, 0.002), count, has_history=True)
+    return list(islice((PlainCommands if seed % 8 < 4 else MixedCommands)(seed), count))
+
+
+def play(seed: int, count: int, script=None) -> tuple[int, int]:
+    """Play a script in batches of random size. Now and then the states are compared, and sometimes
+    both go on from the core's snapshot. Returns how many commands there were, and how many of them
+    the core has left to Python."""
+    random, script = Random(seed), script or script_of(seed, count)
+    twins, event_seq, at, left = Twins(), 1, 0, 0
+    while at < len(script):
+        batch = script[at : at + random.choice((1, 1, 2, 5, 20, 70))]
+        at += len(batch)
+        event_seq += len(
+            twins.apply_all([in_a_log(each) for _, each in batch], batch[0][0], event_seq)
+        )
+        if random.random() < 0.05:
+            twins.check_invariants()
+        if random.random() < 0.01:
+            left += twins.compiled.python_commands
+            twins = Twins.restore(twins.snapshot_parts())
+    twins.check_invariants()
+    return len(script), left + twins.compiled.python_commands
+
+
+def main() -> None:
+    first, last, count = map(int, sys.argv[1:])
+    sessions.CLOSED_ORDERS_KEPT, trades.EVENTS_KEPT = 20, 200
+    total = left = 0
+    for seed in range(first, last + 1):
+        try:
+            played, of_python = play(seed, count)
+        except Exception as error:
+            error.add_note(f"seed {seed}")
+            raise
+        total, left = total + played, left + of_python
+    print(f"{total} commands, {total - left} of them in the core: no difference")
+
+
+if __name__ == "__main__":
+    main()
