@@ -88,49 +88,34 @@ NOTICED_BY = {
 """The seed that is tried first, because it was the first to notice when this was written."""
 
 
-@pytest.fixture(scope="module")
-def campaign() -> dict:
+def campaign_of(seeds: range) -> dict:
+    """The totals of seeds that break no promise."""
     said: list[str] = []
-    facts = run_campaign(SEEDS, JOBS, said.append)
-    assert not facts["violations"], "\n".join(said)
-    return facts
+    campaign = run_campaign(seeds, JOBS, said.append)
+    assert not campaign["violations"], "\n".join(said)
+    assert campaign["seeds"] == len(seeds)
+    return campaign
 
 
-@pytest.mark.slow
-def test_a_sample_of_the_seeds_breaks_no_promise():
-    """A seed's kind of run follows from its remainder, and a step of seven meets them all."""
-    said: list[str] = []
-    assert not run_campaign(SEEDS[::7], JOBS, said.append)["violations"], "\n".join(said)
-
-
-@pytest.mark.long
-def test_no_seed_breaks_a_promise(campaign: dict):
-    assert campaign["seeds"] == len(SEEDS)
-
-
-@pytest.mark.long
-def test_every_kind_of_fault_really_happened(campaign: dict):
+def check_that_every_kind_of_fault_really_happened(campaign: dict):
     assert set(campaign["faults"]) == set(FAULT_KINDS)
-    assert min(campaign["faults"].values()) > 200, campaign["faults"]
+    assert min(campaign["faults"].values()) > campaign["seeds"] / 10, campaign["faults"]
 
 
-@pytest.mark.long
-def test_every_scenario_came_to_its_end(campaign: dict):
+def check_that_every_scenario_came_to_its_end(campaign: dict):
     ended = {name: campaign["work"].get(f"plot: {name}", 0) for name in SCENARIOS}
     assert min(ended[name] for name in (*SCENARIO_NAMES, TWO_CLOCKS)) > 20, ended
     assert min(ended.values()) > 5, ended
 
 
-@pytest.mark.long
-def test_operators_made_every_mistake(campaign: dict):
+def check_that_operators_made_every_mistake(campaign: dict):
     made = {kind: campaign["work"].get(f"mistake: {kind}", 0) for kind in MISTAKES}
     assert min(made.values()) > 20, made
     assert campaign["work"]["mistaken starts refused"] > 20
     assert campaign["work"]["peers refused"] > 100
 
 
-@pytest.mark.long
-def test_work_was_done_meanwhile(campaign: dict):
+def check_that_work_was_done_meanwhile(campaign: dict):
     work = campaign["work"]
     assert work["batches committed"] > 20_000, work
     assert work["answers"] > 50_000, work
@@ -162,16 +147,33 @@ def test_work_was_done_meanwhile(campaign: dict):
         assert work.get(what, 0) > 100, f"hardly any {what} in {len(SEEDS)} seeds: {work}"
 
 
-@pytest.mark.long
-def test_nodes_were_changed(campaign: dict):
+def check_that_nodes_were_changed(campaign: dict):
     for what in ("epochs ended", "leaders removed", "removed nodes started"):
         assert campaign["work"].get(what, 0) > 10, campaign["work"]
 
 
+@pytest.mark.slow
+@pytest.mark.xdist_group("sample of seeds")
+def test_in_a_sample_of_the_seeds_every_kind_of_fault_really_happened():
+    """A seed's kind of run follows from its remainder, and a step of seven meets them all."""
+    check_that_every_kind_of_fault_really_happened(campaign_of(SEEDS[::7]))
+
+
 @pytest.mark.long
-def test_many_seeds_that_change_their_nodes():
-    said: list[str] = []
-    assert not run_campaign(range(14, 40_000, 40), JOBS, said.append)["violations"], said
+def test_no_seed_breaks_a_promise_and_every_case_occurs():
+    """It is one test, so that only one share of the long tests pays for the campaign."""
+    campaign = campaign_of(SEEDS)
+    check_that_every_kind_of_fault_really_happened(campaign)
+    check_that_every_scenario_came_to_its_end(campaign)
+    check_that_operators_made_every_mistake(campaign)
+    check_that_work_was_done_meanwhile(campaign)
+    check_that_nodes_were_changed(campaign)
+
+
+@pytest.mark.long
+@pytest.mark.parametrize("quarter", range(4))
+def test_many_seeds_that_change_their_nodes(quarter: int):
+    campaign_of(range(14, 40_000, 40)[quarter::4])
 
 
 def test_a_seed_gives_the_same_run_in_every_process():
