@@ -6,8 +6,8 @@ import asyncio
 from contextlib import asynccontextmanager
 from pathlib import Path
 
+from node_stand_ins import FakeHost
 from snapshot_lab import MemoryDisk
-from test_snapshot_review import FakeHost
 
 from cluster.clients.port import ClientPort
 from cluster.interface import AppliedBatch

@@ -7,7 +7,7 @@ from pathlib import Path
 from random import Random
 from typing import Any
 
-from test_replica_snapshot import RandomLog
+from random_log import RandomLog
 
 from cluster.codec import pack
 from cluster.replica import Replica

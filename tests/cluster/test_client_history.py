@@ -5,8 +5,8 @@ from __future__ import annotations
 import logging
 
 import pytest
+from node_stand_ins import FakeHost, FakeTransport, store_with_a_hole
 from snapshot_lab import ManualRuntime, MemoryDisk
-from test_snapshot_review import FakeHost, FakeTransport, store_with_a_hole
 
 from cluster.client import ClientRefused, ClusterClient, EventBatch, NodeLink
 from cluster.clients.port import ClientPort

@@ -7,10 +7,10 @@ import random
 from contextlib import aclosing
 
 import pytest
+from client_port_lab import Client, Lab
 from local_cluster import until
 from port_lab import port_lab
 from support.odd_nodes import ODD_ANSWERS, odd_node
-from test_client_port import Client, Lab
 from tls_lab import Certificates
 
 from cluster import reader as reader_module

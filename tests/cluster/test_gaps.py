@@ -1,7 +1,7 @@
 """Numbers after a restore or a rescue: who notices the loss, where they jump, and the stores."""
 
 import pytest
-from test_replica import Log, frame, order
+from replica_lab import Log, frame, order
 
 from cluster.codec import RENUMBER, ClientFrame, opening_frame, pack_commands
 from cluster.gaps import ORIGIN_NS, Gap, Gaps

@@ -6,7 +6,7 @@ from itertools import pairwise
 from pathlib import Path
 
 import pytest
-from test_snapshot_keeper import FOLDERS, LENGTH, STORY, Lab
+from keeper_lab import FOLDERS, LENGTH, STORY, Lab
 
 from cluster.forks import ChildFailed
 from cluster.snapshots.node_storage import NodeFolders

@@ -1,62 +1,24 @@
 """Duplicate suppression, fencing, numbering and the leader's queue."""
 
+from replica_lab import Log, frame, order
+
 import native
 from cluster.codec import (
     MARK_STATE,
     TOOL_PREFIX,
     ClientFrame,
     decode_batch,
-    encode_batch,
     opening_frame,
-    pack_commands,
 )
 from cluster.replica import CLIENTS_MAX, Replica
 from cluster.sequencer import Sequencer
 from exchange.service.replicated import ExchangeService
-from oms.commands import (
-    CommandKind,
-    EnterOrder,
-    LoadReferenceData,
-    SetTradingState,
-)
 from oms.events import EventKind
-from oms.state.reference_data import Account, Instrument, SessionDefinition
 from oms.version import RULES_VERSION
-
-REFERENCE_DATA = LoadReferenceData(
-    CommandKind.LOAD_REFERENCE_DATA,
-    (Instrument("AAPL", 1, 100, 1, 1_000_000, 1000, 1_000_000),),
-    (Account("ACC1", "FIRM1", 1_000_000, 10**15),),
-    (SessionDefinition("CLIENT1", "ACC1"),),
-)
-
-
-def order(number: int) -> EnterOrder:
-    return EnterOrder(
-        CommandKind.ENTER_ORDER, "CLIENT1", number, "", f"o{number}", "AAPL", 1, 2, 0, 10, 990_000
-    )
-
-
-class Log:
-    """Applies frames one entry at a time."""
-
-    def __init__(self) -> None:
-        self.replica = Replica(ExchangeService())
-        self.index = 0
-        trading = SetTradingState(CommandKind.SET_TRADING_STATE, "", 2, "")
-        self.apply(ClientFrame("", 0, 0, pack_commands([REFERENCE_DATA, trading])))
-
-    def apply(self, *frames: ClientFrame, time_ns: int = 1_000):
-        self.index += 1
-        return self.replica.apply(self.index, 1, encode_batch(time_ns, list(frames), RULES_VERSION))
 
 
 def accepted(batch) -> list[str]:
     return [event[2] for event in batch.events if event[0] == EventKind.ORDER_ACCEPTED]
-
-
-def frame(incarnation: int, first: int, *commands) -> ClientFrame:
-    return ClientFrame("fix-1", incarnation, first, pack_commands(list(commands)))
 
 
 def opened(incarnation: int) -> ClientFrame:

@@ -9,7 +9,7 @@ from hypothesis import settings
 from hypothesis import strategies as st
 from hypothesis.stateful import RuleBasedStateMachine, invariant, precondition, rule
 from snapshot_lab import SNAPSHOTS, MemoryDisk, header_of
-from test_storage import expected, facts, open_storage, write_journal, write_snapshots
+from storage_lab import expected, facts, open_storage, write_journal, write_snapshots
 from transfer_lab import DAY, FOLLOWER, INCOMING, Lab, piece_under_way, total_bytes
 
 from cluster.snapshots.install import MARKER, OfferedFile, encode_marker

@@ -14,7 +14,7 @@ import uvloop
 from local_cluster import until
 from members import introduction, member
 from node_process import NODES, node_settings
-from tls_lab import Certificates, answer
+from tls_lab import Certificates, answer, free_address
 
 from cluster import admin, transport
 from cluster.client import ClientRefused, ClusterClient, ConnectionState
@@ -26,7 +26,7 @@ from cluster.settings import Address, NodeSettings, TlsSettings
 from cluster.transport import PeerNetwork
 from exchange.service.replicated import ExchangeService
 from harness.deadlines import scaled
-from replicated_exchange.embedded.ports import free_base_port, free_port
+from replicated_exchange.embedded.ports import free_base_port
 
 MESSAGE = {"type": "higher_term", "term": 7}
 
@@ -34,10 +34,6 @@ MESSAGE = {"type": "higher_term", "term": 7}
 @pytest.fixture(scope="module")
 def certificates(tmp_path_factory: pytest.TempPathFactory) -> Certificates:
     return Certificates(tmp_path_factory.mktemp("certificates"))
-
-
-def free_address() -> Address:
-    return Address("127.0.0.1", free_port())
 
 
 def hello(from_node: int, to: int = 1) -> bytes:

@@ -3,10 +3,10 @@
 from __future__ import annotations
 
 import pytest
+from keeper_lab import Lab
+from node_stand_ins import Follower, Leader
 from snapshot_lab import SNAPSHOTS, MemoryDisk, everything
-from test_snapshot_keeper import Lab
-from test_snapshot_review import Follower, Leader
-from test_storage import FOLDERS, LENGTH, STORY, disk_with, open_storage, write_journal
+from storage_lab import FOLDERS, LENGTH, STORY, disk_with, open_storage, write_journal
 
 from cluster.snapshots.store import SnapshotError, SnapshotStore, UnloadableSnapshot
 from exchange.service.replicated import ExchangeService

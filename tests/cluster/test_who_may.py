@@ -10,8 +10,8 @@ from types import NoneType, SimpleNamespace, UnionType
 from typing import Any, Final, get_args, get_origin, get_type_hints
 
 import pytest
-from test_client_port import Client, Lab
-from test_snapshot_review import FakeHost
+from client_port_lab import Client, Lab
+from node_stand_ins import FakeHost
 
 from cluster.access import Grant, Role
 from cluster.codec import GRANT, IDENTIFY, MARK_STATE, OPERATE, TEMPORARY, FrameKind, pack

@@ -9,8 +9,13 @@ from cluster.server.tls import client_context
 from cluster.settings import Address, TlsSettings
 from exchange.certificates import Issued, issue, make_authority, save
 from harness.deadlines import scaled
+from replicated_exchange.embedded.ports import free_port
 
 GOOD = ("node-1", "node-2", "node-3", "node-9", "client-fix-1", "client-fix-2", "client-operator")
+
+
+def free_address() -> Address:
+    return Address("127.0.0.1", free_port())
 
 
 class Certificates:

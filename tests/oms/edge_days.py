@@ -21,10 +21,10 @@ from random import Random
 
 from msgspec import inspect
 from random_commands import stored_commands
+from random_lists import CountedLists, Lists
+from random_routing import VENUES, of_a_router, with_routing
+from sample_commands import SAMPLES
 from support.twins import python_only
-from test_linked_runs import CountedLists, Lists
-from test_routed_runs import VENUES, _of_a_router, _with_routing
-from test_state_machine import SAMPLES
 
 import native
 import oms
@@ -93,9 +93,9 @@ class Edges:
         elif draw < 0.4 + self._large_share:
             return self._large_order()
         elif self.state.routing.venues and draw > 0.88:
-            command = _of_a_router(random, self.state)
+            command = of_a_router(random, self.state)
         elif self.state.routing.venues:
-            command = _with_routing(random, self.source.next())
+            command = with_routing(random, self.source.next())
         else:
             command = self.source.next()
         return self._with_edges(command, (0, 1, 1, 2) if draw < 0.4 else (0, 0, 0, 1))

@@ -1,8 +1,8 @@
 """Long answers come in pieces or count as work, and none is cut short without a sign."""
 
 import pytest
+from cancel_lab import MassCancels
 from support.driver import CONTINUE, of_kind
-from test_bounded_cancels import MassCancels
 
 from gateway.fix.application.accounts import positions
 from gateway.http.user_directory import has_last_users

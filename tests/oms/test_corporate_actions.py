@@ -28,7 +28,7 @@ SESSIONS = (("L", "LONG"), ("S", "SHORT"))
 MILLION = 1_000_000_0000
 
 
-class Holders(Driver):
+class Shareholders(Driver):
     """LONG and SHORT are house accounts with a million each."""
 
     def __init__(self):
@@ -47,7 +47,7 @@ class Holders(Driver):
 @pytest.fixture
 def exchange():
     """101 shares of AAPL on one account, and as many owed by the other; the market is closed."""
-    exchange = Holders()
+    exchange = Shareholders()
     rows = (("LONG", "AAPL", 101, 101 * 90_0000), ("SHORT", "AAPL", -101, -101 * 90_0000))
     exchange.do(*AdjustPositions(CommandKind.ADJUST_POSITIONS, rows))
     return exchange

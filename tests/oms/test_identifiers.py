@@ -1,7 +1,7 @@
 """Reference data for regulators: its checks, its dates and its operator command."""
 
 import pytest
-from test_state_machine import SAMPLES, open_exchange, spoiled
+from sample_commands import SAMPLES, open_exchange, spoiled
 
 from oms.commands import CommandKind
 from oms.events import EventKind

@@ -136,4 +136,4 @@ def test_busts_of_more_shares_than_an_order_can_have():
             for place, name in enumerate("AB")
         )
         events = exchange.do(CommandKind.BUST_TRADES, sides, (), "")
-        assert events == ((EventKind.BUST_REFUSED, "", number, BustRefusal.UNKNOWN_TRADE),)
+        assert events == [(EventKind.BUST_REFUSED, "", number, BustRefusal.UNKNOWN_TRADE)]

@@ -7,10 +7,10 @@ from random import Random
 
 import pytest
 from random_commands import INSTRUMENTS
+from random_lists import script_of
+from random_routing import VENUES, WEB, Machine, around_lists
 from support.driver import Driver
 from support.twins import in_a_log
-from test_linked_runs import script_of
-from test_routed_runs import VENUES, WEB, Machine, around_lists
 
 from oms.commands import CommandKind as Kind
 from oms.events import EventKind, OrdStatus

@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 import pytest
-from test_users import add, machine, refusal
+from user_lab import add, machine, refusal
 
 from oms.commands import CommandKind as Kind
 from oms.events.users import TO_OPERATIONS_PAGES, TO_WEB_GATEWAYS

@@ -3,8 +3,8 @@
 from __future__ import annotations
 
 import pytest
+from account_lab import AAPL, BUY, SELL, Accounts, reasons
 from support.driver import SECOND_NS
-from test_accounts import AAPL, BUY, SELL, Accounts, reasons
 
 from oms.accounts.limits import AccountType, BreachAction, Scope, Status
 from oms.accounts.quote_guard import QuoteRules

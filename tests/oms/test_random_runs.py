@@ -12,10 +12,15 @@ import pytest
 from agreement import OF_STATEMENTS, first_difference, without_texts
 from hypothesis import given, settings
 from hypothesis import strategies as st
-from naive_exchange import NaiveExchange
-from random_accounts import AccountCommands, account_commands
+from random_accounts import account_commands
 from random_commands import INSTRUMENTS, commands, timed_commands
 from runaway_market import RunawayMarket
+from small_runs import (
+    INTERVAL,
+    account_steps,
+    small_bounds,  # noqa: F401  a fixture
+    small_oracle,
+)
 
 from matching.types import OrderType
 from oms import events as event_module
@@ -30,19 +35,9 @@ from oms.events import (
     SystemEventCode,
 )
 from oms.handlers import market as market_commands
-from oms.handlers import queries as query_commands
 from oms.settlement_dates import is_date
-from oms.state import cancels, price_protection, sessions, trades
 from oms.state_machine import ExchangeStateMachine
-from oms.trading import terms_checks
 
-CLOSED_KEPT = 20
-PAGE, ROWS, LEVELS = 3, 2, 4
-INTERVAL = 20
-REFERENCE_HOLDS = 30
-EVENTS_KEPT = 200
-PEGS, WITH_MINIMUM = 3, 4
-TOGETHER = 4
 IN_AUCTIONS = (Liquidity.AUCTION, Liquidity.OPENING_AUCTION, Liquidity.CLOSING_AUCTION)
 REMOVED = (Liquidity.REMOVED, Liquidity.REMOVED_AT_MIDPOINT)
 WORDS = [response_to.name for response_to in CancelRejectedResponseTo]
@@ -104,47 +99,6 @@ REPLACE_REASONS = (
     "ORDER_ENTRY_DISABLED",
     "POST_ONLY_WOULD_TRADE",
 )
-
-
-@pytest.fixture(autouse=True)
-def small_bounds(monkeypatch):
-    """Closed orders are forgotten early and answers are cut short, so that runs get to see it."""
-    monkeypatch.setattr(sessions, "CLOSED_ORDERS_KEPT", CLOSED_KEPT)
-    monkeypatch.setattr(query_commands, "ORDERS_PER_PAGE", PAGE)
-    monkeypatch.setattr(query_commands, "INSTRUMENTS_PER_EVENT", ROWS)
-    monkeypatch.setattr(query_commands, "BOOK_LEVELS_MAX", LEVELS)
-    # A command is a nanosecond after the one before.
-    monkeypatch.setattr(market_commands, "INDICATION_INTERVAL_NS", INTERVAL)
-    monkeypatch.setattr(price_protection, "REFERENCE_HOLDS_NS", REFERENCE_HOLDS)
-    monkeypatch.setattr(trades, "EVENTS_KEPT", EVENTS_KEPT)
-    monkeypatch.setattr(cancels, "CANCELED_TOGETHER", TOGETHER)
-    monkeypatch.setattr(terms_checks, "PEGS_PER_ACCOUNT", PEGS)
-    monkeypatch.setattr(terms_checks, "MINIMUM_QUANTITY_ORDERS_PER_ACCOUNT", WITH_MINIMUM)
-
-
-@pytest.fixture
-def account_steps(monkeypatch):
-    """The time between commands about accounts, for bounds that are told in commands."""
-    step_ns = AccountCommands.step_ns
-    monkeypatch.setattr(market_commands, "INDICATION_INTERVAL_NS", INTERVAL * step_ns)
-    monkeypatch.setattr(price_protection, "REFERENCE_HOLDS_NS", REFERENCE_HOLDS * step_ns)
-    return step_ns
-
-
-def small_oracle(step_ns: int = 1, kind: type = NaiveExchange) -> NaiveExchange:
-    """The oracle with the same bounds."""
-    return kind(
-        CLOSED_KEPT,
-        PAGE,
-        ROWS,
-        LEVELS,
-        INTERVAL * step_ns,
-        REFERENCE_HOLDS * step_ns,
-        EVENTS_KEPT,
-        PEGS,
-        WITH_MINIMUM,
-        TOGETHER,
-    )
 
 
 @cache
@@ -305,16 +259,16 @@ def test_the_exchange_does_what_the_oracle_says(seed):
 
 
 @pytest.mark.parametrize("seed", range(1, 9))
-def test_accounts_limits_and_statuses_are_those_of_the_oracle(seed, account_steps):
+def test_accounts_limits_and_statuses_are_those_of_the_oracle(seed, monkeypatch):
     script = timed_commands(account_commands(seed, (0, 0.02)[seed % 2]), 500, has_history=True)
-    oracle = small_oracle(account_steps)
+    oracle = small_oracle(account_steps(monkeypatch))
     assert first_difference(ExchangeStateMachine(), oracle, script, check_each=25) == ""
 
 
 @pytest.mark.parametrize("seed", range(1, 5))
-def test_holds_in_a_runaway_market_are_those_of_the_oracle(seed, account_steps):
+def test_holds_in_a_runaway_market_are_those_of_the_oracle(seed, monkeypatch):
     script = RunawayMarket(seed, 600, is_counted=seed != 4).script
-    oracle = small_oracle(account_steps)
+    oracle = small_oracle(account_steps(monkeypatch))
     assert first_difference(ExchangeStateMachine(), oracle, script, check_each=25) == ""
 
 

@@ -124,7 +124,7 @@ def test_a_trade_of_a_waiting_command_is_remembered_under_its_event_numbers():
     events = market.apply(CONTINUE)
     last = of_kind(events, EventKind.ORDER_EXECUTED, "C")[0]
     found = market.machine.state.trades.find(last.match_number)
-    assert [events[seq - 1].owner for seq, _ in found] == ["A", "C"]
+    assert [market.log[seq - 1].owner for seq, _ in found] == ["A", "C"]
     market.machine.check_invariants()
 
 
@@ -194,7 +194,7 @@ def test_a_paused_session_holds_up_no_line_and_can_cancel():
     assert "A" in market.machine.state.waiting.paused
     assert (EventKind.SESSION_CONTINUES, "C") in events
     assert market.apply(market.order("D", BUY, 1, TICK))[0].kind == EventKind.ORDER_ACCEPTED
-    cancel = (Kind.CANCEL_ORDER, "A", 0, "OUT", f"N{MANY}", "Y", SELL)
+    cancel = (Kind.CANCEL_ORDER, "A", 0, "OUT", f"N{MANY + 1}", "Y", SELL)
     assert market.apply(cancel)[0].kind == EventKind.ORDER_CANCELED
     while market.has_work:
         events += market.apply(CONTINUE)

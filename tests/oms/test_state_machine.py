@@ -8,161 +8,15 @@ import gc
 import pytest
 from exchange_script import ScriptPlayer
 from random_commands import HOSTILE_BYTES, HOSTILE_INTEGERS, HOSTILE_STRINGS, LOAD, OPEN_MARKET
+from sample_commands import SAMPLES, open_exchange, spoiled
 
 from oms import commands as command_module
 from oms.commands import CommandKind
 from oms.events import EventKind, OrdStatus, RejectReason
 from oms.state import sessions, snapshot
-from oms.state.protection_rules import NO_PROTECTION
 from oms.state.snapshot import SNAPSHOT_VERSION
 from oms.state_machine import HANDLERS, ExchangeStateMachine
 from oms.version import RULES
-
-EXITS = (
-    ("L2", "", "AAPL", 2, 2, 0, 10, 110_0000, (), b""),
-    ("L3", "", "AAPL", 2, 3, 0, 10, 0, (95_0000,), b""),
-)
-SAMPLES = {
-    180: (180, "S1", 7, "L", 1, (("L1", "", "AAPL", 1, 2, 0, 10, 100_0000, (), b""), *EXITS), 0),
-    181: (181, "S1", 7, "N1", "AAPL", 1, 1, 0, 1000_0000, 0, (), b"", 0),
-    182: (182, "S1", 7, "L"),
-    183: (183, "S1", 7, "L"),
-    106: (106, 0, ((4, "node-4", 7004, 7104, 7204, ""),), (1,), True),
-    210: (210, True, 5_000, (("B", 3_000, 0),)),
-    211: (211, 1, 0, 0),
-    212: (212, "router=venues", "B", True, 100, (("AAPL", 99_0000, 10, 101_0000, 10),)),
-    213: (213, "router=venues", "B", 1, "E1", 10, 100_0000),
-    214: (214, "router=venues", "B", 1, 0, 0),
-    1: (1, "S1", 1, "", "A1", "AAPL", 1, 2, 0, 10, 100_0000),
-    2: (2, "S1", 1, "A2", "A1", "AAPL", 1, 2, 0, 10, 100_0000),
-    3: (3, "S1", 1, "A2", "A1", "AAPL", 1),
-    4: (4, "S1", 1, "A1", "AAPL", 1),
-    5: (5, "S1", 0, 1, "AAPL", 1, 2, 0, 10, 100_0000, 0, 0, "", b""),
-    6: (6, "S1", 0, 1, 2, 0, 10, 100_0000, 2, 0, "", b""),
-    7: (7, "S1", 0, 1, 0),
-    70: (70, (2,)),
-    248: (248, 10**10),
-    71: (71, 1, 1, bytes(32)),
-    8: (8, "S1", 0, 1, 1, 5),
-    9: (9, "S1", 0, 2, "", 0, 0, -1, 0, "", b""),
-    10: (10, "S1", "GW1", False, False),
-    11: (11, "S1", "GW1"),
-    90: (90, (), (("standard", 2, False, 3_000, 0),), (), True),
-    91: (91, "S1", 1, "R1"),
-    175: (175, 20270105, (("instrument", "AAPL", "isin", "US0378331005"),)),
-    230: (230, "TECH", "Tech", 2, True, 1000_0000, (("AAPL", 5_000, 8_550),)),
-    231: (231, "TECH", "Tech", 100_0000, (("AAPL", 5_000, 8_550),), (), False),
-    232: (232, "TECH"),
-    170: (170, (("ACC1", 5),)),
-    171: (171, True, True),
-    172: (172, "web=users", "R1", "msg_1", "ACC1", 0, 1),
-    173: (173, "ACC1", 3),
-    200: (200, (("AAPL", 3, 0),)),
-    201: (201, b"random", False),
-    140: (140, 20270105),
-    141: (141, (("AAPL", 0, 2),), (20270118,), (20270119,), (6, 7), (("", 50),), True, True, True),
-    142: (142, "ACC1", 5_0000, True, True),
-    143: (143, "AAPL", 20270105, 20270112),
-    144: (144, "ACC1", "ACC2", "AAPL", 10, "L1"),
-    145: (145, "ACC1", "AAPL", 10, 100_0000, "B1"),
-    146: (146, (("ACC1", -5), ("ACC2", 5)), "P1"),
-    149: (149, "related", "FAMILY", "ACC1 ACC2"),
-    147: (147, "bank", ("text",), "ACC1", "AAPL", 5, "N1"),
-    148: (148, "clearing=ledger", 7, "", "", (("ACC1", "AAPL", 1000_0000, 10, 20270105, 0),)),
-    150: (150, "S1", 1, "J1", "", ((1, "A1"),), (("ACC1", 10),), "AAPL", 1, 10, 100_0000, 1, 0),
-    37: (37, "AAPL", 2, 1),
-    38: (38, (("ACC1", 500, 10**10),)),
-    36: (
-        36,
-        (("NEWCO", 100, 1, 25_0000, 1_000, 1_000),),
-        (("ACC9", "FIRM", 10, 10),),
-        (("S9", "ACC9"),),
-    ),
-    12: (12, "GW1"),
-    13: (13, "S1", 0, 2, False, 0, "", b""),
-    14: (14, "S1", 0),
-    15: (15, "S1", 1, "A2", "AAPL", 1),
-    16: (16, "S1", 1, "R1", "AAPL", 1, 0),
-    17: (17, "S1", 1, "R1", "AAPL"),
-    18: (18, "S1", 1, "R1", "AAPL"),
-    19: (19, "S1", 1, "R1"),
-    20: (20,),
-    21: (21, "S1", 1, "R1", "AAPL", 3),
-    22: (22, "S1", 1, "", "A2", "AAPL", 1, 2, 0, 10, 100_0000),
-    23: (23, "S1", 1, "A2", "A1", "AAPL", 1, 2, 0, 10, 100_0000),
-    24: (24,),
-    25: (25, "S1", 1, "A2", 1),
-    26: (26, "S1", 1, "A2", 1, 1, 10, None, None, (), b"", 0),
-    27: (27, "S1", 1, "A2", "AAPL", 0, 0, 10, 0, 0),
-    28: (28, "S1", 1, "R1", "S1", 0, ()),
-    29: (29, "S1", 1, "R1"),
-    30: LOAD,
-    31: OPEN_MARKET,
-    32: (32,),
-    33: (33, 20260302, ((100, 3), (200, 2), (300, 0)), (200, 100)),
-    34: (34, "AAPL", ""),
-    35: (35, 20260302, ((1, 250),), False),
-    40: (40, tuple(NO_PROTECTION), (("AAPL", 500, 1_000, 1),)),
-    41: (41, 1, "erroneous"),
-    42: (42, (), (), "erroneous"),
-    45: (45, 1_000, (("ACC1", 1, 10**10),)),
-    46: (46, (("ACC1", 2),)),
-    47: (47, "ACC1", 100_0000),
-    48: (48, (("ACC1", "AAPL", 10, 1000_0000),)),
-    49: (49, 1, 2, "ACC1", (100, 0, 0, 0, 0, 0, 0, 0, 0, 0, 0)),
-    50: (50, 2, "ACC1", "", 3),
-    51: (51, (("AAPL", "TECH", 2_500, 1_000, True),)),
-    52: (52, "ACC1", "AAPL", 10),
-    53: (53, "S1", 1, "R1"),
-    54: (54, "AAPL", "INTC", 1, 2, 1_0000, True),
-    100: (100, "AAPL", 2, "", 0, 1, 13_125_000, False),
-    101: (101, "ACC1", "INTC", 4),
-    55: (55, "ACC1", "AAPL", ()),
-    56: (56, (("AAPL", 100, 1, 1_000, 1_000),)),
-    57: (57, 2),
-    58: (58, 1, True),
-    59: (59, "S1", 1, "R1", ""),
-    95: (95, "ACC1", "ACC2", 1_0000, "", 0, "rent"),
-    96: (96, 1, False),
-    97: (97, "ACC1", True, ""),
-    98: (98, False),
-    75: (75, "S1", "R1", 1, 0, "", "mine", ("AAPL",)),
-    130: (130, "ann", ("hash",)),
-    131: (131, 1_0000, (), 1, (("Team", "T1", "T1", "t1"),), ("hash",), ("K3",), (bytes(32),)),
-    133: (133, "web=users", "ann", 1, "R1", 7, "sealed", (bytes(32),)),
-    134: (134, "web=users", "ann", 1, "R1", 8, b""),
-    135: (135, "ann"),
-    136: (136, "ann", "https://id.example.com", "248289761001"),
-    137: (137, "ann", "fast"),
-    132: (132, 1, True, 1_0000, (("AAPL", 10),)),
-    80: (80, 5_000_0000),
-    85: (85, 5_000, None, None, None, None, 1, None, None),
-    86: (86, (("AAPL", 7_000, None),)),
-    76: (76, "S1", "R1", 0, ""),
-    60: (60, "ann", "A1", 2, ("", "K1", bytes(32))),
-    61: (61, "ann", ("K2", bytes(32))),
-    62: (62, "ann"),
-    63: (63, "K1"),
-    64: (64, "", "R1"),
-    65: (65, "web=users", "ann", 1, 7),
-    66: (66, "web=users", "ann", 1, "hash"),
-    105: (105, "bob", "operator", ()),
-    110: (110, "web=users", "R1", "ann", 1, "", 2, "A1", (7,)),
-    111: (111, "web=users", "R1", "ann", 1, "", 2, "A1", "", 3),
-    112: (112, "A1", "F2", True),
-    113: (113, ("S1",)),
-    114: (114, 2, "A1", "", 3),
-    120: (120, "S1", "reject", "business", 2, 4, "cancel", "Not now"),
-    121: (121, "S1", 7, "a", 10, False),
-    122: (122, "S1", 7, 5, 1, "", "a", "AAPL", 1, 2, 0, 10, 100_0000),
-}
-
-
-def open_exchange() -> ExchangeStateMachine:
-    machine = ExchangeStateMachine()
-    machine.apply(LOAD, 1)
-    machine.apply(OPEN_MARKET, 2)
-    return machine
 
 
 def enter(name: str, side: int = 1, session: str = "S1", quantity: int = 10) -> tuple:
@@ -254,17 +108,6 @@ def test_no_value_of_one_field_stops_the_exchange(kind):
             command = (*SAMPLES[kind][:position], value, *SAMPLES[kind][position + 1 :])
             machine.apply(command, 4)
             machine.check_invariants()
-
-
-def spoiled(value):
-    """A value with each of its parts replaced by nonsense of the same type, one at a time."""
-    if isinstance(value, tuple):
-        for place, part in enumerate(value):
-            for other in spoiled(part):
-                yield (*value[:place], other, *value[place + 1 :])
-    else:
-        hostile = {str: HOSTILE_STRINGS, bytes: HOSTILE_BYTES, bool: (False, True)}
-        yield from hostile.get(type(value), HOSTILE_INTEGERS)
 
 
 @pytest.mark.parametrize(

@@ -5,9 +5,9 @@ from __future__ import annotations
 from typing import Any
 
 import pytest
+from user_lab import DIGEST, add, machine, refusal
 
 from oms.commands import (
-    AddUser,
     AddUserKey,
     ChangePassword,
     CommandKind,
@@ -23,39 +23,6 @@ from oms.queries.standing import active_users
 from oms.state.users import ENDED_LOGINS_MAX, KEYS_PER_USER_MAX
 from oms.state_machine import ExchangeStateMachine
 from oms.version import RULES
-
-LOAD = (
-    30,
-    (("AAPL", 1, 100, 1, 1_000_000, 1_000, 1_000),),
-    (("ACC1", "FIRM1", 1_000, 10**12), ("ACC2", "FIRM1", 1_000, 10**12)),
-    (("S1", "ACC1"),),
-)
-DIGEST = bytes(32)
-
-
-def machine() -> ExchangeStateMachine:
-    made = ExchangeStateMachine()
-    made.apply(LOAD, 1)
-    made.apply((31, "", 2, ""), 2)
-    return made
-
-
-def add(
-    exchange: ExchangeStateMachine,
-    name: str,
-    account: str = "ACC1",
-    key_id: str = "",
-    role: int = 2,
-) -> tuple[Any, ...]:
-    command = AddUser(CommandKind.ADD_USER, name, account, role, ("hash", key_id, DIGEST))
-    event, *others = exchange.apply(command, 3)
-    assert others in ([], [(EventKind.SESSIONS_DEFINED, "", ((f"web-{account}", account),))])
-    return event
-
-
-def refusal(event: tuple[Any, ...]) -> str:
-    assert event[0] == EventKind.COMMAND_REFUSED
-    return event[2]
 
 
 def test_the_first_user_of_an_account_can_trade_at_once() -> None:

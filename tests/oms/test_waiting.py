@@ -54,7 +54,7 @@ def test_the_commands_of_a_busy_instrument_wait_in_the_order_of_the_log():
     market = BusyBooks()
     market.offer(MANY + 2, per_level=1)
     market.apply(market.order("B", BUY, 10 * MANY, 0))
-    last = (Kind.CANCEL_ORDER, "A", 0, "TOO-LATE", f"N{MANY - 1}", "X", SELL)
+    last = (Kind.CANCEL_ORDER, "A", 0, "TOO-LATE", f"N{MANY}", "X", SELL)
     waits = market.apply(market.order("C", BUY, 10, 0), last, market.order("D", BUY, 20, 0))
     assert waits == [(EventKind.SESSION_WAITS, name) for name in "CAD"]
     events = market.finish(restores=True)
@@ -202,7 +202,7 @@ def test_the_cancel_of_an_open_order_in_a_free_instrument_goes_ahead(command):
     quote_and_wait(market)
     (canceled,) = of_kind(market.apply(command), EventKind.ORDER_CANCELED)
     assert canceled.order_id == 1
-    late = (Kind.CANCEL_ORDER, "C", 0, "LATE", f"N{MANY + 4}", "Y", SELL)  # its order still waits
+    late = (Kind.CANCEL_ORDER, "C", 0, "LATE", f"N{MANY + 5}", "Y", SELL)  # its order still waits
     assert market.apply(late) == [(EventKind.SESSION_WAITS, "C")]
     (canceled,) = of_kind(market.finish(), EventKind.ORDER_CANCELED)
     assert canceled.price == 2 * PRICE
@@ -211,7 +211,7 @@ def test_the_cancel_of_an_open_order_in_a_free_instrument_goes_ahead(command):
 @pytest.mark.parametrize(
     "command",
     [
-        (Kind.CANCEL_ORDERS, "C", 0, f"N{MANY}", "", 0),  # the name of its first order
+        (Kind.CANCEL_ORDERS, "C", 0, f"N{MANY + 1}", "", 0),  # the name of its first order
         (Kind.MASS_CANCEL, "C", 0, 0, "", 0, ALL_GROUPS, -1, 0, "", b""),
         (Kind.CLOSE_SESSION, "C", "another gateway"),
     ],
@@ -230,7 +230,7 @@ def test_many_lasting_orders_keep_their_names_over_night():
         while market.has_work:
             market.apply(CONTINUE)
     market.machine.check_invariants()
-    names = (f"N{number}" for number in range(3 * MANY))
+    names = (f"N{number + 1}" for number in range(3 * MANY))
     events = market.apply(*((Kind.CANCEL_ORDER, "A", 0, f"C{n}", n, "X", SELL) for n in names))
     assert len(of_kind(events, EventKind.ORDER_CANCELED)) == 3 * MANY
 

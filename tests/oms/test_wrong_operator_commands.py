@@ -3,7 +3,8 @@
 from __future__ import annotations
 
 import pytest
-from test_state_machine import LOAD, OPEN_MARKET, SAMPLES, spoiled
+from random_commands import LOAD, OPEN_MARKET
+from sample_commands import SAMPLES, spoiled
 
 from cluster.service import Operation
 from exchange.service.replicated import ExchangeService

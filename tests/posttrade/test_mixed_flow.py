@@ -7,12 +7,12 @@ from random import Random
 import pytest
 from bus_lab import accounts_of, check_records
 from export_lab import ISIN
+from random_lists import CountedLists
+from random_routing import VENUES, of_a_router, with_routing
 from store_lab import DAY_NS, batches_of, events_of, select, write
 from support.store_check import assert_equals_events
 from support.twins import in_a_log
 from test_bus_records import ROOMY, seen
-from test_linked_runs import CountedLists
-from test_routed_runs import VENUES, _of_a_router, _with_routing
 
 from oms.accounts.statement import UNEXPLAINED, Statement
 from oms.commands import CommandKind as Kind
@@ -52,9 +52,9 @@ def history(request):
         elif random.random() < 0.1:
             command = Kind.RELEASE_ORDERS, b"", False
         elif random.random() < 0.25:
-            command = _of_a_router(random, machine.state)
+            command = of_a_router(random, machine.state)
         else:
-            command = _with_routing(random, source.next())
+            command = with_routing(random, source.next())
         while command is not None:
             entries.append(machine.apply(in_a_log(command), source.time_of(number), count + 1))
             count, command = count + len(entries[-1]), machine.continuation()

@@ -1,0 +1,48 @@
+"""A replica of the exchange, and the frames and orders of its log."""
+
+from cluster.codec import (
+    ClientFrame,
+    encode_batch,
+    pack_commands,
+)
+from cluster.replica import Replica
+from exchange.service.replicated import ExchangeService
+from oms.commands import (
+    CommandKind,
+    EnterOrder,
+    LoadReferenceData,
+    SetTradingState,
+)
+from oms.state.reference_data import Account, Instrument, SessionDefinition
+from oms.version import RULES_VERSION
+
+REFERENCE_DATA = LoadReferenceData(
+    CommandKind.LOAD_REFERENCE_DATA,
+    (Instrument("AAPL", 1, 100, 1, 1_000_000, 1000, 1_000_000),),
+    (Account("ACC1", "FIRM1", 1_000_000, 10**15),),
+    (SessionDefinition("CLIENT1", "ACC1"),),
+)
+
+
+def order(number: int) -> EnterOrder:
+    return EnterOrder(
+        CommandKind.ENTER_ORDER, "CLIENT1", number, "", f"o{number}", "AAPL", 1, 2, 0, 10, 990_000
+    )
+
+
+class Log:
+    """Applies frames one entry at a time."""
+
+    def __init__(self) -> None:
+        self.replica = Replica(ExchangeService())
+        self.index = 0
+        trading = SetTradingState(CommandKind.SET_TRADING_STATE, "", 2, "")
+        self.apply(ClientFrame("", 0, 0, pack_commands([REFERENCE_DATA, trading])))
+
+    def apply(self, *frames: ClientFrame, time_ns: int = 1_000):
+        self.index += 1
+        return self.replica.apply(self.index, 1, encode_batch(time_ns, list(frames), RULES_VERSION))
+
+
+def frame(incarnation: int, first: int, *commands) -> ClientFrame:
+    return ClientFrame("fix-1", incarnation, first, pack_commands(list(commands)))

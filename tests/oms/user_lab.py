@@ -1,0 +1,45 @@
+"""A state machine to which tests add users."""
+
+from __future__ import annotations
+
+from typing import Any
+
+from oms.commands import (
+    AddUser,
+    CommandKind,
+)
+from oms.events import EventKind
+from oms.state_machine import ExchangeStateMachine
+
+LOAD = (
+    30,
+    (("AAPL", 1, 100, 1, 1_000_000, 1_000, 1_000),),
+    (("ACC1", "FIRM1", 1_000, 10**12), ("ACC2", "FIRM1", 1_000, 10**12)),
+    (("S1", "ACC1"),),
+)
+DIGEST = bytes(32)
+
+
+def machine() -> ExchangeStateMachine:
+    made = ExchangeStateMachine()
+    made.apply(LOAD, 1)
+    made.apply((31, "", 2, ""), 2)
+    return made
+
+
+def add(
+    exchange: ExchangeStateMachine,
+    name: str,
+    account: str = "ACC1",
+    key_id: str = "",
+    role: int = 2,
+) -> tuple[Any, ...]:
+    command = AddUser(CommandKind.ADD_USER, name, account, role, ("hash", key_id, DIGEST))
+    event, *others = exchange.apply(command, 3)
+    assert others in ([], [(EventKind.SESSIONS_DEFINED, "", ((f"web-{account}", account),))])
+    return event
+
+
+def refusal(event: tuple[Any, ...]) -> str:
+    assert event[0] == EventKind.COMMAND_REFUSED
+    return event[2]
