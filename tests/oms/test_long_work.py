@@ -4,16 +4,15 @@ import gc
 from random import Random
 
 import pytest
-from support.twins import Twins
+from support.driver import CONTINUE, Check, Driver
 
-import native
 from harness.bench.revaluation import measure_revaluation
 from oms.accounts.margin import US_RULES
 from oms.commands import CommandKind as Kind
 from oms.events import EventKind
+from oms.events.table import decode
 from oms.state import work
 from oms.state.work import JobKind
-from oms.state_machine import ExchangeStateMachine
 from oms.trading.work import STEPS
 
 SECOND_NS = 10**9
@@ -22,58 +21,32 @@ SYMBOLS = ("AAPL", "MSFT")
 TICK, OPEN, END_DAY = (Kind.CLOCK_TICK,), (Kind.SET_TRADING_STATE, "", 2, ""), (Kind.END_DAY,)
 
 
-class Crowd:
+class Crowd(Driver):
     """Forty margin accounts that owe more and more against 100 shares of each instrument."""
 
     def __init__(self, liquidates: int = 0) -> None:
-        self.machine = Twins() if native.IS_COMPILED else ExchangeStateMachine()
-        self.now_ns = self._names = 0
+        super().__init__(check=Check.SNAPSHOT)
         everybody = [*NAMES, "X", "Y"]
         listed = [(name, n, 100, 1, 100_0000, 5_000, 10**6) for n, name in enumerate(SYMBOLS, 1)]
         members = [(name, f"F{name}", 10**6, 10**15) for name in everybody]
-        self.do((Kind.LOAD_REFERENCE_DATA, listed, members, [(name, name) for name in everybody]))
-        self.do(
+        self.load(listed, members)
+        self.apply(
             (Kind.START_LEDGER, SECOND_NS, [(a, 2, -n * 300_0000) for n, a in enumerate(NAMES)])
         )
-        self.do(
+        self.apply(
             (Kind.SET_MARGIN_RULES, *US_RULES._replace(liquidates=liquidates, call_deadline_s=0))
         )
-        self.do((Kind.ADJUST_POSITIONS, [(a, s, 100, 0) for a in NAMES[1:] for s in SYMBOLS]))
-        self.do(OPEN)
+        self.apply((Kind.ADJUST_POSITIONS, [(a, s, 100, 0) for a in NAMES[1:] for s in SYMBOLS]))
+        self.apply(OPEN)
         self.finish()
 
-    def do(self, command, after_ns: int = 1) -> list:
-        """Apply a command, and compare the state with that of its snapshot."""
-        self.now_ns += after_ns
-        events = self.machine.apply_all([command], self.now_ns)
-        self.machine.check_invariants()
-        restored = self.restored()
-        restored.check_invariants()
-        assert restored.state_hash() == ExchangeStateMachine(self.machine.state).state_hash()
-        return events
-
-    def restored(self) -> ExchangeStateMachine:
-        return ExchangeStateMachine.restore(self.machine.snapshot_parts())
-
-    @property
-    def continuation(self):
-        return ExchangeStateMachine(self.machine.state).continuation()
-
-    def finish(self) -> list:
-        events = []
-        while self.continuation:
-            events += self.do(self.continuation)
-        return events
-
     def order(self, session, side, quantity, price, symbol="AAPL") -> tuple:
-        self._names += 1
-        head = Kind.ENTER_ORDER, session, 1, "", f"N{self._names}", symbol
-        return *head, side, 2, 0, quantity, price * 10_000
+        return self.new_order(session, side, quantity, price * 10_000, symbol)
 
     def trade_at(self, price: int, symbols=SYMBOLS) -> None:
         for symbol in symbols:
-            self.do(self.order("X", 1, 100, price, symbol))
-            self.do(self.order("Y", 2, 100, price, symbol))
+            self.apply(self.order("X", 1, 100, price, symbol))
+            self.apply(self.order("Y", 2, 100, price, symbol))
 
     def equities(self) -> list[int]:
         return [self.machine.state.ledger.accounts[name].equity for name in NAMES]
@@ -95,7 +68,7 @@ def fall_and_close() -> tuple[list, list[int], int]:
         crowd.trade_at(price)
         for command in (TICK, last):
             start_ns = crowd.now_ns = (crowd.now_ns // SECOND_NS + 2) * SECOND_NS
-            events += crowd.do(command) + crowd.finish()
+            events += crowd.apply(command) + crowd.finish()
             entries += crowd.now_ns - start_ns
     called = sorted(event[2:7] for event in events if event[:2] == (EventKind.ACCOUNT_CALLED, ""))
     return called, crowd.equities(), entries
@@ -115,12 +88,12 @@ def test_an_account_never_mixes_old_and_new_marks_and_trades_meanwhile(small_pie
     before = crowd.equities()
     small_pieces()
     crowd.trade_at(110)
-    crowd.do(TICK, SECOND_NS)
+    crowd.apply(TICK, after_ns=SECOND_NS)
     gains = [now - then for now, then in zip(crowd.equities(), before, strict=True)]
     assert (gains[1], gains[-1], set(gains)) == (2_000_0000, 0, {0, 2_000_0000})
-    crowd.do(crowd.order("X", 1, 50, 110))
+    crowd.apply(crowd.order("X", 1, 50, 110))
     assert EventKind.ORDER_EXECUTED in [
-        event[0] for event in crowd.do(crowd.order("A39", 2, 50, 110))
+        event[0] for event in crowd.apply(crowd.order("A39", 2, 50, 110))
     ]
     crowd.finish()
     assert crowd.equities()[-1] - before[-1] == 2_000_0000
@@ -130,9 +103,10 @@ def test_further_continuations_in_one_entry_do_no_more_work(small_pieces):
     crowd = Crowd()
     small_pieces()
     crowd.trade_at(110)
-    crowd.do(TICK, SECOND_NS)
+    crowd.apply(TICK, after_ns=SECOND_NS)
     equities = crowd.equities()
-    crowd.do(crowd.continuation, after_ns=0)
+    assert crowd.has_work
+    crowd.apply(CONTINUE, after_ns=0)
     assert crowd.equities() == equities
 
 
@@ -140,10 +114,10 @@ def test_the_day_ends_with_the_last_piece_also_if_a_revaluation_is_under_way(sma
     crowd = Crowd()
     small_pieces()
     crowd.trade_at(110)
-    crowd.do(TICK, SECOND_NS)
+    crowd.apply(TICK, after_ns=SECOND_NS)
     crowd.trade_at(120)
-    assert EventKind.TRADING_DAY_ENDED not in [event[0] for event in crowd.do(END_DAY)]
-    ended = [event for event in crowd.do(END_DAY) + crowd.finish() if event[:2] == (51, "X")]
+    assert EventKind.TRADING_DAY_ENDED not in [event[0] for event in crowd.apply(END_DAY)]
+    ended = [event for event in crowd.apply(END_DAY) + crowd.finish() if event[:2] == (51, "X")]
     assert len(ended) == 1
     accounts = crowd.machine.state.ledger.accounts
     assert [accounts[name].equity_before for name in NAMES] == crowd.equities()
@@ -154,8 +128,10 @@ def test_the_day_ends_with_the_last_piece_also_if_a_revaluation_is_under_way(sma
 def test_the_next_day_and_its_locates_wait_for_the_close(small_pieces, command):
     crowd = Crowd()
     small_pieces()
-    crowd.do(END_DAY)
-    assert EventKind.TRADING_DAY_ENDED in [event[0] for event in crowd.do(command) + crowd.finish()]
+    crowd.apply(END_DAY)
+    assert EventKind.TRADING_DAY_ENDED in [
+        event[0] for event in crowd.apply(command) + crowd.finish()
+    ]
     assert not crowd.machine.state.work.has(JobKind.CLOSE_ACCOUNTS)
     located = crowd.machine.state.ledger.accounts["A39"].positions["AAPL"].located
     assert located == (0 if command is OPEN else 7)
@@ -172,18 +148,19 @@ def test_a_node_that_takes_over_at_any_entry_gives_the_same_events(seed, small_p
         symbol, name = random.choice(SYMBOLS), random.choice(("A0", *NAMES))
         commands = random.choices(
             [
-                [crowd.continuation or TICK],
+                [CONTINUE if crowd.has_work else TICK],
                 [TICK],
                 [crowd.order("X", 1, 200, price, symbol), crowd.order("Y", 2, 100, price, symbol)],
                 [crowd.order(name, random.choice((1, 2, 5)), 10, price + 1, symbol)],
                 [(Kind.ADJUST_CASH, name, random.randint(-5, 5) * 100_0000)],
-                [END_DAY, crowd.continuation or TICK, OPEN],
+                [END_DAY, CONTINUE if crowd.has_work else TICK, OPEN],
             ],
             (12, 3, 3, 4, 1, 0.2),
         )[0]
         for command in commands:
-            events = crowd.do(command, SECOND_NS if command is TICK else 1)
-            assert successor.apply(command, crowd.now_ns) == events
+            first_seq = len(crowd.log) + 1
+            events = crowd.apply(command, after_ns=SECOND_NS if command is TICK else 1)
+            assert [*map(decode, successor.apply(command, crowd.now_ns, first_seq))] == events
             kinds |= {event[0] for event in events}
         if random.random() < 0.3:
             successor = crowd.restored()

@@ -9,11 +9,9 @@ from typing import Union
 import msgspec
 import pytest
 from operator_lab import Operators
-from support.twins import Twins
+from support.driver import Driver, of_kind
 
-import native
 from cluster import replica
-from cluster.codec import pack_commands, unpack_commands
 from gateway.operations.described import described
 from oms.accounts.entitlements import ActionKind as Action
 from oms.accounts.limits import Scope, Setter
@@ -26,7 +24,6 @@ from oms.events.table import decode
 from oms.operators.limits import limits_change
 from oms.operators.outcomes import TaskWatch, answer_to, result_of
 from oms.state import work
-from oms.state_machine import ExchangeStateMachine
 from oms.submissions import SUBMITTED_COMMANDS
 from oms.trading.action_checks import action_effect
 
@@ -70,106 +67,81 @@ CHANGES = {
 }
 
 
-class Holders:
+class Holders(Driver):
     """Cash, margin and house accounts with seeded positions, orders and limits. AAPL is closed at
     another price than its mark, and the other instruments trade. After each command the state must
     equal that of its snapshot, which then goes on beside it."""
 
     def __init__(self, seed: int = 0) -> None:
         random = Random(seed)
-        self.machine = Twins() if native.IS_COMPILED else ExchangeStateMachine()
-        self.now_ns = self._names = 0
+        super().__init__()
         self._successor = None
         self.events = []
         everybody = [*NAMES, "X", "Y"]
         listed = [(name, n, 100, 1, 100_0000, 5_000, 10**6) for n, name in enumerate(SYMBOLS, 1)]
         members = [(name, f"F{name}", 10**6, 10**15) for name in everybody]
-        self.do((Kind.LOAD_REFERENCE_DATA, listed, members, [(name, name) for name in everybody]))
+        self.load(listed, members)
         funds = [(name, 1 + n % 3, 9_000_0000) for n, name in enumerate(NAMES)]
-        self.run((Kind.START_LEDGER, 10**9, funds))
-        self.run((Kind.SET_MARGIN_RULES, *US_RULES._replace(liquidates=0)))
-        self.run((Kind.SET_SECURITIES, (("AAPL", "tech", 2_500, 9_999, False),)))
+        self.in_turn((Kind.START_LEDGER, 10**9, funds))
+        self.in_turn((Kind.SET_MARGIN_RULES, *US_RULES._replace(liquidates=0)))
+        self.in_turn((Kind.SET_SECURITIES, (("AAPL", "tech", 2_500, 9_999, False),)))
         rows = [
             (name, symbol, random.randint(-150 if kind > 1 else 1, 150), 5_000_0000)
             for name, kind, _ in funds
             for symbol in SYMBOLS[:2]
             if random.random() < 0.8
         ]
-        self.run((Kind.ADJUST_POSITIONS, rows))
+        self.in_turn((Kind.ADJUST_POSITIONS, rows))
         for name in NAMES[::5]:
             limits = {"max_long": 500, "max_day_loss": 900_0000, "max_sector_bps": 90_000}
-            self.run(limits_change(Setter.EXCHANGE, Scope.ACCOUNT, name, limits))
-        self.run(OPEN)
+            self.in_turn(limits_change(Setter.EXCHANGE, Scope.ACCOUNT, name, limits))
+        self.in_turn(OPEN)
         for name, symbol, quantity, _ in rows:
-            self.do(self.order(name, 2 if quantity > 0 else 1, abs(quantity), symbol=symbol))
+            self.apply(self.order(name, 2 if quantity > 0 else 1, abs(quantity), symbol=symbol))
         for name in NAMES[::3] * 5:  # purchases for all the cash
-            self.do(self.order(name, 1, 30, 60, "INTC"))
+            self.apply(self.order(name, 1, 30, 60, "INTC"))
         self.trade("AAPL", 103)
         self.trade("MSFT", 98)
         self.trade("AAPL", 97)
-        self.run(CLOSE_AAPL)
+        self.in_turn(CLOSE_AAPL)
         self.events, self._successor = [], self.restored()
-
-    @property
-    def state(self):
-        return self.machine.state
 
     @property
     def accounts(self):
         return self.state.ledger.accounts
 
-    @property
-    def continuation(self):
-        return ExchangeStateMachine(self.state).continuation()
-
-    def restored(self) -> ExchangeStateMachine:
-        parts = unpack_commands(pack_commands(list(self.machine.snapshot_parts())))
-        return ExchangeStateMachine.restore(parts)
-
-    def do(self, command, after_ns: int = 1) -> list:
-        self.now_ns += after_ns
-        events = self.machine.apply_all([command], self.now_ns)
-        if self._successor is not None:
-            again = self._successor.apply(command, self.now_ns)
-            assert again == events
-            self.machine.check_invariants()
-            parts, own = list(self._successor.snapshot_parts()), list(self.machine.snapshot_parts())
-            assert parts == own
+    def entry(self, *commands) -> list:
+        first_event_seq = len(self.log) + 1
+        self.events += (events := super().entry(*commands))
+        if successor := self._successor:
+            again = successor.apply_all(commands, self.now_ns, first_event_seq)
+            assert [*map(decode, again)] == events
+            assert list(successor.snapshot_parts()) == list(self.machine.snapshot_parts())
             self._successor = self.restored()
-        self.events += map(decode, events)
-        return list(map(decode, events))
+        return events
 
-    def finish(self) -> int:
-        """Return the number of entries that the waiting work has taken."""
-        entries = 0
-        while self.continuation:
-            entries += 1
-            self.do(self.continuation)
-        return entries
-
-    def run(self, *commands) -> int:
-        entries = 0
+    def in_turn(self, *commands) -> int:
+        """Return the number of entries that their waiting work has taken."""
+        before = self.pieces
         for command in commands:
-            self.do(command)
-            entries += self.finish()
-        return entries
+            self.run(command)
+        return self.pieces - before
 
     def order(self, session, side, quantity, price=0, symbol="AAPL") -> tuple:
         """A GTC order, by default far from the market."""
-        self._names += 1
-        head = Kind.ENTER_ORDER, session, 1, "", f"N{self._names}", symbol
-        return *head, side, 2, 1, quantity, (price or (60 if side == 1 else 140)) * 10_000
+        limit = (price or (60 if side == 1 else 140)) * 10_000
+        return self.new_order(session, side, quantity, limit, symbol, tif=1)
 
     def trade(self, symbol: str, price: int) -> None:
-        self.do(self.order("X", 1, 100, price, symbol))
-        self.do(self.order("Y", 2, 100, price, symbol))
+        self.apply(self.order("X", 1, 100, price, symbol))
+        self.apply(self.order("Y", 2, 100, price, symbol))
 
     def until_half_done(self) -> None:
         while (sweep := self.state.ledger.sweep) is None or sweep.next_account < len(NAMES) // 2:
-            self.do(self.continuation)
+            self.piece()
 
     def of_kind(self, name: str) -> list:
-        return [event for event in self.events if event.kind == EventKind[name]]
+        return of_kind(self.events, name)
 
     def outcome(self) -> tuple:
         """Everything that does not depend on the times of the entries."""
@@ -206,9 +178,9 @@ def tiny(monkeypatch):
 def test_pieces_give_the_bookings_calls_and_balances_of_one_piece(seed, name, tiny):
     commands = CHANGES.get(name) or [ACTIONS[name], (Kind.BUST_TRADE, 1, "")]
     whole, in_pieces = Holders(seed), Holders(seed)
-    assert whole.run(*commands) == 0
+    assert whole.in_turn(*commands) == 0
     tiny()
-    assert in_pieces.run(*commands) > 3
+    assert in_pieces.in_turn(*commands) > 3
     assert in_pieces.outcome() == whole.outcome()
     assert not in_pieces.of_kind("COMMAND_REFUSED") + in_pieces.of_kind("BUST_REFUSED")
     assert not in_pieces.state.tasks.open
@@ -222,13 +194,13 @@ def test_pieces_give_the_bookings_calls_and_balances_of_one_piece(seed, name, ti
 @pytest.mark.parametrize("name", ["split", "reverse split", "dividend", "spin-off"])
 def test_an_account_has_its_equity_and_no_call_between_the_pieces(name, tiny):
     holders = Holders()
-    holders.do(TICK, 10**9)
+    holders.apply(TICK, after_ns=10**9)
     before = [account.equity for account in holders.accounts.values()]
     tiny()
-    holders.do(ACTIONS[name])
-    while holders.continuation:
-        holders.do(holders.continuation)
-        holders.do(TICK, 10**9)
+    holders.apply(ACTIONS[name])
+    while holders.has_work:
+        holders.piece()
+        holders.apply(TICK, after_ns=10**9)
         now = [account.equity for account in holders.accounts.values()]
         assert now == pytest.approx(before, abs=2_0000)  # prices are rounded to the tick
     assert not holders.of_kind("ACCOUNT_CALLED")
@@ -237,12 +209,12 @@ def test_an_account_has_its_equity_and_no_call_between_the_pieces(name, tiny):
 def test_other_instruments_trade_meanwhile_and_both_of_a_merger_are_busy(tiny):
     holders = Holders()
     tiny()
-    holders.do(ACTIONS["merger"])
+    holders.apply(ACTIONS["merger"])
     holders.until_half_done()
     assert [each.is_busy for each in holders.state.listings.values()] == [True, True, False]
     for name in (NAMES[2], NAMES[-1]):
-        holders.do(holders.order("X", 2, 10, 100, "INTC"))
-        holders.do(holders.order(name, 1, 10, 100, "INTC"))
+        holders.apply(holders.order("X", 2, 10, 100, "INTC"))
+        holders.apply(holders.order(name, 1, 10, 100, "INTC"))
     holders.finish()
     assert len(holders.of_kind("ORDER_EXECUTED")) == 4
     assert not any(each.is_busy for each in holders.state.listings.values())
@@ -263,11 +235,11 @@ LATER = {
 @pytest.mark.parametrize("name", LATER)
 def test_a_command_in_the_middle_of_an_action_has_the_result_of_one_after_it(name, tiny):
     whole, in_pieces = Holders(), Holders()
-    whole.run(ACTIONS["split"], LATER[name])
+    whole.in_turn(ACTIONS["split"], LATER[name])
     tiny()
-    in_pieces.do(ACTIONS["split"])
+    in_pieces.apply(ACTIONS["split"])
     in_pieces.until_half_done()
-    in_pieces.run(LATER[name])
+    in_pieces.in_turn(LATER[name])
     assert in_pieces.outcome() == whole.outcome()
     assert not in_pieces.of_kind("COMMAND_REFUSED")
 
@@ -275,14 +247,14 @@ def test_a_command_in_the_middle_of_an_action_has_the_result_of_one_after_it(nam
 def test_a_kill_switch_a_lower_limit_and_a_deposit_do_not_wait(tiny):
     holders = Holders()
     tiny()
-    holders.do(ACTIONS["dividend"])
+    holders.apply(ACTIONS["dividend"])
     holders.until_half_done()
     for command, answer in (
         ((Kind.SET_STATUS, int(Scope.ACCOUNT), NAMES[-1], "", 3), "STATUS_SET"),
         (limits_change(Setter.EXCHANGE, Scope.ACCOUNT, "X", {"max_long": 5}), "LIMITS_SET"),
         ((Kind.ADJUST_CASH, NAMES[-1], 1), "CASH_ADJUSTED"),
     ):
-        assert holders.do(command)[0].kind == EventKind[answer]
+        assert holders.apply(command)[0].kind == EventKind[answer]
     holders.finish()
     assert holders.of_kind("CORPORATE_ACTION_APPLIED")[0].paid == sum(
         each.amount for each in holders.of_kind("ACCOUNT_BOOKED") if each.symbol
@@ -292,16 +264,16 @@ def test_a_kill_switch_a_lower_limit_and_a_deposit_do_not_wait(tiny):
 @pytest.mark.parametrize("is_lifted", [False, True])
 def test_a_firms_limit_on_the_loss_acts_when_all_its_accounts_count(is_lifted, monkeypatch):
     holders = Holders()
-    holders.run(*((Kind.MOVE_ACCOUNT, name, "FX", False) for name in NAMES))
+    holders.in_turn(*((Kind.MOVE_ACCOUNT, name, "FX", False) for name in NAMES))
     holders.trade("MSFT", 60)
-    holders.do(TICK, 10**9)
+    holders.apply(TICK, after_ns=10**9)
     result = sum(each.equity - each.equity_before for each in holders.state.ledger.roster[:-1])
     assert result < 0
     monkeypatch.setattr(work, "UNITS_TOGETHER", 4)
     holders.events = []
     for limit in (-result, 0) if is_lifted else (-result,):
-        holders.do(limits_change(Setter.EXCHANGE, Scope.FIRM, "FX", {"max_day_loss": limit}))
-        holders.do(holders.continuation)
+        holders.apply(limits_change(Setter.EXCHANGE, Scope.FIRM, "FX", {"max_day_loss": limit}))
+        holders.piece()
     assert not holders.of_kind("LIMIT_NEARED")
     holders.finish()
     warnings = [(each.used, each.percent) for each in holders.of_kind("LIMIT_NEARED")]
@@ -322,17 +294,17 @@ def test_only_a_move_is_refused_for_an_account_with_many_orders(command, is_refu
     holders = Holders()
     monkeypatch.setattr("oms.handlers.accounts.ORDERS_VISITED", 1)
     for _ in range(2):
-        holders.do(holders.order("X", 1, 1, symbol="INTC"))
-    answer = holders.do(command)[0]
+        holders.apply(holders.order("X", 1, 1, symbol="INTC"))
+    answer = holders.apply(command)[0]
     assert ("X has 2 open orders" in getattr(answer, "problem", "")) is is_refused
     monkeypatch.setattr("oms.handlers.accounts.ORDERS_VISITED", 2)
-    assert holders.do(command)[0].kind != EventKind.COMMAND_REFUSED
+    assert holders.apply(command)[0].kind != EventKind.COMMAND_REFUSED
 
 
 @pytest.mark.parametrize("has_fees", [False, True])
 def test_the_bust_of_release_d73f73d_names_no_fees(has_fees):
     holders = Holders()
-    holders.run(*CHANGES["fees"][:has_fees])
+    holders.in_turn(*CHANGES["fees"][:has_fees])
     holders.trade("MSFT", 99)
     number = holders.state.match_numbers.last
     values = [each._asdict() for each in holders.of_kind("ORDER_EXECUTED")]
@@ -340,7 +312,7 @@ def test_the_bust_of_release_d73f73d_names_no_fees(has_fees):
     sides = tuple(tuple(each[name] for name in ExecutedSide._fields[:-1]) for each in values)
     command = int(Kind.BUST_TRADES), sides, (), ""
     msgspec.convert(command, Union[SUBMITTED_COMMANDS])  # noqa: UP007
-    answer = holders.do(command)[0]
+    answer = holders.apply(command)[0]
     assert "too old" in answer.problem if has_fees else answer.kind == EventKind.TRADE_BUSTED
 
 
@@ -348,9 +320,9 @@ def test_the_queue_of_commands_has_a_bound(tiny, monkeypatch):
     holders = Holders()
     tiny()
     monkeypatch.setattr("oms.operators.turns.TASKS_MAX", 2)
-    holders.do(ACTIONS["dividend"])
-    assert holders.do(LATER["withdrawal"])[0].kind == EventKind.TASK_PROGRESSED
-    assert "2 commands of operators wait" in holders.do(LATER["withdrawal"])[0].problem
+    holders.apply(ACTIONS["dividend"])
+    assert holders.apply(LATER["withdrawal"])[0].kind == EventKind.TASK_PROGRESSED
+    assert "2 commands of operators wait" in holders.apply(LATER["withdrawal"])[0].problem
 
 
 @pytest.mark.parametrize("name", ["split", "merger"])

@@ -38,7 +38,7 @@ def new_machine():
 
 
 def has_work(machine) -> bool:
-    return ExchangeStateMachine(machine.state).continuation() is not None
+    return getattr(machine, "reference", machine).continuation() is not None
 
 
 def of_kind(events, kind: EventKind | str, owner: str | None = None) -> list:
@@ -93,13 +93,14 @@ class Driver:
             self.restart()
         return events
 
-    def apply(self, *commands: tuple) -> list:
-        """Apply one entry, a step after the last."""
-        self.now_ns += self._step_ns
+    def apply(self, *commands: tuple, after_ns: int | None = None) -> list:
+        """Apply one entry, by default a step after the last."""
+        self.now_ns += self._step_ns if after_ns is None else after_ns
         return self.entry(*commands)
 
     def piece(self) -> list:
         """Apply the next piece of long work. A later time gives it a new budget."""
+        assert self.has_work
         self.now_ns += 1
         return self.entry(CONTINUE)
 
