@@ -77,7 +77,7 @@ class Actions(Firms):
         terms = symbol, kind, into, new, old, int(Decimal(cash) * 10**8)
         return self.do(CommandKind.APPLY_CORPORATE_ACTION, *terms, force)
 
-    def apply(self, *terms, **more) -> list:
+    def carry_out(self, *terms, **more) -> list:
         events = self.action(*terms, **more)
         assert of_kind(events, "CORPORATE_ACTION_APPLIED"), events
         return events

@@ -39,7 +39,7 @@ def exchange():
 def test_cash_for_a_fraction_is_a_sale(exchange, price, held, ratio, expected, cash, sign):
     exchange.list("OLD", price)
     exchange.give("X", sign * held[0], str(sign * int(held[1])), "OLD")
-    exchange.apply(SPLIT, *ratio, symbol="OLD")
+    exchange.carry_out(SPLIT, *ratio, symbol="OLD")
     row = expected[0], *map(money, expected[1:])
     assert exchange.positions("X") == {"OLD": tuple(sign * each for each in row)}
     assert (exchange.cash("X"), exchange.day_result("X")) == (sign * money(cash), 0)
@@ -48,7 +48,7 @@ def test_cash_for_a_fraction_is_a_sale(exchange, price, held, ratio, expected, c
 def test_the_next_share_after_a_position_that_was_paid_out_has_its_own_cost(exchange):
     exchange.list("OLD", "1.50")
     exchange.give("A", 5, "5", "OLD")
-    exchange.apply(SPLIT, 1, 10, symbol="OLD")
+    exchange.carry_out(SPLIT, 1, 10, symbol="OLD")
     exchange.open()
     exchange.buy(1, "15.00", "OLD")
     assert exchange.positions() == {"OLD": (1, money("15"), money("2.50"))}
@@ -59,7 +59,7 @@ def test_the_spin_off_of_wbd_from_at_and_t(exchange):
     exchange.list("T", "25.17")
     exchange.list("WBD", "24.43")
     exchange.give("A", 1_000, "30000", "T")
-    events = exchange.apply(SPIN_OFF, 241_917, 1_000_000, "WBD", symbol="T")
+    events = exchange.carry_out(SPIN_OFF, 241_917, 1_000_000, "WBD", symbol="T")
     assert exchange.positions() == {
         "T": (1_000, money("22955.8614"), money("-4.2989")),
         "WBD": (241, money("7017.4374"), 0),
@@ -75,7 +75,7 @@ def test_the_spin_off_of_wbd_from_at_and_t(exchange):
 
 def test_a_spin_off_with_cash_divides_the_cost_by_the_value_of_the_shares(exchange):
     exchange.give("A", 100, "9000")
-    exchange.apply(SPIN_OFF, 3, 10, "MSFT", "10.00")
+    exchange.carry_out(SPIN_OFF, 3, 10, "MSFT", "10.00")
     expected = {"AAPL": (100, money("6000"), money("1000")), "MSFT": (30, money("3000"), 0)}
     assert exchange.positions() == expected
 
@@ -83,7 +83,7 @@ def test_a_spin_off_with_cash_divides_the_cost_by_the_value_of_the_shares(exchan
 def test_shares_of_a_merger_close_a_short_position(exchange):
     exchange.give("X", 100, "9000")
     exchange.give("X", -40, "-4400", "MSFT")
-    exchange.apply(MERGER, 1, 1, "MSFT")
+    exchange.carry_out(MERGER, 1, 1, "MSFT")
     assert exchange.positions("X") == {"MSFT": (60, money("5400"), money("800"))}
 
 
@@ -91,7 +91,7 @@ def test_shares_of_a_merger_close_a_short_position(exchange):
 def test_a_dividend_is_rounded_once_for_each_account(exchange, amount, paid):
     exchange.give("X", 101, "10100")
     exchange.give("Y", -101, "-10100")
-    exchange.apply(DIVIDEND, cash=amount)
+    exchange.carry_out(DIVIDEND, cash=amount)
     assert (exchange.cash("X"), exchange.cash("Y")) == (money(paid), -money(paid))
 
 
@@ -103,7 +103,7 @@ def test_in_any_order_no_cost_is_lost_and_a_short_position_mirrors_a_long_one(ex
     exchange.give("X", 101, "9090")
     exchange.give("Y", -101, "-9090")
     for action in actions:
-        exchange.apply(*action)
+        exchange.carry_out(*action)
     held = exchange.positions("X")
     assert sum(cost - realized for _, cost, realized in held.values()) + exchange.cash(
         "X"
@@ -176,11 +176,11 @@ def test_an_implausible_action_needs_force(plausible, implausible, doubt):
         exchange.list("AAPLR", "0.03")
         exchange.give("A", 100, "10000")
         exchange.give("A", 100, "3", "PENNY")
-    one.apply(*plausible)
+    one.carry_out(*plausible)
     problem = unchanged_by(other, *implausible)
     assert doubt in problem
     assert "--force" in problem
-    other.apply(*implausible, force=True)
+    other.carry_out(*implausible, force=True)
 
 
 @pytest.mark.parametrize(
@@ -191,14 +191,14 @@ def test_an_implausible_action_needs_force(plausible, implausible, doubt):
     ],
 )
 def test_a_repeated_action_needs_force_on_that_day_and_the_next(exchange, first, same, other):
-    exchange.apply(*first)
-    exchange.apply(*other)
+    exchange.carry_out(*first)
+    exchange.carry_out(*other)
     for _ in range(2):
         assert "has had the same action" in unchanged_by(exchange, *same)
         exchange.open()
         exchange.close()
-    exchange.apply(*same)
-    exchange.apply(*same, force=True)
+    exchange.carry_out(*same)
+    exchange.carry_out(*same, force=True)
 
 
 def test_the_commands_of_the_releases_have_the_guards_too(exchange):
@@ -209,7 +209,7 @@ def test_the_commands_of_the_releases_have_the_guards_too(exchange):
 
 
 def test_shares_of_an_instrument_that_has_ended_are_implausible(exchange):
-    exchange.apply(EXPIRY, symbol="MSFT")
+    exchange.carry_out(EXPIRY, symbol="MSFT")
     assert "nobody can trade MSFT" in unchanged_by(exchange, MERGER, 1, 1, "MSFT")
 
 
@@ -284,7 +284,7 @@ def test_position_limits_follow_a_split_in_its_instrument(exchange, splits, most
     exchange.say("limits of account X: max_long 100, max_short 5")
     exchange.give("X", 100, "10000")
     for ratio in splits:
-        exchange.apply(SPLIT, *ratio)
+        exchange.carry_out(SPLIT, *ratio)
     exchange.open()
     largest(exchange, BUY, 0)
     largest(exchange, SELL, most_sold)
@@ -301,7 +301,7 @@ def test_a_lower_limit_never_allows_more_in_an_instrument_that_was_split(
     exchange, limits, expected
 ):
     exchange.say("limits of account X: max_long 100")
-    exchange.apply(SPLIT, 1, 10)
+    exchange.carry_out(SPLIT, 1, 10)
     exchange.say(f"limits of account X: max_long {limits}")
     exchange.open()
     largest(exchange, BUY, expected)
@@ -309,7 +309,7 @@ def test_a_lower_limit_never_allows_more_in_an_instrument_that_was_split(
 
 def test_a_split_converts_the_protection_of_quotes(exchange):
     exchange.do(CommandKind.PROTECT_QUOTES, "M", "AAPL", (10**9, 500, 0, 0))
-    exchange.apply(SPLIT, 1, 10)
+    exchange.carry_out(SPLIT, 1, 10)
     assert exchange.state.ledger.accounts["M"].quotes["AAPL"].rules.max_quantity == 50
 
 
@@ -322,7 +322,7 @@ def odd(exchange):
     exchange.list("LOT", "90.00", lot_size=100)
     exchange.give("X", 100, "9000", "LOT")
     exchange.give("Y", -100, "-9000", "LOT")
-    exchange.apply(SPLIT, 3, 2, symbol="LOT")
+    exchange.carry_out(SPLIT, 3, 2, symbol="LOT")
     exchange.open()
     return exchange
 

@@ -51,7 +51,7 @@ def test_a_bust_takes_back_all_that_the_trade_has_led_to(exchange, name, on_the_
     trade = exchange.buy(quantity)
     exchange.close()
     for action in actions:
-        exchange.apply(*action)
+        exchange.carry_out(*action)
     if on_the_next_day:
         exchange.open()
     exchange.bust(trade)
@@ -65,7 +65,7 @@ def test_without_its_rule_the_buyer_keeps_the_dividend(exchange):
     rules.busts_reverse_actions = False
     trade = exchange.buy(100)
     exchange.close()
-    exchange.apply(DIVIDEND, cash="5.00")
+    exchange.carry_out(DIVIDEND, cash="5.00")
     for machine in (getattr(exchange.machine, "compiled", exchange.machine), exchange.machine):
         machine.state.rules = rules
     exchange.bust(trade)
@@ -75,7 +75,7 @@ def test_without_its_rule_the_buyer_keeps_the_dividend(exchange):
 def test_the_bookings_of_a_bust_name_the_trade(exchange):
     trade = exchange.buy(100)
     exchange.close()
-    exchange.apply(MERGER, 1, 2, "MSFT", "50.00")
+    exchange.carry_out(MERGER, 1, 2, "MSFT", "50.00")
     booked = [
         each for each in of_kind(exchange.bust(trade), "ACCOUNT_BOOKED") if each.account == "A"
     ]
@@ -92,7 +92,7 @@ def test_the_bookings_of_a_bust_name_the_trade(exchange):
 def test_two_trades_that_made_one_new_share_together(exchange, order):
     trades = exchange.buy(5), exchange.buy(5)
     exchange.close()
-    exchange.apply(SPLIT, 1, 10)
+    exchange.carry_out(SPLIT, 1, 10)
     assert exchange.positions() == {"AAPL": (1, money("1000"), 0)}
     exchange.bust(trades[order[0]])
     assert (exchange.cash(), exchange.positions()) == (money("20000"), {}), (
@@ -106,7 +106,7 @@ def test_a_buyer_who_has_sold_the_shares_owes_them_and_their_dividend(exchange):
     trade = exchange.buy(100)
     exchange.trade("Y1", "A1", 100)
     exchange.close()
-    exchange.apply(DIVIDEND, cash="5.00")
+    exchange.carry_out(DIVIDEND, cash="5.00")
     exchange.bust(trade)
     assert exchange.positions() == {"AAPL": (-100, money("-10000"), money("-500"))}
     assert [exchange.cash(name) for name in "AXY"] == [money("29500"), 0, money("-9500")]
@@ -187,7 +187,7 @@ def test_a_revised_history_has_the_bytes_of_one_that_was_written_row_by_row(more
 def test_nothing_is_kept_once_no_bust_can_reach_it(exchange):
     exchange.buy(10)
     exchange.close()
-    exchange.apply(DIVIDEND, cash="1.00")
+    exchange.carry_out(DIVIDEND, cash="1.00")
     exchange.open()
     exchange.buy(10)
     exchange.next_day()
@@ -205,7 +205,7 @@ def test_the_price_that_a_bust_restores_follows_the_action(exchange, action, exp
     exchange.buy(10, "100.00")
     trade = exchange.buy(10, "108.00")
     exchange.close()
-    exchange.apply(*action)
+    exchange.carry_out(*action)
     exchange.do(CommandKind.BUST_TRADE, trade, "")
     listing = exchange.state.listings["AAPL"]
     assert listing.last_price == listing.previous_close == listing.mark_price == money(expected)
@@ -214,7 +214,7 @@ def test_the_price_that_a_bust_restores_follows_the_action(exchange, action, exp
 def test_a_price_from_after_a_split_is_not_split_again(exchange):
     exchange.buy(10, "100.00")
     exchange.do(CommandKind.SET_TRADING_STATE, "AAPL", TradingState.CLOSED, "")
-    exchange.apply(SPLIT, 2, 1)
+    exchange.carry_out(SPLIT, 2, 1)
     exchange.do(CommandKind.RESUME_TRADING, "AAPL", "")
     trades = exchange.buy(100, "51.00"), exchange.buy(100, "52.00")
     listing = exchange.state.listings["AAPL"]
@@ -271,7 +271,7 @@ def play(steps: list[tuple], left_out: set[int]) -> tuple[Actions, dict[int, int
             exchange.give(*fields[:2], str(fields[1] * 90), symbol)
         elif what == "action":
             exchange.do(CommandKind.SET_TRADING_STATE, symbol, TradingState.CLOSED, "")
-            exchange.apply(*fields, force=True)
+            exchange.carry_out(*fields, force=True)
             exchange.do(CommandKind.RESUME_TRADING, symbol, "")
         elif place not in left_out:
             exchange.trade(*fields[:3], f"{price / 10_000 + fields[3]:.2f}", symbol)

@@ -146,7 +146,7 @@ def test_shares_that_were_delivered_at_the_wrong_close_follow_it(desk):
 def test_an_action_between_the_close_and_the_bust(desk, action, price, result):
     trade = desk.others_trade("150.00")
     desk.close()
-    desk.apply(*action)
+    desk.carry_out(*action)
     desk.open()
     desk.bust(trade)
     assert desk.prices() == {money(price)}
@@ -166,7 +166,7 @@ def test_the_end_of_an_instrument_is_a_result_of_the_day(desk, at_night, action,
     desk.next_day()
     desk.say("limits of account A: max_day_loss 1000.00, breach_action KILL")
     desk.close() if at_night else desk.close_instrument()
-    desk.apply(*action)
+    desk.carry_out(*action)
     desk.open()
     assert desk.results() == [money(result), -money(result), 0, 0]
     assert desk.may_trade("A1", "MSFT") == (money(result) > 0)
@@ -175,7 +175,7 @@ def test_the_end_of_an_instrument_is_a_result_of_the_day(desk, at_night, action,
 @pytest.mark.parametrize("cash", [116, 150])
 def test_the_gain_of_a_takeover_can_be_withdrawn_after_the_close(desk, cash):
     desk.close()
-    desk.apply(EXPIRY, cash=str(cash))
+    desk.carry_out(EXPIRY, cash=str(cash))
     desk.open()
     assert desk.withdrawable() == money("10000")
     desk.close()

@@ -60,7 +60,7 @@ def test_delisted_shares_give_no_credit_until_they_are_listed_again(
 def test_an_instrument_that_has_ended_stays_halted_and_gives_no_credit(exchange, action):
     exchange.close()
     if action:
-        exchange.apply(*action)
+        exchange.carry_out(*action)
     else:
         delist(exchange)
     for command in (

@@ -114,8 +114,10 @@ def test_an_execution_books_its_fee(rates, quantity, symbol, of_maker, of_taker)
 
 
 def test_without_a_fee_an_execution_has_no_field_for_it():
-    assert [len(each) for each in Fees().trade(100)[1:]] == [20, 20]
-    assert [len(each) for each in Fees(remove="0.0030").trade(100)[1:]] == [20, 22]
+    for market, fields in ((Fees(), [20, 20]), (Fees(remove="0.0030"), [20, 22])):
+        market.order("B", SELL, 100)
+        purchase = market.new_order("C", BUY, 100, units(PRICES["AAPL"]))
+        assert [len(each) for each in market.machine.apply(purchase, market.now_ns)[1:]] == fields
 
 
 def test_fees_lower_the_result_of_the_day_and_no_price():

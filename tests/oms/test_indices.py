@@ -30,8 +30,8 @@ class Run:
     def __init__(self, seed: int) -> None:
         self.random, self.lab = random.Random(seed), Actions()
         self.lab.close()
-        self.lab.apply(DIVIDEND, cash="0.64")
-        self.lab.apply(DIVIDEND, cash="0.64", symbol="MSFT")
+        self.lab.carry_out(DIVIDEND, cash="0.64")
+        self.lab.carry_out(DIVIDEND, cash="0.64", symbol="MSFT")
         for symbol in SYMBOLS[2:]:
             self.lab.list(symbol, "72.00")
         self.lab.open()
@@ -165,7 +165,7 @@ def test_the_largest_numbers_fit_snapshots_and_stay_continuous():
     lab.do(*add(shares=HIGHEST_SHARES // 3))
     lab.buy(1)
     lab.close()
-    (event,) = of_kind(lab.apply(SPLIT, 100, 1), "INDEX_SET")
+    (event,) = of_kind(lab.carry_out(SPLIT, 100, 1), "INDEX_SET")
     assert event.level == 100_0000
     assert lab.state.indices.by_name["I"].members["AAPL"].shares == HIGHEST_SHARES
 

@@ -22,7 +22,7 @@ def exchange():
     exchange.buy(100)
     exchange.close()
     exchange.list("AAPLR", "4.00")
-    exchange.apply(RIGHTS, 1, 4, "AAPLR", "80.00")
+    exchange.carry_out(RIGHTS, 1, 4, "AAPLR", "80.00")
     return exchange
 
 
@@ -75,7 +75,7 @@ def test_a_wrong_exercise_is_refused_with_its_cause(exchange):
     [((2, 1), 100, 50), ((1, 5), 100, 5), ((2, 1, "", "0", "AAPLR"), 200, 25)],
 )
 def test_the_terms_follow_a_split(exchange, split, rights, shares):
-    exchange.apply(SPLIT, *split)
+    exchange.carry_out(SPLIT, *split)
     (done,) = of_kind(exercise(exchange, rights), "RIGHTS_EXERCISED")
     assert (done.shares, done.paid) == (shares, money("2000"))
 
@@ -83,8 +83,8 @@ def test_the_terms_follow_a_split(exchange, split, rights, shares):
 @pytest.mark.parametrize("end", [(EXPIRY, 0, 1, "", "116.00"), (MERGER, 1, 1, "MSFT")])
 def test_a_share_ends_only_after_its_rights(exchange, end):
     assert "`exchange instruments expire AAPLR`" in refusal(exchange.action(*end, force=True))
-    exchange.apply(EXPIRY, symbol="AAPLR")
-    exchange.apply(*end)
+    exchange.carry_out(EXPIRY, symbol="AAPLR")
+    exchange.carry_out(*end)
     assert "AAPLR has ended" in refusal(exercise(exchange, 4))
 
 
@@ -98,7 +98,7 @@ def test_a_share_ends_only_after_its_rights(exchange, end):
 )
 def test_a_payout_lowers_the_subscription_price(exchange, action, price):
     exchange.list("MORE", "4.00")
-    exchange.apply(*action)
+    exchange.carry_out(*action)
     (done,) = of_kind(exercise(exchange, 32), "RIGHTS_EXERCISED")
     assert (done.shares, done.paid) == (8, Decimal(price) * 8 * 10_000)
 
@@ -136,7 +136,7 @@ def test_a_short_sale_of_rights_makes_neither_money_nor_shares(exchange, kind, q
     exchange.order("Y1", Side.BUY, quantity, "4.00", "AAPLR")
     exercise(exchange, quantity, "Y")
     exchange.close()
-    exchange.apply(EXPIRY, symbol="AAPLR")
+    exchange.carry_out(EXPIRY, symbol="AAPLR")
     shares = quantity // 4
     assert exchange.positions("B") == {"AAPL": (-shares, -shares * money("96"), 0)}
     assert exchange.positions("Y") == {"AAPL": (shares, shares * money("96"), 0)}
@@ -175,7 +175,7 @@ def test_the_issuer_honors_what_no_short_position_owes(exchange):
 def test_a_booking_names_what_has_happened(exchange, action, reason, note):
     exchange.list("MORE", "4.00")
     exchange.give("A", 10, "1000.00", "MSFT")
-    booked = of_kind(exchange.apply(*action, force=True), "ACCOUNT_BOOKED")
+    booked = of_kind(exchange.carry_out(*action, force=True), "ACCOUNT_BOOKED")
     assert {(each.reason, each.note) for each in booked} == {(BookingReason[reason], note)}
 
 
@@ -187,7 +187,7 @@ def test_one_instrument_stands_for_one_issue(exchange):
 @pytest.mark.parametrize("have_expired", [False, True])
 def test_a_bust_takes_back_rights_that_were_not_exercised(exchange, have_expired):
     if have_expired:
-        exchange.apply(EXPIRY, symbol="AAPLR")
+        exchange.carry_out(EXPIRY, symbol="AAPLR")
     exchange.bust(1)
     assert (exchange.cash(), exchange.positions()) == (money("20000"), {})
 
