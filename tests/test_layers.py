@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import ast
+import re
 from collections.abc import Callable
 from functools import cache
 from pathlib import Path
@@ -76,6 +77,32 @@ HOMES = {
     "aiohttp": {"cluster.server.http_library"},
 }
 
+SERVICES = (
+    *("cluster.", "gateway.", "marketdata.", "posttrade.", "exchange."),
+    *(
+        "replicated_exchange.clients.",
+        "replicated_exchange.market.live.",
+        "replicated_exchange.play.",
+    ),
+)
+OF_THE_SYSTEM = re.compile(
+    r"(?<![\w.])(time\.(time|monotonic|perf_counter|thread_time|clock_gettime|sleep)(_ns)?\b"
+    r"|datetime\.(now|today)|date\.today|import secrets|from (time|secrets) import|uuid4"
+    r"|(random\.)?SystemRandom|os\.(urandom|fsync|fdatasync|fork)|(asyncio|uvloop)\.run\("
+    r"|ThreadPoolExecutor|threading\.Thread)"
+)
+WITH_THE_REAL_SYSTEM = (
+    "cluster.system.",
+    # What only a service with a process of its own uses:
+    *("cluster.forks.", "cluster.snapshots.replay_process.", "exchange.wiring.running."),
+    *("cluster.storage.disk.", "cluster.storage.journal.", "exchange.log."),
+    # Commands about the real machine, its processes and its terminal:
+    *("exchange.doctor.", "exchange.healthcheck.", "exchange.supervisor.", "exchange.processes."),
+    *("exchange.console.", "exchange.commands.top.", "replicated_exchange.clients.loop_thread."),
+    "exchange.certificates.",  # OpenSSL checks them by the real clock
+    "exchange.backups.encryption.",  # its thread only feeds a pipe
+)
+
 
 def source_files() -> list[Path]:
     """Every Python file of the product."""
@@ -146,6 +173,18 @@ def test_some_libraries_are_imported_only_where_they_have_their_home() -> None:
 def test_nothing_imports_tests() -> None:
     found = wrong_imports(lambda _, name: name in ("tests", "pytest", "hypothesis"))
     assert found == ["replicated_exchange.pytest_plugin imports pytest"]
+
+
+def test_services_take_clocks_chance_and_threads_from_their_system() -> None:
+    """Otherwise they would not run in an embedded exchange (cluster/system.py)."""
+    found = {
+        f"{name}: {used[0]}"
+        for path in source_files()
+        if (name := f"{module_name(path)}.").startswith(SERVICES)
+        and not name.startswith(WITH_THE_REAL_SYSTEM)
+        for used in OF_THE_SYSTEM.finditer(path.read_text())
+    }
+    assert not found
 
 
 def test_there_is_no_drawer_for_everything() -> None:

@@ -215,6 +215,19 @@ def members(requests: int, only: tuple[str, ...], rules: int) -> Facts:
     return measure_members(only or list(MEMBERS), requests, rules)
 
 
+@_measurement("embedded", "--json")
+@_number("--runs", 5, 1, 100)
+def embedded(runs: int) -> Facts:
+    """What an embedded exchange costs.
+
+    The median CPU time, after the imports: until it is ready, for a virtual minute without orders,
+    and for a week with a schedule, four trades a day and their settlement, including its start.
+    """
+    from harness.bench.embedded import measure_embedded
+
+    return measure_embedded(runs)
+
+
 @_measurement("revaluation", "--accounts 100000 --json")
 @_number("--accounts", 100_000, 1, 1_000_000)
 def revaluation(accounts: int) -> Facts:

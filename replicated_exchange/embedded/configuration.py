@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import csv
 import json
 import tomllib
 from collections.abc import Mapping, Sequence
@@ -18,6 +19,8 @@ from exchange.config.keys import ConfigError
 from exchange.config.text import default_text
 from exchange.config.text_file import read_text_file
 from exchange.new_folder import RETENTIONS, SAMPLE_PRICES, new_config
+from exchange.output import listed
+from oms.price import format_price
 from replicated_exchange.embedded.ports import free_base_port
 
 Members: TypeAlias = Sequence[str] | Mapping[str, Any] | Path
@@ -81,6 +84,26 @@ def write_configuration(
         raise ValueError(str(error)) from None
     config.data_dir.mkdir(mode=0o700, exist_ok=True)
     return config
+
+
+def write_positions(config: Config, positions: object) -> Path:
+    """Write the file for `exchange accounts import-positions`. Each share has cost its reference
+    price. Raises ValueError."""
+    if not isinstance(positions, Mapping) or not all(
+        isinstance(each, Mapping) for each in positions.values()
+    ):
+        raise ValueError('positions is a dict such as {"ACC1": {"AAPL": 100}}')
+    prices = {each.symbol: format_price(each.reference_price) for each in config.instruments}
+    path = config.data_dir.with_name("positions.csv")
+    with path.open("w", newline="") as file:
+        rows = csv.writer(file)
+        rows.writerow(("account", "symbol", "quantity", "price"))
+        for account, held in positions.items():
+            for symbol, quantity in held.items():
+                if symbol not in prices:
+                    raise ValueError(f"positions: {symbol!r} is not one of {listed([*prices])}")
+                rows.writerow((account, symbol, quantity, prices[symbol]))
+    return path
 
 
 def _market_of(source: Path) -> Document:

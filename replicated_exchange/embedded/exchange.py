@@ -20,10 +20,11 @@ from cluster import system
 from cluster.settings import Address
 from exchange.config.file import FILE_NAME, Config
 from exchange.config.process_table import NODE
+from exchange.output import listed
 from exchange.processes import started_mark_path
 from replicated_exchange.clients.trader import Trader
 from replicated_exchange.embedded.commands import Command, Outcome
-from replicated_exchange.embedded.configuration import Members, write_configuration
+from replicated_exchange.embedded.configuration import Members, write_configuration, write_positions
 from replicated_exchange.embedded.driver import Driver
 from replicated_exchange.embedded.host import Host
 from replicated_exchange.embedded.loop import EmbeddedLoop
@@ -62,10 +63,11 @@ class Exchange:
     `start` selects virtual time, and is a time in the exchange's zone unless it names another. With
     the same `start` and `seed`, the same calls give the same results.
 
-    `instruments` and `accounts` are lists of names, dicts, or CSV files. `settings` are keys of
-    exchange.toml, such as {"trading_day.enabled": True}, and `config` is such a file. `traders`
-    starts simulated traders: True, or the options of `exchange traders`. `folder` is an empty
-    folder that keeps the data and logs afterwards.
+    `instruments` and `accounts` are lists of names, dicts, or CSV files. `positions` are the shares
+    that accounts start with: {"ACC1": {"AAPL": 100}}. `settings` are keys of exchange.toml, such as
+    {"trading_day.enabled": True}, and `config` is such a file. `traders` starts simulated traders:
+    True, or the options of `exchange traders`. `folder` is an empty folder that keeps the data and
+    logs afterwards.
 
     Raises ValueError for a wrong argument, and EmbeddedError if a service does not start.
     """
@@ -77,6 +79,7 @@ class Exchange:
         seed: int | None = None,
         instruments: Members | None = None,
         accounts: Members | None = None,
+        positions: Mapping[str, Mapping[str, int]] | None = None,
         settings: Mapping[str, Any] | None = None,
         config: str | Path | None = None,
         traders: bool | str = False,
@@ -109,6 +112,8 @@ class Exchange:
             self._services = self._driver.run(_prepare(write, start, syncs=folder is not None))
             at_close.callback(lambda: self._driver.run(self._services.stop()))
             self._driver.run(self._services.start())
+            if positions:
+                self._book(positions)
             if traders:
                 self._driver.run(self._start_traders("" if traders is True else traders))
         except BaseException:
@@ -174,17 +179,23 @@ class Exchange:
         """The password and the API key of an account's user, who is added at the first call."""
         if account not in self._credentials:
             user = f"trader{len(self._credentials) + 1}"
-            try:
-                added = self.run("users", "add", user, f"--account={account}")
-            except CommandFailed:
-                known = [each["account"] for each in self.run("accounts list")]
-                if account in known:
-                    raise
-                names = ", ".join(known[:20])
-                raise ValueError(f"there is no account {account!r}: they are {names}") from None
+            if account not in (known := self._driver.run(self._accounts())):
+                raise ValueError(f"there is no account {account!r}: they are {listed(known)}")
+            added = self.run("users add", user, f"--account={account}")
             values = (added[name] for name in Credentials._fields[1:])
             self._credentials[account] = Credentials(user, *values)
         return self._credentials[account]
+
+    def _book(self, positions: Mapping[str, Mapping[str, int]]) -> None:
+        try:
+            path = write_positions(self._config, positions)
+            self.run("accounts import-positions", path)
+        except CommandFailed as error:
+            raise ValueError(f"positions: {error.stderr.strip()}") from None
+
+    async def _accounts(self) -> list[str]:
+        await self._services.catch_up()
+        return list((await self._services.leading_node()).state.accounts)
 
     # --- operators ---
 

@@ -15,21 +15,29 @@ from exchange.log import JsonFormatter, LogFile, UtcFormatter
 from replicated_exchange.embedded.host import Host, host_of
 
 
+_BELOW_ALL: Final = logging.NOTSET - 1
+
+
 class _ByHost(logging.Handler):
+    """The first handler of the exchange's loggers. Later ones skip a record below their level."""
+
     def emit(self, record: logging.LogRecord) -> None:
         host = host_of()
         if host is not None and host.write_log is not None:
             if not host.is_killed:
                 host.write_log(record)
-        elif record.levelno >= (logging.getLogger(record.name).level or logging.root.level):
-            logging.root.handle(record)
+            record.levelno = _BELOW_ALL
+        elif record.levelno < (logging.getLogger(record.name).level or logging.root.level):
+            record.levelno = _BELOW_ALL
+        elif logging.lastResort is not None and not logging.root.handlers:
+            logging.lastResort.handle(record)
 
 
 _HANDLER: Final = _ByHost()
 _LOCK: Final = threading.Lock()
 _levels: Final[list[int]] = []
 """One for each host that has a log."""
-_before: Final[dict[logging.Logger, tuple[int, bool]]] = {}
+_before: Final[dict[logging.Logger, int]] = {}
 
 
 def log_path(config: Config, name: str) -> Path:
@@ -70,11 +78,11 @@ def _adjust() -> None:
     the last one."""
     for logger in map(logging.getLogger, PACKAGES):
         if _levels:
-            _before.setdefault(logger, (logger.level, logger.propagate))
-            level, logger.propagate = min(_levels), False
+            _before.setdefault(logger, logger.level)
+            level = min(_levels)
             logger.addHandler(_HANDLER)
         else:
-            level, logger.propagate = _before.pop(logger)
+            level = _before.pop(logger)
             logger.removeHandler(_HANDLER)
         if logger.level != level:
             logger.setLevel(level)

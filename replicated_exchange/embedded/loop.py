@@ -11,6 +11,7 @@ import asyncio
 import contextlib
 import itertools
 import selectors
+import socket
 import time
 from collections import Counter, deque
 from collections.abc import Callable, Coroutine, Iterator
@@ -26,6 +27,9 @@ from replicated_exchange.embedded.fibers import FiberPool, block, in_fiber
 from replicated_exchange.embedded.host import Host, host_of
 from replicated_exchange.embedded.poller import Poller
 
+_LOOPBACK: Final = "127.0.0.1"
+_CLIENT_PORTS: Final = range(61_000, 65_536)
+"""Linux gives none of these to a client by itself."""
 _ENDING_ROUNDS: Final = 100
 _ENDING_S: Final = 0.05
 """A task that needs longer to end is canceled again."""
@@ -61,6 +65,7 @@ class EmbeddedLoop(asyncio.SelectorEventLoop):
         self._inner: Any = self
         self._seed = seed
         self._host_names: Counter[str] = Counter()
+        self._connects: Counter[int] = Counter()
         self._task_numbers = itertools.count()
         self._owners: WeakKeyDictionary[asyncio.Transport, Host] = WeakKeyDictionary()
         self._by_ends: WeakValueDictionary[Any, asyncio.Transport] = WeakValueDictionary()
@@ -218,7 +223,17 @@ class EmbeddedLoop(asyncio.SelectorEventLoop):
     async def sock_connect(self, sock: Any, address: Any) -> None:
         if (host := host_of()) is not None and host.is_killed:
             raise ConnectionRefusedError(f"{host.name} has ended")
+        if self._seed is not None and sock.family == socket.AF_INET and address[0] == _LOOPBACK:
+            self._choose_port(sock, address[1])
         await super().sock_connect(sock, address)
+
+    def _choose_port(self, sock: socket.socket, server_port: int) -> None:
+        """Events name the ports of clients, so the kernel must not choose them at random."""
+        self._connects[server_port] += 1
+        if self._connects[server_port] < len(_CLIENT_PORTS) and not sock.getsockname()[1]:
+            sock.setsockopt(socket.SOL_SOCKET, socket.SO_REUSEADDR, 1)  # other servers' clients
+            with contextlib.suppress(OSError):
+                sock.bind((_LOOPBACK, _CLIENT_PORTS[self._connects[server_port]]))
 
     def add_signal_handler(self, sig: int, callback: Any, *args: Any) -> None:  # type: ignore[override]
         (host_of() or self.clients).signal_handlers[sig] = partial(callback, *args)

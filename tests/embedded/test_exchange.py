@@ -64,7 +64,7 @@ def test_an_exchange_leaves_nothing_behind(start, shared, recwarn, caplog, capsy
     assert not exchange.folder.exists()
     gc.collect()
     assert [str(each.message) for each in recwarn] == []
-    assert capsys.readouterr() == ("", "")
+    assert (capsys.readouterr(), caplog.records) == (("", ""), [])
     with pytest.raises(RuntimeError, match="closed"):
         exchange.settle()
 
@@ -125,7 +125,9 @@ def test_outside_clients_connect_and_meet_a_provoked_fault():
 def test_commands_return_json_or_raise_their_sentence(shared):
     assert shared.run("market halt XYZ")["changed"] == ["XYZ"]
     assert shared.events(1)[0]["event"]["type"] == "TradingAction"
-    assert shared.run("exchange market resume", "XYZ", "--reason", "it's over")["changed"] == ["XYZ"]
+    assert shared.run("exchange market resume", "XYZ", "--reason", "it's over")["changed"] == [
+        "XYZ"
+    ]
     with pytest.raises(CommandFailed, match="'NONE' is not one of XYZ") as failure:
         shared.run("market halt NONE")
     assert failure.value.returncode == 2
@@ -192,6 +194,7 @@ def test_a_users_file_gives_the_market_and_none_of_its_servers_and_folders(tmp_p
     (tmp_path / "symbols.csv").write_text("symbol,reference_price\nOWN,25.00\n")
     (tmp_path / "exchange.toml").write_text(
         'instruments = "symbols.csv"\ndata_dir = "real"\nbase_port = 7\n'
+        '[addresses]\nposttrade = "127.0.0.1:1"\n'
         '[archive]\nfolder = "archive"\n'
         '[store]\npostgres = "postgresql://127.0.0.1:1/real"\n'
         '[[accounts]]\naccount = "OWNER"\n'
@@ -201,7 +204,7 @@ def test_a_users_file_gives_the_market_and_none_of_its_servers_and_folders(tmp_p
     with Exchange(config=tmp_path / "exchange.toml", start=MONDAY) as exchange:
         assert exchange.trader("OWNER").buy("OWN", 1, "25.00").is_open
         exchange.settle()
-        assert len(exchange.run("report orders")) == 1
+        assert len(exchange.run("report orders")["orders"]) == 1
     assert sorted(os.listdir(tmp_path)) == ["exchange.toml", "symbols.csv"]
 
 

@@ -18,9 +18,10 @@ def a_morning(seed):
     arguments = {"instruments": ["AAPL"], "traders": True}
     with Exchange(start="2027-03-01T10:00", seed=seed, **arguments) as exchange:
         exchange.advance(seconds=3)
-        exchange.kill_leader()
-        order = exchange.trader("ACC1").buy("AAPL", 300)
-        exchange.advance(seconds=3)
+        killed = exchange.kill_leader()
+        order = exchange.trader("ACC1").buy("AAPL", 300, "101.00")
+        exchange.restart(killed)
+        exchange.advance(seconds=2)
         exchange.settle()
         assert order.filled
         return {
@@ -59,7 +60,9 @@ def test_a_jump_over_a_week_has_each_auction_expiry_and_settlement_on_time():
         assert f"{exchange.now:%d %H:%M %Z}" == "18 12:00 EDT"
         ann.sync()
         zone = exchange.now.tzinfo
-        times = [f"{each.updated.astimezone(zone):%d %T}" for each in (bought, for_the_day, timed)]
+        times = [
+            f"{each.updated_at.astimezone(zone):%d %T}" for each in (bought, for_the_day, timed)
+        ]
         assert times == ["11 09:30:00", "11 16:00:00", "12 11:07:00"]
         assert ann.portfolio().settled_cash == 9_000
         house.sell("AAPL", 1, "100.00")

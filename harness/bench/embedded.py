@@ -1,0 +1,53 @@
+"""The CPU time that an embedded exchange needs."""
+
+from __future__ import annotations
+
+import time
+from collections import defaultdict
+from collections.abc import Iterator
+from contextlib import contextmanager
+from statistics import median
+from typing import Any, Final
+
+from replicated_exchange.embedded.exchange import Exchange
+
+_CASH: Final = 100_000
+
+
+def measure_embedded(runs: int) -> dict[str, Any]:
+    """The facts of `exchange bench embedded`."""
+    used_s: defaultdict[str, list[float]] = defaultdict(list)
+
+    @contextmanager
+    def timed(name: str) -> Iterator[None]:
+        begun_s = time.process_time()
+        yield
+        used_s[name].append(time.process_time() - begun_s)
+
+    _week()  # imports all services and commands
+    for _ in range(runs):
+        with timed("ready_cpu_s"):
+            exchange = Exchange()
+        exchange.close()
+        with Exchange(start="2027-03-01T10:00") as exchange, timed("idle_minute_cpu_s"):
+            exchange.advance(minutes=1)
+        with timed("week_cpu_s"):
+            _week()
+    return {"runs": runs} | {name: round(median(each), 2) for name, each in used_s.items()}
+
+
+def _week() -> None:
+    with Exchange(
+        start="2027-03-01T09:00",
+        settings={"trading_day.enabled": True},
+        accounts={"ANN": _CASH, "HOUSE": {}},
+        positions={"HOUSE": {"AAPL": 200}},
+    ) as exchange:
+        for _ in range(5):
+            for hour in ("10:00", "11:30", "13:00", "15:00"):
+                exchange.jump_to(hour)
+                exchange.trader("HOUSE").sell("AAPL", 10, "100.00")
+                exchange.trader("ANN").buy("AAPL", 10, "100.00")
+        exchange.jump_to("2027-03-09T09:00")
+        settled = exchange.trader("ANN").portfolio().settled_cash
+        assert settled == _CASH - 20 * 1_000, f"twenty trades have left {settled} of settled cash"
