@@ -55,13 +55,14 @@ def _files(folder: Path, policy: str) -> Iterator[tuple[str, _File]]:
     for path in sorted(folder.rglob("*")):
         name = path.relative_to(folder).as_posix()
         data = path.read_bytes() if path.is_file() else b""
+        packed = None
         if name.endswith(".gz"):
-            name, data = name.removesuffix(".gz"), gzip.decompress(data)
+            name, packed, data = name.removesuffix(".gz"), data, gzip.decompress(data)
         suffix = Path(name).suffix
         if path.is_file() and suffix in _TYPES:
             is_gzip = suffix not in _COMPRESSED
             tag = hashlib.sha256(data).hexdigest()[:16]
-            body = gzip.compress(data, mtime=0) if is_gzip else data
+            body = (packed or gzip.compress(data, compresslevel=6, mtime=0)) if is_gzip else data
             yield name, _File(body, is_gzip, _TYPES[suffix], tag, policy)
 
 

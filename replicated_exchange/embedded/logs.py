@@ -14,7 +14,6 @@ from exchange.installation import PACKAGES
 from exchange.log import JsonFormatter, LogFile, UtcFormatter
 from replicated_exchange.embedded.host import Host, host_of
 
-
 _BELOW_ALL: Final = logging.NOTSET - 1
 
 

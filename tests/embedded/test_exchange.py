@@ -172,6 +172,8 @@ def test_a_wrong_call_names_the_right_values(shared, call, sentence):
         ({"instruments": {"AAPL": {"tick": "0.01"}}}, "tick_size"),
         ({"accounts": {"ANN": "much"}}, "cash"),
         ({"accounts": Path("missing.csv")}, "missing.csv"),
+        ({"positions": {"ACC1": 100}}, "positions is a dict such as"),
+        ({"positions": {"ACC1": {"XYZ": 100}}}, "'XYZ' is not one of AAPL"),
         ({"settings": {"trading_day.enable": True}}, "enabled"),
         ({"settings": {"accounts.cash": 1}}, "is no table"),
         ({"settings": ["risk.enabled"]}, "is a dict"),

@@ -4,11 +4,11 @@ import asyncio
 import time
 
 import pytest
+from support.embedded import embedded_exchange
 
 from cluster import system
 from replicated_exchange.embedded.fibers import block
 from replicated_exchange.embedded.folders import folders_of, put_back, read_image
-from support.embedded import embedded_exchange
 
 pytestmark = pytest.mark.embedded
 

@@ -4,7 +4,7 @@ import json
 import os
 import subprocess
 import sys
-from datetime import timedelta
+from datetime import datetime, timedelta
 
 import pytest
 
@@ -47,8 +47,8 @@ def test_a_seed_repeats_in_a_process_with_other_hashes_of_strings():
 
 
 def test_a_jump_over_a_week_has_each_auction_expiry_and_settlement_on_time():
-    accounts = {"ANN": 10_000, "HOUSE": {}}
-    with Exchange(start="2027-03-11T08:00", settings=SCHEDULE, accounts=accounts) as exchange:
+    members = {"accounts": {"ANN": 10_000, "HOUSE": {}}, "positions": {"HOUSE": {"AAPL": 11}}}
+    with Exchange(start="2027-03-11T08:00", settings=SCHEDULE, **members) as exchange:
         ann, house = exchange.trader("ANN"), exchange.trader("HOUSE")
         house.sell("AAPL", 10, "100.00")
         bought = ann.buy("AAPL", 10, "100.00")
@@ -59,10 +59,11 @@ def test_a_jump_over_a_week_has_each_auction_expiry_and_settlement_on_time():
         exchange.jump_to("2027-03-18T12:00")  # summer time starts on the 14th
         assert f"{exchange.now:%d %H:%M %Z}" == "18 12:00 EDT"
         ann.sync()
-        zone = exchange.now.tzinfo
-        times = [
-            f"{each.updated_at.astimezone(zone):%d %T}" for each in (bought, for_the_day, timed)
+        ends = [
+            ann.get(f"/v1/orders/{each.id}")["updated"] for each in (bought, for_the_day, timed)
         ]
+        zone = exchange.now.tzinfo
+        times = [f"{datetime.fromisoformat(each).astimezone(zone):%d %T}" for each in ends]
         assert times == ["11 09:30:00", "11 16:00:00", "12 11:07:00"]
         assert ann.portfolio().settled_cash == 9_000
         house.sell("AAPL", 1, "100.00")
