@@ -10,6 +10,7 @@ from itertools import count
 from urllib.request import urlopen
 
 from click.testing import CliRunner
+from support.embedded import new_embedded_exchange
 
 from cluster import admin
 from cluster.client import ClusterClient
@@ -19,9 +20,10 @@ from exchange.commands.options import ExitWith
 from exchange.config.file import load
 from exchange.config.settings import client_tls, node_addresses
 from exchange.http_client import get_json
+from exchange.processes import running_pid
 from exchange.records.archive_location import open_archive
 from harness.deadlines import scaled
-from harness.local import WITH_POST_TRADE, new_local_exchange, wait_for
+from harness.local import WITH_POST_TRADE, wait_for
 from oms.commands import CloseSession, CommandKind, EnterOrder, OpenSession
 
 NODES = ("node-1", "node-2", "node-3")
@@ -64,11 +66,11 @@ class Lab:
         await self.local.wait_until_whole()
 
     async def stop(self):
-        running = [name for name in ("posttrade", *NODES) if self.local.pid(name)]
+        running = [name for name in ("posttrade", *NODES) if running_pid(self.config, name)]
         await asyncio.gather(*map(self.local.terminate, running))
 
     async def attempt(self, *words):
-        return await asyncio.to_thread(invoke, *words, "--config", self.config.source)
+        return invoke(*words, "--config", self.config.source)
 
     async def verb(self, *words):
         code, facts = await self.attempt(*words)
@@ -128,10 +130,12 @@ class Lab:
 
 
 @asynccontextmanager
-async def archive_lab(folder, changes=None, tls=False):
+async def archive_lab(folder, changes=None, tls=False, new=new_embedded_exchange):
     changes = WITH_POST_TRADE | {"history.enabled": "false"} | (changes or {})
-    lab = Lab(new_local_exchange(folder, changes, tls=tls))
+    lab = Lab(new(folder, changes, tls=tls))
     try:
         yield lab
     finally:
         await lab.local.stop()
+    if new is new_embedded_exchange:
+        lab.local.check()

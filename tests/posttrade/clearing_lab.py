@@ -22,7 +22,9 @@ from posttrade.clearing import inputs, views
 from posttrade.clearing.house import ClearingHouse
 from posttrade.clearing.ledger import CASH, Kind, Transfer
 from posttrade.clearing.state import LAYOUTS, RECORDS, State
+from posttrade.ledger import schema
 from posttrade.ledger.writer import LedgerWriter
+from posttrade.store.connect import read_store
 from posttrade.store.writer import StoreWriter
 
 CASH_ACCOUNT, MARGIN, HOUSE = map(int, AccountType)
@@ -277,3 +279,13 @@ def feed_writer(writer: LedgerWriter, lab: Lab, after=0, size=500, behind=0) -> 
     batches = lab.batches(behind)
     for start in range(after, len(batches), size):
         writer.write(batches[start : start + size])
+
+
+def rows_in(location) -> dict:
+    not_compared = schema.POSITION, schema.BALANCES, schema.CHECKPOINTS
+    names = [table.name for table in schema.TABLES if table not in not_compared]
+    with read_store(location) as database:
+        return {
+            name: sorted(database.rows(f"SELECT * FROM {name}"))
+            for name in (*names, "clearing_balances")
+        }

@@ -7,7 +7,7 @@ import time
 import pytest
 from archive_lab import NODES, archive_lab
 
-from harness.local import wait_for
+from harness.local import new_local_exchange, wait_for
 from posttrade.archive.bucket import Bucket, BucketSettings
 from posttrade.archive.storage import Conflict
 from posttrade.consumer import Unavailable
@@ -48,7 +48,9 @@ def test_a_bucket_without_a_lock_and_a_wrong_key_are_refused(s3_server, secret_f
 
 async def test_a_locked_bucket_keeps_every_day(s3_server, secret_file, tmp_path):
     name, client = s3_server.new_bucket(object_lock=True), s3_server.client()
-    async with archive_lab(tmp_path / "exchange", {"store.enabled": "false"}) as lab:
+    changes = {"store.enabled": "false"}
+    # In processes, because a server that is away would hold up all embedded services.
+    async with archive_lab(tmp_path / "exchange", changes, new=new_local_exchange) as lab:
         await lab.start(*NODES)
         await lab.trade(30)
         await lab.snapshots()

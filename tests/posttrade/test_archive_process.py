@@ -29,7 +29,7 @@ from posttrade.archive.history import history
 from posttrade.archive.storage import Folder
 from posttrade.notifications.settings import FILE_NAME
 
-pytestmark = pytest.mark.processes
+pytestmark = pytest.mark.embedded
 
 
 def credentials(node):

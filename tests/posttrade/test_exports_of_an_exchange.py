@@ -1,55 +1,55 @@
 """Reference data and exports on a running exchange with certificates."""
 
-import asyncio
 import ssl
 
 import click
 import pytest
 from export_lab import CLIENT_LEI, ISIN, LEI, OTHER_ISIN, read_rts24, run
+from support.embedded import embedded_exchange
 from support.web_lab import WebLab
 
 from cluster.server.http_library import aiohttp
 from exchange.commands.options import ExitWith
 from exchange.config.keys import ConfigError
-from harness.local import WITH_POST_TRADE, WITH_WEB, local_exchange, wait_for
+from harness.local import WITH_POST_TRADE, WITH_WEB, wait_for
 
 
-@pytest.mark.processes
-async def test_from_reference_data_to_the_file_of_a_regulator(tmp_path, monkeypatch):
-    async with local_exchange(tmp_path / "x", WITH_WEB | WITH_POST_TRADE, tls=True) as exchange:
+@pytest.mark.embedded
+async def test_from_reference_data_to_the_file_of_a_regulator(tmp_path):
+    async with embedded_exchange(tmp_path / "x", WITH_WEB | WITH_POST_TRADE, tls=True) as exchange:
         config, listing = exchange.config, tmp_path / "instruments.csv"
 
-        async def verb(line, *more, of=config.source):
-            return await asyncio.to_thread(run, of, *line.split(), *more)
+        def verb(line, *more, of=config.source):
+            return run(of, *line.split(), *more)
 
         with pytest.raises(click.UsageError, match="wrong check digit"):
-            await verb(f"instruments add NEWCO --reference-price 5 --isin {ISIN[:-1]}1")
-        await verb(f"instruments add NEWCO --reference-price 5 --isin {OTHER_ISIN} --kind etf")
+            verb(f"instruments add NEWCO --reference-price 5 --isin {ISIN[:-1]}1")
+        verb(f"instruments add NEWCO --reference-price 5 --isin {OTHER_ISIN} --kind etf")
         listing.write_text(f"Ticker;Company;ISIN\nAAPL;Äpfel & Co;{ISIN}\nMSFT;;{ISIN[:-1]}1\n")
         with pytest.raises(ConfigError, match=r"line 3.*wrong check digit"):
-            await verb("reference import", listing)
+            verb("reference import", listing)
         listing.write_text(f"Ticker;Company;ISIN\nAAPL;Äpfel & Co;{ISIN}\n")
         since = "--from 2020-01-01"
         for new_values in (2, 0):
-            assert (await verb(f"reference import {since}", listing))["new_values"] == new_values
-        await verb(f"reference exchange --mic XMPL --currency EUR {since}")
-        await verb(f"reference firm FIRM1 --lei {LEI} {since}")
-        await verb(f"short-codes add FIRM1 4711 lei {CLIENT_LEI} {since}")
+            assert verb(f"reference import {since}", listing)["new_values"] == new_values
+        verb(f"reference exchange --mic XMPL --currency EUR {since}")
+        verb(f"reference firm FIRM1 --lei {LEI} {since}")
+        verb(f"short-codes add FIRM1 4711 lei {CLIENT_LEI} {since}")
         with pytest.raises(ExitWith, match="there is no firm 'FIRM'"):
-            await verb(f"reference firm FIRM --lei {LEI}")
-        assert (await verb("reference list"))["instrument"] == [
+            verb(f"reference firm FIRM --lei {LEI}")
+        assert verb("reference list")["instrument"] == [
             {"instrument": "AAPL", "name": "Äpfel & Co", "kind": "", "isin": ISIN},
             {"instrument": "NEWCO", "name": "", "kind": "etf", "isin": OTHER_ISIN},
         ]
 
-        warnings = []
-        monkeypatch.setattr("exchange.output.say", warnings.append)
-        await verb(f"reference instrument MSFT --isin {ISIN}")
-        assert f"AAPL, MSFT have the same ISIN {ISIN}" in warnings.pop()
-        await verb("short-codes add FIRM01 77 algorithm VWAP")
-        assert "the firm FIRM01" in warnings.pop()
+        for line, warning in (
+            (f"reference instrument MSFT --isin {ISIN}", f"AAPL, MSFT have the same ISIN {ISIN}"),
+            ("short-codes add FIRM01 77 algorithm VWAP", "the firm FIRM01"),
+        ):
+            done = await exchange.command(*line.split())
+            assert (done.returncode, warning in done.stderr) == (0, True), done
         with pytest.raises(click.UsageError, match="reserved for another role"):
-            await verb("reference session CLIENT1 --client 3")
+            verb("reference session CLIENT1 --client 3")
 
         trust = ssl.create_default_context(cafile=config.tls.authority)
         async with aiohttp.ClientSession(connector=aiohttp.TCPConnector(ssl=trust)) as http:
@@ -62,28 +62,28 @@ async def test_from_reference_data_to_the_file_of_a_regulator(tmp_path, monkeypa
                 path = f"/v2/stocks/AAPL/snapshot?currency={code}"
                 assert (await lab.ask(user, "GET", path)).status == status
 
-        await verb(f"reference session web-ACC1 --capacity agency --client 4711 {since}")
+        verb(f"reference session web-ACC1 --capacity agency --client 4711 {since}")
 
-        async def is_stored():
-            return (await verb(f"report orders {since}"))["orders"] or None
+        def is_stored():
+            return verb(f"report orders {since}")["orders"] or None
 
         await wait_for(is_stored, "the order in the store", 30)
 
-        async def exported(*more, of=config.source):
-            await verb(f"export rts24 {since} --output", tmp_path / "o.xml", *more, of=of)
+        def exported(*more, of=config.source):
+            verb(f"export rts24 {since} --output", tmp_path / "o.xml", *more, of=of)
             text = (tmp_path / "o.xml").read_text()
             assert '<Amt Ccy="EUR">100.00</Amt>' in text
             return [each for each in read_rts24(text)[0] if "OrdrId" in each]
 
-        (record,) = await exported()
+        (record,) = exported()
         keys = "TradVn", "FinInstrm/Id", "SubmitgNtty", "ClntId/LEI", "TradgCpcty", "TradgPhs"
         assert [record[key] for key in keys] == ["XMPL", ISIN, LEI, CLIENT_LEI, "AOTC", "TRADING"]
 
         # Another machine asks the post-trade process, and has the register from a backup.
-        await verb("backup", tmp_path / "backup")
+        verb("backup", tmp_path / "backup")
         elsewhere = config.source.with_name("elsewhere.toml")
         text = config.source.read_text()
         assert text.count('data_dir = "data"') == 1
         elsewhere.write_text(text.replace('data_dir = "data"', 'data_dir = "none"'))
         register = tmp_path / "backup" / "short-codes" / "short-codes.db"
-        assert await exported("--short-codes", register, of=elsewhere) == [record]
+        assert exported("--short-codes", register, of=elsewhere) == [record]

@@ -2,23 +2,18 @@
 
 from __future__ import annotations
 
-import asyncio
 import csv
 import json
-import shlex
 import shutil
 import sqlite3
 from contextlib import closing
 from dataclasses import replace
 
 import pytest
-from click.testing import CliRunner
-from test_ledger_store import rows_in
-from test_store_process import SESSIONS, a_lab
+from clearing_lab import rows_in
+from running_store import SESSIONS, a_lab
 
-from exchange.cli import cli
 from exchange.commands.clearing_reader import LedgerReader
-from exchange.commands.options import ExitWith
 from exchange.config.settings import WEB_LOGINS_KEY
 from exchange.http_client import get_json
 from harness.bench.reader import fill
@@ -32,10 +27,9 @@ async def facts_of(lab, line):
 
 async def refused(lab, line):
     """The output and the sentence of a verb that fails."""
-    words = [*shlex.split(line), "--config", str(lab.config.source)]
-    result = await asyncio.to_thread(CliRunner().invoke, cli, words)
-    assert isinstance(result.exception, ExitWith), (result.output, result.exception)
-    return result.stdout, str(result.exception)
+    done = await lab.exchange.command(*line.split())
+    assert done.returncode == 1, done
+    return done.stdout, done.stderr
 
 
 async def close_the_day(lab):
@@ -77,39 +71,36 @@ async def lists_show_a_day_and_its_run(lab):
     return name, late
 
 
-@pytest.mark.processes
-def test_the_ledger_is_listed_checked_and_rebuilt(tmp_path):
-    async def run():
-        async with a_lab(tmp_path, {"risk.enabled": "true"}) as lab:
-            name, late = await lists_show_a_day_and_its_run(lab)
+@pytest.mark.embedded
+async def test_the_ledger_is_listed_checked_and_rebuilt(tmp_path):
+    async with a_lab(tmp_path, {"risk.enabled": "true"}) as lab:
+        name, late = await lists_show_a_day_and_its_run(lab)
 
-            await lab.exchange.kill("posttrade")
-            with closing(sqlite3.connect(lab.location.path)) as database, database:
-                update = "UPDATE clearing_saved_balances SET amount = amount + 1 WHERE account = ?"
-                database.execute(f"{update} AND kind = 3 AND asset = ''", (name,))
-            await lab.exchange.restart("posttrade")
-            await lab.typed("market open")
-            await close_the_day(lab)
-            output, sentence = await refused(lab, "clearing check")
-            assert f"{name}, cash, now:" in output
-            assert f"{name}, cash, at the close of" in output
-            assert "the ledger has differences" in sentence
-            assert "WARNING: the ledger differs from the accounts" in await lab.typed("status")
+        await lab.exchange.kill("posttrade")
+        with closing(sqlite3.connect(lab.location.path)) as database, database:
+            update = "UPDATE clearing_saved_balances SET amount = amount + 1 WHERE account = ?"
+            database.execute(f"{update} AND kind = 3 AND asset = ''", (name,))
+        await lab.exchange.restart("posttrade")
+        await lab.typed("market open")
+        await close_the_day(lab)
+        output, sentence = await refused(lab, "clearing check")
+        assert f"{name}, cash, now:" in output
+        assert f"{name}, cash, at the close of" in output
+        assert "the ledger has differences" in sentence
+        assert "WARNING: the ledger differs from the accounts" in await lab.typed("status")
 
-            before = rows_in(lab.location)["clearing_journal"]
-            await lab.typed("clearing rebuild --yes")
-            await lab.typed("kill-switch --account ACC9 --status halted")
-            assert "0 differences" in await lab.typed("clearing check")
-            assert rows_in(lab.location)["clearing_journal"] == before
-            status = await get_json(lab.config.addresses.posttrade, "/status")
-            assert status["parts"]["clearing"]["differences"] == 0
+        before = rows_in(lab.location)["clearing_journal"]
+        await lab.typed("clearing rebuild --yes")
+        await lab.typed("kill-switch --account ACC9 --status halted")
+        assert "0 differences" in await lab.typed("clearing check")
+        assert rows_in(lab.location)["clearing_journal"] == before
+        status = await get_json(lab.config.addresses.posttrade, "/status")
+        assert status["parts"]["clearing"]["differences"] == 0
 
-            elsewhere = replace(lab.config, data_dir=tmp_path / "another machine")
-            elsewhere.data_dir.mkdir()
-            shutil.copy(lab.config.data_dir / WEB_LOGINS_KEY, elsewhere.data_dir)
-            remote = LedgerReader(elsewhere)
-            assert (await asyncio.to_thread(lambda: [*remote.ask("clearing_fails")]))[1:] == late
-            too_many = BuyIn(name, late[0]["symbol"], 10**9, 1)
-            assert f"{name} lacks" in await asyncio.to_thread(remote.objection_to, too_many)
-
-    asyncio.run(run())
+        elsewhere = replace(lab.config, data_dir=tmp_path / "another machine")
+        elsewhere.data_dir.mkdir()
+        shutil.copy(lab.config.data_dir / WEB_LOGINS_KEY, elsewhere.data_dir)
+        remote = LedgerReader(elsewhere)
+        assert [*remote.ask("clearing_fails")][1:] == late
+        too_many = BuyIn(name, late[0]["symbol"], 10**9, 1)
+        assert f"{name} lacks" in remote.objection_to(too_many)

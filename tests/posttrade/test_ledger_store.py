@@ -10,7 +10,7 @@ from pathlib import Path
 from random import Random
 
 import pytest
-from clearing_lab import HOUSE, MARGIN, Lab, feed_writer, money, write_ledger
+from clearing_lab import HOUSE, MARGIN, Lab, feed_writer, money, rows_in, write_ledger
 from test_clearing_runs import Play
 
 from cluster.gaps import Gaps
@@ -30,7 +30,6 @@ from posttrade.store.connect import connect, read_store
 from posttrade.store.database import Location
 
 MONDAY, TUESDAY = 2027_01_04, 2027_01_05
-NOT_COMPARED = schema.POSITION, schema.BALANCES, schema.CHECKPOINTS
 
 
 @pytest.fixture(scope="module", autouse=True)
@@ -86,15 +85,6 @@ def failing() -> Lab:
     lab.open(TUESDAY)
     lab.settle(TUESDAY)
     return lab
-
-
-def rows_in(location) -> dict:
-    names = [table.name for table in schema.TABLES if table not in NOT_COMPARED]
-    with read_store(location) as database:
-        return {
-            name: sorted(database.rows(f"SELECT * FROM {name}"))
-            for name in (*names, "clearing_balances")
-        }
 
 
 def written(location, lab: Lab, **how) -> Location:

@@ -1,9 +1,7 @@
 """Notifications of a running exchange: REST, the page, a kill, the verbs and a backup."""
 
-import asyncio
 import contextlib
 import sqlite3
-from types import SimpleNamespace
 
 import pytest
 from notification_lab import MailServer, Receiver, code_in, never_answers
@@ -17,15 +15,13 @@ from oms.accounts.statuses import Status
 from oms.commands import CommandKind
 from oms.events import TradingState
 
-pytestmark = pytest.mark.processes
 ROOT = "/v1/notifications"
 
 
-@pytest.fixture(scope="module")
-def site(tmp_path_factory):
-    async def start():
-        receiver = await stack.enter_async_context(Receiver().running())
-        mail = await stack.enter_async_context(MailServer().running())
+@contextlib.asynccontextmanager
+async def site(folder):
+    """An exchange, a receiver of webhooks and a mail server."""
+    async with Receiver().running() as receiver, MailServer().running() as mail:
         changes = WITH_POST_TRADE | {
             "web.burst": "10000",
             "notifications.webhook_hosts": f'["{receiver.url}"]',
@@ -35,16 +31,8 @@ def site(tmp_path_factory):
             "notifications.mail_security": '"none"',
             "notifications.mail_from": '"exchange@example.test"',
         }
-        folder = tmp_path_factory.mktemp("notifications")
-        lab = await stack.enter_async_context(web_lab(folder, changes))
-        return SimpleNamespace(lab=lab, receiver=receiver, mail=mail, run=runner.run, folder=folder)
-
-    stack = contextlib.AsyncExitStack()
-    with asyncio.Runner() as runner:
-        try:
-            yield runner.run(start())
-        finally:
-            runner.run(stack.aclose())
+        async with web_lab(folder, changes) as lab:
+            yield lab, receiver, mail
 
 
 async def ask(lab, user, method, path="", body=None, status=None):
@@ -65,8 +53,10 @@ async def trade(lab, buyer, seller, symbol, price):
         assert (await lab.ask(user, "POST", "/v1/orders", order)).status == 201
 
 
-def test_a_webhook_from_its_creation_through_a_kill_to_its_erasure(site):
-    site.run(webhook_story(site.lab, site.receiver, site.folder))
+@pytest.mark.embedded(start="now")  # the library that checks signatures reads the real clock
+async def test_a_webhook_from_its_creation_through_a_kill_to_its_erasure(tmp_path):
+    async with site(tmp_path) as (lab, receiver, _):
+        await webhook_story(lab, receiver, tmp_path)
 
 
 async def webhook_story(lab, receiver, folder):
@@ -134,8 +124,11 @@ async def webhook_story(lab, receiver, folder):
     assert found["destinations"] == found["alerts"] == []
 
 
-def test_a_viewer_confirms_an_address_and_sets_an_alert_on_the_page(site):
-    site.run(page_story(site.lab, site.mail, pytest.importorskip("browser_lab")))
+@pytest.mark.embedded(start=None)
+async def test_a_viewer_confirms_an_address_and_sets_an_alert_on_the_page(tmp_path):
+    browser = pytest.importorskip("support.browser_lab")
+    async with site(tmp_path) as (lab, _, mail):
+        await page_story(lab, mail, browser)
 
 
 async def page_story(lab, mail, browser):

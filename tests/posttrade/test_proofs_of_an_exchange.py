@@ -1,4 +1,6 @@
-"""Orders of three protocols on an exchange with roles: their sources, and the proofs of them."""
+"""Orders of three protocols on an exchange with roles: their sources, and the proofs of them.
+
+The nodes and their signers are real processes."""
 
 import asyncio
 import json

@@ -1,6 +1,5 @@
 """`exchange report` on a store alone, and all readers of the store on a running exchange."""
 
-import asyncio
 import csv
 import json
 import signal
@@ -11,6 +10,7 @@ import click
 import pytest
 from click.testing import CliRunner
 from store_lab import state_of
+from support.embedded import embedded_exchange
 from support.stored_log import StoredLog
 from support.web_lab import WebLab
 
@@ -22,7 +22,7 @@ from exchange.config import settings
 from exchange.records.own_records import confirm_store
 from exchange.records.store_location import store_location
 from exchange.records.store_reader import StoreReader
-from harness.local import WITH_POST_TRADE, WITH_WEB, local_exchange, wait_for
+from harness.local import WITH_POST_TRADE, WITH_WEB, wait_for
 from oms.commands import CommandKind
 from posttrade.consumer import Unavailable
 from posttrade.reports import remote
@@ -131,18 +131,18 @@ def test_wrong_options_are_refused(config, words, said):
         run(config, "report", "volume", *words.split())
 
 
-@pytest.mark.processes
+@pytest.mark.embedded
 async def test_all_readers_of_the_store_on_an_exchange_with_certificates(tmp_path):
     changes = WITH_WEB | WITH_POST_TRADE
-    async with local_exchange(tmp_path / "x", changes, tls=True, more=FEES) as exchange:
+    async with embedded_exchange(tmp_path / "x", changes, tls=True, more=FEES) as exchange:
         config = exchange.config
         trust = ssl.create_default_context(cafile=config.tls.authority)
         async with aiohttp.ClientSession(connector=aiohttp.TCPConnector(ssl=trust)) as http:
             lab = WebLab(exchange, http)
             ann, bob = await lab.add_user("ann", "ACC1"), await lab.add_user("bob", "ACC2")
 
-            async def verb(*words):
-                text, said = await asyncio.to_thread(run, config.source, *words, "--json")
+            def verb(*words):
+                text, said = run(config.source, *words, "--json")
                 return json.loads(text) | {"said": said}
 
             async def trade(quantity, price):
@@ -166,24 +166,24 @@ async def test_all_readers_of_the_store_on_an_exchange_with_certificates(tmp_pat
                 assert (found["equity"][-1], found["profit_loss"][-1]) == (float(equity), profit)
             assert (await history(ann, "period=1X")).status == 422
 
-            volume = await verb("report", "volume", "--from", "2020-01-01", "--by", "firm")
+            volume = verb("report", "volume", "--from", "2020-01-01", "--by", "firm")
             assert [(row["firm"], row["bought"]) for row in volume["volume"]] == [
                 ("FIRM1", 110),
                 ("FIRM2", 0),
             ]
             with pytest.raises(ExitWith, match="there is no account ACC"):
-                await verb("report", "orders", "--account", "ACC")
-            proposal = await verb("fees", "propose", "--month", "this", "--added", "--force")
+                verb("report", "orders", "--account", "ACC")
+            proposal = verb("fees", "propose", "--month", "this", "--added", "--force")
             assert proposal["commands"] == [["fees", "set", "--tier=gold", "--account=ACC2"]]
-            await verb(*proposal["commands"][0])
-            assert (await verb("fees", "show", "ACC2"))["accounts"][0]["next_tier"] == "gold"
+            verb(*proposal["commands"][0])
+            assert verb("fees", "show", "ACC2")["accounts"][0]["next_tier"] == "gold"
 
             # A store from before a reset has earlier events, or more of them.
-            state = await asyncio.to_thread(state_of, store_location(config))
-            assert await asyncio.to_thread(confirm_store, config, state.event_seq, state.time_ns)
+            state = state_of(store_location(config))
+            assert confirm_store(config, state.event_seq, state.time_ns)
             for end in (state.event_seq, state.first_time_ns - 1), (10**9, state.time_ns):
                 with pytest.raises(Unavailable, match="never had"):
-                    await asyncio.to_thread(confirm_store, config, *end)
+                    confirm_store(config, *end)
 
             # Another machine has no file, and asks the post-trade process.
             def trades(process="operator", of=config):
@@ -191,28 +191,27 @@ async def test_all_readers_of_the_store_on_an_exchange_with_certificates(tmp_pat
                 return json.dumps([*reader.answer("trades", {"selection": Selection()})][1:])
 
             elsewhere = replace(config, data_dir=tmp_path / "elsewhere")
-            assert await asyncio.to_thread(trades, of=elsewhere) == trades() != "[]"
+            assert trades(of=elsewhere) == trades() != "[]"
             for process in ("gateway-web-1", "marketdata"):
                 with pytest.raises(Unavailable, match="is not an operator"):
-                    await asyncio.to_thread(trades, process, elsewhere)
+                    trades(process, elsewhere)
             port = remote.Remote(
                 config.addresses.posttrade_web, settings.client_tls(config), "client-posttrade"
             )
             with pytest.raises(ValueError, match="group by"):
-                await asyncio.to_thread(
-                    list,
+                list(
                     remote.ask(
                         port, "volume", {"selection": (), "by": ["x"], "time_zone": "UTC"}, 30
-                    ),
+                    )
                 )
 
             exchange.signal("posttrade", signal.SIGSTOP)
             try:
-                await verb("market", "open")
+                verb("market", "open")
                 await trade(1, "102.00")
-                assert [row["quantity"] for row in (await verb("trades"))["trades"]] == [1, 10, 100]
-                assert (await verb("accounts", "statement", "ACC1"))["positions"] == {"AAPL": 111}
-                late = await verb("report", "trades", "--from", "2020-01-01")
+                assert [row["quantity"] for row in verb("trades")["trades"]] == [1, 10, 100]
+                assert verb("accounts", "statement", "ACC1")["positions"] == {"AAPL": 111}
+                late = verb("report", "trades", "--from", "2020-01-01")
                 assert (len(late["trades"]), late["is_complete"]) == (2, False)
                 assert "the store is behind" in late["said"]
             finally:

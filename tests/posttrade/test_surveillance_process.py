@@ -1,6 +1,5 @@
 """Surveillance of a running exchange with TLS and roles: the verbs, a kill, and a restore."""
 
-import asyncio
 import json
 import shutil
 from dataclasses import replace
@@ -8,10 +7,8 @@ from itertools import count
 
 import pytest
 from archive_lab import archive_lab
-from click.testing import CliRunner
 
 from cluster.client import ClusterClient
-from exchange.cli import cli
 from exchange.config.settings import client_tls, node_addresses
 from exchange.data_files import unknown_files
 from exchange.records.alert_reader import AlertReader
@@ -19,7 +16,7 @@ from harness.local import wait_for
 from oms.commands import CommandKind as Kind
 from posttrade.consumer import Unavailable
 
-pytestmark = pytest.mark.processes
+pytestmark = pytest.mark.embedded
 NUMBERS = count(2)
 
 
@@ -87,8 +84,7 @@ async def test_alerts_outlive_a_kill_a_rebuild_and_a_restore(tmp_path):
         )
         shown = await lab.verb("alerts", "show", layering["id"])
         assert shown["closed"]["by"] == lab.config.tls.operator
-        words = ["alerts", "show", layering["id"], "--config", str(lab.config.source)]
-        text = (await asyncio.to_thread(CliRunner().invoke, cli, words)).stdout
+        text = await lab.local.output("alerts", "show", layering["id"])
         assert all(each in text for each in ("[red]a drill", "mass cancel", "book after", "99.97"))
 
         # From another machine, only operators get the alerts.
