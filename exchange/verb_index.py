@@ -15,7 +15,7 @@ GROUPS: Final = {
         " fees clearing"
     ),
     "Members": "accounts kyc users sessions risk kill-switch reinstate competition hash-password",
-    "Test a client or a strategy": "backtest play provoke",
+    "Test a client or a strategy": "backtest strategy play provoke",
     "Records and control": (
         "report store events audit archive history alerts notifications approvals access"
     ),

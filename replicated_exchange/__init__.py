@@ -15,11 +15,11 @@ if TYPE_CHECKING:
     from replicated_exchange.clients.errors import Unavailable as Unavailable
     from replicated_exchange.clients.errors import UpdatesLost as UpdatesLost
     from replicated_exchange.clients.orders import Order as Order
-    from replicated_exchange.clients.trader import Trader as Trader
-    from replicated_exchange.clients.trader import connect as connect
     from replicated_exchange.embedded.exchange import CommandFailed as CommandFailed
     from replicated_exchange.embedded.exchange import Exchange as Exchange
     from replicated_exchange.embedded.services import EmbeddedError as EmbeddedError
+    from replicated_exchange.live.trader import Trader as Trader
+    from replicated_exchange.live.trader import connect as connect
 
 DISTRIBUTION = "replicated-exchange"  # see exchange/installation.py
 
@@ -34,11 +34,11 @@ _MODULES = {
     "Rejected": "clients.errors",
     "Strategy": "backtest",
     "StrategyError": "backtest",
-    "Trader": "clients.trader",
+    "Trader": "live.trader",
     "Unavailable": "clients.errors",
     "UpdatesLost": "clients.errors",
     "backtest": "backtest",
-    "connect": "clients.trader",
+    "connect": "live.trader",
 }
 __all__ = list(_MODULES)
 

@@ -16,7 +16,16 @@ from marketdata.glimpse_client import BooksFromSnapshot
 from marketdata.settings import LineSettings
 
 _BACKTEST = "Fill Order Quote Result Settings Strategy StrategyError Trade backtest"
+_TRADER = """
+    buy sell replace cancel cancel_all wait sync order open_orders orders fills updates portfolio
+    positions position cash instruments quote book trades candles watch_quotes watch_books get
+    url is_connected sequence close
+"""
 NAMES = {
+    "replicated_exchange": """
+        connect Trader AsyncTrader Order ExchangeError Rejected Unavailable OutcomeUnknown
+        UpdatesLost Strategy StrategyError backtest
+    """,
     "replicated_exchange.backtest": _BACKTEST,
     "harness.backtest": _BACKTEST,
     "harness.market.offline": "OfflineMarket",
@@ -90,6 +99,9 @@ NAMES = {
     "cluster.tls": "client_context",
 }
 MEMBERS = {
+    "replicated_exchange:Trader": f"{_TRADER} account run",
+    "replicated_exchange:AsyncTrader": f"{_TRADER} start",
+    "replicated_exchange:Order": "cancel replace wait is_open remaining",
     "cluster.client:ClusterClient": """
         start close state leader_id pending submit submit_all change_pending follow query reader
     """,
@@ -110,6 +122,10 @@ MEMBERS = {
     "marketdata.depth:MarketDepth": "apply book",
 }
 FIRST_PARAMETERS = {
+    "replicated_exchange:connect": "url key_id secret timeout tls",
+    "replicated_exchange:AsyncTrader": "url key_id secret timeout tls",
+    "replicated_exchange:Trader.run": "self strategy symbols minutes seed keep_orders",
+    "replicated_exchange:Trader.updates": "self after timeout",
     "cluster.client:ClusterClient": """
         client_id nodes on_batch on_state owners from_event_seq max_pending incarnation tls
         cluster_id on_cluster_id

@@ -3,24 +3,26 @@
 from __future__ import annotations
 
 import contextlib
-import ipaddress
-import os
 import signal
-import ssl
 import sys
 from collections.abc import Sequence
 from pathlib import Path
-from typing import Any, Final
-from urllib.parse import SplitResult, urlsplit
+from typing import Any
 
 import click
 
+from exchange.commands.gateway_options import (
+    api_key,
+    cacert_option,
+    gateways_of,
+    url_option,
+    warn_without_tls,
+)
 from exchange.commands.options import (
     EXIT_NO_QUORUM,
     EXIT_OK,
     EXIT_PROBLEM,
     EXIT_UNREACHABLE,
-    FILE,
     ExitWith,
     Failed,
     cli,
@@ -29,27 +31,18 @@ from exchange.commands.options import (
     verb,
 )
 from exchange.config.file import Config
-from exchange.config.keys import ConfigError
 from exchange.console.desk import Desk, Refused
 from exchange.console.gateways import AnswerLost, Gateways, NotSent
 from exchange.console.prompt import Prompt, run_script
 from exchange.console.session import Session
 from exchange.output import tell, warn
 
-_KEY: Final = {"APCA-API-KEY-ID": "APCA_API_KEY_ID", "APCA-API-SECRET-KEY": "APCA_API_SECRET_KEY"}
-"""The variable of each header."""
-
 
 @verb(cli, "console", "exchange console --user ann", shared=(config_option,))
 @click.option("--user", metavar="NAME", help="Log in with a password instead of an API key.")
 @click.option("--code", "asks_code", is_flag=True, help="With --user: ask for the second factor.")
-@click.option(
-    "--url",
-    "urls",
-    multiple=True,
-    help="A web gateway; repeatable.  [default: those of the configuration]",
-)
-@click.option("--cacert", type=FILE, help="The authority of the gateways' certificates (PEM).")
+@url_option
+@cacert_option
 def console(
     config: Config, user: str | None, asks_code: bool, urls: Sequence[str], cacert: Path | None
 ) -> int:
@@ -66,8 +59,7 @@ def console(
         raise click.UsageError("--code needs --user NAME; an API key has no second factor")
     if sys.stdin is None:
         raise click.UsageError("stdin is closed: the console needs a terminal, a pipe or a file")
-    addresses = [*map(_url, urls)] or _configured_urls(config)
-    gateways = Gateways(addresses, _trust(cacert, None if urls else config.web.tls_certificate))
+    gateways = Gateways(*gateways_of(config, urls, cacert))
     me = _log_in(gateways, user, asks_code)
     desk = Desk(gateways)
     session, is_good = Session(desk), False
@@ -99,65 +91,18 @@ def _end(*_: object) -> None:
     raise _Ended
 
 
-def _url(text: str) -> SplitResult:
-    try:
-        url = urlsplit(text.rstrip("/"))
-        is_valid = url.scheme in ("http", "https") and bool(url.hostname) and url.port != 0
-        (url.hostname or "").encode("idna")
-    except ValueError:
-        is_valid = False
-    if not is_valid or "@" in url.netloc or url.query or url.fragment or not _is_plain(text):
-        raise click.UsageError("--url needs an address such as https://exchange.example:8080")
-    return url
-
-
-def _is_plain(text: str) -> bool:
-    return text.isascii() and text.isprintable() and " " not in text
-
-
-def _configured_urls(config: Config) -> list[SplitResult]:
-    if not config.addresses.web:
-        problem = "names no web gateway, through which the console trades; or give --url"
-        raise ConfigError("addresses.web", problem, '["127.0.0.1:8080"]')
-    scheme = "http" if config.web.tls_certificate is None else "https"
-    hosts = {"0.0.0.0": "127.0.0.1"}
-    return [
-        _url(f"{scheme}://{hosts.get(each.host, each.host)}:{each.port}")
-        for each in config.addresses.web
-    ]
-
-
-def _trust(authority: Path | None, own: Path | None) -> ssl.SSLContext:
-    """Without an authority, the certificate that the configuration names is trusted, and no other.
-    Without both, the system's authorities are."""
-    try:
-        if authority is not None or own is None:
-            return ssl.create_default_context(cafile=authority)
-        tls = ssl.SSLContext(ssl.PROTOCOL_TLS_CLIENT)
-        tls.check_hostname = False
-        tls.verify_flags |= ssl.VERIFY_X509_PARTIAL_CHAIN
-        first, end, _ = own.read_text().partition("-----END CERTIFICATE-----")
-        tls.load_verify_locations(cadata=first + end)  # the rest are authorities
-    except (OSError, ValueError) as error:
-        problem = f"{authority or own} is no readable PEM certificate ({error})"
-        raise click.UsageError(f"{problem}: --cacert names the authority") from error
-    return tls
-
-
 def _log_in(gateways: Gateways, user: str | None, asks_code: bool) -> dict[str, Any]:
     """Set the credentials, and return the answer of /v1/me."""
-    key = {header: os.environ.get(variable, "") for header, variable in _KEY.items()}
-    if user is None and not all(value and _is_plain(value) for value in key.values()):
+    key = api_key()
+    if user is None and key is None:
         raise click.UsageError(
             "give --user NAME, or a key in APCA_API_KEY_ID and APCA_API_SECRET_KEY; "
             "`exchange users add NAME --account ACCOUNT` makes a user"
         )
-    for url in gateways.urls:
-        if url.scheme == "http" and not _is_loopback(url.hostname or ""):
-            warn(f"{url.geturl()} has no TLS: others in the network can read the credentials")
+    warn_without_tls(gateways.urls)
     try:
         if user is None:
-            gateways.headers = key
+            gateways.headers = key or {}
             answer = gateways.read("/v1/me")
         else:
             gateways.read("/v1/me")  # chooses a gateway that answers
@@ -182,13 +127,6 @@ def _log_in(gateways: Gateways, user: str | None, asks_code: bool) -> dict[str, 
 def _secret(name: str) -> str:
     """From a pipe, it is the next line."""
     return str(click.prompt(name, hide_input=True)) if sys.stdin.isatty() else read_password()
-
-
-def _is_loopback(host: str) -> bool:
-    try:
-        return host == "localhost" or ipaddress.ip_address(host).is_loopback
-    except ValueError:
-        return False
 
 
 def _symbols(desk: Desk) -> list[str]:

@@ -38,7 +38,7 @@ FILE: Final = click.Path(path_type=Path, exists=True, dir_okay=False)
 FOLDER: Final = click.Path(path_type=Path, exists=True, file_okay=False)
 COUNT: Final = click.IntRange(0, 10**15)
 CONFIG_HELP: Final = "Configuration file.  [default: ./exchange.toml, else built-in defaults]"
-_TOOLS: Final = ("demo", "bench", "simulate", "play", "backtest", "traders")
+_TOOLS: Final = ("demo", "bench", "simulate", "play", "backtest", "strategy", "traders")
 """These verbs test an exchange from outside. They are imported by name, because no module of the
 program may depend on the harness."""
 _LONGEST_PASSWORD_LINE: Final = 1 << 16

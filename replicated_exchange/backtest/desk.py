@@ -1,15 +1,11 @@
-"""The agent that stands for a strategy on the floor of the offline market."""
+"""The agent that stands for a strategy on a floor, in a backtest or on a running exchange."""
 
 from __future__ import annotations
 
-from collections import deque
-from collections.abc import Callable, Sequence
+from collections.abc import Callable
 from typing import Any, Final, Protocol
 
-from gateway.web.refusals import rejected
 from matching.types import BUY, SELL, Side
-from oms.events import Event, EventKind, RejectReason
-from oms.events.table import decode
 from oms.terms import Terms
 from replicated_exchange.arguments import UNIT, price_units, whole_shares
 from replicated_exchange.backtest.views import (
@@ -25,9 +21,8 @@ from replicated_exchange.backtest.views import (
 )
 from replicated_exchange.market import floor as market_floor
 from replicated_exchange.market import messages
-from replicated_exchange.market.floor import Agent
+from replicated_exchange.market.floor import Agent, Floor
 from replicated_exchange.market.messages import Report, ReportKind
-from replicated_exchange.market.offline import OfflineMarket
 
 ACCOUNT: Final = "STRATEGY"
 
@@ -96,6 +91,7 @@ class Listener(Protocol):
     def on_fill(self, order: Order, fill: Fill) -> None: ...
     def on_cancel(self, order: Order) -> None: ...
     def on_reject(self, order: Order, reason: str) -> None: ...
+    def on_stop(self) -> None: ...
 
 
 class StrategyError(Exception):
@@ -106,21 +102,35 @@ class StrategyError(Exception):
 
 
 class Desk(Agent):
-    """Translates between a strategy and the floor. `cash` is that at the start."""
+    """Translates between a strategy and the floor. `other_cash` is the cash that no holding
+    accounts for, and `reason_of` gives the sentence for the report of a rejection."""
 
     def __init__(
-        self, market: OfflineMarket, listener: Listener, cash: int, delay_ns: int, depth: int
+        self,
+        floor: Floor,
+        listener: Listener,
+        other_cash: int,
+        delay_ns: int,
+        depth: int,
+        reason_of: Callable[[Report], str],
     ) -> None:
-        self._listener, self._cash = listener, cash
+        self._listener, self.other_cash, self._reason_of = listener, other_cash, reason_of
         self.open_orders: dict[int, Order] = {}
         self.order_count = 0
         self.is_stopped = False
-        self._rejections: deque[str] = deque()
-        market.observers.append(self._note_rejections)
-        super().__init__(market.floor, ACCOUNT, list(market.floor.tickers), delay_ns, depth)
+        super().__init__(floor, ACCOUNT, list(floor.tickers), delay_ns, depth)
 
     def call(self, action: Callable[..., object], *arguments: Any) -> None:
-        """Run code of the strategy. Raises StrategyError."""
+        """Run code of the strategy, unless it is stopped. Raises StrategyError."""
+        if not self.is_stopped:
+            self._call(action, *arguments)
+
+    def stop(self) -> None:
+        """Make the last call of the strategy. Raises StrategyError."""
+        self.is_stopped = True
+        self._call(self._listener.on_stop)
+
+    def _call(self, action: Callable[..., object], *arguments: Any) -> None:
         try:
             action(*arguments)
         except (Exception, SystemExit) as error:
@@ -128,7 +138,7 @@ class Desk(Agent):
 
     @property
     def cash(self) -> int:
-        return self._cash + sum(self.holding(symbol).cash for symbol in self.symbols)
+        return self.other_cash + sum(self.holding(symbol).cash for symbol in self.symbols)
 
     def place(
         self,
@@ -168,9 +178,9 @@ class Desk(Agent):
         shown = self.open_orders[number] if order.leaves else self.open_orders.pop(number)
         if kind is ReportKind.REJECTED:
             shown.status = "rejected"
-            self.call(listener.on_reject, shown, self._rejections.popleft())
+            self.call(listener.on_reject, shown, self._reason_of(report))
         elif kind is ReportKind.CHANGE_REJECTED:
-            reason = RejectReason(report.code).name.lower().replace("_", " ")
+            reason = self._reason_of(report)
             self.call(listener.on_reject, shown, f"the order stays as it was: {reason}")
         elif kind is ReportKind.EXECUTED:
             shown.status = "open" if order.leaves else "filled"
@@ -182,14 +192,3 @@ class Desk(Agent):
         else:
             shown.status = "canceled"
             self.call(listener.on_cancel, shown)
-
-    def _note_rejections(self, now_ns: int, events: Sequence[Event]) -> None:
-        """A report has only the code of a rejection. Reports arrive in the order of the events."""
-        for event in events:
-            if event[0] == EventKind.ORDER_REJECTED and event[1] == ACCOUNT:
-                self._rejections.append(rejection_text(event))
-
-
-def rejection_text(event: Event) -> str:
-    """The sentence that a client of the web gateway gets for an OrderRejected."""
-    return rejected(decode(event)).detail

@@ -40,7 +40,7 @@ def strategy_class(module: ModuleType, name: str = "") -> type[Strategy]:
     if not found:
         raise ValueError(
             f"{module.__file__} has no strategy: define a class that extends Strategy, after "
-            "`from replicated_exchange.backtest import Strategy`"
+            "`from replicated_exchange import Strategy`"
         )
     bases = {base for each in found.values() for base in each.__mro__[1:]}
     chosen = [key for key, each in found.items() if (key == name if name else each not in bases)]

@@ -1,4 +1,4 @@
-"""The result of a backtest. It comes from the exchange's events, whatever the strategy has seen."""
+"""The result of a run. It comes from the exchange's events, whatever the strategy has seen."""
 
 from __future__ import annotations
 
@@ -6,16 +6,15 @@ from array import array
 from collections import Counter
 from collections.abc import Sequence
 from dataclasses import dataclass, field
-from typing import Any, NamedTuple
+from typing import Any, Final, NamedTuple
 
-from matching.types import BUY
-from oms.events import Event, EventKind, OrderExecuted, OrderRejected
-from oms.events.table import decode
 from replicated_exchange.arguments import UNIT
-from replicated_exchange.backtest.desk import ACCOUNT, rejection_text
-from replicated_exchange.backtest.views import Fill, day_seconds, fill_view
+from replicated_exchange.backtest.views import Fill, day_seconds
+from replicated_exchange.market.floor import Floor
 from replicated_exchange.market.messages import SECOND_NS
-from replicated_exchange.market.offline import OfflineMarket
+
+SAMPLES_MAX: Final = 100_000
+"""More than the seconds of a day. A longer run keeps every second one, and so on."""
 
 
 class Holding(NamedTuple):
@@ -79,22 +78,39 @@ class _Account:
 
 
 class Recorder:
-    """Follows the account of the strategy from now on."""
+    """Values the fills of the strategy at the prices of a floor, from now on."""
 
-    def __init__(self, market: OfflineMarket, cash: int) -> None:
-        self._floor, self._cash = market.floor, cash
+    def __init__(self, floor: Floor) -> None:
+        self._floor, self._interval_ns = floor, SECOND_NS
         self._accounts = {symbol: _Account(self._price(symbol)) for symbol in self._floor.tickers}
         self._fills: list[Fill] = []
         self._fees = 0
-        self._rejections = Counter[int]()
-        self._texts: dict[int, str] = {}
+        self._rejections = Counter[object]()
+        self._texts: dict[object, str] = {}
         self._times, self._profits = array("q"), array("q")
         self._prices = {symbol: array("q") for symbol in self._accounts}
-        market.observers.append(self._read)
         self._sample_each_second()
 
-    def result(self, seed: int, orders: int, flow: dict[str, Any] | None) -> Result:
-        """The result until now."""
+    def add_fill(self, fill: Fill) -> None:
+        self._fills.append(fill)
+        self._book(fill, 1)
+
+    def remove_fill(self, fill: Fill) -> None:
+        """The trade was busted."""
+        self._fills.remove(fill)
+        self._book(fill, -1)
+
+    def add_rejection(self, reason: object, text: str) -> None:
+        self._rejections[reason] += 1
+        self._texts.setdefault(reason, text)
+
+    @property
+    def proceeds(self) -> int:
+        """The sales, less purchases and fees."""
+        return sum(each.cash for each in self._accounts.values())
+
+    def result(self, seed: int, orders: int, cash: int, flow: dict[str, Any] | None) -> Result:
+        """The result until now. `cash` is that of the account."""
         if self._times[-1] == self._floor.now_ns:
             for series in (self._times, self._profits, *self._prices.values()):
                 series.pop()
@@ -103,7 +119,6 @@ class Recorder:
         for profit in self._profits:
             highest = max(highest, profit)
             drawdown = max(drawdown, highest - profit)
-        cash = self._cash + sum(each.cash for each in self._accounts.values())
         return Result(
             seed=seed,
             start=day_seconds(self._times[0]),
@@ -127,30 +142,23 @@ class Recorder:
         account = self._accounts[symbol]
         return account.cash + (account.bought - account.sold) * self._price(symbol)
 
-    def _read(self, now_ns: int, events: Sequence[Event]) -> None:
-        for event in events:
-            if event[0] == EventKind.ORDER_EXECUTED and event[1] == ACCOUNT:
-                self._book(now_ns, decode(event))
-            elif event[0] == EventKind.ORDER_REJECTED and event[1] == ACCOUNT:
-                rejection: OrderRejected = decode(event)
-                self._rejections[rejection.reason] += 1
-                if rejection.reason not in self._texts:
-                    self._texts[rejection.reason] = rejection_text(event)
-
-    def _book(self, now_ns: int, event: OrderExecuted) -> None:
-        account, value = self._accounts[event.symbol], event.last_qty * event.last_price
-        if event.side == BUY:
-            account.bought += event.last_qty
+    def _book(self, fill: Fill, sign: int) -> None:
+        account, shares = self._accounts[fill.symbol], sign * fill.quantity
+        value, fee = shares * round(fill.price * UNIT), sign * round(fill.fee * UNIT)
+        if fill.side == "buy":
+            account.bought += shares
         else:
-            account.sold += event.last_qty
-        account.cash += (-value if event.side == BUY else value) - event.fee
-        self._fees += event.fee
-        facts = event.side, event.last_qty, event.last_price, event.fee, event.liquidity
-        self._fills.append(fill_view(now_ns, event.symbol, *facts))
+            account.sold += shares
+        account.cash += (-value if fill.side == "buy" else value) - fee
+        self._fees += fee
 
     def _sample_each_second(self) -> None:
+        if len(self._times) == SAMPLES_MAX:
+            self._interval_ns *= 2
+            for series in (self._times, self._profits, *self._prices.values()):
+                del series[1::2]
         self._sample()
-        self._floor.schedule(self._floor.now_ns + SECOND_NS, self._sample_each_second, ())
+        self._floor.schedule(self._floor.now_ns + self._interval_ns, self._sample_each_second, ())
 
     def _sample(self) -> None:
         self._times.append(self._floor.now_ns)

@@ -2,27 +2,29 @@
 
 from __future__ import annotations
 
-import random
+from collections import deque
 from collections.abc import Callable, Mapping, Sequence
 from dataclasses import dataclass
-from inspect import iscoroutinefunction
 from math import gcd
 from pathlib import Path
 from typing import Final
 
 from exchange.config.fees import FeeSection, fees_command
+from gateway.web.refusals import rejected
 from oms.accounts.fee_rates import RateRow, parse_rate
 from oms.accounts.limits import AccountType
 from oms.accounts.margin import US_RULES
 from oms.commands import CommandKind, SetMarginRules
+from oms.events import Event, EventKind, RejectReason
+from oms.events.table import decode
 from oms.state.reference_data import HIGHEST_QUANTITY, Instrument
 from replicated_exchange.arguments import UNIT, price_units
 from replicated_exchange.backtest.desk import ACCOUNT, Desk, StrategyError
 from replicated_exchange.backtest.recorded import RecordedFlow
 from replicated_exchange.backtest.result import Recorder, Result
-from replicated_exchange.backtest.strategy import Strategy
-from replicated_exchange.backtest.views import MIDNIGHT_NS
-from replicated_exchange.market.messages import MILLISECOND_NS, SECOND_NS
+from replicated_exchange.backtest.strategy import Strategy, attach, check_new
+from replicated_exchange.backtest.views import MIDNIGHT_NS, fill_view
+from replicated_exchange.market.messages import MILLISECOND_NS, SECOND_NS, Report, ReportKind
 from replicated_exchange.market.offline import START_NS, Funds, OfflineMarket, usual_instruments
 from replicated_exchange.market.population import REALISTIC_PACE, populate
 from replicated_exchange.market.scenario import load_scenario
@@ -89,24 +91,44 @@ def backtest(
 
     run_until(start_ns)
     cash, delay_ns = round(settings.cash * UNIT), round(settings.delay_ms * MILLISECOND_NS)
-    recorder = Recorder(market, cash)
-    desk = Desk(market, strategy, cash, delay_ns, strategy.depth)
-    strategy._desk, strategy._end_ns = desk, end_ns
-    strategy.random = random.Random(f"{settings.seed} strategy")
+    recorder = Recorder(market.floor)
+    events = _OwnEvents(recorder)
+    market.observers.append(events.read)
+    desk = Desk(market.floor, strategy, cash, delay_ns, strategy.depth, events.reason_of)
+    attach(strategy, desk, end_ns, settings.seed)
     run_until(end_ns)
-    desk.is_stopped = True
-    desk.call(strategy.on_stop)
-    return recorder.result(settings.seed, desk.order_count, flow.facts if flow else None)
+    desk.stop()
+    facts = flow.facts if flow else None
+    return recorder.result(settings.seed, desk.order_count, cash + recorder.proceeds, facts)
+
+
+class _OwnEvents:
+    """Reads the fills and rejections of the strategy as they happen, before its delay."""
+
+    def __init__(self, recorder: Recorder) -> None:
+        self._recorder = recorder
+        self._rejections = deque[str]()
+
+    def read(self, now_ns: int, events: Sequence[Event]) -> None:
+        for event in events:
+            if event[0] == EventKind.ORDER_EXECUTED and event[1] == ACCOUNT:
+                fill = decode(event)
+                facts = fill.side, fill.last_qty, fill.last_price, fill.fee, fill.liquidity
+                self._recorder.add_fill(fill_view(now_ns, fill.symbol, *facts))
+            elif event[0] == EventKind.ORDER_REJECTED and event[1] == ACCOUNT:
+                rejection = decode(event)
+                self._rejections.append(rejected(rejection).detail)
+                self._recorder.add_rejection(rejection.reason, self._rejections[-1])
+
+    def reason_of(self, report: Report) -> str:
+        """A report has only the code of a rejection. Reports arrive in the order of the events."""
+        if report.kind is ReportKind.REJECTED:
+            return self._rejections.popleft()
+        return RejectReason(report.code).name.lower().replace("_", " ")
 
 
 def _check(strategy: Strategy, settings: Settings) -> None:
-    if not isinstance(strategy, Strategy) or hasattr(strategy, "_desk"):
-        raise ValueError("each backtest needs a new instance of a Strategy, such as MyStrategy()")
-    for name in dir(Strategy):
-        if name.startswith("on_") and iscoroutinefunction(getattr(strategy, name)):
-            raise ValueError(
-                f"{name} is async, and a backtest has no event loop: write `def {name}`"
-            )
+    check_new(strategy)
     ranges = (
         ("depth", strategy.depth, 0, MOST_LEVELS),
         (

@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 from collections.abc import Callable
+from inspect import iscoroutinefunction
 from random import Random
 from typing import Final, TypedDict, Unpack
 
@@ -30,23 +31,24 @@ class OrderOptions(TypedDict, total=False):
 class Strategy:
     """Override the `on_` methods, and call the others.
 
-    Everything that a strategy sees is as old as its delay, and each request takes the same time to
-    reach the exchange. Its own code takes no virtual time. Class attributes with numbers, texts or
-    truth values are parameters, which `--set` changes.
+    The same class runs in a backtest and on a running exchange. In a backtest, everything that it
+    sees is as old as its delay, each request takes the same time to reach the exchange, and its own
+    code takes no time. Class attributes with numbers, texts or truth values are parameters, which
+    `--set` changes.
     """
 
     depth = 0
     """The number of price levels in `Quote.bids` and `Quote.asks`."""
 
     _desk: Desk
-    _end_ns: int
+    _end_ns: float
     random: Random
     """Random numbers that follow from the seed."""
 
     # ---- events ----
 
     def on_start(self) -> None:
-        """The backtest starts. The books may still be empty."""
+        """The run starts. The books may still be empty."""
 
     def on_quote(self, quote: Quote) -> None:
         """The best prices, their sizes, the levels within `depth` or the state have changed."""
@@ -64,7 +66,7 @@ class Strategy:
         """The exchange has rejected an order, or a change of an order that stays open."""
 
     def on_stop(self) -> None:
-        """The backtest has ended. No order can be sent any more."""
+        """The run has ended. No order can be sent any more."""
 
     # ---- orders ----
 
@@ -122,7 +124,7 @@ class Strategy:
 
     @property
     def now(self) -> float:
-        """Virtual seconds since midnight: 34200.0 is 09:30."""
+        """Seconds since midnight: 34200.0 is 09:30."""
         return day_seconds(self._running.floor.now_ns)
 
     @property
@@ -181,6 +183,23 @@ class Strategy:
             *(self._known(symbol), is_buy, whole_shares("quantity", quantity), limit),
             *(int(time_in_force), int(order_type), None if terms == NO_TERMS else terms),
         )
+
+
+def check_new(strategy: Strategy) -> None:
+    """Raise ValueError unless this strategy can start."""
+    if not isinstance(strategy, Strategy) or hasattr(strategy, "_desk"):
+        raise ValueError("each run needs a new instance of a Strategy, such as MyStrategy()")
+    for name in dir(Strategy):
+        if name.startswith("on_") and iscoroutinefunction(getattr(strategy, name)):
+            raise ValueError(
+                f"{name} is async, and a strategy has no event loop: write `def {name}`"
+            )
+
+
+def attach(strategy: Strategy, desk: Desk, end_ns: float, seed: int) -> None:
+    """Give a strategy its market."""
+    strategy._desk, strategy._end_ns = desk, end_ns
+    strategy.random = Random(f"{seed} strategy")
 
 
 def _terms(options: OrderOptions) -> Terms:

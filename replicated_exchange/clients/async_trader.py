@@ -42,7 +42,7 @@ from replicated_exchange.clients.values import (
 TIMEOUT_S: Final = 60.0
 _STREAM_LAG_S: Final = 5.0
 _PAGE: Final = 500
-_ORDER_IS_CLOSED: Final = 42210000
+ORDER_IS_CLOSED: Final = 42210000
 _status: Final = one_of("open", "partially_filled", "filled", "canceled", "expired", "rejected")
 
 Item = TypeVar("Item")
@@ -154,7 +154,7 @@ class AsyncTrader:
         try:
             return await self._answered(await self._gateways.ask("DELETE", _path(order)))
         except Rejected as refusal:
-            if refusal.code != _ORDER_IS_CLOSED:
+            if refusal.code != ORDER_IS_CLOSED:
                 raise
         return await self._answered(await self._gateways.ask("GET", _path(order)))
 

@@ -128,33 +128,30 @@ class Stream:
         return found, found[-1].sequence
 
     async def _follow(self) -> None:
-        after: int | None = None
-        loss = ""
-        waits = pauses()
+        has_position, loss, waits = False, "", pauses()
         while True:
             try:
-                async with aclosing(self._read(after)) as messages:
-                    async for socket, message in messages:
-                        if after is None and message["type"] == "SUBSCRIBED":
-                            await self._start_at(message["sequence"])
-                            self.loss = UpdatesLost(loss, self.position) if loss else None
-                        if message["type"] == "SUBSCRIBED" and self._socket is None:
-                            self._socket, self.is_connected, waits = socket, True, pauses()
+                async with aclosing(self._read(self.position if has_position else None)) as read:
+                    async for socket, message in read:
+                        if message["type"] == "SUBSCRIBED" and not self.is_connected:
+                            if not has_position:
+                                await self._start_at(message["sequence"], loss)
+                            has_position = self.is_connected = True
+                            self._socket, waits = socket, pauses()
                             for kind, symbols in self._watched.items():
                                 await _subscribe(socket, kind, sorted(symbols))
-                        if after is not None or self.is_connected:
+                        if has_position:
                             self._take(message)
-                            after = self.position
             except UpdatesLost as lost:
                 logger.warning("%s", lost)
-                after, loss = None, str(lost)
+                has_position, loss = False, str(lost)
             except (_Interrupted, ConnectionError, Unavailable) as error:
                 logger.info("the stream is interrupted, and opens again: %s", error)
             finally:
                 self._socket, self.is_connected = None, False
             await asyncio.sleep(next(waits))
 
-    async def _start_at(self, sequence: int) -> None:
+    async def _start_at(self, sequence: int, loss: str) -> None:
         """Start without the updates up to an event. Orders that seem open are read again."""
         self._gateways.sequence = sequence  # a restore may have lowered it
         for order in list(self._orders.open.values()):
@@ -168,6 +165,7 @@ class Stream:
         self._orders.forget_closed()
         self._recent.clear()
         self.position = self._recent_after = sequence
+        self.loss = UpdatesLost(loss, sequence) if loss else None
 
     def _take(self, message: Json) -> None:
         kind = message["type"]

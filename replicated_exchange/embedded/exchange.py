@@ -22,13 +22,13 @@ from exchange.config.file import FILE_NAME, Config
 from exchange.config.process_table import NODE
 from exchange.output import listed
 from exchange.processes import started_mark_path
-from replicated_exchange.clients.trader import Trader
 from replicated_exchange.embedded.commands import Command, Outcome
 from replicated_exchange.embedded.configuration import Members, write_configuration, write_positions
 from replicated_exchange.embedded.driver import Driver
 from replicated_exchange.embedded.host import Host
 from replicated_exchange.embedded.loop import EmbeddedLoop
 from replicated_exchange.embedded.services import PATIENCE_S, EmbeddedError, Services
+from replicated_exchange.live.trader import Trader
 
 LONGEST_EXACT: Final = timedelta(minutes=10)
 """`advance` jumps over the start of a longer time, unless simulated traders run."""

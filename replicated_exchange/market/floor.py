@@ -296,6 +296,11 @@ class Floor:
         if order is not None:
             self.schedule(now_ns + order.agent.delay_ns, self._deliver, (order, report))
 
+    def deliver(self, report: Report) -> None:
+        """The same at once, for a driver that has scheduled the event itself."""
+        if (order := self.orders.get(report.order)) is not None:
+            self._deliver(order, report)
+
     def lose_orders(self, now_ns: int, account: str) -> None:
         """End all orders of an account, for example after a cancel on disconnect."""
         for order in self.orders.values():

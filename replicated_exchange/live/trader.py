@@ -6,52 +6,21 @@ therefore be that of another thread, or one in virtual time that runs only durin
 
 from __future__ import annotations
 
-import asyncio
-import concurrent.futures
 import ssl
-import threading
 from collections.abc import AsyncGenerator, Callable, Coroutine, Iterator, Sequence
 from functools import wraps
 from pathlib import Path
-from typing import Any, Concatenate, ParamSpec, Protocol, Self, TypeVar
+from typing import TYPE_CHECKING, Any, Concatenate, ParamSpec, Self, TypeVar
 
 from replicated_exchange.clients.async_trader import TIMEOUT_S, AsyncTrader
 from replicated_exchange.clients.errors import ExchangeError
+from replicated_exchange.clients.loop_thread import LoopThread, Run
+
+if TYPE_CHECKING:
+    from replicated_exchange.backtest import Result, Strategy
 
 Arguments = ParamSpec("Arguments")
 Value = TypeVar("Value")
-
-
-class Run(Protocol):
-    """Runs a coroutine on some loop, and blocks until it is done."""
-
-    def __call__(self, work: Coroutine[Any, Any, Value], /) -> Value: ...
-
-
-class _LoopThread:
-    """An event loop in a thread of its own."""
-
-    def __init__(self) -> None:
-        self._loop = asyncio.new_event_loop()
-        self._thread = threading.Thread(target=self._serve, name="trader", daemon=True)
-        self._thread.start()
-
-    def run(self, work: Coroutine[Any, Any, Value]) -> Value:
-        future = asyncio.run_coroutine_threadsafe(work, self._loop)
-        try:
-            return future.result()
-        except concurrent.futures.CancelledError:
-            raise ExchangeError("the trader was closed during the call: connect again") from None
-        finally:
-            future.cancel()  # after Ctrl-C, the request must not be repeated in the background
-
-    def close(self) -> None:
-        self._loop.call_soon_threadsafe(self._loop.stop)
-        self._thread.join()
-
-    def _serve(self) -> None:
-        with asyncio.Runner(loop_factory=lambda: self._loop):  # its end cancels the other calls
-            self._loop.run_forever()
 
 
 def _blocking(
@@ -100,9 +69,9 @@ class Trader:
     ) -> None:
         self._core = AsyncTrader(url, key_id, secret, timeout=timeout, tls=tls)
         self._core._orders.actions = self
-        self._thread: _LoopThread | None = None
+        self._thread: LoopThread | None = None
         if run is None:
-            self._thread = _LoopThread()
+            self._thread = LoopThread()
             run = self._thread.run
         self._run = run
         self._is_closed = False
@@ -138,6 +107,26 @@ class Trader:
     watch_quotes = _iterating(AsyncTrader.watch_quotes)
     watch_books = _iterating(AsyncTrader.watch_books)
     get = _blocking(AsyncTrader.get)
+
+    def run(
+        self,
+        strategy: Strategy,
+        *,
+        symbols: Sequence[str] = (),
+        minutes: float | None = None,
+        seed: int = 1,
+        keep_orders: bool = False,
+    ) -> Result:
+        """Run a new instance of a strategy in the calling thread, for `minutes` or until Ctrl-C.
+
+        Without `symbols` it sees all instruments. Its open orders are canceled at the end, unless
+        `keep_orders` is set. Raises StrategyError after that for an exception of the strategy.
+        """
+        from replicated_exchange.live.strategy_run import StrategyRun
+
+        return StrategyRun(self._core, self._call, strategy, symbols, minutes, seed).run(
+            keep_orders
+        )
 
     @property
     def account(self) -> str:
@@ -182,7 +171,10 @@ class Trader:
         if self._is_closed:
             work.close()
             raise ExchangeError("the trader is closed: connect again")
-        return self._run(work)
+        try:
+            return self._run(work)
+        except ExchangeError as error:
+            raise error.with_traceback(None) from None  # the frames of the loop explain nothing
 
 
 def connect(

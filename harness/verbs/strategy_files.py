@@ -1,0 +1,181 @@
+"""What `backtest` and `strategy run` share: options, the user's file, its errors and the output."""
+
+from __future__ import annotations
+
+import contextlib
+import os
+import sys
+import traceback
+from collections.abc import Iterator, Sequence
+from pathlib import Path
+from typing import TYPE_CHECKING, Any, Final
+
+import click
+
+from exchange.commands.options import EXIT_USAGE, FILE, ExitWith, Failed, Function
+from exchange.output import Table, report, say, wants_json
+from oms.price import parse_price
+from oms.state.reference_data import is_symbol
+from replicated_exchange.arguments import UNIT
+
+if TYPE_CHECKING:
+    from replicated_exchange.backtest import Result, Strategy
+
+_OUTPUT: Final = click.Path(path_type=Path, dir_okay=False, writable=True)
+_OURS: Final = tuple(
+    f"{Path(__file__).parents[2] / package}{os.sep}"
+    for package in ("harness", "replicated_exchange")
+)
+
+
+def symbols_of(
+    ctx: click.Context, param: click.Parameter, texts: tuple[str, ...]
+) -> dict[str, float | None]:
+    symbols: dict[str, float | None] = {}
+    for part in (part.strip() for text in texts for part in text.split(",")):
+        symbol, has_price, text = part.partition("=")
+        price = parse_price(text)
+        if not is_symbol(symbol) or symbol.isdigit() or (has_price and not price):
+            raise click.BadParameter(
+                f"{part!r} is not understood; write a list as AAPL=187.25,MSFT"
+            )
+        symbols[symbol] = price / UNIT if price else None
+    return symbols
+
+
+def _pairs(ctx: click.Context, param: click.Parameter, texts: tuple[str, ...]) -> dict[str, str]:
+    if wrong := [text for text in texts if "=" not in text]:
+        raise click.BadParameter(f"{wrong[0]!r} has no value; write it as size=200")
+    return dict(text.split("=", 1) for text in texts)
+
+
+def strategy_options(function: Function) -> Function:
+    """The file, --set and --class, given as `file`, `values` and `class_name`."""
+    function = click.option(
+        "--class", "class_name", default="", help="The strategy, if the file has several."
+    )(function)
+    function = click.option(
+        "--set",
+        "values",
+        multiple=True,
+        metavar="NAME=VALUE",
+        callback=_pairs,
+        help="Change a parameter of the strategy; repeatable.",
+    )(function)
+    return click.argument("file", type=FILE, metavar="STRATEGY.py")(function)
+
+
+def output_options(function: Function) -> Function:
+    """--fills and --plot."""
+    plot = click.option("--plot", type=_OUTPUT, help="Draw the result into a PNG, SVG or PDF file.")
+    fills = click.option("--fills", type=_OUTPUT, help="Write all fills to this CSV file.")
+    return fills(plot(function))
+
+
+def check_outputs(outputs: dict[str, Path | None], inputs: list[Path | str | None]) -> None:
+    taken = {Path(each).resolve() for each in inputs if each}
+    for option, path in outputs.items():
+        if path is None:
+            continue
+        if not os.access(path.resolve().parent, os.W_OK) or not path.resolve().parent.is_dir():
+            raise click.UsageError(
+                f"{option} {path}: name a file in a folder that you can write to"
+            )
+        if path.resolve() in taken:
+            raise click.UsageError(f"{option} {path} would overwrite another file of this command")
+        taken.add(path.resolve())
+
+
+def load(file: Path, class_name: str, values: dict[str, str], plot: Path | None) -> type[Strategy]:
+    """The strategy of a file, with its parameters. Raises ValueError."""
+    from replicated_exchange.backtest import loading, picture
+
+    if plot:
+        picture.check_can_draw(plot)
+    with _users_code(f"{file} cannot be loaded"):
+        module = loading.run_file(file)
+    strategy = loading.with_parameters(loading.strategy_class(module, class_name), values)
+    for name in loading.unknown_events(strategy):
+        say(f"warning: {name} is no event, so only a timer such as `every` can call it")
+    return strategy
+
+
+def instance_of(strategy: type[Strategy]) -> Strategy:
+    with _users_code(f"{strategy.__name__}() has failed"):
+        return strategy()
+
+
+def report_run(
+    strategy: type[Strategy],
+    heading: Sequence[str],
+    result: Result,
+    fills: Path | None,
+    plot: Path | None,
+) -> None:
+    """Write the files of one run, and print its result."""
+    from replicated_exchange.backtest import display, picture
+
+    if fills:
+        display.write_fills(fills, result.fills)
+    if plot:
+        picture.draw(plot, heading[0], result)
+    report_facts(strategy, heading, display.facts(result), display.one_run(result))
+
+
+def report_facts(
+    strategy: type[Strategy],
+    heading: Sequence[str],
+    facts: dict[str, Any],
+    parts: Sequence[str | Table],
+) -> None:
+    from replicated_exchange.backtest.loading import parameters_of
+
+    named = {"strategy": strategy.__name__, "parameters": parameters_of(strategy)}
+    report(named | facts, *heading, "", *parts)
+
+
+def prints_beside_json() -> contextlib.AbstractContextManager[object]:
+    return contextlib.redirect_stdout(sys.stderr) if wants_json() else contextlib.nullcontext()
+
+
+@contextlib.contextmanager
+def as_sentences() -> Iterator[None]:
+    """Turns an exception of the strategy, and a wrong setting, into the command's end."""
+    from replicated_exchange.backtest import StrategyError
+    from replicated_exchange.market.scenario import ScenarioError
+
+    try:
+        yield
+    except StrategyError as error:
+        _print_trace(error.__cause__ or error)
+        raise Failed(str(error)) from error
+    except (ScenarioError, ValueError) as error:
+        *problems, last = str(error).splitlines()
+        for problem in problems:
+            say(f"exchange: {problem}")
+        raise ExitWith(EXIT_USAGE, last) from error
+    except ExitWith as error:
+        if isinstance(earlier := (error.__cause__ or error).__cause__, StrategyError):
+            _print_trace(earlier.__cause__ or earlier)  # the cancels after it have failed, too
+        raise
+
+
+@contextlib.contextmanager
+def _users_code(sentence: str) -> Iterator[None]:
+    try:
+        with prints_beside_json():
+            yield
+    except (Exception, SystemExit) as error:
+        _print_trace(error)
+        raise Failed(sentence) from error
+
+
+def _print_trace(error: BaseException) -> None:
+    """Print the frames of the user's code, without ours."""
+    trace = traceback.TracebackException.from_exception(error)
+    trace.stack[:] = [
+        frame
+        for frame in trace.stack
+        if not frame.filename.startswith((*_OURS, "<frozen ", contextlib.__file__))
+    ]
+    sys.stderr.writelines(trace.format())

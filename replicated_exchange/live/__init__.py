@@ -1,0 +1,1 @@
+"""The blocking Trader, which joins the client with the strategies of backtests."""

@@ -1,0 +1,321 @@
+"""The part of a live strategy that runs on the trader's loop: it sends the requests in their order,
+and collects what the stream does not have. strategy_run.py is the part in the strategy's thread."""
+
+from __future__ import annotations
+
+import asyncio
+import logging
+from collections import deque
+from collections.abc import Awaitable, Callable, Coroutine, Sequence
+from contextlib import suppress
+from datetime import datetime
+from decimal import Decimal
+from functools import partial
+from typing import Any, Final, NamedTuple
+from zoneinfo import ZoneInfo
+
+from cluster import system
+from matching.types import BUY, Side, TimeInForce
+from oms.terms import NO_TERMS, Instruction
+from replicated_exchange.arguments import UNIT
+from replicated_exchange.clients import tasks
+from replicated_exchange.clients.async_trader import ORDER_IS_CLOSED, AsyncTrader
+from replicated_exchange.clients.errors import (
+    ExchangeError,
+    OutcomeUnknown,
+    Rejected,
+    Unavailable,
+)
+from replicated_exchange.clients.order_fields import OrderOptions
+from replicated_exchange.clients.orders import Order, Update
+from replicated_exchange.clients.values import Book, Instrument, Portfolio, Quote, Trade, time_of
+from replicated_exchange.market.messages import Cancel, Enter, Reduce, Replace, Request, SetState
+
+STALE_S: Final = 5.0
+"""An order or a change that has waited this long for its turn is not sent."""
+WAITING_MAX: Final = 10_000
+"""Of the requests that wait for their turn, and of the trades that wait for the strategy."""
+_ACCOUNT_S: Final = 5.0
+_TRADES_S: Final = 0.25
+"""The pause between two reads of trades, which count against the key's rate limit."""
+_TRADES_READ: Final = 1_000
+_STALE: Final = (
+    f"the request was not sent, because it has waited for {STALE_S:g} s behind earlier ones: the "
+    "exchange was unavailable, or the strategy is faster than the rate limit of its key"
+)
+
+logger = logging.getLogger(__name__)
+
+
+class Refusal(NamedTuple):
+    """A request that has changed nothing. Equal `reason`s are counted together."""
+
+    request: Enter | Reduce | Replace | Cancel
+    reason: str
+    text: str
+
+
+class Statement(NamedTuple):
+    """The account at some time after event `sequence`."""
+
+    portfolio: Portfolio
+    sequence: int
+
+
+class Start(NamedTuple):
+    """The exchange at the start. `time` is in its zone, and `loop_s` is the same moment."""
+
+    time: datetime
+    loop_s: float
+    statement: Statement
+
+
+class News(NamedTuple):
+    """The new updates, and how many of `StrategyLink.notes` are older than these."""
+
+    loop_s: float
+    updates: list[Update]
+    position: int
+    notes: int
+    markets: list[tuple[Quote, Book | None]]
+    statement: Statement | None
+    """The latest one, if `updates` reach the time at which it was made."""
+
+
+class StrategyLink:
+    """Only `notes` and `number_of` are used by the strategy's thread."""
+
+    def __init__(self, trader: AsyncTrader) -> None:
+        self.notes = deque[Refusal | Trade]()
+        self._statement: Statement | None = None
+        self._trader, self._stream = trader, trader._stream
+        self._prefix = f"strategy-{system.token_hex(8)}-"
+        self._requests = deque[tuple[float, Request]]()
+        """The first one is under way."""
+        self._orders: dict[int, Order] = {}
+        """The entered orders that may be open, by their number on the floor."""
+        self._changes = 0
+        self._shown: dict[str, tuple[Quote, Book | None] | None] = {}
+        self._has_books = False
+        self._loss = self._stream.loss
+        self._tasks: list[asyncio.Task[None]] = []
+
+    def number_of(self, order: Order) -> int:
+        """The number of an order of this strategy on its floor; 0 for any other order."""
+        before, _, rest = order.client_order_id.partition(self._prefix)
+        return 0 if before or not rest else int(rest.partition("-")[0])
+
+    async def listed(self, symbols: Sequence[str]) -> list[Instrument]:
+        if self._trader.role != "trader":
+            raise ValueError(f"the key is that of a {self._trader.role}: use the key of a trader")
+        return await self._trader._listed(symbols)
+
+    async def start(self, instruments: list[Instrument], books: bool, trades: bool) -> Start:
+        """Raises Unavailable without market data."""
+        stream, symbols = self._stream, [each.symbol for each in instruments]
+        self._shown, self._has_books = dict.fromkeys(symbols), books
+        await stream.watch("symbols", symbols)
+        await stream.watch("books", symbols if books else [])
+        if not await stream.until(lambda: all(map(self._market, symbols)), self._patience_s):
+            raise Unavailable("no quotes arrive: check the market data with `exchange status`")
+        statement = await self._read_account()
+        clock = await self._trader.get("/v1/time")
+        now = time_of(clock).astimezone(ZoneInfo(clock["timeZone"]))
+        self._spawn(self._send_requests())
+        self._spawn(self._follow_account())
+        if trades:
+            self._spawn(self._follow_trades(now))
+        return Start(now, asyncio.get_running_loop().time(), statement)
+
+    async def step(self, requests: list[Request], position: int, until_s: float) -> News:
+        """Queue requests, and wait for news until a time of the loop. Raises ExchangeError."""
+        loop, stream = asyncio.get_running_loop(), self._stream
+        if requests:
+            if len(self._requests) + len(requests) > WAITING_MAX:
+                raise ExchangeError(f"more than {WAITING_MAX:,} requests wait: send fewer")
+            self._requests.extend((loop.time(), each) for each in requests)
+            stream.wake()
+
+        def has_news() -> object:
+            return self.notes or stream.has_updates_after(position) or self._changed_markets()
+
+        await stream.until(has_news, until_s - loop.time())
+        self._raise_failure()
+        if stream.loss is not None and stream.loss is not self._loss:
+            raise stream.loss
+        return await self.news(position)
+
+    async def news(self, position: int) -> News:
+        updates, position = await self._stream.updates_after(position)
+        markets = self._changed_markets()
+        self._shown |= {quote.symbol: (quote, book) for quote, book in markets}
+        statement = self._statement if position >= self._stream.position else None
+        now_s = asyncio.get_running_loop().time()
+        return News(now_s, updates, position, len(self.notes), markets, statement)
+
+    async def finish(self, requests: list[Request], keep_orders: bool) -> None:
+        """Send these requests and those that wait; or drop them all, and cancel the open orders.
+        Raises OutcomeUnknown."""
+        stream, now_s = self._stream, asyncio.get_running_loop().time()
+        if keep_orders:
+            self._requests.extend((now_s, each) for each in requests)
+        else:
+            while len(self._requests) > 1:
+                self._requests.pop()
+            under_way = [each.order for _, each in self._requests if isinstance(each, Enter)]
+            self._requests.extend((now_s, Cancel("", n)) for n in (*under_way, *self._orders))
+        stream.wake()
+        try:
+            while left := len(self._requests):
+                self._raise_failure()
+                if not await stream.until(partial(self._is_past, left), self._patience_s):
+                    raise Unavailable("the exchange does not answer")
+            if not keep_orders and any(each.is_open for each in self._orders.values()):
+                raise ExchangeError("the exchange has refused a cancel")
+        except ExchangeError as error:
+            raise OutcomeUnknown(
+                f"orders of the strategy may still be open ({error}): cancel those whose client "
+                f"order ID starts with {self._prefix}"
+            ) from error
+
+    async def close(self) -> None:
+        for task in self._tasks:
+            await tasks.cancel(task)
+
+    @property
+    def _patience_s(self) -> float:
+        return self._trader._gateways.timeout_s
+
+    def _is_past(self, waiting: int) -> bool:
+        return len(self._requests) < waiting or self._tasks[0].done()
+
+    def _spawn(self, work: Coroutine[Any, Any, None]) -> None:
+        self._tasks.append(asyncio.create_task(work))
+
+    def _raise_failure(self) -> None:
+        for task in self._tasks:
+            if task.done():
+                task.result()
+
+    def _market(self, symbol: str) -> tuple[Quote, Book | None] | None:
+        quote, book = self._stream.quotes.get(symbol), self._stream.books.get(symbol)
+        if not self._has_books:
+            return quote and (quote, None)
+        return (quote, book) if quote and book else None
+
+    def _changed_markets(self) -> list[tuple[Quote, Book | None]]:
+        found = ((self._market(symbol), shown) for symbol, shown in self._shown.items())
+        return [market for market, shown in found if market and market != shown]
+
+    # ---- requests ----
+
+    async def _send_requests(self) -> None:
+        """One at a time, so a cancel cannot overtake its order."""
+        try:
+            while await self._stream.until(lambda: self._requests, None):
+                await self._send(*self._requests[0])
+                self._requests.popleft()
+                self._stream.wake()
+        finally:
+            self._stream.wake()
+
+    async def _send(self, since_s: float, request: Request) -> None:
+        assert not isinstance(request, SetState), "a strategy is no operator"
+        order = self._orders.get(request.order)
+        if not isinstance(request, Enter) and not (order and order.is_open):
+            return
+        try:
+            if isinstance(request, Cancel):
+                while order and order.is_open:
+                    with suppress(Unavailable, OutcomeUnknown):
+                        await self._trader.cancel(order)
+                return
+            if asyncio.get_running_loop().time() - since_s > STALE_S:
+                raise Rejected(_STALE, reason="STALE")
+            self._orders[request.order] = await _until_known(self._call_for(request, order))
+        except Rejected as refusal:
+            if refusal.code != ORDER_IS_CLOSED:
+                self.notes.append(Refusal(request, refusal.reason or str(refusal), str(refusal)))
+        except Unavailable as error:
+            self.notes.append(Refusal(request, "UNAVAILABLE", str(error)))
+
+    def _call_for(
+        self, request: Enter | Reduce | Replace, order: Order | None
+    ) -> Callable[[], Awaitable[Order]]:
+        trader, name = self._trader, f"{self._prefix}{request.order}"
+        if isinstance(request, Enter):
+            send = trader.buy if request.side == BUY else trader.sell
+            limit = _amount(request.price) or "market"
+            return partial(send, request.symbol, request.quantity, limit, **_options(request, name))
+        assert order is not None, "a change has its order"
+        self._changes += 1
+        price = _amount(request.price) if isinstance(request, Replace) else None
+        name += f"-{self._changes}"
+        return partial(trader.replace, order, request.quantity, price, client_order_id=name)
+
+    # ---- what the stream does not have ----
+
+    async def _read_account(self) -> Statement:
+        sequence = self._stream.position
+        portfolio = await self._trader.portfolio()
+        await self._trader._follow_gateway()
+        return Statement(portfolio, sequence)
+
+    async def _follow_account(self) -> None:
+        """Deposits, dividends and splits change the account without an update."""
+        while True:
+            await asyncio.sleep(_ACCOUNT_S)
+            for number in [number for number, each in self._orders.items() if not each.is_open]:
+                del self._orders[number]
+            with suppress(Unavailable):
+                self._statement = await self._read_account()
+
+    async def _follow_trades(self, since: datetime) -> None:
+        """The stream has only the volume, so the trades are read when that has changed."""
+        quotes = self._stream.quotes
+        volumes = {symbol: quotes[symbol].volume for symbol in self._shown}
+        last_ids: dict[str, int] = {}
+
+        def traded() -> list[str]:
+            return [each for each, volume in volumes.items() if quotes[each].volume != volume]
+
+        while await self._stream.until(traded, None):
+            for symbol in traded():
+                volume = quotes[symbol].volume
+                with suppress(Unavailable):
+                    trades = await self._trader.trades(symbol, _TRADES_READ)
+                    last_id = last_ids.get(symbol, 0)
+                    new = [x for x in trades if int(x.trade_id) > last_id and x.time >= since]
+                    if len(new) == _TRADES_READ or len(self.notes) > WAITING_MAX:
+                        logger.warning("the strategy is too slow for all trades of %s", symbol)
+                    self.notes.extend(new[: max(WAITING_MAX - len(self.notes), 0)])
+                    last_ids[symbol] = max((int(x.trade_id) for x in new), default=last_id)
+                    volumes[symbol] = volume
+                    self._stream.wake()
+                await asyncio.sleep(_TRADES_S)
+
+
+async def _until_known(call: Callable[[], Awaitable[Order]]) -> Order:
+    """Repeat a request that may have taken effect, for as long as it has no result."""
+    with suppress(OutcomeUnknown):
+        return await call()
+    while True:
+        with suppress(OutcomeUnknown, Unavailable):
+            return await call()
+
+
+def _amount(units: int) -> Decimal | None:
+    return Decimal(units) / UNIT if units else None
+
+
+def _options(request: Enter, name: str) -> OrderOptions:
+    terms = request.terms or NO_TERMS
+    return OrderOptions(
+        client_order_id=name,
+        short=request.side == Side.SELL_SHORT,
+        time_in_force=TimeInForce(request.time_in_force).name,
+        stop_price=_amount(terms.stop_price),
+        display=terms.display_qty or None,
+        post_only=bool(terms.instructions & Instruction.POST_ONLY),
+        hidden=bool(terms.instructions & Instruction.HIDDEN),
+    )

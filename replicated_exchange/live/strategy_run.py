@@ -1,0 +1,275 @@
+"""Runs a strategy on a running exchange (docs/backtest.md).
+
+The floor, the desk and the recorder are those of a backtest; this file is their live driver. The
+strategy runs in the caller's thread, so slow code or a debugger does not hold up the connections.
+"""
+
+from __future__ import annotations
+
+import logging
+import math
+from collections.abc import Mapping, Sequence
+from contextlib import suppress
+from decimal import Decimal
+from typing import Final
+
+from oms.events import Liquidity, TradingState
+from oms.state.reference_data import Instrument
+from replicated_exchange.arguments import UNIT
+from replicated_exchange.backtest import Fill, Result, Strategy
+from replicated_exchange.backtest.desk import Desk
+from replicated_exchange.backtest.result import Recorder
+from replicated_exchange.backtest.run import MOST_SYMBOLS
+from replicated_exchange.backtest.strategy import attach, check_new
+from replicated_exchange.backtest.views import MIDNIGHT_NS, day_seconds
+from replicated_exchange.clients import values
+from replicated_exchange.clients.async_trader import AsyncTrader
+from replicated_exchange.clients.errors import ExchangeError, OutcomeUnknown
+from replicated_exchange.clients.loop_thread import Run
+from replicated_exchange.clients.orders import Update
+from replicated_exchange.live.strategy_link import News, Refusal, Statement, StrategyLink
+from replicated_exchange.market import messages
+from replicated_exchange.market.floor import Floor
+from replicated_exchange.market.messages import SECOND_NS, Enter, Report, ReportKind, Request
+
+STREAMED_LEVELS: Final = 20
+_STATES: Final = {
+    "trading": TradingState.TRADING,
+    "auction": TradingState.AUCTION_CALL,
+    "halted": TradingState.HALTED,
+}
+_EARLY_NS: Final = 1_000
+"""A loop may wake a little before its time, and a float is less exact than the floor's clock."""
+
+logger = logging.getLogger(__name__)
+
+
+class StrategyRun:
+    """One run of a strategy. The constructor reads the market; `result` is set when `run` ends,
+    also by an exception. Both raise ValueError and ExchangeError."""
+
+    def __init__(
+        self,
+        trader: AsyncTrader,
+        call: Run,
+        strategy: Strategy,
+        symbols: Sequence[str],
+        minutes: float | None,
+        seed: int,
+    ) -> None:
+        _check(strategy, symbols, minutes)
+        self.result: Result | None = None
+        self._link, self._call, self._seed = StrategyLink(trader), call, seed
+        listed = call(self._link.listed(symbols))
+        if len(listed) > MOST_SYMBOLS:
+            raise ValueError(f"there are {len(listed):,} symbols: select at most {MOST_SYMBOLS}")
+        wants_trades = type(strategy).on_trade is not Strategy.on_trade
+        start = call(self._link.start(listed, strategy.depth > 0, wants_trades))
+        time = start.time
+        seconds = time.hour * 3600 + time.minute * 60 + time.second
+        # The floor counts from a midnight of its own.
+        start_ns = MIDNIGHT_NS + seconds * SECOND_NS + time.microsecond * 1_000
+        self._start_s, self._position = start.loop_s, start.statement.sequence
+        self._end_ns = math.inf if minutes is None else start_ns + round(minutes * 60 * SECOND_NS)
+        self._floor = Floor(map(_instrument, listed), start_ns, has_delays=False)
+        self._depth = strategy.depth
+        self._numbers: dict[str, int] = {}
+        """The number on the floor of each open order of the strategy, by its ID."""
+        self._fills: dict[tuple[str, str], Fill] = {}
+        """By order ID and trade ID, for busts."""
+        self._last_fill = 0
+        self._statement: Statement | None = None
+        self._reason = ""
+        self._requests: list[Request] = []
+
+        news = call(self._link.news(self._position))
+        for quote, book in news.markets:
+            self._take_market(quote, book)
+        self._recorder = Recorder(self._floor)
+        self._desk = Desk(self._floor, strategy, 0, 0, strategy.depth, lambda _: self._reason)
+        self._take_statement(start.statement)
+        # The statement has the fills so far, or the next one corrects it.
+        self._position = news.position
+        attach(strategy, self._desk, self._end_ns, seed)
+
+    def run(self, keep_orders: bool) -> Result:
+        """Trade until the end or Ctrl-C. Raises StrategyError."""
+        try:
+            with suppress(KeyboardInterrupt):
+                self._trade()
+        except BaseException as failure:
+            try:
+                self._finish(keep_orders)
+            except OutcomeUnknown as unknown:
+                raise unknown from failure
+            raise
+        self._finish(keep_orders)
+        self._desk.stop()
+        assert self.result is not None, "_finish sets it"
+        return self.result
+
+    def _trade(self) -> None:
+        floor = self._floor
+        self._act(floor.now_ns)
+        while floor.now_ns < self._end_ns:
+            next_ns = min(floor.next_ns, self._end_ns)
+            until_s = self._start_s + (next_ns - floor.start_ns) / SECOND_NS
+            requests, self._requests = self._requests, []
+            news = self._call(self._link.step(requests, self._position, until_s))
+            now_ns = self._time_of(news)
+            if 0 < next_ns - now_ns < _EARLY_NS:
+                now_ns = int(next_ns)
+            self._take(news, int(min(now_ns, self._end_ns)))
+
+    def _finish(self, keep_orders: bool) -> None:
+        """The last fills reach the account and the result, but no longer the strategy."""
+        desk = self._desk
+        desk.is_stopped = True
+        try:
+            self._call(self._link.finish(self._requests, keep_orders))
+        finally:
+            with suppress(ExchangeError):
+                self._call(self._link.close())
+                news = self._call(self._link.news(self._position))
+                self._take(news, self._time_of(news))
+            self.result = self._recorder.result(self._seed, desk.order_count, desk.cash, None)
+
+    def _time_of(self, news: News) -> int:
+        return self._floor.start_ns + round((news.loop_s - self._start_s) * SECOND_NS)
+
+    def _act(self, now_ns: int) -> None:
+        """Let the strategy do all that is due."""
+        self._requests += self._floor.run(now_ns)
+        self._floor.unanswered.clear()  # the trader repeats a request, so no order counts as lost
+
+    def _take(self, news: News, now_ns: int) -> None:
+        """Timers that are due see the present market."""
+        floor = self._floor
+        floor.now_ns = max(floor.now_ns, now_ns)
+        for update in news.updates:
+            self._position = update.sequence
+            floor.schedule(now_ns, self._take_update, (update,))
+        self._position = news.position
+        for quote, book in news.markets:
+            self._take_market(quote, book)
+        for _ in range(news.notes):
+            note = self._link.notes.popleft()
+            take = self._take_refusal if isinstance(note, Refusal) else self._take_trade
+            floor.schedule(now_ns, take, (note,))
+        self._act(now_ns)
+        if news.statement is not None and news.statement is not self._statement:
+            self._take_statement(news.statement)
+
+    # ---- the market ----
+
+    def _take_market(self, quote: values.Quote, book: values.Book | None) -> None:
+        floor, symbol = self._floor, quote.symbol
+        ticker, now_ns = floor.tickers[symbol], floor.now_ns
+        last = _units(quote.last) or ticker.latest.last
+        ticker.set_last(now_ns, last, quote.volume - ticker.latest.volume)
+        if book is None:
+            best = _units(quote.bid), quote.bid_size, _units(quote.ask), quote.ask_size
+            floor.set_book(now_ns, symbol, best)
+        else:
+            bids, asks = (
+                tuple((_units(each.price), each.quantity) for each in levels[: self._depth])
+                for levels in (book.bids, book.asks)
+            )
+            best = *(bids[0] if bids else (0, 0)), *(asks[0] if asks else (0, 0))
+            floor.set_book(now_ns, symbol, best, bids, asks)
+        floor.set_state(now_ns, symbol, _STATES[quote.state])
+
+    def _take_trade(self, trade: values.Trade) -> None:
+        now_ns, price = self._floor.now_ns, _units(trade.price)
+        self._desk.on_trade(
+            messages.Trade(now_ns, trade.symbol, side=0, quantity=trade.quantity, price=price)
+        )
+
+    # ---- orders ----
+
+    def _take_refusal(self, refusal: Refusal) -> None:
+        is_new = isinstance(refusal.request, Enter)
+        if is_new:
+            self._recorder.add_rejection(refusal.reason, refusal.text)
+        if order := self._floor.orders.get(refusal.request.order):
+            order.is_canceling = False
+        self._reason = refusal.text
+        kind = ReportKind.REJECTED if is_new else ReportKind.CHANGE_REJECTED
+        self._floor.deliver(Report(kind, refusal.request.order))
+
+    def _take_update(self, update: Update) -> None:
+        order_id, fill = update.order.id, update.fill
+        number = self._numbers.pop(order_id, 0) or self._link.number_of(update.order)
+        is_open = update.status in ("open", "partially_filled")
+        if number and is_open:
+            self._numbers[order_id] = number
+        if fill is not None:
+            self._last_fill = update.sequence
+            self._take_fill(number, fill, is_busted=update.event == "busted")
+        elif update.event != "rejected":  # its refusal has the sentence
+            leaves = update.quantity - update.filled if is_open else 0
+            self._floor.deliver(Report(ReportKind.REPLACED, number, leaves, _units(update.price)))
+
+    def _take_fill(self, number: int, fill: values.Fill, *, is_busted: bool) -> None:
+        price, fee, key = _units(fill.price), _units(fill.fee), (fill.order_id, fill.trade_id)
+        side, order = "buy" if fill.side == "buy" else "sell", self._floor.orders.get(number)
+        if order is not None and not is_busted:
+            liquidity = fill.liquidity or "removed"  # an older gateway does not report it
+            time = day_seconds(self._floor.now_ns)
+            self._fills[key] = Fill(
+                time, fill.symbol, side, fill.quantity, price / UNIT, fee / UNIT, liquidity
+            )
+            self._recorder.add_fill(self._fills[key])
+            facts = fill.quantity, price, fee, Liquidity[liquidity.upper()]
+            self._floor.deliver(Report(ReportKind.EXECUTED, number, *facts))
+            return
+        if is_busted and key in self._fills:
+            self._recorder.remove_fill(self._fills.pop(key))
+            if order is not None:
+                order.executed -= fill.quantity
+        sign = -1 if is_busted else 1
+        bought = sign * (fill.quantity if side == "buy" else -fill.quantity)
+        self._desk.holding(fill.symbol).position += bought
+        self._desk.other_cash -= bought * price + sign * fee
+
+    def _take_statement(self, statement: Statement) -> None:
+        """Take the exchange's positions and cash, unless a fill may be missing in them."""
+        is_first, self._statement = self._statement is None, statement
+        desk, portfolio = self._desk, statement.portfolio
+        is_counted = bool(portfolio.cash or portfolio.positions)
+        if self._last_fill > statement.sequence or not is_counted:
+            return
+        desk.other_cash += _units(portfolio.cash) - desk.cash
+        for symbol in desk.symbols:
+            holding, held = desk.holding(symbol), portfolio.positions.get(symbol)
+            before, holding.position = holding.position, held.quantity if held else 0
+            if before != holding.position and not is_first:
+                logger.warning(
+                    "the position in %s has changed from %d to %d without a trade, as by a split: "
+                    "the profit in the result does not include that",
+                    *(symbol, before, holding.position),
+                )
+
+
+def _check(strategy: Strategy, symbols: Sequence[str], minutes: float | None) -> None:
+    check_new(strategy)
+    if not 0 <= strategy.depth <= STREAMED_LEVELS:
+        raise ValueError(
+            f"depth is {strategy.depth}, and a running exchange streams {STREAMED_LEVELS} levels: "
+            f"give 0 to {STREAMED_LEVELS}"
+        )
+    if isinstance(symbols, str):
+        raise ValueError(f"symbols is one text: give a list, such as [{symbols!r}]")
+    if isinstance(symbols, Mapping) and any(symbols.values()):
+        raise ValueError("a running exchange has its own prices: name only the symbols")
+    if minutes is not None and not (isinstance(minutes, int | float) and 0 < minutes < math.inf):
+        raise ValueError(f"minutes is {minutes!r}: give a number above 0, or leave it out")
+
+
+def _instrument(listed: values.Instrument) -> Instrument:
+    tick_size, price = _units(listed.tick_size), _units(listed.reference_price)
+    return Instrument(listed.symbol, 0, tick_size, listed.lot_size, price, 0, listed.max_quantity)
+
+
+def _units(amount: Decimal | None) -> int:
+    return round((amount or 0) * UNIT)

@@ -1,0 +1,262 @@
+"""The strategy of a backtest on a running exchange."""
+
+import json
+import os
+import signal
+import subprocess
+import sys
+from pathlib import Path
+
+import pytest
+
+from replicated_exchange import Exchange, OutcomeUnknown, Strategy, StrategyError, backtest
+from replicated_exchange.backtest import Settings, loading, result
+
+QUOTER = Path(__file__).parents[2] / "examples" / "backtest_quoter.py"
+
+
+class Script(Strategy):
+    """Takes one step each second, and notes what it is told."""
+
+    def __init__(self, *steps):
+        self.steps, self.told = list(steps), []
+
+    def on_start(self):
+        self.every(1, lambda: self.steps and self.steps.pop(0)(self))
+
+    def on_fill(self, order, fill):
+        self.told.append((order.status, fill.quantity, fill.price, self.position(fill.symbol)))
+
+    def on_cancel(self, order):
+        self.told.append((order.status, order.filled))
+
+    def on_reject(self, order, reason):
+        self.told.append((order.status, reason))
+
+    def on_stop(self):
+        self.told.append(("stop", self.position("AAPL"), self.cash))
+
+
+def run(trader, strategy, seconds=10, **options):
+    return trader.run(strategy, symbols=["AAPL"], minutes=seconds / 60, **options)
+
+
+def test_the_example_of_the_backtest_trades_through_a_failover():
+    quoter = loading.strategy_class(loading.run_file(QUOTER))
+    assert backtest(quoter(), Settings(minutes=0.5)).orders > 0
+    with Exchange(start="2027-03-01T10:00", seed=1, traders="--symbols AAPL") as exchange:
+
+        class Disturbed(quoter):
+            def on_start(self):
+                super().on_start()
+                self.after(10, exchange.kill_leader)
+
+        trader = exchange.trader("ACC1")
+        found, fills = run(trader, Disturbed(), 40), trader.fills()
+        assert [(x.quantity, x.price) for x in found.fills] == [
+            (x.quantity, float(x.price)) for x in fills
+        ]
+        assert found.fills[-1].time > found.start + 10
+        assert found.holdings[0].position == trader.position("AAPL")
+        assert found.cash == float(trader.cash())
+        assert (found.orders, trader.open_orders()) == (len(trader.orders()), [])
+
+
+def test_events_of_orders_and_the_end(ann, bob):
+    bob.sell("AAPL", 5, "100.10")
+    foreign = ann.buy("AAPL", 1, 95)
+    strategy = Script(
+        lambda s: s.buy("AAPL", 8, 100.10, time_in_force="ioc"),
+        lambda s: s.buy("AAPL", 10, 100.005),
+        lambda s: s.buy("AAPL", 10, 99).cancel(),
+        lambda s: s.buy("AAPL", 10, 99).replace(20, 99.5),
+        lambda s: s.orders()[0].replace(price=99.555),
+        lambda s: s.orders()[0].replace(15),
+        lambda _: bob.sell("AAPL", 4, "market"),
+        lambda s: s.told.append([(x.price, x.filled, x.remaining) for x in s.orders()]),
+    )
+    found = run(ann, strategy)
+    assert strategy.told == [
+        ("open", 5, 100.10, 5),
+        ("canceled", 5),
+        ("rejected", "price 100.005 must be a multiple of 0.01"),
+        ("canceled", 0),
+        ("open", "the order stays as it was: price 99.555 must be a multiple of 0.01"),
+        ("open", 4, 99.5, 9),
+        [(99.5, 4, 11)],
+        ("stop", 9, 1_000_000 - 500.5 - 398),
+    ]
+    assert (found.orders, found.shares, sum(found.rejections.values())) == (4, 9, 1)
+    assert [each.liquidity for each in found.fills] == ["removed", "added"]
+    assert ann.open_orders() == [foreign]
+
+
+def test_quotes_trades_and_time(exchange, ann, bob):
+    class Watcher(Script):
+        depth = 2
+
+        def on_quote(self, quote):
+            self.told.append((quote.state, quote.ask, quote.asks))
+
+        def on_trade(self, trade):
+            self.told.append((trade.quantity, trade.price, self.quote("AAPL").last))
+
+    for price in (101, 102, 103):
+        bob.sell("AAPL", 10, price)
+    bob.buy("AAPL", 1, 101)
+    exchange.advance(seconds=1)
+    start = exchange.now
+    strategy = Watcher(
+        lambda s: s.told.append((s.now, s.seconds_left, s.tick_size("AAPL"))),
+        lambda _: exchange.trader("ACC3").buy("AAPL", 11, "market"),
+        lambda _: exchange.run("market halt AAPL"),
+    )
+    exchange.trader("ACC3")
+    run(ann, strategy, 6)
+    (now, left, tick), *rest = strategy.told
+    assert now == pytest.approx(36_000 + start.minute * 60 + start.second + 1.5, abs=1)
+    assert (left, tick) == (pytest.approx(5, abs=0.01), 0.01)
+    levels = ((102, 8), (103, 10))
+    assert rest[:-1] == [
+        ("trading", 102, levels),
+        (9, 101, 102),
+        (2, 102, 102),
+        ("halted", 102, levels),
+    ]
+
+
+def test_the_account_follows_busts_deposits_other_orders_and_a_split(exchange, ann, bob, caplog):
+    bob.sell("AAPL", 100, 100)
+    ann.buy("AAPL", 7, 100)
+
+    def note(s):
+        s.told.append((s.position("AAPL"), s.cash))
+
+    strategy = Script(
+        note,
+        lambda s: s.buy("AAPL", 10, 100),
+        lambda _: (exchange.run("bust", ann.fills()[-1].trade_id), ann.buy("AAPL", 1, 100)),
+        note,
+        lambda _: exchange.run("accounts deposit ACC1 50"),
+        lambda _: (exchange.run("market close"), exchange.run("market split AAPL 2 1")),
+    )
+    found = run(ann, strategy, 20)
+    assert strategy.told == [
+        (7, 999_300),
+        ("filled", 10, 100, 17),
+        (8, 999_200),
+        ("stop", 16, 999_250),
+    ]
+    assert (found.fills, found.profit) == ([], 0)
+    assert "has changed from 8 to 16 without a trade" in caplog.text
+
+
+def test_an_exception_or_ctrl_c_cancels_the_orders_unless_they_are_kept(ann):
+    def interrupt(_):
+        raise KeyboardInterrupt
+
+    def enter(s):
+        s.buy("AAPL", 1, 99)
+
+    with pytest.raises(StrategyError) as failure:
+        run(ann, Script(enter, lambda _: 1 / 0))
+    assert isinstance(failure.value.__cause__, ZeroDivisionError)
+    assert ann.run(Script(enter, interrupt)).orders == 1
+    assert [each.status for each in ann.orders()] == ["canceled", "canceled"]
+    ann.run(Script(enter, interrupt), keep_orders=True)
+    assert len(ann.open_orders()) == 1
+
+
+def test_an_outage_loses_no_order_and_sends_no_stale_one(exchange, ann, bob):
+    gateways = ("gateway-web-1", "gateway-web-2")
+    bob.sell("AAPL", 100, 100)
+    strategy = Script(
+        lambda _: [*map(exchange.kill, gateways)],
+        lambda s: (s.buy("AAPL", 1, 100), s.buy("AAPL", 2, 100)),
+        lambda s: s.after(30, lambda: exchange.restart(gateways[0])),
+    )
+    run(ann, strategy, 45)
+    fill, refusal, _ = sorted(strategy.told, key=lambda each: each[0])
+    assert fill == ("filled", 1, 100, 1)
+    assert "was not sent, because it has waited" in refusal[1]
+    assert len(ann.orders()) == 1
+
+
+def test_orders_that_cannot_be_canceled_are_reported(exchange, ann):
+    strategy = Script(
+        lambda s: s.buy("AAPL", 1, 99),
+        lambda _: [exchange.kill(f"gateway-web-{n}") for n in (1, 2)],
+        lambda _: 1 / 0,
+    )
+    with pytest.raises(OutcomeUnknown, match="may still be open") as unknown:
+        run(ann, strategy)
+    assert isinstance(unknown.value.__cause__, StrategyError)
+
+
+def test_what_cannot_exist_live_is_refused(ann):
+    with pytest.raises(ValueError, match="streams 20 levels"):
+        ann.run(type("Deep", (Strategy,), {"depth": 21})())
+    with pytest.raises(ValueError, match="its own prices"):
+        ann.run(Strategy(), symbols={"AAPL": 187})
+    with pytest.raises(ValueError, match="the exchange has AAPL"):
+        ann.run(Strategy(), symbols=["APPL"])
+    with pytest.raises(ValueError, match="new instance"):
+        ann.run(Strategy)
+
+
+def test_the_curves_of_a_long_run_have_a_bound(ann, monkeypatch):
+    monkeypatch.setattr(result, "SAMPLES_MAX", 8)
+    found = run(ann, Strategy(), 30)
+    assert len(found.curves.times) <= 9
+    assert found.end - found.start == pytest.approx(30, abs=0.1)
+
+
+def test_the_command(live, tmp_path):
+    file = tmp_path / "bidder.py"
+    file.write_text(
+        """if True:
+        from replicated_exchange import Strategy
+
+        class Bidder(Strategy):
+            size = 1
+            fails = False
+
+            def on_start(self):
+                self.buy("AAPL", self.size, 100)
+
+            def on_fill(self, order, fill):
+                print("filled", flush=True)
+                assert not self.fails, "on purpose"
+        """
+    )
+    _, _, key_id, secret = live.credentials("ACC1")
+    ann, bob = live.trader("ACC1"), live.trader("ACC2")
+
+    def start(*words):
+        return subprocess.Popen(
+            [sys.executable, "-m", "exchange", "strategy", "run", str(file), *words],
+            env=os.environ | {"APCA_API_KEY_ID": key_id, "APCA_API_SECRET_KEY": secret},
+            stdout=subprocess.PIPE,
+            stderr=subprocess.PIPE,
+            text=True,
+        )
+
+    bob.sell("AAPL", 3, 100)
+    with start("--config", str(live.config_path), "--set", "size=10", "--json") as child:
+        said = [child.stderr.readline(), child.stderr.readline()]
+        child.send_signal(signal.SIGINT)
+        facts = json.loads(child.communicate(timeout=60)[0])
+    assert "Bidder for account ACC1" in said[0]
+    assert (said[1], child.returncode) == ("filled\n", 0)
+    assert (facts["parameters"]["size"], facts["shares"], ann.open_orders()) == (10, 3, [])
+
+    bob.sell("AAPL", 3, 100)
+    with start("--url", live.web_url, "--set", "size=10", "--set", "fails=yes") as child:
+        printed, said = child.communicate(timeout=60)
+    assert (child.returncode, ann.open_orders()) == (1, [])
+    assert "profit after fees" in printed
+    assert (said.count('File "'), "on purpose" in said) == (1, True)
+
+    with start("--cash", "5") as child:
+        said = child.communicate(timeout=60)[1]
+    assert (child.returncode, "--cash is for `exchange backtest`" in said) == (2, True)
