@@ -105,8 +105,8 @@ def test_nodes_agree_in_many_runs(seed, monkeypatch):
 class Delays(Driver):
     """AAPL has the rule and MSFT has none. The firm BIG has ten sessions, ONE and MAKER one."""
 
-    def __init__(self, delay_ms=0, batch_ms=0, cash=None):
-        super().__init__(now_ns=MS, step_ns=0)
+    def __init__(self, delay_ms=0, batch_ms=0, cash=None, twins=True):
+        super().__init__(twins=twins, now_ns=MS, step_ns=0)
         firms = {f"BIG{n}": "BIG" for n in range(10)} | {"ONE": "ONE", "MAKER": "MAKER"}
         listed = enumerate(("AAPL", "MSFT"), 1)
         instruments = tuple((name, n, 100, 1, PRICE, 1_000, 999_999) for n, name in listed)
@@ -262,6 +262,6 @@ def test_ten_sessions_win_every_race_under_a_delay_and_half_of_them_in_batches()
 
 @pytest.mark.long
 def test_ten_sessions_win_half_of_ten_thousand_races():
-    wins = wins_of_the_big_firm(10_000, batch_ms=3)
+    wins = wins_of_the_big_firm(10_000, batch_ms=3, twins=False)
     print(f"the firm with ten sessions has won {wins:,} of 10,000 races")
     assert 4_800 <= wins <= 5_200

@@ -135,7 +135,6 @@ def test_no_value_in_a_command_about_accounts_stops_an_exchange_that_counts(kind
             machine.check_invariants()
             restored = ExchangeStateMachine.restore(machine.snapshot_parts())
             assert restored.state_hash() == machine.state_hash()
-            machine.state_hash()
 
 
 def test_reference_data_is_loaded_once():
