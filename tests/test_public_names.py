@@ -24,7 +24,7 @@ _TRADER = """
 NAMES = {
     "replicated_exchange": """
         connect Trader AsyncTrader Order ExchangeError Rejected Unavailable OutcomeUnknown
-        UpdatesLost Strategy StrategyError backtest
+        UpdatesLost Strategy StrategyError backtest Exchange CommandFailed EmbeddedError
     """,
     "replicated_exchange.backtest": _BACKTEST,
     "harness.backtest": _BACKTEST,
@@ -101,6 +101,10 @@ NAMES = {
 MEMBERS = {
     "replicated_exchange:Trader": f"{_TRADER} account run",
     "replicated_exchange:AsyncTrader": f"{_TRADER} start",
+    "replicated_exchange:Exchange": """
+        config_path fix_address ouch_address web_url operations_url address trader credentials run
+        provoke events services leader kill kill_leader restart settle now advance jump_to close
+    """,
     "replicated_exchange:Order": "cancel replace wait is_open remaining",
     "cluster.client:ClusterClient": """
         start close state leader_id pending submit submit_all change_pending follow query reader

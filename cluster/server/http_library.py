@@ -2,12 +2,13 @@
 
 At import, aiohttp builds a client TLS context with every authority that the machine trusts. The
 exchange never uses that context (its TLS code names its own authorities), so the import skips them
-and a killed node returns sooner.
+and a killed node returns sooner. A user's own code in the same process does need them.
 """
 
 from __future__ import annotations
 
 import os
+import sys
 from typing import Final
 
 __all__ = ["aiohttp", "web"]
@@ -15,13 +16,17 @@ __all__ = ["aiohttp", "web"]
 _AUTHORITIES: Final = "SSL_CERT_FILE"
 """Where OpenSSL looks for the file of the machine's authorities, if it is set."""
 
+_main = getattr(getattr(sys.modules.get("__main__"), "__spec__", None), "name", "")
 _before = os.environ.get(_AUTHORITIES)
-os.environ[_AUTHORITIES] = os.devnull
+if ("exchange.cli" in sys.modules or _main == "cluster.pages") and (
+    "replicated_exchange" not in sys.modules  # it runs the strategies of users
+):
+    os.environ[_AUTHORITIES] = os.devnull
 try:
     import aiohttp
     from aiohttp import web
 finally:
     if _before is None:
-        del os.environ[_AUTHORITIES]
+        os.environ.pop(_AUTHORITIES, None)
     else:
         os.environ[_AUTHORITIES] = _before

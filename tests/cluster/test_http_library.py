@@ -30,4 +30,11 @@ def test_no_process_reads_the_authorities_of_the_machine_when_it_starts(tmp_path
     save(make_authority(), tmp_path, "machine")
     file = tmp_path / "machine.pem"
     assert authorities_held_after("import aiohttp", file)[0] != "0", "aiohttp has stopped doing it"
-    assert authorities_held_after("import cluster.server.http_library", file) == ["0", str(file)]
+    of_a_process = "import exchange.cli, cluster.server.http_library"
+    assert authorities_held_after(of_a_process, file) == ["0", str(file)]
+
+
+def test_a_users_program_keeps_the_authorities_for_its_own_requests(tmp_path: Path) -> None:
+    save(make_authority(), tmp_path, "machine")
+    file = tmp_path / "machine.pem"
+    assert authorities_held_after("from replicated_exchange import connect", file)[0] != "0"
