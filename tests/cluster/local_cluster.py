@@ -1,19 +1,25 @@
-"""Three real node processes, and a load that keeps account of every command and event."""
+"""Three nodes, as processes or embedded, and a load that keeps account of all its orders."""
 
 import asyncio
 import os
 import signal
 import subprocess
 import sys
-import time
 from collections.abc import Callable
+from contextlib import contextmanager
+from functools import partial
 from pathlib import Path
 from typing import Any
 
 from node_process import FAULTS, NODES, fault_path, node_settings
+from support.embedded import new_embedded_exchange
 
-from cluster import admin
+from cluster import admin, system
 from cluster.client import ClusterClient, EventBatch
+from cluster.settings import Address
+from cluster.verify import verify
+from exchange.config.settings import node_addresses
+from exchange.service.replicated import ExchangeService
 from harness.deadlines import scaled
 from oms.commands import CommandKind, EnterOrder, OpenSession
 from oms.events import EventKind
@@ -24,13 +30,62 @@ ROOT = Path(__file__).parents[2]
 
 async def until(fact: Callable[[], bool], what: str, timeout_s: float = 20.0) -> None:
     """Wait for a fact, with a deadline."""
-    deadline_s = time.monotonic() + scaled(timeout_s)
+    deadline_s = system.monotonic() + scaled(timeout_s)
     while not fact():
-        assert time.monotonic() < deadline_s, f"not within {timeout_s} s: {what}"
+        assert system.monotonic() < deadline_s, f"not within {timeout_s} s: {what}"
         await asyncio.sleep(0.01)
 
 
-class LocalCluster:
+class Cluster:
+    """What the tests wait for."""
+
+    data_dir: Path
+    addresses: dict[int, Address]
+
+    async def caught_up(self, node: int, timeout_s: float = 20.0) -> None:
+        """Wait until a node has applied what the furthest node has committed now."""
+        target = 0
+        for address in self.addresses.values():
+            try:
+                target = max(target, (await admin.status(address, 1.0))["commit_index"])
+            except admin.Unreachable:
+                continue
+        deadline_s = system.monotonic() + scaled(timeout_s)
+        while True:
+            try:
+                if (await admin.status(self.addresses[node], 1.0))["applied_index"] >= target:
+                    return
+            except admin.Unreachable:
+                pass
+            assert system.monotonic() < deadline_s, f"node {node} has not reached {target}"
+            await asyncio.sleep(0.02)
+
+    async def answers(self, node: int, timeout_s: float = 20.0) -> dict[str, Any]:
+        """Wait until a node answers at all; its status."""
+        deadline_s = system.monotonic() + scaled(timeout_s)
+        while True:
+            try:
+                return await admin.status(self.addresses[node], 1.0)
+            except admin.Unreachable:
+                assert system.monotonic() < deadline_s, f"node {node} does not answer"
+            await asyncio.sleep(0.02)
+
+    async def votes(self, node: int, timeout_s: float = 20.0) -> None:
+        """Wait until a node has the right to vote."""
+        deadline_s = system.monotonic() + scaled(timeout_s)
+        while not (await self.answers(node))["may_vote"]:
+            assert system.monotonic() < deadline_s, f"node {node} may not vote yet"
+            await asyncio.sleep(0.02)
+
+    async def state_hashes(self) -> set[tuple[int, str] | None]:
+        """(event_seq, hash) of all nodes at one place of the log; one element if all agree.
+        Waits for nodes that are still starting or catching up."""
+        for node in NODES:
+            await self.caught_up(node)
+        return set((await admin.state_hash(self.addresses)).values())
+
+
+class LocalCluster(Cluster):
     """Node processes on loopback, which can be killed, stopped and started again."""
 
     def __init__(self, data_dir: Path, snapshot_after_bytes: int = 128 << 20) -> None:
@@ -64,6 +119,9 @@ class LocalCluster:
         if number is signal.SIGKILL:
             self.processes[node].wait()
 
+    def runs(self, node: int) -> bool:
+        return self.processes[node].poll() is None
+
     def fault(self, node: int, fault: str) -> None:
         """Let something be wrong with a node from now on, one of FAULTS; see heal()."""
         assert fault in FAULTS, f"{fault!r} is not one of {FAULTS}"
@@ -95,54 +153,79 @@ class LocalCluster:
                 process.terminate()
         return {node: process.wait(scaled(10)) for node, process in self.processes.items()}
 
-    async def caught_up(self, node: int, timeout_s: float = 20.0) -> None:
-        """Wait until a node has applied what the furthest node has committed now."""
-        target = 0
-        for address in self.addresses.values():
-            try:
-                target = max(target, (await admin.status(address, 1.0))["commit_index"])
-            except admin.Unreachable:
-                continue
-        deadline_s = time.monotonic() + scaled(timeout_s)
-        while True:
-            try:
-                if (await admin.status(self.addresses[node], 1.0))["applied_index"] >= target:
-                    return
-            except admin.Unreachable:
-                pass
-            assert time.monotonic() < deadline_s, f"node {node} has not reached {target}"
-            await asyncio.sleep(0.02)
 
-    async def answers(self, node: int, timeout_s: float = 20.0) -> dict[str, Any]:
-        """Wait until a node answers at all; its status."""
-        deadline_s = time.monotonic() + scaled(timeout_s)
-        while True:
-            try:
-                return await admin.status(self.addresses[node], 1.0)
-            except admin.Unreachable:
-                assert time.monotonic() < deadline_s, f"node {node} does not answer"
-            await asyncio.sleep(0.02)
+class EmbeddedCluster(Cluster):
+    """The same in an embedded test, without faults of the disk. `folder` gets the exchange.toml."""
 
-    async def votes(self, node: int, timeout_s: float = 20.0) -> None:
-        """Wait until a node has the right to vote."""
-        deadline_s = time.monotonic() + scaled(timeout_s)
-        while not (await self.answers(node))["may_vote"]:
-            assert time.monotonic() < deadline_s, f"node {node} may not vote yet"
-            await asyncio.sleep(0.02)
+    def __init__(self, folder: Path, snapshot_after_bytes: int = 128 << 20) -> None:
+        changes = {
+            "cluster.id": '""',
+            "cluster.clock_tick_ms": "0",
+            "cluster.heartbeat_ms": "10",
+            "cluster.suspect_after_ms": "100",
+            "cluster.gateway_grace_ms": "1000",
+            "cluster.segment_bytes": str(min(1 << 20, snapshot_after_bytes)),
+            "cluster.snapshot_after_bytes": str(snapshot_after_bytes),
+            "marketdata.feed_session": '"CLUSTER001"',
+            "risk.enabled": "false",
+        }
+        self.exchange = new_embedded_exchange(folder, changes)
+        config = self.exchange.config
+        self.data_dir, self.addresses = config.data_dir, node_addresses(config)
+        for node in NODES:
+            self.start(node)
 
-    async def state_hashes(self) -> set[tuple[int, str] | None]:
-        """(event_seq, hash) of all nodes at one place of the log; one element if all agree.
-        Waits for nodes that are still starting or catching up."""
-        for node in self.processes:
-            await self.caught_up(node)
-        return set((await admin.state_hash(self.addresses)).values())
+    def start(self, node: int) -> None:
+        self.exchange.spawn(f"node-{node}")
+
+    def send_signal(self, node: int, number: signal.Signals) -> None:
+        name = f"node-{node}"
+        if number is signal.SIGKILL:
+            system.run(self.exchange.kill(name))
+        elif number is signal.SIGTERM:
+            system.run(self.exchange.terminate(name))
+        else:
+            self.exchange.signal(name, number)
+
+    def runs(self, node: int) -> bool:
+        return self.exchange.runs(f"node-{node}")
+
+    def log(self, node: int) -> str:
+        path = self.data_dir / "log" / f"node-{node}.log"
+        return path.read_text() if path.exists() else ""
+
+    async def ended(self, node: int) -> int:
+        return await self.exchange.ended(f"node-{node}")
+
+    def close(self) -> dict[int, int]:
+        system.run(self.exchange.stop())
+        return {node: self.exchange.running[f"node-{node}"].exit_code for node in NODES}
+
+
+@contextmanager
+def verified_cluster(request, folder: Path, snapshot_after_bytes: int = 128 << 20):
+    """For a fixture: processes if the test has that marker, and else an embedded cluster. At the
+    end, no node may have failed, and the folders must pass `exchange verify`."""
+    if request.node.get_closest_marker("processes"):
+        (folder / "data").mkdir()
+        cluster = LocalCluster(folder / "data", snapshot_after_bytes)
+        close = cluster.close
+    else:
+        loop = request.getfixturevalue("embedded_loop")
+        cluster = loop.call(partial(EmbeddedCluster, folder, snapshot_after_bytes))
+        close = partial(loop.call, cluster.close)
+    yield cluster
+    codes = close()
+    assert set(codes.values()) <= {0, -signal.SIGKILL}, codes
+    report = verify(ExchangeService, [cluster.data_dir / f"node-{node}" for node in NODES])
+    assert not report.problems, report
 
 
 class Load:
     """Enters orders without pause on one session; every order must be answered exactly once."""
 
     def __init__(
-        self, cluster: LocalCluster, client_id: str = "fix-1", session: str = "CLIENT1"
+        self, cluster: Cluster, client_id: str = "fix-1", session: str = "CLIENT1"
     ) -> None:
         self.client_id = client_id
         self.session = session
@@ -175,7 +258,7 @@ class Load:
         for _ in range(count):
             number = len(self.sent) + 1
             cl_ord_id = f"o{number}"
-            self.sent[cl_ord_id] = time.monotonic()
+            self.sent[cl_ord_id] = system.monotonic()
             self.client.submit(
                 EnterOrder(
                     CommandKind.ENTER_ORDER,

@@ -70,13 +70,13 @@ def fault_path(data_dir: Path, node_id: int) -> Path:
 
 LONG_ENTRY_MARK = "LONG"
 LONG_ENTRY_S = {"long entry": 0.7, "longer entry": 2.1}
-FAULTS = ("full", "fail", "hang", "perturb", "slow hash", *LONG_ENTRY_S)
+FAULTS = ("full", "fail", "hang", "slow hash", *LONG_ENTRY_S)
 
 
 def install_faults(path: Path) -> None:
     """`full`: the disk takes nothing more. `fail`: a sync fails. `hang`: it does not return; one
     on the event loop is only slow, so that the next ones go to the thread (a loop that hangs is a
-    stopped process). `perturb`: a bit of memory flips, once: this node counts an order too many.
+    stopped process).
     `slow hash`: a state hash does not return. `long entry`, `longer entry`: an entry that contains
     LONG_ENTRY_MARK blocks the event loop for LONG_ENTRY_S."""
     write_at, sync_data, apply = RealDiskFile.write_at, RealDiskFile.sync_data, Replica.apply
@@ -104,9 +104,6 @@ def install_faults(path: Path) -> None:
     def faulty_apply(self: Replica, index: int, term: int, payload: bytes, *others: Any) -> Any:
         if LONG_ENTRY_MARK.encode() in payload:
             time.sleep(sum(seconds for fault, seconds in LONG_ENTRY_S.items() if has(fault)))
-        if has("perturb"):
-            path.unlink()
-            self.service.state.last_order_reference_number += 1
         return apply(self, index, term, payload, *others)
 
     def slow_hash(self: ExchangeService, state_hash: Any = ExchangeService.state_hash) -> str:

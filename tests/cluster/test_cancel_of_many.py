@@ -1,11 +1,11 @@
 """A client or an operator cancels 20,000 orders at once: nobody waits for it, and a crash changes
 nothing."""
 
-import asyncio
 import signal
+from contextlib import closing
 
 import pytest
-from local_cluster import Load, LocalCluster, until
+from local_cluster import Cluster, EmbeddedCluster, Load, until
 
 from cluster import admin
 from cluster.client import ClusterClient, EventBatch
@@ -13,13 +13,19 @@ from oms.accounts.limits import Scope, Status
 from oms.commands import CancelOrders, CommandKind, EnterOrder, SetStatus
 from oms.events import EventKind
 
+pytestmark = pytest.mark.embedded
 ORDERS = 20_000
+
+
+def slow_down(cluster: EmbeddedCluster) -> None:
+    """Work takes no virtual time, so the network must let the parts of a cancel last."""
+    cluster.exchange.loop.delay_delivery(lambda *_: 0.001)
 
 
 class Owner:
     """A client with many orders; what it was told of their end."""
 
-    def __init__(self, cluster: LocalCluster) -> None:
+    def __init__(self, cluster: Cluster) -> None:
         self.accepted = 0
         self.canceled: list[int] = []
         self.answers: list[int] = []
@@ -52,14 +58,12 @@ class Owner:
         self.client.submit(CancelOrders(kind, "CLIENT9", 0, "all", "", 0))
 
 
-@pytest.mark.processes
 @pytest.mark.parametrize("is_killed", [False, True], ids=["alone", "leader-killed"])
-def test_others_trade_between_the_parts_of_a_cancel(tmp_path, is_killed):
-    cluster = LocalCluster(tmp_path)
-
-    async def run() -> None:
+async def test_others_trade_between_the_parts_of_a_cancel(tmp_path, is_killed):
+    with closing(EmbeddedCluster(tmp_path)) as cluster:
         owner, load = Owner(cluster), Load(cluster)
         await owner.enter_all()
+        slow_down(cluster)
         await load.start()
         await load.new_order_is_answered()
         owner.cancel_all()
@@ -77,19 +81,12 @@ def test_others_trade_between_the_parts_of_a_cancel(tmp_path, is_killed):
         assert len(owner.canceled) == len(set(owner.canceled)) == ORDERS
         await owner.client.close()
 
-    try:
-        asyncio.run(run())
-    finally:
-        cluster.close()
 
-
-@pytest.mark.processes
-def test_no_order_trades_once_a_kill_switch_blocks_its_owner(tmp_path):
-    cluster = LocalCluster(tmp_path)
-
-    async def run() -> None:
+async def test_no_order_trades_once_a_kill_switch_blocks_its_owner(tmp_path):
+    with closing(EmbeddedCluster(tmp_path)) as cluster:
         owner, load = Owner(cluster), Load(cluster)
         await owner.enter_all()
+        slow_down(cluster)
         await load.start()
         await load.new_order_is_answered()
         whom = (int(Scope.SESSION), "CLIENT9", "")
@@ -107,8 +104,3 @@ def test_no_order_trades_once_a_kill_switch_blocks_its_owner(tmp_path):
         assert owner.executed == 0
         assert len(await cluster.state_hashes()) == 1
         await owner.client.close()
-
-    try:
-        asyncio.run(run())
-    finally:
-        cluster.close()

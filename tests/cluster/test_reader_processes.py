@@ -1,4 +1,4 @@
-"""A reader of real nodes that are killed and paused under load."""
+"""A reader of nodes that are killed and paused under load."""
 
 from __future__ import annotations
 
@@ -6,18 +6,18 @@ import asyncio
 import signal
 
 import pytest
-from local_cluster import Load, LocalCluster, until
+from local_cluster import EmbeddedCluster, Load, until
 
 from cluster import admin
 from cluster.client import ClusterClient
 from cluster.reader import EventReader
 from harness.deadlines import scaled
 
-pytestmark = pytest.mark.processes
+pytestmark = pytest.mark.embedded
 
 
 async def test_a_reader_has_what_a_client_of_the_leader_has_through_all_faults(tmp_path):
-    cluster, read, told = LocalCluster(tmp_path), [], []
+    cluster, read, told = EmbeddedCluster(tmp_path), [], []
     reader, load = EventReader("reader", cluster.addresses), Load(cluster)
     witness = ClusterClient(
         "witness",

@@ -8,57 +8,19 @@ from pathlib import Path
 
 import pytest
 from click.testing import CliRunner
-from snapshot_lab import Story
+from rescue_lab import COMMITTED, DISK, ENTRIES, STORY, TERM, node_folder
 
 from cluster.new_history import TERM_STEP
 from cluster.rescue import RescueError, check_target, inspect, make_member, stopped
 from cluster.snapshots.install import MARKER
 from cluster.snapshots.node_storage import NodeFolders, NodeStorage
-from cluster.snapshots.store import SnapshotHeader, SnapshotStore
-from cluster.storage.disk import RealDisk
 from cluster.storage.journal import Journal
-from cluster.storage.marker import FILE_NAME, counts_as_voter, read_marker, write_marker
+from cluster.storage.marker import FILE_NAME, counts_as_voter, read_marker
 from cluster.verify import verify
 from exchange.cli import cli
 from exchange.commands.options import ExitWith
 from exchange.service.replicated import ExchangeService
 from gateway.fix.session_layer.store import ProgressFile, SessionStore
-
-ENTRIES = 60
-COMMITTED = 50
-TERM = 3
-DISK = RealDisk()
-STORY = Story(seed=1, count=ENTRIES)
-
-
-def node_folder(folder: Path, node_id: int, *, snapshot_after: int = 0) -> Path:
-    """The folder of a stopped voter that has seen term 3: a log of 60 entries, 50 of them known to
-    be committed, a snapshot if asked for, and an event file that the log knows nothing of."""
-    folders = NodeFolders(folder, {})
-    journal = Journal(folders.wal, segment_bytes=1 << 14)
-    journal.setCurrentTerm(TERM, "3")
-    STORY.write(journal, 1, ENTRIES)
-    journal.setRaftCommitIndex(COMMITTED)
-    journal._destroy()
-    write_marker(DISK, folders.wal, node_id)
-    folders.events.mkdir()
-    (folders.events / "notes").write_text("whatever else a sink keeps")
-    folders.snapshots.mkdir()
-    if snapshot_after:
-        write_snapshot(folders, node_id, snapshot_after)
-    return folder
-
-
-def write_snapshot(folders: NodeFolders, node_id: int, index: int) -> None:
-    storage = NodeStorage(ExchangeService, DISK, folders, node_id=node_id, segment_bytes=1 << 14)
-    for command, at, term in STORY.entries[2 : index + 1]:
-        storage.replica.apply(at, term, command[1:])
-    command, _, term = STORY.entries[index]
-    header = SnapshotHeader(
-        index, term, command, STORY.next_event_seqs[index], 0, STORY.hashes[index], {}
-    )
-    SnapshotStore(DISK, folders.snapshots).write(header, storage.replica.snapshot_parts())
-    storage.close()
 
 
 @pytest.fixture

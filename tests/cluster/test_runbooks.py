@@ -1,17 +1,15 @@
-"""docs/runbooks.md, done literally: the commands of each runbook on real nodes under load, and
-the sentences that it quotes.
+"""docs/runbooks.md, done literally: the commands of each runbook on nodes under load, and
+the sentences that it quotes. The nodes are processes where a disk fails.
 
 What other files exercise already is named in the runbooks and not repeated here.
 """
 
 import asyncio
+import contextlib
 import hashlib
 import json
 import signal
-import sys
-import time
 from collections.abc import Callable
-from dataclasses import dataclass
 from pathlib import Path
 from typing import Any
 
@@ -19,30 +17,36 @@ import pytest
 from crc32c import crc32c
 from cryptography import x509
 from cryptography.hazmat.primitives.serialization import load_pem_private_key
-from local_cluster import ROOT, Load, LocalCluster, until
-from test_rescue import node_folder
+from local_cluster import (
+    ROOT,
+    Cluster,
+    Load,
+    LocalCluster,
+    until,
+    verified_cluster,
+)
+from node_process import NODES
+from rescue_lab import node_folder
+from support.embedded import EmbeddedExchange, new_embedded_exchange, started, verb
 
+from cluster import system
 from cluster.client import ClusterClient, EventBatch
 from cluster.server.tls import dial_options
 from cluster.snapshots.node_storage import NodeFolders, NodeStorage
 from cluster.storage.disk import RealDisk
 from cluster.storage.marker import FILE_NAME as VOTER
 from cluster.storage.segment import JournalError
-from cluster.verify import verify
 from exchange.certificates import Issued, issue, save
 from exchange.config.file import Config
-from exchange.config.file import load as load_config
 from exchange.config.settings import client_tls, node_addresses
-from exchange.new_folder import write_exchange_folder
 from exchange.service.replicated import ExchangeService
 from gateway.fix.session_layer.store import ProgressFile
 from harness.deadlines import scaled
-from harness.local import LocalExchange
 from harness.report import check_running, settle
 from harness.trading.ledger import Ledger
 from harness.trading.reconcile import check_sessions
 from replicated_exchange.clients.fix_client import FixClient
-from replicated_exchange.embedded.ports import free_base_port
+from replicated_exchange.embedded.commands import Outcome
 
 RUNBOOKS = " ".join((ROOT / "docs" / "runbooks.md").read_text().split())
 AFTER_BYTES = 128 << 10
@@ -55,52 +59,35 @@ def quoted(sentence: str) -> str:
     return sentence
 
 
-@dataclass
-class Answer:
-    """What a command said."""
-
-    code: int
-    out: str
-    err: str
-
-
-async def exchange_command(folder: Path, command: str, answer: str = "") -> Answer:
+async def exchange_command(folder: Path, command: str, answer: str = "") -> Outcome:
     """Type `exchange ...` in a folder; `answer` is typed when it asks."""
     program, *words = command.split()
     assert program == "exchange", command
-    child = await asyncio.create_subprocess_exec(
-        sys.executable, "-m", "exchange", *words,
-        cwd=folder,
-        env={"PYTHONPATH": str(ROOT), "COLUMNS": "200"},
-        stdin=asyncio.subprocess.PIPE,
-        stdout=asyncio.subprocess.PIPE,
-        stderr=asyncio.subprocess.PIPE,
-    )  # fmt: skip
-    out, err = await asyncio.wait_for(child.communicate(answer.encode()), scaled(60))
-    assert child.returncode is not None
-    return Answer(child.returncode, out.decode(), err.decode())
+    with contextlib.chdir(folder):
+        return verb(*words, stdin=answer)
 
 
 async def exchange_says(folder: Path, command: str, code: int, sentence: str = "") -> str:
     """Type a command again until it ends with this code and prints this sentence; what it prints.
     On a busy machine a leader may be lost, or an answer late, at any moment."""
-    deadline_s = time.monotonic() + PATIENCE_S
+    deadline_s = system.monotonic() + PATIENCE_S
     while True:
         answer = await exchange_command(folder, command)
-        if answer.code == code and sentence in answer.out:
-            return answer.out
-        assert time.monotonic() < deadline_s, answer
+        if answer.returncode == code and sentence in answer.stdout:
+            return answer.stdout
+        assert system.monotonic() < deadline_s, answer
+        await asyncio.sleep(0.1)
 
 
 class Operator:
     """Types commands, in the folder of the exchange."""
 
-    def __init__(self, cluster: LocalCluster) -> None:
+    def __init__(self, cluster: Cluster) -> None:
         self.folder = cluster.data_dir.parent
-        config = f'base_port = {cluster.offset}\ndata_dir = "{cluster.data_dir.name}"\n'
-        (self.folder / "exchange.toml").write_text(config)
+        if isinstance(cluster, LocalCluster):
+            (self.folder / "exchange.toml").write_text(f"base_port = {cluster.offset}\n")
 
-    async def types(self, command: str, answer: str = "") -> Answer:
+    async def types(self, command: str, answer: str = "") -> Outcome:
         """Run `exchange ...`; `answer` is typed when it asks."""
         return await exchange_command(self.folder, command, answer)
 
@@ -110,25 +97,22 @@ class Operator:
 
     async def sees_everything_equal(self) -> None:
         """The last step of most runbooks."""
-        deadline_s = time.monotonic() + PATIENCE_S
-        while (found := await self.types("exchange hash")).code != 0:
-            assert "NOT EQUAL" not in found.out, found
-            assert time.monotonic() < deadline_s, found
-        assert found.out.splitlines()[0] == quoted("equal")
+        deadline_s = system.monotonic() + PATIENCE_S
+        while (found := await self.types("exchange hash")).returncode != 0:
+            assert "NOT EQUAL" not in found.stdout, found
+            assert system.monotonic() < deadline_s, found
+            await asyncio.sleep(0.1)
+        assert found.stdout.splitlines()[0] == quoted("equal")
 
 
 @pytest.fixture
-def cluster(tmp_path: Path, processes: None, request: pytest.FixtureRequest):
-    data = tmp_path / "data"
-    data.mkdir()
-    local = LocalCluster(data, getattr(request, "param", AFTER_BYTES))
-    yield local
-    local.close()
-    report = verify(ExchangeService, [data / f"node-{node}" for node in local.processes])
-    assert not report.problems, report
+def cluster(tmp_path, request, monkeypatch):
+    monkeypatch.setenv("COLUMNS", "200")
+    with verified_cluster(request, tmp_path, getattr(request, "param", AFTER_BYTES)) as made:
+        yield made
 
 
-async def trading(cluster: LocalCluster) -> Load:
+async def trading(cluster: Cluster) -> Load:
     load = Load(cluster)
     await load.start()
     await load.new_order_is_answered()
@@ -142,12 +126,12 @@ async def leader_of(load: Load) -> int:
     return load.client.leader_id
 
 
-async def follower_of(cluster: LocalCluster, load: Load) -> int:
+async def follower_of(cluster: Cluster, load: Load) -> int:
     leader = await leader_of(load)
-    return next(node for node in cluster.processes if node != leader)
+    return next(node for node in NODES if node != leader)
 
 
-async def stop(cluster: LocalCluster, *nodes: int) -> None:
+async def stop(cluster: Cluster, *nodes: int) -> None:
     for node in nodes:
         cluster.send_signal(node, signal.SIGTERM)
     for node in nodes:
@@ -158,7 +142,7 @@ def move_away(folder: Path) -> Path:
     return folder.rename(folder.with_name(f"{folder.name}.kept"))
 
 
-async def replaced(cluster: LocalCluster, node: int) -> None:
+async def replaced(cluster: Cluster, node: int) -> None:
     """Runbook "A node or its disk is lost", from the folder that was moved away on."""
     cluster.start(node)
     await cluster.votes(node)
@@ -168,43 +152,38 @@ async def replaced(cluster: LocalCluster, node: int) -> None:
 # --- a disk ---------------------------------------------------------------------------------------
 
 
-@pytest.mark.long
-def test_a_node_with_a_damaged_segment_refuses_and_is_replaced(cluster):
-    async def run() -> None:
-        operator, load = Operator(cluster), await trading(cluster)
-        node = await follower_of(cluster, load)
-        folder = cluster.data_dir / f"node-{node}"
-        await stop(cluster, node)
-        segment = min(folder.glob("wal/*.seg"))
-        content = bytearray(segment.read_bytes())
-        content[len(content.rstrip(b"\0")) // 2] ^= 1
-        segment.write_bytes(content)
+@pytest.mark.embedded
+async def test_a_node_with_a_damaged_segment_refuses_and_is_replaced(cluster):
+    operator, load = Operator(cluster), await trading(cluster)
+    node = await follower_of(cluster, load)
+    folder = cluster.data_dir / f"node-{node}"
+    await stop(cluster, node)
+    segment = min(folder.glob("wal/*.seg"))
+    content = bytearray(segment.read_bytes())
+    content[len(content.rstrip(b"\0")) // 2] ^= 1
+    segment.write_bytes(content)
 
-        cluster.start(node)
-        assert await cluster.ended(node) != 0
-        assert quoted("and synced data follows it") in cluster.log(node)
-        assert quoted("Nothing was changed on disk. The other nodes hold the data") in cluster.log(
-            node
-        )
-        status = await operator.types("exchange status")
-        assert status.code == 0
-        assert [line.split()[:2] for line in status.out.splitlines()].count(
-            [str(node), quoted("down")]
-        ) == 1
-        assert (
-            quoted(f"; no answer from node {node}".replace(str(node), "2")).replace("2", str(node))
-            in (await operator.types("exchange hash")).out
-        )
-        verified = await operator.types(f"exchange verify data/node-{node}")
-        assert verified.code == 1
-        assert "PROBLEM" in verified.out
+    cluster.start(node)
+    assert await cluster.ended(node) != 0
+    assert quoted("and synced data follows it") in cluster.log(node)
+    assert quoted("Nothing was changed on disk. The other nodes hold the data") in cluster.log(node)
+    status = await operator.types("exchange status")
+    assert status.returncode == 0
+    assert [line.split()[:2] for line in status.stdout.splitlines()].count(
+        [str(node), quoted("down")]
+    ) == 1
+    assert (
+        quoted(f"; no answer from node {node}".replace(str(node), "2")).replace("2", str(node))
+        in (await operator.types("exchange hash")).stdout
+    )
+    verified = await operator.types(f"exchange verify data/node-{node}")
+    assert verified.returncode == 1
+    assert "PROBLEM" in verified.stdout
 
-        move_away(folder)
-        await replaced(cluster, node)
-        await operator.sees_everything_equal()
-        await load.finish()
-
-    asyncio.run(run())
+    move_away(folder)
+    await replaced(cluster, node)
+    await operator.sees_everything_equal()
+    await load.finish()
 
 
 @pytest.mark.long_variants
@@ -215,74 +194,69 @@ def test_a_node_with_a_damaged_segment_refuses_and_is_replaced(cluster):
         ("fail", "Input/output error); the last writes may not be on the disk"),
     ],
 )
-def test_a_disk_that_is_full_or_fails_stops_one_node_which_goes_on_where_it_was(
+@pytest.mark.processes
+@pytest.mark.embedded(start=None)
+async def test_a_disk_that_is_full_or_fails_stops_one_node_which_goes_on_where_it_was(
     cluster, fault, sentence
 ):
-    async def run() -> None:
-        operator, load = Operator(cluster), await trading(cluster)
+    operator, load = Operator(cluster), await trading(cluster)
+    node = await leader_of(load)
+    cluster.fault(node, fault)
+    assert await cluster.ended(node) != 0
+    assert quoted(sentence) in cluster.log(node)
+    assert f"node {node} stops at log index" in cluster.log(node)
+    await load.new_order_is_answered()
+
+    cluster.heal(node)
+    cluster.start(node)
+    await cluster.caught_up(node)
+    await operator.sees_everything_equal()
+    await load.finish()
+
+
+@pytest.mark.processes
+@pytest.mark.embedded(start=None)
+async def test_a_leader_whose_disk_hangs_leads_no_more_and_holds_nobody_up(cluster):
+    operator, load = Operator(cluster), await trading(cluster)
+    for _ in range(5):  # a busy machine may depose a leader before its disk has hung for long
         node = await leader_of(load)
-        cluster.fault(node, fault)
-        assert await cluster.ended(node) != 0
-        assert quoted(sentence) in cluster.log(node)
-        assert f"node {node} stops at log index" in cluster.log(node)
-        await load.new_order_is_answered()
-
+        cluster.fault(node, "hang")
+        await until(lambda old=node: load.client.leader_id != old, "the leader has gone", 20.0)
+        await load.new_order_is_answered(20.0)
+        assert load.client.leader_id != node
+        facts = await cluster.answers(node)
+        assert facts["durable_index"] < facts["last_log_index"]
         cluster.heal(node)
-        cluster.start(node)
         await cluster.caught_up(node)
-        await operator.sees_everything_equal()
-        await load.finish()
-
-    asyncio.run(run())
-
-
-def test_a_leader_whose_disk_hangs_leads_no_more_and_holds_nobody_up(cluster):
-    async def run() -> None:
-        operator, load = Operator(cluster), await trading(cluster)
-        for _ in range(5):  # a busy machine may depose a leader before its disk has hung for long
-            node = await leader_of(load)
-            cluster.fault(node, "hang")
-            await until(lambda old=node: load.client.leader_id != old, "the leader has gone", 20.0)
-            await load.new_order_is_answered(20.0)
-            assert load.client.leader_id != node
-            facts = await cluster.answers(node)
-            assert facts["durable_index"] < facts["last_log_index"]
-            cluster.heal(node)
-            await cluster.caught_up(node)
-            if quoted("a write to the journal hangs: no longer leading") in cluster.log(node):
-                break
-        else:
-            pytest.fail("no leader has noticed that its disk hangs")
-        await operator.sees_everything_equal()
-        await load.finish()
-
-    asyncio.run(run())
+        if quoted("a write to the journal hangs: no longer leading") in cluster.log(node):
+            break
+    else:
+        pytest.fail("no leader has noticed that its disk hangs")
+    await operator.sees_everything_equal()
+    await load.finish()
 
 
 # --- upgrades -------------------------------------------------------------------------------------
 
 
-@pytest.mark.long
-def test_every_node_is_upgraded_in_turn_and_the_leader_hands_over_before_its_turn(cluster):
-    async def run() -> None:
-        operator, load = Operator(cluster), await trading(cluster)
-        waiting = set(cluster.processes)
-        while waiting:
-            leader = await leader_of(load)
-            if waiting == {leader}:
-                await operator.sees("exchange transfer", 0, quoted("has handed over"))
-                await load.new_order_is_answered()
-                continue
-            node = min(waiting - {leader})
-            await stop(cluster, node)
+@pytest.mark.embedded
+async def test_every_node_is_upgraded_in_turn_and_the_leader_hands_over_before_its_turn(cluster):
+    operator, load = Operator(cluster), await trading(cluster)
+    waiting = set(NODES)
+    while waiting:
+        leader = await leader_of(load)
+        if waiting == {leader}:
+            await operator.sees("exchange transfer", 0, quoted("has handed over"))
             await load.new_order_is_answered()
-            cluster.start(node)
-            await cluster.caught_up(node)
-            waiting.remove(node)
-        await operator.sees_everything_equal()
-        await load.finish()
-
-    asyncio.run(run())
+            continue
+        node = min(waiting - {leader})
+        await stop(cluster, node)
+        await load.new_order_is_answered()
+        cluster.start(node)
+        await cluster.caught_up(node)
+        waiting.remove(node)
+    await operator.sees_everything_equal()
+    await load.finish()
 
 
 def set_version(path: Path) -> None:
@@ -346,41 +320,40 @@ def contents_of(folder: Path) -> dict[Path, bytes]:
 # --- state hashes differ --------------------------------------------------------------------------
 
 
-@pytest.mark.long
 @pytest.mark.parametrize("cluster", [128 << 20], indirect=True, ids=["few snapshots"])
-def test_the_node_whose_state_differs_is_named_stopped_and_replaced(cluster):
-    async def run() -> None:
-        operator, load = Operator(cluster), await trading(cluster)
-        odd = await follower_of(cluster, load)
-        cluster.fault(odd, "perturb")
-        await load.new_order_is_answered()
-        _, *table = (await operator.sees("exchange hash", 1, quoted("NOT EQUAL"))).splitlines()
-        hashes = {line.split()[0]: line.split()[-1] for line in table[2:] if line.strip()}
-        assert [n for n in hashes if list(hashes.values()).count(hashes[n]) == 1] == [str(odd)]
+@pytest.mark.embedded
+async def test_the_node_whose_state_differs_is_named_stopped_and_replaced(cluster):
+    operator, load = Operator(cluster), await trading(cluster)
+    odd = await follower_of(cluster, load)
+    cluster.exchange.service(f"node-{odd}").service.state.last_order_reference_number += 1
+    await load.new_order_is_answered()
+    _, *table = (await operator.sees("exchange hash", 1, quoted("NOT EQUAL"))).splitlines()
+    hashes = {line.split()[0]: line.split()[-1] for line in table[2:] if line.strip()}
+    assert [n for n in hashes if list(hashes.values()).count(hashes[n]) == 1] == [str(odd)]
 
-        sound = next(node for node in cluster.processes if node != odd)
-        checked = await operator.types(f"{quoted('exchange snapshot --check')} --node {sound}")
-        assert (checked.code, "its journal gives its state" in checked.out) == (0, True), checked
-        assert (await operator.types(f"exchange snapshot --node {odd}")).code == 0
-        checked = await operator.types(f"exchange snapshot --check --node {odd}")
-        assert (checked.code, "stopped during the replay check" in checked.err) == (1, True)
-        assert await cluster.ended(odd) != 0
-        assert quoted("ReplicaDiverged") in cluster.log(odd)
-        assert quoted("state cannot be trusted") in cluster.log(odd)
-        await load.new_order_is_answered()
+    sound = next(node for node in NODES if node != odd)
+    checked = await operator.types(f"{quoted('exchange snapshot --check')} --node {sound}")
+    assert (checked.returncode, "its journal gives its state" in checked.stdout) == (0, True), (
+        checked
+    )
+    assert (await operator.types(f"exchange snapshot --node {odd}")).returncode == 0
+    checked = await operator.types(f"exchange snapshot --check --node {odd}")
+    assert (checked.returncode, "stopped during the replay check" in checked.stderr) == (1, True)
+    assert await cluster.ended(odd) != 0
+    assert quoted("ReplicaDiverged") in cluster.log(odd)
+    assert quoted("state cannot be trusted") in cluster.log(odd)
+    await load.new_order_is_answered()
 
-        move_away(cluster.data_dir / f"node-{odd}")
-        await replaced(cluster, odd)
-        await operator.sees_everything_equal()
-        await load.finish()
-
-    asyncio.run(run())
+    move_away(cluster.data_dir / f"node-{odd}")
+    await replaced(cluster, odd)
+    await operator.sees_everything_equal()
+    await load.finish()
 
 
 # --- quorum lost permanently ----------------------------------------------------------------------
 
 
-async def events_from_the_first(cluster: LocalCluster, last: int) -> dict[int, tuple]:
+async def events_from_the_first(cluster: Cluster, last: int) -> dict[int, tuple]:
     """Events 1 to `last`, as the leader tells them."""
     seen: dict[int, tuple] = {}
 
@@ -398,7 +371,7 @@ class Disaster:
     """A follower that was behind survives; the leader and the other follower are destroyed, with
     orders that were acknowledged."""
 
-    def __init__(self, cluster: LocalCluster) -> None:
+    def __init__(self, cluster: Cluster) -> None:
         self.cluster = cluster
         self.operator = Operator(cluster)
         self.survivor = 0
@@ -407,7 +380,7 @@ class Disaster:
 
     @property
     def destroyed(self) -> list[int]:
-        return [node for node in self.cluster.processes if node != self.survivor]
+        return [node for node in NODES if node != self.survivor]
 
     def folder(self, node: int) -> Path:
         return self.cluster.data_dir / f"node-{node}"
@@ -436,63 +409,59 @@ class Disaster:
         progress.close()
 
 
-@pytest.mark.long
-def test_a_majority_is_destroyed_and_the_survivor_is_made_a_majority_again(cluster):
-    async def run() -> None:
-        disaster = Disaster(cluster)
-        await disaster.happens()
-        operator, survivor = disaster.operator, disaster.survivor
-        second, third = disaster.destroyed
-        cluster.start(survivor)
-        await cluster.answers(survivor)
-        await operator.sees("exchange status", 4, quoted("NO QUORUM"))
-        await stop(cluster, survivor)
+@pytest.mark.embedded
+async def test_a_majority_is_destroyed_and_the_survivor_is_made_a_majority_again(cluster):
+    disaster = Disaster(cluster)
+    await disaster.happens()
+    operator, survivor = disaster.operator, disaster.survivor
+    second, third = disaster.destroyed
+    cluster.start(survivor)
+    await cluster.answers(survivor)
+    await operator.sees("exchange status", 4, quoted("NO QUORUM"))
+    await stop(cluster, survivor)
 
-        before = contents_of(disaster.folder(survivor))
-        made = await operator.types(
-            f"exchange rescue data/node-{survivor} --as {second} --json", answer="y\n"
-        )
-        assert made.code == 0, made
-        facts = json.loads(made.out)
-        assert contents_of(disaster.folder(survivor)) == before
-        last, told = facts["event_seq"], max(disaster.told)
-        assert facts["gateway_event_seq"] == told > last
-        assert (
-            f"{told - last} {quoted('events that may have been reported to clients are LOST')}"
-            in (made.err)
-        )
+    before = contents_of(disaster.folder(survivor))
+    made = await operator.types(
+        f"exchange rescue data/node-{survivor} --as {second} --json", answer="y\n"
+    )
+    assert made.returncode == 0, made
+    facts = json.loads(made.stdout)
+    assert contents_of(disaster.folder(survivor)) == before
+    last, told = facts["event_seq"], max(disaster.told)
+    assert facts["gateway_event_seq"] == told > last
+    assert f"{told - last} {quoted('events that may have been reported to clients are LOST')}" in (
+        made.stderr
+    )
 
-        cluster.start(survivor)
-        cluster.start(second)
-        load = Load(cluster, "fix-2", "CLIENT2")
-        await load.start()
-        await load.new_order_is_answered()
-        assert min(load.event_seqs) > last
-        kept = await events_from_the_first(cluster, last)
-        assert all(kept[seq] == disaster.told[seq] for seq in range(1, last + 1))
+    cluster.start(survivor)
+    cluster.start(second)
+    load = Load(cluster, "fix-2", "CLIENT2")
+    await load.start()
+    await load.new_order_is_answered()
+    assert min(load.event_seqs) > last
+    kept = await events_from_the_first(cluster, last)
+    assert all(kept[seq] == disaster.told[seq] for seq in range(1, last + 1))
 
-        # An old disk turns up, and at the worst moment: it is half of the majority.
-        await stop(cluster, survivor)
-        disaster.folder(third).with_suffix(".kept").rename(disaster.folder(third))
-        cluster.start(third)
-        refusal = quoted("it has another log entry")
-        await until(lambda: refusal in cluster.log(third), "the old disk is refused")
-        cluster.start(survivor)
-        await load.new_order_is_answered()
+    # An old disk turns up, and at the worst moment: it is half of the majority.
+    await stop(cluster, survivor)
+    disaster.folder(third).with_suffix(".kept").rename(disaster.folder(third))
+    cluster.start(third)
+    refusal = quoted("it has another log entry")
+    await until(lambda: refusal in cluster.log(third), "the old disk is refused")
+    cluster.start(survivor)
+    await load.new_order_is_answered()
 
-        await stop(cluster, third)
-        move_away(disaster.folder(third))
-        await replaced(cluster, third)
-        # Any one of them may die now, as in every cluster.
-        cluster.send_signal(await leader_of(load), signal.SIGKILL)
-        await load.new_order_is_answered()
-        killed = next(n for n, p in cluster.processes.items() if p.poll() is not None)
-        cluster.start(killed)
-        await cluster.caught_up(killed)
-        await operator.sees_everything_equal()
-        await load.finish()
-
-    asyncio.run(run())
+    await stop(cluster, third)
+    move_away(disaster.folder(third))
+    await replaced(cluster, third)
+    # Any one of them may die now, as in every cluster.
+    cluster.send_signal(await leader_of(load), signal.SIGKILL)
+    await load.new_order_is_answered()
+    killed = next(n for n in NODES if not cluster.runs(n))
+    cluster.start(killed)
+    await cluster.caught_up(killed)
+    await operator.sees_everything_equal()
+    await load.finish()
 
 
 # --- a whole exchange, with FIX clients -----------------------------------------------------------
@@ -541,31 +510,26 @@ class Trade:
 
 async def a_day(config: Config, trade: Trade, story: Callable[..., Any] | None = None) -> None:
     """Start the exchange, trade while the story happens, reconcile, stop."""
-    exchange = LocalExchange(config)
-    try:
-        await exchange.start()
-        async with trade:
-            if story is not None:
-                await story(exchange)
-                await trade.goes_on()
-            await trade.settles()
-            found = await check_running(exchange, [trade.ledger], None)
-            assert not any(found.values()), found
-    finally:
-        assert await exchange.stop() == 0
+    async with started(EmbeddedExchange(config)) as exchange, trade:
+        if story is not None:
+            await story(exchange)
+            await trade.goes_on()
+        await trade.settles()
+        found = await check_running(exchange, [trade.ledger], None)
+        assert not any(found.values()), found
 
 
-@pytest.mark.processes
-def test_an_exchange_is_rescued_with_its_gateway_and_then_begun_anew(tmp_path: Path):
-    config = load_config(write_exchange_folder(tmp_path, free_base_port()))
+@pytest.mark.embedded
+async def test_an_exchange_is_rescued_with_its_gateway_and_then_begun_anew(tmp_path: Path):
+    config = new_embedded_exchange(tmp_path).config
     data = tmp_path / "data"
 
     async def rescue(trade: Trade) -> None:
         for node in (2, 3):
             move_away(data / f"node-{node}")
         made = await exchange_command(tmp_path, "exchange rescue data/node-1 --as 2 --yes")
-        assert made.code == 0, made
-        assert quoted("all reports that it sent are in the log. Keep its folder.") in made.out
+        assert made.returncode == 0, made
+        assert quoted("all reports that it sent are in the log. Keep its folder.") in made.stdout
         await a_day(config, trade)
         await exchange_says(tmp_path, "exchange status", 3)
 
@@ -578,19 +542,16 @@ def test_an_exchange_is_rescued_with_its_gateway_and_then_begun_anew(tmp_path: P
         await a_day(config, trade)
         return trade
 
-    async def run() -> None:
-        trade = Trade(config)
-        await a_day(config, trade)
-        reports = len(trade.ledger.reports)
-        await rescue(trade)
-        assert len(trade.ledger.reports) > reports
-        assert check_sessions([trade.ledger]) == []
-        again = await begin_anew()
-        assert check_sessions([again.ledger]) == []
-        first = [report for report in again.ledger.reports if report.cl_ord_id == "o1"]
-        assert first[0].order_id == "1"
-
-    asyncio.run(run())
+    trade = Trade(config)
+    await a_day(config, trade)
+    reports = len(trade.ledger.reports)
+    await rescue(trade)
+    assert len(trade.ledger.reports) > reports
+    assert check_sessions([trade.ledger]) == []
+    again = await begin_anew()
+    assert check_sessions([again.ledger]) == []
+    first = [report for report in again.ledger.reports if report.cl_ord_id == "o1"]
+    assert first[0].order_id == "1"
 
 
 def sign_new_pairs(folder: Path) -> None:
@@ -615,15 +576,14 @@ async def serial_number(config: Config, node: int) -> int:
     return x509.load_der_x509_certificate(shown).serial_number
 
 
-@pytest.mark.long
-@pytest.mark.processes
-def test_certificates_are_replaced_under_load_one_process_after_the_other(tmp_path: Path):
-    config = load_config(write_exchange_folder(tmp_path, free_base_port(), tls=True))
+@pytest.mark.embedded
+async def test_certificates_are_replaced_under_load_one_process_after_the_other(tmp_path: Path):
+    config = new_embedded_exchange(tmp_path, tls=True).config
     tls = tmp_path / "tls"
 
-    async def replace(exchange: LocalExchange) -> None:
+    async def replace(exchange: EmbeddedExchange) -> None:
         sign_new_pairs(tls)
-        assert (await exchange_command(tmp_path, "exchange check-config")).code == 0
+        assert (await exchange_command(tmp_path, "exchange check-config")).returncode == 0
         for node in config.node_ids:
             name = f"node-{node}"
             if node == await exchange.leader():
@@ -639,4 +599,4 @@ def test_certificates_are_replaced_under_load_one_process_after_the_other(tmp_pa
             replaced = x509.load_pem_x509_certificate(pem).serial_number
             assert await serial_number(config, node) == replaced
 
-    asyncio.run(a_day(config, Trade(config), replace))
+    await a_day(config, Trade(config), replace)

@@ -5,19 +5,20 @@ import asyncio
 import shutil
 import signal
 from collections.abc import AsyncIterator
-from contextlib import asynccontextmanager
+from contextlib import asynccontextmanager, closing
 from pathlib import Path
 
 import pytest
-from local_cluster import Load, LocalCluster, until
+from local_cluster import Cluster, EmbeddedCluster, Load, until
+from node_process import NODES
 
-from cluster import admin
+from cluster import admin, system
 
-pytestmark = pytest.mark.processes
+pytestmark = pytest.mark.embedded
 
 
 @asynccontextmanager
-async def trading(cluster: LocalCluster, session: str = "CLIENT1") -> AsyncIterator[Load]:
+async def trading(cluster: Cluster, session: str = "CLIENT1") -> AsyncIterator[Load]:
     """A cluster on which somebody trades; at the end every order must have one answer, and all
     nodes the same state."""
     load = Load(cluster, f"gateway-of-{session}", session)
@@ -26,7 +27,7 @@ async def trading(cluster: LocalCluster, session: str = "CLIENT1") -> AsyncItera
     yield load
     load.enter(1)
     await load.finish()
-    for node in cluster.processes:
+    for node in NODES:
         await cluster.votes(node)
     assert len(await cluster.state_hashes()) == 1
 
@@ -38,20 +39,17 @@ def put_folder(source: Path, target: Path) -> None:
     shutil.copytree(source, target)
 
 
-async def stopped(cluster: LocalCluster, node: int) -> None:
+async def stopped(cluster: Cluster, node: int) -> None:
     cluster.send_signal(node, signal.SIGTERM)
     await cluster.ended(node)
 
 
-@pytest.mark.long
 def test_the_folder_of_another_exchange_takes_no_part(tmp_path: Path) -> None:
     """Both are young: their logs have the same terms and indexes, and other entries."""
-    folders = [tmp_path / name for name in ("production", "test")]
-    for folder in folders:
-        folder.mkdir()
-    production = LocalCluster(folders[0])
-    asyncio.run(production.answers(3))  # its ports are taken from now on
-    other = LocalCluster(folders[1])
+    production = EmbeddedCluster(tmp_path / "production")
+    system.run(production.answers(3))  # its ports are taken from now on
+    other = EmbeddedCluster(tmp_path / "test")
+    folders = production.data_dir, other.data_dir
 
     async def scenario() -> None:
         async with trading(production) as load:
@@ -81,22 +79,22 @@ def test_the_folder_of_another_exchange_takes_no_part(tmp_path: Path) -> None:
             production.start(3)
 
     try:
-        asyncio.run(scenario())
+        system.run(scenario())
     finally:
         production.close()
         other.close()
 
 
-def test_last_nights_backup_elects_nobody_who_lacks_what_it_has_forgotten(tmp_path: Path) -> None:
+async def test_last_nights_backup_elects_nobody_who_lacks_what_it_has_forgotten(
+    tmp_path: Path,
+) -> None:
     """Node 2 is put back to an earlier state while node 3, which was away since, is the only other
     one there. Together they are a majority that knows nothing of the latest orders."""
-    cluster = LocalCluster(tmp_path)
-
-    async def scenario() -> None:
+    with closing(EmbeddedCluster(tmp_path)) as cluster:
         async with trading(cluster) as load:
             load.stop_sending()
             await stopped(cluster, 2)
-            shutil.copytree(tmp_path / "node-2", tmp_path / "backup")
+            shutil.copytree(cluster.data_dir / "node-2", tmp_path / "backup")
             cluster.start(2)
             await cluster.votes(2)
             await stopped(cluster, 3)
@@ -105,7 +103,7 @@ def test_last_nights_backup_elects_nobody_who_lacks_what_it_has_forgotten(tmp_pa
             await until(lambda: len(load.answers) == answered, "nodes 1 and 2 have acknowledged")
             for node in (1, 2):
                 await stopped(cluster, node)
-            put_folder(tmp_path / "backup", tmp_path / "node-2")
+            put_folder(tmp_path / "backup", cluster.data_dir / "node-2")
             for node in (2, 3):
                 cluster.start(node)
             for node in (2, 3):
@@ -117,42 +115,35 @@ def test_last_nights_backup_elects_nobody_who_lacks_what_it_has_forgotten(tmp_pa
             assert "is a copy" in cluster.log(2)
             cluster.start(1)
 
-    try:
-        asyncio.run(scenario())
-    finally:
-        cluster.close()
-
 
 def test_an_exchange_that_was_copied_as_a_whole_goes_on(tmp_path: Path) -> None:
     """All three folders are copies, taken one after the other while orders came in. No node may
     vote at first, and together they know what each of them has forgotten."""
     source, target = tmp_path / "source", tmp_path / "target"
-    source.mkdir()
-    target.mkdir()
-    cluster = LocalCluster(source)
+    cluster = EmbeddedCluster(source)
 
     async def copy() -> None:
         async with trading(cluster) as load:
-            for node in cluster.processes:
+            for node in NODES:
                 await cluster.votes(node)
                 await cluster.caught_up(node)  # it has written its marker for the last time
-                shutil.copytree(source / f"node-{node}", target / f"node-{node}")
+                shutil.copytree(source / f"data/node-{node}", target / f"data/node-{node}")
                 await load.new_order_is_answered()
 
-    async def go_on(copied: LocalCluster) -> None:
-        for node in copied.processes:
+    async def go_on(copied: Cluster) -> None:
+        for node in NODES:
             await copied.votes(node)
             assert "is a copy" in copied.log(node)
         async with trading(copied, "CLIENT2"):
             pass
 
     try:
-        asyncio.run(copy())
+        system.run(copy())
     finally:
         cluster.close()
-    copied = LocalCluster(target)
+    copied = EmbeddedCluster(target)
     try:
-        asyncio.run(go_on(copied))
+        system.run(go_on(copied))
     finally:
         copied.close()
 
@@ -169,17 +160,16 @@ def put_back_in_place(folder: Path, before: dict[Path, bytes]) -> None:
     (folder / "wal" / "voter").write_bytes(marker)  # it was not made again since
 
 
-@pytest.mark.long
-def test_a_disk_that_is_put_back_in_place_is_noticed_by_who_remembers_more(tmp_path: Path) -> None:
+async def test_a_disk_that_is_put_back_in_place_is_noticed_by_who_remembers_more(
+    tmp_path: Path,
+) -> None:
     """The leader remembers what the node has acknowledged since."""
-    cluster = LocalCluster(tmp_path)
-
-    async def scenario() -> None:
+    with closing(EmbeddedCluster(tmp_path)) as cluster:
         async with trading(cluster) as load:
             leader = (await cluster.answers(1))["leader_id"]
-            node, third = (each for each in cluster.processes if each != leader)
+            node, third = (each for each in NODES if each != leader)
             cluster.send_signal(node, signal.SIGKILL)
-            folder = tmp_path / f"node-{node}"
+            folder = cluster.data_dir / f"node-{node}"
             before = {path: path.read_bytes() for path in folder.rglob("*") if path.is_file()}
             cluster.start(node)
             await cluster.votes(node)
@@ -197,23 +187,16 @@ def test_a_disk_that_is_put_back_in_place_is_noticed_by_who_remembers_more(tmp_p
                 lambda: "was put back to an earlier state" in cluster.log(node), "it is noticed"
             )
 
-    try:
-        asyncio.run(scenario())
-    finally:
-        cluster.close()
 
-
-def test_a_leader_that_had_to_step_down_remembers_as_much(tmp_path: Path) -> None:
+async def test_a_leader_that_had_to_step_down_remembers_as_much(tmp_path: Path) -> None:
     """A virtual machine that is put back hangs up on nobody. With the third node away the leader
     has no majority from then on, and steps down before it gives up the connection."""
-    cluster = LocalCluster(tmp_path)
-
-    async def scenario() -> None:
+    with closing(EmbeddedCluster(tmp_path)) as cluster:
         async with trading(cluster) as load:
             leader = (await cluster.answers(1))["leader_id"]
-            node, third = (each for each in cluster.processes if each != leader)
+            node, third = (each for each in NODES if each != leader)
             cluster.send_signal(node, signal.SIGKILL)
-            folder = tmp_path / f"node-{node}"
+            folder = cluster.data_dir / f"node-{node}"
             before = {path: path.read_bytes() for path in folder.rglob("*") if path.is_file()}
             cluster.start(node)
             await cluster.votes(node)
@@ -233,8 +216,3 @@ def test_a_leader_that_had_to_step_down_remembers_as_much(tmp_path: Path) -> Non
                 lambda: "was put back to an earlier state" in cluster.log(node), "it is noticed"
             )
             cluster.start(third)
-
-    try:
-        asyncio.run(scenario())
-    finally:
-        cluster.close()
