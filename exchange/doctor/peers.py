@@ -9,7 +9,7 @@ from collections.abc import Iterator
 from typing import Any, Final, NamedTuple
 
 import native
-from cluster import admin
+from cluster import admin, system
 from cluster.access import OPERATOR
 from cluster.topology import LAG_S_MAX, problems, topology
 from exchange.config.keys import ConfigError
@@ -46,7 +46,7 @@ def checks(machine: Machine) -> Iterator[Check]:
     if is_alone and not machine.pids and not any(config.data_dir.glob("node-*")):
         yield from (skipped(f"peers.{name}", "the exchange has never run") for name in _NAMES)
     else:
-        yield from judge(machine, asyncio.run(_look(machine)))
+        yield from judge(machine, system.run(_look(machine)))
 
 
 async def _look(machine: Machine) -> Seen:
