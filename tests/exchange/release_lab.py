@@ -7,32 +7,31 @@ from __future__ import annotations
 
 import asyncio
 import functools
-import json
 import os
 import re
+import subprocess
 import sys
 import tarfile
-import time
 from pathlib import Path
 from typing import Any
+from unittest import mock
 
 import pytest
-from click.testing import CliRunner
-from clock_lab import LAB
+from support.embedded import EmbeddedExchange
 
 import native
+from cluster import system
 from cluster.settings import Address
-from exchange.cli import cli
-from exchange.commands.options import ExitWith
 from exchange.config.file import Config, load
 from harness.deadlines import scaled
-from harness.local import SeparateExchange
 from protocols.fix import FixDecoder, FixEncoder, encode_body, format_utc_timestamp
 from replicated_exchange.embedded.ports import free_base_port
 
 RELEASES = Path(__file__).with_name("releases")
 SECOND_NS = 10**9
 BOTH_BUILDS = pytest.mark.parametrize("is_compiled", [True, False], ids=["core", "python"])
+AT_ANY_DATE = pytest.mark.embedded(start="2020-01-01T00:00:00+00:00")
+"""Earlier than all archives."""
 FRAMING = {9, 10, 43, 52, 122}
 """Tags that differ when a FIX message is sent again."""
 
@@ -95,35 +94,38 @@ def assert_keeps(found: Any, expected: Any, place: str) -> None:
         assert found == expected, f"{place} is {found!r}, and was {expected!r}"
 
 
-class ExchangeAtDate(SeparateExchange):
-    """An exchange whose clocks start at `time_ns`, so that a test is the same on any date."""
+def passes_without_the_core(file: str) -> None:
+    """Run the embedded tests of a file in a new Python, which chooses its build at the start."""
+    line = [sys.executable, "-m", "pytest", "-n0", "-p", "no:cacheprovider", "-m", "embedded", file]
+    done = subprocess.run(
+        line,
+        cwd=RELEASES.parents[2],
+        env=os.environ | {native.SWITCH: "1"},
+        capture_output=True,
+        text=True,
+        timeout=scaled(600),
+        check=False,
+    )
+    assert done.returncode == 0, done.stdout + done.stderr
+
+
+def go_to(time_ns: int) -> None:
+    """Move the clock of a test forward while no exchange runs."""
+    assert time_ns > system.time_ns(), "the clock cannot go back"
+    asyncio.get_running_loop().clock.suspend((time_ns - system.time_ns()) // SECOND_NS * SECOND_NS)
+
+
+class ExchangeAtDate(EmbeddedExchange):
+    """An exchange whose clock starts at `time_ns`. Its test is marked AT_ANY_DATE."""
 
     def __init__(self, config: Config, time_ns: int) -> None:
         super().__init__(config)
-        self._ahead_s = (time_ns - time.time_ns()) // SECOND_NS
-        self._clock = config.source.with_name("clock")
-        self._clock.write_text(str(self._ahead_s))
-
-    def command_line(self, name: str) -> list[str]:
-        line = super().command_line(name)
-        return [sys.executable, str(LAB), str(self._clock), *line[line.index("exchange") + 1 :]]
-
-    def time_s(self) -> int:
-        """The time of the exchange, in seconds since the epoch."""
-        return int(time.time()) + self._ahead_s
-
-    def timestamp(self) -> str:
-        """The time of the exchange, for FIX."""
-        return format_utc_timestamp(time.time_ns() + self._ahead_s * SECOND_NS)
+        go_to(time_ns)
 
     async def verb(self, *words: object, operator: str = "first", code: int = 0) -> Any:
         """Run a verb of `exchange`; returns its JSON, or its refusal if `code` is not 0."""
-        line = [*map(str, words), "--config", str(self.config.source), "--json"]
-        environment = {"LOGNAME": operator}
-        done = await asyncio.to_thread(CliRunner().invoke, cli, line, env=environment)
-        ended = done.exception.code if isinstance(done.exception, ExitWith) else done.exit_code
-        assert ended == code, f"{line}: {done.output} {done.exception!r}"
-        return f"{done.output}{done.exception}" if code else json.loads(done.stdout)
+        with mock.patch.dict(os.environ, LOGNAME=operator):
+            return await (self.refusal(*words, code=code) if code else super().verb(*words))
 
 
 class FixMember:
@@ -131,7 +133,6 @@ class FixMember:
 
     def __init__(self, exchange: ExchangeAtDate, comp_id: str, session: dict[str, Any]) -> None:
         """`session` has the version, and the port and next numbers of the gateway."""
-        self._exchange = exchange
         self._address = Address("127.0.0.1", exchange.config.base_port + session["port"])
         self._version = session["version"]
         self._encoder = FixEncoder(self._version, comp_id, "EXCH")
@@ -146,7 +147,7 @@ class FixMember:
         return await self.receive()
 
     def send(self, msg_type: str, fields: list[tuple[int, object]]) -> None:
-        now = self._exchange.timestamp()
+        now = format_utc_timestamp(system.time_ns())
         self._writer.write(self._encoder.encode(msg_type, encode_body(fields), self._next_out, now))
         self._next_out += 1
 
@@ -178,7 +179,7 @@ class FixMember:
     async def enter(self, name: str, symbol: str, side: int, quantity: int, price: str) -> Message:
         """Return the first answer to a limit order."""
         order = [(11, name), (21, 1), (55, symbol), (54, side), (38, quantity), (40, 2)]
-        self.send("D", [*order, (44, price), (60, self._exchange.timestamp())])
+        self.send("D", [*order, (44, price), (60, format_utc_timestamp(system.time_ns()))])
         return await self.receive()
 
     def close(self) -> None:

@@ -16,8 +16,7 @@ from itertools import count
 
 import pytest
 from services.monitors import Alertmanager, Prometheus
-from test_full_disk import small_disk
-from test_nearly_full_disk import leave_free
+from support.small_disks import leave_free, small_disk
 from test_roles import verb
 
 from cluster.server.http_library import web

@@ -14,6 +14,11 @@ from typing import Any
 
 import pytest
 from click.testing import CliRunner
+from support.embedded import (
+    CALM,
+    EmbeddedExchange,
+    started,
+)
 
 from cluster.storage.disk import RealDisk
 from cluster.storage.marker import counts_as_voter, find_marker
@@ -30,7 +35,7 @@ from exchange.service.replicated import ExchangeService
 from gateway.fix.session_layer.store import SessionStore
 from harness.deadlines import scaled
 from harness.drill import Drill, run_drill
-from harness.local import LocalExchange, new_local_exchange, wait_for
+from harness.local import new_local_exchange, wait_for
 from harness.report import check_running, settle
 from harness.trading.ledger import Ledger
 from harness.trading.reconcile import check_sessions
@@ -46,21 +51,6 @@ ANY_EXCHANGE = {"cluster.id": '""'}
 
 def command_line(config: Path, *words: object) -> list[str]:
     return [sys.executable, "-m", "exchange", *map(str, words), "--config", str(config)]
-
-
-async def command(config: Path, *words: object) -> subprocess.CompletedProcess[str]:
-    """Type `exchange WORDS` while everything here goes on."""
-    line = command_line(config, *words)
-    return await asyncio.to_thread(
-        subprocess.run, line, capture_output=True, text=True, timeout=scaled(60), check=False
-    )
-
-
-async def facts(config: Path, *words: object) -> Any:
-    """JSON of a verb that must succeed."""
-    answer = await command(config, *words, "--json")
-    assert answer.returncode == 0, answer
-    return json.loads(answer.stdout)
 
 
 def kill_when_there(line: list[str], path: Path) -> None:
@@ -104,8 +94,9 @@ def production(tmp_path_factory: pytest.TempPathFactory, processes: None) -> Pro
         await asyncio.to_thread(kill_when_there, command_line(config, "backup", killed), partial)
         assert not killed.exists()
         assert not (partial / "manifest.json").exists()
-        made = await facts(config, "backup", backup)
-        assert made["exchange_id"]
+        line = command_line(config, "backup", backup, "--json")
+        made = await asyncio.to_thread(subprocess.check_output, line, timeout=scaled(60))
+        assert json.loads(made)["exchange_id"]
         await drill.more_reports(200)
 
     asyncio.run(run_drill(drill, back_up))
@@ -146,11 +137,12 @@ def test_a_backup_is_for_its_owner_alone(production: Production) -> None:
     )
 
 
-def test_restored_elsewhere_it_is_what_the_exchange_was_at_that_event(
+@pytest.mark.embedded(start="now")
+async def test_restored_elsewhere_it_is_what_the_exchange_was_at_that_event(
     production: Production, tmp_path: Path
 ) -> None:
     manifest = production.manifest
-    config = write_exchange_folder(tmp_path, free_base_port(), COPY)
+    config = write_exchange_folder(tmp_path, free_base_port(), CALM | COPY)
     restore(config, production.backup, "--as-copy")
     data = load(config).data_dir
     then = replay(production.data / "node-1", "--at", manifest.event_seq)
@@ -165,32 +157,26 @@ def test_restored_elsewhere_it_is_what_the_exchange_was_at_that_event(
     assert sent(data / "gateway-fix") <= sent(production.data / "gateway-fix")
     assert len(sent(data / "gateway-fix")) > 100
 
-    async def trade_on() -> None:
-        exchange = LocalExchange(load(config))
-        try:
-            await exchange.start()
-            market_data = exchange.config.addresses.marketdata_http
-            for symbol, bids, asks, *_ in then["books"]:
-                book = await get_json(market_data, f"/book/{symbol}?depth=1000")
-                orders = [sum(level["orders"] for level in book[side]) for side in ("bids", "asks")]
-                assert orders == [bids, asks]
-            ledger = Ledger("CLIENT1")
-            address = exchange.config.fix_address("CLIENT1")
-            client = FixClient(address, "CLIENT1", ledger.receive, reset_numbers=True)
-            ledger.attach(client)
-            await client.start()
-            ledger.enter("in the copy", "AAPL", "1", 10, "1.00")
-            await settle([ledger])
-            answers = [each for each in ledger.reports if each.cl_ord_id == "in the copy"]
-            assert [answer.exec_type for answer in answers] == ["0"]
-            assert int(answers[0].exec_id) > manifest.event_seq
-            hashes = await facts(config, "hash")
-            assert hashes["equal"]
-            await client.stop()
-        finally:
-            assert await exchange.stop() == 0
+    async with started(EmbeddedExchange(load(config))) as exchange:
+        market_data = exchange.config.addresses.marketdata_http
+        for symbol, bids, asks, *_ in then["books"]:
+            book = await get_json(market_data, f"/book/{symbol}?depth=1000")
+            orders = [sum(level["orders"] for level in book[side]) for side in ("bids", "asks")]
+            assert orders == [bids, asks]
+        ledger = Ledger("CLIENT1")
+        address = exchange.config.fix_address("CLIENT1")
+        client = FixClient(address, "CLIENT1", ledger.receive, reset_numbers=True)
+        ledger.attach(client)
+        await client.start()
+        ledger.enter("in the copy", "AAPL", "1", 10, "1.00")
+        await settle([ledger])
+        answers = [each for each in ledger.reports if each.cl_ord_id == "in the copy"]
+        assert [answer.exec_type for answer in answers] == ["0"]
+        assert int(answers[0].exec_id) > manifest.event_seq
+        hashes = await exchange.verb("hash")
+        assert hashes["equal"]
+        await client.stop()
 
-    asyncio.run(trade_on())
     for node in (1, 2, 3):
         fed = list(scan(data / f"node-{node}" / "itch"))
         assert fed[:last] == messages[:last]
@@ -220,11 +206,10 @@ def five_nodes() -> dict[str, str]:
     return changes
 
 
-@pytest.mark.long
-@pytest.mark.processes
-def test_five_nodes_become_three_and_clients_go_on(tmp_path: Path) -> None:
+@pytest.mark.embedded
+async def test_five_nodes_become_three_and_clients_go_on(tmp_path: Path) -> None:
     base_port = free_base_port()
-    five = write_exchange_folder(tmp_path / "five", base_port, five_nodes())
+    five = write_exchange_folder(tmp_path / "five", base_port, CALM | five_nodes())
     ledger = Ledger("CLIENT1")
     client = FixClient(load(five).fix_address("CLIENT1"), "CLIENT1", ledger.receive)
     ledger.attach(client)
@@ -235,35 +220,24 @@ def test_five_nodes_become_three_and_clients_go_on(tmp_path: Path) -> None:
             ledger.enter(name, "AAPL", "12"[number % 2], 10 + number % 3, "100.00")
         await settle([ledger])
 
-    async def run() -> None:
-        exchange = LocalExchange(load(five))
-        try:
-            await exchange.start()
-            await client.start()
-            await trade(50)
-            await exchange.terminate("gateway-fix")
-            await facts(five, "backup", tmp_path / "backup")
-        finally:
-            await exchange.stop()
-        data = load(five).data_dir
-        five.unlink()
-        three = write_exchange_folder(tmp_path / "five", base_port, ANY_EXCHANGE)
-        refused = await asyncio.to_thread(refusal, three, tmp_path / "backup")
-        assert f"{data / 'node-1'}: already exists and is not overwritten" in refused
-        data.rename(tmp_path / "data.before")
-        await asyncio.to_thread(restore, three, tmp_path / "backup")
-        exchange = LocalExchange(load(three))
-        try:
-            await exchange.start()
-            await client.wait_logged_on(20)
-            await trade(50)
-            problems = await check_running(exchange, [ledger], None)
-            assert not any(problems.values()), problems
-        finally:
-            await client.stop()
-            assert await exchange.stop() == 0
-
-    asyncio.run(run())
+    async with started(EmbeddedExchange(load(five))) as exchange:
+        await client.start()
+        await trade(50)
+        await exchange.terminate("gateway-fix")
+        await exchange.verb("backup", tmp_path / "backup")
+    data = load(five).data_dir
+    five.unlink()
+    three = write_exchange_folder(tmp_path / "five", base_port, CALM | ANY_EXCHANGE)
+    refused = refusal(three, tmp_path / "backup")
+    assert f"{data / 'node-1'}: already exists and is not overwritten" in refused
+    data.rename(tmp_path / "data.before")
+    restore(three, tmp_path / "backup")
+    async with started(EmbeddedExchange(load(three))) as exchange:
+        await client.wait_logged_on(20)
+        await trade(50)
+        problems = await check_running(exchange, [ledger], None)
+        assert not any(problems.values()), problems
+        await client.stop()
     assert check_sessions([ledger]) == []
     assert len(ledger.requests) == 100
 
@@ -279,7 +253,7 @@ def target(production: Production, tmp_path: Path) -> Path:
         "cluster.id": f'"{manifest.exchange_id}"',
         "marketdata.feed_session": f'"{manifest.feed_session}"',
     }
-    return write_exchange_folder(tmp_path / "target", free_base_port(), changes)
+    return write_exchange_folder(tmp_path / "target", free_base_port(), CALM | changes)
 
 
 def made_in(config: Path) -> list[str]:
@@ -352,8 +326,8 @@ def test_another_exchange_is_made_only_as_a_copy_with_names_of_its_own(
     assert "marketdata.feed_session" in refusal(confusing, backup, "--as-copy")
 
 
-@pytest.mark.long
-def test_nodes_restored_one_by_one_are_one_cluster_and_refuse_one_that_was_left_out(
+@pytest.mark.embedded(start="now")
+async def test_nodes_restored_one_by_one_are_one_cluster_and_refuse_one_that_was_left_out(
     production: Production, target: Path
 ) -> None:
     data = load(target).data_dir
@@ -367,7 +341,7 @@ def test_nodes_restored_one_by_one_are_one_cluster_and_refuse_one_that_was_left_
         assert marker.identity == (production.manifest.exchange_id, (1, 2, 3))
     left_out = data / "node-3"
     shutil.copytree(production.data / "node-3", left_out)
-    exchange = LocalExchange(load(target))
+    exchange = EmbeddedExchange(load(target))
 
     async def refused() -> bool:
         """Each of the others, by node 3 or by them."""
@@ -375,32 +349,17 @@ def test_nodes_restored_one_by_one_are_one_cluster_and_refuse_one_that_was_left_
         told = [reason for status in found.values() for reason in status["peers_refused"].values()]
         return any("it has another log entry" in reason for reason in told)
 
-    async def without_it() -> None:
-        try:
-            for node in (1, 2, 3):
-                await exchange.restart(f"node-{node}")
-            await wait_for(refused, "node 3 is refused", 20)
-            assert await exchange.leader(20) in (1, 2)
-            running = await command(target, "restore", production.backup, "--yes")
-            assert running.returncode == 1
-            assert "node-1, node-2, node-3: still running. Stop every process" in running.stderr
-        finally:
-            await exchange.stop()
-
-    async def with_it() -> None:
-        nodes = LocalExchange(load(target))
-        try:
-            for node in (1, 2, 3):
-                await nodes.restart(f"node-{node}")
-            await nodes.wait_until_whole()
-            assert (await facts(target, "hash"))["equal"]
-        finally:
-            await nodes.stop()
-
-    asyncio.run(without_it())
+    async with started(exchange, "node-1", "node-2"):
+        exchange.spawn("node-3")
+        await wait_for(refused, "node 3 is refused", 20)
+        assert await exchange.leader(20) in (1, 2)
+        running = await exchange.refusal("restore", production.backup, "--yes")
+        assert "node-1, node-2, node-3: still running. Stop every process" in running
     left_out.rename(data / "left-out")
     restore(target, production.backup, "--node", "3", "--no-gateways")
-    asyncio.run(with_it())
+    async with started(exchange, "node-1", "node-2", "node-3"):
+        await exchange.wait_until_whole()
+        assert (await exchange.verb("hash"))["equal"]
     verified = CliRunner().invoke(cli, ["verify", str(data)], standalone_mode=False)
     assert verified.return_value == 0, verified.output
 

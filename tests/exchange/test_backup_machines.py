@@ -10,15 +10,17 @@ import shutil
 from contextlib import AsyncExitStack, suppress
 
 import pytest
+from edited_files import ruin_table
+from support.embedded import (
+    EmbeddedExchange,
+    new_embedded_exchange,
+)
 from support.old_exchange import delete_events
 from support.web_lab import WebLab
-from test_data_files import ruin_table, typed
 
 from cluster.server.http_library import aiohttp
 from exchange.config.file import load
-from exchange.http_client import is_ready
-from exchange.processes import find_process
-from harness.local import WITH_WEB, LocalExchange, new_local_exchange, wait_for
+from harness.local import WITH_WEB, wait_for
 from marketdata.candle_store import file_name
 
 WEB, MARKET_DATA = "gateway-web-1", "marketdata"
@@ -29,22 +31,17 @@ class Machines:
     """`nodes` and `apart` have the same exchange.toml and different data folders."""
 
     def __init__(self, folder, http):
-        self.nodes = new_local_exchange(folder / "nodes", WITH_WEB)
+        self.nodes = new_embedded_exchange(folder / "nodes", WITH_WEB)
         (folder / "apart").mkdir()
         settings = shutil.copyfile(self.nodes.config.source, folder / "apart" / "exchange.toml")
-        self.apart = LocalExchange(load(settings))
+        self.apart = EmbeddedExchange(load(settings))
         self.data = self.apart.config.data_dir
         self.web, self.http, self.keys = WebLab(self.apart, http), http, []
 
     async def start(self):
         await asyncio.gather(*map(self.nodes.restart, NODES))
         await self.nodes.wait_until_whole()
-        await asyncio.gather(*map(self.start_apart, (WEB, MARKET_DATA)))
-
-    async def start_apart(self, name):
-        await self.apart.restart(name)
-        address = find_process(self.apart.config, name).http
-        await wait_for(lambda: is_ready(address), f"{name} is ready", 60)
+        await self.apart.start_only(WEB, MARKET_DATA)
 
     async def stop(self):
         await self.apart.stop()
@@ -52,9 +49,9 @@ class Machines:
 
     async def type(self, machine, *words):
         """What a verb prints, which must succeed."""
-        answer = await asyncio.to_thread(typed, *words, "--config", machine.config.source)
-        assert answer.is_ok, answer.text
-        return answer.text
+        done = await machine.command(*map(str, words))
+        assert done.returncode == 0, done
+        return done.stdout + done.stderr
 
     async def trade(self, quantity, price):
         for key, side in zip(self.keys, ("BUY", "SELL"), strict=True):
@@ -87,7 +84,7 @@ async def damage_and_repair(machines, backup):
     await asyncio.gather(apart.terminate(WEB), apart.terminate(MARKET_DATA))
     ruin_table(data / WEB / "events.db", "fills_by_symbol")
     ruin_table(data / MARKET_DATA / file_name(apart.config.marketdata.feed_session), "trades")
-    await asyncio.gather(*map(machines.start_apart, (WEB, MARKET_DATA)))
+    await apart.start_only(WEB, MARKET_DATA)
 
     await machines.market_data("/trades/AAPL")
     assert (await machines.market_data("/v1/history/AAPL?interval=1h"))[0] == 503
@@ -100,7 +97,7 @@ async def damage_and_repair(machines, backup):
     with suppress(aiohttp.ClientError):  # the gateway may stop before it answers
         await machines.trade(3, "101.00")
     assert await apart.ended(WEB) == 70
-    await apart.spawn(WEB)
+    apart.spawn(WEB)
     assert await apart.ended(WEB) == 2
     log = (data / "log" / f"{WEB}.log").read_text()
     for verdict in ("stops", "cannot run"):
@@ -110,12 +107,11 @@ async def damage_and_repair(machines, backup):
     await machines.type(
         apart, "restore", backup, "--process", WEB, "--process", MARKET_DATA, "--yes"
     )
-    await asyncio.gather(*map(machines.start_apart, (WEB, MARKET_DATA)))
+    await apart.start_only(WEB, MARKET_DATA)
 
 
-@pytest.mark.long
-@pytest.mark.processes
-async def test_history_survives_damage_and_a_restore_in_place(tmp_path, monkeypatch):
+@pytest.mark.embedded
+async def test_history_survives_damage_and_a_restore_in_place(tmp_path):
     async with AsyncExitStack() as stack:
         machines = Machines(tmp_path, await stack.enter_async_context(aiohttp.ClientSession()))
         nodes, apart = machines.nodes, machines.apart

@@ -3,19 +3,21 @@
 from __future__ import annotations
 
 import os
-import time
+from contextlib import closing
 
 import pytest
-from test_backup import command
+from support.embedded import (
+    embedded_exchange,
+)
 
-from exchange.http_client import is_ready
+from cluster import system
 from gateway.fix.session_layer.store import SessionStore
-from harness.local import local_exchange, wait_for
+from harness.local import wait_for
 from harness.report import settle
 from harness.trading.ledger import Ledger
 from replicated_exchange.clients.fix_client import FixClient
 
-pytestmark = pytest.mark.processes
+DAY_S = 86_400
 
 
 def reports_in(path):
@@ -25,8 +27,9 @@ def reports_in(path):
     return found
 
 
+@pytest.mark.embedded
 async def test_the_reports_of_a_closed_day_are_resent_and_restored(tmp_path):
-    async with local_exchange(tmp_path / "x") as local:
+    async with embedded_exchange(tmp_path / "x") as local:
         config, ledger = local.config, Ledger("CLIENT1")
         client = FixClient(config.addresses.fix[0], "CLIENT1", ledger.receive)
         ledger.attach(client)
@@ -35,12 +38,11 @@ async def test_the_reports_of_a_closed_day_are_resent_and_restored(tmp_path):
             ledger.enter(f"n{number}", "AAPL", "1", 1, "95.00")
         await settle([ledger], 20)
         await client.stop()
-        await local.terminate("gateway-fix")
         store = config.data_dir / "gateway-fix" / "CLIENT1.store"
+        await local.terminate("gateway-fix")
         sent = reports_in(store)
-        os.utime(store, (time.time() - 86_400,) * 2)  # it was last written yesterday
-        await local.restart("gateway-fix")
-        await wait_for(lambda: is_ready(config.addresses.fix_http[0]), "it is ready", 30)
+        await local.start_only("gateway-fix")
+        await local.jump_to(system.time_ns() + DAY_S * 10**9)
         await wait_for(lambda: b"35=8" not in store.read_bytes(), "the file is closed", 30)
 
         resent = []
@@ -52,10 +54,20 @@ async def test_the_reports_of_a_closed_day_are_resent_and_restored(tmp_path):
         assert [(each.get(11), each.get(43)) for each in resent] == [
             (f"n{number}", "Y") for number in range(20)
         ]
-        done = await command(config.source, "backup", tmp_path / "backup")
-        assert done.returncode == 0, done.stderr
+        await local.verb("backup", tmp_path / "backup")
     config.data_dir.rename(tmp_path / "lost")
-    done = await command(config.source, "restore", tmp_path / "backup", "--yes")
-    assert done.returncode == 0, done.stderr
+    await local.verb("restore", tmp_path / "backup", "--yes")
     assert reports_in(store) == sent
     assert len(sent) == 20
+
+
+def test_a_process_closes_the_file_that_it_has_last_written_yesterday(tmp_path):
+    path = tmp_path / "CLIENT1.store"
+    with closing(SessionStore(path)) as store:
+        store.append_sent(1, b"35=8", event_seq=1, answered_seq=0, is_admin=False)
+        store.flush()
+    os.utime(path, (system.time() - DAY_S,) * 2)
+    with closing(SessionStore(path)) as store:
+        assert store.tidy(0, 0)
+    assert b"35=8" not in path.read_bytes()
+    assert reports_in(path) == [b"35=8"]

@@ -24,6 +24,7 @@ from typing import NamedTuple
 
 import pytest
 from click.testing import CliRunner
+from edited_files import ruin_table
 from release_lab import on_free_ports, unpacked
 
 from cluster.storage.copying import describe_file
@@ -88,14 +89,6 @@ def flip(path, at):
     content = bytearray(path.read_bytes())
     content[at] ^= 0x21
     path.write_bytes(content)
-
-
-def ruin_table(path, table):
-    """Overwrite the first page of a table or index."""
-    [(page,)] = execute(path, f"SELECT rootpage FROM sqlite_master WHERE name = '{table}'")
-    with path.open("r+b") as file:
-        file.seek((page - 1) * 4_096)
-        file.write(b"\xff" * 4_096)
 
 
 def accept_changes(backup):

@@ -2,7 +2,6 @@
 
 from __future__ import annotations
 
-import asyncio
 from pathlib import Path
 
 import pytest
@@ -13,7 +12,7 @@ from exchange.http_client import is_ready
 from harness.local import wait_for
 from replicated_exchange.clients.fix_client import FixClient
 
-pytestmark = [pytest.mark.processes, pytest.mark.slow]
+pytestmark = pytest.mark.embedded
 
 ORDER = {"symbol": "AAPL", "side": "BUY", "quantity": 1, "price": 99, "timeInForce": "GTC"}
 FILES = {
@@ -50,33 +49,28 @@ async def use(lab: OperationsLab, name: str) -> None:
         assert (await lab.log_in("olga")).status == 200
 
 
-@pytest.mark.long
-def test_each_process_starts_with_each_of_its_small_files_empty(tmp_path: Path) -> None:
-    async def run(runner: asyncio.Runner) -> None:
-        async with operations_lab(tmp_path, runner) as lab:
-            exchange, data = lab.web.exchange, lab.web.exchange.config.data_dir
-            ann = await lab.web.add_user("ann")
-            order = (await lab.web.ask(ann, "POST", "/v1/orders", ORDER)).body
-            for _ in range(2):
-                await lab.web.verb("market", "end-day")
-            processes = {process.name: process for process in exchange.config.processes()}
-            for name, patterns in FILES.items():
+async def test_each_process_starts_with_each_of_its_small_files_empty(tmp_path: Path) -> None:
+    async with operations_lab(tmp_path) as lab:
+        exchange, data = lab.web.exchange, lab.web.exchange.config.data_dir
+        ann = await lab.web.add_user("ann")
+        order = (await lab.web.ask(ann, "POST", "/v1/orders", ORDER)).body
+        for _ in range(2):
+            await lab.web.verb("market", "end-day")
+        processes = {process.name: process for process in exchange.config.processes()}
+        for name, patterns in FILES.items():
+            await use(lab, name)
+            for pattern in (*patterns, None):
+                await exchange.terminate(name)
+                of_run = [data / "run" / f"{name}.{end}" for end in ("pid", "started")]
+                paths = of_run if pattern is None else files_of(data, pattern)
+                assert paths, pattern
+                for path in paths:
+                    path.write_bytes(b"")
+                await exchange.restart(name)
+                http = processes[name].http
+                await wait_for(lambda http=http: is_ready(http), f"ready without {paths}", 30)
                 await use(lab, name)
-                for pattern in (*patterns, None):
-                    await exchange.terminate(name)
-                    of_run = [data / "run" / f"{name}.{end}" for end in ("pid", "started")]
-                    paths = of_run if pattern is None else files_of(data, pattern)
-                    assert paths, pattern
-                    for path in paths:
-                        path.write_bytes(b"")
-                    await exchange.restart(name)
-                    http = processes[name].http
-                    await wait_for(lambda http=http: is_ready(http), f"ready without {paths}", 30)
-                    await use(lab, name)
-            login = {"user": "ann", "password": ann.password}
-            assert (await lab.web.ask(None, "POST", "/v1/login", login)).status == 200
-            found = await lab.web.ask(ann, "GET", f"/v1/orders/{order['orderId']}")
-            assert found.body["status"] == "OPEN"
-
-    with asyncio.Runner() as runner:
-        runner.run(run(runner))
+        login = {"user": "ann", "password": ann.password}
+        assert (await lab.web.ask(None, "POST", "/v1/login", login)).status == 200
+        found = await lab.web.ask(ann, "GET", f"/v1/orders/{order['orderId']}")
+        assert found.body["status"] == "OPEN"

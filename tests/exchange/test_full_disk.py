@@ -4,15 +4,14 @@ from __future__ import annotations
 
 import asyncio
 import json
-import os
 import re
 import subprocess
 import sys
-from collections.abc import Iterator
-from contextlib import ExitStack, contextmanager
+from contextlib import ExitStack
 from pathlib import Path
 
 import pytest
+from support.small_disks import needs_mounts, small_disk
 
 from harness.deadlines import scaled
 from harness.local import LocalExchange, new_local_exchange, wait_for
@@ -22,20 +21,7 @@ from harness.trading.reconcile import check_sessions
 from replicated_exchange.clients.fix_client import FixClient
 
 SEGMENT_BYTES = 8 << 20
-DISK_MIB = 20
 NODES = (1, 2, 3)
-
-
-@contextmanager
-def small_disk(folder: Path, mebibytes: int = DISK_MIB) -> Iterator[None]:
-    folder.mkdir(parents=True)
-    subprocess.run(
-        ["mount", "-t", "tmpfs", "-o", f"size={mebibytes}m", "small", str(folder)], check=True
-    )
-    try:
-        yield
-    finally:
-        subprocess.run(["umount", "--lazy", str(folder)], check=True)
 
 
 def fill(folder: Path) -> Path:
@@ -112,11 +98,6 @@ async def story(exchange: LocalExchange) -> None:
     await exchange.restart("node-3")
     await wait_for(lambda: exchange.pid("node-3"), "node 3 is back", 10)
     await client.stop()
-
-
-needs_mounts = pytest.mark.skipif(
-    os.geteuid() != 0, reason="only root may mount a small file system"
-)
 
 
 @pytest.mark.processes

@@ -2,13 +2,12 @@
 
 from __future__ import annotations
 
-import os
 from contextlib import AsyncExitStack
 
 import pytest
 from support.operations_lab import ADDRESS, OperationsLab
+from support.small_disks import MIB, leave_free, needs_mounts, small_disk
 from support.web_lab import WebLab
-from test_full_disk import small_disk
 from test_roles import verb
 
 from cluster.server.http_library import aiohttp
@@ -22,18 +21,8 @@ from protocols.ouch50_messages import CancelOrder, EnterOrder, OrderAccepted, Or
 from replicated_exchange.clients.fix_client import FixClient
 from replicated_exchange.clients.ouch_client import OuchClient
 
-MIB = 1 << 20
 ORDER = {"symbol": "AAPL", "side": "BUY", "type": "LIMIT", "quantity": 10, "price": "95.00"}
 REFUSAL = "new orders are refused, because the disk of node 3 is nearly full"
-
-
-def leave_free(folder, mebibytes):
-    """Let somebody else take the rest of a disk. The reserve is 16 MiB, and 24 end a shortage."""
-    with (folder / "of somebody else").open("ab") as file:
-        disk = os.statvfs(folder)
-        size = file.tell() + disk.f_bavail * disk.f_frsize - mebibytes * MIB
-        file.truncate(min(size, file.tell()))
-        os.posix_fallocate(file.fileno(), 0, size)
 
 
 class Members:
@@ -108,7 +97,7 @@ async def operators_see_it(lab):
 
 @pytest.mark.processes
 @pytest.mark.slow
-@pytest.mark.skipif(os.geteuid() != 0, reason="only root may mount a small file system")
+@needs_mounts
 @pytest.mark.long
 async def test_orders_are_refused_while_the_disk_of_any_node_is_nearly_full(tmp_path):
     local = new_local_exchange(tmp_path / "x", WITH_WEB | ADDRESS)

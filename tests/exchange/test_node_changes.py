@@ -1,4 +1,4 @@
-"""`exchange nodes` with real processes."""
+"""`exchange nodes`. The tests of `exchange up` and of the pauses use processes."""
 
 from __future__ import annotations
 
@@ -9,12 +9,14 @@ import signal
 import time
 from collections.abc import Iterator
 from datetime import datetime
+from functools import partial
 from itertools import pairwise
 from pathlib import Path
 from typing import Any
 
 import pytest
-from test_roll import longest_gap_ms, measured, under_load, verb
+from roll_lab import longest_gap_ms, measured, under_load, verb
+from support.embedded import EmbeddedExchange, embedded_exchange, started
 
 from cluster.directory import FILE_NAME
 from cluster.reader import EventReader
@@ -23,23 +25,23 @@ from exchange.config.file import load, with_learned
 from exchange.config.keys import ConfigError
 from exchange.config.process_table import NODE
 from exchange.config.settings import node_addresses
+from exchange.exchange_ids import learn_nodes
 from exchange.http_client import is_ready
 from exchange.processes import running_pid
 from harness.drill import Drill
 from harness.local import (
     LocalExchange,
-    SeparateExchange,
     local_exchange,
     new_local_exchange,
     wait_for,
 )
 
-pytestmark = pytest.mark.processes
 HERE = "127.0.0.1"
 
 
-async def change(exchange: LocalExchange, *words: object) -> dict[str, Any]:
-    found: dict[str, Any] = await verb(exchange, "nodes", *words)
+async def change(exchange: Any, *words: object) -> dict[str, Any]:
+    is_embedded = isinstance(exchange, EmbeddedExchange)
+    found = await (exchange.verb if is_embedded else partial(verb, exchange))("nodes", *words)
     exchange.config = with_learned(exchange.config)
     return found
 
@@ -64,30 +66,27 @@ def pauses_in_logs(exchange: LocalExchange) -> Iterator[str]:
             yield f"{ending.split(': ', 1)[1]}: no leader for {pause_ms:.0f} ms"
 
 
-def test_the_leader_is_replaced_under_exchange_up(tmp_path: Path):
-    async def run() -> None:
-        async with local_exchange(tmp_path / "exchange") as exchange:
-            await exchange.wait_until_whole()
-            old = await exchange.leader()
-            with pytest.raises(ExitWith, match="2 nodes would vote; 3 to 7 are allowed"):
-                await change(exchange, "remove", old)
-            found = await change(exchange, "replace", old, HERE, "--reason", "new machine")
-            stay = sorted({1, 2, 3} - {old})
-            assert (found["epoch"], found["voters"], found["observers"]) == (1, [*stay, 4], [])
-            await exchange.gone(f"node-{old}")
-            assert exchange.exited == []
-            assert (await verb(exchange, "hash"))["equal"]
-            assert "addresses.node_http" in await verb(exchange, "check-config")
-            assert f"nodes replace {old} by 1 new voter" in str(
-                await verb(exchange, "audit", "list")
-            )
-            with pytest.raises(ConfigError, match=f"node {old} has been removed"):
-                exchange.config.process(NODE, old)
-
-    asyncio.run(run())
+@pytest.mark.processes
+async def test_the_leader_is_replaced_under_exchange_up(tmp_path: Path):
+    async with local_exchange(tmp_path / "exchange") as exchange:
+        await exchange.wait_until_whole()
+        old = await exchange.leader()
+        with pytest.raises(ExitWith, match="2 nodes would vote; 3 to 7 are allowed"):
+            await change(exchange, "remove", old)
+        found = await change(exchange, "replace", old, HERE, "--reason", "new machine")
+        stay = sorted({1, 2, 3} - {old})
+        assert (found["epoch"], found["voters"], found["observers"]) == (1, [*stay, 4], [])
+        await exchange.gone(f"node-{old}")
+        assert exchange.exited == []
+        assert (await verb(exchange, "hash"))["equal"]
+        assert "addresses.node_http" in await verb(exchange, "check-config")
+        assert f"nodes replace {old} by 1 new voter" in str(await verb(exchange, "audit", "list"))
+        with pytest.raises(ConfigError, match=f"node {old} has been removed"):
+            exchange.config.process(NODE, old)
 
 
 @pytest.mark.long
+@pytest.mark.processes
 async def test_a_node_that_is_killed_while_it_is_removed_is_forgotten(tmp_path: Path):
     async with local_exchange(tmp_path / "exchange") as exchange:
         await exchange.wait_until_whole()
@@ -102,6 +101,7 @@ async def test_a_node_that_is_killed_while_it_is_removed_is_forgotten(tmp_path: 
 
 
 @pytest.mark.long
+@pytest.mark.processes
 def test_three_nodes_become_five_and_three_again_under_load(tmp_path: Path, capsys):
     async def story(drill: Drill) -> None:
         exchange = drill.exchange
@@ -132,33 +132,37 @@ def test_three_nodes_become_five_and_three_again_under_load(tmp_path: Path, caps
         print(f"{drill.requests:,} requests, none lost or doubled")
 
 
-@pytest.mark.long
-def test_nodes_and_gateways_that_have_missed_a_change_catch_up(tmp_path: Path):
-    """Each process starts by itself. Without nodes.json it is as on a machine that has only the
-    exchange.toml of the first day."""
+async def voters_are(exchange: EmbeddedExchange, voters: list[int]) -> None:
+    async def has_ended() -> bool:
+        found = await change(exchange, "list")
+        return bool(found["voters"] == voters and not found["observers"])
 
-    async def run(exchange: SeparateExchange) -> None:
+    await wait_for(has_ended, f"nodes {voters} vote", 30, poll_s=0.2)
+
+
+@pytest.mark.embedded
+async def test_nodes_and_gateways_that_have_missed_a_change_catch_up(tmp_path: Path):
+    """Each service starts by itself. Without nodes.json it is as on a machine that has only the
+    exchange.toml of the first day."""
+    async with embedded_exchange(tmp_path / "exchange") as exchange:
         written, kept = exchange.config, exchange.config.data_dir / FILE_NAME
-        await exchange.start()
         await exchange.wait_until_whole()
         await exchange.kill("node-1")
         await change(exchange, "replace", 1, HERE, "--wait", 0)
         await exchange.kill(f"node-{await exchange.leader()}")  # the change is interrupted
         for name in ("node-2", "node-3"):
-            if exchange.pid(name) is None:
+            if not exchange.runs(name):
                 await exchange.restart(name)
         await exchange.leader()
         kept.unlink()
-        await exchange.restart("node-4")
+        exchange.spawn("node-4", learn_nodes(written, 4))
         await voters_are(exchange, [2, 3, 4])
 
         # The removed node returns to the others, and a former voter to nodes that it does not know.
-        now, exchange.config = exchange.config, written
         kept.unlink()
-        await exchange.spawn("node-1")
-        assert await exchange.ended("node-1", 30) == 0
+        exchange.spawn("node-1")
+        assert await exchange.ended("node-1") == 0
         assert "node 1 has been removed" in (written.data_dir / "log/node-1.log").read_text()
-        exchange.config = now
         await exchange.kill("node-3")
         await change(exchange, "add", HERE, HERE, "--wait", 0)
         await asyncio.gather(exchange.restart("node-5"), exchange.restart("node-6"))
@@ -180,64 +184,42 @@ def test_nodes_and_gateways_that_have_missed_a_change_catch_up(tmp_path: Path):
             await exchange.restart(name)
         await all_are_ready(exchange)
         await exchange.wait_until_whole()
-        await verb(exchange, "backup", tmp_path / "backup")
-        checks = str(await verb(exchange, "doctor"))
+        await exchange.verb("backup", tmp_path / "backup")
+        checks = str(await exchange.verb("doctor"))
         assert "peers.nodes" in checks
 
-    async def voters_are(exchange: LocalExchange, voters: list[int]) -> None:
-        async def has_ended() -> bool:
-            found = await change(exchange, "list")
-            return bool(found["voters"] == voters and not found["observers"])
-
-        await wait_for(has_ended, f"nodes {voters} vote", 30, poll_s=0.2)
-
-    async def restored(exchange: LocalExchange) -> None:
-        await verb(exchange, "reset", "--for-restore", "--yes")
-        made = await verb(exchange, "restore", tmp_path / "backup", "--yes")
-        assert made["made"][:3] == ["node-1", "node-2", "node-3"]
-        await exchange.start()
-        assert (await change(exchange, "add", HERE))["voters"] == [1, 2, 3, 4]
-
-    async def and_stop(exchange: Any, work: Any) -> None:
-        try:
-            await work(exchange)
-        finally:
-            await exchange.stop()
-
-    config = new_local_exchange(tmp_path / "exchange").config
-    asyncio.run(and_stop(SeparateExchange(config), run))
-    asyncio.run(and_stop(LocalExchange(config), restored))
+    await exchange.verb("reset", "--for-restore", "--yes")
+    made = await exchange.verb("restore", tmp_path / "backup", "--yes")
+    assert made["made"][:3] == ["node-1", "node-2", "node-3"]
+    async with started(EmbeddedExchange(written)) as exchange:
+        await change(exchange, "add", HERE, "--wait", 0)
+        exchange.spawn("node-4")
+        await voters_are(exchange, [1, 2, 3, 4])
 
 
-@pytest.mark.long
-def test_a_change_waits_for_the_second_operator_and_a_survivor_is_rescued(tmp_path: Path):
-    async def run() -> None:
-        changes = {"operators.approvals": "2"}
-        async with local_exchange(tmp_path / "exchange", changes, tls=True) as exchange:
-            config = exchange.config
-            folder = Path((await verb(exchange, "access", "add", "ann"))["folder"])
-            ann = LocalExchange(load(folder / "exchange.toml"))
-            for words in (("replace", 1, HERE), ("add", "--observer", HERE)):
-                with pytest.raises(ExitWith, match="waits for a second operator"):
-                    await change(exchange, *words)
-            assert (await change(exchange, "list"))["observers"] == []
-            assert "node 4 joins at 127.0.0.1" in str(await verb(ann, "approvals", "list"))
-            await verb(ann, "approvals", "approve", 1)
-            await exchange.gone("node-1")
-            with pytest.raises(ExitWith, match="the nodes have changed since"):
-                await verb(ann, "approvals", "approve", 2)
-            assert (await change(exchange, "list"))["voters"] == [2, 3, 4]
-            await exchange.wait_until_level()
-        for node in (2, 3):
-            shutil.rmtree(config.data_dir / f"node-{node}")
-        exchange = LocalExchange(with_learned(config))
-        for node in (2, 3):
-            await verb(exchange, "rescue", config.data_dir / "node-4", "--as", node, "--yes")
-        try:
-            await exchange.start()
-            await exchange.wait_until_whole()
-            assert (await verb(exchange, "hash"))["equal"]
-        finally:
-            await exchange.stop()
-
-    asyncio.run(run())
+@pytest.mark.embedded
+async def test_a_change_waits_for_the_second_operator_and_a_survivor_is_rescued(tmp_path: Path):
+    changes = {"operators.approvals": "2"}
+    async with embedded_exchange(tmp_path / "exchange", changes, tls=True) as exchange:
+        config = exchange.config
+        folder = Path((await exchange.verb("access", "add", "ann"))["folder"])
+        ann = EmbeddedExchange(load(folder / "exchange.toml"))
+        for words in (("replace", 1, HERE), ("add", "--observer", HERE)):
+            said = await exchange.refusal("nodes", *words, code=0)
+            assert "waits for a second operator" in said
+        assert (await exchange.verb("nodes", "list"))["observers"] == []
+        assert "node 4 joins at 127.0.0.1" in str(await ann.verb("approvals", "list"))
+        await ann.verb("approvals", "approve", 1)
+        await change(exchange, "list")
+        exchange.spawn("node-4")
+        assert await exchange.ended("node-1") == 0
+        assert "the nodes have changed since" in await ann.refusal("approvals", "approve", 2)
+        assert (await change(exchange, "list"))["voters"] == [2, 3, 4]
+        await exchange.wait_until_level()
+    for node in (2, 3):
+        shutil.rmtree(config.data_dir / f"node-{node}")
+    for node in (2, 3):
+        await exchange.verb("rescue", config.data_dir / "node-4", "--as", node, "--yes")
+    async with started(EmbeddedExchange(with_learned(config))) as exchange:
+        await exchange.wait_until_whole()
+        assert (await exchange.verb("hash"))["equal"]

@@ -12,7 +12,7 @@ from typing import Any
 
 import pytest
 from edited_files import set_key
-from test_roll import verb as verb_in_this_process
+from roll_lab import verb as verb_in_this_process
 
 from exchange.config.file import parse
 from exchange.config.keys import ConfigError

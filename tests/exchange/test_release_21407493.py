@@ -9,7 +9,6 @@ A correction that changes a value must be listed in `read_folder`, with its reas
 
 from __future__ import annotations
 
-import asyncio
 import gzip
 import json
 import shutil
@@ -25,18 +24,25 @@ from typing import Any
 import pytest
 from click.testing import CliRunner
 from release_lab import (
+    AT_ANY_DATE,
     BOTH_BUILDS,
     SECOND_NS,
     ExchangeAtDate,
     FixMember,
     assert_keeps,
+    go_to,
     on_free_ports,
+    passes_without_the_core,
     unpacked,
     use_core,
+)
+from support.embedded import (
+    started,
 )
 from support.web_lab import Key, WebLab
 
 import native
+from cluster import system
 from cluster.codec import batch_payload
 from cluster.replica import Replica
 from cluster.server.http_library import aiohttp, web
@@ -121,7 +127,7 @@ class Opened:
 
     async def check_events(self) -> None:
         categories = (f"--category={each}" for each in ("business", "market", "answer"))
-        lines = await asyncio.to_thread(output_of, "events", "read", *categories)
+        lines = output_of("events", "read", *categories)
         expected = self.expected["events"]
         assert_keeps([*map(json.loads, lines.splitlines()[: len(expected)])], expected, "events")
 
@@ -195,7 +201,7 @@ class Opened:
     async def check_second_factor(self) -> None:
         """A password alone and a used recovery code fail. The app and another code pass."""
         tom = self.users["tom"]
-        of_the_app = code_at(b32decode(tom["totp"]), self.exchange.time_s() // STEP_S)
+        of_the_app = code_at(b32decode(tom["totp"]), int(system.time()) // STEP_S)
         used, unused = tom["recovery_codes"][:2]
         for code, status in ((None, 401), (used, 401), (unused, 200), (of_the_app, 200)):
             login = {"user": "tom", "password": tom["password"]} | ({"code": code} if code else {})
@@ -203,7 +209,7 @@ class Opened:
 
     async def check_kyc(self) -> None:
         """A provider's delivery is not taken twice, and erased personal data stay erased."""
-        delivery, now_s = self.expected["kyc_result"], self.exchange.time_s()
+        delivery, now_s = self.expected["kyc_result"], int(system.time())
         body = delivery["body"].encode()
         secret = self.config.source.with_name("kyc.secret").read_text().strip()
         headers = {"webhook-id": delivery["id"], "webhook-timestamp": str(now_s)}
@@ -301,8 +307,7 @@ async def running(folder: Path, expected: Any) -> AsyncIterator[Opened]:
         exchange = ExchangeAtDate(on_free_ports(file), killed_at_ns + LATER_NS)
         http = aiohttp.ClientSession(cookie_jar=aiohttp.DummyCookieJar())
         opened = Opened(exchange, await stack.enter_async_context(http), expected)
-        stack.push_async_callback(exchange.stop)
-        await exchange.start()
+        await stack.enter_async_context(started(exchange))
         yield opened
 
 
@@ -338,13 +343,10 @@ def test_a_replay_gives_each_event_its_number_and_entry_and_reaches_the_same_sta
     assert 0 < of_node_2["snapshot_index"] < min(first_entries)
 
 
-@pytest.mark.long_variants
-@pytest.mark.processes
-@BOTH_BUILDS
+@AT_ANY_DATE
 async def test_the_folder_opens_whole_and_trades_after_the_upgrade(
-    is_compiled: bool, tmp_path: Path, monkeypatch: pytest.MonkeyPatch
+    tmp_path: Path, monkeypatch: pytest.MonkeyPatch
 ) -> None:
-    use_core(is_compiled, monkeypatch)
     folder, expected = read_folder(tmp_path)
     monkeypatch.chdir(folder)
     shutil.rmtree("data/history/files/2025-03-04")  # this program writes them again
@@ -375,20 +377,19 @@ def test_the_backups_and_the_archive_pass_their_checks(
     output_of("archive", "verify", *checks)
 
 
-@pytest.mark.long
-@pytest.mark.processes
+@AT_ANY_DATE
 @pytest.mark.parametrize(
-    ("backup", "is_compiled"), [(["backup"], True), (["backup.age", "--key=backup.key"], False)]
+    "backup", [["backup"], ["backup.age", "--key=backup.key"]], ids=["plain", "encrypted"]
 )
 async def test_a_backup_is_restored_without_the_personal_data_that_were_erased_later(
-    backup: list[str], is_compiled: bool, tmp_path: Path, monkeypatch: pytest.MonkeyPatch
+    backup: list[str], tmp_path: Path, monkeypatch: pytest.MonkeyPatch
 ) -> None:
-    use_core(is_compiled, monkeypatch)
     folder, expected = read_folder(tmp_path)
     monkeypatch.chdir(folder)
     on_free_ports(folder / "exchange.toml")
-    await asyncio.to_thread(output_of, "reset", "--for-restore", "--yes")
-    await asyncio.to_thread(output_of, "restore", *backup, "--yes")
+    go_to(expected["replay"]["data/node-1"]["time_ns"] + LATER_NS // 2)
+    output_of("reset", "--for-restore", "--yes")
+    output_of("restore", *backup, "--yes")
     async with running(folder, expected) as opened:
         await opened.check_verbs(expected["backup"])
         assert (await opened.exchange.verb("kyc", "person", "ACC8"))["fields"] == {}
@@ -396,3 +397,8 @@ async def test_a_backup_is_restored_without_the_personal_data_that_were_erased_l
         order = {"symbol": "GOOG", "side": "BUY", "quantity": 1, "price": "160.00"}
         assert (await opened.web.ask(opened.ann, "POST", "/v1/orders", order)).status == 201
         await opened.check_rules(RULES_VERSION)
+
+
+@pytest.mark.long
+def test_the_folder_and_the_backups_also_open_without_the_core() -> None:
+    passes_without_the_core(__file__)

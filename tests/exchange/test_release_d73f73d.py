@@ -9,7 +9,6 @@ A correction that changes a value must be listed in `read_folder`, with its reas
 
 from __future__ import annotations
 
-import asyncio
 import json
 import shutil
 import subprocess
@@ -20,14 +19,21 @@ from typing import Any
 
 import pytest
 from release_lab import (
+    AT_ANY_DATE,
     BOTH_BUILDS,
     SECOND_NS,
     ExchangeAtDate,
     FixMember,
     assert_keeps,
+    go_to,
     on_free_ports,
+    passes_without_the_core,
     unpacked,
     use_core,
+)
+from support.embedded import (
+    started,
+    verb,
 )
 from support.web_lab import Key, WebLab
 
@@ -266,12 +272,9 @@ def read_folder(tmp_path: Path) -> tuple[Path, Any]:
 async def while_running(
     exchange: ExchangeAtDate, expected: Any, check: Callable[[Opened], Awaitable[None]]
 ) -> None:
-    async with aiohttp.ClientSession(cookie_jar=aiohttp.DummyCookieJar()) as http:
-        try:
-            await exchange.start()
-            await check(Opened(exchange, http, expected))
-        finally:
-            await exchange.stop()
+    no_cookies = aiohttp.DummyCookieJar()
+    async with started(exchange), aiohttp.ClientSession(cookie_jar=no_cookies) as http:
+        await check(Opened(exchange, http, expected))
 
 
 async def members_continue(opened: Opened) -> None:
@@ -300,13 +303,8 @@ def test_each_node_replays_to_the_state_of_the_release(
         assert (state["event_seq"], state["state_hash"]) == (node["event_seq"], node["state_hash"])
 
 
-@pytest.mark.long_variants
-@pytest.mark.processes
-@BOTH_BUILDS
-def test_the_folder_opens_whole_and_again_after_new_snapshots(
-    is_compiled: bool, tmp_path: Path, monkeypatch: pytest.MonkeyPatch
-) -> None:
-    use_core(is_compiled, monkeypatch)
+@AT_ANY_DATE
+async def test_the_folder_opens_whole_and_again_after_new_snapshots(tmp_path: Path) -> None:
     folder, expected = read_folder(tmp_path)
     config = on_free_ports(folder / "exchange.toml")
     exchange = ExchangeAtDate(config, expected["killed_at_ns"] + SAME_DAY_NS)
@@ -321,20 +319,19 @@ def test_the_folder_opens_whole_and_again_after_new_snapshots(
             await opened.check_feed()
         await exchange.verb("snapshot", "--check")
 
-    asyncio.run(while_running(exchange, expected, each_node_serves_it))
-    asyncio.run(while_running(exchange, expected, members_continue))
+    await while_running(exchange, expected, each_node_serves_it)
+    await while_running(exchange, expected, members_continue)
 
 
-@pytest.mark.processes
-@pytest.mark.long
-def test_the_folder_opens_years_later_without_the_proposals_that_have_expired(
+@AT_ANY_DATE
+async def test_the_folder_opens_years_later_without_the_proposals_that_have_expired(
     tmp_path: Path,
 ) -> None:
     folder, expected = read_folder(tmp_path)
     config = on_free_ports(folder / "exchange.toml")
     exchange = ExchangeAtDate(config, expected["killed_at_ns"] + YEARS_LATER_NS)
     expected["waiting"] = expected["verbs"]["approvals list"]["waiting"] = []
-    asyncio.run(while_running(exchange, expected, members_continue))
+    await while_running(exchange, expected, members_continue)
 
 
 def without_old_events(data: Path) -> None:
@@ -344,14 +341,13 @@ def without_old_events(data: Path) -> None:
         path.unlink()
 
 
-@pytest.mark.long_variants
-@pytest.mark.processes
+@AT_ANY_DATE
 @pytest.mark.parametrize(
     "removed",
     [(), ("gateway-ouch-1", "marketdata", "operations")],
     ids=["folders of the release", "new folders"],
 )
-def test_the_folder_opens_without_its_old_events_and_takes_a_new_user(
+async def test_the_folder_opens_without_its_old_events_and_takes_a_new_user(
     removed: tuple[str, ...], tmp_path: Path
 ) -> None:
     folder, expected = read_folder(tmp_path)
@@ -391,21 +387,22 @@ def test_the_folder_opens_without_its_old_events_and_takes_a_new_user(
         assert (start_of_day.event_code, type(accepted)) == ("S", OrderAccepted)
         assert client.session == session_of_day(config.ouch.session, 3)
 
-    asyncio.run(while_running(exchange, expected, takes_a_new_user))
+    await while_running(exchange, expected, takes_a_new_user)
 
 
-@pytest.mark.long_variants
-@pytest.mark.processes
-@BOTH_BUILDS
-def test_the_backup_is_restored_whole(
-    is_compiled: bool, tmp_path: Path, monkeypatch: pytest.MonkeyPatch
-) -> None:
-    use_core(is_compiled, monkeypatch)
+@AT_ANY_DATE
+async def test_the_backup_is_restored_whole(tmp_path: Path) -> None:
     _, expected = read_folder(tmp_path)
     expected["is_restored"] = True
     backup = unpacked("d73f73d-backup", tmp_path)
     config = on_free_ports(Path(shutil.copy(backup / "exchange.toml", tmp_path)))
+    go_to(expected["killed_at_ns"] + SAME_DAY_NS // 2)
     for words in (["verify", backup], ["restore", backup, "--yes", "--config", config.source]):
-        subprocess.run([*run_module("exchange"), *words], check=True, timeout=scaled(60))
+        assert (done := verb(*words)).returncode == 0, done
     exchange = ExchangeAtDate(config, expected["killed_at_ns"] + SAME_DAY_NS)
-    asyncio.run(while_running(exchange, expected, members_continue))
+    await while_running(exchange, expected, members_continue)
+
+
+@pytest.mark.long
+def test_the_folder_and_the_backup_also_open_without_the_core() -> None:
+    passes_without_the_core(__file__)

@@ -3,12 +3,20 @@ no longer have. ABOUT.txt in the archive describes it."""
 
 from __future__ import annotations
 
-import asyncio
 import json
 import shutil
 
-import pytest
-from release_lab import SECOND_NS, ExchangeAtDate, assert_keeps, on_free_ports, unpacked
+from release_lab import (
+    AT_ANY_DATE,
+    SECOND_NS,
+    ExchangeAtDate,
+    assert_keeps,
+    on_free_ports,
+    unpacked,
+)
+from support.embedded import (
+    started,
+)
 from support.old_exchange import delete_events
 from support.web_lab import Key, WebLab
 
@@ -44,8 +52,8 @@ def assert_as_answered(orders, answered):
         assert_keeps(order, before, order_id)
 
 
-@pytest.mark.processes
-def test_the_lost_orders_are_listed_again(tmp_path):
+@AT_ANY_DATE
+async def test_the_lost_orders_are_listed_again(tmp_path):
     folder = unpacked("d73f73d-gaps", tmp_path)
     expected = json.loads((folder / "expected.json").read_text())
     answered, ann = expected["answered"], Key(**expected["user"])
@@ -56,36 +64,26 @@ def test_the_lost_orders_are_listed_again(tmp_path):
     of_release = shutil.copy(journal, tmp_path)
     exchange = ExchangeAtDate(config, expected["killed_at_ns"] + 60 * SECOND_NS)
 
-    async def run():
-        async with aiohttp.ClientSession() as http:
-            lab = WebLab(exchange, http)
-            await exchange.start()
-            assert_as_answered(await listed(lab, ann), answered)
+    async with started(exchange), aiohttp.ClientSession() as http:
+        lab = WebLab(exchange, http)
+        assert_as_answered(await listed(lab, ann), answered)
 
-            # The same journal, on nodes that have deleted its events and have one later order.
-            await delete_events(exchange)
-            order = {"symbol": "AAPL", "side": "BUY", "quantity": 1, "price": "95"}
-            later = (await lab.ask(ann, "POST", "/v1/orders", order)).body
-            await exchange.terminate(GATEWAY)
-            shutil.copy(of_release, journal)
-            await exchange.restart(GATEWAY)
-            await wait_for(lambda: is_ready(config.addresses.web_http[0]), "it is ready", 30)
-            orders = await listed(lab, ann)
-            assert orders.pop(later["orderId"]) == later
-            gone = {each for each in lost if answered[each]["status"] != "OPEN"}
-            assert orders.keys() == answered.keys() - gone
-            assert not any("adopted" in each for each in orders.values())
-            for order_id, order in orders.items():
-                assert order["clientOrderId"] == answered[order_id]["clientOrderId"]
-                if answered[order_id]["status"] == "OPEN":
-                    assert order["status"] == "OPEN"
-                else:
-                    assert order["status"] == "CANCELLED"
-
-    async def and_stop():
-        try:
-            await run()
-        finally:
-            await exchange.stop()
-
-    asyncio.run(and_stop())
+        # The same journal, on nodes that have deleted its events and have one later order.
+        await delete_events(exchange)
+        order = {"symbol": "AAPL", "side": "BUY", "quantity": 1, "price": "95"}
+        later = (await lab.ask(ann, "POST", "/v1/orders", order)).body
+        await exchange.terminate(GATEWAY)
+        shutil.copy(of_release, journal)
+        await exchange.restart(GATEWAY)
+        await wait_for(lambda: is_ready(config.addresses.web_http[0]), "it is ready", 30)
+        orders = await listed(lab, ann)
+        assert orders.pop(later["orderId"]) == later
+        gone = {each for each in lost if answered[each]["status"] != "OPEN"}
+        assert orders.keys() == answered.keys() - gone
+        assert not any("adopted" in each for each in orders.values())
+        for order_id, order in orders.items():
+            assert order["clientOrderId"] == answered[order_id]["clientOrderId"]
+            if answered[order_id]["status"] == "OPEN":
+                assert order["status"] == "OPEN"
+            else:
+                assert order["status"] == "CANCELLED"

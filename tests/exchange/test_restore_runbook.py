@@ -2,12 +2,11 @@
 clients of every kind that have seen the lost part, and others that have not."""
 
 import asyncio
-import json
 import shutil
 from pathlib import Path
 
 import pytest
-from click.testing import CliRunner
+from support.embedded import new_embedded_exchange
 from support.old_exchange import next_day
 from support.web_lab import WebLab
 
@@ -15,13 +14,12 @@ from cluster.codec import Refusal
 from cluster.errors import ClientRefused
 from cluster.reader import EventReader, Position
 from cluster.server.http_library import aiohttp
-from exchange.cli import cli
 from exchange.config.settings import line_settings, node_addresses
 from exchange.http_client import get_json, is_ready
 from gateway.http.errors import Code
 from gateway.web.alpaca.ids import order_uuid
 from harness.deadlines import scaled
-from harness.local import WITH_WEB, LocalExchange, new_local_exchange, wait_for
+from harness.local import WITH_WEB, wait_for
 from harness.trading.ledger import Ledger
 from marketdata.receiver import FeedReceiver
 from oms.events import EventKind
@@ -45,12 +43,6 @@ class Venue(WebLab):
         self.reader = EventReader("test", node_addresses(self.config), patience_s=scaled(30))
         self.names = [process.name for process in self.config.processes()]
 
-    async def types(self, *words):
-        line = [*map(str, words), "--json", "--config", str(self.config.source)]
-        answer = await asyncio.to_thread(CliRunner().invoke, cli, line, catch_exceptions=False)
-        assert answer.exit_code == 0, answer.output
-        return json.loads(answer.stdout)
-
     async def start(self, *names):
         await asyncio.gather(*map(self.exchange.restart, names))
         for process in self.config.processes():
@@ -60,7 +52,7 @@ class Venue(WebLab):
 
     async def stop(self):
         await self.exchange.stop()
-        self.exchange = LocalExchange(self.config)
+        self.exchange.check()
 
     def move_away(self, folder, *patterns):
         folder.mkdir(exist_ok=True)
@@ -165,7 +157,7 @@ async def restore_and_rescue(venue, folder):
     absent = await numbers_at_logout(await venue.fix("CLIENT2"))
     client1, copy = await venue.fix("CLIENT1"), await venue.fix("RISK1")
     old_session = await venue.ouch("", 0)
-    backup = await venue.types("backup", folder / "backup")
+    backup = await venue.exchange.verb("backup", folder / "backup")
     kept, kept_message = backup["event_seq"], backup["feed_message"]
 
     # The lost part.
@@ -173,23 +165,23 @@ async def restore_and_rescue(venue, folder):
     await wait_for(lambda: client1.told, "the order is answered", 30)
     lost_order = await venue.enter(ann, "BUY", "101.00")
     await venue.has_volume(10)
-    await venue.types("users", "revoke", "eve")
+    await venue.exchange.verb("users", "revoke", "eve")
     lost, lost_message = await venue.last_event(), await venue.feed_position()
     ahead = {each.comp_id: await numbers_at_logout(each) for each in (client1, copy)}
     await venue.stop()
 
     # Restore a backup.
-    before = Path((await venue.types("reset", "--yes"))["to"])
-    restored = await venue.types("restore", folder / "backup", "--yes")
+    before = Path((await venue.exchange.verb("reset", "--yes"))["to"])
+    restored = await venue.exchange.verb("restore", folder / "backup", "--yes")
     assert restored["undone"] == UNDONE
     assert '"Restore a backup" in docs/runbooks.md' in restored["warning"]
     await venue.start(*nodes)
-    await venue.types("market", "halt")
+    await venue.exchange.verb("market", "halt")
     for step in ("users revoke eve", "kill-switch --account ACC3"):
         assert f"`exchange {step.split(' --')[0].replace('eve', 'NAME')}`" in RUNBOOKS
-        await venue.types(*step.split())
+        await venue.exchange.verb(*step.split())
     await venue.start(*others)
-    await venue.types("market", "resume")
+    await venue.exchange.verb("market", "resume")
 
     await venue.enter(eve, "BUY", "98.00", status=401)
     seller = await venue.enter(bob, "SELL", "99.00")
@@ -237,13 +229,13 @@ async def restore_and_rescue(venue, folder):
 
     # Only the folder of the FIX gateway is restored, while the exchange runs.
     # A backup takes a snapshot. Node 3 must have none, because it later rebuilds its events.
-    await venue.types("backup", folder / "second", "--node", 1)
+    await venue.exchange.verb("backup", folder / "second", "--node", 1)
     client2 = await venue.fix("CLIENT2", absent)
     await ask_for_orders(client2)
     absent = await numbers_at_logout(client2)
     await venue.exchange.terminate("gateway-fix")
     venue.move_away(folder / "repaired", "gateway-fix")
-    await venue.types("restore", folder / "second", "--process", "gateway-fix", "--yes")
+    await venue.exchange.verb("restore", folder / "second", "--process", "gateway-fix", "--yes")
     await venue.start("gateway-fix")
     with pytest.raises(FixClientError, match="was restored and has lost messages"):
         await venue.fix("CLIENT2", absent)
@@ -269,7 +261,7 @@ async def restore_and_rescue(venue, folder):
     venue.move_away(folder / "destroyed", "node-1", "node-2")
     for path in (*venue.data.glob("node-3/events/*"), *venue.data.glob("node-3/itch/*")):
         path.unlink()  # as on an old exchange; the oldest file then begins with the first gap
-    rescued = await venue.types("rescue", venue.data / "node-3", "--as", "2", "--yes")
+    rescued = await venue.exchange.verb("rescue", venue.data / "node-3", "--as", "2", "--yes")
     assert rescued["undone"] == UNDONE
     await venue.start("node-2", "node-3")
     assert [each.kept for each in await venue.reader.gaps()] == [kept, rescued["event_seq"]]
@@ -279,9 +271,9 @@ async def restore_and_rescue(venue, folder):
     (before / "gateway-fix").rename(venue.data / "gateway-fix")  # of the first lost part
     stale = [name for name in gateways if name != "gateway-drop-copy"]
     for name in stale:
-        await venue.exchange.spawn(name)
+        venue.exchange.spawn(name)
     for name in stale:
-        assert await venue.exchange.ended(name, 60) != 0
+        assert await venue.exchange.ended(name) != 0
         log = (venue.data / f"log/{name}.log").read_text()
         assert "is lost: the exchange was restored or rescued" in log
         assert "is newer than the data of the nodes" in log
@@ -295,7 +287,7 @@ async def restore_and_rescue(venue, folder):
         await venue.fix("CLIENT2", absent)
     await venue.exchange.terminate("gateway-fix")
     venue.move_away(folder / "empty", "gateway-fix")
-    await venue.types("restore", folder / "second", "--process", "gateway-fix", "--yes")
+    await venue.exchange.verb("restore", folder / "second", "--process", "gateway-fix", "--yes")
     await venue.start("gateway-fix")
     with pytest.raises(FixClientError, match="was restored and has lost messages"):
         await venue.fix("CLIENT2", (1, 99))  # its lost orders must not be requested again
@@ -306,15 +298,14 @@ async def restore_and_rescue(venue, folder):
     await next_day(venue.exchange)
     login = await wait_for(lambda: venue.ouch("", 1), "OUCH1 logs in on the next day", 30, 0.1)
     assert login.session[:7] not in (old_session.session[:7], new_session.session[:7])
-    statement = await venue.types("accounts", "statement", "ACC1", "--from", "2099-01-01")
+    statement = await venue.exchange.verb("accounts", "statement", "ACC1", "--from", "2099-01-01")
     assert {line["reason"] for line in statement["lines"]} == {"opening_balance"}
 
 
-@pytest.mark.long
-@pytest.mark.processes
+@pytest.mark.embedded
 async def test_clients_are_told_of_a_restore_and_of_a_rescue_after_it(tmp_path):
     changes = WITH_WEB | {"addresses.operations": "[]"}
-    exchange = new_local_exchange(tmp_path / "x", changes, more=DROP_COPY)
+    exchange = new_embedded_exchange(tmp_path / "x", changes, more=DROP_COPY)
     async with aiohttp.ClientSession() as http:
         venue = Venue(exchange, http)
         try:

@@ -11,15 +11,14 @@ import shlex
 import subprocess
 import sys
 import time
-from collections.abc import Callable
 from functools import partial
-from itertools import pairwise
 from pathlib import Path
 from types import SimpleNamespace
 from typing import Any
 
 import pytest
 from click.testing import CliRunner
+from roll_lab import longest_gap_ms, measured, under_load, verb
 from support import next_release
 from support.next_release import NEXT_RULES
 
@@ -35,7 +34,7 @@ from exchange.roll.platform import RollInterrupted, RollStopped, output_of, roll
 from exchange.service.replicated import ExchangeService
 from gateway.control import Refused
 from harness.deadlines import scaled
-from harness.drill import Drill, run_drill
+from harness.drill import Drill
 from harness.local import (
     WITH_OBSERVER,
     LocalExchange,
@@ -242,20 +241,6 @@ async def test_exchange_up_serves_one_roll_at_a_time(tmp_path):
 # --- real processes -------------------------------------------------------------------------------
 
 
-async def verb(exchange: LocalExchange, *words: object) -> Any:
-    """The JSON of a verb, which runs in this process. Raises ExitWith."""
-    line = [*map(str, words), "--json", "--config", str(exchange.config.source)]
-    options = {"standalone_mode": False, "catch_exceptions": False}
-    return json.loads((await asyncio.to_thread(CliRunner().invoke, cli, line, **options)).stdout)
-
-
-def under_load(exchange: LocalExchange, story: Callable[[Drill], Any]) -> Drill:
-    drill = Drill(exchange)
-    asyncio.run(run_drill(drill, story))
-    assert drill.problems == []
-    return drill
-
-
 @pytest.mark.processes
 def test_the_leader_is_rolled_to_the_next_release_and_a_broken_program_stops_the_roll(tmp_path):
     program = next_release.install(tmp_path / "next")
@@ -278,33 +263,6 @@ def test_the_leader_is_rolled_to_the_next_release_and_a_broken_program_stops_the
             await verb(exchange, "upgrade", "--finish", "--yes")
 
     under_load(new_local_exchange(tmp_path / "exchange"), story)
-
-
-def longest_gap_ms(drill: Drill, begun_ns: int, ended_ns: int) -> float:
-    """The longest time in which no client got a report, among those that touch this period."""
-    times = sorted(report.received_ns for ledger in drill.ledgers for report in ledger.reports)
-    gaps = (b - a for a, b in pairwise(times) if b > begun_ns and a < ended_ns)
-    return max(gaps) / 1e6
-
-
-async def measured(drill: Drill, *words: object) -> None:
-    """Run a verb as a process, and print each of its lines with the gap since the line before."""
-    line = [
-        *run_module("exchange"),
-        *map(str, words),
-        "--config",
-        str(drill.exchange.config.source),
-    ]
-    print(f"\n$ exchange {' '.join(map(str, words))}")
-    times, lines = [time.perf_counter_ns()], []
-    child = await asyncio.create_subprocess_exec(*line, stdout=subprocess.PIPE)
-    async for text in child.stdout:
-        lines.append(text.decode().rstrip())
-        times.append(time.perf_counter_ns())
-    assert await child.wait() == 0, lines
-    await drill.more_reports(100)
-    for text, period in zip(lines, pairwise(times), strict=True):
-        print(f"{text:<80} gap {longest_gap_ms(drill, *period):.0f} ms")
 
 
 async def rules_of(exchange: LocalExchange) -> set[tuple[int, int]]:

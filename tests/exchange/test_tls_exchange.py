@@ -1,4 +1,4 @@
-"""A whole exchange that speaks TLS: from `exchange init --tls` to the death of its leader."""
+"""Processes that speak TLS on uvloop: from `exchange init --tls` to the death of its leader."""
 
 from __future__ import annotations
 
@@ -8,15 +8,16 @@ import json
 import shutil
 import socket
 import ssl
-import subprocess
-import sys
 from pathlib import Path
 from typing import Any
 
 import pytest
+from support.embedded import (
+    verb,
+)
 
+from cluster import system
 from exchange.config.file import load
-from harness.deadlines import scaled
 from harness.local import LocalExchange
 from harness.report import check_running, check_stopped, settle
 from harness.trading.ledger import Ledger
@@ -25,16 +26,6 @@ from harness.trading.reconcile import check_sessions
 from replicated_exchange.clients.fix_client import FixClient
 from replicated_exchange.clients.ouch_client import OuchClient
 from replicated_exchange.embedded.ports import free_base_port
-
-
-def exchange_command(*words: str) -> subprocess.CompletedProcess[str]:
-    return subprocess.run(
-        [sys.executable, "-m", "exchange", *words],
-        capture_output=True,
-        text=True,
-        timeout=scaled(120),
-        check=False,
-    )
 
 
 def shout(host: str, port: int) -> bytes:
@@ -57,37 +48,33 @@ def passwords(folder: Path) -> dict[str, str]:
         return {row["name"]: row["password"] for row in csv.DictReader(file)}
 
 
-async def answer(*words: str, config: Path) -> Any:
+def answer(*words: str, config: Path) -> Any:
     """JSON that `exchange WORDS` prints."""
-    done = await asyncio.to_thread(exchange_command, *words, "--json", "--config", str(config))
+    done = verb(*words, "--json", "--config", str(config))
     assert done.returncode == 0, done.stderr
     return json.loads(done.stdout)
 
 
-async def a_person_comes_and_goes(config: Path) -> None:
+def a_person_comes_and_goes(config: Path) -> None:
     """One command adds ann, who halts the market in her own name, and one takes everything from
     her."""
-    added = await answer("access", "add", "ann", "--reason", "joins the desk", config=config)
+    added = answer("access", "add", "ann", "--reason", "joins the desk", config=config)
     hers = Path(added["folder"]) / "exchange.toml"
     assert "password" not in hers.read_text().partition("\n")[2]
-    halted = await answer("market", "halt", "INTC", "--reason", "news pending", config=hers)
+    halted = answer("market", "halt", "INTC", "--reason", "news pending", config=hers)
     assert halted
-    await answer("access", "revoke", "ann", config=config)
-    refused = await asyncio.to_thread(
-        exchange_command, "market", "resume", "INTC", "--config", str(hers)
-    )
+    answer("access", "revoke", "ann", config=config)
+    refused = verb("market", "resume", "INTC", "--config", str(hers))
     assert refused.returncode != 0
     assert "not an operator's" in refused.stderr
-    told = await answer("audit", "list", config=config)
+    told = answer("audit", "list", config=config)
     assert [(one["operator"], one["action"], one["reason"]) for one in told] == [
         ("kim", "access grant ann operator", "joins the desk"),
         ("ann", "market halt INTC", "news pending"),
         ("kim", "access revoke ann", ""),
     ]
     # Her certificate exists still: the same name would give it everything back.
-    again = await asyncio.to_thread(
-        exchange_command, "access", "add", "ann", "--config", str(config)
-    )
+    again = verb("access", "add", "ann", "--config", str(config))
     assert again.returncode == 1
     assert "choose another name, such as ann-2" in again.stderr
 
@@ -119,12 +106,12 @@ async def trade_through_a_failover(exchange: LocalExchange, stranger: Path) -> l
     for address in (*addresses.node_raft, *addresses.node_client):
         assert await asyncio.to_thread(shout, *address) == b""
     mine = ("--config", str(exchange.config.source))
-    refused = await asyncio.to_thread(exchange_command, "hash", "--config", str(stranger))
+    refused = verb("hash", "--config", str(stranger))
     assert refused.returncode == 3
     assert "Traceback" not in refused.stderr
-    status = await asyncio.to_thread(exchange_command, "status", "--json", *mine)
+    status = verb("status", "--json", *mine)
     assert json.loads(status.stdout)["quorum"] is True
-    await a_person_comes_and_goes(source)
+    a_person_comes_and_goes(source)
 
     leader = await exchange.leader()
     await exchange.kill(f"node-{leader}")
@@ -145,17 +132,17 @@ async def trade_through_a_failover(exchange: LocalExchange, stranger: Path) -> l
 
 
 @pytest.mark.processes
-@pytest.mark.long
+@pytest.mark.embedded(start=None)  # for the commands
 def test_an_exchange_with_tls_from_init_to_the_death_of_its_leader(tmp_path: Path) -> None:
     folder, base_port = tmp_path / "x", str(free_base_port())
-    made = exchange_command(
+    made = verb(
         *("init", str(folder), "--tls", "--operator", "kim", "--base-port", base_port, "--json")
     )
     assert json.loads(made.stdout)["tls"] is True
     exchange = LocalExchange(load(folder / "exchange.toml"))
     # The same exchange in the eyes of somebody who has an authority of his own.
     stranger = tmp_path / "stranger"
-    exchange_command("init", str(stranger), "--tls", "--operator", "kim")
+    verb("init", str(stranger), "--tls", "--operator", "kim")
     shutil.copy(folder / "exchange.toml", stranger)
 
     async def run() -> list[Ledger]:
@@ -165,7 +152,7 @@ def test_an_exchange_with_tls_from_init_to_the_death_of_its_leader(tmp_path: Pat
         finally:
             assert await exchange.stop() == 0
 
-    ledgers = asyncio.run(run())
+    ledgers = system.run(run())
     assert check_sessions(ledgers) == []
     assert check_stopped(exchange, ledgers) == {"journals": []}
     logs = [path.read_text() for path in (folder / "data" / "log").glob("*.log")]

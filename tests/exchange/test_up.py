@@ -10,6 +10,7 @@ from pathlib import Path
 from typing import Any
 
 import pytest
+from support.embedded import embedded_exchange
 
 from cluster.settings import Address
 from exchange import supervisor
@@ -25,7 +26,7 @@ from harness.trading.reconcile import check_sessions
 from replicated_exchange.clients.fix_client import FixClient
 from replicated_exchange.embedded.ports import free_base_port
 
-pytestmark = [pytest.mark.processes, pytest.mark.no_forks]
+pytestmark = pytest.mark.no_forks
 
 
 async def command(
@@ -131,6 +132,7 @@ async def tour(exchange: LocalExchange) -> list[Ledger]:
     return [ledger]
 
 
+@pytest.mark.processes
 def test_a_whole_exchange_from_init_to_the_death_of_its_leader(tmp_path: Path) -> None:
     path = write_exchange_folder(tmp_path / "x", base_port=free_base_port())
     exchange = LocalExchange(load(path))
@@ -160,73 +162,73 @@ def test_a_whole_exchange_from_init_to_the_death_of_its_leader(tmp_path: Path) -
     assert list((tmp_path / "x" / "data" / "run").iterdir()) == []
 
 
-def test_market_data_that_starts_again_has_the_books_of_the_nodes(tmp_path: Path) -> None:
-    async def run() -> None:
-        async with local_exchange(tmp_path) as exchange:
-            where = exchange.config.addresses.marketdata_http
-            ledger, client = await client_of(exchange, "CLIENT1")
-            for number in range(20):
-                ledger.enter(f"buy {number}", "AAPL", "1", 100, f"{95 + number % 3}.00")
-            ledger.enter("sell", "AAPL", "2", 250, "97.00")
-            await settle([ledger], 5)
-            before = await get_json(where, "/book/AAPL")
-            assert before["last_price"] == "97.00"
-            await exchange.kill("marketdata")
-            await exchange.restart("marketdata")
-            await wait_for(lambda: is_ready(where), "market data is ready", 20)
-            assert await get_json(where, "/book/AAPL") == before
-            code, output = await command(exchange, "tape", "--from-start", "--count", "5", "--json")
-            assert code == 0
-            assert json.loads(output.splitlines()[0])["sequence"] == 1
-            await client.stop()
-
-    asyncio.run(run())
+@pytest.mark.embedded
+async def test_market_data_that_starts_again_has_the_books_of_the_nodes(tmp_path: Path) -> None:
+    async with embedded_exchange(tmp_path) as exchange:
+        where = exchange.config.addresses.marketdata_http
+        ledger, client = await client_of(exchange, "CLIENT1")
+        for number in range(20):
+            ledger.enter(f"buy {number}", "AAPL", "1", 100, f"{95 + number % 3}.00")
+        ledger.enter("sell", "AAPL", "2", 250, "97.00")
+        await settle([ledger], 5)
+        before = await get_json(where, "/book/AAPL")
+        assert before["last_price"] == "97.00"
+        await exchange.kill("marketdata")
+        await exchange.restart("marketdata")
+        await wait_for(lambda: is_ready(where), "market data is ready", 20)
+        assert await get_json(where, "/book/AAPL") == before
+        output = await exchange.output("tape", "--from-start", "--count", "5", "--json")
+        assert json.loads(output.splitlines()[0])["sequence"] == 1
+        await client.stop()
 
 
-@pytest.mark.long
-def test_a_second_exchange_on_the_same_folder_is_refused(tmp_path: Path) -> None:
-    async def run() -> tuple[int, str]:
-        async with local_exchange(tmp_path) as exchange:
-            code, _ = await command(exchange, "node", "--id", "1")
-            status = await facts(exchange, "status")
-            assert status["quorum"] is True
-            return code, ""
-
-    assert asyncio.run(run())[0] == 2
+async def a_second_node_on_the_same_folder_is_refused(exchange: LocalExchange) -> None:
+    assert (await command(exchange, "node", "--id", "1"))[0] == 2
+    assert (await facts(exchange, "status"))["quorum"] is True
 
 
-def test_a_killed_up_leaves_no_process_behind(tmp_path: Path) -> None:
-    async def run() -> None:
-        async with local_exchange(tmp_path) as exchange:
-            assert exchange.up.pid is not None
-            names = [process.name for process in exchange.config.processes()]
-            assert all(exchange.pid(name) is not None for name in names)
-            exchange.up.kill()
-            await wait_for(
-                lambda: all(exchange.pid(name) is None for name in names),
-                "every process has ended",
-                15,
-            )
-
-    asyncio.run(run())
+async def up_ends_when_a_process_cannot_start(exchange: LocalExchange, folder: Path) -> None:
+    """A second `up` on the ports of the first: the first one's answers must not count."""
+    second = load(write_exchange_folder(folder, exchange.config.base_port))
+    code, output = await command(exchange, "up", config=second)
+    assert code == 2
+    events = [json.loads(line)["event"] for line in output.splitlines()]
+    assert "ready" not in events
+    assert "exited" in events
 
 
-@pytest.mark.long
-def test_an_ouch_gateway_started_by_hand_is_known_by_its_pid_file(tmp_path: Path) -> None:
+async def a_second_up_on_the_folder_starts_nothing(exchange: LocalExchange) -> None:
+    await exchange.kill("node-1")
+    assert await command(exchange, "up") == (2, "")
+    assert exchange.pid("node-1") is None
+
+
+async def a_gateway_started_by_hand_is_known_by_its_pid_file(exchange: LocalExchange) -> None:
     """As a container starts it; its health check and `exchange kill` look for it."""
+    await exchange.kill("gateway-ouch-1")
+    child = await asyncio.create_subprocess_exec(
+        sys.executable, "-m", "exchange", "gateway", "ouch",
+        "--config", str(exchange.config.source),
+    )  # fmt: skip
+    await wait_for(lambda: exchange.pid("gateway-ouch-1") == child.pid, "it is known", 20)
+    child.terminate()
+    await child.wait()
 
-    async def run() -> None:
-        async with local_exchange(tmp_path) as exchange:
-            await exchange.kill("gateway-ouch-1")
-            child = await asyncio.create_subprocess_exec(
-                sys.executable, "-m", "exchange", "gateway", "ouch",
-                "--config", str(exchange.config.source),
-            )  # fmt: skip
-            await wait_for(lambda: exchange.pid("gateway-ouch-1") == child.pid, "it is known", 20)
-            child.terminate()
-            await child.wait()
 
-    asyncio.run(run())
+@pytest.mark.processes
+async def test_nothing_starts_twice_and_a_killed_up_leaves_no_process(tmp_path: Path) -> None:
+    async with local_exchange(tmp_path / "first") as exchange:
+        names = [process.name for process in exchange.config.processes()]
+        assert all(exchange.pid(name) is not None for name in names)
+        await a_second_node_on_the_same_folder_is_refused(exchange)
+        await up_ends_when_a_process_cannot_start(exchange, tmp_path / "second")
+        await a_second_up_on_the_folder_starts_nothing(exchange)
+        await a_gateway_started_by_hand_is_known_by_its_pid_file(exchange)
+        assert sum(exchange.pid(name) is not None for name in names) == len(names) - 2
+        exchange.up.kill()
+        await wait_for(
+            lambda: all(exchange.pid(name) is None for name in names), "every process has ended", 15
+        )
 
 
 WHO_STARTS_ONE = """
@@ -243,31 +245,32 @@ asyncio.run(run())
 """
 
 
-def test_whoever_starts_an_exchange_and_is_killed_leaves_no_process_behind(tmp_path: Path) -> None:
+@pytest.mark.processes
+async def test_whoever_starts_an_exchange_and_is_killed_leaves_no_process_behind(
+    tmp_path: Path,
+) -> None:
     """As the bench does, and the demo."""
 
-    async def run() -> None:
-        starter = await asyncio.create_subprocess_exec(
-            sys.executable, "-c", WHO_STARTS_ONE, str(tmp_path), stdout=asyncio.subprocess.PIPE
-        )
-        assert starter.stdout is not None
-        assert await asyncio.wait_for(starter.stdout.readline(), scaled(60)) == b"ready\n"
-        config = load(tmp_path / "exchange.toml")
-        names = [process.name for process in config.processes()]
-        assert all(running_pid(config, name) is not None for name in names)
-        starter.kill()
-        await starter.wait()
-        await wait_for(
-            lambda: all(running_pid(config, name) is None for name in names),
-            "every process has ended",
-            15,
-        )
-
-    asyncio.run(run())
+    starter = await asyncio.create_subprocess_exec(
+        sys.executable, "-c", WHO_STARTS_ONE, str(tmp_path), stdout=asyncio.subprocess.PIPE
+    )
+    assert starter.stdout is not None
+    assert await asyncio.wait_for(starter.stdout.readline(), scaled(60)) == b"ready\n"
+    config = load(tmp_path / "exchange.toml")
+    names = [process.name for process in config.processes()]
+    assert all(running_pid(config, name) is not None for name in names)
+    starter.kill()
+    await starter.wait()
+    await wait_for(
+        lambda: all(running_pid(config, name) is None for name in names),
+        "every process has ended",
+        15,
+    )
 
 
 @pytest.mark.long
-def test_orders_are_accepted_and_announced_while_market_data_is_not_ready(
+@pytest.mark.processes
+async def test_orders_are_accepted_and_announced_while_market_data_is_not_ready(
     tmp_path: Path, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     config = load(write_exchange_folder(tmp_path / "x", base_port=free_base_port()))
@@ -281,45 +284,14 @@ def test_orders_are_accepted_and_announced_while_market_data_is_not_ready(
     monkeypatch.setattr(supervisor, "is_ready", ready)
     monkeypatch.setattr(supervisor, "emit", told.append)
 
-    async def run() -> None:
-        up = asyncio.create_task(supervisor.Supervisor(config).run())
-        await wait_for(lambda: told or up.done(), "orders are accepted", 30)
-        late = told[0]["not_ready"]  # two nodes accept orders, so the third may be among them
-        assert told[0]["event"] == "ready"
-        assert [name for name in late if not name.startswith("node-")] == ["marketdata"]
-        await wait_for(lambda: len(told) == len(late), "all nodes are ready", 30)
-        books_are_complete.set()
-        await wait_for(lambda: len(told) > len(late), "market data is ready", 30)
-        assert (told[-1]["event"], told[-1]["process"]) == ("process_ready", "marketdata")
-        signal.raise_signal(signal.SIGTERM)
-        assert await up == 0
-
-    asyncio.run(run())
-
-
-@pytest.mark.long
-def test_up_ends_when_a_process_cannot_start(tmp_path: Path) -> None:
-    """A second `up` on the ports of the first: the first one's answers must not count."""
-
-    async def run() -> tuple[int, str]:
-        async with local_exchange(tmp_path / "first") as exchange:
-            write_exchange_folder(tmp_path / "second", exchange.config.base_port)
-            second = load(tmp_path / "second" / "exchange.toml")
-            return await asyncio.wait_for(command(exchange, "up", config=second), scaled(20))
-
-    code, output = asyncio.run(run())
-    assert code == 2
-    events = [json.loads(line)["event"] for line in output.splitlines()]
-    assert "ready" not in events
-    assert "exited" in events
-
-
-def test_a_second_up_on_a_folder_starts_nothing(tmp_path: Path) -> None:
-    async def run() -> tuple[int, str]:
-        async with local_exchange(tmp_path) as exchange:
-            await exchange.kill("node-1")
-            answer = await asyncio.wait_for(command(exchange, "up"), scaled(20))
-            assert exchange.pid("node-1") is None
-            return answer
-
-    assert asyncio.run(run()) == (2, "")
+    up = asyncio.create_task(supervisor.Supervisor(config).run())
+    await wait_for(lambda: told or up.done(), "orders are accepted", 30)
+    late = told[0]["not_ready"]  # two nodes accept orders, so the third may be among them
+    assert told[0]["event"] == "ready"
+    assert [name for name in late if not name.startswith("node-")] == ["marketdata"]
+    await wait_for(lambda: len(told) == len(late), "all nodes are ready", 30)
+    books_are_complete.set()
+    await wait_for(lambda: len(told) > len(late), "market data is ready", 30)
+    assert (told[-1]["event"], told[-1]["process"]) == ("process_ready", "marketdata")
+    signal.raise_signal(signal.SIGTERM)
+    assert await up == 0
