@@ -185,8 +185,8 @@ async def test_nodes_and_gateways_that_have_missed_a_change_catch_up(tmp_path: P
         await all_are_ready(exchange)
         await exchange.wait_until_whole()
         await exchange.verb("backup", tmp_path / "backup")
-        checks = str(await exchange.verb("doctor"))
-        assert "peers.nodes" in checks
+        checks = (await exchange.command("doctor", as_json=True)).json()["checks"]
+        assert [each["ok"] for each in checks if each["name"] == "peers.nodes"] == [True]
 
     await exchange.verb("reset", "--for-restore", "--yes")
     made = await exchange.verb("restore", tmp_path / "backup", "--yes")
