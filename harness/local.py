@@ -406,6 +406,7 @@ def new_local_exchange(
     more: str = "",
     program: Path | None = None,
     with_prices: bool = False,
+    for_members: bool = False,
     with_pages: bool = False,
 ) -> LocalExchange:
     """Write an exchange.toml on free ports into `folder` (which may exist, but not hold one).
@@ -413,7 +414,7 @@ def new_local_exchange(
     `changes`: key -> TOML text, with dotted keys such as {"cluster.durability": '"memory"'}.
     `tls`: with certificates of a development authority. `more`: TOML of further members.
     `program`: as for LocalExchange. `with_prices`: those of `exchange init`, not 100.00 for all.
-    `with_pages`: with all processes of `exchange init`.
+    `with_pages`: with all processes of `exchange init`. `for_members`: they need TLS and passwords.
     """
     changes = COMMON_CHANGES | (changes or {})
     named = " ".join(text for key, text in changes.items() if key.startswith("addresses."))
@@ -428,6 +429,7 @@ def new_local_exchange(
         tls=tls,
         more=more,
         with_prices=with_prices,
+        for_members=for_members,
         with_pages=with_pages,
     )
     if program is not None:
