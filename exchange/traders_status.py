@@ -12,6 +12,7 @@ from cluster import system
 from cluster.server.small_files import write_file
 from exchange.config.file import Config
 from exchange.output import config_words, listed, program
+from exchange.processes import embedding_pid
 
 NAME: Final = "traders"
 """Of the verb, the log and the pid file."""
@@ -57,6 +58,8 @@ def read_status(config: Config) -> dict[str, Any] | None:
         arguments = Path(f"/proc/{facts['pid']:d}/cmdline").read_bytes().split(b"\0")
     except (OSError, ValueError, KeyError, TypeError, AttributeError):
         return None
+    if embedding_pid(config, NAME) is not None:
+        return facts
     # In a container that is started again, the new process has the pid of the killed one.
     return facts if NAME.encode() in arguments and facts["pid"] != os.getpid() else None
 

@@ -10,6 +10,7 @@ from support.embedded import embedded_exchange
 
 from cluster.build import run_module
 from exchange.processes import pid_path, running_pid
+from harness.local import wait_for
 
 pytestmark = pytest.mark.embedded
 
@@ -44,3 +45,16 @@ async def test_a_service_that_cannot_start_logs_that_and_has_the_code_of_its_pro
             exchange.spawn("gateway-fix")
             assert await exchange.ended("gateway-fix") == 2
         assert "gateway-fix cannot run: " in exchange.log_tails()
+
+
+async def test_the_status_shows_the_simulated_traders(tmp_path):
+    async with embedded_exchange(tmp_path) as exchange:
+
+        async def shown():
+            return (await exchange.verb("status")).get("traders")
+
+        traders = await exchange.start_command("traders", "--symbols", "AAPL")
+        assert (await wait_for(shown, "the traders are shown", 10, 0.5))["symbols"] == ["AAPL"]
+        traders.interrupt()
+        await traders.outcome()
+        assert await shown() is None
