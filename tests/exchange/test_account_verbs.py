@@ -2,53 +2,21 @@
 
 from __future__ import annotations
 
-import asyncio
-import json
-import shlex
 from pathlib import Path
-from typing import Any
 
 import pytest
-from click.testing import CliRunner
+from support.embedded import embedded_exchange
+from support.typing_operator import Operator, refused
 
-from exchange.cli import cli
 from exchange.commands import accounts
-from exchange.commands.options import ExitWith
-from harness.local import local_exchange
-
-
-class Operator:
-    """Types verbs in this process, which is quicker than starting one for each."""
-
-    def __init__(self, source: Path) -> None:
-        self.source = source
-
-    def __call__(self, line: str, name: str = "ann") -> Any:
-        """What the verb prints with --json. Raises ExitWith for a refusal."""
-        words = [*shlex.split(line), "--json", "--config", str(self.source)]
-        result = CliRunner().invoke(cli, words, env={"LOGNAME": name})
-        if result.exception is not None and getattr(result.exception, "code", 1):
-            raise result.exception
-        return json.loads(result.stdout)
-
-    def text(self, line: str) -> str:
-        """What the verb prints for people, on both streams."""
-        result = CliRunner().invoke(cli, [*shlex.split(line), "--config", str(self.source)])
-        assert result.exit_code == 0, result.exception
-        return result.output
-
-    def file(self, text: str) -> Path:
-        path = self.source.with_name("list.csv")
-        path.write_text(text)
-        return path
 
 
 def counting_starts_with_a_whole_file_or_not_at_all(operator: Operator) -> None:
     good = "account,symbol,quantity,price\nACC1,AAPL,10,90.00\n"
-    with pytest.raises(ExitWith, match="type `exchange market end-day` first"):
+    with refused("type `exchange market end-day` first"):
         operator("risk start")
     operator("market end-day")
-    with pytest.raises(ExitWith, match="line 3: there is no account NONE"):
+    with refused("line 3: there is no account NONE", code=2):
         operator(f"risk start --positions {operator.file(good + 'NONE,AAPL,1,1.00')}")
     assert operator(f"risk start --positions {operator.file(good)}")["positions"] == 1
     operator("instruments dividend AAPL 2.00")
@@ -82,12 +50,12 @@ def the_smallest_trade_that_moves_a_mark_is_a_setting(operator: Operator) -> Non
 
 def a_restricted_list_leaves_a_kill_switch(operator: Operator) -> None:
     operator("kill-switch --firm F7 --symbol MSFT")
-    with pytest.raises(ExitWith, match="nothing is changed, because the kill switch stops F7 in"):
+    with refused("nothing is changed, because the kill switch stops F7 in"):
         operator("risk restrict F7 --firm AAPL MSFT")
-    with pytest.raises(ExitWith, match="nothing is lifted"):
+    with refused("nothing is lifted"):
         operator("risk restrict F7 --firm AAPL --lift")
     operator("kill-switch --everybody --symbol NEWCO")
-    with pytest.raises(ExitWith, match="the kill switch stops everybody in NEWCO"):
+    with refused("the kill switch stops everybody in NEWCO"):
         operator("instruments change NEWCO --restricted --margin-bps 6000")
     assert operator("instruments list")[-1]["margin_bps"] == 5_000
     assert operator("risk restrict F7 --firm AAPL")["restricted"] == ["AAPL"]
@@ -121,31 +89,29 @@ def all_parts_of_a_file_wait_for_the_second_operator(operator: Operator) -> None
     operator("apply")
     rows = operator.file("account,symbol,quantity,price\n" + "NEW,MSFT,1,50.00\n" * 3)
     assert operator(f"accounts import-positions {rows}") == {"waits_for_approval": [1, 2]}
-    with pytest.raises(ExitWith, match="nothing was booked; --yes"):
+    with refused("nothing was booked; --yes"):
         operator(f"accounts import-positions {rows}")
     operator("approvals approve 1 2", "bob")
     assert operator("accounts show NEW")["positions"][0]["quantity"] == 3
     saved_again = operator.file("Account;Ticker;Shares;Average cost\nNEW;MSFT;1;$50\n")
-    with pytest.raises(ExitWith, match="nothing was booked; --yes"):
+    with refused("nothing was booked; --yes"):
         operator(f"accounts import-positions {saved_again}")
     assert operator(f"accounts import-positions {saved_again} --yes") == {"waits_for_approval": [3]}
 
 
-@pytest.mark.processes
-def test_an_operator_runs_the_accounts(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
+@pytest.mark.embedded
+async def test_an_operator_runs_the_accounts(
+    tmp_path: Path, monkeypatch: pytest.MonkeyPatch
+) -> None:
     monkeypatch.setattr(accounts, "_TOGETHER", 2)
 
-    async def run() -> None:
-        async with local_exchange(tmp_path / "x", {"risk.enabled": "false"}) as local:
-            assert local.config.source is not None
-            for story in (
-                counting_starts_with_a_whole_file_or_not_at_all,
-                reference_data_changes_one_by_one_and_from_files,
-                the_smallest_trade_that_moves_a_mark_is_a_setting,
-                a_restricted_list_leaves_a_kill_switch,
-                a_call_ends_with_the_amount_that_is_shown,
-                all_parts_of_a_file_wait_for_the_second_operator,
-            ):
-                await asyncio.to_thread(story, Operator(local.config.source))
-
-    asyncio.run(run())
+    async with embedded_exchange(tmp_path / "x", {"risk.enabled": "false"}) as local:
+        for story in (
+            counting_starts_with_a_whole_file_or_not_at_all,
+            reference_data_changes_one_by_one_and_from_files,
+            the_smallest_trade_that_moves_a_mark_is_a_setting,
+            a_restricted_list_leaves_a_kill_switch,
+            a_call_ends_with_the_amount_that_is_shown,
+            all_parts_of_a_file_wait_for_the_second_operator,
+        ):
+            story(Operator(local.config.source))

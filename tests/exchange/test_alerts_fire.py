@@ -17,7 +17,7 @@ from itertools import count
 import pytest
 from services.monitors import Alertmanager, Prometheus
 from support.small_disks import leave_free, small_disk
-from test_roles import verb
+from support.verb_process import verb
 
 from cluster.server.http_library import web
 from exchange.monitoring.files import RULES

@@ -3,13 +3,18 @@
 from __future__ import annotations
 
 import asyncio
-import time
 from pathlib import Path
 
 import pytest
+from support.embedded import (
+    EmbeddedExchange,
+    embedded_exchange,
+    own_loop,
+)
 
+from cluster import system
 from harness.deadlines import scaled
-from harness.local import LocalExchange, local_exchange, wait_for
+from harness.local import wait_for
 from protocols.fix import FixDecoder, FixMessage, encode, format_utc_timestamp
 from replicated_exchange.clients.fix_client import FixClient, new_order_single, order_cancel_request
 
@@ -47,14 +52,15 @@ async def ask(
 
 
 @pytest.fixture(scope="module")
-def answers(tmp_path_factory: pytest.TempPathFactory, processes: None) -> dict[str, FixMessage]:
+def answers(tmp_path_factory: pytest.TempPathFactory) -> dict[str, FixMessage]:
     """The answer to each mistake, all from one exchange and one session."""
-    return asyncio.run(make_mistakes(tmp_path_factory.mktemp("exchange")))
+    with own_loop() as loop:
+        return loop.run(make_mistakes(tmp_path_factory.mktemp("exchange")))
 
 
 async def make_mistakes(folder: Path) -> dict[str, FixMessage]:
     found: dict[str, FixMessage] = {}
-    async with local_exchange(folder) as exchange:
+    async with embedded_exchange(folder) as exchange:
         given: list[FixMessage] = []
         client = FixClient(
             exchange.config.addresses.fix[0], "CLIENT1", lambda m, _: given.append(m)
@@ -76,7 +82,7 @@ async def make_mistakes(folder: Path) -> dict[str, FixMessage]:
     return found
 
 
-async def garble(exchange: LocalExchange) -> dict[str, FixMessage]:
+async def garble(exchange: EmbeddedExchange) -> dict[str, FixMessage]:
     """A frame with a wrong CheckSum uses up no number: the next good one has the same."""
     reader, writer = await asyncio.open_connection(*exchange.config.addresses.fix[0])
     decoder = FixDecoder()
@@ -84,7 +90,7 @@ async def garble(exchange: LocalExchange) -> dict[str, FixMessage]:
     def frame(msg_type: str, seq: int, fields: Fields) -> bytes:
         return encode(
             msg_type, fields, begin_string="FIX.4.4", sender="CLIENT2", target="EXCH", seq=seq,
-            sending_time=format_utc_timestamp(time.time_ns()),
+            sending_time=format_utc_timestamp(system.time_ns()),
         )  # fmt: skip
 
     async def receive() -> FixMessage:

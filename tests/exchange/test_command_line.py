@@ -9,7 +9,9 @@ import os
 import subprocess
 import sys
 from collections.abc import AsyncIterator
+from contextlib import redirect_stderr, redirect_stdout
 from http.server import BaseHTTPRequestHandler, ThreadingHTTPServer
+from io import StringIO
 from pathlib import Path
 from threading import Thread
 from typing import Any
@@ -19,6 +21,7 @@ import click
 import pytest
 from click.testing import CliRunner
 from edited_files import set_key
+from support.embedded import embedded_exchange
 from support.replayed_snapshots import make_snapshot
 
 from cluster.codec import ClientFrame, encode_batch, pack_commands
@@ -31,11 +34,11 @@ from exchange.commands import tape
 from exchange.commands.options import ExitWith
 from exchange.config.file import load, reference_data
 from exchange.config.settings import feed_settings
+from exchange.exit_codes import exit_code_of
 from exchange.new_folder import write_exchange_folder
 from exchange.processes import pid_path, running_pid
 from exchange.verb_index import module_of
 from harness.deadlines import scaled
-from harness.local import LocalExchange, local_exchange
 from marketdata.message_store import MessageStore
 from oms.commands import (
     Command,
@@ -49,6 +52,7 @@ from oms.events import TradingState
 from oms.version import RULES_VERSION
 from protocols import itch50
 from protocols.itch50_messages import OrderDelete
+from replicated_exchange.embedded.commands import Outcome
 from replicated_exchange.embedded.ports import free_base_port
 
 
@@ -63,10 +67,16 @@ def verbs(group: click.Group, path: tuple[str, ...] = ()) -> list[tuple[str, ...
     return found
 
 
-def run(*words: str, folder: Path | None = None) -> subprocess.CompletedProcess[str]:
+def run(*words: str) -> Outcome:
+    """In this process, also for the verbs that an embedded exchange does not run."""
+    with redirect_stdout(StringIO()) as stdout, redirect_stderr(StringIO()) as stderr:
+        code = exit_code_of(words)
+    return Outcome(code, stdout.getvalue(), stderr.getvalue())
+
+
+def run_process(*words: str) -> subprocess.CompletedProcess[str]:
     return subprocess.run(
         [sys.executable, "-m", "exchange", *words],
-        cwd=folder,
         capture_output=True,
         text=True,
         timeout=scaled(30),
@@ -157,7 +167,7 @@ def test_a_wrong_config_ends_with_2_and_the_sentence(tmp_path: Path) -> None:
     path = tmp_path / "exchange.toml"
     path.write_text("[cluster]\ndurability = 'never'\n")
     for verb in (["check-config"], ["status"], ["up"], ["node", "--id", "1"]):
-        result = run(*verb, "--config", str(path))
+        result = run_process(*verb, "--config", str(path))
         assert result.returncode == 2
         assert "cluster.durability: 'never' is not one of" in result.stderr
         assert "Traceback" not in result.stderr
@@ -171,7 +181,7 @@ def test_help_does_not_read_the_configuration(tmp_path: Path) -> None:
     assert "Example: exchange market halt" in result.output
 
 
-@pytest.mark.processes
+@pytest.mark.embedded
 @pytest.mark.parametrize(
     "words",
     [
@@ -189,9 +199,10 @@ def test_help_does_not_read_the_configuration(tmp_path: Path) -> None:
     ],
     ids=" ".join,
 )
-def test_wrong_usage_ends_with_2(nobody: str, words: list[str]) -> None:
+def test_wrong_usage_ends_with_2(nobody: str, words: list[str], monkeypatch) -> None:
     """In a folder with exchange.toml: the built-in defaults may be somebody's exchange."""
-    result = run(*words, folder=Path(nobody).parent)
+    monkeypatch.chdir(Path(nobody).parent)
+    result = run(*words)
     assert result.returncode == 2
     assert "Traceback" not in result.stderr
 
@@ -202,6 +213,7 @@ def nobody(tmp_path: Path) -> str:
     return str(write_exchange_folder(tmp_path / "down", base_port=free_base_port()))
 
 
+@pytest.mark.embedded
 @pytest.mark.parametrize(
     "words", [["status"], ["kill", "leader"], ["sessions"], ["snapshot"]], ids=" ".join
 )
@@ -211,6 +223,7 @@ def test_an_exchange_that_is_down_ends_with_3(nobody: str, words: list[str]) -> 
     assert "Traceback" not in result.stderr
 
 
+@pytest.mark.embedded
 def test_status_as_json_names_the_nodes_that_are_down(nobody: str) -> None:
     facts = json.loads(run("status", "--json", "--config", nobody).stdout)
     assert facts["quorum"] is False
@@ -225,7 +238,7 @@ def test_a_node_whose_port_is_taken_says_so_and_ends_with_2(tmp_path: Path) -> N
     async def taken() -> subprocess.CompletedProcess[str]:
         server = await asyncio.start_server(lambda r, w: None, "127.0.0.1", 7001 + base_port)
         async with server:
-            return await asyncio.to_thread(run, "node", "--id", "1", "--config", str(path))
+            return await asyncio.to_thread(run_process, "node", "--id", "1", "--config", str(path))
 
     result = asyncio.run(taken())
     assert result.returncode == 2
@@ -441,35 +454,25 @@ def test_replay_of_a_folder_that_is_no_nodes_ends_with_2(tmp_path: Path) -> None
     assert "it has no wal/" in result.stderr
 
 
-@pytest.mark.processes
-def test_snapshots_of_a_running_exchange(tmp_path: Path) -> None:
-    async def verb(exchange: LocalExchange, *words: str) -> Any:
-        done = await asyncio.to_thread(
-            run, *words, "--json", "--config", str(exchange.config.source)
-        )
-        assert done.returncode == 0, done.stderr
-        return json.loads(done.stdout)
-
-    async def tour() -> tuple[int, str]:
-        async with local_exchange(tmp_path) as exchange:
-            await exchange.wait_until_level()
-            every = await verb(exchange, "snapshot")
-            assert [facts["node"] for facts in every] == [1, 2, 3]
-            for facts in every:
-                name = f"{facts['snapshot_index']:020d}.snapshot"
-                path = exchange.config.data_dir / f"node-{facts['node']}" / "snapshots" / name
-                assert path.stat().st_size == facts["snapshot_bytes"] > 0
-            await verb(exchange, "market", "halt")
-            await exchange.wait_until_level()
-            (again,) = await verb(exchange, "snapshot", "--node", "2")
-            assert again["node"] == 2
-            assert again["snapshot_index"] > every[1]["snapshot_index"]
-            running = shown("replay", str(exchange.config.data_dir / "node-2"))
-            assert running["snapshot_index"] == again["snapshot_index"]
-            hashes = await verb(exchange, "hash")
-            return hashes["nodes"][0]["event_seq"], hashes["nodes"][0]["state_hash"]
-
-    event_seq, state_hash = asyncio.run(tour())
+@pytest.mark.embedded
+async def test_snapshots_of_a_running_exchange(tmp_path: Path) -> None:
+    async with embedded_exchange(tmp_path) as exchange:
+        await exchange.wait_until_level()
+        every = await exchange.verb("snapshot")
+        assert [facts["node"] for facts in every] == [1, 2, 3]
+        for facts in every:
+            name = f"{facts['snapshot_index']:020d}.snapshot"
+            path = exchange.config.data_dir / f"node-{facts['node']}" / "snapshots" / name
+            assert path.stat().st_size == facts["snapshot_bytes"] > 0
+        await exchange.verb("market", "halt")
+        await exchange.wait_until_level()
+        (again,) = await exchange.verb("snapshot", "--node", "2")
+        assert again["node"] == 2
+        assert again["snapshot_index"] > every[1]["snapshot_index"]
+        running = shown("replay", str(exchange.config.data_dir / "node-2"))
+        assert running["snapshot_index"] == again["snapshot_index"]
+        hashes = await exchange.verb("hash")
+    event_seq, state_hash = hashes["nodes"][0]["event_seq"], hashes["nodes"][0]["state_hash"]
     folders = [str(tmp_path / "data" / f"node-{node}") for node in (1, 2, 3)]
     for folder in folders:
         facts = shown("replay", folder, "--at", str(event_seq))
@@ -513,7 +516,7 @@ def test_a_feed_session_that_is_not_the_clusters_own_is_refused(tmp_path: Path) 
     assert run("check-config", "--config", str(path)).returncode == 0
     set_key(path, "marketdata.feed_session", '"MONDAY"')
     for words in (("check-config",), ("node", "--id", "2")):
-        refused = run(*words, "--config", str(path))
+        refused = run_process(*words, "--config", str(path))
         assert refused.returncode == 2
         assert "'MONDAY' differs from this cluster's feed session" in refused.stderr
         assert "Restore that value" in refused.stderr

@@ -2,16 +2,17 @@
 
 from __future__ import annotations
 
-import asyncio
 import dataclasses
-import json
-import subprocess
-import sys
 from pathlib import Path
-from typing import Any
 
 import pytest
 from edited_files import set_key
+from support.embedded import (
+    EmbeddedExchange,
+    embedded_exchange,
+    started,
+    verb,
+)
 from support.replayed_snapshots import make_snapshot
 
 from cluster.codec import ClientFrame, encode_batch, pack_commands
@@ -23,8 +24,6 @@ from exchange.config.protection import Protection, protection_command
 from exchange.config.settings import node_settings
 from exchange.new_folder import write_exchange_folder
 from exchange.stored_configuration import stored_configuration
-from harness.deadlines import scaled
-from harness.local import LocalExchange, local_exchange, wait_for
 from oms.commands import Command
 from oms.state.replicated_configuration import ReplicatedConfiguration, replicated_configuration
 from oms.state_machine import ExchangeStateMachine
@@ -145,49 +144,28 @@ def test_the_folder_of_a_stopped_node_tells_what_it_holds(
     assert stored_configuration(folder) == held_by(config, *entries[1])
 
 
-@pytest.mark.processes
-def test_an_exchange_that_runs_and_one_that_is_stopped_are_compared(tmp_path: Path) -> None:
-    def check_config(path: Path) -> list[str]:
-        done = subprocess.run(
-            [sys.executable, "-m", "exchange", "check-config", "--config", str(path)],
-            capture_output=True, text=True, timeout=scaled(60), check=True,
-        )  # fmt: skip
+@pytest.mark.embedded
+async def test_an_exchange_that_runs_and_one_that_is_stopped_are_compared(tmp_path: Path) -> None:
+    source = tmp_path / "exchange.toml"
+
+    def check_config() -> list[str]:
+        done = verb("check-config", "--config", source)
         plain, *others = done.stderr.splitlines()
+        assert done.returncode == 0
         assert plain.startswith("warning: the nodes use no TLS")
         return others
 
-    async def verb(exchange: LocalExchange, *words: str) -> Any:
-        line = [sys.executable, "-m", "exchange", *words, "--config", str(exchange.config.source)]
-        child = await asyncio.create_subprocess_exec(*line, stdout=asyncio.subprocess.PIPE)
-        output, _ = await child.communicate()
-        return json.loads(output)
-
-    def log_of(name: str) -> str:
-        return (tmp_path / "data" / "log" / f"{name}.log").read_text()
-
-    async def two_days() -> None:
-        async with local_exchange(tmp_path) as exchange:
-            source = exchange.config.source
-            assert source is not None
-            assert await asyncio.to_thread(check_config, source) == []
-        edit(source)
-        expected = [f"{DIFFERS}: {sentence}" for sentence in SAID]
-        stopped = await asyncio.to_thread(check_config, source)
-        assert stopped == [f"warning: {sentence}" for sentence in expected]
-        exchange = LocalExchange(load(source))
-        await exchange.start()
-        try:
-            assert await asyncio.to_thread(check_config, source) == stopped
-            rows = {
-                row["comp_id"]: row["state"] for row in await verb(exchange, "sessions", "--json")
-            }
-            assert (rows["CLIENT10"], rows["CLIENT1"]) == ("unknown", "disconnected")
-            for name in ("node-1", "gateway-fix", "gateway-ouch-1"):
-                for sentence in expected:
-                    await wait_for(
-                        lambda s=sentence, n=name: s in log_of(n), f"{name}: {sentence}", 20
-                    )
-        finally:
-            await exchange.stop()
-
-    asyncio.run(two_days())
+    async with embedded_exchange(tmp_path):
+        assert check_config() == []
+    edit(source)
+    expected = [f"{DIFFERS}: {sentence}" for sentence in SAID]
+    stopped = check_config()
+    assert stopped == [f"warning: {sentence}" for sentence in expected]
+    async with started(EmbeddedExchange(load(source))) as exchange:
+        assert check_config() == stopped
+        rows = {row["comp_id"]: row["state"] for row in await exchange.verb("sessions")}
+        assert (rows["CLIENT10"], rows["CLIENT1"]) == ("unknown", "disconnected")
+        await exchange.settle()
+        for name in ("node-1", "gateway-fix", "gateway-ouch-1"):
+            log = (tmp_path / "data" / "log" / f"{name}.log").read_text()
+            assert [sentence for sentence in expected if sentence not in log] == [], name

@@ -14,14 +14,17 @@ from pathlib import Path
 import jsonschema
 import pytest
 from click.testing import CliRunner
-from test_old_exchange import run, trade
-from test_roles import verb
+from support.embedded import (
+    EmbeddedExchange,
+    embedded_exchange,
+    started,
+)
+from support.ouch_trader import trade
 
 from cluster.reader import EventReader
 from exchange.cli import cli
 from exchange.config.settings import node_addresses
 from harness.deadlines import scaled
-from harness.local import SeparateExchange, local_exchange
 
 DOCS = Path(__file__).parents[2] / "docs"
 
@@ -44,59 +47,48 @@ def test_a_wrong_first_event_is_a_usage_error(first):
 
 
 async def lines(local, *words):
-    return [json.loads(line) for line in (await run(local, "events", "read", *words)).splitlines()]
+    return [
+        json.loads(line) for line in (await local.output("events", "read", *words)).splitlines()
+    ]
 
 
-@pytest.mark.long
-@pytest.mark.processes
+@pytest.mark.embedded(start="now")
 async def test_events_as_lines_with_roles(tmp_path):
-    async with local_exchange(tmp_path, tls=True) as local:
-        config = ("--config", str(local.config.source))
+    async with embedded_exchange(tmp_path, tls=True) as local:
         await trade(local, "OUCH1", "CLIENT1", 1)
-        await run(local, "users", "add", "ann", "--account", "ACC1")
+        await local.output("users", "add", "ann", "--account", "ACC1")
         everything = await lines(local)
         validator = jsonschema.Draft202012Validator(json.loads(printed("schema")))
         for line in everything:
             validator.validate(line["event"])
-        last = json.loads(await run(local, "events", "range", "--json"))["last"]
+        last = (await local.verb("events", "range"))["last"]
         numbers = [line["event_seq"] for line in everything]
         assert numbers == [*range(1, last - 1), last], "one event has the new user's hashes"
         assert "scrypt" not in json.dumps(everything)
         assert await lines(local, "--from", "7") == everything[6:]
         assert await lines(local, "--from", "end") == []
-        beyond = await verb("events", "read", "--from", str(last + 2), *config)
-        assert (beyond.returncode, f"the last event is {last}" in beyond.stderr) == (1, True)
+        beyond = await local.refusal("events", "read", "--from", last + 2)
+        assert f"the last event is {last}" in beyond
 
         grant = ("access", "grant", "audit", "--role", "reader", "--session", "CLIENT1")
-        await run(local, *grant, "--certificate")
+        await local.output(*grant, "--certificate")
         own = await lines(local, "--as", "audit", "--session", "CLIENT1")
         assert own == [line for line in everything if line["event"]["owner"] == "CLIENT1"] != []
-        refused = await verb("events", "read", "--as", "audit", *config)
-        assert (refused.returncode, "may not receive" in refused.stderr) == (1, True)
-        unknown = await verb("events", "range", "--as", "nobody", *config)
-        assert (unknown.returncode, "client-nobody" in unknown.stderr) == (2, True)
+        assert "may not receive" in await local.refusal("events", "read", "--as", "audit")
+        assert "client-nobody" in await local.refusal("events", "range", "--as", "nobody", code=2)
 
-        words = ("events", "read", "--follow", "--category", "market", "--as", "audit", *config)
-        child = await asyncio.create_subprocess_exec(
-            sys.executable, "-m", "exchange", *words, stdout=asyncio.subprocess.PIPE
-        )
-        try:
-            async with asyncio.timeout(scaled(60)):
-                await child.stdout.readline()
-                await local.kill(f"node-{await local.leader()}")
-                await run(local, "market", "halt", "MSFT", "--reason", "T1")
-                while b'"reason":"T1"' not in (line := await child.stdout.readline()):
-                    assert line
-                await run(local, "access", "revoke", "audit")
-                assert await child.wait() == 1
-        finally:
-            if child.returncode is None:
-                child.kill()
-                await child.wait()
+        words = ("events", "read", "--follow", "--category", "market", "--as", "audit")
+        following = await local.start_command(*words)
+        await local.until(following.output, "it prints the first event")
+        await local.kill(f"node-{await local.leader()}")
+        await local.output("market", "halt", "MSFT", "--reason", "T1")
+        await local.until(lambda: '"reason":"T1"' in following.output(), "it prints the halt")
+        await local.output("access", "revoke", "audit")
+        await local.until(lambda: following.has_ended, "it ends")
+        assert (await following.outcome()).returncode == 1
 
 
-@pytest.mark.long
-@pytest.mark.processes
+@pytest.mark.embedded
 async def test_the_consumer_of_the_guide_continues_and_notices_a_restore(tmp_path):
     (program,) = re.findall(r"```python\n(.*?)```", (DOCS / "events.md").read_text(), re.DOTALL)
 
@@ -106,12 +98,12 @@ async def test_the_consumer_of_the_guide_continues_and_notices_a_restore(tmp_pat
         )
         return (await asyncio.wait_for(child.communicate(), scaled(60)))[0].decode()
 
-    async with local_exchange(tmp_path / "exchange") as local:
+    async with embedded_exchange(tmp_path / "exchange") as local:
         for node_id, address in node_addresses(local.config).items():
             program = program.replace(f", 710{node_id})", f", {address.port})")
         await trade(local, "OUCH1", "CLIENT1", 1)
         assert await consume() == "2 executions\n"
-        await run(local, "backup", str(tmp_path / "backup"))
+        await local.output("backup", str(tmp_path / "backup"))
         await trade(local, "OUCH2", "CLIENT2", 1)
         assert [await consume(), await consume()] == ["4 executions\n"] * 2
     with closing(sqlite3.connect(tmp_path / "executions.db")) as db:
@@ -119,16 +111,12 @@ async def test_the_consumer_of_the_guide_continues_and_notices_a_restore(tmp_pat
 
     local.config.data_dir.rename(tmp_path / "lost")
     local.config.data_dir.mkdir()
-    await run(local, "restore", str(tmp_path / "backup"), "--yes")
-    restored = SeparateExchange(local.config)
-    try:
-        await restored.start()
+    await local.output("restore", str(tmp_path / "backup"), "--yes")
+    async with started(EmbeddedExchange(local.config)) as restored:
         _, restored_s = await EventReader("test", node_addresses(local.config)).ask("restored_s")
         await trade(restored, "OUCH2", "CLIENT2", 1, restored_s)
-        await run(restored, "market", "halt")
+        await restored.output("market", "halt")
         assert "the exchange was restored or rescued" in await consume()
-    finally:
-        await restored.stop()
 
 
 @pytest.mark.parametrize("name", ["schema", "reference"])

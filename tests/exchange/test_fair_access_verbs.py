@@ -6,14 +6,13 @@ import asyncio
 from itertools import count
 
 import pytest
-from support.web_lab import WebLab
+from support.web_lab import web_lab
 
-from cluster.server.http_library import aiohttp
 from exchange.config.fair_access import access_rules, other_rules
 from exchange.config.file import load
 from exchange.config.keys import ConfigError
 from exchange.config.settings import _first_commands
-from harness.local import WITH_WEB, local_exchange, wait_for
+from harness.local import wait_for
 from oms.commands import CommandKind
 
 _names = count()
@@ -68,7 +67,7 @@ async def trade_through_a_failover(lab):
         listed = (await lab.ask(ann, "GET", "/v1/instruments")).body["instruments"]
         return [each["symbol"] for each in listed if each.get("batchMs") == 1_000] == ["AAPL"]
 
-    await wait_for(lists_the_rule, "the gateway knows the rule", 30)
+    await wait_for(lists_the_rule, "the gateway's cache of instruments is renewed", 30, 0.5)
     stream, leader = await lab.follow_orders(ann), await exchange.leader()
     answer = asyncio.ensure_future(order(lab, ann, "BUY", clientOrderId="LAST"))
     await stream.next_with(clientOrderId="LAST", event="DELAYED")
@@ -84,11 +83,7 @@ async def trade_through_a_failover(lab):
     assert len(set(filter(None, (await exchange.state_hashes()).values()))) == 1
 
 
-@pytest.mark.long
-@pytest.mark.processes
-def test_an_idle_leader_releases_orders_and_so_does_its_successor(tmp_path):
-    async def run():
-        async with local_exchange(tmp_path, WITH_WEB) as exchange, aiohttp.ClientSession() as http:
-            await trade_through_a_failover(WebLab(exchange, http))
-
-    asyncio.run(run())
+@pytest.mark.embedded
+async def test_an_idle_leader_releases_orders_and_so_does_its_successor(tmp_path):
+    async with web_lab(tmp_path) as lab:
+        await trade_through_a_failover(lab)

@@ -1,40 +1,44 @@
-"""Processes restarted and killed under load, and what hostile bytes do to everybody else."""
+"""Services restarted and killed under load, and what hostile bytes do to everybody else."""
 
 from __future__ import annotations
 
 import asyncio
 import contextlib
-import os
 import random
 import signal
 import socket
 from pathlib import Path
 
 import pytest
+from support.embedded import EmbeddedExchange, new_embedded_exchange
 
+from cluster import system
 from exchange.config.sections import Addresses
 from harness.drill import Drill, Story, run_drill
-from harness.local import LocalExchange, new_local_exchange, wait_for
+from harness.local import wait_for
 from replicated_exchange.clients.fix_client import FixClient
 from replicated_exchange.clients.ouch_client import OuchClient
 
-pytestmark = [pytest.mark.processes, pytest.mark.no_forks]
+pytestmark = pytest.mark.embedded
+
+DOWN_S = 0.5
 
 
 def under_load(tmp_path: Path, story: Story, least_requests: int) -> None:
     """Trade, let the story happen meanwhile, then reconcile everything."""
-    drill = Drill(new_local_exchange(tmp_path))
-    asyncio.run(run_drill(drill, story))
+    drill = Drill(new_embedded_exchange(tmp_path))
+    system.run(run_drill(drill, story))
+    drill.exchange.check()
     assert drill.problems == []
     assert drill.requests >= least_requests
 
 
-@pytest.mark.long
 def test_every_node_restarted_in_turn_under_load_loses_nothing(tmp_path: Path) -> None:
     async def restart_each_node(drill: Drill) -> None:
         exchange = drill.exchange
         for node_id in exchange.config.node_ids:
             await exchange.terminate(f"node-{node_id}")
+            await asyncio.sleep(DOWN_S)
             await drill.more_reports(20)
             await exchange.restart(f"node-{node_id}")
             await exchange.wait_until_whole()
@@ -49,6 +53,7 @@ def test_a_gateway_killed_in_the_middle_of_load_loses_and_doubles_nothing(tmp_pa
             disconnects = [trader.client.disconnects for trader in drill.traders]
             await drill.exchange.kill("gateway-fix")
             # Orders go on being made while nobody is connected: they are sent on the return.
+            await asyncio.sleep(DOWN_S)
             await drill.exchange.restart("gateway-fix")
             for trader, before in zip(drill.traders, disconnects, strict=True):
                 await wait_for(
@@ -89,7 +94,6 @@ def test_without_a_majority_everybody_is_told_at_once_and_nothing_refused_is_ent
     under_load(tmp_path, stop_the_followers, least_requests=200)
 
 
-@pytest.mark.long
 def test_the_market_data_process_killed_in_the_middle_has_every_book_again(tmp_path: Path) -> None:
     async def kill_market_data(drill: Drill) -> None:
         await drill.exchange.kill("marketdata")
@@ -100,7 +104,7 @@ def test_the_market_data_process_killed_in_the_middle_has_every_book_again(tmp_p
     under_load(tmp_path, kill_market_data, least_requests=100)
 
 
-def addresses_of(exchange: LocalExchange) -> tuple[list[tuple[str, int]], list[tuple[str, int]]]:
+def addresses_of(exchange: EmbeddedExchange) -> tuple[list[tuple[str, int]], list[tuple[str, int]]]:
     """Every TCP and every UDP address of the configuration."""
     addresses: Addresses = exchange.config.addresses
     tcp = [
@@ -119,7 +123,6 @@ async def throw_random_bytes(drill: Drill) -> None:
     sender = socket.socket(socket.AF_INET, socket.SOCK_DGRAM)
     interface = socket.inet_aton(exchange.config.addresses.multicast_interface)
     sender.setsockopt(socket.IPPROTO_IP, socket.IP_MULTICAST_IF, interface)
-    pids = {name: exchange.pid(name) for name in exchange.ready["pids"]}
     with sender:
         for size in (1, 4, 19, 20, 21, 300, 1_400):
             for address in udp:
@@ -127,10 +130,9 @@ async def throw_random_bytes(drill: Drill) -> None:
             for address in tcp:
                 await throw_at(address, chooser.randbytes(size))
     await throw_at(tcp[-3], b"8=FIX.4.4\x019=" + b"9" * 40 + b"\x01")
-    await throw_at(tcp[3], b"\xff\xff\xff\xff" + os.urandom(64))  # a frame of four gigabytes
+    await throw_at(tcp[3], b"\xff\xff\xff\xff" + chooser.randbytes(64))  # a frame of four gigabytes
     await drill.more_reports(100)
-    assert {name: exchange.pid(name) for name in pids} == pids
-    assert exchange.exited == []
+    assert all(map(exchange.runs, exchange.running))
     assert all(trader.client.disconnects == 0 for trader in drill.traders)
 
 

@@ -1,9 +1,8 @@
-"""The feed over TCP on a real exchange, and the examples of docs/market-data.md."""
+"""The feed over TCP on a running exchange, and the examples of docs/market-data.md."""
 
 from __future__ import annotations
 
 import asyncio
-import json
 import re
 import sys
 from contextlib import aclosing
@@ -11,8 +10,8 @@ from pathlib import Path
 
 import pytest
 from click.testing import CliRunner
+from support.embedded import embedded_exchange
 
-from cluster.build import run_module
 from exchange.cli import cli
 from exchange.config.exposure import findings
 from exchange.config.file import Config, parse
@@ -21,7 +20,7 @@ from exchange.config.settings import marketdata_settings
 from exchange.http_client import get_json, is_ready
 from harness.capture import capture_of
 from harness.deadlines import scaled
-from harness.local import WITH_ITCH, local_exchange, wait_for
+from harness.local import WITH_ITCH, wait_for
 from harness.report import settle
 from harness.trading.traders import Trader
 from marketdata.stream_client import read_stream
@@ -43,11 +42,11 @@ async def first_line_of_example(code: str, config: Config) -> str:
         await child.wait()
 
 
-@pytest.mark.processes
+@pytest.mark.embedded
 async def test_nothing_is_lost_or_doubled_when_the_leader_and_market_data_are_killed(
     tmp_path: Path,
 ) -> None:
-    async with local_exchange(tmp_path, WITH_ITCH) as exchange:
+    async with embedded_exchange(tmp_path, WITH_ITCH) as exchange:
         config, found = exchange.config, []
         http = config.addresses.marketdata_http
 
@@ -83,13 +82,7 @@ async def test_nothing_is_lost_or_doubled_when_the_leader_and_market_data_are_ki
         following.cancel()
         assert found[:position] == list(enumerate(feed.messages[:position], 1))
 
-        tape = await asyncio.create_subprocess_exec(
-            *run_module("exchange"),
-            *("tape", "--tcp", "--validate", "--json", "--count", str(position)),
-            *("--config", str(config.source)),
-            stdout=asyncio.subprocess.PIPE,
-        )
-        summary = json.loads((await asyncio.wait_for(tape.communicate(), scaled(30.0)))[0])
+        summary = await exchange.verb("tape", "--tcp", "--validate", "--count", position)
         assert (summary["summary"]["messages"], summary["summary"]["findings"]) == (position, 0)
 
         bids = repr(feed.depth.book("AAPL").bids(5))

@@ -8,11 +8,10 @@ from pathlib import Path
 from typing import Any
 
 import pytest
+from support.typing_operator import Operator, refused
 from support.web_lab import Key, WebLab, web_lab
-from test_account_verbs import Operator
 
 from cluster import admin
-from exchange.commands.options import ExitWith
 from exchange.config.differences import differences
 from exchange.config.file import load
 from exchange.config.settings import client_tls, node_addresses
@@ -42,11 +41,9 @@ class Members:
     def __init__(self, lab: WebLab) -> None:
         self.lab, self.config = lab, lab.exchange.config
         self.source: Path = self.config.source
+        self.verb = Operator(self.source)
         self.heard: dict[str, list[Any]] = {}
         self.clients: list[Any] = []
-
-    async def verb(self, line: str) -> Any:
-        return await asyncio.to_thread(Operator(self.source), line)
 
     async def ask(self, key: Key, method: str, path: str, body: Any = None, status=200) -> Any:
         reply = await self.lab.ask(key, method, path, body)
@@ -86,14 +83,14 @@ class Members:
         assert old in text
         self.source.write_text(text.replace(old, new))
 
-    async def differences(self) -> list[str]:
+    def differences(self) -> list[str]:
         config = load(self.source)
-        return differences(config, await asyncio.to_thread(held_on_this_machine, config))
+        return differences(config, held_on_this_machine(config))
 
 
 async def a_risk_user_runs_the_firm(members: Members, rita: Key, fix: FixClient) -> None:
     ask = members.ask
-    await members.verb("risk set NORTH --firm --max-day-loss 5000")
+    members.verb("risk set NORTH --firm --max-day-loss 5000")
     await members.buy(fix, "A")
     own = {"maxDayLoss": "2000.50", "maxGrossValue": "1980", "reason": "a quiet day"}
     await ask(rita, "PATCH", "/v1/firm/limits", own)
@@ -123,9 +120,9 @@ async def a_risk_user_runs_the_firm(members: Members, rita: Key, fix: FixClient)
     assert (await ask(rita, "POST", KILL, {"scope": "firm"}))["canceledOrders"] == 1
     assert "firm NORTH" in (await members.buy(fix, "B")).get(58)
     assert "Your firm has set firm NORTH to halted" in [m.get(148) for m in members.heard["NFIX"]]
-    assert (await members.verb("reinstate --firm NORTH"))["status"] == "halted"
+    assert members.verb("reinstate --firm NORTH")["status"] == "halted"
     await ask(rita, "POST", KILL, {"scope": "firm", "status": "active"})
-    audit = [row for row in await members.verb("audit list") if row["operator"] == "rita"]
+    audit = [row for row in members.verb("audit list") if row["operator"] == "rita"]
     assert [row["reason"] for row in audit] == ["a quiet day", "", ""]
     assert audit[1]["action"] == "kill-switch --firm NORTH --status halted --as firm"
     assert len((await ask(rita, "GET", "/v1/firm/actions"))["actions"]) == 3
@@ -138,29 +135,29 @@ async def a_risk_user_runs_the_firm(members: Members, rita: Key, fix: FixClient)
 async def an_account_changes_its_firm(members: Members, rita: Key, fix: FixClient) -> None:
     await members.buy(fix, "C")
     await members.until(lambda: members.reports("NORTHCOPY", "C"))
-    with pytest.raises(ExitWith, match="there is no firm SUOTH"):
-        await members.verb("accounts move N1 SUOTH")
-    await members.verb("risk restrict NORTH --firm MSFT")
+    with refused("there is no firm SUOTH"):
+        members.verb("accounts move N1 SUOTH")
+    members.verb("risk restrict NORTH --firm MSFT")
     members.edit('"N1"\nfirm = "NORTH"', '"N1"\nfirm = "SOUTH"')
-    assert "`exchange apply --changes`" in (await members.differences())[0]
-    (moved,) = (await members.verb("apply --changes"))["moved_accounts"]
+    assert "`exchange apply --changes`" in members.differences()[0]
+    (moved,) = members.verb("apply --changes")["moved_accounts"]
     assert (moved["firm"], moved["orders"]) == ("SOUTH", 1)
     assert [row["symbol"] for row in moved["kept_statuses"]] == ["MSFT"]
     await members.ask(rita, "GET", "/v1/firm/accounts/N1", status=404)
     await members.buy(fix, "D")
     await members.until(lambda: members.reports("SOUTHCOPY", "D"))
     assert not members.reports("NORTHCOPY", "D")
-    last = await members.verb("accounts move N2 SOUTH")
+    last = members.verb("accounts move N2 SOUTH")
     assert (last["old_firm"], last["revoked_users"]) == ("NORTH", ["rita"])
-    assert (await members.verb("apply"))["accounts_not_moved"] == ["N2"]
-    await members.verb("accounts move N2 NORTH --new-firm")
+    assert members.verb("apply")["accounts_not_moved"] == ["N2"]
+    members.verb("accounts move N2 NORTH --new-firm")
     await members.ask(rita, "GET", "/v1/firm", status=401)
 
 
 async def new_limits_report_their_breach_action(members: Members, rob: Key) -> None:
     """N2 of NORTH buys from S1, and each keeps an order for 10 shares."""
     for name, account, side, price in (("nina", "N2", "BUY", 90), ("sam", "S1", "SELL_SHORT", 110)):
-        await members.verb(f"accounts type {account} house")
+        members.verb(f"accounts type {account} house")
         trader = await members.lab.add_user(name, account)
         for limit in (100, price):
             order = {"symbol": "AAPL", "side": side, "quantity": 10, "price": f"{limit}.00"}
@@ -169,26 +166,26 @@ async def new_limits_report_their_breach_action(members: Members, rob: Key) -> N
     answer = await members.ask(rob, "PATCH", "/v1/firm/limits", low)
     assert (answer["breachStatus"], answer["canceledOrders"]) == ("halted", 1)
     assert "firm NORTH has reached a limit" in answer["text"]
-    done = await members.verb("risk set S1 --max-net-value 500 --breach-action kill")
+    done = members.verb("risk set S1 --max-net-value 500 --breach-action kill")
     assert (done["breach_status"], done["canceled_orders"]) == ("halted", 1)
 
 
 async def removed_clients_are_logged_out(members: Members, fix: FixClient, copy: FixClient) -> None:
     ouch = await members.ouch()
     members.edit(FIX + OUCH + COPIES, "")
-    assert re.search("NFIX.*NOUCH.*can trade until", (await members.differences())[0])
+    assert re.search("NFIX.*NOUCH.*can trade until", members.differences()[0])
     copied = members.source.with_name("copy.toml")
     copied.write_text(re.sub("(?m)^data_dir = .*", 'data_dir = "none"', members.source.read_text()))
-    from_afar = await asyncio.to_thread(Operator(copied), "apply")
+    from_afar = Operator(copied)("apply")
     assert from_afar["sessions_not_removed"] == ["NFIX", "NOUCH"]
     assert from_afar["drop_copies_not_removed"] == ["NORTHCOPY", "SOUTHCOPY"]
-    done = await members.verb("apply")
+    done = members.verb("apply")
     assert (done["removed_sessions"], done["canceled_orders"]) == (["NFIX", "NOUCH"], 2)
     assert done["gateways"]["gateway-drop-copy"]["removed"] == ["NORTHCOPY", "SOUTHCOPY"]
     await members.until(lambda: fix.disconnects and copy.disconnects and ouch._task.done())
     for client in (fix, copy):
         assert "has removed this session" in client.last_logout_text
-    assert await members.differences() == []
+    assert members.differences() == []
     for name in ("NFIX", "SOUTHCOPY"):
         with pytest.raises((FixClientError, TimeoutError)):
             await members.fix(name)
@@ -196,33 +193,30 @@ async def removed_clients_are_logged_out(members: Members, fix: FixClient, copy:
         with pytest.raises(LoginRejected):
             await members.ouch(gateway)
     members.source.write_text(members.source.read_text() + FIX)
-    assert (await members.verb("apply"))["sessions"] == ["NFIX"]
+    assert members.verb("apply")["sessions"] == ["NFIX"]
     assert (await members.buy(await members.fix("NFIX"), "E")).get(150) == "0"
 
 
-@pytest.mark.processes
-def test_a_firm_and_its_members(tmp_path: Path) -> None:
-    async def run() -> None:
-        async with web_lab(tmp_path, tls=True, more=ACCOUNTS + FIX + OUCH + COPIES) as lab:
-            members = Members(lab)
-            shown = await members.verb("users add rita --role risk --firm NORTH")
-            rita = Key("rita", shown["key_id"], shown["secret"], shown["password"])
-            ann = await lab.add_user("ann", "N1")
-            await members.ask(ann, "POST", KILL, {"scope": "firm"}, 403)
-            assert (await members.verb("users list"))[0]["firm"] == "NORTH"
-            try:
-                fix, _, copy = [await members.fix(n) for n in ("NFIX", "NORTHCOPY", "SOUTHCOPY")]
-                await a_risk_user_runs_the_firm(members, rita, fix)
-                await an_account_changes_its_firm(members, rita, fix)
-                await removed_clients_are_logged_out(members, fix, copy)
-            finally:
-                stops = (client.stop() for client in members.clients)
-                await asyncio.gather(*stops, return_exceptions=True)
-            shown = await members.verb("users add rob --role risk --firm NORTH")
-            rob = Key("rob", shown["key_id"], shown["secret"], shown["password"])
-            await new_limits_report_their_breach_action(members, rob)
-            await members.verb("users revoke rob")
-            await members.ask(rob, "POST", KILL, {"scope": "firm"}, 401)
-        assert await members.differences() == [], "the folder of a stopped node has the changes"
-
-    asyncio.run(run())
+@pytest.mark.embedded(start="now")
+async def test_a_firm_and_its_members(tmp_path: Path) -> None:
+    async with web_lab(tmp_path, tls=True, more=ACCOUNTS + FIX + OUCH + COPIES) as lab:
+        members = Members(lab)
+        shown = members.verb("users add rita --role risk --firm NORTH")
+        rita = Key("rita", shown["key_id"], shown["secret"], shown["password"])
+        ann = await lab.add_user("ann", "N1")
+        await members.ask(ann, "POST", KILL, {"scope": "firm"}, 403)
+        assert members.verb("users list")[0]["firm"] == "NORTH"
+        try:
+            fix, _, copy = [await members.fix(n) for n in ("NFIX", "NORTHCOPY", "SOUTHCOPY")]
+            await a_risk_user_runs_the_firm(members, rita, fix)
+            await an_account_changes_its_firm(members, rita, fix)
+            await removed_clients_are_logged_out(members, fix, copy)
+        finally:
+            stops = (client.stop() for client in members.clients)
+            await asyncio.gather(*stops, return_exceptions=True)
+        shown = members.verb("users add rob --role risk --firm NORTH")
+        rob = Key("rob", shown["key_id"], shown["secret"], shown["password"])
+        await new_limits_report_their_breach_action(members, rob)
+        members.verb("users revoke rob")
+        await members.ask(rob, "POST", KILL, {"scope": "firm"}, 401)
+    assert members.differences() == [], "the folder of a stopped node has the changes"

@@ -2,20 +2,21 @@
 
 from __future__ import annotations
 
-import asyncio
-import subprocess
-import sys
 from pathlib import Path
 
 import pytest
 from edited_files import set_key
+from support.embedded import (
+    CALM,
+    EmbeddedExchange,
+    started,
+)
 
 from exchange.config.file import load
 from exchange.config.sections import Addresses
 from exchange.http_client import get_json, is_ready
 from exchange.new_folder import write_exchange_folder
-from harness.deadlines import scaled
-from harness.local import LocalExchange, wait_for
+from harness.local import wait_for
 from harness.trading.ledger import Ledger
 from replicated_exchange.clients.fix_client import FixClient
 from replicated_exchange.clients.ouch_client import OuchClient
@@ -24,7 +25,7 @@ from replicated_exchange.embedded.ports import free_base_port
 FIRST, SECOND = "gateway-fix", "gateway-fix-2"
 
 
-def exchange_of_two(folder: Path) -> LocalExchange:
+def exchange_of_two(folder: Path) -> EmbeddedExchange:
     """CLIENT2 belongs to the second gateway, all others to the first."""
     base_port, other_base_port = sorted((free_base_port(), free_base_port()))
     changes = {}
@@ -32,12 +33,12 @@ def exchange_of_two(folder: Path) -> LocalExchange:
         default = getattr(Addresses(), name)[0].port
         other = other_base_port + default - base_port
         changes[f"addresses.{name}"] = f'["127.0.0.1:{default}", "127.0.0.1:{other}"]'
-    path = write_exchange_folder(folder, base_port, changes)
+    path = write_exchange_folder(folder, base_port, CALM | changes)
     set_key(path, "fix_sessions.CLIENT2.gateway", "2")
-    return LocalExchange(load(path))
+    return EmbeddedExchange(load(path))
 
 
-async def client_of(exchange: LocalExchange, comp_id: str) -> tuple[Ledger, FixClient]:
+async def client_of(exchange: EmbeddedExchange, comp_id: str) -> tuple[Ledger, FixClient]:
     ledger = Ledger(comp_id)
     client = FixClient(exchange.config.fix_address(comp_id), comp_id, ledger.receive)
     ledger.attach(client)
@@ -45,7 +46,7 @@ async def client_of(exchange: LocalExchange, comp_id: str) -> tuple[Ledger, FixC
     return ledger, client
 
 
-async def log_on_at_the_wrong_one(exchange: LocalExchange) -> None:
+async def log_on_at_the_wrong_one(exchange: EmbeddedExchange) -> None:
     wrong = exchange.config.fix_address("CLIENT1")
     client = FixClient(wrong, "CLIENT2", lambda message, sent_ns: None)
     with pytest.raises(TimeoutError):
@@ -54,16 +55,12 @@ async def log_on_at_the_wrong_one(exchange: LocalExchange) -> None:
     await client.stop()
 
 
-async def sessions(exchange: LocalExchange, *words: str) -> int:
+async def sessions(exchange: EmbeddedExchange, *words: str) -> int:
     """The exit code of `exchange sessions`."""
-    config = ["--config", str(exchange.config.source)]
-    child = await asyncio.create_subprocess_exec(
-        sys.executable, "-m", "exchange", "sessions", *words, *config, stdout=subprocess.DEVNULL
-    )
-    return await asyncio.wait_for(child.wait(), scaled(30.0))
+    return (await exchange.command("sessions", *words)).returncode
 
 
-async def disconnect_and_reset(exchange: LocalExchange) -> None:
+async def disconnect_and_reset(exchange: EmbeddedExchange) -> None:
     """FIX: it hears why, and comes back. OUCH: the same at whichever gateway it is."""
     _, client = await client_of(exchange, "CLIENT3")
     user = OuchClient(exchange.config.addresses.ouch, "OUCH1", lambda number, message: None)
@@ -84,7 +81,7 @@ async def disconnect_and_reset(exchange: LocalExchange) -> None:
     assert await sessions(exchange, "--disconnect", "CLIENT3", "--reset", "CLIENT3") == 2
 
 
-async def trade(exchange: LocalExchange, price: str) -> None:
+async def trade(exchange: EmbeddedExchange, price: str) -> None:
     """CLIENT1 sells to CLIENT2, each at its own gateway."""
     (seller, seller_client), (buyer, buyer_client) = [
         await client_of(exchange, comp_id) for comp_id in ("CLIENT1", "CLIENT2")
@@ -102,31 +99,23 @@ async def trade(exchange: LocalExchange, price: str) -> None:
     await buyer_client.stop()
 
 
-@pytest.mark.processes
-def test_each_session_trades_at_its_own_gateway(tmp_path: Path) -> None:
-    exchange = exchange_of_two(tmp_path / "x")
-
-    async def run() -> None:
-        try:
-            ready = await exchange.start()
-            assert len(ready["fix"]) == 2
-            assert {FIRST, SECOND} <= ready["pids"].keys()
-            await trade(exchange, "100.00")
-            await log_on_at_the_wrong_one(exchange)
-            await disconnect_and_reset(exchange)
-            await exchange.kill(SECOND)
-            await exchange.restart(SECOND)
-            address = exchange.config.addresses.fix_http[1]
-            await wait_for(lambda: is_ready(address), "the second gateway is back", 10.0)
-            found = {row["comp_id"]: row for row in await get_json(address, "/sessions")}
-            assert found.keys() == {"CLIENT2"}
-            assert found["CLIENT2"]["next_in"] == 4  # Logon, order, Logout
-            assert await sessions(exchange, "--disconnect", "CLIENT2") == 1  # it is not there
-        finally:
-            assert await exchange.stop() == 0
-        assert await sessions(exchange, "--disconnect", "CLIENT1") == 3  # nobody answers
-
-    asyncio.run(run())
+@pytest.mark.embedded
+async def test_each_session_trades_at_its_own_gateway(tmp_path: Path) -> None:
+    async with started(exchange_of_two(tmp_path / "x")) as exchange:
+        assert len(exchange.config.addresses.fix) == 2
+        assert {FIRST, SECOND} <= exchange.running.keys()
+        await trade(exchange, "100.00")
+        await log_on_at_the_wrong_one(exchange)
+        await disconnect_and_reset(exchange)
+        await exchange.kill(SECOND)
+        await exchange.restart(SECOND)
+        address = exchange.config.addresses.fix_http[1]
+        await wait_for(lambda: is_ready(address), "the second gateway is back", 10.0)
+        found = {row["comp_id"]: row for row in await get_json(address, "/sessions")}
+        assert found.keys() == {"CLIENT2"}
+        assert found["CLIENT2"]["next_in"] == 4  # Logon, order, Logout
+        assert await sessions(exchange, "--disconnect", "CLIENT2") == 1  # it is not there
+    assert await sessions(exchange, "--disconnect", "CLIENT1") == 3  # nobody answers
     log = (exchange.config.data_dir / "log" / f"{FIRST}.log").read_text()
     where = exchange.config.addresses.fix[1]
     assert f"CLIENT2 belongs to {SECOND} ({where})" in log

@@ -2,13 +2,11 @@
 
 from __future__ import annotations
 
-import asyncio
 from pathlib import Path
 
 import pytest
-from test_account_verbs import Operator
-
-from harness.local import local_exchange
+from support.embedded import embedded_exchange
+from support.typing_operator import Operator
 
 NAMES = [f"H{number}" for number in range(1_200)]
 
@@ -37,12 +35,7 @@ def the_verbs_report_the_whole_result(operator: Operator) -> None:
     assert operator("audit list")[-1]["approved_by"] == "bob"
 
 
-@pytest.mark.processes
-def test_an_action_on_many_holders(tmp_path: Path) -> None:
-    async def run() -> None:
-        async with local_exchange(tmp_path / "x") as local:
-            assert local.config.source is not None
-            operator = Operator(local.config.source)
-            await asyncio.to_thread(the_verbs_report_the_whole_result, operator)
-
-    asyncio.run(run())
+@pytest.mark.embedded
+async def test_an_action_on_many_holders(tmp_path: Path) -> None:
+    async with embedded_exchange(tmp_path / "x") as local:
+        the_verbs_report_the_whole_result(Operator(local.config.source))

@@ -1,32 +1,25 @@
-"""Market data over FIX from a whole exchange with TLS and roles, while its processes are killed."""
+"""Market data over FIX from a whole exchange with TLS and roles, while its services are killed."""
 
 from __future__ import annotations
 
 import asyncio
-import json
 
 import pytest
-from test_roles import verb
+from support.embedded import embedded_exchange
 
 from exchange.config.file import load
 from exchange.http_client import get_json, get_text, is_ready
 from harness.fix_subscriber import FixSubscriber, subscription
-from harness.local import WITH_FIX_MARKET_DATA, LocalExchangeError, local_exchange, wait_for
+from harness.local import WITH_FIX_MARKET_DATA, wait_for
 from harness.report import settle
 from harness.trading.traders import Trader
 from protocols.fix_dictionary import VERSIONS
 
-pytestmark = pytest.mark.processes
+pytestmark = pytest.mark.embedded(start="now")
 
 GATEWAY = "gateway-market-data"
 SYMBOLS = ("AAPL", "MSFT")
 SESSION = '\n[[market_data_sessions]]\ncomp_id = "MD{}"\n'
-
-
-async def run(local, *words):
-    done = await verb(*words, "--json", "--config", str(local.config.source))
-    assert done.returncode == 0, done.stderr
-    return json.loads(done.stdout)
 
 
 async def subscribed(local, comp_id, version="FIX.4.4"):
@@ -41,38 +34,26 @@ async def subscribed(local, comp_id, version="FIX.4.4"):
 
 async def has_the_books_of_the_feed(local, client, *, has_all_trades):
     http = local.config.addresses.marketdata_http
-
-    async def differences():
-        found = []
-        for symbol in SYMBOLS:
-            book = await get_json(http, f"/book/{symbol}?depth=1000")
-            trades = (await get_json(http, f"/trades/{symbol}?limit=1000"))["trades"]
-            assert trades
-            own = client.books["all", symbol]
-            found.append((own.last_price, book["last_price"]))
-            if has_all_trades:
-                sold = [(row["price"], row["quantity"]) for row in reversed(trades)]
-                found.append((own.trades[-1_000:], sold))
-            for side, name in (("0", "bids"), ("1", "asks")):
-                levels = [tuple(level.values()) for level in book[name]]
-                found.append((own.levels(side), levels))
-                found.append((client.books["top", symbol].levels(side), levels[:3]))
-        return [pair for pair in found if pair[0] != pair[1]]
-
-    async def agrees():
-        return not await differences()
-
-    try:
-        await wait_for(agrees, "the books are equal", 20)
-    except LocalExchangeError:
-        assert await differences() == []
-        raise
+    await local.settle()
+    for symbol in SYMBOLS:
+        book = await get_json(http, f"/book/{symbol}?depth=1000")
+        trades = (await get_json(http, f"/trades/{symbol}?limit=1000"))["trades"]
+        assert trades
+        own = client.books["all", symbol]
+        assert own.last_price == book["last_price"]
+        if has_all_trades:
+            sold = [(row["price"], row["quantity"]) for row in reversed(trades)]
+            assert own.trades[-1_000:] == sold
+        for side, name in (("0", "bids"), ("1", "asks")):
+            levels = [tuple(level.values()) for level in book[name]]
+            assert own.levels(side) == levels
+            assert client.books["top", symbol].levels(side) == levels[:3]
     assert client.problems == []
 
 
 async def test_subscribers_keep_the_books_of_the_feed_while_processes_are_killed(tmp_path):
     sessions = "".join(map(SESSION.format, (1, 2, 3)))
-    async with local_exchange(tmp_path, WITH_FIX_MARKET_DATA, tls=True, more=sessions) as local:
+    async with embedded_exchange(tmp_path, WITH_FIX_MARKET_DATA, tls=True, more=sessions) as local:
         addresses = local.config.addresses
         clients = [await subscribed(local, f"MD{n}", name) for n, name in enumerate(VERSIONS, 1)]
         traders = [
@@ -100,7 +81,7 @@ async def test_subscribers_keep_the_books_of_the_feed_while_processes_are_killed
             assert len(client.matching("35=W")) == 4
             assert not client.is_closed
 
-        rows = {row["comp_id"]: row for row in await run(local, "sessions")}
+        rows = {row["comp_id"]: row for row in await local.verb("sessions")}
         assert (rows["MD1"]["version"], rows["MD1"]["subscriptions"]) == ("FIX.4.2", 5)
         metrics = await get_text(addresses.fix_market_data_http[0], "/metrics")
         assert "exchange_fix_market_data_subscriptions 15.0" in metrics
@@ -113,13 +94,13 @@ async def test_subscribers_keep_the_books_of_the_feed_while_processes_are_killed
         await has_the_books_of_the_feed(local, client, has_all_trades=False)
 
         await local.kill("marketdata")  # the gateway does not need it
-        await run(local, "market", "halt", "AAPL")
+        await local.verb("market", "halt", "AAPL")
         await client.hears("35=f|325=Y|326=2")
 
         source = local.config.source
         source.write_text(source.read_text().replace('"MD1"', '"MD4"'))
         local.config = load(source)
-        changes = (await run(local, "sessions", "--reload"))["gateways"][GATEWAY]
+        changes = (await local.verb("sessions", "--reload"))["gateways"][GATEWAY]
         assert (changes["added"], changes["removed"]) == (["MD4"], ["MD1"])
         await client.hears("35=5|58=The exchange operator has removed this session")
         added = FixSubscriber("MD4")

@@ -1,4 +1,4 @@
-"""/readyz and /metrics of real nodes, as orchestrators and Prometheus read them."""
+"""/readyz and /metrics of running nodes, as orchestrators and Prometheus read them."""
 
 from __future__ import annotations
 
@@ -8,10 +8,10 @@ from pathlib import Path
 
 import pytest
 from prometheus_client.parser import text_string_to_metric_families
+from support.embedded import EmbeddedExchange, embedded_exchange
 
 from exchange.http_client import get_json, get_text, is_ready
-from harness.local import LocalExchange, local_exchange, wait_for
-from harness.report import settle
+from harness.local import wait_for
 from harness.trading.ledger import Ledger
 from replicated_exchange.clients.fix_client import FixClient
 
@@ -36,7 +36,7 @@ KEYS_OF_TOOLS = """
     """
 
 
-async def check_metrics(exchange: LocalExchange) -> None:
+async def check_metrics(exchange: EmbeddedExchange) -> None:
     leader = exchange.node_http[await exchange.leader()]
 
     async def has_timings() -> bool:  # they may be a second old
@@ -72,7 +72,7 @@ async def check_metrics(exchange: LocalExchange) -> None:
         assert {line.split()[0] for line in complaints.decode().splitlines()} <= older, complaints
 
 
-async def check_readiness_of_an_empty_node(exchange: LocalExchange) -> None:
+async def check_readiness_of_an_empty_node(exchange: EmbeddedExchange) -> None:
     """Whoever stops another node before this one has the log, and votes, stops the exchange."""
     ledger = Ledger("CLIENT1")
     client = FixClient(exchange.config.addresses.fix[0], "CLIENT1", ledger.receive)
@@ -80,7 +80,7 @@ async def check_readiness_of_an_empty_node(exchange: LocalExchange) -> None:
     await client.start()
     for number in range(LOG_ENTRIES):
         ledger.enter(f"order {number}", "AAPL", "1", 1, "90.00")
-        await settle([ledger], 10)
+        await exchange.until(lambda: not ledger.unanswered, "the order is answered")
     await client.stop()
     leader = await exchange.leader()
     committed = (await exchange.statuses())[leader]["commit_index"]
@@ -88,14 +88,14 @@ async def check_readiness_of_an_empty_node(exchange: LocalExchange) -> None:
     empty = next(node for node in exchange.config.node_ids if node != leader)
     await exchange.terminate(f"node-{empty}")
     shutil.rmtree(exchange.config.data_dir / f"node-{empty}")
-    await exchange.spawn(f"node-{empty}")
+    exchange.spawn(f"node-{empty}")
     await wait_for(lambda: is_ready(exchange.node_http[empty]), "it is ready", 30, poll_s=0.001)
     status = (await exchange.statuses())[empty]
     assert status["may_vote"]
     assert status["applied_index"] >= committed - CLOSE
 
 
-async def check_readiness_without_a_leader(exchange: LocalExchange) -> None:
+async def check_readiness_without_a_leader(exchange: EmbeddedExchange) -> None:
     last, *others = exchange.config.node_ids
     for node in others:
         await exchange.terminate(f"node-{node}")
@@ -107,12 +107,9 @@ async def check_readiness_without_a_leader(exchange: LocalExchange) -> None:
     await wait_for(says_why, "it misses a leader", 20)
 
 
-@pytest.mark.processes
-def test_what_machines_that_watch_a_node_read(tmp_path: Path) -> None:
-    async def run() -> None:
-        async with local_exchange(tmp_path) as exchange:
-            await check_metrics(exchange)
-            await check_readiness_of_an_empty_node(exchange)
-            await check_readiness_without_a_leader(exchange)
-
-    asyncio.run(run())
+@pytest.mark.embedded
+async def test_what_machines_that_watch_a_node_read(tmp_path: Path) -> None:
+    async with embedded_exchange(tmp_path) as exchange:
+        await check_metrics(exchange)
+        await check_readiness_of_an_empty_node(exchange)
+        await check_readiness_without_a_leader(exchange)

@@ -7,8 +7,8 @@ from contextlib import AsyncExitStack
 import pytest
 from support.operations_lab import ADDRESS, OperationsLab
 from support.small_disks import MIB, leave_free, needs_mounts, small_disk
+from support.verb_process import verb
 from support.web_lab import WebLab
-from test_roles import verb
 
 from cluster.server.http_library import aiohttp
 from harness.local import WITH_WEB, new_local_exchange, wait_for

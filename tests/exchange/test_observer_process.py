@@ -11,7 +11,7 @@ from pathlib import Path
 from typing import Any
 
 import pytest
-from test_roles import verb
+from support.verb_process import verb
 
 from cluster import admin
 from cluster.reader import EventReader, Position

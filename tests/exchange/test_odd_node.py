@@ -8,9 +8,10 @@ from itertools import count
 
 import pytest
 from edited_files import set_key
+from support.drop_copy_reader import READER
 from support.odd_nodes import ODD_ANSWERS, odd_node
-from test_drop_copy import READER
-from test_old_exchange import CHANGES, run, start_again, trade
+from support.ouch_trader import trade
+from test_old_exchange import CHANGES, run, start_again
 
 from exchange.config.file import load
 from harness.local import local_exchange, new_local_exchange

@@ -6,17 +6,14 @@ import json
 import shutil
 
 import pytest
+from support.drop_copy_reader import READER, Reader
 from support.old_exchange import delete_events, next_day, old_exchange
-from support.ouch_trader import OuchTrader
-from test_drop_copy import READER, Reader, order
-from test_roles import verb
+from support.ouch_trader import OuchTrader, trade
+from support.verb_process import verb
 
 from exchange.config.file import load
 from exchange.http_client import get_json, is_ready
-from gateway.ouch.trading_days import session_of_day
 from harness.local import WITH_WEB, wait_for
-from protocols.ouch50_messages import EnterOrder
-from replicated_exchange.clients.fix_client import FixClient
 
 pytestmark = pytest.mark.processes
 
@@ -51,26 +48,6 @@ async def add_members(local, number):
         file.write(NEW_MEMBERS.format(number))
     local.config = load(local.config.source)
     await run(local, "apply")
-
-
-async def trade(local, user, comp_id, day, restored_s=0):
-    """The OUCH user sells one share to the FIX session. Returns the user's messages."""
-    seller, reports = OuchTrader(local.config.addresses.ouch, user, "S"), []
-    buyer = FixClient(local.config.fix_address(comp_id), comp_id, lambda m, _: reports.append(m))
-    await seller.client.start()
-    await buyer.start()
-    assert seller.client.session == session_of_day(local.config.ouch.session, day, restored_s)
-    seller.client.send(EnterOrder(1, "S", 1, "AAPL", 100_0000, "0", "Y", "P", "N", "N", "a"))
-    await wait_for(lambda: seller.accepted[1], "the order rests", 30)
-    buyer.send("D", order("b", 1))
-    await wait_for(
-        lambda: sum(each.msg_type == "8" for each in reports) == 2 and len(seller.messages) == 3,
-        "both have traded",
-        30,
-    )
-    await seller.client.stop()
-    await buyer.stop()
-    return seller.messages
 
 
 @pytest.mark.long_variants

@@ -3,15 +3,11 @@ those that only the file has."""
 
 from __future__ import annotations
 
-import asyncio
 from pathlib import Path
 
-import click
 import pytest
-from test_account_verbs import Operator
-
-from exchange.commands.options import ExitWith
-from harness.local import local_exchange
+from support.embedded import embedded_exchange
+from support.typing_operator import Operator, refused
 
 FORGOTTEN = """
 [[instruments]]
@@ -45,7 +41,7 @@ def the_market_verbs_find_the_instrument(operator: Operator) -> None:
     assert operator("market emergency-close GONE --yes")["closed"] == ["GONE"]
     assert operator("market status GONE")["instruments"][0]["trading_state"] == "emergency_closed"
     for verb in ("halt PLANNED", "emergency-close PLANNED --yes"):
-        with pytest.raises(ExitWith, match="the exchange does not list PLANNED: `exchange apply`"):
+        with refused("the exchange does not list PLANNED: `exchange apply`"):
             operator(f"market {verb}")
 
 
@@ -92,11 +88,11 @@ def the_session_verbs_find_the_session(operator: Operator) -> None:
     assert {"MEMBER77", "OUCH77"} <= {row["comp_id"] for row in operator("sessions")}
     assert operator("sessions --reset MEMBER77")["gateway"] == "gateway-fix"
     for name in ("MEMBER77", "OUCH77"):
-        with pytest.raises(ExitWith, match=f"{name} is not connected"):
+        with refused(f"{name} is not connected"):
             operator(f"sessions --disconnect {name}")
         operator(f"kill-switch --session {name} --symbol GONE")
     assert {"MEMBER77", "OUCH77"} <= {row["name"] for row in operator("kill-switch --list")}
-    with pytest.raises((SystemExit, click.UsageError)):
+    with refused("NOBODY", code=2):
         operator("sessions --reset NOBODY")
 
 
@@ -110,26 +106,22 @@ def corporate_actions_find_the_instrument(operator: Operator) -> None:
     assert operator("market status INTO")["instruments"][0]["trading_state"] == "halted"
     for symbol in ("GONE", "INTO"):
         assert operator(f"market status {symbol}")["instruments"][0]["has_ended"]
-        with pytest.raises(ExitWith, match=f"{symbol} has ended"):
+        with refused(f"{symbol} has ended"):
             operator(f"market open {symbol}")
 
 
-@pytest.mark.processes
-def test_verbs_ask_the_exchange(tmp_path: Path) -> None:
-    async def run() -> None:
-        changes = {"risk.enabled": "false"}
-        async with local_exchange(tmp_path / "x", changes, more=FORGOTTEN) as local:
-            source = local.config.source
-            assert source is not None
-            source.write_text(source.read_text().replace(FORGOTTEN, NOT_APPLIED))
-            for story in (
-                the_market_verbs_find_the_instrument,
-                protect_leaves_its_band,
-                counting_starts_with_cash_accounts,
-                the_account_verbs_find_the_account,
-                the_session_verbs_find_the_session,
-                corporate_actions_find_the_instrument,
-            ):
-                await asyncio.to_thread(story, Operator(source))
-
-    asyncio.run(run())
+@pytest.mark.embedded
+async def test_verbs_ask_the_exchange(tmp_path: Path) -> None:
+    changes = {"risk.enabled": "false"}
+    async with embedded_exchange(tmp_path / "x", changes, more=FORGOTTEN) as local:
+        source = local.config.source
+        source.write_text(source.read_text().replace(FORGOTTEN, NOT_APPLIED))
+        for story in (
+            the_market_verbs_find_the_instrument,
+            protect_leaves_its_band,
+            counting_starts_with_cash_accounts,
+            the_account_verbs_find_the_account,
+            the_session_verbs_find_the_session,
+            corporate_actions_find_the_instrument,
+        ):
+            story(Operator(source))

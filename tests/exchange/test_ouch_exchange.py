@@ -1,14 +1,13 @@
-"""OUCH over real processes: two gateways, clients that move between them, kills in the middle."""
+"""OUCH on a running exchange: two gateways, clients that move between them, kills in the middle."""
 
 from __future__ import annotations
 
 import asyncio
-import subprocess
-import sys
 from collections import Counter
 from pathlib import Path
 
 import pytest
+from support.embedded import EmbeddedExchange, embedded_exchange
 from support.ouch_trader import OuchTrader
 
 from cluster.codec import batch_payload
@@ -19,7 +18,7 @@ from exchange.http_client import get_json
 from exchange.journals import read_journals
 from exchange.service.replicated import ExchangeService
 from gateway.ouch.outbound import Outbound
-from harness.local import LocalExchange, local_exchange, wait_for
+from harness.local import wait_for
 from oms.state.cancels import CANCELED_TOGETHER
 from protocols import ouch50
 from protocols.ouch50_codes import NS_PER_DAY
@@ -35,10 +34,12 @@ from protocols.ouch50_messages import (
 )
 from replicated_exchange.clients.ouch_client import OuchClient
 
-pytestmark = pytest.mark.processes
+pytestmark = pytest.mark.embedded
 
 ORDERS = 2_500
 UNANSWERED_MAX = 300
+DELAY_S = 0.002
+"""Of each delivery, so that every fault finds orders on their way."""
 PRICE = 100_0000
 GATEWAYS = ("gateway-ouch-1", "gateway-ouch-2")
 
@@ -55,6 +56,7 @@ class Trader(OuchTrader):
     """Sends orders as fast as they are answered."""
 
     next_number = None
+    allowed = 0
 
     def handle(self, message):
         super().handle(message)
@@ -64,7 +66,12 @@ class Trader(OuchTrader):
 
     async def trade(self, orders):
         """Send orders, in bursts, as fast as they are answered."""
+
+        def may_send():
+            return self.sent < self.allowed and self.client.unanswered <= UNANSWERED_MAX
+
         while self.sent < orders:
+            await wait_for(may_send, "orders are answered", 30, 0.001)
             for _ in range(50):
                 self.sent += 1
                 time_in_force = "3" if self.sent % 10 == 0 else "0"
@@ -73,40 +80,46 @@ class Trader(OuchTrader):
                     "Y", "P", "N", "N", f"order {self.sent}",
                 )  # fmt: skip
                 self.client.send(order, until=self.sent)
-            await wait_for(
-                lambda: self.client.unanswered <= UNANSWERED_MAX, "orders are answered", 30, 0.001
-            )
-
-    async def accepted_reach(self, count):
-        await wait_for(lambda: len(self.accepted) >= count, f"{count} accepted", 30, 0.001)
+            await asyncio.sleep(DELAY_S)
 
 
-async def fault_after_fault(exchange: LocalExchange, traders: list[Trader]) -> None:
+async def fault_after_fault(exchange: EmbeddedExchange, traders: list[Trader]) -> None:
     """What happens while both send; the first one's progress says when."""
     first, second = traders
-    await first.accepted_reach(ORDERS // 8)
+
+    async def reach(eighths: int) -> None:
+        """The traders keep the orders after the next eighth for the faults that follow."""
+        first.allowed = second.allowed = (eighths + 1) * ORDERS // 8
+        await wait_for(
+            lambda: len(first.accepted) >= eighths * ORDERS // 8 and first.client.unanswered,
+            f"{eighths} eighths are accepted, and further orders are on their way",
+            30,
+            0.001,
+        )
+
+    await reach(1)
     first.client.move()
-    await first.accepted_reach(2 * ORDERS // 8)
+    await reach(2)
     first.client.move()
     second.client.move()
-    await first.accepted_reach(3 * ORDERS // 8)
+    await reach(3)
     await exchange.kill(GATEWAYS[0])
-    await first.accepted_reach(4 * ORDERS // 8)
+    await reach(4)
     leader = f"node-{await exchange.leader()}"
     await exchange.kill(leader)
     await exchange.restart(GATEWAYS[0])
-    await first.accepted_reach(5 * ORDERS // 8)
+    await reach(5)
     await exchange.restart(leader)
     second.client.move()
-    await first.accepted_reach(6 * ORDERS // 8)
+    await reach(6)
     for trader in traders:
         trader.client.move()
-    await first.accepted_reach(7 * ORDERS // 8)
+    await reach(7)
     await exchange.kill(GATEWAYS[1])
     await exchange.restart(GATEWAYS[1])
 
 
-async def read_again(exchange: LocalExchange, number: int, trader: Trader) -> list[bytes]:
+async def read_again(exchange: EmbeddedExchange, number: int, trader: Trader) -> list[bytes]:
     """What a login from 1 at one gateway brings, up to the message that is the last one."""
     messages: list[bytes] = []
     address = exchange.config.addresses.ouch[number]
@@ -123,14 +136,15 @@ async def read_again(exchange: LocalExchange, number: int, trader: Trader) -> li
     return messages
 
 
-async def two_traders(exchange: LocalExchange) -> list[Trader]:
+async def two_traders(exchange: EmbeddedExchange) -> list[Trader]:
     """Trade while everything goes wrong, and log in again at each gateway."""
     one, two = exchange.config.addresses.ouch
     traders = [Trader([one, two], "OUCH1", "B"), Trader([two, one], "OUCH2", "S")]
     for trader in traders:
         await trader.client.start()
     await asyncio.gather(
-        fault_after_fault(exchange, traders), *(trader.trade(ORDERS) for trader in traders)
+        fault_after_fault(exchange, traders),
+        *(trader.trade(ORDERS) for trader in traders),
     )
     for trader in traders:
         await wait_for(lambda t=trader: not t.client.unanswered, "everything is answered", 30)
@@ -171,15 +185,12 @@ def executions(trader: Trader) -> dict[int, tuple[int, int]]:
     return by_match
 
 
-@pytest.mark.slow
-def test_nothing_is_lost_or_doubled_between_two_gateways_with_kills_in_the_middle(
+async def test_nothing_is_lost_or_doubled_between_two_gateways_with_kills_in_the_middle(
     tmp_path: Path,
 ) -> None:
-    async def run() -> tuple[LocalExchange, list[Trader]]:
-        async with local_exchange(tmp_path, two_gateways()) as exchange:
-            return exchange, await two_traders(exchange)
-
-    exchange, traders = asyncio.run(run())
+    async with embedded_exchange(tmp_path, two_gateways()) as exchange:
+        exchange.loop.delay_delivery(lambda *_: DELAY_S)
+        traders = await two_traders(exchange)
     for trader in traders:
         assert trader.accepted == Counter(range(1, ORDERS + 1)), "each number exactly once"
         assert trader.next_number == ORDERS + 1
@@ -206,81 +217,71 @@ OPEN_ORDERS = 6_000
 """More than the events of one frame from a node (cluster/clients/port.py)."""
 
 
-def test_a_mass_cancel_of_thousands_is_told_order_by_order(tmp_path: Path) -> None:
-    async def run() -> list[ouch50.OutboundMessage]:
-        told: list[ouch50.OutboundMessage] = []
+async def test_a_mass_cancel_of_thousands_is_told_order_by_order(tmp_path: Path) -> None:
+    told: list[ouch50.OutboundMessage] = []
 
-        def count(kind: type) -> int:
-            return sum(isinstance(message, kind) for message in told)
+    def count(kind: type) -> int:
+        return sum(isinstance(message, kind) for message in told)
 
-        async with local_exchange(tmp_path) as exchange:
-            client = OuchClient(
-                exchange.config.addresses.ouch,
-                "OUCH1",
-                lambda _, message: told.append(ouch50.decode_outbound(message)),
-            )
-            await client.start()
-            for number in range(1, OPEN_ORDERS + 1):
-                price = PRICE - 100 * (number % 500 + 1)
-                client.send(EnterOrder(number, "B", 1, "AAPL", price, "0", *"YPNN", ""))
-            await wait_for(lambda: count(OrderAccepted) == OPEN_ORDERS, "all rest", 60)
-            client.send(MassCancel(OPEN_ORDERS + 1, "", ""))
-            await wait_for(lambda: count(OrderCanceled) == OPEN_ORDERS, "all are out", 60)
-            await client.stop()
-            await exchange.wait_until_level()
-            return told
+    async with embedded_exchange(tmp_path) as exchange:
+        client = OuchClient(
+            exchange.config.addresses.ouch,
+            "OUCH1",
+            lambda _, message: told.append(ouch50.decode_outbound(message)),
+        )
+        await client.start()
+        for number in range(1, OPEN_ORDERS + 1):
+            price = PRICE - 100 * (number % 500 + 1)
+            client.send(EnterOrder(number, "B", 1, "AAPL", price, "0", *"YPNN", ""))
+        await wait_for(lambda: count(OrderAccepted) == OPEN_ORDERS, "all rest", 60)
+        client.send(MassCancel(OPEN_ORDERS + 1, "", ""))
+        await wait_for(lambda: count(OrderCanceled) == OPEN_ORDERS, "all are out", 60)
+        await client.stop()
+        await exchange.wait_until_level()
 
-    told = asyncio.run(run())
     canceled = [message for message in told if isinstance(message, OrderCanceled)]
     assert [message.user_ref_num for message in canceled] == list(range(1, OPEN_ORDERS + 1))
     (place,) = [n for n, message in enumerate(told) if isinstance(message, MassCancelResponse)]
     assert 0 < len(told) - place - 1 <= CANCELED_TOGETHER, "the answer comes with the last part"
 
 
-def operate(exchange: LocalExchange, verb: str) -> None:
-    """`exchange market VERB`."""
-    line = [sys.executable, "-m", "exchange", "market", verb, "--config"]
-    subprocess.run([*line, str(exchange.config.source)], check=True, capture_output=True)
+async def test_another_day_begins_with_number_1_also_at_a_gateway_that_was_killed(
+    tmp_path: Path,
+) -> None:
+    async with embedded_exchange(tmp_path) as exchange:
+        told: list[tuple[str, int, ouch50.OutboundMessage]] = []
 
+        def keep(number: int, message: bytes) -> None:
+            told.append((client.session, number, ouch50.decode_outbound(message)))
 
-def test_another_day_begins_with_number_1_also_at_a_gateway_that_was_killed(tmp_path: Path) -> None:
-    async def run() -> None:
-        async with local_exchange(tmp_path) as exchange:
-            told: list[tuple[str, int, ouch50.OutboundMessage]] = []
+        def accepted() -> list[tuple[str, int, int]]:
+            return [
+                (session, number, message.user_ref_num)
+                for session, number, message in told
+                if isinstance(message, OrderAccepted)
+            ]
 
-            def keep(number: int, message: bytes) -> None:
-                told.append((client.session, number, ouch50.decode_outbound(message)))
-
-            def accepted() -> list[tuple[str, int, int]]:
-                return [
-                    (session, number, message.user_ref_num)
-                    for session, number, message in told
-                    if isinstance(message, OrderAccepted)
-                ]
-
-            client = OuchClient(exchange.config.addresses.ouch, "OUCH1", keep)
-            await client.start()
-            expected = []
-            for day in (1, 2, 3):
-                client.send(EnterOrder(1, "B", 1, "AAPL", PRICE, "0", *"YPNN", ""))
-                expected.append((f"EXCH00000{day}", 2, 1))
-                await wait_for(lambda: accepted() == expected, f"the order of day {day}", 20)
-                if day == 3:
-                    break
-                await asyncio.to_thread(operate, exchange, "end-day")
-                await asyncio.to_thread(operate, exchange, "open")
-                await wait_for(
-                    lambda day=day: client.days_ended == day and client.logins == day + 1,
-                    f"the end of day {day}, and another login",
-                    20,
-                )
-            await exchange.kill(GATEWAYS[0])
-            await exchange.restart(GATEWAYS[0])
-            await wait_for(lambda: client.logins == 4, "a login after the kill", 20)
-            client.send(EnterOrder(2, "B", 1, "AAPL", PRICE, "0", *"YPNN", ""))
-            expected.append(("EXCH000003", 3, 2))
-            await wait_for(lambda: accepted() == expected, "the order after the kill", 20)
-            await client.stop()
-            await exchange.wait_until_level()
-
-    asyncio.run(run())
+        client = OuchClient(exchange.config.addresses.ouch, "OUCH1", keep)
+        await client.start()
+        expected = []
+        for day in (1, 2, 3):
+            client.send(EnterOrder(1, "B", 1, "AAPL", PRICE, "0", *"YPNN", ""))
+            expected.append((f"EXCH00000{day}", 2, 1))
+            await wait_for(lambda: accepted() == expected, f"the order of day {day}", 20)
+            if day == 3:
+                break
+            await exchange.verb("market", "end-day")
+            await exchange.verb("market", "open")
+            await wait_for(
+                lambda day=day: client.days_ended == day and client.logins == day + 1,
+                f"the end of day {day}, and another login",
+                20,
+            )
+        await exchange.kill(GATEWAYS[0])
+        await exchange.restart(GATEWAYS[0])
+        await wait_for(lambda: client.logins == 4, "a login after the kill", 20)
+        client.send(EnterOrder(2, "B", 1, "AAPL", PRICE, "0", *"YPNN", ""))
+        expected.append(("EXCH000003", 3, 2))
+        await wait_for(lambda: accepted() == expected, "the order after the kill", 20)
+        await client.stop()
+        await exchange.wait_until_level()

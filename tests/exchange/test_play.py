@@ -1,4 +1,4 @@
-"""`exchange play` against real processes."""
+"""`exchange play` on a running exchange."""
 
 from __future__ import annotations
 
@@ -6,26 +6,21 @@ import asyncio
 import gzip
 import json
 import signal
-import sys
-from contextlib import asynccontextmanager
 
 import pytest
+from support.embedded import embedded_exchange, new_embedded_exchange
 from support.recorded_flow import AAPL_HOUR, Flow, public_file
 
 import native
-from exchange.config.file import load
 from exchange.config.settings import client_tls, node_addresses
-from exchange.new_folder import write_exchange_folder
 from exchange.node_queries import read_events
-from harness.deadlines import scaled
-from harness.local import LocalExchange, local_exchange, wait_for
+from harness.local import wait_for
 from matching.types import TimeInForce
 from oms.events import ORDER_FIELDS, EventKind, OrderFields, TradingAction, TradingState
 from replicated_exchange.clients.fix_client import FixClient, new_order_single
-from replicated_exchange.embedded.ports import free_base_port
 from replicated_exchange.play.market import python_share
 
-pytestmark = pytest.mark.processes
+pytestmark = pytest.mark.embedded
 
 ENTRIES = ("fix", "ouch")
 LOBSTER_NAME = "AAPL_2024-01-02_34200000_57600000_message_10.csv"
@@ -45,33 +40,14 @@ account = "OTHER"
 CHANGES = (EventKind.ORDER_CANCELED, EventKind.ORDER_REPLACED, EventKind.ORDER_REDUCED)
 
 
-async def start(local, *words):
-    line = [sys.executable, "-m", "exchange", *map(str, words), "--config", local.config.source]
-    pipe = asyncio.subprocess.PIPE
-    return await asyncio.create_subprocess_exec(*line, stdout=pipe, stderr=pipe)
-
-
-async def finish(process, code=0):
-    """stdout and stderr."""
-    try:
-        output, errors = await asyncio.wait_for(process.communicate(), scaled(300))
-    finally:
-        if process.returncode is None:
-            process.kill()
-    assert process.returncode == code, errors.decode()
-    return output.decode(), errors.decode()
-
-
-async def verb(local, *words, code=0):
-    return await finish(await start(local, *words), code)
-
-
 async def start_play(local, path, *words):
-    return await start(local, "play", path, "--speed", "max", "--json", *words)
+    return await local.start_command("play", *map(str, (path, "--speed", "max", "--json", *words)))
 
 
-async def result(process, code=0):
-    facts = json.loads((await finish(process, code))[0])
+async def result(playing, code=0):
+    outcome = await asyncio.wait_for(playing.outcome(), 300)
+    assert outcome.returncode == code, outcome.stderr
+    facts = outcome.json()
     assert facts["rows"] == facts["played"] + sum(facts["skipped"].values())
     return facts
 
@@ -80,15 +56,12 @@ async def play(local, path, *words):
     return await result(await start_play(local, path, *words))
 
 
-async def commands(local):
-    return max(each["applied_commands"] for each in (await local.statuses()).values())
+def commands(local):
+    return max(node.core.replica.applied_commands for node in local.nodes())
 
 
 async def until_commands(local, count):
-    async def has_them():
-        return await commands(local) >= count
-
-    await wait_for(has_them, f"{count} commands are applied", 120)
+    await wait_for(lambda: commands(local) >= count, f"{count} commands are applied", 120, 0.001)
 
 
 async def logged_steps(local):
@@ -123,12 +96,12 @@ async def assert_played_exactly(local, flow, facts):
 
 async def play_through_a_leader_kill(local, path, after_commands, *words):
     await local.wait_until_whole()
-    before, leader = await commands(local), await local.leader()
-    process = await start_play(local, path, *words)
+    before, leader = commands(local), await local.leader()
+    playing = await start_play(local, path, *words)
     await until_commands(local, before + after_commands)
     await local.kill(f"node-{leader}")
-    at_the_kill = await commands(local) - before
-    facts = await result(process)
+    at_the_kill = commands(local) - before
+    facts = await result(playing)
     assert at_the_kill < facts["requests"], "the play had ended before the kill"
     await local.restart(f"node-{leader}")
     return facts
@@ -140,44 +113,36 @@ def lobster_file(folder, rows, **options):
     return flow, folder / LOBSTER_NAME
 
 
-def test_two_firms_keep_the_recorded_order_through_a_leader_kill(tmp_path):
+async def test_two_firms_keep_the_recorded_order_through_a_leader_kill(tmp_path):
     flow = Flow({"AAPL": 5_850_000, "NEW": 123_400, "PENNY": 5_050}, 5_000, is_itch=True)
     path = tmp_path / "day"
     path.write_bytes(gzip.compress(flow.itch(has_lengths=False)))
 
-    async def run():
-        async with local_exchange(tmp_path / "x", more=OTHER_FIRM) as local:
-            _, errors = await verb(local, "play", path, code=1)
-            assert "does not list" in errors
-            assert "--add-instruments" in errors
-            results = []
-            for entry in ENTRIES:
-                words = ("--entry", entry, "--add-instruments")
-                results.append(await play_through_a_leader_kill(local, path, 500, *words))
-                await assert_played_exactly(local, flow, results[-1])
-            fix, ouch = results
-            assert (sorted(fix["added"]), fix["repriced"]) == (["NEW", "PENNY"], ["AAPL"])
-            assert (ouch["added"], ouch["repriced"]) == ([], [])
-            sessions = [each[role] for each in results for role in ("maker", "taker")]
-            assert sessions == ["OTHER", "CLIENT9", "OTHER2", "OUCH9"]
-            for facts in results:
-                assert facts["python_share"] < 0.02 or not native.IS_COMPILED
-            assert len(set((await local.state_hashes(30)).values())) == 1
-
-    asyncio.run(run())
+    async with embedded_exchange(tmp_path / "x", more=OTHER_FIRM) as local:
+        errors = await local.refusal("play", path)
+        assert "does not list" in errors
+        assert "--add-instruments" in errors
+        results = []
+        for entry in ENTRIES:
+            words = ("--entry", entry, "--add-instruments")
+            results.append(await play_through_a_leader_kill(local, path, 500, *words))
+            await assert_played_exactly(local, flow, results[-1])
+        fix, ouch = results
+        assert (sorted(fix["added"]), fix["repriced"]) == (["NEW", "PENNY"], ["AAPL"])
+        assert (ouch["added"], ouch["repriced"]) == ([], [])
+        sessions = [each[role] for each in results for role in ("maker", "taker")]
+        assert sessions == ["OTHER", "CLIENT9", "OTHER2", "OUCH9"]
+        for facts in results:
+            assert facts["python_share"] < 0.02 or not native.IS_COMPILED
+        assert len(set((await local.state_hashes(30)).values())) == 1
 
 
 @pytest.mark.long
-@pytest.mark.slow
 @pytest.mark.parametrize("entry", ENTRIES)
-def test_the_hour_of_aapl_with_a_leader_kill(tmp_path, entry):
+async def test_the_hour_of_aapl_with_a_leader_kill(tmp_path, entry):
     path = public_file(AAPL_HOUR)
-
-    async def run():
-        async with local_exchange(tmp_path / "x", more=OTHER_FIRM) as local:
-            return await play_through_a_leader_kill(local, path, 30_000, "--entry", entry)
-
-    facts = asyncio.run(run())
+    async with embedded_exchange(tmp_path / "x", more=OTHER_FIRM) as local:
+        facts = await play_through_a_leader_kill(local, path, 30_000, "--entry", entry)
     assert (facts["rows"], facts["executions"], facts["open_orders"]) == (91_997, 4_067, 380)
     assert facts["executions_reproduced"] == 4_025
     assert facts["rejected"] == facts["out_of_order"] == 0
@@ -185,110 +150,91 @@ def test_the_hour_of_aapl_with_a_leader_kill(tmp_path, entry):
     assert facts["python_share"] < 0.02 or not native.IS_COMPILED
 
 
-@pytest.mark.slow
 @pytest.mark.parametrize("entry", ENTRIES)
-@pytest.mark.long
-def test_the_order_holds_through_an_outage_and_a_killed_gateway(tmp_path, entry):
+async def test_the_order_holds_through_an_outage_and_a_killed_gateway(tmp_path, entry):
     flow, path = lobster_file(tmp_path, 8_000, halts=False)
     gateway = {"fix": "gateway-fix", "ouch": "gateway-ouch-1"}[entry]
 
-    async def run():
-        async with local_exchange(tmp_path / "x") as local:
-            process = await start_play(local, path, "--entry", entry)
-            await until_commands(local, 300)
-            await local.kill(gateway)
-            await local.restart(gateway)
-            await until_commands(local, await commands(local) + 300)
-            for number in (signal.SIGSTOP, signal.SIGCONT):
-                for node in local.config.node_ids:
-                    local.signal(f"node-{node}", number)
-                if number == signal.SIGSTOP:
-                    await asyncio.sleep(4)  # the gateways report an outage
-                    assert process.returncode is None
-            await assert_played_exactly(local, flow, await result(process))
-
-    asyncio.run(run())
+    async with embedded_exchange(tmp_path / "x") as local:
+        playing = await start_play(local, path, "--entry", entry)
+        await until_commands(local, 300)
+        await local.kill(gateway)
+        await local.restart(gateway)
+        await until_commands(local, commands(local) + 300)
+        for number in (signal.SIGSTOP, signal.SIGCONT):
+            for node in local.config.node_ids:
+                local.signal(f"node-{node}", number)
+            if number == signal.SIGSTOP:
+                await asyncio.sleep(4)  # the gateways report an outage
+                assert not playing.has_ended
+        await assert_played_exactly(local, flow, await result(playing))
 
 
-@pytest.mark.slow
 @pytest.mark.parametrize("entry", ENTRIES)
-@pytest.mark.long
-def test_orders_that_a_long_outage_has_dropped_are_sent_again(tmp_path, entry):
+async def test_orders_that_a_long_outage_has_dropped_are_sent_again(tmp_path, entry):
     path, sizes = tmp_path / LOBSTER_NAME, range(1, 21)
     path.write_text("".join(f"{34200 + size / 2},1,{size},{size},990000,1\n" for size in sizes))
 
-    async def run():
-        async with local_exchange(tmp_path / "x") as local:
-            process = await start_play(local, path, "--entry", entry, "--speed", 1, "--keep-orders")
+    async with embedded_exchange(tmp_path / "x") as local:
+        playing = await start_play(local, path, "--entry", entry, "--speed", 1, "--keep-orders")
 
-            async def has_started():
-                return ("enter", "AAPL", 990_000, 1) in await logged_steps(local)
+        async def has_started():
+            return ("enter", "AAPL", 990_000, 1) in await logged_steps(local)
 
-            await wait_for(has_started, "the first order rests", 60)
-            for node in local.config.node_ids:
-                await local.kill(f"node-{node}")
-            await asyncio.sleep(6)  # after 5 s the gateways drop the orders that wait
-            for node in local.config.node_ids:
-                await local.restart(f"node-{node}")
-            facts = await result(process)
-            assert (facts["requests"], facts["rejected"], facts["out_of_order"]) == (20, 0, 0)
-            assert facts["behind_s_max"] > 4
-            assert [step[3] for step in await logged_steps(local) if step[0] == "enter"] == [*sizes]
-
-    asyncio.run(run())
+        await wait_for(has_started, "the first order rests", 60)
+        for node in local.config.node_ids:
+            await local.kill(f"node-{node}")
+        await asyncio.sleep(6)  # after 5 s the gateways drop the orders that wait
+        for node in local.config.node_ids:
+            await local.restart(f"node-{node}")
+        facts = await result(playing)
+        assert (facts["requests"], facts["rejected"], facts["out_of_order"]) == (20, 0, 0)
+        assert facts["behind_s_max"] > 4
+        assert [step[3] for step in await logged_steps(local) if step[0] == "enter"] == [*sizes]
 
 
-@pytest.mark.long
-@pytest.mark.slow
-def test_plays_follow_each_other_and_the_clock(tmp_path):
+async def test_plays_follow_each_other_and_the_clock(tmp_path):
     flow, path = lobster_file(tmp_path, 300, apart_ns=100_000_000)
 
-    async def run():
-        async with local_exchange(tmp_path / "x") as local:
-            for entry, name in (("fix", "CLIENT9"), ("ouch", "OUCH9")):
-                await play(local, path, "--entry", entry)
-                facts = await play(local, path, "--entry", entry, "--maker", name, "--taker", name)
-                assert (facts["maker"], facts["taker"]) == (name, name)
-                await assert_played_exactly(local, flow, facts)
-            facts = await play(local, path, "--speed", "20")
+    async with embedded_exchange(tmp_path / "x") as local:
+        for entry, name in (("fix", "CLIENT9"), ("ouch", "OUCH9")):
+            await play(local, path, "--entry", entry)
+            facts = await play(local, path, "--entry", entry, "--maker", name, "--taker", name)
+            assert (facts["maker"], facts["taker"]) == (name, name)
             await assert_played_exactly(local, flow, facts)
-            assert facts["seconds"] >= 29 / 20
-            words = ("--speed", "1", "--from", "09:30:28", "--until", "09:30:29", "--keep-orders")
-            facts = await play(local, path, *words)
-            assert facts["rows"] == sum(line < "34229" for line in flow.lines)
-            assert 0.7 <= facts["seconds"] < 28
-            assert facts["orders_left"] == facts["open_orders"] > 0
-            table, errors = await verb(local, "play", path, "--speed", "max")
-            assert "ACC9 has open orders in AAPL" in errors
-            assert f"rows {len(flow.lines)} played" in " ".join(table.split())
+        facts = await play(local, path, "--speed", "20")
+        await assert_played_exactly(local, flow, facts)
+        assert facts["seconds"] >= 29 / 20
+        words = ("--speed", "1", "--from", "09:30:28", "--until", "09:30:29", "--keep-orders")
+        facts = await play(local, path, *words)
+        assert facts["rows"] == sum(line < "34229" for line in flow.lines)
+        assert 0.7 <= facts["seconds"] < 28
+        assert facts["orders_left"] == facts["open_orders"] > 0
+        code, table, errors = await local.command("play", str(path), "--speed", "max")
+        assert code == 0
+        assert "ACC9 has open orders in AAPL" in errors
+        assert f"rows {len(flow.lines)} played" in " ".join(table.split())
 
-    asyncio.run(run())
 
-
-@pytest.mark.slow
 @pytest.mark.parametrize(
     ("price", "words", "state"), [(-1, "halt", "HALTED"), (0, "auction", "AUCTION_CALL")]
 )
-def test_a_play_leaves_the_state_that_an_operator_sets_on_top(tmp_path, price, words, state):
+async def test_a_play_leaves_the_state_that_an_operator_sets_on_top(tmp_path, price, words, state):
     path = tmp_path / LOBSTER_NAME
     path.write_text(f"34200,1,1,100,1000100,-1\n34200.1,7,0,0,{price},-1\n40000,7,0,0,1,-1\n")
 
-    async def run():
-        async with local_exchange(tmp_path / "x") as local:
-            process = await start_play(local, path, "--speed", "1")
+    async with embedded_exchange(tmp_path / "x") as local:
+        playing = await start_play(local, path, "--speed", "1")
 
-            async def is_played():
-                return (state, "AAPL") in await logged_steps(local)
+        async def is_played():
+            return (state, "AAPL") in await logged_steps(local)
 
-            await wait_for(is_played, "the play has changed the state", 60, 0.2)
-            said, _ = await verb(local, "market", words, "AAPL", "--json")
-            assert json.loads(said)["changed"] == ["AAPL"]
-            process.send_signal(signal.SIGINT)
-            await result(process, code=130)
-            states = [step[0] for step in await logged_steps(local) if step[1:] == ("AAPL",)]
-            assert states[-1] == state
-
-    asyncio.run(run())
+        await wait_for(is_played, "the play has changed the state", 60, 0.2)
+        assert (await local.verb("market", words, "AAPL"))["changed"] == ["AAPL"]
+        playing.interrupt()
+        await result(playing, code=130)
+        states = [step[0] for step in await logged_steps(local) if step[1:] == ("AAPL",)]
+        assert states[-1] == state
 
 
 @pytest.mark.parametrize(
@@ -304,45 +250,38 @@ def test_the_share_of_python_is_that_of_the_best_node_that_saw_the_play(after, s
     assert python_share(dict.fromkeys((1, 2, 3), (100, 10)), after) == share
 
 
-@pytest.mark.long_variants
-@pytest.mark.slow
 @pytest.mark.parametrize("entry", ENTRIES)
-def test_a_user_trades_with_the_play_and_ctrl_c_ends_it(tmp_path, entry):
+async def test_a_user_trades_with_the_play_and_ctrl_c_ends_it(tmp_path, entry):
     path = tmp_path / LOBSTER_NAME
     path.write_text(
         "34200,1,1,100,1000100,-1\n34200,1,2,100,990000,1\n"
         "34205,3,1,100,1000100,-1\n34205,7,0,0,-1,-1\n40000,7,0,0,1,-1\n"
     )
 
-    async def run():
-        async with local_exchange(tmp_path / "x") as local:
-            reports = []
-            user = FixClient(local.config.addresses.fix[0], "CLIENT9", lambda *m: reports.append(m))
-            await user.start()
-            process = await start_play(local, path, "--entry", entry, "--speed", "1")
+    async with embedded_exchange(tmp_path / "x") as local:
+        reports = []
+        user = FixClient(local.config.addresses.fix[0], "CLIENT9", lambda *m: reports.append(m))
+        await user.start()
+        playing = await start_play(local, path, "--entry", entry, "--speed", "1")
 
-            async def shows(step):
-                return step in await logged_steps(local)
+        async def shows(step):
+            return step in await logged_steps(local)
 
-            await wait_for(lambda: shows(("enter", "AAPL", 990_000, 100)), "the orders rest", 60)
-            user.send("D", new_order_single("mine", "AAPL", "1", 100, "100.01"))
-            await wait_for(lambda: shows(("HALTED", "AAPL")), "the halt is played", 60, 0.2)
-            process.send_signal(signal.SIGINT)
-            facts = await result(process, code=130)
-            assert [message.get(150) for message, _ in reports] == ["0", "F"]
-            assert facts["maker"] == {"fix": "CLIENT8", "ouch": "OUCH9"}[entry]
-            assert facts["skipped"] == {"order_gone": 1, "stopped": 1}
-            assert (facts["trades_with_others"], facts["is_complete"]) == (1, False)
-            ending = [("change", "AAPL", 990_000, 0), ("TRADING", "AAPL")]
-            assert (await logged_steps(local))[-2:] == ending
-            await user.stop()
-
-    asyncio.run(run())
+        await wait_for(lambda: shows(("enter", "AAPL", 990_000, 100)), "the orders rest", 60)
+        user.send("D", new_order_single("mine", "AAPL", "1", 100, "100.01"))
+        await wait_for(lambda: shows(("HALTED", "AAPL")), "the halt is played", 60, 0.2)
+        playing.interrupt()
+        facts = await result(playing, code=130)
+        assert [message.get(150) for message, _ in reports] == ["0", "F"]
+        assert facts["maker"] == {"fix": "CLIENT8", "ouch": "OUCH9"}[entry]
+        assert facts["skipped"] == {"order_gone": 1, "stopped": 1}
+        assert (facts["trades_with_others"], facts["is_complete"]) == (1, False)
+        ending = [("change", "AAPL", 990_000, 0), ("TRADING", "AAPL")]
+        assert (await logged_steps(local))[-2:] == ending
+        await user.stop()
 
 
-@pytest.mark.long
-@pytest.mark.slow
-def test_obstacles_are_named_and_limits_are_kept(tmp_path):
+async def test_obstacles_are_named_and_limits_are_kept(tmp_path):
     flow, path = lobster_file(tmp_path, 150, halts=False)
     more = """
 [[fix_sessions]]
@@ -351,91 +290,69 @@ account = "ACC1"
 max_messages_per_s = 40
 """
 
-    async def run():
-        async with local_exchange(tmp_path / "x", {"fix.comp_id": '"VENUE"'}, more=more) as local:
+    async with embedded_exchange(tmp_path / "x", {"fix.comp_id": '"VENUE"'}, more=more) as local:
 
-            async def refusal(*words):
-                output, errors = await verb(local, "play", path, *words, code=1)
-                assert output == ""
-                return errors
+        async def refusal(*words):
+            code, output, errors = await local.command("play", str(path), *words)
+            assert (code, output) == (1, "")
+            return errors
 
-            assert "NOBODY is not among the [[fix_sessions]]" in await refusal("--maker", "NOBODY")
-            await verb(local, "market", "halt", "AAPL")
-            assert "the state is halted: type `exchange market open AAPL" in await refusal()
-            await verb(local, "market", "open", "AAPL")
-            await verb(local, "kill-switch", "--account", "ACC2")
-            lift = "`exchange kill-switch --account ACC2 --status active"
-            assert lift in await refusal("--taker", "CLIENT2")
+        assert "NOBODY is not among the [[fix_sessions]]" in await refusal("--maker", "NOBODY")
+        await local.output("market", "halt", "AAPL")
+        assert "the state is halted: type `exchange market open AAPL" in await refusal()
+        await local.output("market", "open", "AAPL")
+        await local.output("kill-switch", "--account", "ACC2")
+        lift = "`exchange kill-switch --account ACC2 --status active"
+        assert lift in await refusal("--taker", "CLIENT2")
 
-            facts = await play(local, path)
-            assert facts["maker"] == "SLOW"
-            await assert_played_exactly(local, flow, facts)
-            await verb(local, "risk", "set", "ACC9", "--max-orders-per-s", "40")
-            await assert_played_exactly(local, flow, await play(local, path, "--entry", "ouch"))
+        facts = await play(local, path)
+        assert facts["maker"] == "SLOW"
+        await assert_played_exactly(local, flow, facts)
+        await local.output("risk", "set", "ACC9", "--max-orders-per-s", "40")
+        await assert_played_exactly(local, flow, await play(local, path, "--entry", "ouch"))
 
-            await verb(local, "accounts", "change", "ACC3", "--max-order-quantity", "200")
-            large = [step for step in flow.steps if step[0] == "enter" and step[3] > 200]
-            for entry, name, reason in (
-                ("fix", "CLIENT3", f"OrderQty(38) {large[0][3]} is above the limit of 200"),
-                ("ouch", "OUCH3", "shares exceed threshold (0x001E)"),
-            ):
-                facts = await play(local, path, "--entry", entry, "--maker", name)
-                [rejections] = facts["rejections"]
-                assert (rejections["reason"], rejections["count"]) == (reason, len(large))
-                assert facts["skipped"]["order_gone"] > 0
-                assert facts["orders_left"] == 0
-
-    asyncio.run(run())
+        await local.output("accounts", "change", "ACC3", "--max-order-quantity", "200")
+        large = [step for step in flow.steps if step[0] == "enter" and step[3] > 200]
+        for entry, name, reason in (
+            ("fix", "CLIENT3", f"OrderQty(38) {large[0][3]} is above the limit of 200"),
+            ("ouch", "OUCH3", "shares exceed threshold (0x001E)"),
+        ):
+            facts = await play(local, path, "--entry", entry, "--maker", name)
+            [rejections] = facts["rejections"]
+            assert (rejections["reason"], rejections["count"]) == (reason, len(large))
+            assert facts["skipped"]["order_gone"] > 0
+            assert facts["orders_left"] == 0
 
 
-@asynccontextmanager
-async def exchange_with_tls(folder, changes):
-    """As `exchange init --tls` writes it."""
-    path = write_exchange_folder(folder, free_base_port(), changes, tls=True, for_members=True)
-    local = LocalExchange(load(path))
-    try:
-        await local.start()
-        yield local
-    finally:
-        await local.stop()
-
-
-@pytest.mark.long
-@pytest.mark.slow
-def test_an_exchange_with_tls_and_passwords(tmp_path, lab):
+@pytest.mark.embedded(start="now")
+async def test_an_exchange_with_tls_and_passwords(tmp_path, lab):
     flow, path = lobster_file(tmp_path, 200)
     (tmp_path / "wrong.csv").write_text(
         "FIX,CLIENT9,no\nFIX,CLIENT8,no\nOUCH,OUCH9,no\nOUCH,OUCH8,no"
     )
 
-    async def run():
-        changes = {"ouch.tls_client_authority": json.dumps(str(lab.folder / "ca.pem"))}
-        async with exchange_with_tls(tmp_path / "x", changes) as local:
-            _, errors = await verb(local, "play", path, "--entry", "ouch", code=1)
-            assert "give --certificate" in errors
-            for words in ((), ("--entry", "ouch", "--certificate", lab.folder / "client-1.pem")):
-                await assert_played_exactly(local, flow, await play(local, path, *words))
-                wrong = ("--passwords", tmp_path / "wrong.csv")
-                _, errors = await verb(local, "play", path, *words, *wrong, code=1)
-                assert "9 cannot log on at 127.0.0.1" in errors
-            (tmp_path / "x" / "passwords.csv").unlink()
-            _, errors = await verb(local, "play", path, code=1)
-            assert "CLIENT9 needs a password" in errors
-
-    asyncio.run(run())
+    changes = {"ouch.tls_client_authority": json.dumps(str(lab.folder / "ca.pem"))}
+    async with embedded_exchange(tmp_path / "x", changes, tls=True, for_members=True) as local:
+        errors = await local.refusal("play", path, "--entry", "ouch")
+        assert "give --certificate" in errors
+        for words in ((), ("--entry", "ouch", "--certificate", lab.folder / "client-1.pem")):
+            await assert_played_exactly(local, flow, await play(local, path, *words))
+            wrong = ("--passwords", tmp_path / "wrong.csv")
+            errors = await local.refusal("play", path, *words, *wrong)
+            assert "9 cannot log on at 127.0.0.1" in errors
+        (tmp_path / "x" / "passwords.csv").unlink()
+        errors = await local.refusal("play", path)
+        assert "CLIENT9 needs a password" in errors
 
 
-def test_a_damaged_file_is_refused_before_the_exchange_is_needed(tmp_path):
+async def test_a_damaged_file_is_refused_before_the_exchange_is_needed(tmp_path):
     flow, path = lobster_file(tmp_path, 100)
-    local = LocalExchange(load(write_exchange_folder(tmp_path / "x", free_base_port())))
+    local = new_embedded_exchange(tmp_path / "x")
     (tmp_path / "day").write_bytes(flow.itch())
 
-    async def run():
-        await verb(local, "play", path, code=3)
-        path.write_bytes(flow.lobster() + b"36000,1,1,1,5.5,1\n")
-        _, errors = await verb(local, "play", path, code=2)
-        assert f"{path}: row {len(flow.lines) + 1}: price '5.5' is not" in errors
-        _, errors = await verb(local, "play", tmp_path / "day", "--symbols", "AAPL,IBM", code=2)
-        assert "have no order of IBM" in errors
-
-    asyncio.run(run())
+    await local.refusal("play", path, code=3)
+    path.write_bytes(flow.lobster() + b"36000,1,1,1,5.5,1\n")
+    errors = await local.refusal("play", path, code=2)
+    assert f"{path}: row {len(flow.lines) + 1}: price '5.5' is not" in errors
+    errors = await local.refusal("play", tmp_path / "day", "--symbols", "AAPL,IBM", code=2)
+    assert "have no order of IBM" in errors

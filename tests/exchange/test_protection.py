@@ -3,23 +3,19 @@ leader's clock begins and ends although the leader is killed in between."""
 
 from __future__ import annotations
 
-import asyncio
-import json
-import sys
 import tomllib
 from pathlib import Path
 from typing import Any
 
 import pytest
 from edited_files import set_key
-from roll_lab import verb as verb_in_this_process
+from support.embedded import EmbeddedExchange, embedded_exchange
 
 from exchange.config.file import parse
 from exchange.config.keys import ConfigError
 from exchange.config.settings import node_settings
 from exchange.config.text import default_text
-from harness.deadlines import scaled
-from harness.local import LocalExchange, new_local_exchange, wait_for
+from harness.local import wait_for
 from harness.report import settle
 from harness.trading.ledger import Ledger
 from oms.commands import CommandKind
@@ -77,31 +73,8 @@ def test_what_cannot_be_is_refused_with_an_example(more: str, weight: int, probl
     assert problem in str(raised.value)
 
 
-async def verb(exchange: LocalExchange, *words: str) -> Any:
-    """JSON that `exchange WORDS` prints."""
-    child = await asyncio.create_subprocess_exec(
-        sys.executable, "-m", "exchange", *words, "--json",
-        "--config", str(exchange.config.source), stdout=asyncio.subprocess.PIPE,
-    )  # fmt: skip
-    output, _ = await asyncio.wait_for(child.communicate(), scaled(60))
-    assert child.returncode == 0, output
-    return json.loads(output)
-
-
-async def refused_verb(exchange: LocalExchange, *words: str) -> tuple[int, str]:
-    """Exit code and sentence of a verb that does not succeed."""
-    child = await asyncio.create_subprocess_exec(
-        sys.executable, "-m", "exchange", *words,
-        "--config", str(exchange.config.source), stderr=asyncio.subprocess.PIPE,
-    )  # fmt: skip
-    _, said = await asyncio.wait_for(child.communicate(), scaled(60))
-    assert child.returncode is not None
-    return child.returncode, said.decode()
-
-
-async def state_of(exchange: LocalExchange, symbol: str) -> tuple[str, str]:
-    """Asked in this process, because a pause may be shorter than the start of another one."""
-    facts = await verb_in_this_process(exchange, "market", "status")
+async def state_of(exchange: EmbeddedExchange, symbol: str) -> tuple[str, str]:
+    facts = await exchange.verb("market", "status")
     (one,) = [each for each in facts["instruments"] if each["symbol"] == symbol]
     return one["trading_state"], one["reason"]
 
@@ -113,15 +86,13 @@ def protect_aapl(path: Path) -> None:
     set_key(path, "instruments.AAPL.luld_bps", "500")
 
 
-async def story(exchange: LocalExchange) -> None:
-    await exchange.start()
+async def story(exchange: EmbeddedExchange) -> None:
     ledger = Ledger("CLIENT1")
     client = FixClient(exchange.config.addresses.fix[0], "CLIENT1", ledger.receive)
     ledger.attach(client)
     await client.start()
-    assert exchange.config.source is not None
     protect_aapl(exchange.config.source)
-    assert (await verb(exchange, "market", "protect"))["bands"]["AAPL"] == ["95.00", "105.00"]
+    assert (await exchange.verb("market", "protect"))["bands"]["AAPL"] == ["95.00", "105.00"]
 
     assert await state_of(exchange, "AAPL") == ("trading", "")
     ledger.enter("beyond", "AAPL", "1", 100, "105.01")
@@ -132,25 +103,26 @@ async def story(exchange: LocalExchange) -> None:
     async def is_paused() -> bool:
         return await state_of(exchange, "AAPL") == ("halted", "LUDP")
 
-    await wait_for(is_paused, "the limit state has lasted", 20)
-    killed = (await verb(exchange, "kill", "leader"))["killed"]
+    await wait_for(is_paused, "the limit state has lasted", 20, poll_s=0.4)
+    killed = f"node-{await exchange.leader()}"
+    await exchange.kill(killed)
 
     async def trades() -> bool:
         return await state_of(exchange, "AAPL") == ("trading", "")
 
-    await wait_for(trades, "another leader has opened it again", 20)
+    await wait_for(trades, "another leader has opened it again", 20, poll_s=0.4)
     await exchange.restart(killed)
     await exchange.wait_until_level()
 
     ledger.enter("sold", "AAPL", "2", 40, "105.00")
     await settle([ledger], 10)
     trade = next(report for report in ledger.reports if report.exec_type == "F")
-    assert (await verb(exchange, "bust", str(trade.match_number)))["quantity"] == 40
-    code, said = await refused_verb(exchange, "bust", str(trade.match_number))
-    again = await refused_verb(exchange, "bust", f"1-{trade.match_number}", "777")
-    assert "is already busted" in again[1], "it is found in the events on the disks, too"
-    assert (code, "is already busted" in said) == (1, True)
-    closed = await verb(exchange, "market", "emergency-close", "--yes")
+    assert (await exchange.verb("bust", str(trade.match_number)))["quantity"] == 40
+    said = await exchange.refusal("bust", str(trade.match_number))
+    again = await exchange.refusal("bust", f"1-{trade.match_number}", "777")
+    assert "is already busted" in again, "it is found in the events on the disks, too"
+    assert "is already busted" in said
+    closed = await exchange.verb("market", "emergency-close", "--yes")
     assert "AAPL" in closed["closed"]
     assert closed["canceled"] == 1
     ledger.enter("too late", "AAPL", "1", 100, "100.00")
@@ -158,21 +130,14 @@ async def story(exchange: LocalExchange) -> None:
     refused = [report for report in ledger.reports if report.cl_ord_id == "too late"]
     assert [report.exec_type for report in refused] == ["8"]
     assert "emergency" in refused[0].text
-    assert (await verb(exchange, "market", "resume"))["trading_state"] == "trading"
-    assert (await verb(exchange, "hash"))["equal"] is True
+    assert (await exchange.verb("market", "resume"))["trading_state"] == "trading"
+    assert (await exchange.verb("hash"))["equal"] is True
     await client.stop()
 
 
-@pytest.mark.processes
-def test_a_pause_outlives_its_leader_and_an_emergency_close_ends_everything(
+@pytest.mark.embedded
+async def test_a_pause_outlives_its_leader_and_an_emergency_close_ends_everything(
     tmp_path: Path,
 ) -> None:
-    exchange = new_local_exchange(tmp_path)
-
-    async def run() -> None:
-        try:
-            await story(exchange)
-        finally:
-            await exchange.stop()
-
-    asyncio.run(run())
+    async with embedded_exchange(tmp_path) as exchange:
+        await story(exchange)

@@ -1,79 +1,64 @@
-"""`exchange provoke` on a real exchange."""
+"""`exchange provoke` on a running exchange."""
 
 from __future__ import annotations
 
-import asyncio
-import json
 from pathlib import Path
 
-import click
 import pytest
-from click.testing import CliRunner
+from support.embedded import embedded_exchange
+from support.typing_operator import Operator, refused
 
-from exchange.cli import cli
-from exchange.commands.options import ExitWith
 from exchange.http_client import get_json, is_ready
-from harness.local import local_exchange, wait_for
+from harness.local import wait_for
 from replicated_exchange.clients.fix_client import FixClient, new_order_single
 
 
-@pytest.mark.processes
+@pytest.mark.embedded
 async def test_an_operator_provokes_faults_and_every_view_agrees(tmp_path: Path) -> None:
-    async with local_exchange(tmp_path, {"fix.test_exchange": "true"}) as exchange:
+    async with embedded_exchange(tmp_path, {"fix.test_exchange": "true"}) as exchange:
         config, reports = exchange.config, []
-
-        async def verb(line: str):
-            words = [*line.split(), "--json", "--config", str(config.source)]
-            options = {"standalone_mode": False, "catch_exceptions": False}
-            return json.loads(
-                (await asyncio.to_thread(CliRunner().invoke, cli, words, **options)).stdout
-            )
+        verb = Operator(config.source)
 
         async def gets(count: int, *tags: int):
             await wait_for(lambda: len(reports) >= count, f"report {count}", 20.0)
             return [reports[count - 1].get(tag) for tag in tags]
 
-        with pytest.raises(ExitWith, match="CLIENT1 is not logged on"):
-            await verb("provoke gap CLIENT1")
-        with pytest.raises(click.UsageError, match="'OUCH1' is not a FIX session"):
-            await verb("provoke gap OUCH1")
+        with refused("CLIENT1 is not logged on"):
+            verb("provoke gap CLIENT1")
+        with refused("'OUCH1' is not a FIX session", code=2):
+            verb("provoke gap OUCH1")
         client = FixClient(config.addresses.fix[0], "CLIENT1", lambda each, _: reports.append(each))
         await client.start()
 
-        pending = await verb("provoke reject CLIENT1 --code 3 --text Limit --reason case-4")
+        pending = verb("provoke reject CLIENT1 --code 3 --text Limit --reason case-4")
         assert (pending["state"], pending["left"]) == ("pending", 1)
         client.send("D", new_order_single("a", "AAPL", "1", 100, "100.00"))
         assert await gets(1, 39, 103, 58) == ["8", "3", "Limit"]
 
-        await verb("provoke disconnect CLIENT1 --after-order")
+        verb("provoke disconnect CLIENT1 --after-order")
         client.send("D", new_order_single("b", "AAPL", "1", 100, "100.00"))
         assert await gets(2, 11, 39, 43) == ["b", "0", "Y"]
         assert client.disconnects == 1
 
-        await verb("provoke garble CLIENT1")
+        verb("provoke garble CLIENT1")
         await exchange.kill(f"node-{await exchange.leader()}")
         await exchange.leader()
-        filled = await verb("provoke fill CLIENT1 --quantity 40")
+        filled = verb("provoke fill CLIENT1 --quantity 40")
         assert filled["result"] == "40 shares of order b are filled at 100.00"
         await wait_for(lambda: reports[-1].get(32), "the fill", 20.0)
         assert [reports[-1].get(tag) for tag in (32, 151, 43)] == ["40", "60", "Y"]
-        with pytest.raises(ExitWith, match="order b has only 60 open shares"):
-            await verb("provoke fill CLIENT1 --quantity 61")
+        with refused("order b has only 60 open shares"):
+            verb("provoke fill CLIENT1 --quantity 61")
 
-        async def has_the_trade() -> bool:
-            book = await get_json(config.addresses.marketdata_http, "/book/AAPL")
-            return (book["last_price"], [each["quantity"] for each in book["bids"]]) == (
-                "100.00",
-                [60],
-            )
-
-        await wait_for(has_the_trade, "market data has the trade", 20.0)
+        await exchange.settle()
+        book = await get_json(config.addresses.marketdata_http, "/book/AAPL")
+        assert (book["last_price"], [each["quantity"] for each in book["bids"]]) == ("100.00", [60])
         for account, shares in (("ACC1", 40), ("TESTPARTY", -40)):
-            (position,) = (await verb(f"accounts show {account}"))["positions"]
+            (position,) = verb(f"accounts show {account}")["positions"]
             assert (position["symbol"], position["quantity"]) == ("AAPL", shares)
-        states = [row["state"] for row in await verb("provoke list")]
+        states = [row["state"] for row in verb("provoke list")]
         assert states == ["refused", "done", "done", "done", "done"]
-        audit = [(row["action"], row["reason"], row["outcome"]) for row in await verb("audit list")]
+        audit = [(row["action"], row["reason"], row["outcome"]) for row in verb("audit list")]
         action = "provoke reject CLIENT1 --of order --code 3 --text Limit"
         assert (action, "case-4", "carried out") in audit
         assert audit[-1] == ("provoke fill CLIENT1 --quantity 61", "", "refused")
@@ -86,6 +71,6 @@ async def test_an_operator_provokes_faults_and_every_view_agrees(tmp_path: Path)
         config.source.write_text(text)  # the running gateway decides, not the operator's file
         await wait_for(lambda: is_ready(config.addresses.fix_http[0]), "the gateway", 30.0)
         for line in ("provoke cancel CLIENT1", "provoke list"):
-            with pytest.raises(ExitWith, match="this is not a test exchange"):
-                await verb(line)
-        assert len(await verb("audit list")) == len(audit)
+            with refused("this is not a test exchange"):
+                verb(line)
+        assert len(verb("audit list")) == len(audit)

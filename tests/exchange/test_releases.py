@@ -14,8 +14,8 @@ from typing import Any
 
 import pytest
 from release_lab import BOTH_BUILDS, on_free_ports, unpacked, use_core
-from test_apply import NEW, reports_of_a_trade
-from test_apply import exchange as verb_of
+from support.new_members import NEW, reports_of_a_trade
+from support.verb_process import verb_of
 
 from cluster.admin import state_hash
 from exchange.backups.manifest import damaged_files, load_state, read_manifest

@@ -3,24 +3,20 @@ index. After the restore an operator resolves the child, and routing goes on."""
 
 from __future__ import annotations
 
-import asyncio
-
 import pytest
-from click.testing import CliRunner
+from support.embedded import verb
 from support.router_stand_in import children_after
 from support.web_lab import web_lab
 
 from exchange.certificates import make_certificates
-from exchange.cli import cli
-from harness.local import WITH_FIX_MARKET_DATA, WITH_ROUTER, LocalExchange, wait_for
+from harness.local import WITH_FIX_MARKET_DATA, WITH_ROUTER, wait_for
 from oms.commands import CommandKind as Kind
 from oms.events.routing import OF_THE_ROUTER
 from oms.terms import Instruction, Terms
 
-pytestmark = [pytest.mark.processes, pytest.mark.long]
+pytestmark = pytest.mark.embedded(start="now")
 
 PATIENCE_S = 60
-PATIENT = {"cluster.suspect_after_ms": "1500"}
 SUBSCRIBER = '[[market_data_sessions]]\ncomp_id = "MD1"\n'
 VENUE = """
 [[venues]]
@@ -80,7 +76,7 @@ async def test_routing_and_an_index_outlast_a_restore(tmp_path):
     pair.write_text((tls / "CLIENT1.pem").read_text() + (tls / "CLIENT1.key").read_text())
     files = {"certificate": "members.pem", "key": "members.key", "client_authority": "ca.pem"}
     secured = {f"fix.tls_{key}": f'"{tls / name}"' for key, name in files.items()}
-    changes = WITH_FIX_MARKET_DATA | PATIENT | secured
+    changes = WITH_FIX_MARKET_DATA | secured
     async with web_lab(tmp_path / "B", changes, more=SUBSCRIBER) as venue:
         maker, router = await venue.add_user("maker", "ACC2"), await venue.add_user("router")
         await order(venue, maker, "AAPL", "SELL", 100, "100.01")
@@ -88,12 +84,9 @@ async def test_routing_and_an_index_outlast_a_restore(tmp_path):
         common = {"addresses": venue.exchange.config.addresses, "pair": pair}
         venues = VENUE.format(name="B", session="CLIENT1", trusted=tls, **common)
         venues += VENUE.format(name="FALSE", session="CLIENT3", trusted=other, **common)
-        changes = WITH_ROUTER | PATIENT | {"routing.protection": "true"}
+        changes = WITH_ROUTER | {"routing.protection": "true"}
         async with web_lab(tmp_path / "A", changes, more=venues) as home:
-            try:
-                await restore_and_go_on(home, tmp_path / "backup")
-            finally:
-                await home.exchange.stop()
+            await restore_and_go_on(home, tmp_path / "backup")
         fills = (await venue.ask(router, "GET", "/v2/account/activities/FILL")).body
         assert sorted(int(each["qty"]) for each in fills) == [10, 10, 14]
 
@@ -129,9 +122,10 @@ async def restore_and_go_on(home, backup) -> None:
             (open_child,) = (await home.verb("routes", "show"))["children"]
             return open_child["is_overdue"]
 
-        await wait_for(is_overdue, "the child is overdue", PATIENCE_S)
-        with pytest.raises(AssertionError, match="7"):
-            await home.verb("routes", "resolve", str(child.child_id), "--filled", "8")
+        await wait_for(is_overdue, "the child is overdue", PATIENCE_S, 1)
+        assert "7" in await home.exchange.refusal(
+            "routes", "resolve", child.child_id, "--filled", 8
+        )
         await home.verb("routes", "resolve", str(child.child_id), *words)
 
     # The restore loses all of this.
@@ -141,12 +135,9 @@ async def restore_and_go_on(home, backup) -> None:
     await move_index("106.00", "1030.00")
 
     await home.exchange.stop()
-    assert (
-        await asyncio.to_thread(CliRunner().invoke, cli, ["verify", str(backup)])
-    ).exit_code == 0
+    assert verb("verify", backup).returncode == 0
     await home.verb("reset", "--for-restore", "--yes")
     await home.verb("restore", str(backup), "--yes")
-    home.exchange = LocalExchange(config)
     await home.exchange.start()
 
     assert max(each["high"] for each in await index_at(home, bob, "1005.00")) == "1010.00"

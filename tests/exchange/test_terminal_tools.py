@@ -3,9 +3,7 @@ with TLS that loses its leader and then its majority."""
 
 from __future__ import annotations
 
-import asyncio
 import csv
-import json
 import signal
 import ssl
 from collections.abc import Iterator
@@ -15,17 +13,17 @@ from typing import Any
 
 import pytest
 from click import UsageError
-from click.testing import CliRunner
+from support.embedded import EmbeddedExchange, embedded_exchange
 from support.terminal_lab import DOWN, Terminal
 
 import native
+from cluster import system
 from exchange.commands.options import cli
-from exchange.config.file import load
 from exchange.http_client import get_text
 from exchange.new_folder import write_exchange_folder
 from exchange.tracing.collector import Collector
 from exchange.tracing.spans import Trace
-from harness.local import COMMON_CHANGES, LocalExchange, wait_for
+from harness.local import wait_for
 from harness.report import settle
 from harness.trading.ledger import Ledger
 from harness.trading.ouch_ledger import OuchLedger
@@ -43,25 +41,18 @@ WAY = ["gateway.read", "gateway.queue", "to_leader", *OF_THE_LEADER, "to_gateway
 
 
 class Lab:
-    """The exchange, a FIX client and an OUCH client. Their loop runs only during `run`."""
+    """The exchange, a FIX client and an OUCH client."""
 
-    def __init__(self, folder: Path, runner: asyncio.Runner) -> None:
-        changes = COMMON_CHANGES | CHANGES
-        self.path = write_exchange_folder(
-            folder, free_base_port(), changes, tls=True, for_members=True
-        )
-        self.exchange, self.run = LocalExchange(load(self.path)), runner.run
+    def __init__(self, exchange: EmbeddedExchange) -> None:
+        self.exchange, self.path = exchange, exchange.config.source
         self.collector = Collector(self.exchange.config)
         self.traces: list[Trace] = []
 
-    def json(self, *words: str, code: int = 0) -> Any:
-        return json.loads(self.text(*words, "--json", code=code))
+    def json(self, *words: str) -> Any:
+        return system.run(self.exchange.verb(*words))
 
-    def text(self, *words: str, code: int = 0) -> str:
-        line = [*words, "--config", str(self.path)]
-        result = CliRunner().invoke(cli, line, standalone_mode=False, catch_exceptions=False)
-        assert (result.return_value or 0) == code, result.output
-        return result.stdout
+    def text(self, *words: str) -> str:
+        return system.run(self.exchange.output(*words))
 
     @contextmanager
     def terminal(self, *words: str) -> Iterator[Terminal]:
@@ -104,22 +95,17 @@ class Lab:
             self.traces += await self.collector.read()
             return [each for each in self.traces if facts.items() <= each.as_json().items()]
 
-        return self.run(wait_for(look, f"a trace has {facts}", 30))
+        return system.run(wait_for(look, f"a trace has {facts}", 30))
 
 
-@pytest.fixture
-def lab(tmp_path: Path, processes: None) -> Iterator[Lab]:
-    with asyncio.Runner() as runner:
-        lab = Lab(tmp_path / "x", runner)
-        try:
-            lab.run(lab.exchange.start())
-            yield lab
-        finally:
-            lab.run(lab.exchange.stop())
+@pytest.mark.slow
+@pytest.mark.embedded(start=None)
+async def test_top_console_and_trace_through_the_loss_of_leader_and_majority(tmp_path) -> None:
+    async with embedded_exchange(tmp_path, CHANGES, tls=True, for_members=True) as exchange:
+        use_the_terminals(Lab(exchange))
 
 
-@pytest.mark.long
-def test_top_console_and_trace_through_the_loss_of_leader_and_majority(lab: Lab) -> None:
+def use_the_terminals(lab: Lab) -> None:
     password = lab.json("users", "add", "ann", "--account", "ACC2")["password"]
     with lab.terminal("top") as top, lab.terminal("console", "--user", "ann") as console:
         console.expect("Password:")
@@ -169,7 +155,7 @@ def trade_at_the_console(lab: Lab, console: Terminal) -> None:
     console.expect(f"order {order}: buy 80 AAPL 100.00: open\nann>")
     console.type("sell 5 MS")
     console.expect("ann> sell 5 MS$")
-    lab.run(lab.sell_over_fix_and_ouch())
+    system.run(lab.sell_over_fix_and_ouch())
     console.expect(r"\* fill 10 at 100.00, .*: open, 60 filled at 100.00\nann> sell 5 MS$")
     console.type("FT 101.25\n")
     other = console.expect(r"order (\d+): sell 5 MSFT 101.25: open")[1]
@@ -221,7 +207,7 @@ def each_gateway_has_traces(lab: Lab) -> None:
         names = [span["name"] for span in found["spans"][len(WAY) :]]
         return names == ["feed", "follower.apply", "follower.apply"]
 
-    lab.run(wait_for(lambda: asyncio.to_thread(has_all_spans), "the feed has the order", 30))
+    system.run(wait_for(has_all_spans, "the feed has the order", 30))
     assert "3 sampled requests" in lab.text("trace", "--gateway", "gateway-fix")
     assert "no sampled request fits --symbol NOPE" in lab.text("trace", "--symbol", "NOPE")
     assert "leader.replicate" in lab.text("trace", fix[0].trace_id[:8])
@@ -229,7 +215,7 @@ def each_gateway_has_traces(lab: Lab) -> None:
 
 def compiled_requests(lab: Lab, gateway: str) -> float:
     address = getattr(lab.exchange.config.addresses, f"{gateway}_http")[0]
-    metrics = lab.run(get_text(address, "/metrics", 30)).splitlines()
+    metrics = system.run(get_text(address, "/metrics", 30)).splitlines()
     return next(
         float(line.split()[1])
         for line in metrics
@@ -238,8 +224,8 @@ def compiled_requests(lab: Lab, gateway: str) -> float:
 
 
 def kill_the_leader(lab: Lab, top: Terminal, console: Terminal) -> int:
-    old = lab.run(lab.exchange.leader())
-    lab.run(lab.exchange.kill(f"node-{old}"))
+    old = system.run(lab.exchange.leader())
+    system.run(lab.exchange.kill(f"node-{old}"))
     top.expect(rf"(?s)leader: node [^{old}] +2/3 nodes.*{old} +DOWN")
     enter_when_there_is_a_leader(console, "buy 3 NVDA 99.00")
     assert {span.process for span in lab.traced(symbol="NVDA")[0].spans}.isdisjoint({f"node-{old}"})
@@ -263,7 +249,7 @@ def enter_when_there_is_a_leader(console: Terminal, line: str) -> None:
 
 def lose_the_majority(lab: Lab, top: Terminal, console: Terminal, dead: int) -> None:
     follower = next(
-        node for node in (1, 2, 3) if node not in (dead, lab.run(lab.exchange.leader()))
+        node for node in (1, 2, 3) if node not in (dead, system.run(lab.exchange.leader()))
     )
 
     async def has_stepped_down() -> bool:
@@ -273,7 +259,7 @@ def lose_the_majority(lab: Lab, top: Terminal, console: Terminal, dead: int) -> 
     lab.exchange.signal(f"node-{follower}", signal.SIGSTOP)
     try:
         top.expect("NO QUORUM")
-        lab.run(wait_for(has_stepped_down, "the leader has stepped down", 30))
+        system.run(wait_for(has_stepped_down, "the leader has stepped down", 30))
         console.type("buy 4 TSLA 99.00\n")
         console.expect("not sent: the exchange has no leader")
     finally:

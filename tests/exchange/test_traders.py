@@ -1,42 +1,37 @@
-"""`exchange traders` and `exchange up --traders` against real processes."""
+"""`exchange traders` on a running exchange, and as a process of `exchange up --traders`."""
 
 from __future__ import annotations
 
 import asyncio
-import json
 import os
 import signal
 
 import pytest
+from support.embedded import embedded_exchange, new_embedded_exchange, started
 from support.traders_lab import books, books_trade, open_orders
+from support.verb_process import verb, verb_of
 
-from cluster.build import run_module
-from exchange.config.file import load
 from exchange.config.simulated_traders import ACCOUNTS
-from exchange.new_folder import SAMPLE_PRICES, write_exchange_folder
+from exchange.new_folder import SAMPLE_PRICES
+from exchange.processes import started_mark_path
 from exchange.traders_status import read_status
-from harness.deadlines import scaled
-from harness.local import COMMON_CHANGES, LocalExchange, new_local_exchange, wait_for
-from replicated_exchange.embedded.ports import free_base_port
-
-pytestmark = pytest.mark.processes
+from harness.local import new_local_exchange, wait_for
 
 ENDLESS_HALT = '[[event]]\nkind = "halt"\nat = "0s"\nsymbols = ["INTC"]\nlasts = "1h"\n'
 QUICK = ("--pace", "10", "--seed", "7")
 
 
-async def run(exchange, *words, code=0):
-    """The stdout and stderr of a verb."""
-    line = (*run_module("exchange"), *words, "--config", str(exchange.config.source))
-    pipe = asyncio.subprocess.PIPE
-    child = await asyncio.create_subprocess_exec(*line, stdout=pipe, stderr=pipe)
-    out, err = await asyncio.wait_for(child.communicate(), scaled(60))
-    assert child.returncode == code, err.decode()
-    return out.decode(), err.decode()
+async def start_traders(exchange, *words):
+    traders = await exchange.start_command("traders", *words)
+    mark = started_mark_path(exchange.config, "traders")
+    await exchange.until(lambda: mark.exists() or traders.has_ended, "the traders have started")
+    assert not traders.has_ended, await traders.outcome()
+    return traders
 
 
 @pytest.mark.long
-async def test_the_traders_keep_a_market_through_faults_and_changes(tmp_path):
+@pytest.mark.processes
+async def test_a_start_cleans_up_after_a_killed_process_and_sigterm_leaves_no_order(tmp_path):
     exchange = new_local_exchange(tmp_path, with_prices=True)
     exchange.up_options = ["--traders"]
     config = exchange.config
@@ -45,17 +40,17 @@ async def test_the_traders_keep_a_market_through_faults_and_changes(tmp_path):
     async def state_of_intc_is(state):
         return (await books(market_data, depth=1))["INTC"]["tradingState"] == state
 
-    async def has_orders():
-        return await open_orders(market_data) > 0
+    async def is_empty():
+        return not await open_orders(market_data)
 
     try:
         await exchange.start()
-        await wait_for(has_orders, "the traders quote", 30.0)
-        (status, _), (_, refusal) = await asyncio.gather(
-            run(exchange, "status", "--json"), run(exchange, "traders", code=1)
+        await wait_for(lambda: open_orders(market_data), "the traders quote", 30.0)
+        status, second = await asyncio.gather(
+            verb_of(config.source, "status"), verb("traders", "--config", str(config.source))
         )
-        pid = json.loads(status)["traders"]["pid"]
-        assert f"running already, as pid {pid}" in refusal
+        pid = status["traders"]["pid"]
+        assert (second.returncode, f"running already, as pid {pid}" in second.stderr) == (1, True)
         os.kill(pid, signal.SIGKILL)
         await wait_for(lambda: exchange.exited, "`exchange up` reports the end", 10.0)
         assert (exchange.exited[0]["process"], read_status(config)) == ("traders", None)
@@ -71,68 +66,68 @@ async def test_the_traders_keep_a_market_through_faults_and_changes(tmp_path):
 
         traders = await exchange.start_traders(*QUICK)
         await books_trade(market_data, {"INTC": 24})  # it is resumed
-        await exchange.kill(f"node-{await exchange.leader()}")
-        await books_trade(market_data, SAMPLE_PRICES)
-
-        for name in ("gateway-ouch-1", "marketdata"):
-            await exchange.kill(name)
-            await exchange.restart(name)
-        await books_trade(market_data, {"AAPL": 100})
-
-        listing = ("NEWCO", "--reference-price", "33", "--tick-size", "0.05", "--lot-size", "100")
-        await asyncio.gather(
-            run(exchange, "market", "end-day"), run(exchange, "instruments", "add", *listing)
-        )
-        await asyncio.gather(
-            run(exchange, "market", "split", "MSFT", "4", "1"),
-            run(exchange, "instruments", "delist", "ZVZZT"),
-        )
-        await run(exchange, "market", "open")
-        await books_trade(market_data, {"MSFT": 105, "NEWCO": 33})
-
-        (applied, _), (accounts, _) = await asyncio.gather(
-            run(exchange, "apply"), run(exchange, "accounts", "list", "--json")
-        )
-        assert "removed" not in applied
-        cash = {row["account"]: row["cash"] for row in json.loads(accounts)["accounts"]}
-        assert {cash[each.account] for each in config.accounts} == {1_000_000 * 10_000}
-        assert cash.keys() >= ACCOUNTS
-        assert "ZVZZT" not in read_status(config)["symbols"]
-        assert not read_status(config)["rejected"].keys() & {"invalid price", "invalid quantity"}
-
         traders.terminate()
         assert await traders.wait() == 0
-
-        async def is_empty():
-            return not await has_orders()
-
         await wait_for(is_empty, "the traders have canceled their orders", 10.0)
     finally:
         await exchange.stop()
 
 
-@pytest.mark.long
-async def test_an_exchange_with_tls_gets_simulated_money_only_on_request(tmp_path):
-    path = write_exchange_folder(
-        tmp_path, free_base_port(), COMMON_CHANGES, tls=True, for_members=True
-    )
-    exchange = LocalExchange(load(path))
-    _, refusal = await run(exchange, "up", "--traders", code=2)
-    assert "uses TLS" in refusal
-    try:
-        await exchange.start()
-        _, refusal = await run(exchange, "traders", code=1)
-        assert "traders --add-accounts" in refusal
-        traders = await exchange.start_traders("--add-accounts", "--symbols", "AAPL", *QUICK)
-        await books_trade(exchange.config.addresses.marketdata_http, {"AAPL": 100})
-        traders.terminate()
-        await traders.wait()
+@pytest.mark.embedded
+async def test_the_traders_keep_a_market_through_faults_and_changes(tmp_path):
+    async with embedded_exchange(tmp_path, with_prices=True) as exchange:
+        config, prices = exchange.config, dict(SAMPLE_PRICES)
+        market_data = config.addresses.marketdata_http
+        traders = await start_traders(exchange, *QUICK)
+        await books_trade(market_data, prices)
+        await exchange.kill(f"node-{await exchange.leader()}")
+        await books_trade(market_data, prices)
 
-        removed, _ = await run(exchange, "traders", "--remove", "--json")
-        assert len(json.loads(removed)["removed"]) == len(ACCOUNTS)
-        await run(exchange, "approvals", "require", "2")
-        waiting, _ = await run(exchange, "traders", "--add-accounts", "--json")
-        assert len(json.loads(waiting)["waits_for_approval"]) == 1
+        for name in ("gateway-ouch-1", "marketdata"):
+            await exchange.kill(name)
+            await exchange.restart(name)
+        await books_trade(market_data, prices)
+
+        listing = ("NEWCO", "--reference-price", "33", "--tick-size", "0.05", "--lot-size", "100")
+        await exchange.verb("market", "end-day")
+        await exchange.verb("instruments", "add", *listing)
+        await exchange.verb("market", "split", "MSFT", "4", "1")
+        await exchange.verb("instruments", "delist", "ZVZZT")
+        await exchange.verb("market", "open")
+        del prices["ZVZZT"]
+        await books_trade(market_data, prices | {"MSFT": 105, "NEWCO": 33})
+
+        assert "removed" not in await exchange.output("apply")
+        accounts = (await exchange.verb("accounts", "list"))["accounts"]
+        cash = {row["account"]: row["cash"] for row in accounts}
+        assert {cash[each.account] for each in config.accounts} == {1_000_000 * 10_000}
+        assert cash.keys() >= ACCOUNTS
+        await exchange.settle()
+        status = (await exchange.verb("status"))["traders"]
+        assert "ZVZZT" not in status["symbols"]
+        assert not status["rejected"].keys() & {"invalid price", "invalid quantity"}
+
+        traders.interrupt()
+        assert (await traders.outcome()).returncode == 0
+        await exchange.settle()
+        assert await open_orders(market_data) == 0
+
+
+@pytest.mark.processes
+@pytest.mark.embedded(start="now")
+async def test_an_exchange_with_tls_gets_simulated_money_only_on_request(tmp_path):
+    exchange = new_embedded_exchange(tmp_path, tls=True, for_members=True)
+    up = await verb("up", "--traders", "--config", str(exchange.config.source))
+    assert (up.returncode, "uses TLS" in up.stderr) == (2, True)
+    async with started(exchange):
+        assert "traders --add-accounts" in await exchange.refusal("traders")
+        traders = await start_traders(exchange, "--add-accounts", "--symbols", "AAPL", *QUICK)
+        await books_trade(exchange.config.addresses.marketdata_http, {"AAPL": 100})
+        traders.interrupt()
+        await traders.outcome()
+
+        assert len((await exchange.verb("traders", "--remove"))["removed"]) == len(ACCOUNTS)
+        await exchange.verb("approvals", "require", "2")
+        waiting = await exchange.verb("traders", "--add-accounts")
+        assert len(waiting["waits_for_approval"]) == 1
         assert not list(exchange.config.data_dir.glob("*/traders.password"))
-    finally:
-        await exchange.stop()

@@ -1,80 +1,44 @@
-"""A whole trading day of a real exchange in half a minute: the schedule leads through it, and the
-leader is killed between two phases."""
+"""Trading days with a schedule, in virtual time."""
 
 from __future__ import annotations
 
 import asyncio
-import json
-import subprocess
-import sys
-import time
-from collections.abc import Sequence
-from datetime import datetime, timedelta
 from pathlib import Path
 from typing import Any
-from zoneinfo import ZoneInfo
 
 import pytest
-from click.testing import CliRunner
+from support.embedded import EmbeddedExchange, new_embedded_exchange
 
-from cluster import admin
+from cluster import admin, system
 from cluster.admin import state_hash
-from exchange.cli import cli
 from exchange.config.settings import node_addresses
-from exchange.service.outage import OUTAGE_S
 from harness.capture import FeedCapture, capture_of
-from harness.deadlines import scaled
-from harness.local import LocalExchange, new_local_exchange, wait_for
+from harness.local import wait_for
 from harness.report import check_stopped
 from harness.trading.ledger import Ledger, Report
 from harness.trading.reconcile import check_sessions, check_trades
+from oms.local_time import local_date, local_time_ns
+from oms.state.protection_rules import SECOND_NS
 from protocols import itch50
 from protocols.fix import format_utc_timestamp
 from protocols.itch50_messages import CrossTrade, SystemEvent
 from replicated_exchange.clients.fix_client import FixClient, new_order_single
 
-pytestmark = pytest.mark.processes
+pytestmark = pytest.mark.embedded(start="2027-03-01T09:00:00-05:00")
 
+SCHEDULE = {
+    "trading_day.enabled": "true",
+    "trading_day.opening_auction": '"09:29:54"',
+    "trading_day.closing_auction": '"15:59:54"',
+}
+"""The calls are short, because a jump within a call would count as an outage."""
 AT_THE_OPEN, AT_THE_CLOSE = "2", "7"
-
-
-def seconds_to_start() -> float:
-    """How long to wait for everything to be up: longer where a program takes long to start."""
-    begun_s = time.monotonic()
-    subprocess.run([sys.executable, "-m", "exchange", "--help"], capture_output=True, check=True)
-    return 6 + 15 * (time.monotonic() - begun_s)
-
-
-def schedule(seconds: Sequence[int] = (0, 6, 14, 20)) -> dict[str, str]:
-    """Changes to the configuration: a day around now, in a zone in which it is noon; when its
-    phases begin, in seconds after the opening auction."""
-    hours = 12 - datetime.now(ZoneInfo("UTC")).hour
-    name = f"Etc/GMT{-hours:+d}" if hours else "Etc/GMT"
-    opening = datetime.now(ZoneInfo(name)) + timedelta(seconds=seconds_to_start())
-    begins = [f'"{opening + timedelta(seconds=each):%H:%M:%S}"' for each in seconds]
-    phases = ("opening_auction", "continuous", "closing_auction", "close")
-
-    return {
-        "trading_day.enabled": "true",
-        "trading_day.time_zone": f'"{name}"',
-        "trading_day.weekdays": '["Mon", "Tue", "Wed", "Thu", "Fri", "Sat", "Sun"]',
-        "trading_day.pre_open": '"00:00:01"',
-        **{f"trading_day.{phase}": at for phase, at in zip(phases, begins, strict=True)},
-    }
-
-
-def market_status(exchange: LocalExchange) -> dict[str, Any]:
-    """What `exchange market status --json` prints. A new process might miss a short phase."""
-    line = ["market", "status", "--json", "--config", str(exchange.config.source)]
-    printed = CliRunner().invoke(cli, line, standalone_mode=False, catch_exceptions=False).stdout
-    facts: dict[str, Any] = json.loads(printed)
-    return facts
 
 
 class Day:
     """The exchange, two clients, and what the feed says."""
 
-    def __init__(self, exchange: LocalExchange) -> None:
+    def __init__(self, exchange: EmbeddedExchange) -> None:
         self.exchange = exchange
         self.capture: FeedCapture = capture_of(exchange.config)
         self.ledgers = [Ledger("CLIENT1"), Ledger("CLIENT2")]
@@ -95,6 +59,17 @@ class Day:
             await client.stop()
         await self.capture.close()
         await self.exchange.stop()
+        self.exchange.check()
+
+    def start_ns(self, phase: str) -> int:
+        """When a phase starts today, by its key in [trading_day]."""
+        hours = self.exchange.config.trading_day
+        today = local_date(system.time_ns(), hours.time_zone)
+        return local_time_ns(today, getattr(hours, phase), hours.time_zone)
+
+    async def jump_to(self, phase: str) -> None:
+        """Skip to three seconds before a phase."""
+        await self.exchange.jump_to(self.start_ns(phase) - 3 * SECOND_NS)
 
     async def reached(self, phase: str) -> None:
         async def is_reached() -> bool:
@@ -130,7 +105,8 @@ class Day:
         return events, crosses
 
 
-async def run(exchange: LocalExchange) -> None:
+async def test_a_trading_day_goes_on_when_its_leader_is_killed(tmp_path: Path) -> None:
+    exchange = new_embedded_exchange(tmp_path, SCHEDULE)
     day = Day(exchange)
     buyer, seller = day.ledgers
     try:
@@ -143,6 +119,7 @@ async def run(exchange: LocalExchange) -> None:
         await day.answered()
         assert not day.fills("OPEN")
 
+        await day.jump_to("opening_auction")
         await day.reached("TRADING")
         await wait_for(lambda: all(map(day.fills, ("SELL", "OPEN", "DAY"))), "the opening", 20.0)
         assert day.fills("OPEN") == [(30, 100_0000)]
@@ -153,6 +130,7 @@ async def run(exchange: LocalExchange) -> None:
         leader = await exchange.leader()
         await exchange.kill(f"node-{leader}")
 
+        await day.jump_to("closing_auction")
         await day.reached("CLOSING_AUCTION")
         await wait_for(lambda: day.reports("MORE", "C"), "the end of the day", 60.0)
         await wait_for(lambda: day.reports("DAY", "C"), "the other expiry", 20.0)
@@ -163,9 +141,8 @@ async def run(exchange: LocalExchange) -> None:
 
         await exchange.restart(f"node-{leader}")
         await exchange.wait_until_caught_up(leader)
-        facts = await asyncio.to_thread(market_status, exchange)
-        tomorrow = datetime.now(exchange.config.trading_day.time_zone) + timedelta(days=1)
-        assert facts["trading_day"] == f"{tomorrow:%Y-%m-%d}"
+        facts = await exchange.verb("market", "status")
+        assert facts["trading_day"] == "2027-03-02"
         assert facts["phase"] is None
         assert facts["next_phase"]["phase"] == "pre_open"
         assert {one["trading_state"] for one in facts["instruments"]} == {"closed"}
@@ -187,18 +164,16 @@ async def run(exchange: LocalExchange) -> None:
     assert not any(problems.values()), problems
 
 
-def test_a_trading_day_goes_on_when_its_leader_is_killed(tmp_path: Path) -> None:
-    asyncio.run(run(new_local_exchange(tmp_path / "x", schedule())))
-
-
 CALL_S = 6
 
 
-async def run_through_an_outage(exchange: LocalExchange) -> None:
+async def test_who_comes_back_after_an_outage_over_opening_and_close_can_cancel(
+    tmp_path: Path,
+) -> None:
+    changes = SCHEDULE | {"trading_day.call_after_outage_s": str(CALL_S)}
+    exchange = new_embedded_exchange(tmp_path, changes)
     day = Day(exchange)
     buyer, seller = day.ledgers
-    opening = exchange.config.trading_day.opening_auction
-    assert opening is not None
     try:
         await day.open()
         await day.reached("PRE_OPEN")
@@ -209,17 +184,13 @@ async def run_through_an_outage(exchange: LocalExchange) -> None:
         await asyncio.gather(*(exchange.kill(f"node-{n}") for n in exchange.config.node_ids))
         await day.clients[0].stop()
 
-        def is_outage() -> bool:
-            now = datetime.now(exchange.config.trading_day.time_zone)
-            return (now - timedelta(seconds=OUTAGE_S + 1)).time() > opening
-
-        await wait_for(is_outage, "the opening should be long over", 180.0)
+        exchange.loop.clock.suspend(day.start_ns("close") + 60 * SECOND_NS - system.time_ns())
         await asyncio.gather(*(exchange.restart(f"node-{n}") for n in exchange.config.node_ids))
         await exchange.leader(timeout_s=30.0)
         await day.clients[0].start(timeout_s=30.0)
         buyer.cancel("NO-OPEN", "OPEN", "AAPL", "1")
         await day.answered()
-        facts = await asyncio.to_thread(market_status, exchange)
+        facts = await exchange.verb("market", "status")
         assert facts["phase"] == "opening_auction"
         assert facts["next_phase"]["begins"] > facts["next_phase"]["scheduled"]
 
@@ -241,19 +212,15 @@ async def run_through_an_outage(exchange: LocalExchange) -> None:
         await day.close()
 
 
-@pytest.mark.xdist_group("waits for the end of an outage")
-@pytest.mark.long
-def test_who_comes_back_after_an_outage_over_opening_and_close_can_cancel(tmp_path: Path) -> None:
-    changes = schedule((0, 1, 2, 3)) | {"trading_day.call_after_outage_s": str(CALL_S)}
-    asyncio.run(run_through_an_outage(new_local_exchange(tmp_path / "x", changes)))
-
-
-async def run_quietly(exchange: LocalExchange) -> None:
+async def test_an_order_expires_though_nobody_trades_and_a_quiet_exchange_writes_nothing(
+    tmp_path: Path,
+) -> None:
+    exchange = new_embedded_exchange(tmp_path)
     day = Day(exchange)
     buyer = day.ledgers[0]
     try:
         await day.open()
-        expires_ns = time.time_ns() + int(scaled(6)) * 1_000_000_000
+        expires_ns = system.time_ns() + 6 * SECOND_NS
         order = [
             *new_order_single("GTD", "AAPL", "1", 10, "99.00", time_in_force="6"),
             (126, format_utc_timestamp(expires_ns)),
@@ -263,10 +230,10 @@ async def run_quietly(exchange: LocalExchange) -> None:
         await exchange.wait_until_level()
         before = await exchange.statuses()
         await asyncio.sleep(1.5)
-        assert time.time_ns() < expires_ns, "this machine is too slow; set EXCHANGE_DEADLINE_FACTOR"
+        assert system.time_ns() < expires_ns
         assert last_entries(await exchange.statuses()) == last_entries(before)
         await wait_for(lambda: day.reports("GTD", "C"), "the order expires", 20.0)
-        assert time.time_ns() >= expires_ns
+        assert system.time_ns() >= expires_ns
         assert buyer.reports[-1].ord_status == "C"
         await exchange.wait_until_level()
         entries = {
@@ -283,9 +250,3 @@ async def run_quietly(exchange: LocalExchange) -> None:
 def last_entries(statuses: dict[int, dict[str, Any]]) -> list[int]:
     """Index of the last log entry of each node."""
     return [status["last_log_index"] for _, status in sorted(statuses.items())]
-
-
-def test_an_order_expires_though_nobody_trades_and_a_quiet_exchange_writes_nothing(
-    tmp_path: Path,
-) -> None:
-    asyncio.run(run_quietly(new_local_exchange(tmp_path / "x")))

@@ -2,23 +2,15 @@
 
 from __future__ import annotations
 
-import asyncio
-import json
-import shlex
 import shutil
-import subprocess
-import sys
 from pathlib import Path
-from typing import Any
 
 import pytest
-from click.testing import CliRunner
 from edited_files import set_key
+from support.embedded import EmbeddedExchange, embedded_exchange
+from support.typing_operator import Operator, refused
 
-from cluster.errors import Unreachable
-from exchange.cli import cli
-from exchange.commands.options import ExitWith
-from harness.local import LocalExchange, local_exchange
+from exchange.config.file import load
 
 NEW_MEMBERS = """
 [[accounts]]
@@ -31,30 +23,17 @@ account = "ACC77"
 """
 
 
-class Operator:
-    """Types verbs in this process with the files of one folder."""
-
-    def __init__(self, folder: Path) -> None:
-        self.source = folder / "exchange.toml"
-
-    def run(self, line: str) -> Any:
-        result = CliRunner().invoke(cli, [*shlex.split(line), "--config", str(self.source)])
-        if result.exception is not None and getattr(result.exception, "code", 1):
-            raise result.exception
-        return result
-
-    def __call__(self, line: str) -> Any:
-        """What the verb prints with --json."""
-        return json.loads(self.run(f"{line} --json").stdout)
+class Proposer(Operator):
+    """An operator whose changes need an approval."""
 
     def proposes(self, line: str) -> str:
         """Give a command that must wait. Return the numbers of its changes."""
-        result = self.run(f"{line} --json")
-        assert "not taken effect" in str(result.exception), line
-        return " ".join(map(str, json.loads(result.stdout)["waits_for_approval"]))
+        outcome = self.run(f"{line} --json")
+        assert "not taken effect" in outcome.stderr, line
+        return " ".join(map(str, outcome.json()["waits_for_approval"]))
 
 
-def nobody_acts_under_another_name(ann: Operator, bob: Operator) -> None:
+def nobody_acts_under_another_name(ann: Proposer, bob: Proposer) -> None:
     number = bob.proposes("accounts deposit ACC1 1000000")
     grant = bob.proposes("access grant bob --role operator --session '*'")
     user = bob("users add twin --role operator")
@@ -65,9 +44,9 @@ def nobody_acts_under_another_name(ann: Operator, bob: Operator) -> None:
         for ending in ("pem", "key"):
             shutil.copy(copy / f"tls/client-bob.{ending}", copy / f"tls/client-{name}.{ending}")
         set_key(copy / "exchange.toml", "tls.operator", f'"{name}"')
-        with pytest.raises(Unreachable, match="the certificate belongs to bob"):
-            Operator(copy)(f"approvals approve {number}")
-    with pytest.raises(ExitWith, match="bob has proposed it"):
+        with refused("the certificate belongs to bob", code=3):
+            Operator(copy / "exchange.toml")(f"approvals approve {number}")
+    with refused("bob has proposed it"):
         bob(f"approvals approve {number}")
     ann(f"approvals approve {number}")
     keys = ("operator", "outcome", "proposed_by", "approved_by")
@@ -78,7 +57,7 @@ def nobody_acts_under_another_name(ann: Operator, bob: Operator) -> None:
     assert "(proposed by bob, approved by operator)" in ann.run("audit list --last 1").stdout
 
 
-def every_verb_says_that_it_waits(ann: Operator, bob: Operator) -> None:
+def every_verb_says_that_it_waits(ann: Proposer, bob: Proposer) -> None:
     lines = (
         *("market end-day", "market resume", "market auction AAPL", "market protect"),
         *("accounts withdraw ACC1 5", "accounts add ACC88 --firm F", "access revoke bob"),
@@ -91,7 +70,7 @@ def every_verb_says_that_it_waits(ann: Operator, bob: Operator) -> None:
     assert bob("approvals list")["waiting"] == []
 
 
-def the_second_operator_reads_every_row(ann: Operator, bob: Operator) -> None:
+def the_second_operator_reads_every_row(ann: Proposer, bob: Proposer) -> None:
     file = ann.source.with_name("positions.csv")
     rows = "ACC1,MSFT,1,50.00\n" * 600 + "ACC2,MSFT,999999,0.01\n"
     file.write_text(f"account,symbol,quantity,price\n{rows}")
@@ -102,22 +81,22 @@ def the_second_operator_reads_every_row(ann: Operator, bob: Operator) -> None:
     bob(f"approvals reject {numbers}")
 
 
-def a_split_is_not_missed(ann: Operator, bob: Operator) -> None:
+def a_split_is_not_missed(ann: Proposer, bob: Proposer) -> None:
     bob(f"approvals approve {ann.proposes('market end-day')}")
     split = ann.proposes("market split AAPL 1 25")
     opened = bob.run(f"approvals approve {ann.proposes('market open')}")
     assert "AAPL does not open" in opened.stderr
     states = {one["symbol"]: one["trading_state"] for one in ann("market status")["instruments"]}
     assert (states["AAPL"], states["MSFT"]) == ("closed", "trading")
-    with pytest.raises(ExitWith, match="cannot be withdrawn"):
+    with refused("cannot be withdrawn"):
         ann("accounts withdraw ACC1 900000000000")
     too_much = ann.proposes("accounts withdraw ACC2 1")
     ann("accounts block-payouts ACC2")
-    with pytest.raises(ExitWith, match=f"change {too_much} is refused.*done before it: {split}"):
+    with refused(f"change {too_much} is refused.*done before it: {split}"):
         bob(f"approvals approve {split} {too_much}")
 
 
-def apply_takes_one_round_of_approvals(ann: Operator, bob: Operator) -> None:
+def apply_takes_one_round_of_approvals(ann: Proposer, bob: Proposer) -> None:
     ann.source.write_text(ann.source.read_text() + NEW_MEMBERS)
     numbers = ann.proposes("apply")
     assert ann.proposes("apply") == numbers
@@ -126,48 +105,42 @@ def apply_takes_one_round_of_approvals(ann: Operator, bob: Operator) -> None:
     assert "CLIENT77" in ann("access list")["fix-1"]["sessions"]
 
 
-def a_play_trades_and_leaves_no_halt(ann: Operator, bob: Operator) -> None:
+def a_play_trades_and_leaves_no_halt(ann: Proposer, bob: Proposer) -> None:
     file = ann.source.with_name("MSFT_2024-01-02_34200000_57600000_message_10.csv")
     [price] = [one["reference_price"] for one in ann("instruments list") if one["symbol"] == "MSFT"]
     halt, resume = "34200.2,7,0,0,-1,-1", "34200.3,7,0,0,1,-1"
     file.write_text(f"34200,1,1,100,{price},-1\n34200.1,4,1,100,{price},-1\n{halt}\n{resume}\n")
-    words = f"play {file} --speed max --maker CLIENT1 --taker CLIENT2 --config {ann.source}"
-    command = [sys.executable, "-m", "exchange", *shlex.split(words)]
-    played = subprocess.run(command, capture_output=True, text=True, check=False)
-    assert played.returncode == 0, played.stderr
+    ann.run(f"play {file} --speed max --maker CLIENT1 --taker CLIENT2")
     [status] = ann("market status MSFT")["instruments"]
     assert (status["trading_state"], status["day"]["volume"]) == ("trading", 100)
     bob(f"approvals approve {ann.proposes('bust 1')}")
     assert ann("market status MSFT")["instruments"][0]["day"]["volume"] == 0
 
 
-async def a_lost_operator_is_replaced(local: LocalExchange, ann: Operator) -> None:
-    await asyncio.to_thread(ann.proposes, "access grant cyd --role operator --certificate")
-    revocation = await asyncio.to_thread(ann.proposes, "access revoke bob")
+async def a_lost_operator_is_replaced(local: EmbeddedExchange, ann: Proposer) -> None:
+    ann.proposes("access grant cyd --role operator --certificate")
+    revocation = ann.proposes("access revoke bob")
     set_key(ann.source, "tls.operator", '"cyd"')
     await local.stop()
+    local.config = load(ann.source)
     await local.start()
-    await asyncio.to_thread(ann, f"approvals approve {revocation}")  # the file now names cyd
-    assert (await asyncio.to_thread(ann, "access list"))["bob"]["role"] == "nobody"
+    ann(f"approvals approve {revocation}")  # the file now names cyd
+    assert ann("access list")["bob"]["role"] == "nobody"
 
 
-@pytest.mark.processes
-def test_two_operators_run_an_exchange(tmp_path: Path) -> None:
-    async def run() -> None:
-        changes = {"operators.approvals": "2", "tls.operator": '"operator"'}
-        async with local_exchange(tmp_path / "x", changes, tls=True) as local:
-            assert local.config.source is not None
-            ann = Operator(local.config.source.parent)
-            bob = Operator(Path((await asyncio.to_thread(ann, "access add bob"))["folder"]))
-            for story in (
-                nobody_acts_under_another_name,
-                every_verb_says_that_it_waits,
-                the_second_operator_reads_every_row,
-                a_split_is_not_missed,
-                apply_takes_one_round_of_approvals,
-                a_play_trades_and_leaves_no_halt,
-            ):
-                await asyncio.to_thread(story, ann, bob)
-            await a_lost_operator_is_replaced(local, ann)
-
-    asyncio.run(run())
+@pytest.mark.embedded(start="now")
+async def test_two_operators_run_an_exchange(tmp_path: Path) -> None:
+    changes = {"operators.approvals": "2", "tls.operator": '"operator"'}
+    async with embedded_exchange(tmp_path / "x", changes, tls=True) as local:
+        ann = Proposer(local.config.source)
+        bob = Proposer(Path(ann("access add bob")["folder"]) / "exchange.toml")
+        for story in (
+            nobody_acts_under_another_name,
+            every_verb_says_that_it_waits,
+            the_second_operator_reads_every_row,
+            a_split_is_not_missed,
+            apply_takes_one_round_of_approvals,
+            a_play_trades_and_leaves_no_halt,
+        ):
+            story(ann, bob)
+        await a_lost_operator_is_replaced(local, ann)

@@ -9,27 +9,29 @@ from __future__ import annotations
 import asyncio
 import csv
 import ssl
-import time
 from pathlib import Path
 from typing import Any, Final
 
 import pytest
+from support.embedded import (
+    new_embedded_exchange,
+    started,
+)
 
+from cluster import system
 from cluster.codec import FrameKind, frame
 from cluster.server.http_library import aiohttp
 from cluster.server.tls import load_pair
 from cluster.settings import Address
-from exchange.config.file import Config, load
+from exchange.config.file import Config
 from exchange.config.settings import client_tls, node_addresses
-from exchange.new_folder import write_exchange_folder
 from exchange.node_queries import read_events
 from harness.deadlines import scaled
-from harness.local import LocalExchange, wait_for
+from harness.local import wait_for
 from oms.events import EventKind
 from protocols.fix import FixEncoder, format_utc_timestamp
 from protocols.soupbintcp import SoupBinTCPError, encode_login_request
 from replicated_exchange.clients.fix_client import FixClient
-from replicated_exchange.embedded.ports import free_base_port
 
 RISK_PASSWORD: Final = "reads-all-day"
 RISK: Final = f"""
@@ -228,7 +230,7 @@ def login(port: str, name: str, password: str) -> bytes:
     """The first message of a client; none for a name that its protocol cannot say."""
     if port in ("fix", "drop_copy"):
         body = f"98=0\x01108=30\x01141=Y\x01554={password}\x01"
-        now = format_utc_timestamp(time.time_ns())
+        now = format_utc_timestamp(system.time_ns())
         return FixEncoder("FIX.4.4", name, "EXCH").encode("A", body, 1, now)
     try:
         return encode_login_request(name, password)
@@ -316,7 +318,7 @@ async def owners_of_events(config: Config, password: str) -> dict[int, set[str]]
         tls=tls,
     )
     await client.start(60)
-    now = format_utc_timestamp(time.time_ns())
+    now = format_utc_timestamp(system.time_ns())
     client.send("D", [(11, "a"), (55, "AAPL"), (54, 1), (38, 1), (40, 2), (44, 100), (60, now)])
     await wait_for(lambda: told, "the order is answered", 60)
     await client.stop()
@@ -335,31 +337,24 @@ def test_every_event_is_of_a_session_or_of_the_market() -> None:
     assert not OF_A_SESSION & OF_THE_MARKET
 
 
-@pytest.mark.processes
-def test_each_port_opens_to_its_own_credentials_and_to_no_others(tmp_path: Path) -> None:
-    path = write_exchange_folder(tmp_path, free_base_port(), tls=True, for_members=True, more=RISK)
-    exchange = LocalExchange(load(path))
+@pytest.mark.embedded(start="now")
+async def test_each_port_opens_to_its_own_credentials_and_to_no_others(tmp_path: Path) -> None:
+    exchange = new_embedded_exchange(tmp_path, tls=True, for_members=True, more=RISK)
     with (tmp_path / "passwords.csv").open() as file:
         known = {row["name"]: row["password"] for row in csv.DictReader(file)}
     known = {name: known.get(name, RISK_PASSWORD) for name in LOGINS.values()}
 
-    async def scenario() -> None:
-        try:
-            await exchange.start()
-            for port, name in LOGINS.items():
-                assert await who_opens(port, exchange.config, known) == {(name, "right")}, port
-            for certificate, ports in CERTIFICATES.items():
-                assert await which_answer(exchange.config, certificate) == ports, certificate
-            for port, pages in PAGES.items():
-                addresses: Any = getattr(exchange.config.addresses, port)
-                address = addresses if isinstance(addresses, Address) else addresses[0]
-                expected = {("GET", page, "localhost") for page in pages}
-                assert await which_pages(address) == expected, port
-            owners = await owners_of_events(exchange.config, known["CLIENT1"])
-            assert {EventKind.ORDER_ACCEPTED, EventKind.BOOK_ADDED} <= set(owners)
-            for kind, whose in owners.items():
-                assert ("" in whose) is (kind in OF_THE_MARKET), EventKind(kind).name
-        finally:
-            await exchange.stop()
-
-    asyncio.run(scenario())
+    async with started(exchange):
+        for port, name in LOGINS.items():
+            assert await who_opens(port, exchange.config, known) == {(name, "right")}, port
+        for certificate, ports in CERTIFICATES.items():
+            assert await which_answer(exchange.config, certificate) == ports, certificate
+        for port, pages in PAGES.items():
+            addresses: Any = getattr(exchange.config.addresses, port)
+            address = addresses if isinstance(addresses, Address) else addresses[0]
+            expected = {("GET", page, "localhost") for page in pages}
+            assert await which_pages(address) == expected, port
+        owners = await owners_of_events(exchange.config, known["CLIENT1"])
+        assert {EventKind.ORDER_ACCEPTED, EventKind.BOOK_ADDED} <= set(owners)
+        for kind, whose in owners.items():
+            assert ("" in whose) is (kind in OF_THE_MARKET), EventKind(kind).name

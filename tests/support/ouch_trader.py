@@ -4,9 +4,13 @@ from __future__ import annotations
 
 from collections import Counter
 
+from gateway.ouch.trading_days import session_of_day
+from harness.local import wait_for
 from protocols import ouch50
-from protocols.ouch50_messages import OrderAccepted
+from protocols.ouch50_messages import EnterOrder, OrderAccepted
+from replicated_exchange.clients.fix_client import FixClient
 from replicated_exchange.clients.ouch_client import OuchClient
+from support.drop_copy_reader import order
 
 
 class OuchTrader:
@@ -32,3 +36,23 @@ class OuchTrader:
         if isinstance(message, OrderAccepted):
             self.accepted[message.user_ref_num] += 1
             self.client.answered(message.user_ref_num)
+
+
+async def trade(local, user, comp_id, day, restored_s=0):
+    """The OUCH user sells one share to the FIX session. Returns the user's messages."""
+    seller, reports = OuchTrader(local.config.addresses.ouch, user, "S"), []
+    buyer = FixClient(local.config.fix_address(comp_id), comp_id, lambda m, _: reports.append(m))
+    await seller.client.start()
+    await buyer.start()
+    assert seller.client.session == session_of_day(local.config.ouch.session, day, restored_s)
+    seller.client.send(EnterOrder(1, "S", 1, "AAPL", 100_0000, "0", "Y", "P", "N", "N", "a"))
+    await wait_for(lambda: seller.accepted[1], "the order rests", 30)
+    buyer.send("D", order("b", 1))
+    await wait_for(
+        lambda: sum(each.msg_type == "8" for each in reports) == 2 and len(seller.messages) == 3,
+        "both have traded",
+        30,
+    )
+    await seller.client.stop()
+    await buyer.stop()
+    return seller.messages

@@ -16,6 +16,7 @@ from collections.abc import Mapping
 
 import pyte
 
+from cluster import system
 from harness.deadlines import scaled
 
 DOWN = "\x1b[B"
@@ -74,7 +75,7 @@ class Terminal:
 
     def read(self, timeout_s: float) -> bool:
         """Take the output that arrives in time. False: the program has closed the terminal."""
-        if select.select([self._master], [], [], timeout_s)[0]:
+        if system.blocking(lambda: select.select([self._master], [], [], timeout_s))[0]:
             try:
                 data = os.read(self._master, 1 << 16)
             except OSError:

@@ -42,4 +42,4 @@ async def books_trade(
             return all(alive)
         return False
 
-    await wait_for(are_alive, f"two-sided books that trade near {prices}", timeout_s, poll_s=0.05)
+    await wait_for(are_alive, f"two-sided books that trade near {prices}", timeout_s, poll_s=0.25)
