@@ -137,6 +137,7 @@ async def test_two_firms_keep_the_recorded_order_through_a_leader_kill(tmp_path)
         assert len(set((await local.state_hashes(30)).values())) == 1
 
 
+@pytest.mark.slow
 @pytest.mark.long
 @pytest.mark.parametrize("entry", ENTRIES)
 async def test_the_hour_of_aapl_with_a_leader_kill(tmp_path, entry):
@@ -324,6 +325,7 @@ max_messages_per_s = 40
             assert facts["orders_left"] == 0
 
 
+@pytest.mark.slow
 @pytest.mark.embedded(start="now")
 async def test_an_exchange_with_tls_and_passwords(tmp_path, lab):
     flow, path = lobster_file(tmp_path, 200)

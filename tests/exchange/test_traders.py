@@ -73,6 +73,7 @@ async def test_a_start_cleans_up_after_a_killed_process_and_sigterm_leaves_no_or
         await exchange.stop()
 
 
+@pytest.mark.slow
 @pytest.mark.embedded
 async def test_the_traders_keep_a_market_through_faults_and_changes(tmp_path):
     async with embedded_exchange(tmp_path, with_prices=True) as exchange:
@@ -113,6 +114,7 @@ async def test_the_traders_keep_a_market_through_faults_and_changes(tmp_path):
         assert await open_orders(market_data) == 0
 
 
+@pytest.mark.slow
 @pytest.mark.processes
 @pytest.mark.embedded(start="now")
 async def test_an_exchange_with_tls_gets_simulated_money_only_on_request(tmp_path):

@@ -128,6 +128,7 @@ async def a_lost_operator_is_replaced(local: EmbeddedExchange, ann: Proposer) ->
     assert ann("access list")["bob"]["role"] == "nobody"
 
 
+@pytest.mark.slow
 @pytest.mark.embedded(start="now")
 async def test_two_operators_run_an_exchange(tmp_path: Path) -> None:
     changes = {"operators.approvals": "2", "tls.operator": '"operator"'}

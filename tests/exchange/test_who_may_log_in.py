@@ -337,6 +337,7 @@ def test_every_event_is_of_a_session_or_of_the_market() -> None:
     assert not OF_A_SESSION & OF_THE_MARKET
 
 
+@pytest.mark.slow
 @pytest.mark.embedded(start="now")
 async def test_each_port_opens_to_its_own_credentials_and_to_no_others(tmp_path: Path) -> None:
     exchange = new_embedded_exchange(tmp_path, tls=True, for_members=True, more=RISK)
