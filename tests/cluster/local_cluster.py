@@ -11,6 +11,7 @@ from functools import partial
 from pathlib import Path
 from typing import Any
 
+import pytest
 from node_process import FAULTS, NODES, fault_path, node_settings
 from support.embedded import new_embedded_exchange
 
@@ -26,6 +27,15 @@ from oms.events import EventKind
 from replicated_exchange.embedded.ports import free_base_port
 
 ROOT = Path(__file__).parents[2]
+ALSO_IN_PROCESSES = pytest.mark.parametrize(
+    "cluster",
+    [
+        pytest.param("embedded", marks=pytest.mark.embedded),
+        pytest.param("processes", marks=[pytest.mark.processes, pytest.mark.long]),
+    ],
+    indirect=True,
+)
+"""For a test whose fixture `cluster` is a verified_cluster."""
 
 
 async def until(fact: Callable[[], bool], what: str, timeout_s: float = 20.0) -> None:

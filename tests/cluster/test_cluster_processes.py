@@ -10,7 +10,7 @@ from collections.abc import Awaitable, Callable
 from typing import Any
 
 import pytest
-from local_cluster import Load, LocalCluster, until, verified_cluster
+from local_cluster import ALSO_IN_PROCESSES, Load, LocalCluster, until, verified_cluster
 from node_process import LONG_ENTRY_MARK, LONG_ENTRY_S, NODES
 
 from cluster import admin
@@ -29,7 +29,7 @@ def cluster(tmp_path, request):
         yield made
 
 
-@pytest.mark.processes
+@ALSO_IN_PROCESSES
 async def test_nothing_is_lost_or_doubled_when_the_leader_is_killed_again_and_again(cluster):
     load = Load(cluster)
     await load.start()
@@ -221,7 +221,7 @@ async def test_a_folder_of_another_node_is_refused(cluster):
         read_marker(RealDisk(), cluster.data_dir / "node-2" / "wal", 1)
 
 
-@pytest.mark.processes
+@ALSO_IN_PROCESSES
 async def test_a_cluster_that_was_killed_as_a_whole_comes_back_with_everything(cluster):
     load = Load(cluster)
     await load.start()

@@ -9,6 +9,7 @@ from pathlib import Path
 
 import pytest
 from local_cluster import (
+    ALSO_IN_PROCESSES,
     Cluster,
     EmbeddedCluster,
     Load,
@@ -104,7 +105,7 @@ async def test_no_hash_holds_a_node_and_many_at_once_share_their_children(cluste
     assert after["cpu_of_hashes_s"] > 0
 
 
-@pytest.mark.processes
+@ALSO_IN_PROCESSES
 async def test_nodes_restart_on_their_snapshots_and_stay_equal(cluster):
     load = Load(cluster)
     await load.start()

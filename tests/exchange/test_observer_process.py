@@ -1,8 +1,7 @@
-"""An observer under `exchange up`, with TLS and roles."""
+"""An observer in an exchange with TLS and roles."""
 
 from __future__ import annotations
 
-import asyncio
 import json
 import shutil
 import signal
@@ -11,7 +10,12 @@ from pathlib import Path
 from typing import Any
 
 import pytest
-from support.verb_process import verb
+from support.embedded import (
+    EmbeddedExchange,
+    embedded_exchange,
+    started,
+    verb,
+)
 
 from cluster import admin
 from cluster.reader import EventReader, Position
@@ -21,17 +25,17 @@ from exchange.doctor.machine import Machine
 from exchange.http_client import get_text, is_ready
 from exchange.top import panels
 from exchange.top.monitor import Monitor
-from harness.local import WITH_OBSERVER, LocalExchange, local_exchange, wait_for
+from harness.local import WITH_OBSERVER, wait_for
 from harness.report import settle
 from harness.trading.ledger import Ledger
 from oms.events import EventKind
 from replicated_exchange.clients.fix_client import FixClient
 
-pytestmark = pytest.mark.processes
+pytestmark = pytest.mark.embedded
 
 
 class Lab:
-    def __init__(self, exchange: LocalExchange) -> None:
+    def __init__(self, exchange: EmbeddedExchange) -> None:
         self.exchange, self.orders = exchange, 0
         self.addresses, self.tls = node_addresses(exchange.config), client_tls(exchange.config)
         self.ledger = Ledger("CLIENT1")
@@ -51,11 +55,6 @@ class Lab:
     async def status(self, node: int) -> dict[str, Any]:
         return await admin.status(self.addresses[node], 20, node_id=node, tls=self.tls)
 
-    async def verb(self, *words: str) -> str:
-        done = await verb(*words, "--config", str(self.exchange.config.source))
-        assert done.returncode == 0, done.stdout + done.stderr
-        return done.stdout
-
     async def is_equal_and_serves_all_orders(self) -> None:
         hashes = await self.exchange.state_hashes()
         assert len(set(hashes.values())) == 1 < len(hashes), hashes
@@ -66,90 +65,79 @@ class Lab:
         assert sum([len(batch.events) async for batch in batches]) == self.orders
 
 
-def test_an_observer_follows_serves_and_delays_nobody(tmp_path: Path) -> None:
-    async def run() -> None:
-        async with AsyncExitStack() as stack:
-            running = local_exchange(tmp_path, WITH_OBSERVER, tls=True)
-            lab = Lab(exchange := await stack.enter_async_context(running))
-            await lab.connect(stack)
-            await lab.trade()
-            await exchange.wait_until_whole()
-            status = await lab.status(4)
-            assert (status["role"], status["may_vote"]) == ("observer", False)
-            assert status["voters"] == status["peers_connected"] == (1, 2, 3)
+async def test_an_observer_follows_serves_and_delays_nobody(tmp_path: Path) -> None:
+    async with AsyncExitStack() as stack:
+        running = embedded_exchange(tmp_path, WITH_OBSERVER, tls=True)
+        lab = Lab(exchange := await stack.enter_async_context(running))
+        await lab.connect(stack)
+        await lab.trade()
+        await exchange.wait_until_whole()
+        status = await lab.status(4)
+        assert (status["role"], status["may_vote"]) == ("observer", False)
+        assert status["voters"] == status["peers_connected"] == (1, 2, 3)
 
-            exchange.signal("node-4", signal.SIGSTOP)
-            try:
-                await lab.trade()
-                seen = (await lab.status(await exchange.leader()))["observers"]["4"]
-                assert seen["lag_entries"] is None or seen["lag_entries"] >= 5
-            finally:
-                exchange.signal("node-4", signal.SIGCONT)
-            await exchange.wait_until_whole()
-            await lab.is_equal_and_serves_all_orders()
-            request = ("transfer", None)
-            with pytest.raises(ValueError, match="node 4 is not the leader"):
-                await admin.query(
-                    lab.addresses[4], "node", request, timeout_s=20, node_id=4, tls=lab.tls
-                )
-            assert "exchange_node_is_observer 1\n" in await get_text(
-                exchange.node_http[4], "/metrics", 20
-            )
-
-    asyncio.run(run())
-
-
-@pytest.mark.long
-def test_an_observer_in_the_tools_and_after_a_lost_disk(tmp_path: Path) -> None:
-    async def run() -> None:
-        changes = WITH_OBSERVER | {"cluster.segment_bytes": "65536"}
-        async with AsyncExitStack() as stack:
-            running = local_exchange(tmp_path / "venue", changes, tls=True)
-            lab = Lab(exchange := await stack.enter_async_context(running))
-            config = exchange.config
-            await lab.connect(stack)
-            await exchange.kill("node-4")
-            shutil.rmtree(config.data_dir / "node-4")
-            for _ in range(3):
-                await lab.trade(60)
-                for node in config.voter_ids:
-                    await admin.take_snapshot(lab.addresses[node], node, tls=lab.tls)
-            print(shown := await lab.verb("status"))
-            assert "WARNING: Observer 4 is not connected" in shown
-            await exchange.spawn("node-4")
-            await wait_for(lambda: is_ready(exchange.node_http[4]), "the observer is ready", 30)
-            assert (await lab.status(4))["first_log_index"] > 1, "it has fetched a snapshot"
-            await lab.is_equal_and_serves_all_orders()
-
-            await exchange.kill(killed := f"node-{await exchange.leader()}")
-            await lab.trade()
-            await exchange.restart(killed)
-            await exchange.wait_until_whole()
-            print(shown := await lab.verb("status"))
-            assert "observer 4: follows node" in shown
-            async with Monitor(config) as monitor:
-
-                async def has_quorum() -> Any:
-                    return facts if (facts := await monitor.cluster())["quorum"] else None
-
-                facts = await wait_for(has_quorum, "top sees a quorum", 20)
-                assert "voters 1, 2, 3" in panels.member_lines(facts)[0]
-            checks = await asyncio.to_thread(lambda: [*peers.checks(Machine(config))])
-            verdicts = {check.name: check for check in checks}
-            for name in ("peers.nodes", "peers.quorum", "peers.observers"):
-                assert verdicts[name].ok, verdicts[name]
-            made = json.loads(await lab.verb("backup", str(tmp_path / "backup"), "--json"))
-            assert made["node_id"] == 4
-
-        assert (await verb("verify", str(config.data_dir))).returncode == 0
-        config.data_dir.rename(tmp_path / "before")
-        await lab.verb("restore", str(tmp_path / "backup"), "--yes")
-        lab.exchange = restored = LocalExchange(config)
+        exchange.signal("node-4", signal.SIGSTOP)
         try:
-            await restored.start()
-            await restored.wait_until_whole()
-            await lab.is_equal_and_serves_all_orders()
+            await lab.trade()
+            seen = (await lab.status(await exchange.leader()))["observers"]["4"]
+            assert seen["lag_entries"] is None or seen["lag_entries"] >= 5
         finally:
-            await restored.stop()
+            exchange.signal("node-4", signal.SIGCONT)
+        await exchange.wait_until_whole()
+        await lab.is_equal_and_serves_all_orders()
+        request = ("transfer", None)
+        with pytest.raises(ValueError, match="node 4 is not the leader"):
+            await admin.query(
+                lab.addresses[4], "node", request, timeout_s=20, node_id=4, tls=lab.tls
+            )
+        assert "exchange_node_is_observer 1\n" in await get_text(
+            exchange.node_http[4], "/metrics", 20
+        )
 
-    asyncio.run(run())
+
+async def test_an_observer_in_the_tools_and_after_a_lost_disk(tmp_path: Path) -> None:
+    changes = WITH_OBSERVER | {"cluster.segment_bytes": "65536"}
+    async with AsyncExitStack() as stack:
+        running = embedded_exchange(tmp_path / "venue", changes, tls=True)
+        lab = Lab(exchange := await stack.enter_async_context(running))
+        config = exchange.config
+        await lab.connect(stack)
+        await exchange.kill("node-4")
+        shutil.rmtree(config.data_dir / "node-4")
+        for _ in range(3):
+            await lab.trade(60)
+            for node in config.voter_ids:
+                await admin.take_snapshot(lab.addresses[node], node, tls=lab.tls)
+        print(shown := await exchange.output("status"))
+        assert "WARNING: Observer 4 is not connected" in shown
+        exchange.spawn("node-4")
+        await wait_for(lambda: is_ready(exchange.node_http[4]), "the observer is ready", 30)
+        assert (await lab.status(4))["first_log_index"] > 1, "it has fetched a snapshot"
+        await lab.is_equal_and_serves_all_orders()
+
+        await exchange.kill(killed := f"node-{await exchange.leader()}")
+        await lab.trade()
+        await exchange.restart(killed)
+        await exchange.wait_until_whole()
+        print(shown := await exchange.output("status"))
+        assert "observer 4: follows node" in shown
+        async with Monitor(config) as monitor:
+
+            async def has_quorum() -> Any:
+                return facts if (facts := await monitor.cluster())["quorum"] else None
+
+            facts = await wait_for(has_quorum, "top sees a quorum", 20)
+            assert "voters 1, 2, 3" in panels.member_lines(facts)[0]
+        checks = [*peers.checks(Machine(config))]
+        verdicts = {check.name: check for check in checks}
+        for name in ("peers.nodes", "peers.quorum", "peers.observers"):
+            assert verdicts[name].ok, verdicts[name]
+        made = json.loads(await exchange.output("backup", str(tmp_path / "backup"), "--json"))
+        assert made["node_id"] == 4
+
+    assert verb("verify", config.data_dir).returncode == 0
+    config.data_dir.rename(tmp_path / "before")
+    await exchange.output("restore", str(tmp_path / "backup"), "--yes")
+    async with started(exchange):
+        await exchange.wait_until_whole()
+        await lab.is_equal_and_serves_all_orders()

@@ -3,21 +3,18 @@
 from __future__ import annotations
 
 import json
-import shutil
 
 import pytest
 from support.drop_copy_reader import READER, Reader
-from support.old_exchange import delete_events, next_day, old_exchange
+from support.old_exchange import WITH_PAGES, delete_events, next_day, old_exchange, start_again
 from support.ouch_trader import OuchTrader, trade
-from support.verb_process import verb
 
 from exchange.config.file import load
-from exchange.http_client import get_json, is_ready
-from harness.local import WITH_WEB, wait_for
+from exchange.http_client import get_json
+from harness.local import wait_for
 
-pytestmark = pytest.mark.processes
+pytestmark = pytest.mark.embedded
 
-CHANGES = WITH_WEB | {"addresses.operations": '["127.0.0.1:8090"]'}
 NEW_MEMBERS = """
 [[ouch_users]]
 username = "NEW{0}"
@@ -29,38 +26,23 @@ account = "ACC8"
 """
 
 
-async def run(local, *words):
-    done = await verb(*words, "--config", str(local.config.source))
-    assert done.returncode == 0, done.stderr
-    return done.stdout
-
-
-async def start_again(local, process, *, is_new):
-    await local.terminate(process.name)
-    if is_new:
-        shutil.rmtree(local.config.data_dir / process.name, ignore_errors=True)
-    await local.restart(process.name)
-    await wait_for(lambda: is_ready(process.http), f"{process.name} is ready", 30)
-
-
 async def add_members(local, number):
     with local.config.source.open("a") as file:
         file.write(NEW_MEMBERS.format(number))
     local.config = load(local.config.source)
-    await run(local, "apply")
+    await local.output("apply")
 
 
-@pytest.mark.long_variants
 @pytest.mark.parametrize("kept_days", [2, 0])
 async def test_new_processes_and_members_need_no_first_event(tmp_path, kept_days):
-    async with old_exchange(tmp_path, CHANGES, kept_days=kept_days, more=READER) as local:
+    async with old_exchange(tmp_path, WITH_PAGES, kept_days=kept_days, more=READER) as local:
         day = 2 + kept_days
         others = {one.name: one for one in local.config.processes() if "node" not in one.name}
         assert len(others) == 6, "FIX, drop copy, OUCH, web, market data, operations"
         ouch, fix = others["gateway-ouch-1"], others["gateway-fix"]
 
         await add_members(local, 1)  # running gateways take them
-        await run(local, "sessions", "--reload")
+        await local.output("sessions", "--reload")
         await trade(local, "NEW1", "NEWFIX1", day)
 
         await add_members(local, 2)  # restarted gateways take them
@@ -77,7 +59,7 @@ async def test_new_processes_and_members_need_no_first_event(tmp_path, kept_days
         await copies.client.stop()
         book = await get_json(local.config.addresses.marketdata_http, "/book/AAPL")
         assert book["last_price"] == "100.00"
-        busted = json.loads(await run(local, "bust", "1-2", "--json"))["busted"]
+        busted = json.loads(await local.output("bust", "1-2", "--json"))["busted"]
         assert [row["match_number"] for row in busted] == [1, 2]
 
         again = OuchTrader(local.config.addresses.ouch, "NEW2", "S")
@@ -95,14 +77,13 @@ async def test_new_processes_and_members_need_no_first_event(tmp_path, kept_days
             assert again.messages[:3] == messages
 
 
-@pytest.mark.long
 async def test_gateways_take_from_a_follower_what_the_leader_has_lost(tmp_path):
     async with old_exchange(tmp_path, kept_days=1) as local:
         (ouch,) = (one for one in local.config.processes() if one.name == "gateway-ouch-1")
         messages = await trade(local, "OUCH1", "CLIENT1", 3)
         await delete_events(local, [1])
         if await local.leader() != 1:
-            await run(local, "transfer", "--to", "1")
+            await local.output("transfer", "--to", "1")
         await start_again(local, ouch, is_new=True)
         again = OuchTrader(local.config.addresses.ouch, "OUCH1", "S")
         await again.client.start()

@@ -8,15 +8,15 @@ from __future__ import annotations
 
 import asyncio
 import json
-import sys
 from pathlib import Path
 from typing import Any
 
 import pytest
 from release_lab import BOTH_BUILDS, on_free_ports, unpacked, use_core
+from support.embedded import verb
 from support.new_members import NEW, reports_of_a_trade
-from support.verb_process import verb_of
 
+from cluster import system
 from cluster.admin import state_hash
 from exchange.backups.manifest import damaged_files, load_state, read_manifest
 from exchange.config.differences import differences
@@ -28,6 +28,7 @@ from harness.local import LocalExchange, wait_for
 from protocols.fix import FixMessage
 from replicated_exchange.clients.fix_client import FixClient, new_order_single
 from replicated_exchange.clients.ouch_client import OuchClient
+from replicated_exchange.embedded.fibers import in_fiber
 
 
 def opened(folder: Path) -> LocalExchange:
@@ -40,6 +41,13 @@ def expected(exchange: LocalExchange, name: str) -> Any:
     return json.loads((exchange.config.source.parent / f"expected.{name}.json").read_text())
 
 
+async def verb_of(source: Path, *words: object) -> Any:
+    """The JSON of a command that must succeed."""
+    done = await in_fiber(lambda: verb(*words, "--config", source, "--json"))
+    assert done.returncode == 0, done
+    return done.json()
+
+
 def test_what_a_stopped_release_holds_can_be_compared_with_its_file(tmp_path: Path) -> None:
     config = opened(tmp_path).config
     held = held_on_this_machine(config)
@@ -50,6 +58,7 @@ def test_what_a_stopped_release_holds_can_be_compared_with_its_file(tmp_path: Pa
 
 @pytest.mark.long_variants
 @pytest.mark.processes
+@pytest.mark.embedded(start=None)  # for the commands
 @BOTH_BUILDS
 def test_a_folder_of_a_release_opens_whole(
     is_compiled: bool, tmp_path: Path, monkeypatch: pytest.MonkeyPatch
@@ -123,10 +132,7 @@ def test_a_folder_of_a_release_opens_whole(
 
     async def back_up() -> None:
         """What the release has stored can be restored from a backup by this program."""
-        backup, source = tmp_path / "backup", str(config.source)
-        line = [sys.executable, "-m", "exchange", "backup", str(backup), "--config", source]
-        child = await asyncio.create_subprocess_exec(*line, stdout=asyncio.subprocess.DEVNULL)
-        assert await child.wait() == 0
+        await verb_of(config.source, "backup", backup := tmp_path / "backup")
         manifest = read_manifest(backup)
         assert list(damaged_files(backup, manifest)) == []
         _, replica = load_state(backup, manifest)
@@ -149,4 +155,4 @@ def test_a_folder_of_a_release_opens_whole(
         finally:
             await again.stop()
 
-    asyncio.run(scenario())
+    system.run(scenario())

@@ -13,20 +13,11 @@ from support.verb_process import verb, verb_of
 
 from exchange.config.simulated_traders import ACCOUNTS
 from exchange.new_folder import SAMPLE_PRICES
-from exchange.processes import started_mark_path
 from exchange.traders_status import read_status
 from harness.local import new_local_exchange, wait_for
 
 ENDLESS_HALT = '[[event]]\nkind = "halt"\nat = "0s"\nsymbols = ["INTC"]\nlasts = "1h"\n'
 QUICK = ("--pace", "10", "--seed", "7")
-
-
-async def start_traders(exchange, *words):
-    traders = await exchange.start_command("traders", *words)
-    mark = started_mark_path(exchange.config, "traders")
-    await exchange.until(lambda: mark.exists() or traders.has_ended, "the traders have started")
-    assert not traders.has_ended, await traders.outcome()
-    return traders
 
 
 @pytest.mark.long
@@ -79,7 +70,7 @@ async def test_the_traders_keep_a_market_through_faults_and_changes(tmp_path):
     async with embedded_exchange(tmp_path, with_prices=True) as exchange:
         config, prices = exchange.config, dict(SAMPLE_PRICES)
         market_data = config.addresses.marketdata_http
-        traders = await start_traders(exchange, *QUICK)
+        traders = await exchange.start_traders(*QUICK)
         await books_trade(market_data, prices)
         await exchange.kill(f"node-{await exchange.leader()}")
         await books_trade(market_data, prices)
@@ -123,7 +114,7 @@ async def test_an_exchange_with_tls_gets_simulated_money_only_on_request(tmp_pat
     assert (up.returncode, "uses TLS" in up.stderr) == (2, True)
     async with started(exchange):
         assert "traders --add-accounts" in await exchange.refusal("traders")
-        traders = await start_traders(exchange, "--add-accounts", "--symbols", "AAPL", *QUICK)
+        traders = await exchange.start_traders("--add-accounts", "--symbols", "AAPL", *QUICK)
         await books_trade(exchange.config.addresses.marketdata_http, {"AAPL": 100})
         traders.interrupt()
         await traders.outcome()

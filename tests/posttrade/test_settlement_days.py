@@ -8,11 +8,16 @@ import json
 import os
 import time
 from contextlib import asynccontextmanager, closing, contextmanager
+from unittest import mock
 
 import pytest
 from click.testing import CliRunner
+from support.embedded import (
+    EmbeddedExchange,
+    new_embedded_exchange,
+)
 
-from cluster import admin
+from cluster import admin, system
 from exchange.cli import cli
 from exchange.commands.options import ExitWith
 from exchange.config.keys import ConfigError
@@ -22,9 +27,8 @@ from harness.local import WITH_POST_TRADE, new_local_exchange, wait_for
 from oms.settlement_dates import Calendar, date_text
 from posttrade.clearing.state import Stage
 from posttrade.ledger import reading
+from posttrade.ledger.writer import LedgerWriter
 from posttrade.store.connect import connect, read_store
-
-pytestmark = pytest.mark.processes
 
 DAYS = int(os.environ.get("SETTLEMENT_DAYS", "2"))
 TRADES = int(os.environ.get("SETTLEMENT_TRADES", "10"))
@@ -74,6 +78,19 @@ def stalled_runs(location):
             transaction(database, (f"DROP {each}" for each in drops))
 
 
+def stalled_embedded_runs(location):
+    """The same for an embedded exchange, in which the trigger would hold up all services."""
+    save = LedgerWriter._save
+
+    def stalling_save(writer, position, *, with_books):
+        if position.is_settling and with_books:
+            while not system.CURRENT.get().is_killed:
+                system.sleep(0.01)
+        save(writer, position, with_books=with_books)
+
+    return mock.patch.object(LedgerWriter, "_save", stalling_save)
+
+
 class Operator:
     def __init__(self, exchange):
         self.exchange, self.config = exchange, exchange.config
@@ -82,7 +99,7 @@ class Operator:
     async def types(self, *words, fails=False):
         """Run a verb. Return its JSON, or its message if it fails as expected."""
         line = [*map(str, words), "--json", "--config", str(self.config.source)]
-        result = await asyncio.to_thread(CliRunner().invoke, cli, line)
+        result = CliRunner().invoke(cli, line)
         if fails:
             assert isinstance(result.exception, ExitWith | ConfigError), result.output
             return str(result.exception)
@@ -107,7 +124,8 @@ class Operator:
         exchange, words = self.exchange, ("clearing", "settle", date, "--force")
         names = [f"node-{await exchange.leader()}" if each == "leader" else each for each in killed]
         if "posttrade" in names:
-            with stalled_runs(self.location):
+            is_embedded = isinstance(exchange, EmbeddedExchange)
+            with (stalled_embedded_runs if is_embedded else stalled_runs)(self.location):
                 await self.types(*words, "--no-wait")
                 await wait_for(lambda: self.ledger().is_settling, "the run starts", PATIENCE_S)
                 for name in names:
@@ -124,9 +142,9 @@ class Operator:
 
 
 @asynccontextmanager
-async def an_exchange(folder, store):
+async def an_exchange(folder, store, new=new_local_exchange):
     changes = WITH_POST_TRADE | RULES | {key: json.dumps(value) for key, value in store.items()}
-    exchange = new_local_exchange(folder, changes, more=FEES, with_prices=True)
+    exchange = new(folder, changes, more=FEES, with_prices=True)
     names = [each.name for each in exchange.config.processes() if "fix" not in each.name]
     try:
         await asyncio.gather(*map(exchange.restart, names))
@@ -231,12 +249,20 @@ async def changes_the_rules(operator, folder):
     )
 
 
-async def test_the_days_leave_no_difference_in_sqlite(tmp_path):
-    async with an_exchange(tmp_path, {}) as operator:
+@pytest.mark.parametrize(
+    "new",
+    [
+        pytest.param(new_embedded_exchange, marks=pytest.mark.embedded),
+        pytest.param(new_local_exchange, marks=[pytest.mark.processes, pytest.mark.long]),
+    ],
+)
+async def test_the_days_leave_no_difference_in_sqlite(tmp_path, new):
+    async with an_exchange(tmp_path, {}, new) as operator:
         await plays_the_days(operator, tmp_path)
         await changes_the_rules(operator, tmp_path)
 
 
+@pytest.mark.processes
 async def test_the_days_leave_no_difference_in_postgres(tmp_path, postgres_server):
     url = postgres_server.url(postgres_server.new_database(), with_password=False)
     store = {"store.postgres": url, "store.password_file": str(postgres_server.password_file)}

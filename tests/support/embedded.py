@@ -12,6 +12,7 @@ from contextlib import asynccontextmanager, contextmanager
 from datetime import datetime
 
 from cluster import system
+from exchange.processes import started_mark_path
 from harness.local import LocalExchangeError, WatchedExchange, new_local_exchange
 from replicated_exchange.embedded.commands import Command
 from replicated_exchange.embedded.fibers import block
@@ -94,6 +95,14 @@ class EmbeddedExchange(Services, WatchedExchange):
             self.spawn(name)
         for name in names:
             await self.until_ready(name)
+
+    async def start_traders(self, *words):
+        """Start `exchange traders WORDS`, and wait until it trades."""
+        traders = await self.start_command("traders", *words)
+        mark = started_mark_path(self.config, "traders")
+        await self.until(lambda: mark.exists() or traders.has_ended, "the traders have started")
+        assert not traders.has_ended, await traders.outcome()
+        return traders
 
     def signal(self, name, number):
         {signal.SIGSTOP: self.pause, signal.SIGCONT: self.resume}[number](name)

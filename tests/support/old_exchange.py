@@ -4,15 +4,18 @@ reached."""
 from __future__ import annotations
 
 import asyncio
+import shutil
 from contextlib import asynccontextmanager
 
 from cluster import admin
 from cluster.reader import EventReader
 from exchange.config.settings import client_tls, node_addresses
-from harness.local import local_exchange
+from harness.local import WITH_WEB
 from oms.commands import CommandKind, EndDay, SetTradingState
 from oms.events import TradingState
+from support.embedded import embedded_exchange
 
+WITH_PAGES = WITH_WEB | {"addresses.operations": '["127.0.0.1:8090"]'}
 POSITIONS_S = 1.3
 """The leader reports its position to an idle client once a second."""
 
@@ -38,6 +41,14 @@ async def delete_events(local, node_ids=None):
     return (await EventReader(admin.tool_name(), addresses, tls=tls).extent()).first
 
 
+async def start_again(local, process, *, is_new):
+    """Restart a service, with an empty folder if it `is_new`."""
+    await local.terminate(process.name)
+    if is_new:
+        shutil.rmtree(local.config.data_dir / process.name, ignore_errors=True)
+    await local.start_only(process.name)
+
+
 async def next_day(local):
     """End the trading day, and open all instruments for the next one."""
     await admin.submit_operator_command(
@@ -51,9 +62,9 @@ async def next_day(local):
 
 @asynccontextmanager
 async def old_exchange(folder, changes=None, *, kept_days=2, **options):
-    """A local_exchange that has lost its events up to the middle of its second trading day, and has
+    """An embedded exchange that has lost its events up to the middle of its second trading day, and has
     started `kept_days` days since. With 0, the start of today is gone too."""
-    async with local_exchange(folder, changes, **options) as local:
+    async with embedded_exchange(folder, changes, **options) as local:
         await next_day(local)
         assert await delete_events(local) > 1
         for _ in range(kept_days):
