@@ -27,6 +27,10 @@ class Instruments:
         self._accounts: dict[str, Account] = {}
         self._asked_s = float("-inf")
 
+    def expire(self) -> None:
+        """Ask a node at the next use."""
+        self._asked_s = float("-inf")
+
     async def all(self, fresh_s: float = _FRESH_S) -> list[Instrument]:
         """In the order of loading, at most `fresh_s` old if a node answers. Raises ApiError when
         no node has ever answered."""

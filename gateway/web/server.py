@@ -97,6 +97,7 @@ class WebGateway(GatewayProcess[WebGatewaySettings]):
         super().__init__(settings, cluster)
         settings.data_dir.mkdir(parents=True, exist_ok=True)
         self._site = WebSite(settings, self._new_cluster, self._threads)
+        self.instruments = self._site.instruments
         entry, pacer = self._site.entry, self._site.pacer
         gauges = {
             "event_seq": Gauge("Number of the last event", lambda: entry.last_seq),

@@ -227,6 +227,9 @@ class Services:
         await self._until_none(self._unanswered)
         last = (await self.leading_node()).events.next_event_seq - 1
         await self._until_none(lambda: self._behind(last))
+        for started in self._awake():
+            if (cache := getattr(started.service, "instruments", None)) is not None:
+                cache.expire()  # in place of waiting for five seconds
         return last
 
     async def caught_up_if_possible(self) -> None:

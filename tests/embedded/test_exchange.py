@@ -210,6 +210,13 @@ def test_a_users_file_gives_the_market_and_none_of_its_servers_and_folders(tmp_p
     assert sorted(os.listdir(tmp_path)) == ["exchange.toml", "symbols.csv"]
 
 
+def test_a_trader_sees_at_once_what_a_command_has_changed():
+    with Exchange(start=MONDAY, instruments=["XYZ"]) as exchange:
+        assert [*exchange.trader().instruments()] == ["XYZ"]
+        exchange.run("instruments add NEW --reference-price 20.00")
+        assert [*exchange.trader().instruments()] == ["XYZ", "NEW"]
+
+
 def test_without_a_majority_nothing_hangs_and_a_restart_loses_nothing():
     with Exchange(start=MONDAY) as exchange:
         exchange.trader("ACC1").sell("AAPL", 10, "100.00")
