@@ -11,6 +11,8 @@ import os
 import sys
 from typing import Final
 
+from cluster import system
+
 __all__ = ["aiohttp", "web"]
 
 _AUTHORITIES: Final = "SSL_CERT_FILE"
@@ -30,3 +32,7 @@ finally:
         os.environ.pop(_AUTHORITIES, None)
     else:
         os.environ[_AUTHORITIES] = _before
+
+# The age of an idle connection is all that aiohttp's client does not take from the loop's clock. In
+# virtual time, the speed of the machine would decide whether it is used again.
+vars(aiohttp.connector)["monotonic"] = system.monotonic

@@ -26,6 +26,7 @@ from replicated_exchange.embedded.clock import VirtualClock
 from replicated_exchange.embedded.fibers import FiberPool, block, in_fiber
 from replicated_exchange.embedded.host import Host, host_of
 from replicated_exchange.embedded.poller import Poller
+from replicated_exchange.embedded.sockets import WholeReads, without_pacing
 
 _LOOPBACK: Final = "127.0.0.1"
 _CLIENT_PORTS: Final = range(61_000, 65_536)
@@ -132,6 +133,10 @@ class EmbeddedLoop(asyncio.SelectorEventLoop):
         self.poller.delay_s = None if delay_s is None else of_socket
         self.poller.forget_delays()
 
+    def lose_datagrams(self, is_lost: Callable[[], bool] | None) -> None:
+        """Drop a datagram that arrives if is_lost() says so, from now on."""
+        self.poller.is_lost = is_lost
+
     def break_links(self, is_broken: Callable[[Host, Host | None], bool]) -> None:
         """Close each connection for which is_broken(host of one end, host of the other) holds."""
         for transport, host in list(self._owners.items()):
@@ -225,7 +230,14 @@ class EmbeddedLoop(asyncio.SelectorEventLoop):
             raise ConnectionRefusedError(f"{host.name} has ended")
         if self._seed is not None and sock.family == socket.AF_INET and address[0] == _LOOPBACK:
             self._choose_port(sock, address[1])
+        if self.clock is not None:
+            without_pacing(sock)
         await super().sock_connect(sock, address)
+
+    def _start_serving(self, factory: Any, sock: Any, *arguments: Any, **options: Any) -> None:
+        if self.clock is not None:
+            without_pacing(sock)
+        self._base._start_serving(factory, sock, *arguments, **options)
 
     def _choose_port(self, sock: socket.socket, server_port: int) -> None:
         """Events name the ports of clients, so the kernel must not choose them at random."""
@@ -268,6 +280,8 @@ class EmbeddedLoop(asyncio.SelectorEventLoop):
     def _own(self, sock: Any, made: T) -> T:
         transport, host = self._inner._transports[sock.fileno()], host_of() or self.clients
         self._owners[transport] = host
+        if self.clock is not None and type(sock) is socket.socket:
+            sock.__class__ = WholeReads
         if all(ends := _ends(transport)):
             self._by_ends[ends] = transport
         if host.is_killed:

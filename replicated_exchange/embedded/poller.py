@@ -3,8 +3,11 @@ moves: as soon as no socket is ready, to the next timer."""
 
 from __future__ import annotations
 
+import contextlib
+import itertools
 import math
 import selectors
+import socket
 import sys
 import time
 from collections.abc import Callable
@@ -20,8 +23,14 @@ _HELD_S: Final = 0.001
 Ready: TypeAlias = list[tuple[selectors.SelectorKey, int]]
 
 
-class Poller(selectors.PollSelector):
-    """poll() reports sockets in the order of their registration, so a run repeats."""
+if sys.platform == "linux":
+    _Selector = selectors.EpollSelector
+else:
+    _Selector = selectors.PollSelector
+
+
+class Poller(_Selector):
+    """It reports sockets in the order of their registration, so a run repeats."""
 
     def __init__(self, clock: VirtualClock | None) -> None:
         super().__init__()
@@ -29,19 +38,32 @@ class Poller(selectors.PollSelector):
         self.delay_s: Callable[[selectors.SelectorKey], float] | None = None
         """Returns how long the bytes wait that a socket has just received."""
         self.is_paused: Callable[[selectors.SelectorKey], bool] | None = None
+        self.is_lost: Callable[[], bool] | None = None
+        """Whether the next datagram of a socket is dropped."""
         self.awaits_outside: Callable[[], bool] = lambda: False
         """Whether a thread or a process is at work, for which virtual time keeps the real pace."""
         self._due_s: dict[int, float] = {}
         self._holds_some = False
+        self._numbers = itertools.count()
+        self._places: dict[int, int] = {}
+        self._writers: set[int] = set()
+
+    def register(self, fileobj: Any, events: int, data: Any = None) -> selectors.SelectorKey:
+        key = super().register(fileobj, events, data)
+        self._places[key.fd] = next(self._numbers)
+        if events & selectors.EVENT_WRITE:
+            self._writers.add(key.fd)
+        return key
 
     def unregister(self, fileobj: Any) -> selectors.SelectorKey:
         key = super().unregister(fileobj)
         self._due_s.pop(key.fd, None)
+        self._writers.discard(key.fd)
         return key
 
     def select(self, timeout: float | None = None) -> Ready:
         clock = self._clock
-        if clock is None and self.delay_s is None and self.is_paused is None:
+        if clock is None and self.delay_s is None and self.is_paused is None and not self.is_lost:
             return super().select(timeout)
         if clock is not None:
             clock.turn()
@@ -60,20 +82,21 @@ class Poller(selectors.PollSelector):
         return ready
 
     def _kernel_is_busy(self) -> bool:
-        keys = self._fd_to_key.values()  # type: ignore[attr-defined]
-        return sys.platform != "linux" or any(key.events & selectors.EVENT_WRITE for key in keys)
+        return sys.platform != "linux" or bool(self._writers)
 
     def _now_s(self) -> float:
         return time.monotonic() if self._clock is None else self._clock.monotonic()
 
     def _wait(self, wait_s: float) -> Ready:
-        if self._holds_some:  # poll() would return at once
+        if self._holds_some:  # the kernel would return at once
             time.sleep(min(wait_s, _HELD_S))
             wait_s = 0
         return self._poll(None if wait_s == math.inf else wait_s)
 
     def _poll(self, timeout_s: float | None) -> Ready:
         found = ready = super().select(timeout_s)
+        if len(ready) > 1:
+            ready.sort(key=lambda each: self._places[each[0].fd])
         if (is_paused := self.is_paused) is not None:
             ready = [each for each in ready if not is_paused(each[0])]
         if self.delay_s is not None:
@@ -81,6 +104,9 @@ class Poller(selectors.PollSelector):
         elif self._due_s:
             self._due_s.clear()
         self._holds_some = len(ready) < len(found)
+        if self.is_lost is not None:
+            for key, _ in ready:
+                _drop_datagrams(key.fileobj, self.is_lost)
         return ready
 
     def _due(self, key: selectors.SelectorKey, events: int) -> int:
@@ -99,6 +125,14 @@ class Poller(selectors.PollSelector):
 
     def modify(self, fileobj: Any, events: int, data: Any = None) -> selectors.SelectorKey:
         key = super().modify(fileobj, events, data)
+        (self._writers.add if events & selectors.EVENT_WRITE else self._writers.discard)(key.fd)
         if not events & selectors.EVENT_READ:
             self._due_s.pop(key.fd, None)
         return key
+
+
+def _drop_datagrams(link: object, is_lost: Callable[[], bool]) -> None:
+    if isinstance(link, socket.socket) and link.type == socket.SOCK_DGRAM:
+        with contextlib.suppress(BlockingIOError):
+            while link.recv(1, socket.MSG_PEEK) and is_lost():
+                link.recv(1)

@@ -1,0 +1,41 @@
+"""Sockets in virtual time must not depend on the kernel's timers, which keep the real time."""
+
+from __future__ import annotations
+
+import contextlib
+import fcntl
+import socket
+import termios
+from typing import Any, Final
+
+_NOTHING: Final = bytes(4)
+
+
+def without_pacing(link: socket.socket) -> None:
+    """Call it before a socket connects or accepts. BBR, the default of some machines, spreads the
+    packets of a connection over time."""
+    if hasattr(socket, "TCP_CONGESTION"):
+        with contextlib.suppress(OSError):  # it is no TCP socket
+            link.setsockopt(socket.IPPROTO_TCP, socket.TCP_CONGESTION, b"reno")
+
+
+class WholeReads(socket.socket):
+    """TCP holds back a burst of writes until its first ones are acknowledged. A timer may do that,
+    or else the first read. So a read here continues with the bytes that it has released."""
+
+    __slots__ = ()
+
+    def _has_more(self) -> bool:
+        return fcntl.ioctl(self.fileno(), termios.FIONREAD, _NOTHING) != _NOTHING
+
+    def recv(self, size: int, flags: int = 0, /) -> bytes:
+        data = super().recv(size, flags)
+        while not flags and len(data) < size and self._has_more():
+            data += super().recv(size - len(data))
+        return data
+
+    def recv_into(self, buffer: Any, nbytes: int = 0, flags: int = 0) -> int:
+        count = super().recv_into(buffer, nbytes, flags)
+        while not (nbytes or flags) and count < len(buffer) and self._has_more():
+            count += super().recv_into(memoryview(buffer)[count:])
+        return count

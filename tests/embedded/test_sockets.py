@@ -1,0 +1,45 @@
+"""Sockets in virtual time."""
+
+from __future__ import annotations
+
+import asyncio
+import socket
+
+import pytest
+
+from cluster import system
+
+pytestmark = pytest.mark.embedded
+
+
+async def test_the_loop_drops_the_datagrams_that_are_lost():
+    loop, losses = asyncio.get_running_loop(), iter([True, True, False])
+    with socket.socket(type=socket.SOCK_DGRAM) as link:
+        link.bind(("127.0.0.1", 0))
+        link.setblocking(False)
+        loop.lose_datagrams(lambda: next(losses))
+        for datagram in (b"1", b"2", b"3"):
+            link.sendto(datagram, link.getsockname())
+        received = loop.create_future()
+        loop.add_reader(link, lambda: received.set_result((link.recv(9), loop.remove_reader(link))))
+        assert (await received)[0] == b"3"
+
+
+async def test_a_burst_of_writes_arrives_in_one_read_and_in_no_time():
+    accepted = asyncio.get_running_loop().create_future()
+    serving = asyncio.start_server(lambda *ends: accepted.set_result(ends), "127.0.0.1", 0)
+    async with await serving as server:
+        address = server.sockets[0].getsockname()
+        (reader, writer), (far_reader, far_writer) = (
+            await asyncio.open_connection(*address),
+            await accepted,
+        )
+        begun_s = system.monotonic()
+        for _ in range(20):
+            for sender, receiver in ((writer, far_reader), (far_writer, reader)):
+                for _ in range(100):
+                    sender.write(bytes(50))
+                assert len(await receiver.read(1 << 16)) == 5_000
+        assert system.monotonic() - begun_s < 0.01
+        writer.close()
+        far_writer.close()
