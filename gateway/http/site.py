@@ -10,6 +10,7 @@ import gzip
 import hashlib
 import re
 from collections.abc import Iterator, Mapping
+from functools import cache
 from html import escape
 from pathlib import Path
 from typing import Final, NamedTuple
@@ -50,6 +51,12 @@ class _File(NamedTuple):
     policy: str
 
 
+@cache
+def _compressed(data: bytes) -> bytes:
+    """The gateways of an embedded exchange share this work."""
+    return gzip.compress(data, compresslevel=6, mtime=0)
+
+
 def _files(folder: Path, policy: str) -> Iterator[tuple[str, _File]]:
     """The files that browsers ask for, by their path below `folder`."""
     for path in sorted(folder.rglob("*")):
@@ -62,7 +69,7 @@ def _files(folder: Path, policy: str) -> Iterator[tuple[str, _File]]:
         if path.is_file() and suffix in _TYPES:
             is_gzip = suffix not in _COMPRESSED
             tag = hashlib.sha256(data).hexdigest()[:16]
-            body = (packed or gzip.compress(data, compresslevel=6, mtime=0)) if is_gzip else data
+            body = (packed or _compressed(data)) if is_gzip else data
             yield name, _File(body, is_gzip, _TYPES[suffix], tag, policy)
 
 
