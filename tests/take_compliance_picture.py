@@ -12,8 +12,8 @@ from support.compliance_lab import compliance_lab
 PICTURE = Path(__file__).resolve().parents[1] / "docs" / "images" / "operations-compliance.png"
 
 
-async def take_picture(folder: Path, runner: asyncio.Runner) -> None:
-    async with compliance_lab(folder, runner, 0.3) as (lab, ids), opened(lab.url) as page:
+async def take_picture(folder: Path) -> None:
+    async with compliance_lab(folder, 0.3) as (lab, ids), opened(lab.url) as page:
         await page.set_viewport_size({"width": 1440, "height": 1240})
         await log_in(page, "cleo", lab.passwords["cleo"])
         await page.get_by_role("button", name="Dark colours").click()
@@ -24,5 +24,5 @@ async def take_picture(folder: Path, runner: asyncio.Runner) -> None:
 
 
 if __name__ == "__main__":
-    with tempfile.TemporaryDirectory() as name, asyncio.Runner() as own:
-        own.run(take_picture(Path(name), own))
+    with tempfile.TemporaryDirectory() as name:
+        asyncio.run(take_picture(Path(name)))

@@ -17,8 +17,8 @@ from support.operations_lab import operations_lab
 PICTURE = Path(__file__).resolve().parents[1] / "docs" / "images" / "operations-page.png"
 
 
-async def take_picture(folder: Path, runner: asyncio.Runner, seconds: float, file: Path) -> None:
-    async with operations_lab(folder, runner) as lab:
+async def take_picture(folder: Path, seconds: float, file: Path) -> None:
+    async with operations_lab(folder) as lab:
         exchange = lab.web.exchange
         await exchange.start_traders()
         await asyncio.sleep(seconds / 2)
@@ -38,8 +38,8 @@ async def take_picture(folder: Path, runner: asyncio.Runner, seconds: float, fil
 
 
 def main(seconds: str = "300", file: str = str(PICTURE)) -> None:
-    with tempfile.TemporaryDirectory() as folder, asyncio.Runner() as runner:
-        runner.run(take_picture(Path(folder), runner, float(seconds), Path(file)))
+    with tempfile.TemporaryDirectory() as folder:
+        asyncio.run(take_picture(Path(folder), float(seconds), Path(file)))
 
 
 if __name__ == "__main__":

@@ -12,7 +12,7 @@ from typing import Any
 import pytest
 
 from harness.deadlines import scaled
-from harness.local import LocalExchange
+from harness.local import WatchedExchange
 from support.quoted_market import QuotedMarket
 
 playwright = pytest.importorskip("playwright.async_api", reason="needs the package playwright")
@@ -58,7 +58,7 @@ async def opened(url: str) -> AsyncIterator[Any]:
 
 
 @asynccontextmanager
-async def moving_market(exchange: LocalExchange) -> AsyncIterator[None]:
+async def moving_market(exchange: WatchedExchange) -> AsyncIterator[None]:
     """Two FIX sessions quote and trade AAPL and MSFT near 100.00. Prices move twice a second."""
     address = exchange.config.fix_address("CLIENT8")
     market = QuotedMarket(address, ("CLIENT8", "CLIENT9"), ("AAPL", "MSFT"), seed=1)

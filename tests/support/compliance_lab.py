@@ -52,12 +52,12 @@ async def _play(lab: OperationsLab, pause_s: float) -> None:
 
 @asynccontextmanager
 async def compliance_lab(
-    folder: Path, runner: asyncio.Runner, pause_s: float = 0.0
+    folder: Path, pause_s: float = 0.0
 ) -> AsyncIterator[tuple[OperationsLab, dict[str, str]]]:
     """The exchange on its next trading day, and the ids of the alerts by their rules. `pause_s`
     passes between two orders."""
     changes = WITH_POST_TRADE | _CERTIFICATE | {"surveillance.enabled": "true"}
-    async with operations_lab(folder, runner, changes, tls=True) as lab:
+    async with operations_lab(folder, changes=changes, tls=True) as lab:
         for name, value in ("cancel_ms", "60000"), ("window_s", "300"):  # for a slow machine
             await lab.web.act((Kind.NOTE_SURVEILLANCE, "parameter", f"layering.{name}", value))
         await _play(lab, pause_s)

@@ -2,13 +2,13 @@
 
 from __future__ import annotations
 
-import asyncio
 import re
-from collections.abc import Callable, Coroutine, Iterator
-from contextlib import AsyncExitStack, contextmanager
+from collections.abc import AsyncIterator, Callable, Coroutine
+from contextlib import asynccontextmanager
 from pathlib import Path
 from typing import Any
 
+from cluster import system
 from harness.local import wait_for
 from support.browser_lab import expect, log_in, moving_market, opened, press
 from support.web_lab import Key, WebLab, web_lab
@@ -32,8 +32,7 @@ SETTINGS = {
 class Desk:
     """ann has the page open for ACC1. bob trades for ACC2 over REST."""
 
-    def __init__(self, runner: asyncio.Runner, lab: WebLab, page: Any, ann: Key, bob: Key) -> None:
-        self._runner = runner
+    def __init__(self, lab: WebLab, page: Any, ann: Key, bob: Key) -> None:
         self.lab, self.page, self.ann, self.bob = lab, page, ann, bob
         self.sent: list[tuple[str, Any]] = []
         """Method and body of each request of the page that enters, changes or cancels orders."""
@@ -68,7 +67,7 @@ class Desk:
             await story()
             assert await self.page.evaluate("window.isSamePage"), "the page was loaded again"
 
-        self._runner.run(fresh())
+        system.run(fresh())
 
     async def log_in(self, user: Key) -> None:
         """Log in, and wait until the page has its first data."""
@@ -121,19 +120,10 @@ class Desk:
         return (await self.lab.ask(self.ann, "GET", path)).body
 
 
-@contextmanager
-def a_desk(folder: Path, changes: dict[str, str] | None = None) -> Iterator[Desk]:
+@asynccontextmanager
+async def a_desk(folder: Path, changes: dict[str, str] | None = None) -> AsyncIterator[Desk]:
     """Start an exchange, its market and a browser."""
-
-    async def start() -> Desk:
-        lab = await stack.enter_async_context(web_lab(folder, SETTINGS | (changes or {})))
+    async with web_lab(folder, SETTINGS | (changes or {})) as lab:
         ann, bob = await lab.add_user("ann", "ACC1"), await lab.add_user("bob", "ACC2")
-        await stack.enter_async_context(moving_market(lab.exchange))
-        return Desk(runner, lab, await stack.enter_async_context(opened(lab.url("/"))), ann, bob)
-
-    stack = AsyncExitStack()
-    with asyncio.Runner() as runner:
-        try:
-            yield runner.run(start())
-        finally:
-            runner.run(stack.aclose())
+        async with moving_market(lab.exchange), opened(lab.url("/")) as page:
+            yield Desk(lab, page, ann, bob)

@@ -189,6 +189,27 @@ class Site:
         return self._runner.run(work)
 
 
+async def log_in(lab: WebLab, key: Key, password: str = "") -> str:
+    """The cookie of a new login at the first gateway."""
+    login = {"user": key.name, "password": password or key.password}
+    answer = await lab.ask(None, "POST", "/v1/login", login)
+    assert answer.status == 200, answer.body
+    return answer.headers["Set-Cookie"].partition(";")[0]
+
+
+def page(lab: WebLab, cookie: str, gateway: int = 1) -> dict[str, str]:
+    return {"Cookie": cookie, "Origin": lab.url("", gateway)}
+
+
+async def close_code(socket: aiohttp.ClientWebSocketResponse) -> int:
+    """The code that the server sends. `socket.close_code` is 1006 if the reply comes too late."""
+    async with asyncio.timeout(scaled(10)):
+        while (message := await socket.receive()).type == aiohttp.WSMsgType.TEXT:
+            pass
+    assert message.type == aiohttp.WSMsgType.CLOSE, message
+    return message.data
+
+
 @asynccontextmanager
 async def web_lab(
     folder: Path, changes: dict[str, str] | None = None, *, tls: bool = False, more: str = ""

@@ -2,19 +2,17 @@
 
 from __future__ import annotations
 
-import asyncio
 import json
 import shlex
 
 import click
 import pytest
 from click.testing import CliRunner
-from support.web_lab import WebLab
+from support.web_lab import WebLab, web_lab
 
-from cluster.server.http_library import aiohttp
 from exchange.cli import cli
 from exchange.commands.options import ExitWith
-from harness.local import WITH_WEB, local_exchange, wait_for
+from harness.local import wait_for
 
 
 class Desk:
@@ -24,11 +22,9 @@ class Desk:
         self.lab, self.keys = lab, keys
 
     async def type(self, line: str, name: str = "ann") -> str:
-        """What a verb prints. It runs in this process, and raises what ends it with an error."""
+        """What a verb prints. It raises what ends it with an error."""
         words = [*shlex.split(line), "--config", str(self.lab.exchange.config.source)]
-        result = await asyncio.to_thread(
-            CliRunner(env={"LOGNAME": name}).invoke, cli, words, standalone_mode=False
-        )
+        result = CliRunner(env={"LOGNAME": name}).invoke(cli, words, standalone_mode=False)
         print(f"$ exchange {line}\n{result.stdout}{result.exception or ''}")  # shown on a failure
         if result.exception is not None:
             raise result.exception
@@ -157,13 +153,9 @@ async def a_bust_waits_for_the_second_operator(desk: Desk) -> None:
     assert "NVDA" not in await desk.holdings()
 
 
-@pytest.mark.processes
+@pytest.mark.embedded
 async def test_an_operator_applies_actions_and_busts_trades(tmp_path):
-    async with (
-        local_exchange(tmp_path / "x", WITH_WEB) as exchange,
-        aiohttp.ClientSession() as http,
-    ):
-        lab = WebLab(exchange, http)
+    async with web_lab(tmp_path) as lab:
         desk = Desk(lab, [await lab.add_user("ann", "ACC1"), await lab.add_user("bob", "ACC2")])
         cash = await desk.cash()
         await a_bust_restores_the_cost(desk)

@@ -14,7 +14,7 @@ STOP = {"type": "stop_limit", "stop_price": 104}
 
 
 @pytest.fixture(scope="module")
-def values(site: Site) -> dict[str, str]:
+def values(site: Site, embedded_loop) -> dict[str, str]:
     """ann has bought AAPL before a split, and MSFT. Returns the values that the table names."""
 
     async def run() -> dict[str, str]:
@@ -30,7 +30,7 @@ def values(site: Site) -> dict[str, str]:
         ids = {"filled_id": order["id"], "fill_id": fill["id"]}
         return ids | {"symbol": "AAPL", "activity_type": "FILL"}
 
-    return site.run(run())
+    return embedded_loop.run(run())
 
 
 async def prepared(site: Site, case: Case) -> dict[str, str]:
@@ -68,7 +68,7 @@ def lasting(value: Any, fields: dict[str, Any]) -> Any:
 
 
 @pytest.mark.parametrize("case", CASES, ids=lambda case: f"{case.method} {case.path}")
-def test_each_field_is_followed_refused_or_without_effect(
+async def test_each_field_is_followed_refused_or_without_effect(
     site: Site, values: dict[str, str], case: Case
 ) -> None:
     async def send(more: dict[str, Any]) -> tuple[int, Any]:
@@ -80,31 +80,28 @@ def test_each_field_is_followed_refused_or_without_effect(
         reply = await Desk(site.lab, site.ann).ask(case.method, path, body)
         return reply.status, lasting(reply.body, fields)
 
-    async def run() -> None:
-        status, plain = await send({})
-        assert status < 300, plain
-        found_status, found = await send({"no_field_of_alpaca": 1})
-        if case.method == "GET":
-            assert (found_status, found) == (status, plain)
-        else:
-            assert (found_status, "no_field_of_alpaca" in found["message"]) == (422, True)
-        for name, value in case.followed.items():
-            found_status, found = await send({name: value})
-            assert (found_status, found != plain) == (status, True), (name, found)
-        for name, value in case.refused.items():
-            found_status, found = await send({name: value})
-            named = name.removesuffix("s").replace("_type", " type")
-            assert found_status == 422, (name, found)
-            assert any(each in found["message"] for each in (name, named, str(value))), name
-        for name, value in case.ignored.items():
-            assert await send({name: value}) == (status, plain), name
-
-    site.run(run())
+    status, plain = await send({})
+    assert status < 300, plain
+    found_status, found = await send({"no_field_of_alpaca": 1})
+    if case.method == "GET":
+        assert (found_status, found) == (status, plain)
+    else:
+        assert (found_status, "no_field_of_alpaca" in found["message"]) == (422, True)
+    for name, value in case.followed.items():
+        found_status, found = await send({name: value})
+        assert (found_status, found != plain) == (status, True), (name, found)
+    for name, value in case.refused.items():
+        found_status, found = await send({name: value})
+        named = name.removesuffix("s").replace("_type", " type")
+        assert found_status == 422, (name, found)
+        assert any(each in found["message"] for each in (name, named, str(value))), name
+    for name, value in case.ignored.items():
+        assert await send({name: value}) == (status, plain), name
 
 
-def test_the_table_has_each_field_of_each_route(site: Site) -> None:
+async def test_the_table_has_each_field_of_each_route(site: Site) -> None:
     """A watchlist that is named in the query has the same body as one that is named in the path."""
-    document = site.run(site.lab.ask(None, "GET", "/v2/openapi.json")).body
+    document = (await site.lab.ask(None, "GET", "/v2/openapi.json")).body
     for path, operations in document["paths"].items():
         for method, operation in operations.items():
             names = {

@@ -10,6 +10,7 @@ from typing import Any
 import pytest
 from support.web_lab import Reply, Site, next_answer
 
+from cluster import system
 from cluster.server.http_library import aiohttp
 from harness.deadlines import scaled
 
@@ -19,10 +20,10 @@ QUICK_S = scaled(2.0)
 
 
 async def send(site: Site, body: bytes, path: str = "/v1/orders", method: str = "POST") -> Reply:
-    """Send any bytes as ann; the answer must come soon."""
-    begun_s = time.monotonic()
+    """Send any bytes as ann; the answer must come soon. Only the real clock shows computing."""
+    begun_s, virtual_s = time.monotonic(), system.monotonic()
     answer = await site.lab.ask(site.ann, method, path, data=body)
-    assert time.monotonic() - begun_s < QUICK_S, body[:80]
+    assert max(time.monotonic() - begun_s, system.monotonic() - virtual_s) < QUICK_S, body[:80]
     return answer
 
 
@@ -71,8 +72,8 @@ def text_of(**changes: str) -> bytes:
     ],
     ids=lambda changes: str(changes)[:40],
 )
-def test_a_wrong_field_is_named(site: Site, changes: dict[str, str]) -> None:
-    answer = site.run(send(site, text_of(**changes)))
+async def test_a_wrong_field_is_named(site: Site, changes: dict[str, str]) -> None:
+    answer = await send(site, text_of(**changes))
     assert (answer.status, answer.body["code"]) == (422, 40010001), answer.body
     assert answer.body["detail"]
     wrong = {"TRAILING_STOP": "trailAmount"}.get(str(changes.get("type", "")).strip('"'))
@@ -98,8 +99,8 @@ def test_a_wrong_field_is_named(site: Site, changes: dict[str, str]) -> None:
     ],
     ids=lambda value: repr(value)[:20],
 )
-def test_what_is_no_order_is_refused(site: Site, body: bytes, status: int) -> None:
-    answer = site.run(send(site, body))
+async def test_what_is_no_order_is_refused(site: Site, body: bytes, status: int) -> None:
+    answer = await send(site, body)
     assert answer.status == status, answer.body
     assert answer.body["status"] == status
 
@@ -135,98 +136,86 @@ def test_what_is_no_order_is_refused(site: Site, body: bytes, status: int) -> No
     ],
     ids=lambda value: str(value)[:40],
 )
-def test_wrong_paths_and_parameters(site: Site, path: str, status: int) -> None:
-    answer = site.run(send(site, b"", path, "GET"))
+async def test_wrong_paths_and_parameters(site: Site, path: str, status: int) -> None:
+    answer = await send(site, b"", path, "GET")
     assert (answer.status, answer.body["status"]) == (status, status), answer.body
 
 
-def test_who_has_no_valid_key_learns_nothing(site: Site) -> None:
-    async def run() -> None:
-        lab, ann = site.lab, site.ann
-        bodies = set()
-        for headers in (
-            {},
-            {"APCA-API-KEY-ID": ann.key_id},
-            {"APCA-API-KEY-ID": ann.key_id, "APCA-API-SECRET-KEY": "x" * 7_000},
-            {"APCA-API-KEY-ID": "nobody", "APCA-API-SECRET-KEY": ann.secret},
-            {"APCA-API-KEY-ID": ann.key_id, "APCA-API-SECRET-KEY": "gehe\u00efm"},
-            {"Authorization": "Basic YW5uOg=="},
-            {"Cookie": "exchange_login=x"},
-        ):
-            answer = await lab.ask(None, "GET", "/v1/orders", headers=headers)
-            assert answer.status == 401, headers
-            bodies.add(json.dumps(answer.body))
-        assert len(bodies) == 1
-        viewer = await lab.ask(site.eve, "POST", "/v1/orders", GOOD)
-        assert (viewer.status, viewer.body["code"]) == (403, 40320000)
-
-    site.run(run())
+async def test_who_has_no_valid_key_learns_nothing(site: Site) -> None:
+    lab, ann = site.lab, site.ann
+    bodies = set()
+    for headers in (
+        {},
+        {"APCA-API-KEY-ID": ann.key_id},
+        {"APCA-API-KEY-ID": ann.key_id, "APCA-API-SECRET-KEY": "x" * 7_000},
+        {"APCA-API-KEY-ID": "nobody", "APCA-API-SECRET-KEY": ann.secret},
+        {"APCA-API-KEY-ID": ann.key_id, "APCA-API-SECRET-KEY": "gehe\u00efm"},
+        {"Authorization": "Basic YW5uOg=="},
+        {"Cookie": "exchange_login=x"},
+    ):
+        answer = await lab.ask(None, "GET", "/v1/orders", headers=headers)
+        assert answer.status == 401, headers
+        bodies.add(json.dumps(answer.body))
+    assert len(bodies) == 1
+    viewer = await lab.ask(site.eve, "POST", "/v1/orders", GOOD)
+    assert (viewer.status, viewer.body["code"]) == (403, 40320000)
 
 
-def test_slow_clients_are_given_up_and_delay_nobody(site: Site) -> None:
-    async def run() -> None:
-        address = site.lab.exchange.config.addresses.web[0]
-        head = "".join(f"{name}: {value}\r\n" for name, value in site.ann.headers.items())
-        request = f"POST /v1/orders HTTP/1.1\r\nHost: x\r\n{head}Content-Length: 900\r\n\r\n{{"
-        slow = [await asyncio.open_connection(*address) for _ in range(50)]
-        for number, (_, writer) in enumerate(slow):
-            path = ("/v1/orders", "/v2/orders", "/v1/login", "/oauth2/token")[number % 4]
-            writer.write(request.replace("/v1/orders", path).encode())
-        begun_s = time.monotonic()
-        answer = await site.lab.ask(site.ann, "POST", "/v1/orders", GOOD)
-        assert (answer.status, time.monotonic() - begun_s < QUICK_S) == (201, True)
-        for reader, writer in slow:
-            text = await asyncio.wait_for(reader.read(), scaled(15))
-            assert text.startswith(b"HTTP/1.1 408"), text[:80]
-            writer.close()
-        await site.lab.ask(site.ann, "DELETE", "/v1/orders")
-
-    site.run(run())
+async def test_slow_clients_are_given_up_and_delay_nobody(site: Site) -> None:
+    address = site.lab.exchange.config.addresses.web[0]
+    head = "".join(f"{name}: {value}\r\n" for name, value in site.ann.headers.items())
+    request = f"POST /v1/orders HTTP/1.1\r\nHost: x\r\n{head}Content-Length: 900\r\n\r\n{{"
+    slow = [await asyncio.open_connection(*address) for _ in range(50)]
+    for number, (_, writer) in enumerate(slow):
+        path = ("/v1/orders", "/v2/orders", "/v1/login", "/oauth2/token")[number % 4]
+        writer.write(request.replace("/v1/orders", path).encode())
+    begun_s = system.monotonic()
+    answer = await site.lab.ask(site.ann, "POST", "/v1/orders", GOOD)
+    assert (answer.status, system.monotonic() - begun_s < QUICK_S) == (201, True)
+    for reader, writer in slow:
+        text = await asyncio.wait_for(reader.read(), scaled(15))
+        assert text.startswith(b"HTTP/1.1 408"), text[:80]
+        writer.close()
+    await site.lab.ask(site.ann, "DELETE", "/v1/orders")
 
 
-def test_the_rate_limit_says_when_to_come_back(site: Site) -> None:
+async def test_the_rate_limit_says_when_to_come_back(site: Site) -> None:
     """The first gateway allows 10,000 requests at once, 1,000 a second."""
 
-    async def run() -> None:
-        lab = site.lab
-        made = await lab.verb("users", "key", "eve")
-        key = site.eve._replace(key_id=made["key_id"], secret=made["secret"])
-        first = await lab.ask(key, "GET", "/v1/me")
-        assert int(first.headers["X-RateLimit-Remaining"]) == 9_999
-        assert int(first.headers["X-RateLimit-Limit"]) == 10_000
-        assert abs(int(first.headers["X-RateLimit-Reset"]) - time.time()) < 10
-        assert "X-RateLimit-Remaining" in (await lab.ask(key, "GET", "/v1/quotes/AAPL")).headers
-
-    site.run(run())
+    lab = site.lab
+    made = await lab.verb("users", "key", "eve")
+    key = site.eve._replace(key_id=made["key_id"], secret=made["secret"])
+    first = await lab.ask(key, "GET", "/v1/me")
+    assert int(first.headers["X-RateLimit-Remaining"]) == 9_999
+    assert int(first.headers["X-RateLimit-Limit"]) == 10_000
+    assert abs(int(first.headers["X-RateLimit-Reset"]) - system.time()) < 10
+    assert "X-RateLimit-Remaining" in (await lab.ask(key, "GET", "/v1/quotes/AAPL")).headers
 
 
-def test_too_many_streams_are_refused_and_end_none(site: Site) -> None:
-    async def run() -> None:
-        lab = site.lab
-        url, headers = lab.url("/v1/stream", 2), site.bob.headers
-        open_ones = [await lab.http.ws_connect(url, headers=headers) for _ in range(10)]
-        with pytest.raises(aiohttp.WSServerHandshakeError) as refusal:
-            await lab.http.ws_connect(url, headers=headers)
-        assert refusal.value.status == 429
-        for_operators = lab.exchange.config.addresses.web_http[1]
-        async with lab.http.get(f"http://{for_operators}/sessions") as answer:
-            peers = {row["account"]: row["peer"] for row in await answer.json()}
-        assert peers == {"ACC1": None, "ACC2": "10 streams"}
-        async with lab.http.ws_connect(lab.url("/stream", 2)) as socket:
-            key = {"key": site.bob.key_id, "secret": site.bob.secret}
-            await socket.send_json({"action": "auth"} | key)
-            assert "10 streams are open" in (await socket.receive_json())["data"]["message"]
-        for socket in open_ones:
-            await socket.send_json({"action": "subscribe"})
-            assert (await next_answer(socket)).json()["type"] == "SUBSCRIBED"
-            await socket.close()
-
-    site.run(run())
+async def test_too_many_streams_are_refused_and_end_none(site: Site) -> None:
+    lab = site.lab
+    url, headers = lab.url("/v1/stream", 2), site.bob.headers
+    open_ones = [await lab.http.ws_connect(url, headers=headers) for _ in range(10)]
+    with pytest.raises(aiohttp.WSServerHandshakeError) as refusal:
+        await lab.http.ws_connect(url, headers=headers)
+    assert refusal.value.status == 429
+    for_operators = lab.exchange.config.addresses.web_http[1]
+    async with lab.http.get(f"http://{for_operators}/sessions") as answer:
+        peers = {row["account"]: row["peer"] for row in await answer.json()}
+    assert peers == {"ACC1": None, "ACC2": "10 streams"}
+    async with lab.http.ws_connect(lab.url("/stream", 2)) as socket:
+        key = {"key": site.bob.key_id, "secret": site.bob.secret}
+        await socket.send_json({"action": "auth"} | key)
+        assert "10 streams are open" in (await socket.receive_json())["data"]["message"]
+    for socket in open_ones:
+        await socket.send_json({"action": "subscribe"})
+        assert (await next_answer(socket)).json()["type"] == "SUBSCRIBED"
+        await socket.close()
 
 
-def test_after_all_that_the_gateways_have_met_no_bug(site: Site) -> None:
+async def test_after_all_that_the_gateways_have_met_no_bug(site: Site) -> None:
     folder = site.lab.exchange.config.data_dir / "log"
     for path in folder.glob("gateway-web-*.log"):
         assert "Traceback" not in path.read_text(), path
-    answer = site.run(send(site, json.dumps(GOOD).encode()))
+    answer = await send(site, json.dumps(GOOD).encode())
     assert answer.status == 201

@@ -6,21 +6,17 @@ from __future__ import annotations
 from pathlib import Path
 
 import pytest
-from support.web_lab import WebLab
+from support.web_lab import web_lab
 
-from cluster.server.http_library import aiohttp
 from exchange.http_client import get_text
-from harness.local import WITH_WEB, local_exchange, wait_for
+from harness.local import wait_for
 from replicated_exchange.clients.fix_client import FixClient, new_order_single
 
 
-@pytest.mark.processes
+@pytest.mark.embedded
 async def test_every_interface_reports_a_call_and_the_liquidation(tmp_path: Path) -> None:
-    async with (
-        local_exchange(tmp_path / "x", WITH_WEB) as exchange,
-        aiohttp.ClientSession() as http,
-    ):
-        lab, reports = WebLab(exchange, http), []
+    async with web_lab(tmp_path) as lab:
+        exchange, reports = lab.exchange, []
         rules = await lab.verb("risk", "margin")
         assert (rules["initial_bps"], rules["min_equity"], rules["liquidate"]) == (
             5_000,

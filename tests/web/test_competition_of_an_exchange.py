@@ -2,7 +2,6 @@
 
 from __future__ import annotations
 
-import asyncio
 import csv
 import io
 import json
@@ -19,6 +18,9 @@ from exchange.commands.options import ExitWith
 from exchange.config.keys import ConfigError
 from exchange.teams import account_for, read_teams
 from harness.local import wait_for
+
+pytestmark = pytest.mark.embedded(start="now")
+
 
 TEAMS = "Team Name;Members\nBulls;a, b\n=SUM(1);c\nBären <b>;d\nacc1;e\n"
 
@@ -67,7 +69,7 @@ class Organizer:
 
     async def text(self, line):
         words = [*shlex.split(line), "--config", str(self.lab.exchange.config.source)]
-        result = await asyncio.to_thread(CliRunner().invoke, cli, words)
+        result = CliRunner().invoke(cli, words)
         if result.exception is not None:
             raise result.exception
         return result.stdout
@@ -103,7 +105,6 @@ class Organizer:
             assert reply.status == 201, reply.body
 
 
-@pytest.mark.processes
 async def test_teams_join_trade_and_start_again(tmp_path, monkeypatch):
     async with web_lab(tmp_path / "x") as lab:
         organizer, member = Organizer(lab, tmp_path), await lab.add_user("ann", "ACC1")
@@ -176,9 +177,8 @@ async def test_teams_join_trade_and_start_again(tmp_path, monkeypatch):
         assert await status_of(keys["BULLS"].password) == 401
 
 
-@pytest.mark.processes
 async def test_the_page_shows_a_team_its_rank(tmp_path):
-    browser = pytest.importorskip("browser_lab")
+    browser = pytest.importorskip("support.browser_lab")
     async with web_lab(tmp_path / "x") as lab:
         organizer = Organizer(lab, tmp_path)
         await organizer(f"{organizer.teams} --cash 10000 --shares AAPL=50")

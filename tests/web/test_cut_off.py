@@ -10,7 +10,7 @@ from types import SimpleNamespace
 import pytest
 from support.operations_lab import OperationsLab, operations_lab
 from support.ouch_trader import OuchTrader
-from test_logins import close_code, log_in, page
+from support.web_lab import close_code, log_in, page
 
 from cluster.codec import GRANT
 from exchange.http_client import get_text, is_ready
@@ -20,6 +20,9 @@ from harness.deadlines import scaled
 from harness.local import wait_for
 from oms.commands import CommandKind, RevokeUser
 from replicated_exchange.clients.fix_client import FixClient
+
+pytestmark = pytest.mark.embedded(start="now")
+
 
 GRANTS = {
     "web-1": ("web", ()),
@@ -72,10 +75,8 @@ async def is_closed_at_once(address) -> bool:
         writer.close()
 
 
-@pytest.mark.processes
 @pytest.mark.parametrize("cause", ["roles", "nodes"])
-@pytest.mark.long
-def test_a_process_that_is_cut_off_serves_nobody_until_it_is_back(
+async def test_a_process_that_is_cut_off_serves_nobody_until_it_is_back(
     tmp_path: Path, cause: str
 ) -> None:
     async def cut(lab: OperationsLab) -> None:
@@ -94,66 +95,62 @@ def test_a_process_that_is_cut_off_serves_nobody_until_it_is_back(
         for name, role in GRANTS.items() if cause == "roles" else ():
             await lab.web.act((GRANT, name, *role))
 
-    async def run(runner: asyncio.Runner) -> None:
-        limit = {"cluster.cut_off_after_s": "5"} if cause == "nodes" else {}
-        async with operations_lab(tmp_path, runner, limit, tls=True) as lab:
-            web, addresses = lab.web, lab.web.exchange.config.addresses
-            ann, bob = await web.add_user("ann"), await web.add_user("bob")
-            cookie = await log_in(web, ann)
-            assert [(await lab.log_in(name)).status for name in ("olga", "vera")] == [200, 200]
-            stream = await web.http.ws_connect(web.url("/v1/stream"), headers=ann.headers)
-            fix = FixClient(addresses.fix[0], "CLIENT1", lambda *_: None)
-            ouch = OuchTrader(list(addresses.ouch), "OUCH1", "B").client
-            await asyncio.gather(fix.start(), ouch.start())
-            try:
-                await cut(lab)
-                if cause == "nodes":  # a logout waits for the exchange
-                    out = await web.ask(None, "POST", "/v1/logout", headers=page(web, cookie))
-                    assert (out.status, out.body["code"]) == (503, Code.NOT_CONFIRMED)
-                    assert "Max-Age=0" in out.headers["Set-Cookie"]
-                assert await close_code(stream) == 1013
-                await wait_for(lambda: fix.disconnects and ouch.last_debug, "members are out", 15)
-                if cause == "roles":  # an outage has ended the OUCH connection before the limit
-                    assert "cut off from the exchange" in ouch.last_debug
-                assert "cut off from the exchange" in fix.last_logout_text
+    limit = {"cluster.cut_off_after_s": "5"} if cause == "nodes" else {}
+    async with operations_lab(tmp_path, changes=limit, tls=True) as lab:
+        web, addresses = lab.web, lab.web.exchange.config.addresses
+        ann, bob = await web.add_user("ann"), await web.add_user("bob")
+        cookie = await log_in(web, ann)
+        assert [(await lab.log_in(name)).status for name in ("olga", "vera")] == [200, 200]
+        stream = await web.http.ws_connect(web.url("/v1/stream"), headers=ann.headers)
+        fix = FixClient(addresses.fix[0], "CLIENT1", lambda *_: None)
+        ouch = OuchTrader(list(addresses.ouch), "OUCH1", "B").client
+        await asyncio.gather(fix.start(), ouch.start())
+        try:
+            await cut(lab)
+            if cause == "nodes":  # a logout waits for the exchange
+                out = await web.ask(None, "POST", "/v1/logout", headers=page(web, cookie))
+                assert (out.status, out.body["code"]) == (503, Code.NOT_CONFIRMED)
+                assert "Max-Age=0" in out.headers["Set-Cookie"]
+            assert await close_code(stream) == 1013
+            await wait_for(lambda: fix.disconnects and ouch.last_debug, "members are out", 15)
+            if cause == "roles":  # an outage has ended the OUCH connection before the limit
+                assert "cut off from the exchange" in ouch.last_debug
+            assert "cut off from the exchange" in fix.last_logout_text
 
-                async def none_is_ready() -> bool:
-                    return await readiness(lab) == {False} and await all_say_cut_off(lab)
+            async def none_is_ready() -> bool:
+                return await readiness(lab) == {False} and await all_say_cut_off(lab)
 
-                await wait_for(none_is_ready, "no process is ready", 15)
-                assert await is_closed_at_once(addresses.fix[0])
-                assert await is_closed_at_once(addresses.ouch[0])
-                login = {"user": "ann", "password": ann.password}
-                at_page = {"user": "olga", "password": lab.passwords["olga"]}
-                for answer in (
-                    await web.ask(bob, "GET", "/v1/orders"),
-                    await web.ask(ann, "GET", "/v2/account"),
-                    await web.ask(None, "GET", "/v1/me", headers=page(web, cookie)),
-                    await web.ask(None, "POST", "/v1/login", login),
-                    await web.ask(None, "GET", "/stream"),
-                    await lab.ask("vera", "GET", "/v1/overview"),
-                    await lab.ask("", "POST", "/v1/login", at_page),
-                ):
-                    assert (answer.status, answer.body["code"]) == (503, Code.CUT_OFF)
+            await wait_for(none_is_ready, "no process is ready", 15)
+            assert await is_closed_at_once(addresses.fix[0])
+            assert await is_closed_at_once(addresses.ouch[0])
+            login = {"user": "ann", "password": ann.password}
+            at_page = {"user": "olga", "password": lab.passwords["olga"]}
+            for answer in (
+                await web.ask(bob, "GET", "/v1/orders"),
+                await web.ask(ann, "GET", "/v2/account"),
+                await web.ask(None, "GET", "/v1/me", headers=page(web, cookie)),
+                await web.ask(None, "POST", "/v1/login", login),
+                await web.ask(None, "GET", "/stream"),
+                await lab.ask("vera", "GET", "/v1/overview"),
+                await lab.ask("", "POST", "/v1/login", at_page),
+            ):
+                assert (answer.status, answer.body["code"]) == (503, Code.CUT_OFF)
 
-                await mend(lab)
+            await mend(lab)
 
-                async def all_are_back() -> bool:
-                    if cause == "roles":  # not even for a moment
-                        assert (await web.ask(bob, "GET", "/v1/me")).status in (401, 503)
-                        assert (await lab.ask("vera", "GET", "/v1/me")).status in (401, 503)
-                    return await readiness(lab) == {True} and fix.is_logged_on and ouch.logins > 1
+            async def all_are_back() -> bool:
+                if cause == "roles":  # not even for a moment
+                    assert (await web.ask(bob, "GET", "/v1/me")).status in (401, 503)
+                    assert (await lab.ask("vera", "GET", "/v1/me")).status in (401, 503)
+                return await readiness(lab) == {True} and fix.is_logged_on and ouch.logins > 1
 
-                await wait_for(all_are_back, "all are ready, and members are logged on", 30)
-                assert (await web.ask(ann, "GET", "/v1/orders")).status == 200
-                assert (await lab.ask("olga", "GET", "/v1/me")).status == 200
-                if cause == "nodes":
-                    await web.ask(ann, "GET", "/v1/portfolio")  # follows the logout in the log
-                    assert (
-                        await web.ask(None, "GET", "/v1/me", headers=page(web, cookie))
-                    ).status == 401
-            finally:
-                await asyncio.gather(fix.stop(), ouch.stop(), return_exceptions=True)
-
-    with asyncio.Runner() as runner:
-        runner.run(run(runner))
+            await wait_for(all_are_back, "all are ready, and members are logged on", 30)
+            assert (await web.ask(ann, "GET", "/v1/orders")).status == 200
+            assert (await lab.ask("olga", "GET", "/v1/me")).status == 200
+            if cause == "nodes":
+                await web.ask(ann, "GET", "/v1/portfolio")  # follows the logout in the log
+                assert (
+                    await web.ask(None, "GET", "/v1/me", headers=page(web, cookie))
+                ).status == 401
+        finally:
+            await asyncio.gather(fix.stop(), ouch.stop(), return_exceptions=True)

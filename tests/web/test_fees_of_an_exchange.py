@@ -5,10 +5,9 @@ from __future__ import annotations
 from pathlib import Path
 
 import pytest
-from support.web_lab import WebLab
+from support.web_lab import web_lab
 
-from cluster.server.http_library import aiohttp
-from harness.local import WITH_WEB, local_exchange, wait_for
+from harness.local import wait_for
 from replicated_exchange.clients.fix_client import FixClient, new_order_single
 
 FEES = """
@@ -18,13 +17,10 @@ rates = { add = "-0.0020", remove = "0.0030" }
 """
 
 
-@pytest.mark.processes
+@pytest.mark.embedded
 async def test_every_interface_shows_the_same_fees(tmp_path: Path) -> None:
-    async with (
-        local_exchange(tmp_path / "x", WITH_WEB, more=FEES) as exchange,
-        aiohttp.ClientSession() as http,
-    ):
-        lab, reports = WebLab(exchange, http), []
+    async with web_lab(tmp_path, more=FEES) as lab:
+        exchange, reports = lab.exchange, []
         ann = await lab.add_user("ann", "ACC1")
         address = exchange.config.fix_address("CLIENT2")
         maker = FixClient(address, "CLIENT2", lambda message, _: reports.append(message))

@@ -143,7 +143,7 @@ async def routes_of_ports(lab: OperationsLab) -> list[tuple[Address, dict, list[
     ]
 
 
-def test_no_request_to_any_port_makes_a_handler_fail(lab: OperationsLab) -> None:
+async def test_no_request_to_any_port_makes_a_handler_fail(lab: OperationsLab) -> None:
     rng = random.Random(1)
 
     def requests(valid: dict[str, str], method: str, path: str, names: list[str], body: dict):
@@ -164,22 +164,17 @@ def test_no_request_to_any_port_makes_a_handler_fail(lab: OperationsLab) -> None
                     changed = json.dumps(body | {name: value}).encode()
                     yield request_of(method, usual, headers, changed)
 
-    async def run() -> None:
-        for address, valid, routes in await routes_of_ports(lab):
-            seen = Counter()
-            for route in routes:
-                # Wrong passwords are answered late, on purpose.
-                for request in requests(
-                    valid, *route[:3], {} if "password" in route[3] else route[3]
-                ):
-                    status, body = await raw(address, request)
-                    assert status < 500, (address, request[:400], body)
-                    seen[status] += 1
-            assert (seen[200] > 10, seen[429]) == (True, 0), (address, seen)
-        for path in (lab.web.exchange.config.data_dir / "log").glob("*.log"):
-            assert not re.search(r"[A-Z]+ '/.* failed", path.read_text()), path
-
-    lab.run(run())
+    for address, valid, routes in await routes_of_ports(lab):
+        seen = Counter()
+        for route in routes:
+            # Wrong passwords are answered late, on purpose.
+            for request in requests(valid, *route[:3], {} if "password" in route[3] else route[3]):
+                status, body = await raw(address, request)
+                assert status < 500, (address, request[:400], body)
+                seen[status] += 1
+        assert (seen[200] > 10, seen[429]) == (True, 0), (address, seen)
+    for path in (lab.web.exchange.config.data_dir / "log").glob("*.log"):
+        assert not re.search(r"[A-Z]+ '/.* failed", path.read_text()), path
 
 
 @pytest.mark.parametrize(
@@ -191,52 +186,48 @@ def test_no_request_to_any_port_makes_a_handler_fail(lab: OperationsLab) -> None
     ],
     ids=["plain", "without its checksum", "login"],
 )
-def test_a_compressed_body_is_refused(site: Site, path: str, encoding: str, body: bytes) -> None:
+async def test_a_compressed_body_is_refused(
+    site: Site, path: str, encoding: str, body: bytes
+) -> None:
     headers = {"Content-Encoding": encoding}
-    answer = site.run(site.lab.ask(site.ann, "POST", path, data=body, headers=headers))
+    answer = await site.lab.ask(site.ann, "POST", path, data=body, headers=headers)
     assert (answer.status, answer.body["code"]) == (415, Code.COMPRESSED)
-    assert site.run(site.lab.ask(site.ann, "GET", "/v1/orders")).body["orders"] == []
+    assert (await site.lab.ask(site.ann, "GET", "/v1/orders")).body["orders"] == []
 
 
 @pytest.mark.parametrize("origin", ["http://[", "http://]", "", "http://"])
-def test_an_invalid_origin_is_a_foreign_one(lab: OperationsLab, origin: str) -> None:
-    async def run() -> None:
-        login, headers = {"user": "olga", "password": lab.passwords["olga"]}, {"Origin": origin}
-        at_gateway = await lab.web.ask(None, "POST", "/v1/login", login, headers=headers)
-        at_page = await lab.ask("", "POST", "/v1/login", login, **headers)
-        assert [at_gateway.body["code"], at_page.body["code"]] == [Code.FOREIGN_PAGE] * 2
-        url = f"http://{lab.web.exchange.config.addresses.marketdata_http}/v1/ticks"
-        async with lab.web.http.get(url, headers=headers) as answer:
-            assert (answer.status, "Origin" in (await answer.json())["error"]) == (403, True)
-
-    lab.run(run())
+async def test_an_invalid_origin_is_a_foreign_one(lab: OperationsLab, origin: str) -> None:
+    login, headers = {"user": "olga", "password": lab.passwords["olga"]}, {"Origin": origin}
+    at_gateway = await lab.web.ask(None, "POST", "/v1/login", login, headers=headers)
+    at_page = await lab.ask("", "POST", "/v1/login", login, **headers)
+    assert [at_gateway.body["code"], at_page.body["code"]] == [Code.FOREIGN_PAGE] * 2
+    url = f"http://{lab.web.exchange.config.addresses.marketdata_http}/v1/ticks"
+    async with lab.web.http.get(url, headers=headers) as answer:
+        assert (answer.status, "Origin" in (await answer.json())["error"]) == (403, True)
 
 
 @pytest.mark.parametrize("path", ["/v1/portfolio", "/v2/account", "/v1/time", "/v1/orders/7"])
-def test_no_cache_keeps_an_answer_and_head_is_like_get(site: Site, path: str) -> None:
-    get, head = (site.run(site.lab.ask(site.ann, method, path)) for method in ("GET", "HEAD"))
+async def test_no_cache_keeps_an_answer_and_head_is_like_get(site: Site, path: str) -> None:
+    get, head = [await site.lab.ask(site.ann, method, path) for method in ("GET", "HEAD")]
     assert (head.status, head.body) == (get.status, None)
     assert get.headers["Cache-Control"] == head.headers["Cache-Control"] == "no-store"
 
 
-def test_each_body_of_a_file_has_its_own_tag(site: Site) -> None:
+async def test_each_body_of_a_file_has_its_own_tag(site: Site) -> None:
     async def ask(accepted: str, **more: str) -> tuple[int, str | None, str]:
         headers = {"Accept-Encoding": accepted, **more}
         async with site.lab.http.get(site.lab.url("/main.js"), headers=headers) as answer:
             assert answer.headers["Vary"] == "Accept-Encoding"
             return answer.status, answer.headers.get("Content-Encoding"), answer.headers["ETag"]
 
-    async def run() -> None:
-        (_, _, of_gzip), (_, _, of_plain) = await ask("gzip"), await ask("identity")
-        assert of_gzip != of_plain
-        for accepted in ("br, GZIP;q=0.5", "*"):
-            assert await ask(accepted) == (200, "gzip", of_gzip)
-        for accepted in ("gzip;q=0", "*, gzip; q=0.000", "br", ""):
-            assert await ask(accepted) == (200, None, of_plain)
-        assert (await ask("gzip", **{"If-None-Match": f'"x", W/{of_gzip}'}))[0] == 304
-        assert (await ask("identity", **{"If-None-Match": of_gzip}))[0] == 200
-
-    site.run(run())
+    (_, _, of_gzip), (_, _, of_plain) = await ask("gzip"), await ask("identity")
+    assert of_gzip != of_plain
+    for accepted in ("br, GZIP;q=0.5", "*"):
+        assert await ask(accepted) == (200, "gzip", of_gzip)
+    for accepted in ("gzip;q=0", "*, gzip; q=0.000", "br", ""):
+        assert await ask(accepted) == (200, None, of_plain)
+    assert (await ask("gzip", **{"If-None-Match": f'"x", W/{of_gzip}'}))[0] == 304
+    assert (await ask("identity", **{"If-None-Match": of_gzip}))[0] == 200
 
 
 @pytest.mark.parametrize(
@@ -249,10 +240,10 @@ def test_each_body_of_a_file_has_its_own_tag(site: Site) -> None:
         ("GET", "/v2/orders?direction=up", None, {"asc", "desc"}),
     ],
 )
-def test_a_wrong_choice_is_answered_with_the_allowed_values(
+async def test_a_wrong_choice_is_answered_with_the_allowed_values(
     site: Site, method, path, body, allowed
 ):
-    answer = site.run(site.lab.ask(site.ann, method, path, body))
+    answer = await site.lab.ask(site.ann, method, path, body)
     assert answer.status == 422
     named = answer.body["detail"].partition("; allowed are ")[2].split(", ")
     assert allowed <= set(named)
@@ -271,46 +262,43 @@ def test_a_wrong_choice_is_answered_with_the_allowed_values(
         ),
     ],
 )
-def test_each_order_of_one_connection_is_checked_like_the_first(
+async def test_each_order_of_one_connection_is_checked_like_the_first(
     site: Site, path: str, order: dict, status: int
 ) -> None:
     """All requests have the same head, so only the first goes through aiohttp."""
 
-    async def run() -> None:
-        lab = site.lab
-        key = await lab.add_user(f"repeats{status}")
-        headers = {name: value.encode() for name, value in key.headers.items()}
-        reader, writer = await asyncio.open_connection(*lab.exchange.config.addresses.web[0])
+    lab = site.lab
+    key = await lab.add_user(f"repeats{status}")
+    headers = {name: value.encode() for name, value in key.headers.items()}
+    reader, writer = await asyncio.open_connection(*lab.exchange.config.addresses.web[0])
 
-        async def post(body: dict) -> tuple[int, set[bytes]]:
-            padded = json.dumps(body).encode().ljust(200)
-            writer.write(request_of("POST", path, headers | {"Host": b"localhost"}, padded))
-            head = await asyncio.wait_for(reader.readuntil(b"\r\n\r\n"), scaled(20))
-            json.loads(await reader.readexactly(int(re.search(rb"Length: (\d+)", head)[1])))
-            return int(head[9:12]), set(re.findall(rb"\r\n([\w-]+):", head))
+    async def post(body: dict) -> tuple[int, set[bytes]]:
+        padded = json.dumps(body).encode().ljust(200)
+        writer.write(request_of("POST", path, headers | {"Host": b"localhost"}, padded))
+        head = await asyncio.wait_for(reader.readuntil(b"\r\n\r\n"), scaled(20))
+        json.loads(await reader.readexactly(int(re.search(rb"Length: (\d+)", head)[1])))
+        return int(head[9:12]), set(re.findall(rb"\r\n([\w-]+):", head))
 
-        async def is_refused() -> bool:
-            return (await lab.ask(key, "GET", "/v1/orders")).status == 401
+    async def is_refused() -> bool:
+        return (await lab.ask(key, "GET", "/v1/orders")).status == 401
 
-        try:
-            first = await post(order)
-            assert first[0] == status
-            assert await post(order) == first
-            assert (await post(order | {"side": "up"}))[0] == 422
-            await lab.verb("users", "revoke", key.name)
-            await wait_for(is_refused, "the gateway knows of the revocation", 30)
-            assert (await post(order))[0] == 401
-        finally:
-            writer.close()
-
-    site.run(run())
+    try:
+        first = await post(order)
+        assert first[0] == status
+        assert await post(order) == first
+        assert (await post(order | {"side": "up"}))[0] == 422
+        await lab.verb("users", "revoke", key.name)
+        await wait_for(is_refused, "the gateway knows of the revocation", 30)
+        assert (await post(order))[0] == 401
+    finally:
+        writer.close()
 
 
 @pytest.mark.parametrize(
     "name", ["Upgrade", "Connection", "Sec-WebSocket-Version", "Sec-WebSocket-Key"]
 )
 @pytest.mark.parametrize("value", [b"\xff", b"13\xc3"])
-def test_a_handshake_with_bytes_that_are_no_text_gets_400(
+async def test_a_handshake_with_bytes_that_are_no_text_gets_400(
     site: Site, name: str, value: bytes
 ) -> None:
     headers = {key: text.encode() for key, text in site.ann.headers.items()} | {
@@ -321,4 +309,4 @@ def test_a_handshake_with_bytes_that_are_no_text_gets_400(
         "Sec-WebSocket-Key": b"A" * 22 + b"==",
     }
     request = request_of("GET", "/v1/stream", headers | {name: value})
-    assert site.run(raw(site.lab.exchange.config.addresses.web[0], request))[0] == 400
+    assert (await raw(site.lab.exchange.config.addresses.web[0], request))[0] == 400

@@ -2,21 +2,19 @@
 
 from __future__ import annotations
 
-import asyncio
 import json
 import shlex
-import time
 
 import pytest
-from click.testing import CliRunner
 from support.browser_lab import expect, log_in, opened, overflowing
 from support.web_lab import OrderStream, web_lab
 
-from exchange.cli import cli
+from cluster import system
 from harness.fix_subscriber import FixSubscriber, subscription
 from harness.local import WITH_FIX_MARKET_DATA, wait_for
 
-pytestmark = pytest.mark.processes
+pytestmark = pytest.mark.embedded(start="now")
+
 
 SESSION = '\n[[market_data_sessions]]\ncomp_id = "MD1"\n'
 MEMBERS = 'Ticker,Shares Outstanding,IWF\nAAPL,"4,000",0.5\nMSFT,"2,000",1\n'
@@ -24,18 +22,16 @@ MEMBERS = 'Ticker,Shares Outstanding,IWF\nAAPL,"4,000",0.5\nMSFT,"2,000",1\n'
 
 async def test_all_views_have_one_level_through_a_split_a_bust_and_a_restart(tmp_path):
     async def verb(line: str) -> str:
-        words = [*shlex.split(line), "--config", str(lab.exchange.config.source)]
-        result = await asyncio.to_thread(CliRunner().invoke, cli, words)
-        if result.exception is not None:
-            raise result.exception
-        return result.stdout
+        done = await lab.exchange.command(*shlex.split(line))
+        assert done.returncode == 0, done.stderr
+        return done.stdout
 
     async def get(path: str):
         reply = await lab.ask(ann, "GET", path)
         return reply.body if reply.status == 200 else {}
 
     async def all_show(level: str) -> None:
-        since_ms = time.time() * 1_000
+        since_ms = system.time() * 1_000
 
         def has_it(answer) -> bool:
             return [each["level"] for each in answer.get("indices", ())] == [level]

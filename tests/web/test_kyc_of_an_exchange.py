@@ -3,24 +3,28 @@ and personal data through backup, erasure and restore."""
 
 from __future__ import annotations
 
-import asyncio
 import json
 import shutil
 from base64 import b64encode
 from collections.abc import Iterator
-from datetime import UTC, datetime, timedelta
+from datetime import UTC, timedelta
 from pathlib import Path
 from typing import Any
 
 import pytest
 from click.testing import CliRunner
 from standardwebhooks import Webhook
+from support.embedded import entered, verb
 from support.web_lab import TWO_GATEWAYS, Key, Reply, WebLab, web_lab
 
+from cluster import system
 from exchange.cli import cli
 from exchange.personal_data import KEYS, RECORDS, PersonalData, PersonalDataError
 from gateway.http.errors import Code
 from gateway.web.v1.kyc import read_secrets
+
+pytestmark = pytest.mark.embedded(start="now")
+
 
 OTHER_SECRET = "whsec_" + b64encode(bytes(32)).decode()
 ORDER = {"symbol": "AAPL", "side": "BUY", "type": "LIMIT", "quantity": 1, "price": "99.00"}
@@ -28,22 +32,21 @@ NAME = "Zebulon Quux"
 
 
 class Broker:
-    """ann trades for ACC1. Verbs run in this process."""
+    """ann trades for ACC1."""
 
-    def __init__(self, runner: asyncio.Runner, web: WebLab, folder: Path) -> None:
-        self.run, self.web, self.folder = runner.run, web, folder
+    def __init__(self, web: WebLab, ann: Key, folder: Path) -> None:
+        self.web, self.ann, self.folder = web, ann, folder
         self.config = web.exchange.config
         self.secret = (folder / "kyc.secret").read_text().strip()
-        self.ann = runner.run(web.add_user("ann"))
 
-    def verb(self, *words: Any, code: int = 0, stdin: str | None = None) -> Any:
+    def verb(self, *words: Any, code: int = 0, stdin: str = "") -> Any:
         config = [] if words[0] == "verify" else ["--config", str(self.config.source)]
-        done = CliRunner().invoke(cli, [*map(str, words), "--json", *config], input=stdin)
-        assert done.exit_code == code, done.output
-        return f"{done.output}{done.exception}" if code else json.loads(done.stdout)
+        done = verb(*words, "--json", *config, stdin=stdin)
+        assert done.returncode == code, done
+        return done.stdout + done.stderr if code else json.loads(done.stdout)
 
     def ask(self, user: Key | None, *request: Any, **more: Any) -> Reply:
-        return self.run(self.web.ask(user, *request, **more))
+        return system.run(self.web.ask(user, *request, **more))
 
     def signed(
         self,
@@ -56,7 +59,7 @@ class Broker:
         at: str = "",
     ) -> dict[str, Any]:
         """A delivery, signed by the reference library of Standard Webhooks."""
-        now = datetime.now(UTC)
+        now = system.now(UTC)
         data = {"account": account, "status": status, "name": NAME}
         body = json.dumps({"type": "kyc.updated", "timestamp": at or now.isoformat(), "data": data})
         sent = now - timedelta(seconds=age_s)
@@ -72,7 +75,7 @@ class Broker:
 
 
 @pytest.fixture(scope="module")
-def broker(tmp_path_factory: pytest.TempPathFactory, processes: None) -> Iterator[Broker]:
+def broker(tmp_path_factory: pytest.TempPathFactory, embedded_loop) -> Iterator[Broker]:
     folder = tmp_path_factory.mktemp("kyc")
     assert CliRunner().invoke(cli, ["kyc", "secret", str(folder / "kyc.secret")]).exit_code == 0
     changes = TWO_GATEWAYS | {
@@ -81,13 +84,8 @@ def broker(tmp_path_factory: pytest.TempPathFactory, processes: None) -> Iterato
         "kyc.webhook_secret_file": '"../kyc.secret"',
         "kyc.mirrors": '["../mirror"]',
     }
-    with asyncio.Runner() as runner:
-        context = web_lab(folder, changes, tls=True)
-        web = runner.run(context.__aenter__())
-        try:
-            yield Broker(runner, web, folder)
-        finally:
-            runner.run(context.__aexit__(None, None, None))
+    with entered(embedded_loop, web_lab(folder, changes, tls=True)) as web:
+        yield Broker(web, embedded_loop.run(web.add_user("ann")), folder)
 
 
 def test_every_wrong_signature_gets_the_same_answer(broker: Broker) -> None:
@@ -127,7 +125,9 @@ def test_a_delivery_counts_once_at_all_gateways(broker: Broker) -> None:
     account = broker.ask(broker.ann, "GET", "/v2/account").body
     assert (account["status"], account["trading_blocked"]) == ("SUBMITTED", True)
 
-    old, approval = broker.signed("m1", "REJECTED"), broker.signed("m2", "ACTIVE")
+    old = broker.signed("m1", "REJECTED")
+    system.sleep(0.001)
+    approval = broker.signed("m2", "ACTIVE")
     assert broker.deliver(approval).status == 204
     assert broker.ask(broker.ann, "POST", "/v1/orders", ORDER).body["status"] == "OPEN"
     assert "later result" in broker.deliver(old).body["detail"]
@@ -175,7 +175,7 @@ def test_personal_data_outlasts_the_data_folder_but_not_its_erasure(broker: Brok
     broker.verb("kyc", "erase", "ACC3", "--yes", "--reason", "case 9")
     (last,) = broker.verb("audit", "list", "--last", "1")
     assert (last["action"], last["reason"]) == ("kyc erase ACC3", "case 9")
-    broker.run(exchange.stop())
+    system.run(exchange.stop())
     files = [each for each in broker.folder.rglob("*") if each.is_file()]
     assert not [each for each in files if NAME.encode() in each.read_bytes()]
 

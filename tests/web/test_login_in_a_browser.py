@@ -3,7 +3,6 @@ exchange has TLS roles. LOGIN_PICTURES names a folder for screenshots."""
 
 from __future__ import annotations
 
-import asyncio
 import os
 import subprocess
 import time
@@ -14,13 +13,19 @@ import pytest
 from services import installation
 from services.servers import OpenIdProvider
 from support.browser_lab import BROWSER, OPTIONS, PATIENCE_MS, expect, log_in, playwright
+from support.embedded import entered
 from support.operations_lab import ADDRESS, OperationsLab
 from support.web_lab import TWO_GATEWAYS, web_lab
 
+from cluster import system
 from harness.local import wait_for
 from oms.commands import CommandKind
 
-pytestmark = [pytest.mark.services, pytest.mark.xdist_group("services")]
+pytestmark = [
+    pytest.mark.embedded(start=None),
+    pytest.mark.services,
+    pytest.mark.xdist_group("services"),
+]
 
 
 @pytest.fixture(scope="module")
@@ -30,7 +35,7 @@ def provider():
 
 
 @pytest.fixture(scope="module")
-def lab(tmp_path_factory, processes, provider):
+def lab(tmp_path_factory, embedded_loop, provider):
     login = {
         "second_factor_roles": '["operator"]',
         "provider_issuer": f'"{provider.issuer}"',
@@ -40,29 +45,25 @@ def lab(tmp_path_factory, processes, provider):
         "provider_authority": f'"{provider.authority}"',
     }
     changes = TWO_GATEWAYS | ADDRESS | {f"login.{key}": value for key, value in login.items()}
-    with asyncio.Runner() as runner:
-        context = web_lab(tmp_path_factory.mktemp("login"), changes, tls=True)
-        found = OperationsLab(runner, runner.run(context.__aenter__()), {})
-        try:
-            pages = found.url, found.web.url("")
-            provider.redirect_uris = [f"{page}/v1/login/callback" for page in pages]
-            provider.start()
-            yield found
-        finally:
-            runner.run(context.__aexit__(None, None, None))
+    context = web_lab(tmp_path_factory.mktemp("login"), changes, tls=True)
+    with entered(embedded_loop, context) as web:
+        found = OperationsLab(system, web, {})
+        provider.redirect_uris = [f"{page}/v1/login/callback" for page in (found.url, web.url(""))]
+        provider.start()
+        yield found
 
 
 @pytest.fixture(scope="module")
-def browser(lab):
+def browser(embedded_loop):
     options = [
         f"{each}, EXCLUDE localhost" if each.startswith("--host-resolver") else each
         for each in OPTIONS
     ]
-    started = lab.run(playwright.async_playwright().start())
+    started = embedded_loop.run(playwright.async_playwright().start())
     try:
-        yield lab.run(started.chromium.launch(executable_path=BROWSER, args=options))
+        yield embedded_loop.run(started.chromium.launch(executable_path=BROWSER, args=options))
     finally:
-        lab.run(started.stop())
+        embedded_loop.run(started.stop())
 
 
 @asynccontextmanager
@@ -123,100 +124,87 @@ def user_button(page, name):
     return page.get_by_role("button", name=f"{name}: change password")
 
 
-def test_a_code_of_oathtool_logs_in_once_and_fails_at_a_second_gateway(lab, browser):
-    async def run():
-        ann = await lab.web.add_user("ann")
-        async with tab(browser, lab.web.url("/")) as page:
-            await log_in(page, "ann", ann.password)
-            await user_button(page, "ann").click()
-            await expect(page.get_by_text("You have no second factor.")).to_be_visible()
-            await picture(page, "password")
-            await page.get_by_role("button", name="Second factor …").click()
-            secret, recovery = await enrol(page, "trader")
-            await page.get_by_role("button", name="Log out").click()
-            code = oathtool(secret, ahead_s=30)
-            await page.get_by_label("Code", exact=True).fill(code)
-            await log_in(page, "ann", ann.password)
-            await expect(user_button(page, "ann")).to_be_visible()
+async def test_a_code_of_oathtool_logs_in_once_and_fails_at_a_second_gateway(lab, browser):
+    ann = await lab.web.add_user("ann")
+    async with tab(browser, lab.web.url("/")) as page:
+        await log_in(page, "ann", ann.password)
+        await user_button(page, "ann").click()
+        await expect(page.get_by_text("You have no second factor.")).to_be_visible()
+        await picture(page, "password")
+        await page.get_by_role("button", name="Second factor …").click()
+        secret, recovery = await enrol(page, "trader")
+        await page.get_by_role("button", name="Log out").click()
+        code = oathtool(secret, ahead_s=30)
+        await page.get_by_label("Code", exact=True).fill(code)
+        await log_in(page, "ann", ann.password)
+        await expect(user_button(page, "ann")).to_be_visible()
 
-        async with tab(browser, lab.web.url("/", gateway=2)) as page:
-            await page.get_by_label("Code", exact=True).fill(code)
-            await log_in(page, "ann", ann.password)
-            await expect(page.get_by_text("User name, password or code is wrong")).to_be_visible()
-            await picture(page, "refused")
-            await send_code(page, recovery[0])
-            await user_button(page, "ann").click()
-            await expect(page.get_by_text("Recovery codes left: 9.")).to_be_visible()
-
-    lab.run(run())
+    async with tab(browser, lab.web.url("/", gateway=2)) as page:
+        await page.get_by_label("Code", exact=True).fill(code)
+        await log_in(page, "ann", ann.password)
+        await expect(page.get_by_text("User name, password or code is wrong")).to_be_visible()
+        await picture(page, "refused")
+        await send_code(page, recovery[0])
+        await user_button(page, "ann").click()
+        await expect(page.get_by_text("Recovery codes left: 9.")).to_be_visible()
 
 
-def test_a_trader_logs_in_through_the_provider_once_linked(lab, browser, provider):
-    async def run():
-        web = lab.web
-        bob = await web.add_user("bob", "ACC2")
-        async with tab(browser, web.url("/")) as page:
-            callbacks = []
-            page.on("request", lambda sent: "/callback?" in sent.url and callbacks.append(sent.url))
-            await through_provider(page, "bob")  # a user's name is no subject
-            await expect(
-                page.get_by_text("The login through the provider has failed")
-            ).to_be_visible()
-            log = web.exchange.config.data_dir / "log" / "gateway-web-1.log"
-            await wait_for(
-                lambda: "subject 'bob' has no user" in log.read_text(), "it is logged", 30
-            )
+async def test_a_trader_logs_in_through_the_provider_once_linked(lab, browser, provider):
+    web = lab.web
+    bob = await web.add_user("bob", "ACC2")
+    async with tab(browser, web.url("/")) as page:
+        callbacks = []
+        page.on("request", lambda sent: "/callback?" in sent.url and callbacks.append(sent.url))
+        await through_provider(page, "bob")  # a user's name is no subject
+        await expect(page.get_by_text("The login through the provider has failed")).to_be_visible()
+        log = web.exchange.config.data_dir / "log" / "gateway-web-1.log"
+        await wait_for(lambda: "subject 'bob' has no user" in log.read_text(), "it is logged", 30)
 
-            await web.verb("users", "link", "bob", "bob")
+        await web.verb("users", "link", "bob", "bob")
 
-            async def has_no_password():
-                login = {"user": "bob", "password": bob.password}
-                return (await web.ask(None, "POST", "/v1/login", login)).status == 401
+        async def has_no_password():
+            login = {"user": "bob", "password": bob.password}
+            return (await web.ask(None, "POST", "/v1/login", login)).status == 401
 
-            await wait_for(has_no_password, "the gateway has the link", 30)
-            await page.get_by_role("link", name="Log in with").click()
-            await expect(user_button(page, "bob")).to_be_visible()
+        await wait_for(has_no_password, "the gateway has the link", 30)
+        await page.get_by_role("link", name="Log in with").click()
+        await expect(user_button(page, "bob")).to_be_visible()
 
-        async def outcome(url, **headers):
-            async with web.http.get(url, headers=headers, allow_redirects=False) as answer:
-                assert "exchange_login" not in answer.cookies
-                return answer.headers["Location"], answer.cookies.get("exchange_login_flow")
+    async def outcome(url, **headers):
+        async with web.http.get(url, headers=headers, allow_redirects=False) as answer:
+            assert "exchange_login" not in answer.cookies
+            return answer.headers["Location"], answer.cookies.get("exchange_login_flow")
 
-        # The answer of the provider is of no use to another browser, whatever that has started.
-        to_provider, flow = await outcome(web.url("/v1/login/provider"))
-        state = to_provider.partition("state=")[2].partition("&")[0]
-        cookie = {"Cookie": f"{flow.key}={flow.value}"}
-        used_code = callbacks[-1].partition("&")[0] + f"&state={state}"
-        for url, headers in ((callbacks[-1], {}), (callbacks[-1], cookie), (used_code, cookie)):
-            assert (await outcome(url, **headers))[0] == "/?login=refused"
-        with provider.away():
-            assert (await outcome(used_code, **cookie))[0] == "/?login=unavailable"
-
-    lab.run(run())
+    # The answer of the provider is of no use to another browser, whatever that has started.
+    to_provider, flow = await outcome(web.url("/v1/login/provider"))
+    state = to_provider.partition("state=")[2].partition("&")[0]
+    cookie = {"Cookie": f"{flow.key}={flow.value}"}
+    used_code = callbacks[-1].partition("&")[0] + f"&state={state}"
+    for url, headers in ((callbacks[-1], {}), (callbacks[-1], cookie), (used_code, cookie)):
+        assert (await outcome(url, **headers))[0] == "/?login=refused"
+    with provider.away():
+        assert (await outcome(used_code, **cookie))[0] == "/?login=unavailable"
 
 
-def test_an_operator_enrols_after_the_provider_and_then_needs_a_code(lab, browser, provider):
-    async def run():
-        await lab.web.add_user("eve")
-        await lab.web.act((CommandKind.ADD_USER, "olga", "", 3, ("", "", b"")))
-        await lab.web.act((CommandKind.LINK_USER, "olga", provider.issuer, "248289761001"))
-        async with tab(browser, lab.url) as page:
-            await through_provider(page, "248289761001")
-            await expect(page.get_by_text("This login needs a second factor")).to_be_visible()
-            secret, _ = await enrol(page, "operator")
-            await page.get_by_role("button", name="Log out").click()
-            await page.get_by_role("link", name="Log in with").click()
-            await expect(page.get_by_text("Enter the code of your authenticator")).to_be_visible()
-            for path in ("/v1/overview", "/v1/second-factor"):
-                assert await page.evaluate(f"fetch('{path}').then((each) => each.status)") == 403
-            await send_code(page, oathtool(secret, ahead_s=30))
+async def test_an_operator_enrols_after_the_provider_and_then_needs_a_code(lab, browser, provider):
+    await lab.web.add_user("eve")
+    await lab.web.act((CommandKind.ADD_USER, "olga", "", 3, ("", "", b"")))
+    await lab.web.act((CommandKind.LINK_USER, "olga", provider.issuer, "248289761001"))
+    async with tab(browser, lab.url) as page:
+        await through_provider(page, "248289761001")
+        await expect(page.get_by_text("This login needs a second factor")).to_be_visible()
+        secret, _ = await enrol(page, "operator")
+        await page.get_by_role("button", name="Log out").click()
+        await page.get_by_role("link", name="Log in with").click()
+        await expect(page.get_by_text("Enter the code of your authenticator")).to_be_visible()
+        for path in ("/v1/overview", "/v1/second-factor"):
+            assert await page.evaluate(f"fetch('{path}').then((each) => each.status)") == 403
+        await send_code(page, oathtool(secret, ahead_s=30))
 
-            await page.get_by_role("link", name="Accounts", exact=True).click()
-            await page.get_by_role("button", name="Reset a second factor").click()
-            await page.get_by_label("User", exact=True).fill("eve")
-            await page.get_by_label("Reason").fill("lost her phone")
-            await page.keyboard.press("Enter")
-            await expect(page.get_by_text("eve has no second factor: ")).to_be_visible()
-            await picture(page, "reset")
-
-    lab.run(run())
+        await page.get_by_role("link", name="Accounts", exact=True).click()
+        await page.get_by_role("button", name="Reset a second factor").click()
+        await page.get_by_label("User", exact=True).fill("eve")
+        await page.get_by_label("Reason").fill("lost her phone")
+        await page.keyboard.press("Enter")
+        await expect(page.get_by_text("eve has no second factor: ")).to_be_visible()
+        await picture(page, "reset")

@@ -2,15 +2,12 @@
 
 from __future__ import annotations
 
-import asyncio
 import csv
 from typing import Any
 
 import pytest
-from click.testing import CliRunner
 from support.operations_lab import OperationsLab
 
-from exchange.cli import cli
 from gateway.http.errors import Code
 from harness.local import wait_for
 from oms.commands import BustTrade, CommandKind, EndDay
@@ -21,187 +18,156 @@ LIMITS = {"scope": "account", "name": "ACC2", "reason": "new member"}
 KILL = {"scope": "firm", "name": "FIRM1", "status": "halted", "reason": "runaway"}
 
 
-def test_the_page_and_the_modules_that_it_shares_come_from_here(lab: OperationsLab) -> None:
-    async def run() -> None:
-        for path in ("/", "/main.js", "/operations.css", "/web/page/store.js"):
-            found = await lab.ask("", "GET", path)
-            assert found.status == 200, path
-            assert "default-src 'self'" in found.headers["Content-Security-Policy"]
-        assert (await lab.ask("", "GET", "/reference/")).status == 404
-
-    lab.run(run())
+async def test_the_page_and_the_modules_that_it_shares_come_from_here(lab: OperationsLab) -> None:
+    for path in ("/", "/main.js", "/operations.css", "/web/page/store.js"):
+        found = await lab.ask("", "GET", path)
+        assert found.status == 200, path
+        assert "default-src 'self'" in found.headers["Content-Security-Policy"]
+    assert (await lab.ask("", "GET", "/reference/")).status == 404
 
 
-def test_only_people_without_an_account_log_in(lab: OperationsLab) -> None:
-    async def run() -> None:
-        found = await lab.log_in("olga")
-        assert (found.status, found.body) == (200, {"user": "olga", "role": "operator"})
-        assert {"HttpOnly", "SameSite=Strict"} <= set(found.headers["Set-Cookie"].split("; "))
-        trader = await lab.web.add_user("ann")
-        login = {"user": "ann", "password": trader.password}
-        assert (await lab.ask("", "POST", "/v1/login", login)).body["code"] == Code.WRONG_PASSWORD
-        at_gateway = {"user": "olga", "password": lab.passwords["olga"]}
-        assert (await lab.web.ask(None, "POST", "/v1/login", at_gateway)).status == 401
-        for path in ("/v1/overview", "/v1/names", "/v1/me"):
-            refused = await lab.ask("", "GET", path)
-            assert (refused.status, refused.headers["Content-Type"]) == (
-                *(401, "application/problem+json"),
-            )
-            assert "log in" in refused.body["detail"]
-
-    lab.run(run())
+async def test_only_people_without_an_account_log_in(lab: OperationsLab) -> None:
+    found = await lab.log_in("olga")
+    assert (found.status, found.body) == (200, {"user": "olga", "role": "operator"})
+    assert {"HttpOnly", "SameSite=Strict"} <= set(found.headers["Set-Cookie"].split("; "))
+    trader = await lab.web.add_user("ann")
+    login = {"user": "ann", "password": trader.password}
+    assert (await lab.ask("", "POST", "/v1/login", login)).body["code"] == Code.WRONG_PASSWORD
+    at_gateway = {"user": "olga", "password": lab.passwords["olga"]}
+    assert (await lab.web.ask(None, "POST", "/v1/login", at_gateway)).status == 401
+    for path in ("/v1/overview", "/v1/names", "/v1/me"):
+        refused = await lab.ask("", "GET", path)
+        assert (refused.status, refused.headers["Content-Type"]) == (
+            *(401, "application/problem+json"),
+        )
+        assert "log in" in refused.body["detail"]
 
 
-def test_the_state_of_the_exchange_is_shown(lab: OperationsLab) -> None:
-    async def run() -> None:
-        found = await lab.overview("vera")
-        assert [node["node"] for node in found["nodes"]] == [1, 2, 3]
-        assert sum(node["role"] == "leader" for node in found["nodes"]) == 1
-        assert all(node["diskFreeBytes"] > 0 for node in found["nodes"])
-        assert {each["name"] for each in found["gateways"]} == {
-            *("gateway-fix", "gateway-ouch-1", "gateway-web-1"),
-        }
-        assert found["sessions"]["total"] >= 18
-        assert found["market"]["total"] == len(found["market"]["rows"])
-        assert found["limits"] == {"isCounted": True, "near": []}
-        found = (await lab.ask("vera", "GET", "/v1/overview?find=aa")).body
-        assert [row["symbol"] for row in found["market"]["rows"]] == ["AAPL"]
-        names = (await lab.ask("vera", "GET", "/v1/names")).body
-        assert "ACC1" in names["account"]
-        assert {"CLIENT1", "OUCH1"} <= set(names["session"])
-
-    lab.run(run())
+async def test_the_state_of_the_exchange_is_shown(lab: OperationsLab) -> None:
+    found = await lab.overview("vera")
+    assert [node["node"] for node in found["nodes"]] == [1, 2, 3]
+    assert sum(node["role"] == "leader" for node in found["nodes"]) == 1
+    assert all(node["diskFreeBytes"] > 0 for node in found["nodes"])
+    assert {each["name"] for each in found["gateways"]} == {
+        *("gateway-fix", "gateway-ouch-1", "gateway-web-1"),
+    }
+    assert found["sessions"]["total"] >= 18
+    assert found["market"]["total"] == len(found["market"]["rows"])
+    assert found["limits"] == {"isCounted": True, "near": []}
+    found = (await lab.ask("vera", "GET", "/v1/overview?find=aa")).body
+    assert [row["symbol"] for row in found["market"]["rows"]] == ["AAPL"]
+    names = (await lab.ask("vera", "GET", "/v1/names")).body
+    assert "ACC1" in names["account"]
+    assert {"CLIENT1", "OUCH1"} <= set(names["session"])
 
 
-def test_the_verbs_find_orders_and_trades(lab: OperationsLab) -> None:
-    async def run() -> None:
-        web = lab.web
-        buyer, seller = await web.add_user("bea", "ACC3"), await web.add_user("sam", "ACC4")
-        order = {"symbol": "INTC", "side": "BUY", "quantity": 30, "price": "99.50"}
-        for name in ("=1+1", "second"):
-            await web.ask(buyer, "POST", "/v1/orders", order | {"clientOrderId": name})
-        for _ in range(2):
-            await web.ask(seller, "POST", "/v1/orders", order | {"side": "SELL", "quantity": 10})
-        listed = await web.verb("orders", "--account", "ACC3", "--limit", "1")
-        [first] = listed.pop("orders")
-        assert listed == {"total": 2, "is_complete": False}
-        assert (first["name"], first["open"], first["price"]) == ("=1+1", 10, 995_000)
-        [_, older] = (await web.verb("trades", "--symbol", "INTC"))["trades"]
-        await web.act(BustTrade(CommandKind.BUST_TRADE, older["match_number"], "wrong"))
+async def test_the_verbs_find_orders_and_trades(lab: OperationsLab) -> None:
+    web = lab.web
+    buyer, seller = await web.add_user("bea", "ACC3"), await web.add_user("sam", "ACC4")
+    order = {"symbol": "INTC", "side": "BUY", "quantity": 30, "price": "99.50"}
+    for name in ("=1+1", "second"):
+        await web.ask(buyer, "POST", "/v1/orders", order | {"clientOrderId": name})
+    for _ in range(2):
+        await web.ask(seller, "POST", "/v1/orders", order | {"side": "SELL", "quantity": 10})
+    listed = await web.verb("orders", "--account", "ACC3", "--limit", "1")
+    [first] = listed.pop("orders")
+    assert listed == {"total": 2, "is_complete": False}
+    assert (first["name"], first["open"], first["price"]) == ("=1+1", 10, 995_000)
+    [_, older] = (await web.verb("trades", "--symbol", "INTC"))["trades"]
+    await web.act(BustTrade(CommandKind.BUST_TRADE, older["match_number"], "wrong"))
 
-        lines = (await printed(lab, "trades", "--account", "ACC4", "--from", "00:00")).splitlines()
-        assert [line.split()[-1] == "busted" for line in lines[-2:]] == [False, True]
-        assert lines[-1].split()[3:7] == ["INTC", "10", "99.50", "ACC3"]
-        history = await printed(lab, "orders", str(first["order_id"]), "--csv")
-        assert [(row["step"], row["name"]) for row in csv.DictReader(history.splitlines())] == [
-            (step, "'=1+1") for step in ("accepted", "executed", "executed", "busted")
-        ]
-        await web.ask(buyer, "DELETE", "/v1/orders")
-
-    lab.run(run())
+    lines = (await printed(lab, "trades", "--account", "ACC4", "--from", "00:00")).splitlines()
+    assert [line.split()[-1] == "busted" for line in lines[-2:]] == [False, True]
+    assert lines[-1].split()[3:7] == ["INTC", "10", "99.50", "ACC3"]
+    history = await printed(lab, "orders", str(first["order_id"]), "--csv")
+    assert [(row["step"], row["name"]) for row in csv.DictReader(history.splitlines())] == [
+        (step, "'=1+1") for step in ("accepted", "executed", "executed", "busted")
+    ]
+    await web.ask(buyer, "DELETE", "/v1/orders")
 
 
 async def printed(lab: OperationsLab, *arguments: str) -> str:
-    words = [*arguments, "--config", str(lab.web.exchange.config.source)]
-    result = await asyncio.to_thread(CliRunner().invoke, cli, words, catch_exceptions=False)
-    assert result.exit_code == 0, result.output
-    return result.stdout
+    done = await lab.web.exchange.command(*arguments)
+    assert done.returncode == 0, done.stderr
+    return done.stdout
 
 
-def test_an_action_is_seen_with_the_name_and_the_reason(lab: OperationsLab) -> None:
-    async def run() -> None:
-        done = await lab.ask("olga", "POST", "/v1/market", HALT)
-        assert (done.status, done.body) == (200, {"text": "AAPL is halted", "change": None})
-        found = await lab.overview()
-        state = {row["symbol"]: row["state"] for row in found["market"]["rows"]}
-        assert (state["AAPL"], state["MSFT"]) == ("HALTED", "TRADING")
-        row = found["audit"][0]
-        said = (row["operator"], row["action"], row["reason"])
-        assert said == ("olga", "market halt AAPL", "news")
-        resume = HALT | {"action": "resume", "reason": "news is out"}
-        assert (await lab.ask("otto", "POST", "/v1/market", resume)).status == 200
-        listed = await lab.web.verb("audit", "list", "--last", "2")
-        assert [(one["operator"], one["action"], one["reason"]) for one in listed] == [
-            said,
-            ("otto", "market resume AAPL", "news is out"),
-        ]
-
-    lab.run(run())
+async def test_an_action_is_seen_with_the_name_and_the_reason(lab: OperationsLab) -> None:
+    done = await lab.ask("olga", "POST", "/v1/market", HALT)
+    assert (done.status, done.body) == (200, {"text": "AAPL is halted", "change": None})
+    found = await lab.overview()
+    state = {row["symbol"]: row["state"] for row in found["market"]["rows"]}
+    assert (state["AAPL"], state["MSFT"]) == ("HALTED", "TRADING")
+    row = found["audit"][0]
+    said = (row["operator"], row["action"], row["reason"])
+    assert said == ("olga", "market halt AAPL", "news")
+    resume = HALT | {"action": "resume", "reason": "news is out"}
+    assert (await lab.ask("otto", "POST", "/v1/market", resume)).status == 200
+    listed = await lab.web.verb("audit", "list", "--last", "2")
+    assert [(one["operator"], one["action"], one["reason"]) for one in listed] == [
+        said,
+        ("otto", "market resume AAPL", "news is out"),
+    ]
 
 
-def test_the_kill_switch_stops_a_firm_until_it_is_reinstated(lab: OperationsLab) -> None:
-    async def run() -> None:
-        firm = (await lab.ask("olga", "GET", "/v1/names")).body["firm"][0]
-        kill = KILL | {"name": firm}
-        done = await lab.ask("olga", "POST", "/v1/status", kill)
-        assert done.body["text"] == f"firm {firm} is halted"
-        stopped = {"scope": "firm", "name": firm, "symbol": "", "status": "HALTED"}
-        assert (await lab.overview())["stopped"] == [stopped]
-        done = await lab.ask("olga", "POST", "/v1/status", kill | {"status": "active"})
-        assert (done.status, (await lab.overview())["stopped"]) == (200, [])
-        actions = [one["action"] for one in await lab.web.verb("audit", "list", "--last", "2")]
-        assert actions == [
-            f"kill-switch --firm {firm} --status {status}" for status in ("halted", "active")
-        ]
-
-    lab.run(run())
+async def test_the_kill_switch_stops_a_firm_until_it_is_reinstated(lab: OperationsLab) -> None:
+    firm = (await lab.ask("olga", "GET", "/v1/names")).body["firm"][0]
+    kill = KILL | {"name": firm}
+    done = await lab.ask("olga", "POST", "/v1/status", kill)
+    assert done.body["text"] == f"firm {firm} is halted"
+    stopped = {"scope": "firm", "name": firm, "symbol": "", "status": "HALTED"}
+    assert (await lab.overview())["stopped"] == [stopped]
+    done = await lab.ask("olga", "POST", "/v1/status", kill | {"status": "active"})
+    assert (done.status, (await lab.overview())["stopped"]) == (200, [])
+    actions = [one["action"] for one in await lab.web.verb("audit", "list", "--last", "2")]
+    assert actions == [
+        f"kill-switch --firm {firm} --status {status}" for status in ("halted", "active")
+    ]
 
 
-def test_limits_change_one_by_one(lab: OperationsLab) -> None:
-    async def run() -> None:
-        for limits in ({"maxGrossValue": "5000.50"}, {"maxOrders": 7}, {"maxOrders": None}):
-            done = await lab.ask("olga", "POST", "/v1/limits", LIMITS | limits)
-            assert done.status == (200 if any(limits.values()) else 422), done.body
-        found = await lab.web.verb("risk", "show", "ACC2")
-        assert found["set_by"]["exchange"] == {"max_gross_value": 50_005_000, "max_orders": 7}
-
-    lab.run(run())
+async def test_limits_change_one_by_one(lab: OperationsLab) -> None:
+    for limits in ({"maxGrossValue": "5000.50"}, {"maxOrders": 7}, {"maxOrders": None}):
+        done = await lab.ask("olga", "POST", "/v1/limits", LIMITS | limits)
+        assert done.status == (200 if any(limits.values()) else 422), done.body
+    found = await lab.web.verb("risk", "show", "ACC2")
+    assert found["set_by"]["exchange"] == {"max_gross_value": 50_005_000, "max_orders": 7}
 
 
-def test_a_viewer_looks_and_does_nothing(lab: OperationsLab) -> None:
-    async def run() -> None:
-        before = await lab.web.verb("audit", "list")
-        for path, body in (("/v1/market", HALT), ("/v1/status", KILL), ("/v1/busts", BUST)):
-            refused = await lab.ask("vera", "POST", path, body)
-            assert (refused.status, refused.body["code"]) == (403, Code.NOT_ALLOWED)
-            assert "needs the role operator" in refused.body["detail"]
-        assert await lab.web.verb("audit", "list") == before
-
-    lab.run(run())
+async def test_a_viewer_looks_and_does_nothing(lab: OperationsLab) -> None:
+    before = await lab.web.verb("audit", "list")
+    for path, body in (("/v1/market", HALT), ("/v1/status", KILL), ("/v1/busts", BUST)):
+        refused = await lab.ask("vera", "POST", path, body)
+        assert (refused.status, refused.body["code"]) == (403, Code.NOT_ALLOWED)
+        assert "needs the role operator" in refused.body["detail"]
+    assert await lab.web.verb("audit", "list") == before
 
 
-def test_a_compliance_officer_looks_and_does_not_run_the_market(lab: OperationsLab) -> None:
-    async def run() -> None:
-        assert (await lab.log_in("cleo")).body["role"] == "compliance"
-        assert (await lab.ask("cleo", "GET", "/v1/accounts/ACC1")).status == 200
-        refused = await lab.ask("cleo", "POST", "/v1/market", HALT)
-        assert refused.status == 403
-        assert "cleo is a compliance officer" in refused.body["detail"]
-        for path, remedy in ("alerts", "surveillance.enabled"), ("orders", "addresses.posttrade"):
-            absent = await lab.ask("cleo", "GET", f"/v1/compliance/{path}")
-            assert (absent.status, remedy in absent.body["detail"]) == (404, True)
-
-    lab.run(run())
+async def test_a_compliance_officer_looks_and_does_not_run_the_market(lab: OperationsLab) -> None:
+    assert (await lab.log_in("cleo")).body["role"] == "compliance"
+    assert (await lab.ask("cleo", "GET", "/v1/accounts/ACC1")).status == 200
+    refused = await lab.ask("cleo", "POST", "/v1/market", HALT)
+    assert refused.status == 403
+    assert "cleo is a compliance officer" in refused.body["detail"]
+    for path, remedy in ("alerts", "surveillance.enabled"), ("orders", "addresses.posttrade"):
+        absent = await lab.ask("cleo", "GET", f"/v1/compliance/{path}")
+        assert (absent.status, remedy in absent.body["detail"]) == (404, True)
 
 
-def test_other_sites_and_forms_change_nothing(lab: OperationsLab) -> None:
-    async def run() -> None:
-        before = await lab.web.verb("audit", "list")
-        for headers, status in (
-            ({"Origin": "https://elsewhere.example"}, 403),
-            ({"Origin": "null"}, 403),
-            ({"Origin": ""}, 403),
-            ({"Content-Type": "text/plain"}, 415),
-            ({"Content-Type": "application/x-www-form-urlencoded"}, 415),
-        ):
-            for path in ("/v1/market", "/v1/login", "/v1/logout"):
-                refused = await lab.ask("olga", "POST", path, HALT, **headers)
-                assert refused.status == status, (path, headers)
-                assert refused.body["status"] == status
-        assert (await lab.ask("olga", "GET", "/v1/me", Host="evil.example")).status == 421
-        assert await lab.web.verb("audit", "list") == before
-
-    lab.run(run())
+async def test_other_sites_and_forms_change_nothing(lab: OperationsLab) -> None:
+    before = await lab.web.verb("audit", "list")
+    for headers, status in (
+        ({"Origin": "https://elsewhere.example"}, 403),
+        ({"Origin": "null"}, 403),
+        ({"Origin": ""}, 403),
+        ({"Content-Type": "text/plain"}, 415),
+        ({"Content-Type": "application/x-www-form-urlencoded"}, 415),
+    ):
+        for path in ("/v1/market", "/v1/login", "/v1/logout"):
+            refused = await lab.ask("olga", "POST", path, HALT, **headers)
+            assert refused.status == status, (path, headers)
+            assert refused.body["status"] == status
+    assert (await lab.ask("olga", "GET", "/v1/me", Host="evil.example")).status == 421
+    assert await lab.web.verb("audit", "list") == before
 
 
 @pytest.mark.parametrize(
@@ -233,10 +199,10 @@ def test_other_sites_and_forms_change_nothing(lab: OperationsLab) -> None:
         ("/v1/nothing", {}, 404, "/v1/nothing"),
     ],
 )
-def test_bad_input_is_answered_with_what_is_allowed(
+async def test_bad_input_is_answered_with_what_is_allowed(
     lab: OperationsLab, path: str, body: Any, status: int, said: str
 ) -> None:
-    refused = lab.run(lab.ask("olga", "POST", path, body))
+    refused = await lab.ask("olga", "POST", path, body)
     assert (refused.status, refused.body["status"]) == (status, status), refused.body
     assert said in refused.body["detail"]
 
@@ -254,108 +220,95 @@ def test_bad_input_is_answered_with_what_is_allowed(
         ("/v1/history?range=1y", 422, "1y"),
     ],
 )
-def test_a_bad_question_is_answered_with_its_cause(
+async def test_a_bad_question_is_answered_with_its_cause(
     lab: OperationsLab, path: str, status: int, said: str
 ) -> None:
-    refused = lab.run(lab.ask("vera", "GET", path))
+    refused = await lab.ask("vera", "GET", path)
     assert (refused.status, said in refused.body["detail"]) == (status, True), refused.body
-    assert lab.run(lab.ask("", "GET", path)).status == 401
+    assert (await lab.ask("", "GET", path)).status == 401
 
 
-def test_the_death_of_a_leader_is_shown_and_actions_go_on(lab: OperationsLab) -> None:
-    async def run() -> None:
-        exchange = lab.web.exchange
-        old = await exchange.leader()
-        await exchange.kill(f"node-{old}")
-        new = await exchange.leader()
-        done = await lab.ask("olga", "POST", "/v1/market", HALT | {"symbol": "MSFT"})
-        assert done.status == 200, done.body
+async def test_the_death_of_a_leader_is_shown_and_actions_go_on(lab: OperationsLab) -> None:
+    exchange = lab.web.exchange
+    old = await exchange.leader()
+    await exchange.kill(f"node-{old}")
+    new = await exchange.leader()
+    done = await lab.ask("olga", "POST", "/v1/market", HALT | {"symbol": "MSFT"})
+    assert done.status == 200, done.body
 
-        async def is_told() -> bool:
-            found = await lab.overview()
-            roles = {node["node"]: node["role"] for node in found["nodes"]}
-            changes = [(one["fromNode"], one["toNode"]) for one in found["failovers"]]
-            return (roles[old], roles[new], changes[-1:]) == (None, "leader", [(old, new)])
+    async def is_told() -> bool:
+        found = await lab.overview()
+        roles = {node["node"]: node["role"] for node in found["nodes"]}
+        changes = [(one["fromNode"], one["toNode"]) for one in found["failovers"]]
+        return (roles[old], roles[new], changes[-1:]) == (None, "leader", [(old, new)])
 
-        await wait_for(is_told, "the page shows the new leader", 10.0, poll_s=0.1)
-        states = {row["symbol"]: row["state"] for row in (await lab.overview())["market"]["rows"]}
-        assert states["MSFT"] == "HALTED"
-        state = (await lab.overview())["state"]
-        assert state["level"] != "ok"
-        assert f"Node {old} does not answer" in [each["title"] for each in state["reasons"]]
-        await exchange.restart(f"node-{old}")
-
-    lab.run(run())
+    await wait_for(is_told, "the page shows the new leader", 10.0, poll_s=0.1)
+    states = {row["symbol"]: row["state"] for row in (await lab.overview())["market"]["rows"]}
+    assert states["MSFT"] == "HALTED"
+    state = (await lab.overview())["state"]
+    assert state["level"] != "ok"
+    assert f"Node {old} does not answer" in [each["title"] for each in state["reasons"]]
+    await exchange.restart(f"node-{old}")
 
 
-def test_a_revoked_operator_is_out_at_once(lab: OperationsLab) -> None:
-    async def run() -> None:
-        added = await lab.web.verb("users", "add", "oskar", "--role", "operator")
-        assert set(added) == {"name", "account", "role", "password"}
-        lab.passwords["oskar"] = added["password"]
-        assert (await lab.ask("oskar", "GET", "/v1/me")).status == 200
-        await lab.web.verb("users", "revoke", "oskar")
-        assert (await lab.ask("oskar", "POST", "/v1/market", HALT)).status == 401
-
-    lab.run(run())
+async def test_a_revoked_operator_is_out_at_once(lab: OperationsLab) -> None:
+    added = await lab.web.verb("users", "add", "oskar", "--role", "operator")
+    assert set(added) == {"name", "account", "role", "password"}
+    lab.passwords["oskar"] = added["password"]
+    assert (await lab.ask("oskar", "GET", "/v1/me")).status == 200
+    await lab.web.verb("users", "revoke", "oskar")
+    assert (await lab.ask("oskar", "POST", "/v1/market", HALT)).status == 401
 
 
-def test_a_trade_that_the_state_has_forgotten_is_busted_from_the_events(lab: OperationsLab) -> None:
-    async def run() -> None:
-        web, order = lab.web, {"symbol": "NVDA", "quantity": 7, "price": "100.00"}
-        for name, account, side in (("bo", "ACC5", "BUY"), ("si", "ACC6", "SELL")):
-            user = await web.add_user(name, account)
-            await web.ask(user, "POST", "/v1/orders", order | {"side": side})
-        await web.act(EndDay(CommandKind.END_DAY))
-        await lab.ask("olga", "POST", "/v1/market", {"action": "open", "reason": "a new day"})
-        [trade] = (await lab.ask("olga", "GET", "/v1/trades?symbol=NVDA")).body["trades"]
-        number = trade["match_number"]
-        done = await lab.ask("olga", "POST", "/v1/busts", BUST | {"match": number})
-        assert done.body["text"].startswith(f"trade {number} is busted: 7 NVDA at 100.00")
-        outcomes = [each["outcome"] for each in (await lab.overview())["audit"][:2]]
-        assert outcomes == ["carried out", "carried out"]  # the bust, and the opening before it
-
-    lab.run(run())
-
-
-def test_a_deposit_waits_for_another_operator_where_it_takes_two(lab: OperationsLab) -> None:
-    async def run() -> None:
-        deposit = {"account": "ACC1", "amount": "1,250.50", "reason": "wire 17"}
-        done = await lab.ask("olga", "POST", "/v1/deposits", deposit)
-        assert done.body["text"].startswith("ACC1 has "), done.body
-        await lab.web.verb("approvals", "require", "2")  # from now on; so this is the last test
-        waits = (await lab.ask("olga", "POST", "/v1/deposits", deposit)).body["change"]
-        [shown] = (await lab.overview())["changes"]["waiting"]
-        assert (shown["number"], shown["operator"]) == (waits, "olga")
-        assert shown["change"] == "accounts deposit ACC1 1250.50"
-        answer = {"isApproved": True, "reason": "seen the wire"}
-        refused = await lab.ask("olga", "POST", f"/v1/changes/{waits}", answer)
-        assert (refused.status, refused.body["code"]) == (422, Code.COMMAND_REFUSED)
-        assert "another operator" in refused.body["detail"]
-        done = await lab.ask("otto", "POST", f"/v1/changes/{waits}", answer)
-        assert done.body["text"] == f"change {waits} is carried out"
-        assert (await lab.overview())["changes"]["waiting"] == []
-
-    lab.run(run())
+async def test_a_trade_that_the_state_has_forgotten_is_busted_from_the_events(
+    lab: OperationsLab,
+) -> None:
+    web, order = lab.web, {"symbol": "NVDA", "quantity": 7, "price": "100.00"}
+    for name, account, side in (("bo", "ACC5", "BUY"), ("si", "ACC6", "SELL")):
+        user = await web.add_user(name, account)
+        await web.ask(user, "POST", "/v1/orders", order | {"side": side})
+    await web.act(EndDay(CommandKind.END_DAY))
+    await lab.ask("olga", "POST", "/v1/market", {"action": "open", "reason": "a new day"})
+    [trade] = (await lab.ask("olga", "GET", "/v1/trades?symbol=NVDA")).body["trades"]
+    number = trade["match_number"]
+    done = await lab.ask("olga", "POST", "/v1/busts", BUST | {"match": number})
+    assert done.body["text"].startswith(f"trade {number} is busted: 7 NVDA at 100.00")
+    outcomes = [each["outcome"] for each in (await lab.overview())["audit"][:2]]
+    assert outcomes == ["carried out", "carried out"]  # the bust, and the opening before it
 
 
-def test_a_viewer_reads_what_the_verbs_show(lab: OperationsLab) -> None:
-    async def run() -> None:
-        async def read(path: str) -> Any:
-            assert (await lab.ask("", "GET", path)).status == 401
-            return (await lab.ask("vera", "GET", path)).body
+async def test_a_deposit_waits_for_another_operator_where_it_takes_two(lab: OperationsLab) -> None:
+    deposit = {"account": "ACC1", "amount": "1,250.50", "reason": "wire 17"}
+    done = await lab.ask("olga", "POST", "/v1/deposits", deposit)
+    assert done.body["text"].startswith("ACC1 has "), done.body
+    await lab.web.verb("approvals", "require", "2")  # from now on; so this is the last test
+    waits = (await lab.ask("olga", "POST", "/v1/deposits", deposit)).body["change"]
+    [shown] = (await lab.overview())["changes"]["waiting"]
+    assert (shown["number"], shown["operator"]) == (waits, "olga")
+    assert shown["change"] == "accounts deposit ACC1 1250.50"
+    answer = {"isApproved": True, "reason": "seen the wire"}
+    refused = await lab.ask("olga", "POST", f"/v1/changes/{waits}", answer)
+    assert (refused.status, refused.body["code"]) == (422, Code.COMMAND_REFUSED)
+    assert "another operator" in refused.body["detail"]
+    done = await lab.ask("otto", "POST", f"/v1/changes/{waits}", answer)
+    assert done.body["text"] == f"change {waits} is carried out"
+    assert (await lab.overview())["changes"]["waiting"] == []
 
-        shown = await lab.web.verb("accounts", "show", "ACC9")
-        assert (await read("/v1/accounts/ACC9/positions"))["positions"] == shown.pop("positions")
-        assert await read("/v1/accounts/ACC9") == shown
-        page = await read("/v1/accounts?first=8")
-        assert (page["total"], page["accounts"][0]["account"]) == (9, "ACC9")
-        assert (await read("/v1/instruments"))["instruments"][0]["margin_bps"] == 2_500
-        assert (await read("/v1/accounts/ACC9/limits"))["used"]["orders"] == 0
-        assert "used" in await read("/v1/firms/FIRM1/limits")
-        assert isinstance(await read("/v1/statuses"), list)
-        assert "waiting" in await read("/v1/changes")
-        for path in ("/v1/accounts/NONE/positions", "/v1/firms/NONE/limits"):
-            assert (await read(path))["code"] == Code.NOT_FOUND
 
-    lab.run(run())
+async def test_a_viewer_reads_what_the_verbs_show(lab: OperationsLab) -> None:
+    async def read(path: str) -> Any:
+        assert (await lab.ask("", "GET", path)).status == 401
+        return (await lab.ask("vera", "GET", path)).body
+
+    shown = await lab.web.verb("accounts", "show", "ACC9")
+    assert (await read("/v1/accounts/ACC9/positions"))["positions"] == shown.pop("positions")
+    assert await read("/v1/accounts/ACC9") == shown
+    page = await read("/v1/accounts?first=8")
+    assert (page["total"], page["accounts"][0]["account"]) == (9, "ACC9")
+    assert (await read("/v1/instruments"))["instruments"][0]["margin_bps"] == 2_500
+    assert (await read("/v1/accounts/ACC9/limits"))["used"]["orders"] == 0
+    assert "used" in await read("/v1/firms/FIRM1/limits")
+    assert isinstance(await read("/v1/statuses"), list)
+    assert "waiting" in await read("/v1/changes")
+    for path in ("/v1/accounts/NONE/positions", "/v1/firms/NONE/limits"):
+        assert (await read(path))["code"] == Code.NOT_FOUND

@@ -6,10 +6,13 @@ import asyncio
 import re
 from typing import Any
 
+import pytest
 from support.browser_lab import change_password, expect, log_in, moving_market, opened, overflowing
 from support.operations_lab import OperationsLab
 
 from harness.local import wait_for
+
+pytestmark = pytest.mark.embedded(start=None)
 
 
 async def show(page: Any, view: str) -> None:
@@ -36,142 +39,133 @@ async def confirm_bust(page: Any, number: int) -> None:
     await page.keyboard.press("Enter")
 
 
-def test_an_operator_halts_an_instrument_and_stops_a_firm(lab: OperationsLab) -> None:
-    async def run() -> None:
-        firm = (await lab.ask("olga", "GET", "/v1/names")).body["firm"][0]
-        async with moving_market(lab.web.exchange), opened(lab.url) as page:
-            await log_in(page, "olga", "wrong")
-            await expect(page.get_by_role("alert")).to_contain_text("password")
-            await log_in(page, "olga", lab.passwords["olga"])
-            dialog = page.get_by_role("dialog")
-            audit = page.get_by_role("region", name="What operators did")
+async def test_an_operator_halts_an_instrument_and_stops_a_firm(lab: OperationsLab) -> None:
+    firm = (await lab.ask("olga", "GET", "/v1/names")).body["firm"][0]
+    async with moving_market(lab.web.exchange), opened(lab.url) as page:
+        await log_in(page, "olga", "wrong")
+        await expect(page.get_by_role("alert")).to_contain_text("password")
+        await log_in(page, "olga", lab.passwords["olga"])
+        dialog = page.get_by_role("dialog")
+        audit = page.get_by_role("region", name="What operators did")
 
-            chart = page.get_by_role("region", name="Orders per second")
-            await expect(chart.get_by_role("listitem").first).to_have_text(re.compile(r"New [1-9]"))
-            await chart.get_by_role("slider").press("Home")
-            await expect(chart).to_contain_text("not measured")
-            await page.get_by_role("button", name="1 hour").click()
-            await expect(page.locator(".ranges")).to_contain_text("in steps of 20 s")
-            assert page.url.endswith("#/?range=1h")
+        chart = page.get_by_role("region", name="Orders per second")
+        await expect(chart.get_by_role("listitem").first).to_have_text(re.compile(r"New [1-9]"))
+        await chart.get_by_role("slider").press("Home")
+        await expect(chart).to_contain_text("not measured")
+        await page.get_by_role("button", name="1 hour").click()
+        await expect(page.locator(".ranges")).to_contain_text("in steps of 20 s")
+        assert page.url.endswith("#/?range=1h")
 
-            await show(page, "Instruments")
-            volume = page.get_by_role("row").filter(has_text="AAPL").locator("td").nth(4)
-            await expect(volume).not_to_have_text(await volume.text_content())
-            await page.get_by_role("button", name="Halt AAPL").click()
-            reason = dialog.get_by_label("Reason")
-            await expect(reason).to_be_focused()
-            await page.keyboard.type("<b>news</b>")
-            await page.keyboard.press("Enter")
-            await expect(page.get_by_role("button", name="Resume AAPL")).to_be_visible()
-            await expect(dialog).to_have_count(0)
-            await expect(page).to_have_title("! Needs attention · Instruments · Operations")
-            await show(page, "Overview")
-            state = page.get_by_role("region", name="Overall state")
-            await expect(state).to_contain_text("1 instrument is halted")
-            newest = audit.get_by_role("row").nth(1)
-            await expect(newest).to_contain_text("olga")
-            await expect(newest).to_contain_text("market halt AAPL<b>news</b>")
+        await show(page, "Instruments")
+        volume = page.get_by_role("row").filter(has_text="AAPL").locator("td").nth(4)
+        await expect(volume).not_to_have_text(await volume.text_content())
+        await page.get_by_role("button", name="Halt AAPL").click()
+        reason = dialog.get_by_label("Reason")
+        await expect(reason).to_be_focused()
+        await page.keyboard.type("<b>news</b>")
+        await page.keyboard.press("Enter")
+        await expect(page.get_by_role("button", name="Resume AAPL")).to_be_visible()
+        await expect(dialog).to_have_count(0)
+        await expect(page).to_have_title("! Needs attention · Instruments · Operations")
+        await show(page, "Overview")
+        state = page.get_by_role("region", name="Overall state")
+        await expect(state).to_contain_text("1 instrument is halted")
+        newest = audit.get_by_role("row").nth(1)
+        await expect(newest).to_contain_text("olga")
+        await expect(newest).to_contain_text("market halt AAPL<b>news</b>")
 
-            await page.get_by_role("button", name="Kill switch").click()
-            await dialog.get_by_label("Name").fill(firm)
-            await reason.fill("runaway algorithm")
-            stop = dialog.get_by_role("button", name="Stop")
-            await expect(stop).to_be_disabled()
-            await dialog.get_by_label("Type STOP to confirm").fill("stop")
-            await stop.click()
-            reinstate = page.get_by_role("button", name=f"Reinstate firm {firm}")
-            await expect(reinstate).to_be_visible()
-            await expect(newest).to_contain_text(f"kill-switch --firm {firm} --status halted")
+        await page.get_by_role("button", name="Kill switch").click()
+        await dialog.get_by_label("Name").fill(firm)
+        await reason.fill("runaway algorithm")
+        stop = dialog.get_by_role("button", name="Stop")
+        await expect(stop).to_be_disabled()
+        await dialog.get_by_label("Type STOP to confirm").fill("stop")
+        await stop.click()
+        reinstate = page.get_by_role("button", name=f"Reinstate firm {firm}")
+        await expect(reinstate).to_be_visible()
+        await expect(newest).to_contain_text(f"kill-switch --firm {firm} --status halted")
 
-            await reinstate.click()
-            await expect(reason).to_be_focused()
-            await page.keyboard.type("algorithm is off")
-            await page.keyboard.press("Enter")
-            await expect(reinstate).to_have_count(0)
-            await expect(newest).to_contain_text(f"kill-switch --firm {firm} --status active")
+        await reinstate.click()
+        await expect(reason).to_be_focused()
+        await page.keyboard.type("algorithm is off")
+        await page.keyboard.press("Enter")
+        await expect(reinstate).to_have_count(0)
+        await expect(newest).to_contain_text(f"kill-switch --firm {firm} --status active")
 
-            await show(page, "Audit trail")
-            await page.get_by_label("Find an action").fill("OLGA runaway")
-            await expect(audit).to_contain_text(re.compile(r"1 of \d+ actions fit"))
-            await expect(newest).to_contain_text("--status halted")
-            await show(page, "Instruments")
+        await show(page, "Audit trail")
+        await page.get_by_label("Find an action").fill("OLGA runaway")
+        await expect(audit).to_contain_text(re.compile(r"1 of \d+ actions fit"))
+        await expect(newest).to_contain_text("--status halted")
+        await show(page, "Instruments")
+        assert await overflowing(page) == []
+        await page.set_viewport_size({"width": 390, "height": 844})
+        assert await overflowing(page) == []
+
+        await page.get_by_role("button", name="Log out").click()
+        await expect(page.get_by_label("Password", exact=True)).to_be_visible()
+
+
+async def test_an_order_is_found_and_its_trade_is_busted(lab: OperationsLab) -> None:
+    made = await trade(lab, "first", 20)
+    number, order_id = made["match_number"], made["buy_order_id"]
+    async with opened(f"{lab.url}/#/accounts/ACC3") as page:
+        await log_in(page, "olga", lab.passwords["olga"])
+
+        def region(name: str) -> Any:
+            return page.get_by_role("region", name=name, exact=True)
+
+        await expect(region("Positions")).to_contain_text("INTC20")
+        await expect(page.locator("main > .view > :first-child")).to_contain_text("ACC3")
+        await region("Sessions").get_by_role("link", name="web-ACC3").click()
+        await expect(region("At the nodes")).to_contain_text("Open orders1")
+        await expect(region("Open orders")).to_contain_text("first")
+
+        await page.get_by_label("Find an order").fill("first")
+        await page.keyboard.press("Enter")
+        history = region(f"History of order {order_id}")
+        await history.get_by_role("link", name=f"trade {number}").click()
+        await confirm_bust(page, number)
+        await expect(page.locator(".notices")).to_contain_text("is busted: 20 INTC at 99.20")
+        await expect(region("Trades").get_by_role("row").nth(1)).to_contain_text("busted")
+        await page.go_back()
+        await expect(history.get_by_role("row").last).to_contain_text("busted")
+
+        await show(page, "Orders")
+        await page.get_by_label("Account", exact=True).fill("NOBODY")
+        await page.keyboard.press("Enter")
+        await expect(region("Open orders")).to_contain_text("There is no account NOBODY")
+        await show(page, "Accounts")
+        await page.get_by_label("Find an account").fill("c4")
+        await expect(region("Accounts")).to_contain_text("1 of 9 accounts fit")
+        await show(page, "Node 2")
+        await expect(region("Storage")).to_contain_text("Journal")
+        await expect(region("Sync of the disk").get_by_role("slider")).to_be_visible()
+
+        await page.set_viewport_size({"width": 390, "height": 844})
+        for view in ("trades", "accounts/ACC3"):
+            await page.goto(f"{lab.url}/#/{view}")
+            await expect(region("Trades")).to_contain_text("INTC")
             assert await overflowing(page) == []
-            await page.set_viewport_size({"width": 390, "height": 844})
-            assert await overflowing(page) == []
-
-            await page.get_by_role("button", name="Log out").click()
-            await expect(page.get_by_label("Password", exact=True)).to_be_visible()
-
-    lab.run(run())
 
 
-def test_an_order_is_found_and_its_trade_is_busted(lab: OperationsLab) -> None:
-    async def run() -> None:
-        made = await trade(lab, "first", 20)
-        number, order_id = made["match_number"], made["buy_order_id"]
-        async with opened(f"{lab.url}/#/accounts/ACC3") as page:
-            await log_in(page, "olga", lab.passwords["olga"])
-
-            def region(name: str) -> Any:
-                return page.get_by_role("region", name=name, exact=True)
-
-            await expect(region("Positions")).to_contain_text("INTC20")
-            await expect(page.locator("main > .view > :first-child")).to_contain_text("ACC3")
-            await region("Sessions").get_by_role("link", name="web-ACC3").click()
-            await expect(region("At the nodes")).to_contain_text("Open orders1")
-            await expect(region("Open orders")).to_contain_text("first")
-
-            await page.get_by_label("Find an order").fill("first")
-            await page.keyboard.press("Enter")
-            history = region(f"History of order {order_id}")
-            await history.get_by_role("link", name=f"trade {number}").click()
-            await confirm_bust(page, number)
-            await expect(page.locator(".notices")).to_contain_text("is busted: 20 INTC at 99.20")
-            await expect(region("Trades").get_by_role("row").nth(1)).to_contain_text("busted")
-            await page.go_back()
-            await expect(history.get_by_role("row").last).to_contain_text("busted")
-
-            await show(page, "Orders")
-            await page.get_by_label("Account", exact=True).fill("NOBODY")
-            await page.keyboard.press("Enter")
-            await expect(region("Open orders")).to_contain_text("There is no account NOBODY")
-            await show(page, "Accounts")
-            await page.get_by_label("Find an account").fill("c4")
-            await expect(region("Accounts")).to_contain_text("1 of 9 accounts fit")
-            await show(page, "Node 2")
-            await expect(region("Storage")).to_contain_text("Journal")
-            await expect(region("Sync of the disk").get_by_role("slider")).to_be_visible()
-
-            await page.set_viewport_size({"width": 390, "height": 844})
-            for view in ("trades", "accounts/ACC3"):
-                await page.goto(f"{lab.url}/#/{view}")
-                await expect(region("Trades")).to_contain_text("INTC")
-                assert await overflowing(page) == []
-
-    lab.run(run())
+async def test_old_values_are_never_shown_as_a_good_state(lab: OperationsLab) -> None:
+    await lab.ask("olga", "POST", "/v1/market", {"action": "resume", "reason": "all is well"})
+    async with opened(lab.url) as page:
+        await log_in(page, "vera", lab.passwords["vera"])
+        await expect(page).to_have_title("✓ Trading · Operations")
+        held: asyncio.Queue[Any] = asyncio.Queue()
+        await page.route("**/v1/overview", held.put)
+        request = await held.get()
+        await page.evaluate("const now = Date.now; Date.now = () => now() + 60_000; 0")
+        await expect(page).to_have_title("? State unknown · Operations")
+        await expect(page.locator(".ok")).to_have_count(0)
+        await expect(page.locator(".banners")).to_contain_text("This page is out of service")
+        await request.continue_()
+        await page.unroute("**/v1/overview")
+        await expect(page).to_have_title("✓ Trading · Operations")
 
 
-def test_old_values_are_never_shown_as_a_good_state(lab: OperationsLab) -> None:
-    async def run() -> None:
-        await lab.ask("olga", "POST", "/v1/market", {"action": "resume", "reason": "all is well"})
-        async with opened(lab.url) as page:
-            await log_in(page, "vera", lab.passwords["vera"])
-            await expect(page).to_have_title("✓ Trading · Operations")
-            held: asyncio.Queue[Any] = asyncio.Queue()
-            await page.route("**/v1/overview", held.put)
-            request = await held.get()
-            await page.evaluate("const now = Date.now; Date.now = () => now() + 60_000; 0")
-            await expect(page).to_have_title("? State unknown · Operations")
-            await expect(page.locator(".ok")).to_have_count(0)
-            await expect(page.locator(".banners")).to_contain_text("This page is out of service")
-            await request.continue_()
-            await page.unroute("**/v1/overview")
-            await expect(page).to_have_title("✓ Trading · Operations")
-
-    lab.run(run())
-
-
-def test_a_site_that_is_not_connected_shows_no_lag(lab: OperationsLab) -> None:
+async def test_a_site_that_is_not_connected_shows_no_lag(lab: OperationsLab) -> None:
     west = {"name": "west", "nodes": [4], "isActive": False}
     west |= {"connected": 0, "lagEntries": 0, "lagS": 0.0}
 
@@ -186,12 +180,12 @@ def test_a_site_that_is_not_connected_shows_no_lag(lab: OperationsLab) -> None:
             await expect(page.get_by_text("the lag of west is unknown")).to_be_visible()
             await expect(page.get_by_role("row", name="west")).to_contain_text("unknown")
 
-    overview = lab.run(lab.ask("vera", "GET", "/v1/overview")).body
+    overview = (await lab.ask("vera", "GET", "/v1/overview")).body
     overview["topology"]["sites"] = [west]
-    lab.run(run())
+    await run()
 
 
-def test_amounts_are_sent_as_the_dialog_has_understood_them(lab: OperationsLab) -> None:
+async def test_amounts_are_sent_as_the_dialog_has_understood_them(lab: OperationsLab) -> None:
     async def cash() -> int:
         return int((await lab.ask("olga", "GET", "/v1/accounts/ACC1")).body["cash"])
 
@@ -225,73 +219,65 @@ def test_amounts_are_sent_as_the_dialog_has_understood_them(lab: OperationsLab) 
     async def is_booked(expected: int) -> bool:
         return await cash() == expected
 
-    lab.run(run())
+    await run()
 
 
-def test_a_new_password_keeps_the_login_and_an_ended_login_shows_the_form(
+async def test_a_new_password_keeps_the_login_and_an_ended_login_shows_the_form(
     lab: OperationsLab,
 ) -> None:
-    async def run() -> None:
-        async with opened(f"{lab.url}/#/instruments") as page:
-            await log_in(page, "otto", lab.passwords["otto"])
-            await page.get_by_role("button", name="change password").click()
-            await change_password(page, lab.passwords["otto"], "correct horse")
-            await expect(page.locator(".notices")).to_contain_text("Your password is changed")
-            clock = page.locator(".top time")
-            await expect(clock).not_to_have_text(await clock.text_content())
+    async with opened(f"{lab.url}/#/instruments") as page:
+        await log_in(page, "otto", lab.passwords["otto"])
+        await page.get_by_role("button", name="change password").click()
+        await change_password(page, lab.passwords["otto"], "correct horse")
+        await expect(page.locator(".notices")).to_contain_text("Your password is changed")
+        clock = page.locator(".top time")
+        await expect(clock).not_to_have_text(await clock.text_content())
 
-            await page.get_by_role("button", name="Halt MSFT").click()
-            await page.context.clear_cookies()
-            await expect(page.locator(".login")).to_contain_text("Your login has ended")
-            await log_in(page, "otto", "correct horse")
-            await expect(page.get_by_role("button", name="Halt MSFT")).to_be_visible()
-            await expect(page.get_by_role("dialog")).to_have_count(0)
-
-    lab.run(run())
+        await page.get_by_role("button", name="Halt MSFT").click()
+        await page.context.clear_cookies()
+        await expect(page.locator(".login")).to_contain_text("Your login has ended")
+        await log_in(page, "otto", "correct horse")
+        await expect(page.get_by_role("button", name="Halt MSFT")).to_be_visible()
+        await expect(page.get_by_role("dialog")).to_have_count(0)
 
 
-def test_the_second_operator_reads_all_of_a_change_before_the_approval(lab: OperationsLab) -> None:
-    async def run() -> None:
-        file = lab.web.exchange.config.data_dir / "positions.csv"
-        file.write_text(
-            "account,symbol,quantity,price\n" + "ACC1,INTC,1,5\n" * 600 + "ACC2,INTC,9,5"
-        )
-        number = (await trade(lab, "second", 30))["match_number"]
-        await lab.web.verb("approvals", "require", "2")  # from now on; so this is the last test
-        await lab.web.verb("accounts", "import-positions", str(file))
-        async with opened(lab.url) as page:
-            await log_in(page, "olga", lab.passwords["olga"])
-            dialog, notices = page.get_by_role("dialog"), page.locator(".notices")
-            waiting = page.get_by_role("region", name="Waiting for a second operator")
-            # A change has 200 rows, and the list has room for 500 lines.
-            await expect(waiting.get_by_role("listitem")).to_have_count(400)
-            await expect(waiting.get_by_role("link", name="All its lines")).to_have_count(2)
-            await page.get_by_role("button", name="Approve change 4").click()
-            await expect(dialog.get_by_role("listitem")).to_have_text(
-                "ACC2 9 INTC at a cost of 45.00"
-            )
-            await dialog.get_by_label("Reason").fill("checked")
-            await dialog.get_by_role("button", name="Approve").click()
-            await expect(notices).to_contain_text("change 4 is carried out")
-            newest = page.get_by_role("region", name="What operators did").get_by_role("row").nth(1)
-            await expect(newest).to_contain_text("approved by olga")
+async def test_the_second_operator_reads_all_of_a_change_before_the_approval(
+    lab: OperationsLab,
+) -> None:
+    file = lab.web.exchange.config.data_dir / "positions.csv"
+    file.write_text("account,symbol,quantity,price\n" + "ACC1,INTC,1,5\n" * 600 + "ACC2,INTC,9,5")
+    number = (await trade(lab, "second", 30))["match_number"]
+    await lab.web.verb("approvals", "require", "2")  # from now on; so this is the last test
+    await lab.web.verb("accounts", "import-positions", str(file))
+    async with opened(lab.url) as page:
+        await log_in(page, "olga", lab.passwords["olga"])
+        dialog, notices = page.get_by_role("dialog"), page.locator(".notices")
+        waiting = page.get_by_role("region", name="Waiting for a second operator")
+        # A change has 200 rows, and the list has room for 500 lines.
+        await expect(waiting.get_by_role("listitem")).to_have_count(400)
+        await expect(waiting.get_by_role("link", name="All its lines")).to_have_count(2)
+        await page.get_by_role("button", name="Approve change 4").click()
+        await expect(dialog.get_by_role("listitem")).to_have_text("ACC2 9 INTC at a cost of 45.00")
+        await dialog.get_by_label("Reason").fill("checked")
+        await dialog.get_by_role("button", name="Approve").click()
+        await expect(notices).to_contain_text("change 4 is carried out")
+        newest = page.get_by_role("region", name="What operators did").get_by_role("row").nth(1)
+        await expect(newest).to_contain_text("approved by olga")
 
-            await show(page, "Instruments")
-            await page.get_by_role("button", name="Open all").click()
-            await dialog.get_by_label("Reason").fill("all is well")
-            await dialog.get_by_label("Type OPEN to confirm").fill("open")
-            await page.keyboard.press("Enter")
-            await expect(notices).to_contain_text("change 5 has not taken effect")
-            await show(page, "Trades")
-            await confirm_bust(page, number)
-            await expect(notices).to_contain_text("change 6 has not taken effect")
-            await show(page, "Overview")
-            await expect(waiting).to_contain_text("market open")
-            await page.get_by_role("button", name="Approve change 6").click()
-            await expect(dialog).to_contain_text("ACC3")
-            await page.keyboard.press("Escape")
-            assert await overflowing(page) == []
-            await page.set_viewport_size({"width": 390, "height": 844})
-            assert await overflowing(page) == []
-
-    lab.run(run())
+        await show(page, "Instruments")
+        await page.get_by_role("button", name="Open all").click()
+        await dialog.get_by_label("Reason").fill("all is well")
+        await dialog.get_by_label("Type OPEN to confirm").fill("open")
+        await page.keyboard.press("Enter")
+        await expect(notices).to_contain_text("change 5 has not taken effect")
+        await show(page, "Trades")
+        await confirm_bust(page, number)
+        await expect(notices).to_contain_text("change 6 has not taken effect")
+        await show(page, "Overview")
+        await expect(waiting).to_contain_text("market open")
+        await page.get_by_role("button", name="Approve change 6").click()
+        await expect(dialog).to_contain_text("ACC3")
+        await page.keyboard.press("Escape")
+        assert await overflowing(page) == []
+        await page.set_viewport_size({"width": 390, "height": 844})
+        assert await overflowing(page) == []

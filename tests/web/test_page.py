@@ -10,10 +10,14 @@ from zoneinfo import ZoneInfo
 
 import pytest
 from support.browser_lab import change_password, expect, log_in, market_moves, overflowing, press
+from support.embedded import entered
 from support.page_lab import Desk, a_desk
 
 from harness.local import wait_for
 from oms.commands import CommandKind
+
+pytestmark = pytest.mark.embedded(start=None)
+
 
 BUY = {"symbol": "AAPL", "side": "BUY", "type": "LIMIT", "timeInForce": "DAY"}
 NUMBERS = {
@@ -73,8 +77,8 @@ RESULTS: list[tuple[str, str, list[Any], Any]] = [
 
 
 @pytest.fixture(scope="module")
-def desk(tmp_path_factory: pytest.TempPathFactory, processes: None) -> Iterator[Desk]:
-    with a_desk(tmp_path_factory.mktemp("page")) as found:
+def desk(tmp_path_factory: pytest.TempPathFactory, embedded_loop) -> Iterator[Desk]:
+    with entered(embedded_loop, a_desk(tmp_path_factory.mktemp("page"))) as found:
         yield found
 
 

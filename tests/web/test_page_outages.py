@@ -10,10 +10,14 @@ from typing import Any
 
 import pytest
 from support.browser_lab import expect, log_in, market_moves, press
+from support.embedded import entered
 from support.page_lab import Desk, a_desk
 
 from gateway.http.errors import Code
 from harness.users import add_user
+
+pytestmark = pytest.mark.embedded(start=None)
+
 
 LOG_IN_AS_ANOTHER_TAB = """async (login) => (await fetch("/v1/login", {
     method: "POST", headers: { "Content-Type": "application/json" }, body: JSON.stringify(login),
@@ -21,8 +25,8 @@ LOG_IN_AS_ANOTHER_TAB = """async (login) => (await fetch("/v1/login", {
 
 
 @pytest.fixture(scope="module")
-def desk(tmp_path_factory: pytest.TempPathFactory, processes: None) -> Iterator[Desk]:
-    with a_desk(tmp_path_factory.mktemp("outages")) as found:
+def desk(tmp_path_factory: pytest.TempPathFactory, embedded_loop) -> Iterator[Desk]:
+    with entered(embedded_loop, a_desk(tmp_path_factory.mktemp("outages"))) as found:
         yield found
 
 

@@ -2,20 +2,18 @@
 
 from __future__ import annotations
 
-import asyncio
-
 import pytest
 from support.browser_lab import expect, log_in, opened
 from support.web_lab import web_lab
 
 from exchange.config.settings import web_gateway_settings
-from harness.local import LocalExchange
+
+pytestmark = pytest.mark.embedded(start=None)
 
 
-@pytest.mark.processes
-@pytest.mark.long
-def test_the_page_drops_a_lost_fill_and_shows_its_order_as_open_again(tmp_path):
-    async def story(lab, page):
+async def test_the_page_drops_a_lost_fill_and_shows_its_order_as_open_again(tmp_path):
+    async with web_lab(tmp_path) as lab, opened(lab.url("/")) as page:
+
         async def enter(user, side):
             order = {"symbol": "AAPL", "side": side, "quantity": 10, "price": "99.00"}
             assert (await lab.ask(user, "POST", "/v1/orders", order)).status == 201
@@ -40,17 +38,7 @@ def test_the_page_drops_a_lost_fill_and_shows_its_order_as_open_again(tmp_path):
         key = token_key.read_bytes()
         await lab.verb("restore", str(tmp_path / "backup"), "--yes")
         token_key.write_bytes(key)  # with a new key the page would start again at the login
-        lab.exchange = LocalExchange(lab.exchange.config)
-        try:
-            await lab.exchange.start()
-            await shows(1, 0)
-            await enter(bob, "SELL")
-            await shows(0, 1)
-        finally:
-            await lab.exchange.stop()
-
-    async def run():
-        async with web_lab(tmp_path) as lab, opened(lab.url("/")) as page:
-            await story(lab, page)
-
-    asyncio.run(run())
+        await lab.exchange.start()
+        await shows(1, 0)
+        await enter(bob, "SELL")
+        await shows(0, 1)

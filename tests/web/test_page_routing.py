@@ -10,12 +10,12 @@ from support.router_stand_in import children_after
 from oms.commands import CommandKind as Kind
 from oms.events.routing import OF_THE_ROUTER
 
-pytestmark = [pytest.mark.processes, pytest.mark.long]
+pytestmark = pytest.mark.embedded(start=None)
 
 AT_B = OF_THE_ROUTER, "B"
 
 
-def test_a_routable_order_is_sent_filled_at_a_venue_and_canceled(tmp_path):
+async def test_a_routable_order_is_sent_filled_at_a_venue_and_canceled(tmp_path):
     async def run() -> None:
         page, config = desk.page, desk.lab.exchange.config
         await desk.lab.act((Kind.SET_ROUTING, True, 600_000, (("B", 3_000, 0),)))
@@ -59,5 +59,5 @@ def test_a_routable_order_is_sent_filled_at_a_venue_and_canceled(tmp_path):
         await desk.fill_in({"Only reduce": True})
         await expect(box).to_have_count(0)
 
-    with a_desk(tmp_path) as desk:
+    async with a_desk(tmp_path) as desk:
         desk.run(run)

@@ -15,10 +15,14 @@ from typing import Any
 
 import pytest
 from support.browser_lab import expect, log_in, market_moves, press
+from support.embedded import entered
 from support.page_lab import Desk, a_desk
 
 from harness.local import wait_for
 from harness.users import add_user
+
+pytestmark = pytest.mark.embedded(start=None)
+
 
 SYMBOLS = ["".join(each) for each in islice(product(ascii_uppercase, repeat=3), 7_990)] + [
     "MS",
@@ -30,8 +34,10 @@ SCROLL_TO_END = "(list) => { list.scrollTop = list.scrollHeight; }"
 
 
 @pytest.fixture(scope="module")
-def desk(tmp_path_factory: pytest.TempPathFactory, processes: None) -> Iterator[Desk]:
-    with a_desk(tmp_path_factory.mktemp("scale"), {"risk.enabled": "false"}) as found:
+def desk(tmp_path_factory: pytest.TempPathFactory, embedded_loop) -> Iterator[Desk]:
+    with entered(
+        embedded_loop, a_desk(tmp_path_factory.mktemp("scale"), {"risk.enabled": "false"})
+    ) as found:
         source = found.lab.exchange.config.source
         assert source is not None
         listed = '[[instruments]]\nsymbol = "{}"\nreference_price = "25.00"\n'
@@ -43,7 +49,7 @@ def desk(tmp_path_factory: pytest.TempPathFactory, processes: None) -> Iterator[
             await found.lab.verb("market", "open")
             await expect(found.page.locator(".markets .count")).to_have_text("8,000 listed")
 
-        found.run(add_instruments)
+        embedded_loop.call(lambda: found.run(add_instruments))
         yield found
 
 

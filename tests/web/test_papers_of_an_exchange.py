@@ -6,22 +6,22 @@ import asyncio
 import csv
 import io
 from contextlib import AsyncExitStack
-from datetime import datetime
 from types import SimpleNamespace
 
 import pytest
-from click.testing import CliRunner
 from support.web_lab import web_lab
 
-from exchange.cli import cli
+from cluster import system
 from exchange.records.store_location import store_zone
 from harness.local import WITH_POST_TRADE, wait_for
 from oms.commands import CommandKind as Kind
 from replicated_exchange.clients.fix_client import FixClient, new_order_single
 
+pytestmark = pytest.mark.embedded(start="now")
+
 
 @pytest.fixture(scope="module")
-def firm(tmp_path_factory, processes):
+def firm(tmp_path_factory, embedded_loop):
     """ann has ACC1 and fay ACC3 of the same firm. bob of ACC2 has sold 30 AAPL to ann over REST,
     and 100 to her FIX session."""
 
@@ -44,14 +44,13 @@ def firm(tmp_path_factory, processes):
         client.send("D", new_order_single("<b>", "AAPL", "1", 100, "100.00"))
         await wait_for(lambda: any(each.get(39) == "2" for each in messages), "a fill", 30)
         facts = {"client": client, "messages": messages, "order_id": order.body["orderId"]}
-        return SimpleNamespace(lab=lab, run=runner.run, **keys, **facts)
+        return SimpleNamespace(lab=lab, **keys, **facts)
 
     stack = AsyncExitStack()
-    with asyncio.Runner() as runner:
-        try:
-            yield runner.run(start())
-        finally:
-            runner.run(stack.aclose())
+    try:
+        yield embedded_loop.run(start())
+    finally:
+        embedded_loop.run(stack.aclose())
 
 
 async def confirmations(firm, user, count, query=""):
@@ -64,11 +63,10 @@ async def confirmations(firm, user, count, query=""):
 
 
 async def verb(firm, *words):
-    words = [*words, "--config", str(firm.lab.exchange.config.source)]
-    return await asyncio.to_thread(CliRunner().invoke, cli, words, catch_exceptions=False)
+    return await firm.lab.exchange.command(*words)
 
 
-def test_an_allocation_is_booked_once_and_settles(firm):
+async def test_an_allocation_is_booked_once_and_settles(firm):
     lab = firm.lab
 
     async def over_fix(trade_date):
@@ -90,103 +88,90 @@ def test_an_allocation_is_booked_once_and_settles(firm):
             firm.messages.remove(each)
         return found
 
-    async def run():
-        shares = [{"account": "ACC3", "quantity": 30}]
-        body = {"allocationId": "W1", "orderIds": [firm.order_id], "shares": shares}
-        wrong = await lab.ask(firm.ann, "POST", "/v1/allocations", body | {"averagePrice": 100.01})
-        assert (wrong.status, wrong.body["reason"]) == (422, "WRONG_PRICE")
-        assert (await lab.ask(firm.bob, "POST", "/v1/allocations", body)).status == 403
-        twice = (lab.ask(firm.ann, "POST", "/v1/allocations", body) for _ in range(2))
-        first, second = await asyncio.gather(*twice)
-        assert ({first.status, second.status}, first.body) == ({200, 201}, second.body)
-        assert first.body["shares"] == [shares[0] | {"value": "3000.00"}]
-        cancel = {"allocationId": "W2", "replaces": "W1", "shares": []}
-        assert (await lab.ask(firm.ann, "POST", "/v1/allocations", cancel)).status == 201
+    shares = [{"account": "ACC3", "quantity": 30}]
+    body = {"allocationId": "W1", "orderIds": [firm.order_id], "shares": shares}
+    wrong = await lab.ask(firm.ann, "POST", "/v1/allocations", body | {"averagePrice": 100.01})
+    assert (wrong.status, wrong.body["reason"]) == (422, "WRONG_PRICE")
+    assert (await lab.ask(firm.bob, "POST", "/v1/allocations", body)).status == 403
+    twice = (lab.ask(firm.ann, "POST", "/v1/allocations", body) for _ in range(2))
+    first, second = await asyncio.gather(*twice)
+    assert ({first.status, second.status}, first.body) == ({200, 201}, second.body)
+    assert first.body["shares"] == [shares[0] | {"value": "3000.00"}]
+    cancel = {"allocationId": "W2", "replaces": "W1", "shares": []}
+    assert (await lab.ask(firm.ann, "POST", "/v1/allocations", cancel)).status == 201
 
-        trade_date = first.body["tradeDate"].replace("-", "")
-        assert (await over_fix(trade_date)).get(87) == "0"
-        await lab.exchange.kill(f"node-{await lab.exchange.leader()}")
-        again = await wait_for(lambda: over_fix(trade_date), "the new leader answers", 60, 0.2)
-        assert again.get(87) == "0"
+    trade_date = first.body["tradeDate"].replace("-", "")
+    assert (await over_fix(trade_date)).get(87) == "0"
+    await lab.exchange.kill(f"node-{await lab.exchange.leader()}")
+    again = await wait_for(lambda: over_fix(trade_date), "the new leader answers", 60, 0.2)
+    assert again.get(87) == "0"
 
-        records = await confirmations(firm, firm.fay, 3)
-        assert [(each["name"], each["side"], each["quantity"]) for each in records] == [
-            *(("F1", "BUY", 60), ("W1 reversed by W2", "SELL", 30), ("W1", "BUY", 30))
-        ]
-        assert {(each["kind"], each["status"]) for each in records} == {("ALLOCATION", "PENDING")}
-        await lab.act((Kind.ADJUST_POSITIONS, (("ACC2", "AAPL", 130, 0),)))
-        await lab.act((Kind.END_DAY,))
-        await lab.act((Kind.SETTLE, 0))
-        newest = (await confirmations(firm, firm.fay, 3, "?status=SETTLED"))[0]
-        assert newest["settledOn"] == newest["settlementDate"] > newest["tradeDate"]
-        listed = await verb(firm, "clearing", "confirmations", "ACC3", "--csv", "--limit", "1")
-        (row,) = csv.DictReader(io.StringIO(listed.stdout))
-        assert (row["event_seq"], row["amount"]) == (newest["confirmationId"], "-6000.00")
-
-    firm.run(run())
+    records = await confirmations(firm, firm.fay, 3)
+    assert [(each["name"], each["side"], each["quantity"]) for each in records] == [
+        *(("F1", "BUY", 60), ("W1 reversed by W2", "SELL", 30), ("W1", "BUY", 30))
+    ]
+    assert {(each["kind"], each["status"]) for each in records} == {("ALLOCATION", "PENDING")}
+    await lab.act((Kind.ADJUST_POSITIONS, (("ACC2", "AAPL", 130, 0),)))
+    await lab.act((Kind.END_DAY,))
+    await lab.act((Kind.SETTLE, 0))
+    newest = (await confirmations(firm, firm.fay, 3, "?status=SETTLED"))[0]
+    assert newest["settledOn"] == newest["settlementDate"] > newest["tradeDate"]
+    listed = await verb(firm, "clearing", "confirmations", "ACC3", "--csv", "--limit", "1")
+    (row,) = csv.DictReader(io.StringIO(listed.stdout))
+    assert (row["event_seq"], row["amount"]) == (newest["confirmationId"], "-6000.00")
 
 
 def month_of(firm):
-    return f"{datetime.now(store_zone(firm.lab.exchange.config)):%Y-%m}"
+    return f"{system.now(store_zone(firm.lab.exchange.config)):%Y-%m}"
 
 
-def test_a_member_and_an_operator_get_the_same_statement(firm):
-    async def run():
-        lab, month = firm.lab, month_of(firm)
-        await confirmations(firm, firm.bob, 2)
-        printed = await verb(firm, "accounts", "statement", "ACC2", "--month", month, "--csv")
-        url = lab.url(f"/v1/statement/{month}?format=csv")
-        async with lab.http.get(url, headers=firm.bob.headers) as response:
-            assert f"statement-ACC2-{month}.csv" in response.headers["Content-Disposition"]
-            texts = printed.stdout, await response.text()
-        ours, theirs = (
-            [row for row in csv.DictReader(io.StringIO(text)) if row["item"] != "event_seq"]
-            for text in texts
-        )
-        assert ours == theirs
-        assert {row["account"] for row in ours} == {"ACC2"}
-        assert (
-            "Unsettled"
-            in (
-                await verb(firm, "accounts", "statement", "ACC2", "--month", month, "--html")
-            ).stdout
-        )
-        for path, status in (
-            (f"statement/{month}?account=ACC1", 422),
-            ("confirmations?account=ACC1", 422),
-            ("statement/2030-02-30", 422),
-            ("statement/2001-01", 404),
-        ):
-            assert (await lab.ask(firm.bob, "GET", f"/v1/{path}")).status == status
-        assert (await lab.ask(None, "GET", f"/v1/statement/{month}")).status == 401
-
-    firm.run(run())
+async def test_a_member_and_an_operator_get_the_same_statement(firm):
+    lab, month = firm.lab, month_of(firm)
+    await confirmations(firm, firm.bob, 2)
+    printed = await verb(firm, "accounts", "statement", "ACC2", "--month", month, "--csv")
+    url = lab.url(f"/v1/statement/{month}?format=csv")
+    async with lab.http.get(url, headers=firm.bob.headers) as response:
+        assert f"statement-ACC2-{month}.csv" in response.headers["Content-Disposition"]
+        texts = printed.stdout, await response.text()
+    ours, theirs = (
+        [row for row in csv.DictReader(io.StringIO(text)) if row["item"] != "event_seq"]
+        for text in texts
+    )
+    assert ours == theirs
+    assert {row["account"] for row in ours} == {"ACC2"}
+    assert (
+        "Unsettled"
+        in (await verb(firm, "accounts", "statement", "ACC2", "--month", month, "--html")).stdout
+    )
+    for path, status in (
+        (f"statement/{month}?account=ACC1", 422),
+        ("confirmations?account=ACC1", 422),
+        ("statement/2030-02-30", 422),
+        ("statement/2001-01", 404),
+    ):
+        assert (await lab.ask(firm.bob, "GET", f"/v1/{path}")).status == status
+    assert (await lab.ask(None, "GET", f"/v1/statement/{month}")).status == 401
 
 
-def test_the_page_lists_confirmations_and_saves_statements(firm):
+async def test_the_page_lists_confirmations_and_saves_statements(firm):
     from support.browser_lab import expect, log_in, opened, overflowing  # noqa: PLC0415 (it may skip)
 
-    async def run():
-        async with opened(firm.lab.url("/")) as page:
-            await log_in(page, firm.ann.name, firm.ann.password)
-            await page.locator("#tab-confirmations").click()
-            await expect(page.locator("#list tbody tr").filter(has_text="<b>")).to_have_count(1)
-            await page.get_by_label("Status").first.select_option("FAILED")
-            await expect(page.locator("#list")).to_have_text("No confirmations.")
-            await page.locator("#tab-statement").click()
-            await page.get_by_role("button", name="Month", exact=True).click()
-            await expect(page.locator(".period .dates")).to_contain_text("UTC")
-            async with page.expect_download() as saved:
-                await page.get_by_role("button", name="Save HTML").click()
-            text = await asyncio.to_thread((await (await saved.value).path()).read_text)
-            assert "<h1>Monthly statement of ACC1" in text
-            await page.get_by_label("Month of").fill("2001-01-01")
-            await page.get_by_role("button", name="Save CSV").click()
-            await expect(page.locator(".notices")).to_contain_text(
-                "the statements of ACC1 start on"
-            )
-            await page.set_viewport_size({"width": 390, "height": 844})
-            await page.locator(".phone-tabs").get_by_role("button", name="Orders").click()
-            assert await overflowing(page) == []
-
-    firm.run(run())
+    async with opened(firm.lab.url("/")) as page:
+        await log_in(page, firm.ann.name, firm.ann.password)
+        await page.locator("#tab-confirmations").click()
+        await expect(page.locator("#list tbody tr").filter(has_text="<b>")).to_have_count(1)
+        await page.get_by_label("Status").first.select_option("FAILED")
+        await expect(page.locator("#list")).to_have_text("No confirmations.")
+        await page.locator("#tab-statement").click()
+        await page.get_by_role("button", name="Month", exact=True).click()
+        await expect(page.locator(".period .dates")).to_contain_text("UTC")
+        async with page.expect_download() as saved:
+            await page.get_by_role("button", name="Save HTML").click()
+        text = await asyncio.to_thread((await (await saved.value).path()).read_text)
+        assert "<h1>Monthly statement of ACC1" in text
+        await page.get_by_label("Month of").fill("2001-01-01")
+        await page.get_by_role("button", name="Save CSV").click()
+        await expect(page.locator(".notices")).to_contain_text("the statements of ACC1 start on")
+        await page.set_viewport_size({"width": 390, "height": 844})
+        await page.locator(".phone-tabs").get_by_role("button", name="Orders").click()
+        assert await overflowing(page) == []

@@ -4,18 +4,22 @@ page. The last test takes its majority away, and restores it."""
 from __future__ import annotations
 
 import asyncio
-import time
 from base64 import b32decode
 from hashlib import sha256
 
 import pytest
+from support.embedded import entered
 from support.operations_lab import ADDRESS, OperationsLab
 from support.web_lab import TWO_GATEWAYS, web_lab
 
+from cluster import system
 from gateway.http.errors import Code
 from gateway.login.codes import code_at
-from harness.local import LocalExchange, wait_for
+from harness.local import wait_for
 from oms.commands import CommandKind
+
+pytestmark = pytest.mark.embedded(start="now")
+
 
 SETTINGS = TWO_GATEWAYS | ADDRESS | {
     "risk.enabled": "true",
@@ -37,15 +41,10 @@ ORDER = {"symbol": "AAPL", "side": "BUY", "quantity": 1, "price": 90}
 
 
 @pytest.fixture(scope="module")
-def lab(tmp_path_factory, processes):
-    with asyncio.Runner() as runner:
-        context = web_lab(tmp_path_factory.mktemp("factors"), SETTINGS, tls=True, more=CLASSES)
-        web = runner.run(context.__aenter__())
-        try:
-            yield OperationsLab(runner, web, {})
-        finally:
-            runner.run(web.exchange.stop())
-            runner.run(context.__aexit__(None, None, None))
+def lab(tmp_path_factory, embedded_loop):
+    context = web_lab(tmp_path_factory.mktemp("factors"), SETTINGS, tls=True, more=CLASSES)
+    with entered(embedded_loop, context) as web:
+        yield OperationsLab(system, web, {})
 
 
 class Person:
@@ -71,7 +70,7 @@ class Person:
         return await self.ask("POST", "/v1/login", login, url)
 
     def next_code(self):
-        self.step = max(self.step + 1, int(time.time()) // 30)
+        self.step = max(self.step + 1, int(system.time()) // 30)
         return code_at(self.secret, self.step)
 
     async def enrol(self, **proof):
@@ -107,150 +106,132 @@ def code_of(answer):
     return answer[1]["code"]
 
 
-def test_a_code_works_once_in_all_gateways_and_every_refusal_is_the_same(lab):
-    async def run():
-        key, second = await lab.web.add_user("ann"), lab.web.url("", 2)
-        ann, earlier = (Person(lab, "ann", key.password) for _ in range(2))
-        for browser in (ann, earlier):
-            assert "pending" not in (await browser.log_in())[1]
-        first = await ann.enrol()
-        assert (len(ann.recovery), (await earlier.ask("GET", "/v1/me"))[0]) == (10, 401)
-        assert code_of(await ann.ask("POST", PATH, first)) == Code.WRONG_CODE
+async def test_a_code_works_once_in_all_gateways_and_every_refusal_is_the_same(lab):
+    key, second = await lab.web.add_user("ann"), lab.web.url("", 2)
+    ann, earlier = (Person(lab, "ann", key.password) for _ in range(2))
+    for browser in (ann, earlier):
+        assert "pending" not in (await browser.log_in())[1]
+    first = await ann.enrol()
+    assert (len(ann.recovery), (await earlier.ask("GET", "/v1/me"))[0]) == (10, 401)
+    assert code_of(await ann.ask("POST", PATH, first)) == Code.WRONG_CODE
 
-        code = ann.next_code()
-        refusals = [
-            await ann.log_in(),
-            await ann.log_in(code, password="wrong"),
-            await Person(lab, "nobody", "wrong").log_in(code),
-        ]
-        for each in (code, ann.recovery[0]):
-            both = await asyncio.gather(ann.log_in(each), ann.log_in(each, second))
-            assert sorted(status for status, _ in both) == [200, 401]
-            refusals.append(max(both))
-        assert refusals == [refusals[0]] * 5
-        assert (await ann.ask("GET", PATH))[1]["recoveryCodes"] == 9
+    code = ann.next_code()
+    refusals = [
+        await ann.log_in(),
+        await ann.log_in(code, password="wrong"),
+        await Person(lab, "nobody", "wrong").log_in(code),
+    ]
+    for each in (code, ann.recovery[0]):
+        both = await asyncio.gather(ann.log_in(each), ann.log_in(each, second))
+        assert sorted(status for status, _ in both) == [200, 401]
+        refusals.append(max(both))
+    assert refusals == [refusals[0]] * 5
+    assert (await ann.ask("GET", PATH))[1]["recoveryCodes"] == 9
 
-        assert (await lab.web.ask(key, "POST", "/v1/orders", ORDER)).status == 201
-        assert (await lab.web.ask(key, "POST", f"{PATH}/enrolment", {})).status == 403
-        change = {"password": key.password, "newPassword": "a way around the code"}
-        assert (await lab.web.ask(key, "POST", "/v1/password", change)).status == 403
-
-    lab.run(run())
+    assert (await lab.web.ask(key, "POST", "/v1/orders", ORDER)).status == 201
+    assert (await lab.web.ask(key, "POST", f"{PATH}/enrolment", {})).status == 403
+    change = {"password": key.password, "newPassword": "a way around the code"}
+    assert (await lab.web.ask(key, "POST", "/v1/password", change)).status == 403
 
 
-def test_each_change_of_a_factor_takes_a_code(lab):
-    async def run():
-        bob = await enrolled(lab, "bob")
-        for path in ("enrolment", "recovery-codes", "removal"):
-            assert code_of(await bob.ask("POST", f"{PATH}/{path}", {"code": ""})) == Code.WRONG_CODE
-        old = bob.recovery
-        await bob.enrol(code=old[0])
-        assert (await bob.log_in(old[1]))[0] == 401
-        _, new = await bob.ask("POST", f"{PATH}/recovery-codes", {"code": bob.recovery[0]})
-        assert (await bob.log_in(bob.recovery[1]))[0] == 401
-        assert (await bob.ask("POST", f"{PATH}/removal", {"code": new["recoveryCodes"][0]}))[
-            0
-        ] == 204
-        assert (await bob.log_in())[0] == 200
-
-    lab.run(run())
+async def test_each_change_of_a_factor_takes_a_code(lab):
+    bob = await enrolled(lab, "bob")
+    for path in ("enrolment", "recovery-codes", "removal"):
+        assert code_of(await bob.ask("POST", f"{PATH}/{path}", {"code": ""})) == Code.WRONG_CODE
+    old = bob.recovery
+    await bob.enrol(code=old[0])
+    assert (await bob.log_in(old[1]))[0] == 401
+    _, new = await bob.ask("POST", f"{PATH}/recovery-codes", {"code": bob.recovery[0]})
+    assert (await bob.log_in(bob.recovery[1]))[0] == 401
+    assert (await bob.ask("POST", f"{PATH}/removal", {"code": new["recoveryCodes"][0]}))[0] == 204
+    assert (await bob.log_in())[0] == 200
 
 
-def test_a_large_account_can_only_enrol_and_an_operator_resets_its_factor(lab):
-    async def run():
-        key = await lab.web.add_user("rita", "ACC2")
-        rita = Person(lab, "rita", key.password)
-        assert "pending" not in (await rita.log_in())[1]
-        await lab.web.act((CommandKind.ADJUST_CASH, "ACC2", 500_000_000_0000))
-        assert (await rita.log_in())[1]["pending"] == "enrolment"
-        for request in (
-            ("POST", "/v1/orders", ORDER),
-            ("GET", "/v1/stream"),
-            ("GET", "/v2/account"),
-        ):
-            assert code_of(await rita.ask(*request)) == Code.LOGIN_PENDING
-        await rita.enrol()
-        assert (await rita.ask("POST", "/v1/orders", ORDER))[0] == 201
-        removal = await rita.ask("POST", f"{PATH}/removal", {"code": rita.recovery[0]})
-        assert code_of(removal) == Code.NOT_ALLOWED
+async def test_a_large_account_can_only_enrol_and_an_operator_resets_its_factor(lab):
+    key = await lab.web.add_user("rita", "ACC2")
+    rita = Person(lab, "rita", key.password)
+    assert "pending" not in (await rita.log_in())[1]
+    await lab.web.act((CommandKind.ADJUST_CASH, "ACC2", 500_000_000_0000))
+    assert (await rita.log_in())[1]["pending"] == "enrolment"
+    for request in (
+        ("POST", "/v1/orders", ORDER),
+        ("GET", "/v1/stream"),
+        ("GET", "/v2/account"),
+    ):
+        assert code_of(await rita.ask(*request)) == Code.LOGIN_PENDING
+    await rita.enrol()
+    assert (await rita.ask("POST", "/v1/orders", ORDER))[0] == 201
+    removal = await rita.ask("POST", f"{PATH}/removal", {"code": rita.recovery[0]})
+    assert code_of(removal) == Code.NOT_ALLOWED
 
-        olga, reset = await operator(lab, "olga"), {"user": "rita", "reason": "lost her phone"}
-        assert code_of(await olga.ask("GET", "/v1/overview")) == Code.LOGIN_PENDING
-        assert code_of(await olga.ask("POST", "/v1/factor-resets", reset)) == Code.LOGIN_PENDING
-        await olga.enrol()
-        assert [(await olga.log_in(code))[0] for code in ("", olga.next_code())] == [401, 200]
-        assert (await olga.ask("POST", "/v1/factor-resets", reset | {"user": "olga"}))[0] == 403
-        assert (await olga.ask("POST", "/v1/factor-resets", reset))[0] == 200
+    olga, reset = await operator(lab, "olga"), {"user": "rita", "reason": "lost her phone"}
+    assert code_of(await olga.ask("GET", "/v1/overview")) == Code.LOGIN_PENDING
+    assert code_of(await olga.ask("POST", "/v1/factor-resets", reset)) == Code.LOGIN_PENDING
+    await olga.enrol()
+    assert [(await olga.log_in(code))[0] for code in ("", olga.next_code())] == [401, 200]
+    assert (await olga.ask("POST", "/v1/factor-resets", reset | {"user": "olga"}))[0] == 403
+    assert (await olga.ask("POST", "/v1/factor-resets", reset))[0] == 200
 
-        async def is_logged_out():
-            return (await rita.ask("GET", "/v1/me"))[0] == 401
+    async def is_logged_out():
+        return (await rita.ask("GET", "/v1/me"))[0] == 401
 
-        await wait_for(is_logged_out, "the gateway has the reset", 30)
-        assert (await rita.log_in())[1]["pending"] == "enrolment"
-        users = {row["name"]: row for row in await lab.web.verb("users", "list")}
-        assert (users["olga"]["recovery_codes"], "second_factor" in users["rita"]) == (10, False)
-
-    lab.run(run())
+    await wait_for(is_logged_out, "the gateway has the reset", 30)
+    assert (await rita.log_in())[1]["pending"] == "enrolment"
+    users = {row["name"]: row for row in await lab.web.verb("users", "list")}
+    assert (users["olga"]["recovery_codes"], "second_factor" in users["rita"]) == (10, False)
 
 
-def test_a_user_has_the_limit_of_its_class_or_else_of_its_role(lab):
-    async def run():
-        async def limit(key):
-            return int((await lab.web.ask(key, "GET", "/v1/me")).headers["X-RateLimit-Limit"])
+async def test_a_user_has_the_limit_of_its_class_or_else_of_its_role(lab):
+    async def limit(key):
+        return int((await lab.web.ask(key, "GET", "/v1/me")).headers["X-RateLimit-Limit"])
 
-        tom, vic = await lab.web.add_user("tom"), await lab.web.add_user("vic", role="viewer")
-        assert [await limit(tom), await limit(vic)] == [100, 40]
-        assert 429 in [(await lab.web.ask(vic, "GET", "/v1/me")).status for _ in range(50)]
-        await lab.web.verb("users", "class", "vic", "fast")
+    tom, vic = await lab.web.add_user("tom"), await lab.web.add_user("vic", role="viewer")
+    assert [await limit(tom), await limit(vic)] == [100, 40]
+    assert 429 in [(await lab.web.ask(vic, "GET", "/v1/me")).status for _ in range(50)]
+    await lab.web.verb("users", "class", "vic", "fast")
 
-        async def is_fast():
-            return await limit(vic) == 5000
+    async def is_fast():
+        return await limit(vic) == 5000
 
-        await wait_for(is_fast, "the gateway has the class", 30)
-        assert (await lab.web.ask(vic, "GET", "/v1/me")).status == 200
-
-    lab.run(run())
+    await wait_for(is_fast, "the gateway has the class", 30)
+    assert (await lab.web.ask(vic, "GET", "/v1/me")).status == 200
 
 
-def test_an_outage_shows_no_right_password_and_a_restore_revives_no_code(lab, tmp_path):
-    async def run():
-        web, kim = lab.web, await enrolled(lab, "kim")
-        await web.verb("backup", str(tmp_path / "backup"))
-        used = [kim.next_code(), kim.recovery[0]]
-        assert [(await kim.log_in(code))[0] for code in used] == [200, 200]
+async def test_an_outage_shows_no_right_password_and_a_restore_revives_no_code(lab, tmp_path):
+    web, kim = lab.web, await enrolled(lab, "kim")
+    await web.verb("backup", str(tmp_path / "backup"))
+    used = [kim.next_code(), kim.recovery[0]]
+    assert [(await kim.log_in(code))[0] for code in used] == [200, 200]
 
-        for node in ("node-1", "node-2"):
-            await web.exchange.kill(node)
-        wrong_password = await kim.log_in(kim.recovery[1], password="wrong")
-        assert wrong_password[0] == 401
-        assert [await kim.log_in(code) for code in ("", used[0])] == [wrong_password] * 2
+    for node in ("node-1", "node-2"):
+        await web.exchange.kill(node)
+    wrong_password = await kim.log_in(kim.recovery[1], password="wrong")
+    assert wrong_password[0] == 401
+    assert [await kim.log_in(code) for code in ("", used[0])] == [wrong_password] * 2
 
-        await web.exchange.stop()
-        data = web.exchange.config.data_dir
-        key = (data / "web-factors.key").read_bytes()
-        stored = b"".join(
-            path.read_bytes()
-            for folder in (data / "node-3", data / "log", tmp_path / "backup")
-            for path in folder.rglob("*")
-            if path.is_file()
-        )
-        plain = kim.recovery[1].replace("-", "").encode()
-        assert sha256(plain).digest() in stored
-        for secret in (kim.secret, plain, kim.recovery[1].encode(), key.strip()):
-            assert secret not in stored
+    await web.exchange.stop()
+    data = web.exchange.config.data_dir
+    key = (data / "web-factors.key").read_bytes()
+    stored = b"".join(
+        path.read_bytes()
+        for folder in (data / "node-3", data / "log", tmp_path / "backup")
+        for path in folder.rglob("*")
+        if path.is_file()
+    )
+    plain = kim.recovery[1].replace("-", "").encode()
+    assert sha256(plain).digest() in stored
+    for secret in (kim.secret, plain, kim.recovery[1].encode(), key.strip()):
+        assert secret not in stored
 
-        for folder in (*data.glob("node-*"), *data.glob("gateway-*")):
-            folder.rename(tmp_path / folder.name)
-        await web.verb("restore", str(tmp_path / "backup"), "--yes")
-        web.exchange = LocalExchange(web.exchange.config)
-        await web.exchange.start()
-        assert [(await kim.log_in(code))[0] for code in ("", *used)] == [401] * 3
-        assert (data / "web-factors.key").read_bytes() == key
-        await web.verb("users", "reset-factor", "kim")
+    for folder in (*data.glob("node-*"), *data.glob("gateway-*")):
+        folder.rename(tmp_path / folder.name)
+    await web.verb("restore", str(tmp_path / "backup"), "--yes")
+    await web.exchange.start()
+    assert [(await kim.log_in(code))[0] for code in ("", *used)] == [401] * 3
+    assert (data / "web-factors.key").read_bytes() == key
+    await web.verb("users", "reset-factor", "kim")
 
-        async def logs_in():
-            return (await kim.log_in(url=web.url("", 2)))[0] == 200
+    async def logs_in():
+        return (await kim.log_in(url=web.url("", 2)))[0] == 200
 
-        await wait_for(logs_in, "the gateway has the reset", 30, poll_s=0.5)
-
-    lab.run(run())
+    await wait_for(logs_in, "the gateway has the reset", 30, poll_s=0.5)

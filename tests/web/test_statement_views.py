@@ -5,17 +5,14 @@ from __future__ import annotations
 
 import asyncio
 import csv
-import subprocess
-import sys
 from datetime import datetime, timedelta
 from decimal import Decimal
 from pathlib import Path
 
 import pytest
-from support.web_lab import WebLab
+from support.web_lab import web_lab
 
-from cluster.server.http_library import aiohttp
-from harness.local import WITH_WEB, local_exchange, wait_for
+from harness.local import wait_for
 from oms.commands import CommandKind as Kind
 from replicated_exchange.clients.fix_client import FixClient, new_order_single
 
@@ -38,14 +35,10 @@ REASONS = [
 ]
 
 
-@pytest.mark.processes
-@pytest.mark.long
+@pytest.mark.embedded
 async def test_every_view_shows_the_same_statement(tmp_path: Path) -> None:
-    async with (
-        local_exchange(tmp_path / "x", WITH_WEB, more=FEES) as exchange,
-        aiohttp.ClientSession() as http,
-    ):
-        lab, messages = WebLab(exchange, http), []
+    async with web_lab(tmp_path, more=FEES) as lab:
+        exchange, messages = lab.exchange, []
         ann, bob = await lab.add_user("ann", "ACC1"), await lab.add_user("bob", "ACC2")
         address = exchange.config.fix_address("CLIENT1")
         client = FixClient(address, "CLIENT1", lambda message, _: messages.append(message))
@@ -59,11 +52,6 @@ async def test_every_view_shows_the_same_statement(tmp_path: Path) -> None:
                 return [reply.body] if reply.status == 200 else None
 
             return (await wait_for(answer, f"{path} is answered", 30))[0]
-
-        def run(*words):
-            command = [sys.executable, "-m", "exchange", "accounts", *words]
-            command += ["--config", str(exchange.config.source)]
-            return asyncio.to_thread(subprocess.run, command, capture_output=True, text=True)
 
         assert (await get("/v1/statement"))["since"]
         sale = {"symbol": "AAPL", "side": "SELL", "quantity": 110, "price": "100.00"}
@@ -80,8 +68,8 @@ async def test_every_view_shows_the_same_statement(tmp_path: Path) -> None:
 
         whole, table, wrong, past = await asyncio.gather(
             lab.verb("accounts", "statement", "ACC1"),
-            run("statement", "ACC1", "--csv", "--from", "2020-01-01"),
-            run("transfer", "ACC1", "ACC2", "--cash", "94,99"),
+            exchange.command("accounts", "statement", "ACC1", "--csv", "--from", "2020-01-01"),
+            exchange.command("accounts", "transfer", "ACC1", "ACC2", "--cash", "94,99"),
             lab.verb("accounts", "statement", "ACC1", "--from", "2200-01-01"),
         )
         first, *lines = whole["lines"]

@@ -59,184 +59,160 @@ async def trade(lab: WebLab, seller: Key, buyer: Key, price: str) -> None:
     await lab.ask(buyer, "POST", "/v1/orders", order | {"side": "BUY"})
 
 
-def test_a_stream_goes_on_from_any_number_at_any_gateway(site: Site) -> None:
-    async def run() -> None:
-        lab, ann = site.lab, site.ann
-        async with stream(lab, ann, {"orders": {}}) as live:
-            assert (await next_answer(live)).json()["type"] == "SUBSCRIBED"
-            for price in ("100.01", "100.02", "100.03"):
-                await trade(lab, site.bob, ann, price)
-            seen = await updates(live, 6)
-        facts = [json.loads(text) for text in seen]
-        assert [each["event"] for each in facts] == ["ACCEPTED", "EXECUTED"] * 3
-        numbers = [each["sequence"] for each in facts]
-        assert numbers == sorted(set(numbers))
-        for gateway in (1, 2):
-            for place in (0, 3, 5):
-                after = {"orders": {"after": numbers[place]}}
-                async with stream(lab, ann, after, gateway) as later:
-                    assert await updates(later, 5 - place) == seen[place + 1 :]
-                    await trade(lab, site.bob, ann, "100.04")
-                    seen += await updates(later, 2)
-                    seen = seen[:6]
-
-    site.run(run())
-
-
-def test_a_reader_hears_nothing_twice_from_a_gateway_that_is_behind(site: Site) -> None:
-    async def run() -> None:
-        lab, ann = site.lab, site.ann
-        async with (
-            stream(lab, ann, {"orders": {}}) as steady,
-            lab.http.ws_connect(lab.url("/v1/stream", 2), headers=ann.headers) as later,
-        ):
-            await next_of(steady, "SUBSCRIBED")
-            lab.exchange.signal("gateway-web-2", signal.SIGSTOP)
-            try:
+async def test_a_stream_goes_on_from_any_number_at_any_gateway(site: Site) -> None:
+    lab, ann = site.lab, site.ann
+    async with stream(lab, ann, {"orders": {}}) as live:
+        assert (await next_answer(live)).json()["type"] == "SUBSCRIBED"
+        for price in ("100.01", "100.02", "100.03"):
+            await trade(lab, site.bob, ann, price)
+        seen = await updates(live, 6)
+    facts = [json.loads(text) for text in seen]
+    assert [each["event"] for each in facts] == ["ACCEPTED", "EXECUTED"] * 3
+    numbers = [each["sequence"] for each in facts]
+    assert numbers == sorted(set(numbers))
+    for gateway in (1, 2):
+        for place in (0, 3, 5):
+            after = {"orders": {"after": numbers[place]}}
+            async with stream(lab, ann, after, gateway) as later:
+                assert await updates(later, 5 - place) == seen[place + 1 :]
                 await trade(lab, site.bob, ann, "100.04")
-                after = json.loads((await updates(steady, 2))[-1])["sequence"]
-                await later.send_json({"action": "subscribe", "orders": {"after": after}})
-            finally:
-                lab.exchange.signal("gateway-web-2", signal.SIGCONT)
-            assert (await next_of(later, "SUBSCRIBED"))["sequence"] == after
+                seen += await updates(later, 2)
+                seen = seen[:6]
+
+
+async def test_a_reader_hears_nothing_twice_from_a_gateway_that_is_behind(site: Site) -> None:
+    lab, ann = site.lab, site.ann
+    async with (
+        stream(lab, ann, {"orders": {}}) as steady,
+        lab.http.ws_connect(lab.url("/v1/stream", 2), headers=ann.headers) as later,
+    ):
+        await next_of(steady, "SUBSCRIBED")
+        lab.exchange.signal("gateway-web-2", signal.SIGSTOP)
+        try:
             await trade(lab, site.bob, ann, "100.04")
-            assert await updates(later, 2) == await updates(steady, 2)
-
-    site.run(run())
-
-
-def test_a_reader_resumes_from_its_confirmation_and_not_from_the_future(site: Site) -> None:
-    async def run() -> None:
-        lab, ann = site.lab, site.ann
-        async with stream(lab, ann, {"orders": {}}) as socket:
-            after = (await next_of(socket, "SUBSCRIBED"))["sequence"]
+            after = json.loads((await updates(steady, 2))[-1])["sequence"]
+            await later.send_json({"action": "subscribe", "orders": {"after": after}})
+        finally:
+            lab.exchange.signal("gateway-web-2", signal.SIGCONT)
+        assert (await next_of(later, "SUBSCRIBED"))["sequence"] == after
         await trade(lab, site.bob, ann, "100.04")
-        async with stream(lab, ann, {"orders": {"after": after}}, gateway=2) as socket:
-            first, second = map(json.loads, await updates(socket, 2))
-        assert (first["event"], first["orderType"], first["timeInForce"]) == (
-            "ACCEPTED",
-            "LIMIT",
-            "DAY",
-        )
-        for future in (second["sequence"] + 1_000, 2**63 - 1):
-            async with stream(lab, ann, {"orders": {"after": future}}) as socket:
-                assert (await next_answer(socket)).data == 4410
-
-    site.run(run())
+        assert await updates(later, 2) == await updates(steady, 2)
 
 
-def test_a_reader_misses_nothing_while_a_leader_is_killed(site: Site) -> None:
+async def test_a_reader_resumes_from_its_confirmation_and_not_from_the_future(site: Site) -> None:
+    lab, ann = site.lab, site.ann
+    async with stream(lab, ann, {"orders": {}}) as socket:
+        after = (await next_of(socket, "SUBSCRIBED"))["sequence"]
+    await trade(lab, site.bob, ann, "100.04")
+    async with stream(lab, ann, {"orders": {"after": after}}, gateway=2) as socket:
+        first, second = map(json.loads, await updates(socket, 2))
+    assert (first["event"], first["orderType"], first["timeInForce"]) == (
+        "ACCEPTED",
+        "LIMIT",
+        "DAY",
+    )
+    for future in (second["sequence"] + 1_000, 2**63 - 1):
+        async with stream(lab, ann, {"orders": {"after": future}}) as socket:
+            assert (await next_answer(socket)).data == 4410
+
+
+async def test_a_reader_misses_nothing_while_a_leader_is_killed(site: Site) -> None:
     """One reader stays, the other one changes between the gateways all the time."""
 
-    async def run() -> None:
-        lab, ann, bob = site.lab, site.ann, site.bob
-        rounds = 60
+    lab, ann, bob = site.lab, site.ann, site.bob
+    rounds = 60
 
-        async def restless(after: int) -> list[str]:
-            found: list[str] = []
-            gateway = 1
-            while len(found) < 2 * rounds:
-                gateway = 3 - gateway
-                last = json.loads(found[-1])["sequence"] if found else after
-                async with stream(lab, ann, {"orders": {"after": last}}, gateway) as socket:
-                    found += await updates(socket, min(7, 2 * rounds - len(found)))
-            return found
+    async def restless(after: int) -> list[str]:
+        found: list[str] = []
+        gateway = 1
+        while len(found) < 2 * rounds:
+            gateway = 3 - gateway
+            last = json.loads(found[-1])["sequence"] if found else after
+            async with stream(lab, ann, {"orders": {"after": last}}, gateway) as socket:
+                found += await updates(socket, min(7, 2 * rounds - len(found)))
+        return found
 
-        async with stream(lab, ann, {"orders": {}}) as live:
-            await next_of(live, "SUBSCRIBED")
-            first = int((await lab.ask(ann, "GET", "/v1/me")).headers["Exchange-Sequence"])
-            other = asyncio.create_task(restless(first))
-            steady = asyncio.create_task(updates(live, 2 * rounds))
-            for number in range(rounds):
-                if number == rounds // 2:
-                    leader = await lab.exchange.leader()
-                    await lab.exchange.kill(f"node-{leader}")
-                await trade(lab, bob, ann, "100.05")
-            undisturbed, moved = await steady, await other
-            assert moved == undisturbed
-            assert digest(moved) == digest(undisturbed)
-            events = [json.loads(text)["event"] for text in moved]
-            assert events == ["ACCEPTED", "EXECUTED"] * rounds
-            await lab.exchange.restart(f"node-{leader}")
-            await lab.exchange.wait_until_whole()
-
-    site.run(run())
+    async with stream(lab, ann, {"orders": {}}) as live:
+        await next_of(live, "SUBSCRIBED")
+        first = int((await lab.ask(ann, "GET", "/v1/me")).headers["Exchange-Sequence"])
+        other = asyncio.create_task(restless(first))
+        steady = asyncio.create_task(updates(live, 2 * rounds))
+        for number in range(rounds):
+            if number == rounds // 2:
+                leader = await lab.exchange.leader()
+                await lab.exchange.kill(f"node-{leader}")
+            await trade(lab, bob, ann, "100.05")
+        undisturbed, moved = await steady, await other
+        assert moved == undisturbed
+        assert digest(moved) == digest(undisturbed)
+        events = [json.loads(text)["event"] for text in moved]
+        assert events == ["ACCEPTED", "EXECUTED"] * rounds
+        await lab.exchange.restart(f"node-{leader}")
+        await lab.exchange.wait_until_whole()
 
 
-def test_who_is_revoked_loses_the_stream_and_the_key_everywhere(site: Site) -> None:
-    async def run() -> None:
-        lab = site.lab
-        tom = await lab.add_user("tom", "ACC3")
-        async with stream(lab, tom, {"orders": {}}, gateway=2) as socket:
-            await next_of(socket, "SUBSCRIBED")
-            await lab.verb("users", "revoke", "tom")
-            async with asyncio.timeout(scaled(10)):
-                while (message := await socket.receive()).type == aiohttp.WSMsgType.TEXT:
-                    pass
-            assert message.data == 4401
-        for gateway in (1, 2):
-            assert (await lab.ask(tom, "GET", "/v1/me", gateway=gateway)).status == 401
-
-    site.run(run())
+async def test_who_is_revoked_loses_the_stream_and_the_key_everywhere(site: Site) -> None:
+    lab = site.lab
+    tom = await lab.add_user("tom", "ACC3")
+    async with stream(lab, tom, {"orders": {}}, gateway=2) as socket:
+        await next_of(socket, "SUBSCRIBED")
+        await lab.verb("users", "revoke", "tom")
+        async with asyncio.timeout(scaled(10)):
+            while (message := await socket.receive()).type == aiohttp.WSMsgType.TEXT:
+                pass
+        assert message.data == 4401
+    for gateway in (1, 2):
+        assert (await lab.ask(tom, "GET", "/v1/me", gateway=gateway)).status == 401
 
 
-def test_wrong_requests_are_answered_and_change_nothing(site: Site) -> None:
-    async def run() -> None:
-        async with stream(site.lab, site.eve, {"symbols": []}) as socket:
-            await next_of(socket, "SUBSCRIBED")
-            for text in (
-                "",
-                "{",
-                "[]",
-                '{"action": "dance"}',
-                '{"action":"subscribe","symbols":7}',
-            ):
-                await socket.send_str(text)
-                answer = (await next_answer(socket)).json()
-                assert answer["type"] == "ERROR", text
-            await socket.send_str("[" * 100_000)
-            assert (await next_answer(socket)).data == aiohttp.WSCloseCode.MESSAGE_TOO_BIG
-
-    site.run(run())
+async def test_wrong_requests_are_answered_and_change_nothing(site: Site) -> None:
+    async with stream(site.lab, site.eve, {"symbols": []}) as socket:
+        await next_of(socket, "SUBSCRIBED")
+        for text in (
+            "",
+            "{",
+            "[]",
+            '{"action": "dance"}',
+            '{"action":"subscribe","symbols":7}',
+        ):
+            await socket.send_str(text)
+            answer = (await next_answer(socket)).json()
+            assert answer["type"] == "ERROR", text
+        await socket.send_str("[" * 100_000)
+        assert (await next_answer(socket)).data == aiohttp.WSCloseCode.MESSAGE_TOO_BIG
 
 
-def test_a_plain_request_for_the_stream_is_told_what_it_is(site: Site) -> None:
-    async def run() -> None:
-        lab = site.lab
-        plain = await lab.ask(site.eve, "GET", "/v1/stream")
-        assert (plain.status, plain.body["code"]) == (422, 40010001)
-        assert (await lab.ask(None, "GET", "/v1/stream")).status == 401
-
-    site.run(run())
+async def test_a_plain_request_for_the_stream_is_told_what_it_is(site: Site) -> None:
+    lab = site.lab
+    plain = await lab.ask(site.eve, "GET", "/v1/stream")
+    assert (plain.status, plain.body["code"]) == (422, 40010001)
+    assert (await lab.ask(None, "GET", "/v1/stream")).status == 401
 
 
-def test_one_reader_cannot_stop_the_ticks_of_another(site: Site) -> None:
+async def test_one_reader_cannot_stop_the_ticks_of_another(site: Site) -> None:
     """The gateway has one subscription at the market-data process for all of its readers."""
 
-    async def run() -> None:
-        lab, ann, bob = site.lab, site.ann, site.bob
-        async with (
-            stream(lab, bob, {"symbols": ["NOPE", "MSFT"]}) as careless,
-            stream(lab, ann, {"symbols": ["AAPL"]}) as careful,
-        ):
-            assert "'NOPE' is not listed" in (await next_of(careless, "ERROR"))["message"]
-            assert (await next_of(careless, "SUBSCRIBED"))["symbols"] == ["MSFT"]
-            await next_of(careless, "TICK", symbol="MSFT")
-            await next_of(careful, "TICK", symbol="AAPL")
+    lab, ann, bob = site.lab, site.ann, site.bob
+    async with (
+        stream(lab, bob, {"symbols": ["NOPE", "MSFT"]}) as careless,
+        stream(lab, ann, {"symbols": ["AAPL"]}) as careful,
+    ):
+        assert "'NOPE' is not listed" in (await next_of(careless, "ERROR"))["message"]
+        assert (await next_of(careless, "SUBSCRIBED"))["symbols"] == ["MSFT"]
+        await next_of(careless, "TICK", symbol="MSFT")
+        await next_of(careful, "TICK", symbol="AAPL")
 
-            await careless.send_json({"action": "subscribe", "symbols": ["*"]})
-            await next_of(careless, "TICK", symbol="AAPL")
-            await careless.send_json({"action": "unsubscribe", "symbols": ["*"]})
-            await next_of(careless, "SUBSCRIBED", symbols=[])
-            await trade(lab, bob, ann, "100.11")
-            await next_of(careful, "TICK", price="100.11")
+        await careless.send_json({"action": "subscribe", "symbols": ["*"]})
+        await next_of(careless, "TICK", symbol="AAPL")
+        await careless.send_json({"action": "unsubscribe", "symbols": ["*"]})
+        await next_of(careless, "SUBSCRIBED", symbols=[])
+        await trade(lab, bob, ann, "100.11")
+        await next_of(careful, "TICK", price="100.11")
 
-            await careless.send_json({"action": "subscribe", "symbols": ["NOPE"]})
-            await lab.exchange.kill("marketdata")
-            await lab.exchange.restart("marketdata")
-            bid = {"symbol": "AAPL", "side": "BUY", "quantity": 7, "price": "99.12"}
-            await lab.ask(ann, "POST", "/v1/orders", bid)
-            await next_of(careful, "TICK", bid="99.12", bidSize=7)
-            await lab.ask(ann, "DELETE", "/v1/orders")
-
-    site.run(run())
+        await careless.send_json({"action": "subscribe", "symbols": ["NOPE"]})
+        await lab.exchange.kill("marketdata")
+        await lab.exchange.restart("marketdata")
+        bid = {"symbol": "AAPL", "side": "BUY", "quantity": 7, "price": "99.12"}
+        await lab.ask(ann, "POST", "/v1/orders", bid)
+        await next_of(careful, "TICK", bid="99.12", bidSize=7)
+        await lab.ask(ann, "DELETE", "/v1/orders")

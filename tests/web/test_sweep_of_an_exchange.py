@@ -3,22 +3,18 @@
 from pathlib import Path
 
 import pytest
-from support.web_lab import WebLab
+from support.web_lab import web_lab
 
-from cluster.server.http_library import aiohttp
-from harness.local import WITH_WEB, local_exchange, wait_for
+from harness.local import wait_for
 from replicated_exchange.clients.fix_client import FixClient, new_order_single
 
 ORDERS = 1_000
 
 
-@pytest.mark.processes
+@pytest.mark.embedded
 async def test_the_answer_has_all_fills_and_a_new_leader_completes_a_sweep(tmp_path: Path) -> None:
-    async with (
-        local_exchange(tmp_path / "x", WITH_WEB) as exchange,
-        aiohttp.ClientSession() as http,
-    ):
-        lab, reports = WebLab(exchange, http), {"CLIENT1": [], "CLIENT2": []}
+    async with web_lab(tmp_path) as lab:
+        exchange, reports = lab.exchange, {"CLIENT1": [], "CLIENT2": []}
         ann = await lab.add_user("ann", "ACC1")
         taker, maker = clients = [
             FixClient(exchange.config.fix_address(name), name, lambda m, _, to=to: to.append(m))

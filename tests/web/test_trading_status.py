@@ -7,9 +7,11 @@ from typing import Any
 import pytest
 from support.web_lab import Key, Site
 
+from cluster import system
+
 
 def ask(site: Site, user: Key, path: str) -> Any:
-    return site.run(site.lab.ask(user, "GET", path))
+    return system.run(site.lab.ask(user, "GET", path))
 
 
 def test_a_user_sees_the_statuses_that_apply_to_the_account_and_no_others(site: Site) -> None:
@@ -30,9 +32,9 @@ def test_a_user_sees_the_statuses_that_apply_to_the_account_and_no_others(site: 
         "closeOuts": [],
         "verification": "ACTIVE",
     }
-    site.run(site.lab.verb("kill-switch", "--session", "web-ACC1", "--status", "reducing"))
-    site.run(site.lab.verb("kill-switch", "--account", "ACC1", "--symbol", "MSFT"))
-    site.run(site.lab.verb("market", "halt", "MSFT"))
+    system.run(site.lab.verb("kill-switch", "--session", "web-ACC1", "--status", "reducing"))
+    system.run(site.lab.verb("kill-switch", "--account", "ACC1", "--symbol", "MSFT"))
+    system.run(site.lab.verb("market", "halt", "MSFT"))
     reducing = ("session", "web-ACC1", "", "REDUCING")
     assert restrictions(site.ann, "") == restrictions(site.eve, "?symbol=AAPL") == [reducing]
     assert restrictions(site.ann, "?symbol=MSFT") == [
@@ -50,8 +52,8 @@ def test_a_user_sees_the_statuses_that_apply_to_the_account_and_no_others(site: 
 
 
 def test_closes_follow_a_split_and_leave_out_unknown_symbols(site: Site) -> None:
-    site.run(site.lab.verb("market", "close", "TSLA"))
-    site.run(site.lab.verb("market", "split", "TSLA", "4", "1"))
+    system.run(site.lab.verb("market", "close", "TSLA"))
+    system.run(site.lab.verb("market", "split", "TSLA", "4", "1"))
     assert ask(site, site.ann, "/v1/closes?symbols=TSLA,NONE,AAPL,TSLA").body["closes"] == [
         {"symbol": "TSLA", "close": "25.00"},
         {"symbol": "AAPL", "close": "100.00"},
