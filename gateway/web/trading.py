@@ -238,6 +238,10 @@ class Trading:
         """The first result of a name: an order or a rejection, of this request or of a copy."""
         use = await self.lookup.use_today(account, name)
         if use is None:
+            if request is not None and request.changes and not _duplicate(request):
+                own = request.changes[0]  # a new day has started since the answer
+                if own.event[0] == REJECTED:
+                    raise rejected(decode(own.event), own.order.order_id)
             return _entered_long_ago(account, name, request, is_same)
         first, order = decode(use.event), await self.lookup.known(account, use.key)
         if order is None or order.entered_seq != use.seq or not is_same(first):
