@@ -10,8 +10,8 @@ from contextlib import suppress
 from datetime import UTC
 from random import Random
 
-from fake_cluster import START_NS
 from fix_random import RandomClient, damaged, frame, mutated
+from support.fake_cluster import START_NS
 
 import native
 from cluster.codec import FrameKind, pack, unpack

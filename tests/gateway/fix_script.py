@@ -43,8 +43,8 @@ from pathlib import Path
 from typing import Any
 
 import simplefix
-from fake_cluster import START_NS, FakeCluster, FakeClusterClient
 from support.account_script import operator_command
+from support.fake_cluster import START_NS, FakeCluster, FakeClusterClient
 
 from cluster.client import ConnectionState
 from cluster.settings import Address

@@ -18,10 +18,10 @@ from functools import partial
 from pathlib import Path
 from random import Random
 
-from fake_cluster import START_NS, FakeCluster
 from fix_damage import report_damaged_events, translate_mutated_requests
 from fix_random import RandomClient, cut, damaged, frame, mutated
 from fix_script import NOWHERE, ScriptTransport
+from support.fake_cluster import START_NS, FakeCluster
 
 import native
 from cluster.client import ConnectionState

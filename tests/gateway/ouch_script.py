@@ -39,11 +39,11 @@ import re
 from collections import deque
 from dataclasses import fields, replace
 
-from fake_cluster import START_NS, at_once
 from fix_script import TICK_NS, ScriptTransport
-from ouch_cluster import OuchCluster, ouch_settings, stream_of
 from ouch_text import message_line, packet_of
+from ouch_users import ouch_settings, stream_of
 from support.account_script import operator_command
+from support.fake_cluster import START_NS, FakeCluster, at_once
 
 from cluster.client import ConnectionState
 from gateway.ouch.connection import Connection
@@ -128,9 +128,10 @@ class OuchScriptPlayer:
         """Users whose sessions a gateway has just saved when it is killed."""
         self.now_ns = START_NS
         self.output = []
-        self.cluster = OuchCluster(
+        self.cluster = FakeCluster(
             [f"OUCH{n}" for n in range(1, USERS + 1)], clock_ns=lambda: self.now_ns
         )
+        self.cluster.commands_per_entry = 1
         self.settings = ouch_settings(data_dir, USERS)
         self.is_held = False
         self.clients = {}
@@ -192,6 +193,7 @@ class OuchScriptPlayer:
                 owners=list(settings.users),
                 from_event_seq=entry.from_event_seq,
                 max_pending=entry.queue_capacity,
+                keeps_packed=True,
             )
             self._gateways[number] = entry, client
             entry.attach(client)

@@ -8,7 +8,8 @@ import socket
 import time
 from contextlib import asynccontextmanager
 
-from ouch_cluster import OuchCluster, ouch_settings
+from ouch_users import ouch_settings
+from support.fake_cluster import FakeCluster
 
 from gateway.ouch.server import OuchGateway
 from harness.deadlines import scaled
@@ -39,9 +40,11 @@ async def until(condition, what):
 
 
 def new_cluster(users=4):
-    return OuchCluster(
+    cluster = FakeCluster(
         [f"OUCH{n}" for n in range(1, users + 1)], clock_ns=time.time_ns, is_automatic=True
     )
+    cluster.commands_per_entry = 1
+    return cluster
 
 
 @asynccontextmanager

@@ -17,13 +17,13 @@ from contextlib import suppress
 from pathlib import Path
 from random import Random
 
-from fake_cluster import START_NS
 from fix_damage import odd_frame
 from fix_random import cut, damaged
 from fix_twins import assert_same, core_used
-from ouch_cluster import OuchCluster, ouch_settings, stream_of, users_of
 from ouch_random import RandomMessages
 from ouch_script import OuchTransport
+from ouch_users import ouch_settings, stream_of, users_of
+from support.fake_cluster import START_NS, FakeCluster
 
 import native
 from cluster.codec import CodecError, pack, unpack
@@ -52,7 +52,7 @@ class Side:
 
     def __init__(self, folder: Path, users: dict, max_pending: int) -> None:
         with core_used(False):
-            self.cluster = OuchCluster(USERS)
+            self.cluster = FakeCluster(USERS)
         self.cluster.commands_per_entry = 20
         self.connections = {}
         self.written = {user: bytearray() for user in USERS}
@@ -67,7 +67,7 @@ class Side:
             self._settings, clock_ns=lambda: START_NS, call_soon=self._soon.append
         )
         self._client = self.cluster.client(
-            "ouch-1", {}, on_batch=gateway.on_batch, owners=USERS,
+            "ouch-1", {}, on_batch=gateway.on_batch, owners=USERS, keeps_packed=True,
             from_event_seq=gateway.from_event_seq, max_pending=gateway.queue_capacity,
         )  # fmt: skip
         gateway.attach(self._client)

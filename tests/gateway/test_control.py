@@ -11,8 +11,8 @@ from pathlib import Path
 
 import aiohttp
 import pytest
-from fake_cluster import FakeCluster
 from ouch_socket import new_cluster, running_gateway
+from support.fake_cluster import FakeCluster
 from test_fix_gateway import Trader, settings_for, until
 
 from exchange.http_client import tell_gateway

@@ -8,7 +8,7 @@ import ipaddress
 import resource
 import socket
 
-from fake_cluster import FakeCluster
+from support.fake_cluster import FakeCluster
 from test_fix_gateway import settings_for, until
 from test_fix_passwords import answer_to_logon
 

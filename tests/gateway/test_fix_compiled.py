@@ -7,10 +7,10 @@ from contextlib import suppress
 from random import Random
 
 import pytest
-from fake_cluster import START_NS, as_the_client_has_them
 from fix_damage import report_damaged_events, translate_mutated_requests
 from fix_random import RandomClient, damaged, frame
 from fix_twins import RandomRun, Twins
+from support.fake_cluster import START_NS, as_the_client_has_them
 
 import native
 from gateway.fix.application import request_templates, requests

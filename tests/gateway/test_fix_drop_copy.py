@@ -10,8 +10,8 @@ from ipaddress import ip_network
 
 import pytest
 import simplefix
-from fake_cluster import FakeCluster
 from support.client_certificates import NAME
+from support.fake_cluster import FakeCluster
 from test_fix_gateway import ANY_PORT, Trader, burst, kill, settings_for, until
 
 from cluster.server.admission.passwords import hash_password

@@ -7,7 +7,7 @@ import time
 from contextlib import asynccontextmanager
 
 import pytest
-from fake_cluster import FakeCluster
+from support.fake_cluster import FakeCluster
 from test_fix_gateway import COMP_IDS, DEADLINE_S, kill, settings_for, until
 
 import native

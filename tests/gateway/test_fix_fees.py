@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 import pytest
-from fake_cluster import as_the_client_has_them
+from support.fake_cluster import as_the_client_has_them
 
 import native
 from gateway.fix.application.dialects import DIALECTS

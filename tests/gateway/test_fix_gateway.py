@@ -13,7 +13,7 @@ from collections import Counter
 
 import aiohttp
 import pytest
-from fake_cluster import FakeCluster
+from support.fake_cluster import FakeCluster
 
 from cluster.client import ConnectionState
 from cluster.codec import FROM_OLDEST_EVENT

@@ -5,7 +5,7 @@ from __future__ import annotations
 import dataclasses
 import time
 
-from fake_cluster import FakeCluster
+from support.fake_cluster import FakeCluster
 from test_fix_gateway import Trader, settings_for, until
 
 from gateway.fix.server import FixGateway

@@ -5,10 +5,10 @@ from __future__ import annotations
 from random import Random
 
 import pytest
-from fake_cluster import START_NS
 from fix_random import RandomClient, frame
 from fix_twins import Twins
 from jsonschema import Draft202012Validator
+from support.fake_cluster import START_NS
 
 import native
 from gateway.ouch.translate import translate

@@ -7,7 +7,7 @@ import dataclasses
 import ipaddress
 import time
 
-from fake_cluster import FakeCluster
+from support.fake_cluster import FakeCluster
 from test_fix_gateway import settings_for, until
 
 from cluster.server.admission.passwords import PasswordHash, hash_password

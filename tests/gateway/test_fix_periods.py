@@ -6,8 +6,8 @@ import shutil
 from dataclasses import replace
 
 import pytest
-from fake_cluster import FakeClusterClient
 from fix_script import ScriptPlayer
+from support.fake_cluster import FakeClusterClient
 
 from cluster.codec import unpack
 from cluster.server.admission.passwords import hash_password

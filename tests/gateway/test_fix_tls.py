@@ -12,8 +12,8 @@ from dataclasses import replace
 from pathlib import Path
 
 import pytest
-from fake_cluster import FakeCluster
 from support.client_certificates import NAME
+from support.fake_cluster import FakeCluster
 from test_fix_gateway import settings_for, until
 
 import native

@@ -7,8 +7,8 @@ import marshal
 from random import Random
 
 import pytest
-from fake_cluster import as_the_client_has_them
 from ouch_twins import answer_damaged_events, play, translate_spoiled_requests
+from support.fake_cluster import as_the_client_has_them
 
 import native
 from gateway.ouch.outbound import Outbound

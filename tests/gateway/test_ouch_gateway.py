@@ -10,8 +10,6 @@ from collections import Counter
 
 import aiohttp
 import pytest
-from fake_cluster import FakeClusterClient
-from ouch_cluster import stream_of
 from ouch_socket import (
     DEADLINE_S,
     RawClient,
@@ -22,6 +20,8 @@ from ouch_socket import (
     running_gateway,
     until,
 )
+from ouch_users import stream_of
+from support.fake_cluster import FakeClusterClient
 from support.ouch_trader import OuchTrader
 
 from cluster.client import ConnectionState

@@ -9,8 +9,8 @@ from contextlib import asynccontextmanager
 from dataclasses import replace
 
 import pytest
-from ouch_cluster import ouch_settings
 from ouch_socket import new_cluster, order, packed, until
+from ouch_users import ouch_settings
 from support.client_certificates import NAME
 
 from cluster.server.admission.passwords import PasswordHash, hash_password

@@ -8,8 +8,9 @@ import random
 import pytest
 from hypothesis import given
 from hypothesis import strategies as st
-from ouch_cluster import OuchCluster, stream_of
 from ouch_script import OuchScriptPlayer
+from ouch_users import stream_of
+from support.fake_cluster import FakeCluster
 from test_ouch_stream import USERS, feed, gateway_of, random_log
 
 from cluster.client import EventBatch
@@ -24,7 +25,7 @@ def killed(entry):
 
 def up_to(cluster, entries):
     """The beginning of a log."""
-    beginning = OuchCluster(USERS)
+    beginning = FakeCluster(USERS)
     beginning.entries, beginning.events = cluster.entries[:entries], cluster.events
     return beginning
 

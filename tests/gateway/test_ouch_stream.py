@@ -6,12 +6,12 @@ import random
 from typing import get_args
 
 import pytest
-from fake_cluster import START_NS, as_the_client_has_them
 from fix_twins import core_used
 from hypothesis import example, given
 from hypothesis import strategies as st
-from ouch_cluster import OuchCluster, ouch_settings, stream_of
 from ouch_random import OrdersAsTold, RandomMessages
+from ouch_users import ouch_settings, stream_of
+from support.fake_cluster import START_NS, FakeCluster, as_the_client_has_them
 
 import native
 from cluster.client import EventBatch
@@ -33,7 +33,7 @@ def random_log(seed, steps=300):
     """A cluster that has seen two users trade, and log in and out."""
     chance = random.Random(seed)
     now_ns = START_NS
-    cluster = OuchCluster(USERS, clock_ns=lambda: now_ns)
+    cluster = FakeCluster(USERS, clock_ns=lambda: now_ns)
     senders = {user: RandomMessages(chance) for user in USERS}
     for step in range(steps):
         now_ns += chance.choice((0, 1, 1_000, 10**9))
@@ -42,24 +42,26 @@ def random_log(seed, steps=300):
         kind = chance.random()
         if kind < 0.02 or step == 0:
             opening = (int(CommandKind.OPEN_SESSION), user, "ouch-1", chance.random() < 0.5, False)
-            cluster.apply(OpenSession(*opening), joins_last)
+            cluster.apply(OpenSession(*opening), joins_last=joins_last)
         elif kind < 0.03:
             closing = CloseSession(int(CommandKind.CLOSE_SESSION), user, "ouch-1")
-            cluster.apply(closing, joins_last)
+            cluster.apply(closing, joins_last=joins_last)
         elif kind < 0.04:
             cluster.set_trading_state(chance.choice((1, 2, 2)), chance.choice(("AAPL", "")))
         elif kind < 0.06:  # an order of the same session that OUCH knows nothing of
             named = (1, user, step, "", f"name {step}", "AAPL", chance.choice((1, 2)), 2, 0, 3)
-            cluster.apply(EnterOrder(*named, 100_0000), joins_last)
+            cluster.apply(EnterOrder(*named, 100_0000), joins_last=joins_last)
         elif kind < 0.08:  # and what another protocol cancels, where both are spoken
             orders = list(cluster.machine.state.sessions[user].open_orders.values())
             if orders:
                 order = chance.choice(orders)
                 canceled = (3, user, step, f"cancel {step}", order.cl_ord_id)
-                cluster.apply(CancelOrder(*canceled, order.symbol, order.side), joins_last)
+                cluster.apply(
+                    CancelOrder(*canceled, order.symbol, order.side), joins_last=joins_last
+                )
         else:
             message = ouch50.encode(senders[user].next())
-            cluster.apply(translate(message, user, "FIRM", 0), joins_last)
+            cluster.apply(translate(message, user, "FIRM", 0), joins_last=joins_last)
     cluster.machine.check_invariants()
     return cluster
 

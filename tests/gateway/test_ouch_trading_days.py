@@ -3,9 +3,9 @@
 from __future__ import annotations
 
 import pytest
-from fake_cluster import FakeReader, at_once
-from ouch_cluster import stream_of
 from ouch_script import OuchScriptPlayer
+from ouch_users import stream_of
+from support.fake_cluster import FakeReader, at_once
 
 from gateway import days
 from gateway.ouch.trading_days import session_of_day

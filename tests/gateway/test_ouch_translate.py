@@ -8,8 +8,8 @@ from functools import cache, partial
 import pytest
 from hypothesis import given
 from hypothesis import strategies as st
-from ouch_cluster import users_of
 from ouch_random import HARMLESS, SPECIAL, RandomMessages
+from ouch_users import users_of
 
 import native
 from cluster.codec import pack

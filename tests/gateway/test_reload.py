@@ -9,9 +9,9 @@ from dataclasses import replace
 from ipaddress import ip_network
 
 import pytest
-from fake_cluster import FakeCluster
-from ouch_cluster import ouch_settings, stream_of, users_of
 from ouch_socket import RawClient, logged_in, new_cluster, order, packed
+from ouch_users import ouch_settings, stream_of, users_of
+from support.fake_cluster import FakeCluster
 from test_fix_drop_copy import Reader, drop_copy_settings, reported
 from test_fix_gateway import COMP_IDS, Trader, all_reported, kill, reconcile, settings_for, until
 

@@ -1,24 +1,24 @@
-"""Publishers and a market-data process on real multicast over loopback, with a cluster in between
-that is made of method calls."""
+"""Publishers and a market-data process on real multicast over loopback, with the fake cluster in
+between."""
 
 from __future__ import annotations
 
 import asyncio
 import os
 import random
-from collections.abc import AsyncIterator, Awaitable, Callable, Coroutine
+from collections.abc import AsyncIterator, Callable, Coroutine
 from contextlib import asynccontextmanager
 from pathlib import Path
 from typing import Any
 
 import uvloop
 from order_flow import OrderFlow
+from support.fake_cluster import FakeCluster
 
 from cluster.interface import NodeRole
 from cluster.settings import Address
-from exchange.service.replicated import ExchangeService
 from harness.deadlines import scaled
-from marketdata.publisher import SINK_NAME, ItchPublisher, LineSender
+from marketdata.publisher import ItchPublisher, LineSender
 from marketdata.server import MarketDataServer
 from marketdata.settings import (
     FeedSettings,
@@ -97,9 +97,9 @@ class Lab:
             )
             for node_id in (1, 2)
         }
-        self.cluster = FakeCluster(self)
-        self.leader_id = 1
-        self.alive = {1, 2}
+        self.nodes = FakeCluster(opening=())
+        self.nodes.machine, self.nodes.sinks = self.flow.machine, dict(self.publishers)
+        self.cluster = self.nodes.client()
 
     async def start(self) -> None:
         for publisher in self.publishers.values():
@@ -108,19 +108,19 @@ class Lab:
         self.publishers[2].on_role(NodeRole.STANDBY)
 
     async def close(self) -> None:
-        for node_id in list(self.alive):
+        for node_id in list(self.nodes.sinks):
             await self.kill(node_id)
 
     async def kill(self, node_id: int) -> None:
         """The node is gone: it sends nothing more and answers nothing more."""
-        self.alive.discard(node_id)
+        del self.nodes.sinks[node_id]
         await self.publishers[node_id].close()
 
     def publish(self, commands: int) -> None:
         """A batch of so many commands; 0 is the opening. Every node that lives applies it."""
         batch = self.flow.batch(commands) if commands else self.flow.opening()
-        for node_id in sorted(self.alive):
-            self.publishers[node_id].on_batch(batch)
+        for publisher in self.nodes.sinks.values():
+            publisher.on_batch(batch)
 
     async def publish_many(self, batches: int, commands: int = 10) -> None:
         for _ in range(batches):
@@ -129,56 +129,13 @@ class Lab:
 
     @property
     def position(self) -> int:
-        return self.publishers[self.leader_id].feed.next_sequence_number
+        return self.publishers[self.nodes.leader_id].feed.next_sequence_number
 
     def all_messages(self) -> list[bytes]:
         """Every message so far, from the leader's own store."""
-        store = self.publishers[self.leader_id]._store
+        store = self.publishers[self.nodes.leader_id]._store
         assert store is not None
         return store.read(1, self.position, 1 << 40)
-
-
-class FakeCluster:
-    """What the market-data process needs of ClusterClient: answers come as they do off the wire."""
-
-    denial = ""
-
-    def __init__(self, lab: Lab) -> None:
-        self._lab = lab
-        self.reachable = asyncio.Event()
-        self.reachable.set()
-        self.asked: list[tuple[int | None, list[Any]]] = []
-        self.before_answer: Callable[[], Awaitable[None]] | None = None
-        self.wrong_answer: Any = None
-        self.closed = False
-
-    @property
-    def leader_id(self) -> int:
-        return self._lab.leader_id
-
-    async def start(self) -> None:
-        await self.reachable.wait()
-
-    async def close(self) -> None:
-        self.closed = True
-
-    async def query(
-        self, sink: str, request: Any, *, timeout_s: float = 2.0, node_id: int | None = None
-    ) -> Any:
-        if (sink, request) == ("node", ["indices"]):  # each second, so `asked` leaves it out
-            return ExchangeService.queries["indices"](self._lab.flow.machine.state)
-        assert sink == SINK_NAME
-        self.asked.append((node_id, request))
-        await asyncio.sleep(0)
-        if self.before_answer is not None:
-            await self.before_answer()
-        if self.wrong_answer is not None:
-            return self.wrong_answer
-        asked = node_id or self._lab.leader_id
-        if asked not in self._lab.alive:
-            raise TimeoutError("no node can be reached")
-        answer = self._lab.publishers[asked].query(tuple(request), self._lab.flow.machine.state)
-        return tuple(answer) if isinstance(answer, list) else answer
 
 
 @asynccontextmanager

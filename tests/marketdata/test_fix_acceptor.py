@@ -11,6 +11,7 @@ from types import SimpleNamespace
 import pytest
 from multicast_lab import a_lab, losing, nothing, until
 
+from cluster.client import ConnectionState
 from cluster.gaps import Gap
 from cluster.server.admission.passwords import hash_password
 from cluster.settings import Address
@@ -52,7 +53,7 @@ async def a_gateway(folder, silent_after_ms=60_000, **keys):
         **keys,
     )
     async with a_lab(folder) as lab:
-        lab.cluster.is_level = True
+        lab.cluster.set_ready()
         lab.publish(0)
         lab.publish(40)
         acceptor = Acceptor(settings, clock_ns=time.time_ns, call_soon=loop.call_soon)
@@ -207,11 +208,11 @@ async def test_a_silent_exchange_is_reported_and_so_is_its_return(tmp_path):
         lab.cluster.wrong_answer = "no answer"
         await until(lambda: "silent" in gateway.acceptor.application.problem, "it is not ready")
         await client.hears("35=B|148=Market data is delayed")
-        lab.cluster.wrong_answer, lab.cluster.is_level = None, False
+        lab.cluster.wrong_answer, lab.cluster.state = None, ConnectionState.SEARCHING
         asked = len(lab.cluster.asked)
         await until(lambda: len(lab.cluster.asked) > asked + 10, "the gateway has polled again")
         assert gateway.acceptor.application.problem, "no leader has accepted its position"
-        lab.cluster.is_level = True
+        lab.cluster.set_ready()
         await client.hears("35=B|148=Market data is current again")
 
 
@@ -220,10 +221,10 @@ async def test_a_delay_does_not_end_at_a_missing_message(tmp_path, monkeypatch):
     async with a_gateway(tmp_path) as gateway:
         lab, client = gateway.lab, await gateway.subscribe()
         run = gateway.acceptor.application._run
-        lab.cluster.is_level, lab.cluster.wrong_answer = False, "no answer"
+        lab.cluster.state, lab.cluster.wrong_answer = ConnectionState.SEARCHING, "no answer"
         run.hub.set_delay("a test")
         run.receiver.announce(lab.position + 1)
-        lab.cluster.is_level, asked = True, len(lab.cluster.asked)
+        lab.cluster.state, asked = ConnectionState.READY, len(lab.cluster.asked)
         await until(lambda: len(lab.cluster.asked) > asked + 10, "the gateway has polled again")
         assert run.hub.delay
         lab.publish(10)

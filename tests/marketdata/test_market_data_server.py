@@ -94,7 +94,7 @@ def test_the_new_leader_goes_on_at_the_exact_next_number(tmp_path: Path) -> None
             lab.publish(30)
             await lab.kill(1)
             lab.senders[2].lose = lambda _: False
-            lab.leader_id = 2
+            lab.nodes.leader_id = 2
             lab.publishers[2].on_role(NodeRole.LEADER)
             await lab.publish_many(40)
             await check_everything(lab, server)
@@ -164,7 +164,7 @@ def test_a_node_that_dies_while_its_books_are_read_is_replaced_by_another(
         async with a_lab(tmp_path) as lab:
 
             async def die() -> None:
-                if len(lab.cluster.asked) == 3 and 2 in lab.alive:
+                if len(lab.cluster.asked) == 3 and 2 in lab.nodes.sinks:
                     await lab.kill(2)
 
             lab.publish(0)
@@ -305,7 +305,7 @@ def test_run_returns_after_close_and_close_may_be_called_twice(tmp_path: Path) -
             await server.close()
             await running
             await server.close()
-            assert lab.cluster.closed
+            assert lab.cluster not in lab.nodes.clients
 
     run(test)
 

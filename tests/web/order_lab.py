@@ -1,16 +1,12 @@
-"""The order layer of web gateways on a real state machine and real files, without sockets."""
+"""The order layer of web gateways on the fake cluster and real files, without sockets."""
 
 from __future__ import annotations
 
 import asyncio
 import time
-from functools import partial
 
-from cluster.client import ConnectionState, EventBatch
-from cluster.codec import Position, pack, unpack
-from cluster.gaps import Gaps
-from cluster.reader import Extent, ReadBatch
-from cluster.traces import ClientTrace
+from support.fake_cluster import FakeCluster
+
 from gateway.http.user_directory import UserDirectory
 from gateway.web.accounts import Accounts
 from gateway.web.journal import Journal
@@ -21,9 +17,7 @@ from matching.types import BUY, DAY, LIMIT
 from oms.commands import AddUser, CommandKind, EnterOrder
 from oms.events import TradingState
 from oms.events.users import TO_WEB_GATEWAYS, UserRole
-from oms.state.replicated_configuration import replicated_configuration
 from oms.state.users import Users
-from oms.state_machine import ExchangeStateMachine
 
 SYMBOLS = ("AAPL", "MSFT", "NVDA")
 BID = OrderRequest("AAPL", BUY, LIMIT, DAY, 10, 95_0000)
@@ -47,119 +41,16 @@ def over_fix(wanted=BID, session="FIX1", name=None):
     return (*EnterOrder(*head, *wanted[:6]), *([tuple(wanted.terms)] * any(wanted.terms)))
 
 
-class Nodes:
-    """A cluster, and the EventReader of it. Events before `first_seq` count as deleted."""
-
-    def __init__(self):
-        self.machine = ExchangeStateMachine()
-        self.now_ns = time.time_ns()
-        self.entries = []
-        self.last_seq = 0
-        self.first_seq = 1
-        self.clients = []
-        self.apply(*_START)
-
-    def apply(self, *commands):
-        """One log entry. Returns its events."""
-        self.now_ns += 2_345
-        made = self.machine.apply_all(unpack(pack(commands)), self.now_ns, self.last_seq + 1)
-        events = list(enumerate(unpack(pack(made)), self.last_seq + 1))
-        self.last_seq += len(events)
-        self.entries.append((self.now_ns, self.last_seq, events))
-        loop = asyncio.get_running_loop()
-        for client in self.clients:
-            loop.call_soon(client.deliver)
-        if more := self.machine.continuation():
-            loop.call_soon(self.apply, more)
-        return [event for _, event in events]
-
-    def next_day(self):
-        self.apply((CommandKind.END_DAY,))
-        self.apply(OPEN_ALL)
-
-    def delete_events(self):
-        self.first_seq = self.last_seq + 1
-
-    async def ask(self, question):
-        assert question == "configuration"
-        return Position(number=self.last_seq), replicated_configuration(self.machine.state)
-
-    async def gaps(self):
-        return Gaps()
-
-    async def extent(self):
-        return Extent(self.first_seq, Position(number=self.last_seq))
-
-    async def batches(self, after, until):
-        assert after.number + 1 >= self.first_seq
-        for time_ns, last_seq, events in self.entries.copy():
-            if after.number < last_seq <= until.number:
-                wanted = [each for each in events if each[0] > after.number]
-                yield ReadBatch(0, time_ns, wanted, Position(number=last_seq), 0)
-
-
-class Client:
-    """A ClusterClient. While `is_behind` it receives nothing, and while `is_cut_off` its commands
-    wait as well."""
-
-    def __init__(self, nodes, on_batch):
-        self._nodes, self._on_batch = nodes, on_batch
-        self.state = ConnectionState.READY
-        self.is_behind = self.is_cut_off = False
-        self.next_entry = 0
-        self.trace = ClientTrace()
-        self._owners, self._waiting, self._count, self._answers = set(), [], 0, {}
-        self._answered = 0
-
-    def reader(self, **_):
-        return self._nodes
-
-    def begin_at(self, event_seq):
-        assert event_seq == self._nodes.last_seq + 1
-        self.next_entry = len(self._nodes.entries)
-
-    def follow(self, owners):
-        self._owners = set(owners)
-
-    def submit(self, command):
-        self._waiting.append(command)
-        self._count += 1
-        asyncio.get_running_loop().call_soon(self.flush)
-        return self._count
-
-    def change_pending(self, change):
-        self._waiting = [*map(change, self._waiting)]
-
-    def flush(self):
-        if self._waiting and not self.is_cut_off:
-            self._answers[len(self._nodes.entries)] = self._count
-            commands, self._waiting = self._waiting, []
-            self._nodes.apply(*commands)
-
-    def deliver(self):
-        entries = self._nodes.entries
-        while self.next_entry < len(entries) and not (self.is_behind or self.is_cut_off):
-            time_ns, last_seq, events = entries[self.next_entry]
-            self._answered = self._answers.pop(self.next_entry, self._answered)
-            self.next_entry += 1
-            ours = [each for each in events if each[1][1] in self._owners]
-            self._on_batch(EventBatch(time_ns, last_seq, self._answered, ours))
-
-    def resume(self):
-        self.is_behind = self.is_cut_off = False
-        self.state = ConnectionState.READY
-        self.deliver()
-        self.flush()
-
-
 class Gateway:
     """The parts that gateway/web/server.py puts together."""
 
     def __init__(self, nodes, path, kept_days):
         self.nodes, self.path = nodes, path
         self.journal = Journal(path, kept_days)
-        self.entry = WebOrderEntry(self.journal, partial(Client, nodes))
+        self.entry = WebOrderEntry(self.journal, lambda on_batch: nodes.client(on_batch=on_batch))
         self.client = self.entry.cluster
+        self.client.is_behind = True  # until it has caught up
+        self.client.set_ready()
         users = UserDirectory(TO_WEB_GATEWAYS, Users(nodes.machine.state.users.rows()))
         self.entry.on_batches.append(users.on_batch)
         self.accounts = Accounts(self.entry, users)
@@ -168,7 +59,7 @@ class Gateway:
 
     async def start(self):
         await self.accounts.catch_up()
-        self.nodes.clients.append(self.client)
+        self.client.resume()
         self.accounts.learn_all()
         for account in self.journal.orders.accounts:
             await self.accounts.ready(account)
@@ -177,7 +68,7 @@ class Gateway:
         if is_killed:
             self.entry.abandon()
         self.client.is_cut_off = True
-        self.nodes.clients.remove(self.client)
+        self.client.kill()
         self.accounts.close()
         self.journal.close()
 
@@ -186,7 +77,17 @@ class Lab:
     """Nodes, and gateways by the names of their files."""
 
     def __init__(self, folder):
-        self.nodes, self._folder, self._running = Nodes(), folder, {}
+        self.now_ns, self._folder, self._running = time.time_ns(), folder, {}
+        self.nodes = FakeCluster(clock_ns=self._tick, is_automatic=True, opening=_START)
+
+    def _tick(self):
+        self.now_ns += 2_345
+        return self.now_ns
+
+    def next_day(self):
+        self.nodes.apply((CommandKind.END_DAY,))
+        self.nodes.apply(OPEN_ALL)
+        self.nodes.run()
 
     async def start(self, name="one", *, kept_days=400, is_killed=False):
         """Start a gateway, after the end of the one that has this name."""

@@ -31,7 +31,7 @@ async def under_way(work):
 
 
 def release(lab):
-    lab.nodes.now_ns += 3_000_000
+    lab.now_ns += 3_000_000
     lab.nodes.apply((CommandKind.RELEASE_ORDERS, b"", False))
 
 

@@ -150,7 +150,7 @@ def test_names_are_free_on_the_next_day_unless_their_order_is_open(tmp_path):
         gateway = await lab.start()
         day = (await gateway.trading.enter("ACC1", BID, "day")).order
         lasting = (await gateway.trading.enter("ACC1", GTC, "gtc")).order
-        lab.nodes.next_day()
+        lab.next_day()
         gateway = await lab.start()
         assert await gateway.lookup.named_today("ACC1", "day") is None
         assert (await gateway.lookup.named("ACC1", "day")).key == day.key
@@ -170,7 +170,7 @@ def test_a_renamed_order_keeps_the_name_of_its_entry_while_it_is_open(tmp_path, 
         for quantity, name in ((9, "second"), (8, "third")):
             await gateway.trading.change("ACC1", key, OrderChange(quantity), name)
         for is_canceled in (False, False, True):
-            lab.nodes.next_day()
+            lab.next_day()
             await gateway.entry.catch_up("ACC1")
             if is_canceled:
                 await gateway.trading.cancel("ACC1", key)
@@ -182,7 +182,7 @@ def test_a_renamed_order_keeps_the_name_of_its_entry_while_it_is_open(tmp_path, 
             assert (await gateway.lookup.named_today("ACC1", "first")).key == key
             other = await refusal(gateway.trading.enter("ACC1", BID, "first"))
             assert other.code == Code.NAME_USED
-        lab.nodes.next_day()
+        lab.next_day()
         gateway = await lab.start()
         assert (await gateway.trading.enter("ACC1", GTC, "first")).is_new
 
@@ -365,12 +365,28 @@ def test_without_a_majority_every_request_ends_and_none_denies_what_may_happen(
     in_lab(tmp_path, test)
 
 
+def test_an_order_that_is_rejected_just_before_a_new_day_gets_its_rejection(tmp_path):
+    async def test(lab):
+        gateway = await lab.start()
+        lab.nodes.apply((CommandKind.END_DAY,))
+        gateway.client.is_behind = True
+        entering = asyncio.create_task(refusal(gateway.trading.enter("ACC1", BID, "late")))
+        while not gateway.client.pending:  # noqa: ASYNC110
+            await asyncio.sleep(0)
+        lab.nodes.run()
+        lab.nodes.apply(OPEN_ALL)
+        gateway.client.resume()
+        assert "closed" in str(await entering)
+
+    in_lab(tmp_path, test)
+
+
 def test_a_new_gateway_on_an_old_exchange_takes_the_open_orders_from_the_nodes(tmp_path):
     async def test(lab):
         old = await lab.start("old")
         lab.nodes.apply(*(over_fix(GTC) for _ in range(1_000)))  # two full pages
         lasting = (await old.trading.enter("ACC1", GTC, "lasting")).order
-        lab.nodes.next_day()
+        lab.next_day()
         await old.trading.cancel("ACC1", (await old.trading.enter("ACC1", BID, "gone")).order.key)
         lab.nodes.delete_events()
         lab.nodes.apply(over_fix(GTC._replace(side=SELL, quantity=4), "FIX2"))
@@ -428,7 +444,7 @@ def test_a_gateway_whose_next_events_are_deleted_keeps_its_rows_and_corrects_ope
 
 
 def all_events(lab):
-    return dict(each for _, _, events in lab.nodes.entries for each in events)
+    return dict(enumerate(lab.nodes.events, 1))
 
 
 def test_the_bust_of_an_order_that_the_nodes_have_forgotten_has_its_last_name(tmp_path):
@@ -438,7 +454,7 @@ def test_the_bust_of_an_order_that_the_nodes_have_forgotten_has_its_last_name(tm
         await gateway.trading.enter("ACC1", BID._replace(quantity=30), "first")
         lab.nodes.apply(over_fix(BID._replace(side=SELL), "FIX2"))
         await gateway.trading.change("ACC1", 1, OrderChange(40, None), "second")
-        lab.nodes.next_day()
+        lab.next_day()
         executions = (
             decode(event)._asdict() | {"event_seq": seq, "last_match_number": 1}
             for seq, event in all_events(lab).items()

@@ -31,7 +31,7 @@ def true_lists(nodes):
     """Versions and fills of ACC1, from all events. A version is [first event number, key, status,
     symbol, is_buy, cum_qty]; a fill is (event number, version)."""
     versions, latest, fills = [], {}, {}
-    for seq, plain in (each for _, _, events in nodes.entries for each in events):
+    for seq, plain in enumerate(nodes.events, 1):
         event = decode(plain)
         if event.kind not in ORDER_EVENTS or event.owner not in ("web-ACC1", "FIX1"):
             continue
@@ -146,7 +146,7 @@ def test_every_list_has_every_row_once_at_gateways_that_ran_were_killed_or_are_n
             await asyncio.gather(*requests, *reads)
             steady.entry.on_time()
             if step % 7 == 6:
-                lab.nodes.next_day()
+                lab.next_day()
             if step % 3 == 2:
                 restless = await lab.start("restless", is_killed=random.random() < 0.5)
             await check_lists(random.choice((steady, restless)), random)
@@ -175,7 +175,7 @@ def steps_of(work, connection):
 
 def test_the_cost_of_a_query_does_not_grow_with_the_rows_that_it_leaves_out(tmp_path):
     async def test(lab):
-        gateway, first_ns = await lab.start(), lab.nodes.now_ns
+        gateway, first_ns = await lab.start(), lab.now_ns
         rare = BID._replace(symbol="MSFT", side=SELL)
         lab.nodes.apply(over_fix(rare), over_fix(rare._replace(side=BUY, quantity=1), "FIX2"))
         few = Span(limit=5)
@@ -242,7 +242,7 @@ def test_old_rows_leave_and_open_orders_stay_with_their_names_and_ids(tmp_path, 
 
     async def test(lab):
         lab.nodes.machine.state.last_time_ns = 0
-        now_ns, lab.nodes.now_ns = lab.nodes.now_ns, lab.nodes.now_ns - 3 * DAY_NS
+        now_ns, lab.now_ns = lab.now_ns, lab.now_ns - 3 * DAY_NS
         gateway = await lab.start()
         lasting = (await gateway.trading.enter("ACC1", BID._replace(quantity=99), "lasting")).order
         for number in range(5):
@@ -250,7 +250,7 @@ def test_old_rows_leave_and_open_orders_stay_with_their_names_and_ids(tmp_path, 
             await gateway.trading.change("ACC1", key, OrderChange(5))
             await gateway.trading.cancel("ACC1", key)
             lab.nodes.apply(over_fix(BID._replace(side=SELL, quantity=1), "FIX2"))
-        lab.nodes.now_ns = now_ns
+        lab.now_ns = now_ns
         gateway = await lab.start(kept_days=1)
         lookup = gateway.lookup
         for _ in range(10):
