@@ -5,12 +5,12 @@ from __future__ import annotations
 import asyncio
 import contextlib
 import socket
-import time
 from contextlib import asynccontextmanager
 
 from ouch_users import ouch_settings
 from support.fake_cluster import FakeCluster
 
+from cluster import system
 from gateway.ouch.server import OuchGateway
 from harness.deadlines import scaled
 from protocols import ouch50
@@ -41,7 +41,7 @@ async def until(condition, what):
 
 def new_cluster(users=4):
     cluster = FakeCluster(
-        [f"OUCH{n}" for n in range(1, users + 1)], clock_ns=time.time_ns, is_automatic=True
+        [f"OUCH{n}" for n in range(1, users + 1)], clock_ns=system.time_ns, is_automatic=True
     )
     cluster.commands_per_entry = 1
     return cluster

@@ -5,16 +5,16 @@ from __future__ import annotations
 import asyncio
 import errno
 import stat
-import time
 from contextlib import asynccontextmanager
 from pathlib import Path
 
 import aiohttp
 import pytest
+from fix_socket import Trader, settings_for, until
 from ouch_socket import new_cluster, running_gateway
 from support.fake_cluster import FakeCluster
-from test_fix_gateway import Trader, settings_for, until
 
+from cluster import system
 from exchange.http_client import tell_gateway
 from gateway.control import FILE_NAME, Control, Refused, short_name
 from gateway.fix.server import FixGateway
@@ -138,7 +138,7 @@ def numbers(gateway: FixGateway) -> tuple[int, int]:
 async def test_a_reset_lets_a_client_that_lost_its_numbers_begin_at_1(
     tmp_path: Path, is_connected: bool, is_restarted: bool
 ) -> None:
-    cluster = FakeCluster(is_automatic=True, clock_ns=time.time_ns)
+    cluster = FakeCluster(is_automatic=True, clock_ns=system.time_ns)
     async with running(tmp_path, cluster) as gateway:
         trader = await log_on(gateway)
         for _ in range(3):

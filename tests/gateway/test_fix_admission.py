@@ -8,9 +8,8 @@ import ipaddress
 import resource
 import socket
 
+from fix_socket import answer_to_logon, settings_for, until
 from support.fake_cluster import FakeCluster
-from test_fix_gateway import settings_for, until
-from test_fix_passwords import answer_to_logon
 
 from cluster.server.admission.passwords import hash_password
 from gateway.fix.server import FixGateway

@@ -10,68 +10,27 @@ from ipaddress import ip_network
 
 import pytest
 import simplefix
+from drop_copy_lab import SECRET, TRADERS, Reader, drop_copy_settings, reported
+from fix_socket import Trader, burst, kill, settings_for, until
 from support.client_certificates import NAME
 from support.fake_cluster import FakeCluster
-from test_fix_gateway import ANY_PORT, Trader, burst, kill, settings_for, until
 
+from cluster import system
 from cluster.server.admission.passwords import hash_password
 from gateway.fix.server import DropCopyGateway, FixGateway
-from gateway.fix.session_layer.settings import FixGatewaySettings, FixSessionSettings
 from gateway.ouch.translate import translate
 from harness.deadlines import scaled
 from protocols import ouch50
 from protocols.ouch50_messages import CancelOrder, EnterOrder, ReplaceOrder
 from replicated_exchange.clients.fix_client import FixClient, FixClientError
 
-TRADERS = ("CLIENT1", "CLIENT2")
-SECRET = "OUCH1"
-COPIED = (1, 2, 3, 4, 5, 6, 8, 9, 40, 41)  # kinds of events
-
-
-class Reader:
-    """A client of a drop copy session."""
-
-    def __init__(self, address, comp_id):
-        self.copies = []
-        self.others = []
-        self.client = FixClient(address, comp_id, self._told, heartbeat_s=5)
-
-    def _told(self, message, _received_ns):
-        (self.copies if message.get(115) else self.others).append(message)
-
-    @property
-    def exec_ids(self):
-        return [int(copy.get(17)) for copy in self.copies if copy.msg_type == "8"]
-
-
-def drop_copy_settings(data_dir, bind=ANY_PORT):
-    readers = (
-        FixSessionSettings(comp_id="RISK", copies_of=(*TRADERS, SECRET)),
-        FixSessionSettings(comp_id="CLEAR2", copies_of=("CLIENT2",)),
-    )
-    return FixGatewaySettings(
-        bind=bind,
-        http_bind=ANY_PORT,
-        nodes={},
-        data_dir=data_dir,
-        gateway_id="drop-copy",
-        sessions={reader.comp_id: reader for reader in readers},
-    )
-
-
-def reported(cluster, names):
-    """Numbers of the events that make ExecutionReports of these sessions."""
-    return [
-        number
-        for number, event in enumerate(cluster.events, 1)
-        if event[1] in names and event[0] in COPIED and event[0] != 6
-    ]
+pytestmark = pytest.mark.embedded(start="now")
 
 
 @contextlib.asynccontextmanager
 async def a_market(tmp_path):
     """A cluster, its FIX gateway with two traders, and a drop copy gateway."""
-    cluster = FakeCluster((*TRADERS, SECRET), clock_ns=time.time_ns, is_automatic=True)
+    cluster = FakeCluster((*TRADERS, SECRET), clock_ns=system.time_ns, is_automatic=True)
     gateway = FixGateway(settings_for(tmp_path / "fix"), cluster=cluster.client)
     await gateway.start()
     copying = DropCopyGateway(drop_copy_settings(tmp_path / "copy"), cluster=cluster.client)

@@ -3,20 +3,23 @@
 from __future__ import annotations
 
 import asyncio
-import time
 from contextlib import asynccontextmanager
 
 import pytest
+from fix_socket import COMP_IDS, DEADLINE_S, kill, settings_for, until
 from support.fake_cluster import FakeCluster
-from test_fix_gateway import COMP_IDS, DEADLINE_S, kill, settings_for, until
 
 import native
+from cluster import system
 from gateway.fix.faults.pending import PENDING_MAX
 from gateway.fix.server import FaultyFixGateway, FixGateway
 from gateway.outage import expire_stale
 from oms.commands import CommandKind
 from oms.faults import COUNTERPARTY, COUNTERPARTY_SESSION, Fault
 from protocols.fix import FixDecoder, FixEncoder, format_utc_timestamp
+
+pytestmark = pytest.mark.embedded
+
 
 ORDER = "55=AAPL|54=1|38=100|40=2|44=100.00|21=1|60={now}"
 CANCEL = "55=AAPL|54=1|38=100|60={now}"
@@ -37,7 +40,7 @@ class Client:
         return await self.gets("35=A")
 
     def send(self, msg_type, body, seq=None):
-        now = format_utc_timestamp(time.time_ns())
+        now = format_utc_timestamp(system.time_ns())
         body = f"{body}|".format(now=now).replace("|", "\x01") if body else ""
         self.writer.write(self._encoder.encode(msg_type, body, seq or self.next_out, now))
         self.next_out += seq is None
@@ -70,7 +73,7 @@ class Client:
 
 class Lab:
     def __init__(self, folder, version):
-        self.cluster = FakeCluster(COMP_IDS, clock_ns=time.time_ns, is_automatic=True)
+        self.cluster = FakeCluster(COMP_IDS, clock_ns=system.time_ns, is_automatic=True)
         rows = (), (tuple(COUNTERPARTY),), (tuple(COUNTERPARTY_SESSION),)
         self.cluster.apply((CommandKind.ADD_REFERENCE_DATA, *rows))
         self.client = Client(version)
@@ -158,9 +161,9 @@ async def test_a_delay_keeps_the_order_of_requests_while_heartbeats_go_on(tmp_pa
         await client.gets("35=8|11=a|39=0")
         await client.gets("35=8|11=b|39=4")
         lab.provoke("delay", amount=150)
-        begun_ns = time.time_ns()
+        begun_ns = system.time_ns()
         await client.enters("c")
-        assert time.time_ns() - begun_ns >= 150_000_000
+        assert system.time_ns() - begun_ns >= 150_000_000
 
 
 async def test_more_delayed_orders_than_the_gateway_holds_all_arrive_before_the_logout(tmp_path):
@@ -269,7 +272,7 @@ async def test_a_silent_exchange_sends_only_reports(tmp_path):
         session = lab.gateway._fix.sessions["CLIENT1"].fix
         client.send("1", "112=ANYBODY")
         await client.enters("a")
-        assert session.on_time(time.time_ns() + 60 * 10**9) is None
+        assert session.on_time(system.time_ns() + 60 * 10**9) is None
         await client.enters("b")
         lab.provoke("clear")
         lab.provoke("test-request")

@@ -8,163 +8,34 @@ import os
 import random
 import shutil
 import socket
-import time
-from collections import Counter
 
 import aiohttp
 import pytest
+from fix_socket import (
+    COMP_IDS,
+    DEADLINE_S,
+    Trader,
+    all_reported,
+    burst,
+    kill,
+    reconcile,
+    settings_for,
+    until,
+)
 from support.fake_cluster import FakeCluster
 
+from cluster import system
 from cluster.client import ConnectionState
 from cluster.codec import FROM_OLDEST_EVENT
-from cluster.settings import Address
 from gateway.fix.server import FixGateway
-from gateway.fix.session_layer.settings import FixGatewaySettings, FixSessionSettings
 from gateway.fix.session_layer.store import SessionStore, StoreError
-from harness.deadlines import scaled
 from protocols.fix import FixDecoder, FixEncoder, format_utc_timestamp
 from replicated_exchange.clients.fix_client import FixClient
-
-COMP_IDS = tuple(f"CLIENT{number}" for number in range(1, 5))
-ANY_PORT = Address("127.0.0.1", 0)
-DEADLINE_S = scaled(20.0)
-
-
-def settings_for(data_dir, bind=ANY_PORT, **changes):
-    return FixGatewaySettings(
-        bind=bind,
-        http_bind=ANY_PORT,
-        nodes={},
-        data_dir=data_dir,
-        sessions={
-            comp_id: FixSessionSettings(comp_id=comp_id, account=f"ACC{number}")
-            for number, comp_id in enumerate(COMP_IDS, 1)
-        },
-        **changes,
-    )
-
-
-async def until(condition, what):
-    """Wait for a fact, not for a time."""
-    async with asyncio.timeout(DEADLINE_S):
-        while not condition():  # noqa: ASYNC110
-            await asyncio.sleep(0.005)
-    assert condition(), what
-
-
-class Trader:
-    """A FIX client that keeps books on what it asked and what it was told."""
-
-    def __init__(self, address, comp_id):
-        self.reports = []
-        self.rejects = []
-        self.client = FixClient(address, comp_id, self._told, heartbeat_s=5)
-        self.comp_id = comp_id
-        self.asked = []
-
-    def _told(self, message, _received_ns):
-        if message.msg_type == "8":
-            self.reports.append(message)
-        else:
-            self.rejects.append(message)
-
-    def enter(self, symbol, side, quantity, price, *more):
-        """A limit order, unless `more` begins with another OrdType."""
-        cl_ord_id = f"{self.comp_id}-{len(self.asked) + 1}"
-        self.asked.append(cl_ord_id)
-        now = format_utc_timestamp(time.time_ns())
-        self.client.send(
-            "D",
-            [(11, cl_ord_id), (55, symbol), (54, side), (38, quantity), (59, 0), (60, now),
-             *([(40, 2), (44, price)] if price else []), *more],
-        )  # fmt: skip
-
-    def cancel(self, orig_cl_ord_id, symbol, side):
-        cl_ord_id = f"{self.comp_id}-{len(self.asked) + 1}"
-        self.asked.append(cl_ord_id)
-        now = format_utc_timestamp(time.time_ns())
-        fields = [(41, orig_cl_ord_id), (11, cl_ord_id), (55, symbol), (54, side), (60, now)]
-        self.client.send("F", fields)
-
-    @property
-    def answered(self):
-        told = {message.get(11) for message in self.reports if message.get(150) in "0458"}
-        return told | {message.get(11) for message in self.rejects}
-
-
-def kill(gateway):
-    """What SIGKILL does: sockets are reset, nothing is logged out, written or told."""
-    gateway._timer.cancel()
-    gateway._listener.close()
-    entry = gateway._order_entry
-    gateway._cluster.kill()
-    entry.on_batch = entry.on_time = lambda *_: None
-    for connection in list(entry._admission.connections):
-        transport, connection.transport = connection.transport, None
-        connection.session = None
-        connection.closing_since_ns = 1
-        transport.abort()
-    for session in entry.sessions.values():
-        session.store._pending.clear()
-        session.connection = None
-
-
-REPORTED = frozenset((1, 2, 3, 4, 5))  # the kinds of events that make ExecutionReports
-
-
-def numbers_of_reports(cluster, comp_id):
-    return [
-        str(number)
-        for number, event in enumerate(cluster.events, 1)
-        if event[1] == comp_id and event[0] in REPORTED
-    ]
-
-
-async def all_reported(cluster, traders):
-    """Wait until every request is answered and the last event of every trader has reached it."""
-    for trader in traders:
-        await until(lambda trader=trader: trader.answered >= set(trader.asked), "all answered")
-    for trader in traders:
-        last = numbers_of_reports(cluster, trader.comp_id)[-1]
-        await until(
-            lambda trader=trader, last=last: trader.reports[-1].get(17) == last, "all reported"
-        )
-
-
-def reconcile(cluster, traders):
-    """Every request became exactly one command, every event exactly one report, in order."""
-    entered = Counter((c[1], c[4]) for c in cluster.commands if c[0] == 1)
-    cancels = Counter((c[1], c[3]) for c in cluster.commands if c[0] == 3)
-    for trader in traders:
-        for cl_ord_id in trader.asked:
-            key = (trader.comp_id, cl_ord_id)
-            assert entered[key] + cancels[key] == 1, key
-        events = numbers_of_reports(cluster, trader.comp_id)
-        assert [report.get(17) for report in trader.reports] == events, trader.comp_id
-        bought = sum(int(r.get(32)) for r in trader.reports if r.get(150) == "F")
-        assert bought == sum(
-            event[16] for event in cluster.events if event[0] == 2 and event[1] == trader.comp_id
-        )
-
-
-async def burst(traders, seed, size):
-    """Orders and cancels of all traders, some turns of the loop in between."""
-    chance = random.Random(seed)
-    for _ in range(size):
-        trader = chance.choice(traders)
-        symbol, side = chance.choice(("AAPL", "MSFT")), chance.choice((1, 2))
-        if trader.asked and chance.random() < 0.2:
-            trader.cancel(chance.choice(trader.asked), symbol, side)
-        else:
-            price = f"{100 + chance.randint(-5, 5) / 100:.2f}"
-            trader.enter(symbol, side, chance.randint(1, 9), price)
-        if chance.random() < 0.1:
-            await asyncio.sleep(0)
 
 
 @pytest.mark.parametrize("seed", range(3))
 async def test_nothing_is_lost_or_doubled_when_the_gateway_is_killed_in_a_burst(tmp_path, seed):
-    cluster = FakeCluster(COMP_IDS, clock_ns=time.time_ns, is_automatic=True)
+    cluster = FakeCluster(COMP_IDS, clock_ns=system.time_ns, is_automatic=True)
     gateway = FixGateway(settings_for(tmp_path), cluster=cluster.client)
     await gateway.start()
     bind = gateway.address
@@ -204,7 +75,7 @@ async def test_nothing_is_lost_or_doubled_when_the_gateway_is_killed_in_a_burst(
 
 
 async def test_lost_connections_lose_nothing(tmp_path):
-    cluster = FakeCluster(COMP_IDS, clock_ns=time.time_ns, is_automatic=True)
+    cluster = FakeCluster(COMP_IDS, clock_ns=system.time_ns, is_automatic=True)
     gateway = FixGateway(settings_for(tmp_path), cluster=cluster.client)
     await gateway.start()
     traders = [Trader(gateway.address, comp_id) for comp_id in COMP_IDS]
@@ -223,8 +94,9 @@ async def test_lost_connections_lose_nothing(tmp_path):
     await gateway.close()
 
 
+@pytest.mark.embedded
 async def test_http_tells_health_readiness_sessions_and_metrics(tmp_path):
-    cluster = FakeCluster(COMP_IDS, clock_ns=time.time_ns, is_automatic=True)
+    cluster = FakeCluster(COMP_IDS, clock_ns=system.time_ns, is_automatic=True)
     gateway = FixGateway(settings_for(tmp_path), cluster=cluster.client)
     await gateway.start()
     trader = Trader(gateway.address, "CLIENT1")
@@ -260,8 +132,9 @@ async def test_http_tells_health_readiness_sessions_and_metrics(tmp_path):
     await gateway.close()
 
 
+@pytest.mark.embedded
 async def test_closing_logs_clients_out_and_closes_sessions_in_the_cluster(tmp_path):
-    cluster = FakeCluster(COMP_IDS, clock_ns=time.time_ns, is_automatic=True)
+    cluster = FakeCluster(COMP_IDS, clock_ns=system.time_ns, is_automatic=True)
     gateway = FixGateway(settings_for(tmp_path), cluster=cluster.client)
     await gateway.start()
     trader = Trader(gateway.address, "CLIENT1")
@@ -275,9 +148,10 @@ async def test_closing_logs_clients_out_and_closes_sessions_in_the_cluster(tmp_p
 
 
 @pytest.mark.parametrize("end", ["shutdown", "disconnect"])
+@pytest.mark.embedded
 async def test_the_store_counts_the_answer_to_a_logout(end, tmp_path):
     """After a restore, a session continues only with exactly the number that its store expects."""
-    cluster = FakeCluster(COMP_IDS, clock_ns=time.time_ns, is_automatic=True)
+    cluster = FakeCluster(COMP_IDS, clock_ns=system.time_ns, is_automatic=True)
     gateway = FixGateway(settings_for(tmp_path), cluster=cluster.client)
     await gateway.start()
     client = FixClient(gateway.address, "CLIENT1", lambda *_: None, reconnect=False)
@@ -294,11 +168,12 @@ async def test_the_store_counts_the_answer_to_a_logout(end, tmp_path):
     await gateway.close()
 
 
+@pytest.mark.embedded
 async def test_a_client_that_does_not_answer_its_logout_cannot_keep_the_gateway_running(
     tmp_path, monkeypatch
 ):
     monkeypatch.setattr("gateway.process._CLOSE_TIMEOUT_S", 0.1)
-    cluster = FakeCluster(COMP_IDS, clock_ns=time.time_ns, is_automatic=True)
+    cluster = FakeCluster(COMP_IDS, clock_ns=system.time_ns, is_automatic=True)
     gateway = FixGateway(settings_for(tmp_path), cluster=cluster.client)
     await gateway.start()
     client = FixClient(gateway.address, "CLIENT1", lambda *_: None, reconnect=False)
@@ -309,10 +184,11 @@ async def test_a_client_that_does_not_answer_its_logout_cannot_keep_the_gateway_
     await client.stop(timeout_s=0.1)
 
 
+@pytest.mark.embedded
 async def test_a_store_that_cannot_be_written_stops_the_gateway_before_anything_is_sent(
     tmp_path, monkeypatch
 ):
-    cluster = FakeCluster(COMP_IDS, clock_ns=time.time_ns, is_automatic=True)
+    cluster = FakeCluster(COMP_IDS, clock_ns=system.time_ns, is_automatic=True)
     gateway = FixGateway(settings_for(tmp_path), cluster=cluster.client)
     await gateway.start()
     trader = Trader(gateway.address, "CLIENT1")
@@ -331,8 +207,9 @@ async def test_a_store_that_cannot_be_written_stops_the_gateway_before_anything_
     await gateway.close()
 
 
+@pytest.mark.embedded
 async def test_a_write_cut_short_by_a_full_disk_is_neither_sent_nor_lost(tmp_path, monkeypatch):
-    cluster = FakeCluster(COMP_IDS, clock_ns=time.time_ns, is_automatic=True)
+    cluster = FakeCluster(COMP_IDS, clock_ns=system.time_ns, is_automatic=True)
     gateway = FixGateway(settings_for(tmp_path), cluster=cluster.client)
     await gateway.start()
     trader = Trader(gateway.address, "CLIENT1")
@@ -362,8 +239,9 @@ async def test_a_write_cut_short_by_a_full_disk_is_neither_sent_nor_lost(tmp_pat
     await gateway.close()
 
 
+@pytest.mark.embedded
 async def test_a_gateway_whose_name_was_taken_stops(tmp_path):
-    cluster = FakeCluster(COMP_IDS, clock_ns=time.time_ns, is_automatic=True)
+    cluster = FakeCluster(COMP_IDS, clock_ns=system.time_ns, is_automatic=True)
     gateway = FixGateway(settings_for(tmp_path), cluster=cluster.client)
     await gateway.start()
     gateway._on_cluster_state(ConnectionState.REFUSED)
@@ -372,8 +250,9 @@ async def test_a_gateway_whose_name_was_taken_stops(tmp_path):
     await gateway.close()
 
 
+@pytest.mark.embedded
 async def test_a_gateway_with_an_empty_folder_begins_with_the_oldest_event_that_is_kept(tmp_path):
-    cluster = FakeCluster(COMP_IDS, clock_ns=time.time_ns, is_automatic=True)
+    cluster = FakeCluster(COMP_IDS, clock_ns=system.time_ns, is_automatic=True)
     begun_at = []
     for _ in range(2):
         gateway = FixGateway(settings_for(tmp_path), cluster=cluster.client)
@@ -384,7 +263,7 @@ async def test_a_gateway_with_an_empty_folder_begins_with_the_oldest_event_that_
 
 
 async def test_a_client_that_does_not_read_costs_no_memory_and_gets_everything_later(tmp_path):
-    cluster = FakeCluster(COMP_IDS, clock_ns=time.time_ns, is_automatic=True)
+    cluster = FakeCluster(COMP_IDS, clock_ns=system.time_ns, is_automatic=True)
     settings = settings_for(tmp_path, write_buffer_bytes=20_000)
     gateway = FixGateway(settings, cluster=cluster.client)
     await gateway.start()
@@ -395,7 +274,7 @@ async def test_a_client_that_does_not_read_costs_no_memory_and_gets_everything_l
     reader, writer = await asyncio.open_connection(sock=client_socket, limit=1 << 14)
     writer.transport.pause_reading()
     encoder = FixEncoder("FIX.4.4", "CLIENT1", "EXCH")
-    now = format_utc_timestamp(time.time_ns())
+    now = format_utc_timestamp(system.time_ns())
     writer.write(encoder.encode("A", "98=0\x01108=30\x01", 1, now))
     orders = 30_000
     for seq in range(2, orders + 2):
@@ -424,8 +303,9 @@ async def test_a_client_that_does_not_read_costs_no_memory_and_gets_everything_l
     await gateway.close()
 
 
+@pytest.mark.embedded
 async def test_orders_may_name_only_the_currency_of_the_exchange(tmp_path):
-    cluster = FakeCluster(COMP_IDS, clock_ns=time.time_ns, is_automatic=True)
+    cluster = FakeCluster(COMP_IDS, clock_ns=system.time_ns, is_automatic=True)
     gateway = FixGateway(settings_for(tmp_path), cluster=cluster.client)
     await gateway.start()
     first, second = (Trader(gateway.address, comp_id) for comp_id in COMP_IDS[:2])

@@ -3,12 +3,15 @@
 from __future__ import annotations
 
 import dataclasses
-import time
 
+import pytest
+from fix_socket import Trader, settings_for, until
 from support.fake_cluster import FakeCluster
-from test_fix_gateway import Trader, settings_for, until
 
+from cluster import system
 from gateway.fix.server import FixGateway
+
+pytestmark = pytest.mark.embedded
 
 
 def gateway_of(folder, number: int, comp_ids: tuple[str, ...], cluster: FakeCluster) -> FixGateway:
@@ -18,7 +21,7 @@ def gateway_of(folder, number: int, comp_ids: tuple[str, ...], cluster: FakeClus
 
 
 async def test_a_session_moves_with_its_store_and_misses_nothing(tmp_path) -> None:
-    cluster = FakeCluster(is_automatic=True, clock_ns=time.time_ns)
+    cluster = FakeCluster(is_automatic=True, clock_ns=system.time_ns)
     one = gateway_of(tmp_path, 1, ("CLIENT1",), cluster)
     two = gateway_of(tmp_path, 2, ("CLIENT2",), cluster)
     await one.start()

@@ -5,16 +5,16 @@ from __future__ import annotations
 import asyncio
 import dataclasses
 import ipaddress
-import time
 
+import pytest
+from fix_socket import answer_to_logon, settings_for, until
 from support.fake_cluster import FakeCluster
-from test_fix_gateway import settings_for, until
 
 from cluster.server.admission.passwords import PasswordHash, hash_password
 from gateway.fix.server import FixGateway
-from harness.deadlines import scaled
-from protocols.fix import FixEncoder, encode_body, format_utc_timestamp
 from replicated_exchange.clients.fix_client import FixClient
+
+pytestmark = pytest.mark.embedded
 
 
 def with_hash(tmp_path, password: str):
@@ -25,19 +25,6 @@ def with_hash(tmp_path, password: str):
         for comp_id, session in settings.sessions.items()
     }
     return dataclasses.replace(settings, sessions=sessions)
-
-
-async def answer_to_logon(address, comp_id: str, password: str | None) -> bytes:
-    """What comes until the exchange closes, or the first message."""
-    reader, writer = await asyncio.open_connection(*address)
-    fields = [(98, 0), (108, 30)] + ([(554, password)] if password is not None else [])
-    encoder = FixEncoder("FIX.4.4", comp_id, "EXCH")
-    now = format_utc_timestamp(time.time_ns())
-    writer.write(encoder.encode("A", encode_body(fields), 1, now))
-    async with asyncio.timeout(scaled(10)):
-        answer = await reader.read(4_096)
-    writer.close()
-    return answer
 
 
 async def test_only_who_knows_the_password_is_let_in_and_others_hear_nothing(

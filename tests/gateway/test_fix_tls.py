@@ -6,17 +6,17 @@ import asyncio
 import logging
 import socket
 import ssl
-import time
 from contextlib import asynccontextmanager
 from dataclasses import replace
 from pathlib import Path
 
 import pytest
+from fix_socket import settings_for, until
 from support.client_certificates import NAME
 from support.fake_cluster import FakeCluster
-from test_fix_gateway import settings_for, until
 
 import native
+from cluster import system
 from cluster.server.admission.tls import ListenerTls
 from cluster.server.tls import TlsError
 from gateway.fix.server import FixGateway
@@ -30,7 +30,7 @@ SLOW_ORDERS = 20_000
 
 @asynccontextmanager
 async def running(tmp_path: Path, tls: ListenerTls, **changes):
-    cluster = FakeCluster(is_automatic=True, clock_ns=time.time_ns)
+    cluster = FakeCluster(is_automatic=True, clock_ns=system.time_ns)
     settings = replace(settings_for(tmp_path, tls=tls), **changes)
     gateway = FixGateway(settings, cluster=cluster.client)
     await gateway.start()
@@ -56,7 +56,7 @@ class Client:
 
     def send(self, msg_type, fields):
         self._seq += 1
-        now = format_utc_timestamp(time.time_ns())
+        now = format_utc_timestamp(system.time_ns())
         self.writer.write(self._encoder.encode(msg_type, encode_body(fields), self._seq, now))
 
     async def receive(self, count):
@@ -90,7 +90,7 @@ async def test_orders_travel_over_tls(tmp_path, lab) -> None:
         await client.log_on()
         for number in range(ORDERS):
             order = [(11, f"order {number}"), (55, "AAPL"), (54, 1), (38, 1), (40, 2)]
-            client.send("D", [*order, (44, "100.00"), (60, format_utc_timestamp(time.time_ns()))])
+            client.send("D", [*order, (44, "100.00"), (60, format_utc_timestamp(system.time_ns()))])
         await client.receive(1 + ORDERS)
         assert [message.get(11) for message in client.messages[1:]] == [
             f"order {number}" for number in range(ORDERS)
@@ -106,7 +106,7 @@ async def test_orders_travel_over_tls(tmp_path, lab) -> None:
 async def test_a_logon_may_come_byte_by_byte(tmp_path, lab) -> None:
     async with running(tmp_path, lab.tls) as gateway:
         client = await Client.connect(gateway.address, lab.client())
-        now = format_utc_timestamp(time.time_ns())
+        now = format_utc_timestamp(system.time_ns())
         logon = client._encoder.encode("A", encode_body([(98, 0), (108, 30)]), 1, now)
         for place in range(len(logon)):
             client.writer.write(logon[place : place + 1])  # a TLS record each
@@ -133,7 +133,7 @@ async def test_a_client_that_does_not_read_costs_no_memory_over_tls_either(tmp_p
         store = gateway._fix.sessions["CLIENT1"].store
         for sent in range(1, SLOW_ORDERS + 1):
             order = [(11, f"order {sent}"), (55, "AAPL"), (54, 1), (38, 1), (40, 2)]
-            client.send("D", [*order, (44, "100.00"), (60, format_utc_timestamp(time.time_ns()))])
+            client.send("D", [*order, (44, "100.00"), (60, format_utc_timestamp(system.time_ns()))])
             if sent % 500 == 0:
                 await until(lambda n=sent: store.next_out == 2 + n, "every order is answered")
         assert gateway._fix.sessions["CLIENT1"].fix.backlog > SLOW_ORDERS // 2

@@ -209,6 +209,7 @@ async def test_a_full_queue_pauses_reading_and_loses_nothing(tmp_path):
         client.close()
 
 
+@pytest.mark.embedded
 async def test_http_tells_health_readiness_sessions_and_metrics(tmp_path):
     cluster = new_cluster(users=2)
     async with running_gateway(tmp_path, cluster, users=2) as gateway:
@@ -246,6 +247,7 @@ async def test_http_tells_health_readiness_sessions_and_metrics(tmp_path):
         client.close()
 
 
+@pytest.mark.embedded
 async def test_closing_tells_clients_why_and_does_not_end_the_session(tmp_path):
     cluster = new_cluster()
     async with running_gateway(tmp_path, cluster) as gateway:
@@ -261,6 +263,7 @@ async def test_closing_tells_clients_why_and_does_not_end_the_session(tmp_path):
         await asyncio.wait_for(gateway.run(), DEADLINE_S)
 
 
+@pytest.mark.embedded
 async def test_a_gateway_started_in_its_place_serves_the_same_messages(tmp_path):
     cluster = new_cluster()
     async with running_gateway(tmp_path, cluster) as gateway:
@@ -280,6 +283,7 @@ async def test_a_gateway_started_in_its_place_serves_the_same_messages(tmp_path)
         from_there.close()
 
 
+@pytest.mark.embedded
 async def test_a_full_disk_stops_the_gateway_before_anything_is_sent(tmp_path, monkeypatch):
     cluster = new_cluster()
     async with running_gateway(tmp_path, cluster) as gateway:
@@ -296,6 +300,7 @@ async def test_a_full_disk_stops_the_gateway_before_anything_is_sent(tmp_path, m
         assert list(client.messages) == [1]
 
 
+@pytest.mark.embedded
 async def test_a_gateway_whose_name_was_taken_stops(tmp_path):
     cluster = new_cluster()
     async with running_gateway(tmp_path, cluster) as gateway:
@@ -306,6 +311,7 @@ async def test_a_gateway_whose_name_was_taken_stops(tmp_path):
         await client.ended()
 
 
+@pytest.mark.embedded
 async def test_a_gateway_whose_events_are_gone_says_what_to_do(tmp_path, monkeypatch):
     cluster = new_cluster()
     monkeypatch.setattr(FakeClusterClient, "refusal", f"event 1 {NOT_KEPT}, the oldest one is 10")
@@ -316,6 +322,7 @@ async def test_a_gateway_whose_events_are_gone_says_what_to_do(tmp_path, monkeyp
             await gateway.run()
 
 
+@pytest.mark.embedded
 async def test_a_logout_behind_orders_does_not_take_them_back(tmp_path):
     cluster = new_cluster()
     async with running_gateway(tmp_path, cluster) as gateway:

@@ -3,7 +3,6 @@
 from __future__ import annotations
 
 import random
-import time
 
 import pytest
 from hypothesis import example, given, settings
@@ -13,6 +12,7 @@ from ouch_script import OuchScriptPlayer
 from ouch_socket import RawClient, logged_in, new_cluster, order, packed, running_gateway, until
 from ouch_text import packet_of
 
+from cluster import system
 from cluster.client import EventBatch
 from gateway.ouch.connection import Connection, ConnectionState
 from gateway.ouch.outbound import Outbound
@@ -76,7 +76,7 @@ async def test_idle_connections_keep_nobody_out_and_are_closed(tmp_path):
         one, two = [await logged_in(gateway.address, user) for user in ("OUCH1", "OUCH2")]
         await trades_on(one, 1, two, 1)
         assert not any(client.has_ended for client in idle)
-        gateway._ouch.clock_ns = lambda: time.monotonic_ns() + 31 * 10**9
+        gateway._ouch.clock_ns = lambda: system.monotonic_ns() + 31 * 10**9
         for client in idle:
             await client.ended()
             assert client.debugs == ["no Login Request was received in time"]

@@ -65,6 +65,7 @@ async def first_answer(address, login, *, source="127.0.0.1", tls=None):
         writer.transport.abort()
 
 
+@pytest.mark.embedded
 async def test_of_300_guesses_only_the_first_ones_are_checked(tmp_path, monkeypatch):
     """The first delay is an hour here."""
     monkeypatch.setattr("cluster.server.admission.delays.FIRST_DELAY_S", 3_600)
@@ -89,6 +90,7 @@ async def test_of_300_guesses_only_the_first_ones_are_checked(tmp_path, monkeypa
         assert {answer for answer in answers if isinstance(answer, tuple)} == {REFUSED}
 
 
+@pytest.mark.embedded
 async def test_a_member_who_was_there_before_comes_back_at_once(tmp_path, monkeypatch):
     monkeypatch.setattr("cluster.server.admission.delays.FIRST_DELAY_S", 3_600)
     async with running(tmp_path) as gateway:
@@ -106,6 +108,7 @@ async def test_a_member_who_was_there_before_comes_back_at_once(tmp_path, monkey
         waiting.cancel()
 
 
+@pytest.mark.embedded
 async def test_every_refusal_is_the_same_and_takes_one_check(tmp_path, monkeypatch):
     """Nobody learns which users there are, nor where they come from."""
     checked = []
@@ -128,6 +131,7 @@ async def test_every_refusal_is_the_same_and_takes_one_check(tmp_path, monkeypat
             assert len(checked) == number + 1
 
 
+@pytest.mark.embedded
 async def test_a_hash_takes_the_place_of_the_password(tmp_path):
     users = users_with(tmp_path, password_hash=hash_password("Secret", is_caseless=True))
     async with running(tmp_path, users=users) as gateway:
@@ -136,6 +140,7 @@ async def test_a_hash_takes_the_place_of_the_password(tmp_path):
             assert (await first_answer(gateway.address, login))[0] == answer
 
 
+@pytest.mark.embedded
 async def test_a_user_comes_from_its_addresses(tmp_path):
     users = users_with(tmp_path, allowed_addresses=(ipaddress.ip_network("127.0.0.2"),))
     async with running(tmp_path, users=users) as gateway:
@@ -225,6 +230,7 @@ async def test_a_load_travels_over_tls(tmp_path, lab):
             session.close()
 
 
+@pytest.mark.embedded
 async def test_refused_logins_do_not_fill_the_log(tmp_path, monkeypatch, caplog):
     monkeypatch.setattr("cluster.server.admission.delays.FIRST_DELAY_S", 0)
     monkeypatch.setattr(PasswordHash, "fits", lambda stored, password: False)

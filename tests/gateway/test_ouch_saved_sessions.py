@@ -8,10 +8,10 @@ import random
 import pytest
 from hypothesis import given
 from hypothesis import strategies as st
+from ouch_log import USERS, feed, gateway_of, random_log
 from ouch_script import OuchScriptPlayer
 from ouch_users import stream_of
 from support.fake_cluster import FakeCluster
-from test_ouch_stream import USERS, feed, gateway_of, random_log
 
 from cluster.client import EventBatch
 from gateway.ouch.order_entry import SAVED_EVERY_EVENTS

@@ -9,85 +9,19 @@ import pytest
 from fix_twins import core_used
 from hypothesis import example, given
 from hypothesis import strategies as st
-from ouch_random import OrdersAsTold, RandomMessages
-from ouch_users import ouch_settings, stream_of
-from support.fake_cluster import START_NS, FakeCluster, as_the_client_has_them
+from ouch_log import USERS, feed, gateway_of, random_log
+from ouch_random import OrdersAsTold
+from ouch_users import stream_of
+from support.fake_cluster import as_the_client_has_them
 
 import native
-from cluster.client import EventBatch
-from gateway.ouch.order_entry import OuchOrderEntry
 from gateway.ouch.outbound import CANCEL_REASONS, REJECT_REASONS, Outbound, _numbers
 from gateway.ouch.stream import PIECE_BYTES, MessageStream
-from gateway.ouch.translate import translate
-from oms.commands import CancelOrder, CloseSession, CommandKind, EnterOrder, OpenSession
 from oms.events import CancelReason, RejectReason
 from protocols import ouch50, ouch50_codes
 from protocols.ouch50_codes import NS_PER_DAY
 from protocols.ouch50_messages import OutboundMessage
 from protocols.soupbintcp import Direction, PacketReader, encode_sequenced_data
-
-USERS = ("OUCH1", "OUCH2")
-
-
-def random_log(seed, steps=300):
-    """A cluster that has seen two users trade, and log in and out."""
-    chance = random.Random(seed)
-    now_ns = START_NS
-    cluster = FakeCluster(USERS, clock_ns=lambda: now_ns)
-    senders = {user: RandomMessages(chance) for user in USERS}
-    for step in range(steps):
-        now_ns += chance.choice((0, 1, 1_000, 10**9))
-        user = chance.choice(USERS)
-        joins_last = chance.random() < 0.5
-        kind = chance.random()
-        if kind < 0.02 or step == 0:
-            opening = (int(CommandKind.OPEN_SESSION), user, "ouch-1", chance.random() < 0.5, False)
-            cluster.apply(OpenSession(*opening), joins_last=joins_last)
-        elif kind < 0.03:
-            closing = CloseSession(int(CommandKind.CLOSE_SESSION), user, "ouch-1")
-            cluster.apply(closing, joins_last=joins_last)
-        elif kind < 0.04:
-            cluster.set_trading_state(chance.choice((1, 2, 2)), chance.choice(("AAPL", "")))
-        elif kind < 0.06:  # an order of the same session that OUCH knows nothing of
-            named = (1, user, step, "", f"name {step}", "AAPL", chance.choice((1, 2)), 2, 0, 3)
-            cluster.apply(EnterOrder(*named, 100_0000), joins_last=joins_last)
-        elif kind < 0.08:  # and what another protocol cancels, where both are spoken
-            orders = list(cluster.machine.state.sessions[user].open_orders.values())
-            if orders:
-                order = chance.choice(orders)
-                canceled = (3, user, step, f"cancel {step}", order.cl_ord_id)
-                cluster.apply(
-                    CancelOrder(*canceled, order.symbol, order.side), joins_last=joins_last
-                )
-        else:
-            message = ouch50.encode(senders[user].next())
-            cluster.apply(translate(message, user, "FIRM", 0), joins_last=joins_last)
-    cluster.machine.check_invariants()
-    return cluster
-
-
-def gateway_of(data_dir):
-    return OuchOrderEntry(
-        ouch_settings(data_dir),
-        clock_ns=lambda: START_NS,
-        call_soon=lambda callback: None,
-    )
-
-
-def feed(entry, cluster, cut=lambda size: size, first=1, prepare=list):
-    """Give a gateway the events from number `first` on, those of a log entry in pieces of `cut`."""
-    last = 0
-    for log_entry in cluster.entries:
-        seq, last = last + 1, log_entry.last_event_seq
-        while seq <= last:
-            size = cut(last - seq + 1)
-            events = [
-                (number, cluster.events[number - 1])
-                for number in range(seq, seq + size)
-                if cluster.events[number - 1][1] in USERS and number >= first
-            ]
-            seq += size
-            entry.on_batch(EventBatch(log_entry.time_ns, seq - 1, 0, prepare(events)))
 
 
 @pytest.mark.skipif(not native.IS_COMPILED, reason=native.WHY_NOT)

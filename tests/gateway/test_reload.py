@@ -3,18 +3,18 @@
 from __future__ import annotations
 
 import shutil
-import time
 from contextlib import asynccontextmanager
 from dataclasses import replace
 from ipaddress import ip_network
 
 import pytest
+from drop_copy_lab import Reader, drop_copy_settings, reported
+from fix_socket import COMP_IDS, Trader, all_reported, kill, reconcile, settings_for, until
 from ouch_socket import RawClient, logged_in, new_cluster, order, packed
 from ouch_users import ouch_settings, stream_of, users_of
 from support.fake_cluster import FakeCluster
-from test_fix_drop_copy import Reader, drop_copy_settings, reported
-from test_fix_gateway import COMP_IDS, Trader, all_reported, kill, reconcile, settings_for, until
 
+from cluster import system
 from cluster.server.admission.passwords import hash_password
 from exchange.http_client import reload_gateway
 from gateway.control import Refused
@@ -23,6 +23,9 @@ from gateway.fix.session_layer.settings import FixSessionSettings
 from gateway.ouch.server import OuchGateway
 from oms.commands import AddReferenceData, CommandKind, EndDay
 from replicated_exchange.clients.fix_client import FixClient, FixClientError
+
+pytestmark = pytest.mark.embedded
+
 
 NEW = FixSessionSettings(comp_id="NEW", account="ACC1")
 
@@ -72,7 +75,7 @@ def add_session(cluster, name):
 
 
 def fix_cluster():
-    return FakeCluster(COMP_IDS, clock_ns=time.time_ns, is_automatic=True)
+    return FakeCluster(COMP_IDS, clock_ns=system.time_ns, is_automatic=True)
 
 
 async def trading(address, comp_id, cluster):

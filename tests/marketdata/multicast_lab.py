@@ -11,8 +11,8 @@ from contextlib import asynccontextmanager
 from pathlib import Path
 from typing import Any
 
-import uvloop
 from order_flow import OrderFlow
+from support.embedded import own_loop
 from support.fake_cluster import FakeCluster
 
 from cluster.interface import NodeRole
@@ -31,9 +31,10 @@ LOOPBACK = "127.0.0.1"
 DEADLINE_S = scaled(15.0)
 
 
-def run(test: Callable[[], Coroutine[Any, Any, None]], loop: Any = uvloop.new_event_loop) -> None:
-    """Run a test on an event loop of the product's kind, with a deadline."""
-    with asyncio.Runner(loop_factory=loop) as runner:
+def run(test: Callable[[], Coroutine[Any, Any, None]], loop: Any = None) -> None:
+    """Run a test with a deadline, in virtual time. One whose subject is the kernel or an event loop
+    names the factory of a `loop`, and runs on the real clock."""
+    with own_loop() if loop is None else asyncio.Runner(loop_factory=loop) as runner:
         runner.run(asyncio.wait_for(test(), 2 * DEADLINE_S))
 
 

@@ -4,50 +4,19 @@ from __future__ import annotations
 
 import random
 from collections import defaultdict
-from contextlib import closing
 from datetime import UTC, datetime, timedelta
 from fractions import Fraction
 from math import prod
 from zoneinfo import ZoneInfo
 
 import pytest
+from bars_lab import FOR_EVER, NEW_YORK, NS, all_pages, second, store_of
 
 from marketdata import bars
 from marketdata.bars import BarRequest, BarSize, read_bars
-from marketdata.candle_store import CandleStore
-from marketdata.trades import Trade, packed
 from oms.state.adjustments import Adjustment, AdjustmentKind
 
-NS = 1_000_000_000
-NEW_YORK = ZoneInfo("America/New_York")
-FOR_EVER = (0, 2**33)
 SIZES = ("1m", "7m", "30m", "59m", "1h", "4h", "23h", "1d", "1w", "1mo", "2mo", "4mo", "12mo")
-
-
-def second(text):
-    return int(datetime.fromisoformat(text).timestamp())
-
-
-def store_of(folder, trades, zone=NEW_YORK):
-    """`trades` are (symbol, second, price, shares); they get the numbers 1, 2, ..."""
-    store = CandleStore(folder / "candles", zone)
-    for number, (symbol, time_s, price, shares) in enumerate(trades, 1):
-        trade = Trade(number, time_s * NS, price, shares, number)
-        store.add({symbol: packed([trade])}, [], number + 1)
-    return closing(store)
-
-
-def all_pages(store, request):
-    """(symbol, second, open, high, low, close, volume, trades) of each bar, and the page sizes."""
-    found, sizes = [], []
-    while True:
-        page, position = read_bars(store, request)
-        rows = [(symbol, at, *bar[2:8]) for symbol, each in page.items() for at, bar in each]
-        found += rows
-        sizes.append(len(rows))
-        if position is None:
-            return found, sizes
-        request = request._replace(position=position)
 
 
 def start_of_bar(time_s, size, zone):

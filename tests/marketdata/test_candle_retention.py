@@ -6,7 +6,7 @@ from datetime import datetime
 from types import SimpleNamespace
 
 import pytest
-from test_bars import FOR_EVER, NEW_YORK, NS, all_pages, second, store_of
+from bars_lab import FOR_EVER, NEW_YORK, NS, all_pages, second, store_of
 
 from marketdata.bars import BarRequest, BarSize
 from marketdata.candle_retention import expire_once

@@ -11,11 +11,12 @@ from pathlib import Path
 from typing import Any
 
 import pytest
+import uvloop
+from glimpse_lab import trading
 from multicast_lab import Lab, a_lab, a_server, losing, run, until
 from order_flow import assert_same_books
 from prometheus_client import generate_latest
 from support.client_certificates import NAME, ClientCertificates
-from test_glimpse import trading
 
 from cluster.gaps import Gap
 from cluster.server.admission.passwords import hash_password
@@ -244,7 +245,7 @@ def test_a_reader_that_pauses_costs_little_holds_nobody_up_and_misses_nothing(
             await slow.has_all(lab)
             await until(lambda: server.stream.readers()["live"] == 2, "it is live again")
 
-    run(test)
+    run(test, uvloop.new_event_loop)
 
 
 def test_a_replay_that_waits_for_a_node_holds_up_no_other_reader(tmp_path: Path) -> None:

@@ -4,13 +4,13 @@ from __future__ import annotations
 
 import asyncio
 import socket
-import time
 from contextlib import asynccontextmanager
 from types import SimpleNamespace
 
 import pytest
 from multicast_lab import a_lab, losing, nothing, until
 
+from cluster import system
 from cluster.client import ConnectionState
 from cluster.gaps import Gap
 from cluster.server.admission.passwords import hash_password
@@ -56,7 +56,7 @@ async def a_gateway(folder, silent_after_ms=60_000, **keys):
         lab.cluster.set_ready()
         lab.publish(0)
         lab.publish(40)
-        acceptor = Acceptor(settings, clock_ns=time.time_ns, call_soon=loop.call_soon)
+        acceptor = Acceptor(settings, clock_ns=system.time_ns, call_soon=loop.call_soon)
         application = acceptor.application = FeedFollower(
             lab.cluster, [1, 2], lab.lines, silent_after_ms=silent_after_ms, max_waiting_trades=9999
         )
@@ -108,6 +108,7 @@ def trades_since(lab, first):
     return [each.match_number for each in reversed(depth.book("AAPL").trades())][before:]
 
 
+@pytest.mark.embedded
 async def test_logons(tmp_path):
     async with a_gateway(tmp_path) as gateway:
         late = await gateway.connect(logon="", next_out=7)
@@ -123,6 +124,7 @@ async def test_logons(tmp_path):
         await (await gateway.connect("LOCKED", "554=secret")).hears("35=A")
 
 
+@pytest.mark.embedded
 async def test_orders_and_too_many_requests_are_rejected(tmp_path):
     async with a_gateway(tmp_path) as gateway:
         client = await gateway.connect("LIMITED")
@@ -134,6 +136,7 @@ async def test_orders_and_too_many_requests_are_rejected(tmp_path):
         assert "kept exceeding" in (await client.hears("35=5")).get(58)
 
 
+@pytest.mark.embedded
 async def test_a_client_that_rejects_the_update_time_gets_its_own_form_next_time(tmp_path):
     async with a_gateway(tmp_path) as gateway:
         for has_time in (True, False, True):
@@ -145,6 +148,7 @@ async def test_a_client_that_rejects_the_update_time_gets_its_own_form_next_time
             assert "LastUpdateTime(779)" in (await client.hears("35=5")).get(58)
 
 
+@pytest.mark.embedded
 async def test_a_resend_request_gets_a_gap_fill_and_then_the_whole_book(tmp_path):
     async with a_gateway(tmp_path) as gateway:
         client = await gateway.subscribe()
@@ -161,6 +165,7 @@ async def test_a_resend_request_gets_a_gap_fill_and_then_the_whole_book(tmp_path
         await has_the_book(gateway.lab, client)
 
 
+@pytest.mark.embedded
 async def test_lost_datagrams_are_requested_and_no_trade_is_missed(tmp_path):
     async with a_gateway(tmp_path) as gateway:
         lab = gateway.lab
@@ -175,6 +180,7 @@ async def test_lost_datagrams_are_requested_and_no_trade_is_missed(tmp_path):
         assert any(request[0] == "messages" for _, request in lab.cluster.asked)
 
 
+@pytest.mark.embedded
 async def test_a_client_that_does_not_read_costs_no_memory_and_catches_up(tmp_path):
     async with a_gateway(tmp_path, write_buffer_bytes=4_096) as gateway:
         lab = gateway.lab
@@ -198,6 +204,7 @@ async def test_a_client_that_does_not_read_costs_no_memory_and_catches_up(tmp_pa
         assert len(slow.matching("35=X")) < len(fast.matching("35=X"))
 
 
+@pytest.mark.embedded
 async def test_a_silent_exchange_is_reported_and_so_is_its_return(tmp_path):
     async with a_gateway(tmp_path, silent_after_ms=200) as gateway:
         lab, client = gateway.lab, await gateway.subscribe()
@@ -216,6 +223,7 @@ async def test_a_silent_exchange_is_reported_and_so_is_its_return(tmp_path):
         await client.hears("35=B|148=Market data is current again")
 
 
+@pytest.mark.embedded
 async def test_a_delay_does_not_end_at_a_missing_message(tmp_path, monkeypatch):
     monkeypatch.setattr(follower, "GAP_S", 60)
     async with a_gateway(tmp_path) as gateway:
@@ -232,6 +240,7 @@ async def test_a_delay_does_not_end_at_a_missing_message(tmp_path, monkeypatch):
 
 
 @pytest.mark.parametrize("cause", ["deleted", "restored", "inconsistent"])
+@pytest.mark.embedded
 async def test_a_feed_that_cannot_continue_ends_all_sessions(tmp_path, cause):
     async with a_gateway(tmp_path) as gateway:
         lab, client = gateway.lab, await gateway.subscribe()

@@ -4,88 +4,24 @@ from __future__ import annotations
 
 import asyncio
 import random
-import socket
-from collections.abc import AsyncIterator
-from contextlib import asynccontextmanager
 from pathlib import Path
 from typing import Any
 
 import pytest
 import uvloop
+from glimpse_lab import LOGIN, a_client, ask, many_orders, messages_of, slow_socket, trading
 from hypothesis import given
 from hypothesis import strategies as st
-from multicast_lab import Lab, a_lab, a_server, run, until
+from multicast_lab import a_lab, a_server, run, until
 from order_flow import assert_same_books
 
 from marketdata.depth import MarketDepth
-from marketdata.server import MarketDataServer
 from marketdata.validator import StreamValidator
 from protocols import itch50, soupbintcp
 from protocols import itch50_messages as m
 from protocols.itch50 import ItchError
 from protocols.itch50_messages import SideCode
 from protocols.soupbintcp import Direction, Packet, PacketReader
-
-LOGIN = soupbintcp.encode_login_request("GLIMPS", "password", "", 1)
-
-
-class Client:
-    """A TCP connection to a GLIMPSE server."""
-
-    def __init__(self, reader: asyncio.StreamReader, writer: asyncio.StreamWriter) -> None:
-        self.reader = reader
-        self.writer = writer
-
-    async def packets(self) -> list[Packet]:
-        """Everything until the server closes."""
-        packets = PacketReader(Direction.SERVER_TO_CLIENT)
-        found = []
-        try:
-            while data := await self.reader.read(1 << 16):
-                found += packets.feed(data)
-        except ConnectionResetError:
-            pass
-        return found
-
-    async def answer(self, data: bytes) -> list[Packet]:
-        """What comes back for `data`, until the server closes."""
-        self.writer.write(data)
-        return await self.packets()
-
-
-@asynccontextmanager
-async def a_client(server: MarketDataServer) -> AsyncIterator[Client]:
-    reader, writer = await asyncio.open_connection(*server.glimpse.listener.address)
-    try:
-        yield Client(reader, writer)
-    finally:
-        writer.transport.abort()
-
-
-@asynccontextmanager
-async def trading(folder: Path, **glimpse: Any) -> AsyncIterator[tuple[Lab, MarketDataServer]]:
-    """A lab with some trading behind it, and a market-data process that is ready."""
-    settings = {f"glimpse_{name}": value for name, value in glimpse.items()}
-    async with a_lab(folder) as lab, a_server(lab, **settings) as server:
-        lab.publish(0)
-        await lab.publish_many(60)
-        await until(lambda: server.books.not_ready() is None, "ready")
-        await until(lambda: server.books.receiver.next_sequence_number == lab.position, "caught up")
-        yield lab, server
-
-
-async def ask(server: MarketDataServer, data: bytes) -> list[Packet]:
-    async with a_client(server) as client:
-        return await client.answer(data)
-
-
-def messages_of(packets: list[Packet]) -> list[bytes]:
-    """Messages of a whole snapshot, G included."""
-    (first, accepted), *data, last = packets
-    assert (first, accepted) == (b"A", b"TEST000001" + b"1".rjust(20))
-    assert last == (b"Z", b"")
-    assert {kind for kind, _ in data} == {b"S"}
-    return [payload for _, payload in data]
 
 
 @pytest.mark.parametrize("loop", [asyncio.new_event_loop, uvloop.new_event_loop])
@@ -315,23 +251,6 @@ def test_beyond_the_connections_allowed_the_oldest_without_a_login_gives_way(
     run(test)
 
 
-async def many_orders(lab: Lab, server: MarketDataServer, count: int) -> None:
-    """Orders in the books that the exchange need not know of, so many that they fill buffers."""
-    for number in range(count):
-        order = m.AddOrder(
-            1, 0, server.books.depth.timestamp, (1 << 40) + number, "B", 1, "AAPL", 100
-        )
-        server.books.depth._add_order(itch50.encode(order))
-
-
-def slow_socket(server: MarketDataServer) -> socket.socket:
-    slow = socket.socket(socket.AF_INET, socket.SOCK_STREAM)
-    slow.setsockopt(socket.SOL_SOCKET, socket.SO_RCVBUF, 4_096)
-    slow.connect(server.glimpse.listener.address)
-    slow.setblocking(False)
-    return slow
-
-
 def test_a_client_that_does_not_read_is_given_up_and_holds_nobody_up(tmp_path: Path) -> None:
     async def test() -> None:
         async with trading(tmp_path, send_timeout_s=4) as (lab, server):
@@ -374,7 +293,7 @@ def test_a_client_that_was_just_served_does_not_give_way(
                 assert await ask(server, LOGIN) == []
                 assert server.glimpse.counters.connections == 1
 
-    run(test)
+    run(test, uvloop.new_event_loop)
 
 
 def test_a_client_that_reads_slowly_gets_all_of_it(tmp_path: Path) -> None:
@@ -396,7 +315,7 @@ def test_a_client_that_reads_slowly_gets_all_of_it(tmp_path: Path) -> None:
             assert len(messages) > 30_000
             assert messages[-1][:1] == b"G"
 
-    run(test)
+    run(test, uvloop.new_event_loop)
 
 
 def test_while_the_books_are_not_complete_a_login_waits_and_is_refused_in_the_end(

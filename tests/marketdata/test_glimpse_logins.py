@@ -9,9 +9,10 @@ from pathlib import Path
 from typing import Any
 
 import pytest
+import uvloop
+from glimpse_lab import LOGIN, ask, many_orders, messages_of, slow_socket, trading
 from multicast_lab import run, until
 from support.client_certificates import NAME, ClientCertificates
-from test_glimpse import LOGIN, ask, many_orders, messages_of, slow_socket, trading
 
 from cluster.server.admission.passwords import hash_password
 from marketdata.glimpse_client import GlimpseError, fetch_snapshot
@@ -62,7 +63,7 @@ def test_16_clients_that_do_not_read_block_nobody(
                 for one in slow:
                     one.close()
 
-    run(test)
+    run(test, uvloop.new_event_loop)
 
 
 def test_guesses_are_delayed_and_delay_nobody_elsewhere(

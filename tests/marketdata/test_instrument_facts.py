@@ -7,9 +7,9 @@ import random
 
 import aiohttp
 import pytest
+from busy_node import BusyNode
 from multicast_lab import a_lab, a_server, run, until
 from random_accounts import AccountCommands
-from test_snapshot_pieces import BusyNode
 
 from cluster.interface import AppliedBatch
 from harness.local import wait_for

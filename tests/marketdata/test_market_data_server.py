@@ -8,6 +8,7 @@ import socket
 from dataclasses import replace
 from pathlib import Path
 from typing import Any
+from unittest.mock import AsyncMock
 
 import aiohttp
 import pytest
@@ -20,6 +21,7 @@ from cluster.settings import Address
 from gateway.http.amounts import parse_time
 from marketdata import snapshot_pieces
 from marketdata.depth import FeedError
+from marketdata.history import TradeHistory
 from marketdata.instrument_facts import FactsPage, facts_page
 from marketdata.rerequest import ReRequestClient
 from marketdata.server import MarketDataServer
@@ -128,6 +130,7 @@ def test_a_start_in_the_middle_of_the_day_needs_no_message_of_before(
     tmp_path: Path, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     monkeypatch.setattr(snapshot_pieces, "PIECE_ORDERS", 10)
+    monkeypatch.setattr(TradeHistory, "_fill_gaps", AsyncMock())  # candles need earlier trades
 
     async def test() -> None:
         async with a_lab(tmp_path, heartbeat_ms=60_000) as lab:

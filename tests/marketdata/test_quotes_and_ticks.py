@@ -11,6 +11,7 @@ from typing import Any
 
 import aiohttp
 import pytest
+import uvloop
 from multicast_lab import Lab, a_lab, a_server, run, until
 from order_flow import START_NS, SYMBOLS
 
@@ -366,7 +367,7 @@ def test_a_reader_that_reads_nothing_is_dropped_with_its_last_number(
             await quick.close()
             assert await reading >= 200
 
-    run(test)
+    run(test, uvloop.new_event_loop)
 
 
 def test_a_message_is_dated_by_the_clock_of_a_node() -> None:

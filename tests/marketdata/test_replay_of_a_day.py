@@ -6,12 +6,12 @@ import asyncio
 import gzip
 import math
 import socket
-import time
 from contextlib import closing
 
 import pytest
 from support.history_lab import BUY, LOAD, SECOND_NS, SELL, History, Market
 
+from cluster import system
 from cluster.settings import Address
 from harness.local import wait_for
 from marketdata.depth import MarketDepth
@@ -45,6 +45,7 @@ def books(messages):
 
 
 @pytest.mark.parametrize("joins_late", [False, True])
+@pytest.mark.embedded
 async def test_a_receiver_builds_the_books_of_a_replay_from_noon(day, tmp_path, joins_late):
     with socket.socket(type=socket.SOCK_DGRAM) as probe:
         probe.bind(("127.0.0.1", 0))
@@ -60,9 +61,9 @@ async def test_a_receiver_builds_the_books_of_a_replay_from_noon(day, tmp_path, 
         )
         if not joins_late:
             await receiver.start()
-        started_s = time.monotonic()
+        started_s = system.monotonic()
         await replay.play(excerpt(read_day(day), NOON_NS, until_ns), 600)
-        assert time.monotonic() - started_s > 58 / 600
+        assert system.monotonic() - started_s > 58 / 600
         if joins_late:
             await receiver.start()
         ending = asyncio.create_task(replay.wait_until(math.inf, has_ended=True))

@@ -5,45 +5,15 @@ from __future__ import annotations
 import random
 
 import pytest
-from random_commands import LOAD, OPEN_MARKET, RandomCommands
+from busy_node import BusyNode
+from random_commands import LOAD, OPEN_MARKET
 
-from cluster.interface import AppliedBatch
 from marketdata import snapshot_pieces
 from marketdata.depth import MarketDepth
-from marketdata.feed import ItchFeed
 from marketdata.snapshot_pieces import IDLE_S, READERS, BooksFromPieces, SnapshotPieces
 from oms.commands import CommandKind
 from oms.state.exchange_state import ExchangeState
-from oms.state_machine import ExchangeStateMachine
 from protocols.itch50_messages import SideCode
-
-
-class BusyNode:
-    """A node that trades at random, and who has read all of its feed."""
-
-    def __init__(self, seed: int, weights: dict[int, float] | None = None) -> None:
-        self.machine = ExchangeStateMachine()
-        self.feed = ItchFeed()
-        self.messages: list[bytes] = []
-        self.depth = MarketDepth()
-        self._commands = RandomCommands(seed, hostile=0)
-        self._commands._weights |= weights or {}
-        self._now_ns = 0
-
-    def apply(self, command: tuple) -> None:
-        self._now_ns += 1
-        events = self.machine.apply(command, self._now_ns)
-        messages = self.feed.messages(AppliedBatch(0, 0, self._now_ns, 0, events))
-        self.depth.apply(messages)
-        self.messages += messages
-
-    def trade(self, commands: int) -> None:
-        for _ in range(commands):
-            self.apply(self._commands.next())
-
-    @property
-    def position(self) -> int:
-        return self.feed.next_sequence_number
 
 
 def facts(depth: MarketDepth) -> dict:

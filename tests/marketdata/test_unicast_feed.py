@@ -3,7 +3,6 @@
 from __future__ import annotations
 
 import asyncio
-import json
 import re
 import socket
 import threading
@@ -14,10 +13,11 @@ from pathlib import Path
 from typing import Any
 
 import pytest
+import uvloop
 from click.testing import CliRunner
 from multicast_lab import LOOPBACK, run, until
+from support.embedded import embedded_exchange
 
-from cluster.build import run_module
 from cluster.settings import Address
 from exchange.cli import cli
 from exchange.config.file import resolved
@@ -27,7 +27,7 @@ from exchange.config.settings import feed_settings, lines_of, marketdata_setting
 from exchange.http_client import get_text, is_ready
 from harness.capture import capture_of
 from harness.deadlines import scaled
-from harness.local import local_exchange, wait_for
+from harness.local import wait_for
 from harness.machines import machines, missing
 from harness.report import settle
 from harness.trading.traders import Trader
@@ -97,7 +97,7 @@ def test_a_name_may_resolve_late_move_and_vanish(names: Names, caplog) -> None:
                 assert waiting(first) == []
                 assert caplog.text.count("cannot be reached") == 1
 
-    run(test)
+    run(test, uvloop.new_event_loop)  # the look-ups block real threads
 
 
 def test_a_receiver_that_is_back_gets_the_very_next_datagram() -> None:
@@ -196,7 +196,7 @@ def test_commands_name_the_receivers(tmp_path: Path, words: list[str], sentence:
     assert sentence in " ".join(f"{result.output}{result.exception}".split())
 
 
-@pytest.mark.processes
+@pytest.mark.embedded
 async def test_every_reader_follows_an_exchange_without_multicast(tmp_path: Path) -> None:
     changes = {
         "addresses.multicast": "false",
@@ -207,7 +207,7 @@ async def test_every_reader_follows_an_exchange_without_multicast(tmp_path: Path
         # Nobody listens at the last one.
         "addresses.feed_receivers": '["127.0.0.3:5001", "127.0.0.4:5001", "127.0.0.5:5001"]',
     }
-    async with local_exchange(tmp_path, changes) as exchange:
+    async with embedded_exchange(tmp_path, changes) as exchange:
         config, feed = exchange.config, capture_of(exchange.config)
         addresses = config.addresses
         await feed.start()
@@ -235,11 +235,7 @@ async def test_every_reader_follows_an_exchange_without_multicast(tmp_path: Path
         await feed.close()
         assert feed.findings() == []
 
-        tape = await asyncio.create_subprocess_exec(
-            *run_module("exchange"),
-            *("tape", "--listen", str(addresses.feed_receivers[1]), "--validate", "--json"),
-            *("--count", str(count), "--config", str(config.source)),
-            stdout=asyncio.subprocess.PIPE,
-        )
-        summary = json.loads((await asyncio.wait_for(tape.communicate(), scaled(30.0)))[0])
+        listen = "--listen", addresses.feed_receivers[1]
+        async with asyncio.timeout(30):
+            summary = await exchange.verb("tape", *listen, "--validate", "--count", count)
         assert (summary["summary"]["messages"], summary["summary"]["findings"]) == (count, 0)
