@@ -29,7 +29,9 @@ def exchange(request: pytest.FixtureRequest) -> Iterator[Exchange]:
     replicated_exchange.Exchange."""
     from replicated_exchange.embedded.exchange import Exchange  # noqa: PLC0415
 
-    markers = reversed([*request.node.iter_markers("exchange")])
+    markers = [*request.node.iter_markers("exchange")][::-1]
+    if any(each.args for each in markers):
+        raise TypeError('name each argument: @pytest.mark.exchange(accounts={"ANN": 500})')
     arguments = {name: value for each in markers for name, value in each.kwargs.items()}
     with Exchange(**arguments) as started:
         request.node.stash[_EXCHANGE] = started

@@ -103,7 +103,8 @@ MEMBERS = {
     "replicated_exchange:AsyncTrader": f"{_TRADER} start",
     "replicated_exchange:Exchange": """
         config_path fix_address ouch_address web_url operations_url address trader credentials run
-        provoke events services leader kill kill_leader restart settle now advance jump_to close
+        provoke events services running leader kill kill_leader restart settle now advance
+        jump_to close
     """,
     "replicated_exchange:Order": "cancel replace wait is_open remaining",
     "cluster.client:ClusterClient": """

@@ -9,6 +9,7 @@ from __future__ import annotations
 
 from collections.abc import Callable
 from operator import attrgetter
+from random import Random
 from types import SimpleNamespace
 from typing import Any, Final
 
@@ -50,6 +51,7 @@ stock.createJournal = lambda journal: journal
 stock.createPoller = lambda _kind: SimpleNamespace(poll=lambda _timeout: None)
 stock.PIPE_NOTIFIER_ENABLED = False
 stock.monotonicTime = system.monotonic
+stock.random = Random()  # for timeouts that never end; the global generator is the user's
 
 
 def use_clock(clock: Callable[[], float]) -> None:

@@ -5,11 +5,11 @@ from __future__ import annotations
 import contextlib
 import gc
 import logging
-import time
 from collections.abc import Iterator
 from dataclasses import dataclass, field, replace
 from random import Random
 
+from cluster import system
 from cluster.consensus import disk_gate, guard, log_feed, raft
 from cluster.consensus.raft import RaftCore, use_clock
 from cluster.snapshots import keeper
@@ -333,7 +333,7 @@ def as_it_was() -> Iterator[None]:
         (keeper, "_RETRY_AFTER_S"),
     )
     with contextlib.ExitStack() as undo:
-        undo.callback(use_clock, time.monotonic)
+        undo.callback(use_clock, system.monotonic)
         for owner, name in places:
             undo.callback(setattr, owner, name, getattr(owner, name))
         yield

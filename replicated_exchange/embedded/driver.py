@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import asyncio
 import contextlib
+import os
 import threading
 from collections.abc import Coroutine
 from concurrent.futures import Future
@@ -21,7 +22,7 @@ class Driver:
     during a call, so that the speed of the user's code changes nothing."""
 
     def __init__(self, loop: EmbeddedLoop) -> None:
-        self._loop = loop
+        self._loop, self._pid = loop, os.getpid()
         self._is_virtual = loop.clock is not None
         self._turn = threading.Lock() if self._is_virtual else contextlib.nullcontext()
         self._may_run = threading.Semaphore(0 if self._is_virtual else 1)
@@ -32,6 +33,12 @@ class Driver:
 
     def run(self, work: Coroutine[Any, Any, T]) -> T:
         """Run a coroutine on the loop, and wait for its end. Ctrl-C cancels it."""
+        if os.getpid() != self._pid:
+            work.close()
+            raise RuntimeError(
+                "this exchange runs in the parent process: a child reaches it with "
+                "connect(web_url, key_id, secret)"
+            )
         if self._is_closed:
             work.close()
             raise RuntimeError("this exchange is closed: start another one")

@@ -25,6 +25,7 @@ from exchange.processes import started_mark_path
 from replicated_exchange.embedded.commands import Command, Outcome
 from replicated_exchange.embedded.configuration import Members, write_configuration, write_positions
 from replicated_exchange.embedded.driver import Driver
+from replicated_exchange.embedded.forked_child import let_go
 from replicated_exchange.embedded.host import Host
 from replicated_exchange.embedded.loop import EmbeddedLoop
 from replicated_exchange.embedded.services import PATIENCE_S, EmbeddedError, Services
@@ -33,6 +34,8 @@ from replicated_exchange.live.trader import Trader
 LONGEST_EXACT: Final = timedelta(minutes=10)
 """`advance` jumps over the start of a longer time, unless simulated traders run."""
 _EXACT_END: Final = timedelta(seconds=10)
+_JUST_NOW: Final = timedelta(minutes=1)
+"""`jump_to` takes a time of day that has passed by less than this for the present."""
 _YEARS: Final = range(1980, 2200)
 _EPOCH: Final = datetime.fromtimestamp(0, UTC)
 _TRADERS: Final = "traders"
@@ -119,7 +122,7 @@ class Exchange:
         except BaseException:
             at_close.close()
             raise
-        atexit.register(self._close_quietly)
+        _running[self] = None
 
     # --- addresses ---
 
@@ -169,8 +172,8 @@ class Exchange:
     # --- clients ---
 
     def trader(self, account: str = "ACC1") -> Trader:
-        """The client of an account. Each call returns the same one."""
-        if account not in self._traders:
+        """The client of an account. Each call returns the same one, until that is closed."""
+        if account not in self._traders or self._traders[account]._is_closed:
             _, _, key_id, secret = self.credentials(account)
             self._traders[account] = Trader(self._web_urls(), key_id, secret, run=self._driver.run)
         return self._traders[account]
@@ -202,6 +205,8 @@ class Exchange:
     def run(self, command: str, *words: object, stdin: str = "") -> Any:
         """Run a command of `exchange`, such as run("market halt AAPL"), and return its JSON, or its
         text if it prints none. Further `words` are added unchanged. Raises CommandFailed."""
+        if not isinstance(command, str):
+            raise TypeError(f'give the command as a text, such as "status", not {command!r}')
         line = [*shlex.split(command), *map(str, words)]
         line = line[1:] if line[:1] == ["exchange"] else line
 
@@ -233,7 +238,9 @@ class Exchange:
         """The last events of business and market, as `exchange events read` prints them."""
         if not isinstance(last, int) or last < 1:
             raise ValueError(f"last is {last!r}: give a number of events, such as 20")
-        store = self._driver.run(self._services.leading_node()).events
+        if (node := self._services.leader_now() or next(self._services.nodes(), None)) is None:
+            raise EmbeddedError("no node runs: restart one")
+        store = node.events
         span = last
         while True:
             first = max(store.first_event_seq, store.next_event_seq - (span := 4 * span))
@@ -246,7 +253,12 @@ class Exchange:
 
     @property
     def services(self) -> list[str]:
-        """The names of the services that run."""
+        """The names of all services."""
+        return list(self._services.running)
+
+    @property
+    def running(self) -> list[str]:
+        """The names of those that run."""
         return [name for name, each in self._services.running.items() if each.runs]
 
     @property
@@ -270,7 +282,7 @@ class Exchange:
         service that is ready only with a leader is not waited for while there can be none."""
 
         async def restart() -> None:
-            if name in self.services:
+            if name in self.running:
                 await self._services.terminate(name)
             self._services.spawn(name)
             if self._services.has_majority:
@@ -312,7 +324,8 @@ class Exchange:
         if isinstance(moment, str) and moment[2:3] == ":":
             with contextlib.suppress(ValueError):
                 today = datetime.combine(now.date(), time.fromisoformat(moment), self._zone)
-                moment = today + timedelta(days=today < now)
+                has_just_passed = timedelta() <= now - today < _JUST_NOW
+                moment = now if has_just_passed else today + timedelta(days=today < now)
         time_ns = _ns_of(moment, self._zone)
         if time_ns < _ns_of(now, self._zone):
             raise ValueError(f"{moment} has passed: it is {now.isoformat(timespec='seconds')}")
@@ -355,10 +368,17 @@ class Exchange:
 
     def _close_quietly(self) -> None:
         self._is_closed = True
-        atexit.unregister(self._close_quietly)
+        _running.pop(self, None)
         with self._at_close:
-            for trader in self._traders.values():
-                trader.close()
+            while self._traders:
+                self._traders.popitem()[1].close()
+
+    def _leave_to_parent(self) -> None:
+        self._is_closed = True
+        kept = self._at_close.pop_all(), self._traders, self
+        self._traders = {}
+        ports = {one.port for each in self._config.processes() for one in each.addresses.values()}
+        let_go(kept, self._services.loop.descriptors(), ports, self._config.data_dir)
 
     def __enter__(self) -> Self:
         return self
@@ -374,6 +394,23 @@ class Exchange:
             f"<Exchange at {self.now:%Y-%m-%d %H:%M:%S} ({clock} time), FIX {self.fix_address}, "
             f"OUCH {self.ouch_address}, {self.web_url}>"
         )
+
+
+_running: Final[dict[Exchange, None]] = {}
+
+
+@atexit.register
+def _close_all() -> None:
+    for exchange in [*_running]:
+        exchange._close_quietly()
+
+
+def _leave_all_to_parent() -> None:
+    while _running:
+        _running.popitem()[0]._leave_to_parent()
+
+
+os.register_at_fork(after_in_child=_leave_all_to_parent)
 
 
 async def _prepare(

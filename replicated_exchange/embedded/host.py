@@ -18,7 +18,12 @@ from typing import Any, Final, TypeVar
 
 from cluster import system
 from cluster.server.failures import report_failure
-from replicated_exchange.embedded.clock import VirtualClock
+from replicated_exchange.embedded.clock import (
+    VirtualClock,
+    real_monotonic,
+    real_monotonic_ns,
+    real_time_ns,
+)
 from replicated_exchange.embedded.fibers import FiberPool, block, in_fiber
 
 _THREADS: Final = 32
@@ -41,6 +46,8 @@ class Host(system.System):
     ) -> None:
         super().__init__()
         self.name, self._loop = name, loop
+        self.time_ns = real_time_ns
+        self.monotonic, self.monotonic_ns = real_monotonic, real_monotonic_ns
         if clock is not None:
             self.time_ns, self.steady_ns = clock.time_ns, clock.steady_ns
             self.monotonic, self.monotonic_ns = clock.monotonic, clock.monotonic_ns

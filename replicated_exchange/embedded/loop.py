@@ -12,7 +12,6 @@ import contextlib
 import itertools
 import selectors
 import socket
-import time
 from collections import Counter, deque
 from collections.abc import Callable, Coroutine, Iterator
 from concurrent.futures import Executor
@@ -22,7 +21,7 @@ from random import Random
 from typing import Any, Final, TypeVar, cast
 from weakref import WeakKeyDictionary, WeakValueDictionary
 
-from replicated_exchange.embedded.clock import VirtualClock
+from replicated_exchange.embedded.clock import VirtualClock, real_monotonic
 from replicated_exchange.embedded.fibers import FiberPool, block, in_fiber
 from replicated_exchange.embedded.host import Host, host_of
 from replicated_exchange.embedded.poller import Poller
@@ -60,7 +59,7 @@ class EmbeddedLoop(asyncio.SelectorEventLoop):
         self.clock = None if start_ns is None else VirtualClock(start_ns)
         self.poller = Poller(self.clock)
         self.poller.awaits_outside = self._awaits_outside
-        self.time = time.monotonic if self.clock is None else self.clock.monotonic  # type: ignore[method-assign]
+        self.time = real_monotonic if self.clock is None else self.clock.monotonic  # type: ignore[method-assign]
         super().__init__(self.poller)
         self._base: Any = super()
         self._inner: Any = self
@@ -117,6 +116,10 @@ class EmbeddedLoop(asyncio.SelectorEventLoop):
         if self._children:
             self._children = [each for each in self._children if each.get_returncode() is None]
         return bool(self._outside_count or self._children)
+
+    def descriptors(self) -> set[int]:
+        """The sockets of all hosts."""
+        return {*self.poller.get_map(), *self._inner._transports}
 
     # --- faults ---
 

@@ -13,7 +13,7 @@ import time
 from collections.abc import Callable
 from typing import Any, Final, TypeAlias
 
-from replicated_exchange.embedded.clock import VirtualClock
+from replicated_exchange.embedded.clock import VirtualClock, real_monotonic
 
 _KERNEL_S: Final = 0.002
 """How long the kernel may take to move bytes between two sockets of this process. Linux does so
@@ -73,10 +73,10 @@ class Poller(_Selector):
         if self._due_s:
             wait_s = max(0.0, min(wait_s, min(self._due_s.values()) - self._now_s()))
         if clock is None or wait_s == math.inf or self.awaits_outside():
-            begun_s = time.monotonic()
+            begun_s = real_monotonic()
             ready = self._wait(wait_s)
             if clock is not None:
-                clock.wait(min(wait_s, time.monotonic() - begun_s))
+                clock.wait(min(wait_s, real_monotonic() - begun_s))
         elif not (self._kernel_is_busy() and (ready := self._wait(min(wait_s, _KERNEL_S)))):
             clock.wait(wait_s)
         return ready
@@ -85,7 +85,7 @@ class Poller(_Selector):
         return sys.platform != "linux" or bool(self._writers)
 
     def _now_s(self) -> float:
-        return time.monotonic() if self._clock is None else self._clock.monotonic()
+        return real_monotonic() if self._clock is None else self._clock.monotonic()
 
     def _wait(self, wait_s: float) -> Ready:
         if self._holds_some:  # the kernel would return at once

@@ -4,7 +4,9 @@ import asyncio
 import gc
 import json
 import logging
+import multiprocessing
 import os
+import random
 import re
 import socket
 import subprocess
@@ -45,6 +47,7 @@ def state_of_the_process():
         "collector": (gc.isenabled(), gc.get_threshold(), gc.get_freeze_count() > 0),
         "loggers": [(each.level, each.propagate) for each in loggers],
         "priority": os.nice(0),
+        "chance": random.getstate(),
     }
 
 
@@ -220,13 +223,44 @@ def test_a_trader_sees_at_once_what_a_command_has_changed():
 def test_without_a_majority_nothing_hangs_and_a_restart_loses_nothing():
     with Exchange(start=MONDAY) as exchange:
         exchange.trader("ACC1").sell("AAPL", 10, "100.00")
-        for name in ("node-1", "node-2", "node-3"):
-            exchange.kill(name)
+        exchange.kill("node-1")
+        exchange.kill("node-2")
+        assert "OrderAccepted" in str(exchange.events())
+        exchange.kill("node-3")
         with pytest.raises(EmbeddedError, match="without a majority"):
             exchange.settle()
-        for name in ("node-3", "node-1"):
-            exchange.restart(name)
+        assert set(exchange.services) - set(exchange.running) == {"node-1", "node-2", "node-3"}
+        exchange.restart("node-3")
+        exchange.restart("node-1")
         assert exchange.trader("ACC2").buy("AAPL", 10, "100.00").filled == 10
+
+
+@pytest.mark.filterwarnings("ignore:.*multi-threaded.*fork")
+def test_a_forked_child_holds_no_port_or_lock_and_ends_without_the_exchange():
+    def child():
+        with pytest.raises(RuntimeError, match="runs in the parent process"):
+            exchange.settle()
+        exchange.close()
+        may_end.wait(600)
+
+    forking = multiprocessing.get_context("fork")
+    with Exchange(start=MONDAY) as exchange:
+        may_end, worker = forking.Event(), forking.Process(target=child, daemon=True)
+        worker.start()
+        for name in exchange.services:
+            exchange.kill(name)
+            exchange.restart(name)
+        may_end.set()
+        worker.join(60)
+        assert (worker.exitcode, trades_once(exchange)) == (0, 10)
+
+
+def test_it_starts_while_the_users_clock_is_frozen_and_replaces_a_closed_trader(monkeypatch):
+    for name in ("time", "time_ns", "monotonic", "monotonic_ns"):
+        monkeypatch.setattr(time, name, lambda now=getattr(time, name)(): now)  # noqa: B008
+    with Exchange() as exchange:
+        exchange.trader("ACC1").close()
+        assert trades_once(exchange) == 10
 
 
 def test_a_service_that_fails_is_reported_with_its_log(tmp_path):

@@ -79,6 +79,7 @@ def test_time_moves_only_by_calls_and_as_far_as_they_say():
             exchange.advance(**span)
             assert abs(exchange.now - before - timedelta(**span)) < timedelta(milliseconds=1)
         exchange.jump_to("03:00")
+        exchange.jump_to("03:00")
         assert f"{exchange.now:%d %H:%M:%S}" == "04 03:00:00"
 
 
