@@ -179,8 +179,8 @@ $(SANITIZED_CORE): $(wildcard native/*.py native/src/*) Makefile | $(BIN)/python
 test-sanitized: .sanitized  ## the core's tests with checks of memory, arithmetic and types
 	$(SANITIZED) -m pytest $(WORKERS) -o pythonpath= --core=$(SANITIZED_CORE) --capture=sys -k compiled $(TWINNED) $(ARGS)
 
-test-views: $(VENV)/.test  ## every view against the nodes, for longer (ROUNDS=20, SEED=1)
-	VIEWS_ROUNDS=$(ROUNDS) VIEWS_SEED=$(SEED) $(PYTEST) -s tests/views/test_all_views.py $(ARGS)
+test-views: $(VENV)/.test  ## one long seed of the whole exchange (ROUNDS=20, SEED=1)
+	$(BIN)/exchange simulate --whole --seed $(SEED) --seeds 1 --rounds $(ROUNDS) $(ARGS)
 
 test-backups: $(VENV)/.test  ## backups under load, and every view of each (BACKUPS=20, SEED=1)
 	VIEWS_BACKUPS=$(BACKUPS) VIEWS_SEED=$(SEED) $(PYTEST) -s tests/views/test_restored_views.py $(ARGS)
@@ -292,6 +292,10 @@ bench-peers: $(VENV)/.peers  ## Aeron, QuickFIX/J, etcd, NATS ... for the same w
 
 simulate: $(VENV)/.runtime  ## the cluster under simulated faults (SEEDS=2000, SEED=1)
 	$(BIN)/exchange simulate --seed $(SEED) --seeds $(SEEDS)
+
+.PHONY: simulate-whole
+simulate-whole: $(VENV)/.runtime  ## all services under simulated faults: 100 seeds (SEED=1)
+	$(BIN)/exchange simulate --whole --seed $(SEED) --seeds 100 $(ARGS)
 
 mutation: $(VENV)/.runtime  ## each safety rule taken out: is it noticed? (minutes)
 	$(BIN)/exchange simulate --mutations --seeds 10000

@@ -38,7 +38,7 @@ MAY_START_AN_EXCHANGE = {PROCESSES, *OWN_TARGETS}
 NO_FORKS = {"no_forks", "chaos", "interop"}
 CALM = {"cluster.heartbeat_ms": "50", "cluster.suspect_after_ms": "400"}
 """With the default heartbeats, nodes that wait would use a sixth of the suite's CPU time."""
-NEVER_CALM = {"cluster", "sites", "views"}
+NEVER_CALM = {"cluster", "sites"}
 """Folders whose subject is the failure of nodes."""
 SEEDS_OF_EACH_RUN = 2
 """The further seeds of a random test are `long`, unless it has a make target of its own."""

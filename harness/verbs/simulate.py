@@ -32,18 +32,41 @@ def register(cli: click.Group) -> None:
         type=click.FloatRange(1),
         help="With --mutations: time limit for each rule.",
     )
+    @click.option(
+        "--whole", is_flag=True, help="Simulate all services with their clients and operators."
+    )
+    @click.option(
+        "--rounds", type=click.IntRange(1), help="With --whole: rounds of a seed.  [default: 2]"
+    )
     @json_option
     def simulate(
-        seed: int, seeds: int, jobs: int, mutations: bool, seconds: float | None, as_json: bool
+        seed: int,
+        seeds: int,
+        jobs: int,
+        mutations: bool,
+        seconds: float | None,
+        whole: bool,
+        rounds: int | None,
+        as_json: bool,
     ) -> int:
         """Look for lost orders under simulated faults.
 
         Runs the real consensus, journal, matching and client code against simulated disks,
         networks and clocks that fail in every way, and checks that nothing is lost.
 
+        With --whole, each seed runs all services for several days instead. Clients trade on every
+        protocol while links and services fail, and every list, stream, book and record must agree
+        with the nodes. --mutations then puts mistakes into gateways and readers.
+
         A seed repeats exactly. Exit 1 when a seed finds a violation (or, with --mutations, when a
         missing rule goes unnoticed).
         """
+        if rounds and (mutations or not whole):
+            raise click.UsageError("--rounds needs --whole, and does not go with --mutations")
+        if whole and seconds:
+            raise click.UsageError("--whole has no time limit: limit it with --seeds instead")
+        if whole:
+            return _simulate_whole(range(seed, seed + seeds), rounds, jobs, mutations, as_json)
         from harness.simulation.campaign import run_campaign, run_mutations
 
         if mutations:
@@ -55,6 +78,25 @@ def register(cli: click.Group) -> None:
         else:
             _print_campaign(facts)
         return EXIT_PROBLEM if facts["violations"] else EXIT_OK
+
+
+def _simulate_whole(
+    seeds: range, rounds: int | None, jobs: int, mutations: bool, as_json: bool
+) -> int:
+    from harness.whole.campaign import run_campaign, run_mutations
+    from harness.whole.run import ROUNDS
+
+    if mutations:
+        return _show_mutations(run_mutations(seeds, jobs, say), as_json)
+    facts = run_campaign(seeds, rounds or ROUNDS, jobs, say)
+    if as_json:
+        print_json(facts)
+    else:
+        cpu_s = sum(each["cpu_s"] for each in facts["runs"]) / len(seeds)
+        rows: list[list[Any]] = [["seeds", len(seeds)], ["CPU time of a seed", f"{cpu_s:.1f} s"]]
+        rows += [*map(list, facts["counts"].items()), ["violations", len(facts["violations"])]]
+        print_table("simulation of the whole", ["what", "number"], rows)
+    return EXIT_PROBLEM if facts["violations"] else EXIT_OK
 
 
 def _print_campaign(facts: dict[str, Any]) -> None:

@@ -3,25 +3,11 @@
 from __future__ import annotations
 
 from random import Random
-from typing import NamedTuple
 
-from oms.accounts.limits import AccountType, Limits, Scope, Setter
+from harness.whole.broker import ANY_VALUE, CASH, HOUSE, MARGIN, UNIT, Member
+from oms.accounts.limits import Limits, Scope, Setter
 from oms.accounts.margin import ONE_RATE, US_RULES
 from oms.commands import CommandKind
-
-UNIT = 10_000
-"""1.00 in the amounts of the exchange."""
-CASH, MARGIN, HOUSE = map(int, (AccountType.CASH, AccountType.MARGIN, AccountType.HOUSE))
-ANY_VALUE = 10**15
-
-
-class Member(NamedTuple):
-    firm: str
-    account_type: int
-    cash: int
-    max_order_value: int = ANY_VALUE
-    max_gross_value: int = ANY_VALUE
-
 
 MEMBERS = {
     "MAKER1": Member("BANK1", HOUSE, 10**7 * UNIT),

@@ -9,8 +9,6 @@ from collections.abc import Iterator
 from itertools import count
 from random import Random
 
-from broker import Broker
-from holdings import MONEY
 from money_members import (
     CUSTOMERS,
     GROUPS,
@@ -26,6 +24,8 @@ from money_members import (
     numbered_session,
 )
 
+from harness.whole.broker import Broker
+from harness.whole.holdings import MONEY
 from matching.types import BUY, SELL, OrderType, Side, TimeInForce
 from oms.accounts.entitlements import ActionKind
 from oms.commands import CommandKind as Kind

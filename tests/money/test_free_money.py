@@ -3,9 +3,9 @@
 from __future__ import annotations
 
 import pytest
-from broker import Objection
 from free_money import TINY_BUDGET, search, search_both
 
+from harness.whole.broker import Objection
 from matching.types import OrderType
 from oms.state import work
 from oms.version import CURRENT_RULES

@@ -3,42 +3,18 @@ reached."""
 
 from __future__ import annotations
 
-import asyncio
 import shutil
 from contextlib import asynccontextmanager
 
 from cluster import admin
-from cluster.reader import EventReader
 from exchange.config.settings import client_tls, node_addresses
 from harness.local import WITH_WEB
+from harness.old_events import delete_events
 from oms.commands import CommandKind, EndDay, SetTradingState
 from oms.events import TradingState
 from support.embedded import embedded_exchange
 
 WITH_PAGES = WITH_WEB | {"addresses.operations": '["127.0.0.1:8090"]'}
-POSITIONS_S = 1.3
-"""The leader reports its position to an idle client once a second."""
-
-
-async def delete_events(local, node_ids=None):
-    """Delete the events and feed messages so far on these nodes (None: all), one node after the
-    other, while the exchange runs. Returns the number of the oldest event that any node keeps."""
-    config = local.config
-    addresses, tls = node_addresses(config), client_tls(config)
-    node_ids = node_ids or config.node_ids
-    for node_id in node_ids:
-        await local.wait_until_caught_up(node_id)
-        await admin.take_snapshot(addresses[node_id], node_id, tls=tls)
-    await asyncio.sleep(POSITIONS_S)
-    for node_id in node_ids:
-        name = f"node-{node_id}"
-        await local.terminate(name)
-        for folder in ("events", "itch"):
-            for path in (config.data_dir / name / folder).iterdir():
-                path.unlink()
-        await local.restart(name)
-        await local.wait_until_whole()
-    return (await EventReader(admin.tool_name(), addresses, tls=tls).extent()).first
 
 
 async def start_again(local, process, *, is_new):
@@ -62,8 +38,8 @@ async def next_day(local):
 
 @asynccontextmanager
 async def old_exchange(folder, changes=None, *, kept_days=2, **options):
-    """An embedded exchange that has lost its events up to the middle of its second trading day, and has
-    started `kept_days` days since. With 0, the start of today is gone too."""
+    """An embedded exchange that has lost its events up to the middle of its second trading day, and
+    has started `kept_days` days since. With 0, the start of today is gone too."""
     async with embedded_exchange(folder, changes, **options) as local:
         await next_day(local)
         assert await delete_events(local) > 1

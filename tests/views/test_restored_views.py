@@ -4,32 +4,40 @@ at the backup's position. Meanwhile every file that a process writes must have a
 from __future__ import annotations
 
 import asyncio
-import json
 import os
 import shutil
 import sqlite3
-import subprocess
-import time
-from contextlib import AsyncExitStack, closing
+import sys
+from contextlib import AsyncExitStack, closing, contextmanager
 from functools import partial
 from itertools import cycle
+from pathlib import Path
 
 import pytest
-from actions import OPERATIONS, delete_old_events
-from followers import OrderStream, Ticks
-from test_all_views import check, first_error, running, views_of
-from traders import OuchTrader, expected_fix_reports, fix_reports, traders
-from views import Gateway, MarketData, store_rows, volumes_of_the_model
-from world import CHANGES, DROP_COPY, FEES, USERS, World, a_world
 
-from cluster.build import run_module
-from cluster.server.http_library import aiohttp
+from cluster import admin
+from cluster.client import EventBatch
 from exchange.config.process_table import PROCESSES, WITNESS
-from exchange.data_files import unknown_files
+from exchange.config.settings import node_addresses
+from exchange.data_files import kind_of, unknown_files
 from exchange.records.store_location import store_location
 from gateway.fix.session_layer.store import SessionStore
-from harness.deadlines import scaled
-from harness.local import WITH_FIX_MARKET_DATA, new_local_exchange, wait_for
+from harness.local import wait_for
+from harness.whole import registry
+from harness.whole.checks import check, views_of
+from harness.whole.client import running
+from harness.whole.days import night
+from harness.whole.draw import Draw
+from harness.whole.features.fix import expected_fix_reports, fix_reports
+from harness.whole.features.market_data import volumes_of_the_model
+from harness.whole.features.old_events import delete_old_events
+from harness.whole.features.ouch import OuchTrader
+from harness.whole.features.records import the_store
+from harness.whole.features.web_v1 import OrderStream, Ticks
+from harness.whole.run import new_config
+from harness.whole.trader import Trader
+from harness.whole.views import Gateway, MarketData
+from harness.whole.world import USERS, World
 from protocols.fix import parse_message
 
 SEED = int(os.environ.get("VIEWS_SEED", "1"))
@@ -37,26 +45,27 @@ BACKUPS = int(os.environ.get("VIEWS_BACKUPS", "2"))
 """Every second one is encrypted. The nodes lose their old events before the second, and then
 before every eighth."""
 TRADING_S = 0.5
-OTHER_PROCESSES = WITH_FIX_MARKET_DATA | {
-    "addresses.operations": '["127.0.0.1:8090"]',
-    "addresses.router_http": '"127.0.0.1:9206"',
-}
+WITHOUT_SCHEDULE = {"trading_day": {"time_zone": "UTC"}}
+"""A copy with a schedule would end the day of its backup at once."""
+WITH_ROUTER = {"addresses.router_http": "127.0.0.1:9206"}
 
 
 class Copy(World):
     """A restored exchange. Its truth is that of the original up to the position."""
 
-    def __init__(self, original, exchange, position):
-        super().__init__(original.seed, exchange, None, original.http)
+    def __init__(self, original, config, folder, position):
+        super().__init__(original.draw, config, folder)
         self.keys, self.began_at = original.keys, original.began_at
         for seq, time_ns, event in original.events:
             if seq <= position:
-                self.truth.take(seq, time_ns, event)
-                self.events.append((seq, time_ns, event))
+                self.take(EventBatch(time_ns, seq, 0, [(seq, event)]))
         assert self.truth.last_seq == position
 
     async def catch_up(self):
         """Nobody trades."""
+
+    async def ask_nodes(self, *question):
+        return await admin.ask_leader(node_addresses(self.config), *question)
 
 
 class TodaysOuchMessages(OuchTrader):
@@ -82,21 +91,38 @@ async def stored_reports(copy, folder, name, owners):
     return seen, expected
 
 
-async def typed(*words):
-    """The JSON of a verb, which must succeed without a warning about files."""
-    line = [*run_module("exchange"), *map(str, words), "--json"]
-    run = partial(subprocess.run, line, capture_output=True, text=True, timeout=scaled(120))
-    done = await asyncio.to_thread(run)
+async def typed(world, *words):
+    """The JSON of a command, which must succeed without a warning about files."""
+    done = await world.exchange.command(*map(str, words), as_json=True)
     assert done.returncode == 0, done
     assert "left out" not in done.stderr, done.stderr
-    return json.loads(done.stdout)
+    return done.json()
+
+
+@contextmanager
+def created_files(data):
+    """The names of all files that Python creates meanwhile, also of those that exist only for a
+    moment."""
+    names, is_watching = set(), True
+
+    def note(event, arguments):
+        if is_watching and event == "open" and arguments[2] & os.O_CREAT:
+            path = Path(str(arguments[0]))
+            if path.is_relative_to(data) and not path.is_dir():
+                names.add(path.relative_to(data))
+
+    sys.addaudithook(note)
+    try:
+        yield names
+    finally:
+        is_watching = False
 
 
 async def watch_files(data, unknown):
-    """Also finds most files that exist only for a moment."""
+    """For the files of SQLite."""
     while True:
-        unknown.update(await asyncio.to_thread(lambda: list(unknown_files(data))))
-        await asyncio.sleep(0.05)
+        unknown.update(unknown_files(data))
+        await asyncio.sleep(1)
 
 
 async def back_up_under_load(world, operation, chance, words):
@@ -105,52 +131,57 @@ async def back_up_under_load(world, operation, chance, words):
     await wait_for(lambda: len(world.truth.trades) > trades + 20, "the market trades", 60)
     await operation(world, chance)
     await asyncio.sleep(TRADING_S)
-    facts = await typed("backup", *words, "--config", world.config.source)
+    facts = await typed(world, "backup", *words)
     await wait_for(lambda: world.truth.last_seq > facts["event_seq"] + 50, "it trades on", 60)
     return facts
 
 
 async def make_backups(world, trading, folder):
     """Returns the words that name each backup, and its facts."""
-    made, chance, key = [], world.chance("operations"), folder / "key"
-    operations = cycle(chance.sample(OPERATIONS, len(OPERATIONS)))
-    await typed("backup-key", key)
+    made, chance, key = [], world.draw.chance("operations"), folder / "key"
+    operations = [*registry.operation]
+    chance.shuffle(operations)
+    operations = cycle(operations)
+    await typed(world, "backup-key", key)
     for number in range(BACKUPS):
         operation, target = next(operations), folder / f"backup-{number}"
         if number % 8 == 1:
             await delete_old_events(world)
+            async with night(world):
+                pass
         options = ["--encrypt", "--key", f"{key}.pub"] * (number % 2)
-        async with running(trading, finishes_steps=True):
+        async with running(trading):
             facts = await back_up_under_load(world, operation, chance, [target, *options])
         assert (facts["unknown"], facts["elsewhere"]) == ([], [])
-        print(f"{time.strftime('%X')} {operation.__name__}, backup at event {facts['event_seq']}")
+        print(f"{operation.__name__}, backup at event {facts['event_seq']}")
         made.append(([target, *["--key", key] * (number % 2)], facts))
-        await check(world, {"the store": partial(store_rows, world)})  # before events are deleted
+        await check(world, {"the store": partial(the_store, world)})  # before events are deleted
         world.symbols += world.resting
         world.resting.clear()
     return made
 
 
 async def check_copy(original, folder, backup, facts):
-    verified = await typed("verify", *backup)
+    verified = await typed(original, "verify", *backup)
     assert verified["ok"]
-    exchange = new_local_exchange(folder, CHANGES, more=DROP_COPY + FEES)
-    await typed("restore", *backup, "--as-copy", "--yes", "--config", exchange.config.source)
+    config = new_config(original.draw, folder, WITHOUT_SCHEDULE)
+    await typed(original, "restore", *backup, "--as-copy", "--yes", "--config", config.source)
     # The original's store is ahead of the backup, as after a restore in place, and must undo that.
-    location = store_location(exchange.config)
+    location = store_location(config)
     shutil.copytree(store_location(original.config).path.parent, location.path.parent)
     with closing(sqlite3.connect(location.path)) as store, store:
         store.execute("UPDATE store SET exchange_id = ?", (location.exchange_id,))
     async with AsyncExitStack() as stack:
-        stack.push_async_callback(exchange.stop)
-        await exchange.start()
-        copy = Copy(original, exchange, facts["event_seq"])
+        copy = Copy(original, config, folder, facts["event_seq"])
+        stack.push_async_callback(copy.exchange.stop)
+        await stack.enter_async_context(copy.http)
+        await copy.exchange.start()
         views = views_of(
             {f"web gateway {number}": Gateway(copy, number) for number in (1, 2)},
             {"market data": MarketData(copy, copy.config.addresses)},
         )
         views["the model"] = partial(volumes_of_the_model, copy)
-        views["the store"] = partial(store_rows, copy)
+        views["the store"] = partial(the_store, copy)
         owners = sorted({record.event.owner for record in copy.truth.records})
         views["drop copy"] = partial(stored_reports, copy, "gateway-drop-copy", "RISK1", owners)
         for name in (owner for owner in owners if owner.startswith("CLIENT")):
@@ -161,41 +192,38 @@ async def check_copy(original, folder, backup, facts):
             await part.start()
             stack.push_async_callback(part.stop)
             views[part.name] = part.told
-        async with running(following, finishes_steps=False):
+        async with running(following):
             await check(copy, views)
-    assert not list(unknown_files(exchange.config.data_dir))
-    print(f"{time.strftime('%X')} {len(views)} views agree at event {facts['event_seq']}")
+    copy.check_services()
+    assert not list(unknown_files(config.data_dir))
+    print(f"{len(views)} views agree at event {facts['event_seq']}")
     shutil.rmtree(folder)
     return len(copy.truth.trades)
 
 
 async def play(folder, seed):
-    unknown = set()
-    async with AsyncExitStack() as clients:
-        async with a_world(folder, seed, OTHER_PROCESSES) as world, AsyncExitStack() as stack:
-            data = world.config.data_dir
-            assert {process.kind for process in world.config.processes()} == {*PROCESSES} - {
-                WITNESS
-            }
+    draw, unknown = Draw(seed), set()
+    world = World(draw, new_config(draw, folder, WITHOUT_SCHEDULE | WITH_ROUTER), folder)
+    data = world.config.data_dir
+    assert {process.kind for process in world.config.processes()} == {*PROCESSES} - {WITNESS}
+    with created_files(data) as created:
+        async with world.opened(), AsyncExitStack() as stack:
             stack.callback(asyncio.create_task(watch_files(data, unknown)).cancel)
-            trading = traders(world)
+            parts = (part for of_feature in registry.clients for part in of_feature(world))
+            trading = [part for part in parts if isinstance(part, Trader)]
             for part in trading:
                 await part.start()
                 stack.push_async_callback(part.stop)
             made = await make_backups(world, trading, folder)
-        unknown.update(unknown_files(data))
-        assert not unknown, "each kind of file needs a row in exchange/data_files.py"
-        assert (await typed("verify", data))["ok"]
-        world.http = await clients.enter_async_context(aiohttp.ClientSession())
-        return [await check_copy(world, folder / "copy", *backup) for backup in made]
+    assert len(created) > 50
+    unknown.update(unknown_files(data), (name for name in created if kind_of(name) is None))
+    assert not unknown, "each kind of file needs a row in exchange/data_files.py"
+    assert (await typed(world, "verify", data))["ok"]
+    return [await check_copy(world, folder / "copy", *backup) for backup in made]
 
 
 @pytest.mark.long
-@pytest.mark.processes
-@pytest.mark.parametrize("seed", [SEED])
-def test_every_view_of_a_restored_backup_equals_the_original(tmp_path, seed):
-    try:
-        trades = asyncio.run(play(tmp_path, seed))
-    except ExceptionGroup as group:
-        raise first_error(group) from None
+@pytest.mark.embedded(seed=SEED)
+async def test_every_view_of_a_restored_backup_equals_the_original(tmp_path):
+    trades = await play(tmp_path, SEED)
     assert len(set(trades)) == BACKUPS, "the market has traded between all backups"

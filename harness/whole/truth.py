@@ -36,12 +36,12 @@ OF_AN_ORDER = (
 IN_AUCTIONS = (e.Liquidity.AUCTION, e.Liquidity.OPENING_AUCTION, e.Liquidity.CLOSING_AUCTION)
 
 
-def money(units):
+def money(units: int) -> Decimal:
     """An amount in 1/10,000 as a number that equals the Decimal of its text."""
     return Decimal(units) / 10_000
 
 
-def average(event):
+def average(event: Any) -> Decimal:
     """The average price of an order, with six decimals."""
     exact = money(event.cum_value) / (event.cum_qty or 1)
     return exact.quantize(Decimal("0.000001"), ROUND_HALF_UP)
@@ -64,11 +64,11 @@ class Order:
     states: list[Record] = field(default_factory=list)
 
     @property
-    def name(self):
-        return self.versions[-1].event.cl_ord_id
+    def name(self) -> str:
+        return str(self.versions[-1].event.cl_ord_id)
 
     @property
-    def now(self):
+    def now(self) -> Any:
         return self.states[-1].event
 
 
@@ -84,7 +84,7 @@ class Print(NamedTuple):
 class Truth:
     """`take` gets every event once, in order."""
 
-    def __init__(self):
+    def __init__(self) -> None:
         self.last_seq = self.day = 0
         self.records: list[Record] = []
         """The events about orders, rejections included."""
@@ -103,9 +103,10 @@ class Truth:
         self._auction_of: dict[int, int] = {}
         self._in_auction: dict[str, list[int]] = {}
 
-    def take(self, seq, time_ns, values):
+    def take(self, seq: int, time_ns: int, values: Any) -> None:
         assert seq > self.last_seq, f"event {seq} follows {self.last_seq}"
-        self.last_seq, event = seq, decode(values)
+        self.last_seq = seq
+        event: Any = decode(values)
         record = Record(seq, time_ns, self.day, event)
         if isinstance(event, (*OF_AN_ORDER, e.OrderRejected, e.CancelRejected, e.CancelPending)):
             self.records.append(record)
@@ -137,7 +138,9 @@ class Truth:
             case e.SystemEvent(code=e.SystemEventCode.START_OF_MESSAGES):
                 self.day += 1
 
-    def records_of(self, *kinds, owner=None, account=None, since=0):
+    def records_of(
+        self, *kinds: Any, owner: str | None = None, account: str | None = None, since: int = 0
+    ) -> list[Record]:
         """The events of these classes, of one session or account, from number `since` on."""
         return [
             each
@@ -148,22 +151,22 @@ class Truth:
             and account in (None, _account_of(each.event))
         ]
 
-    def orders_of(self, account):
+    def orders_of(self, account: str) -> list[Order]:
         """In the order of their entry."""
         return [order for order in self.orders.values() if order.now.account == account]
 
-    def fills(self, account, since=0):
+    def fills(self, account: str, since: int = 0) -> list[Record]:
         """The executions of an account that are not busted."""
         found = self.records_of(e.OrderExecuted, e.OrderExecutedAway, account=account, since=since)
         return [each for each in found if each.event.match_number not in self.busted]
 
-    def displayed(self):
+    def displayed(self) -> list[Any]:
         """The orders that the books show in continuous trading. The traders use no icebergs, and
         their stop orders become market orders."""
         orders = (one for one in self.orders.values() if one.now.leaves_qty and one.now.price)
         return [order.now for order in orders if not (_is_hidden(order) or is_held(order.now))]
 
-    def levels(self, symbol, *, is_buy):
+    def levels(self, symbol: str, *, is_buy: bool) -> list[Any]:
         """(price, shares, orders) of a side, the best first."""
         shown = [
             now for now in self.displayed() if (now.symbol, now.side == BUY) == (symbol, is_buy)
@@ -172,7 +175,7 @@ class Truth:
         levels = [(price, list(each)) for price, each in groupby(shown, lambda event: event.price)]
         return [(money(p), sum(one.leaves_qty for one in each), len(each)) for p, each in levels]
 
-    def prints(self, symbol, first_day=1):
+    def prints(self, symbol: str, first_day: int = 1) -> list[Print]:
         """The trades that are not busted, the oldest first."""
         found: dict[int, Print] = {}
         for number, (_, time_ns, traded_on, event) in self.trades.items():
@@ -182,8 +185,8 @@ class Truth:
                 found[key] = Print(time_ns, event.last_price, before + event.last_qty, key)
         return list(found.values())
 
-    def candles(self, symbol, interval_s, first_day=1):
-        """(start in s, open, high, low, close, volume, trades); the exchange's zone is UTC."""
+    def candles(self, symbol: str, interval_s: int, first_day: int = 1) -> list[Any]:
+        """(start in s, open, high, low, close, volume, trades); a day's date is that of UTC."""
         rows = []
         prints = self.prints(symbol, first_day)
         periods = groupby(prints, lambda one: one.time_ns // SECOND_NS // interval_s)
@@ -196,20 +199,24 @@ class Truth:
         return rows
 
 
-def _account_of(event):
+def _account_of(event: Any) -> Any:
     """A rejection has the account as it was sent, and a web gateway sends none."""
     return event.account or event.owner.removeprefix("web-")
 
 
-def is_held(event):
+def is_held(event: Any) -> bool:
     return bool(getattr(event, "link", ()) and event.leaves_qty and Link(*event.link).is_held)
 
 
-def repeats_a_rejection(event):
+def repeats_a_rejection(event: Any) -> Any:
     """The web shows the rejection of a list once, for its first order."""
     return isinstance(event, e.OrderRejected) and event.link and not Link(*event.link).is_first
 
 
-def _is_hidden(order):
+def _is_hidden(order: Order) -> bool:
     terms = order.versions[0].event.terms
     return bool(terms) and bool(Terms(*terms).instructions & Instruction.HIDDEN)
+
+
+def is_duplicate(event: Any) -> bool:
+    return isinstance(event, e.OrderRejected) and event.reason == e.RejectReason.DUPLICATE_CL_ORD_ID

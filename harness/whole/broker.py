@@ -6,17 +6,22 @@ The broker knows no hold, margin or credit of the exchange. Shares count at the 
 from __future__ import annotations
 
 from collections import Counter, defaultdict
+from collections.abc import Iterable, Mapping, Sequence
 from dataclasses import dataclass
+from typing import Any, NamedTuple
 
-from holdings import MONEY, after_action, difference, without_zeros, worth
-from money_members import CASH, FIRM_LIMITS, HOUSE, MARGIN, MEMBERS, UNIT
-
+from harness.whole.holdings import MONEY, Holding, after_action, difference, without_zeros, worth
 from matching.types import BUY
+from oms.accounts.limits import AccountType
 from oms.accounts.statement import UNEXPLAINED, Statement
-from oms.events import BookingReason, EventKind, Occasion
+from oms.events import BookingReason, Occasion, TradeBusted
 from oms.events.table import decode
 from oms.linked_orders import Link, LinkRole
 
+UNIT = 10_000
+"""1.00 in the amounts of the exchange."""
+CASH, MARGIN, HOUSE = map(int, (AccountType.CASH, AccountType.MARGIN, AccountType.HOUSE))
+ANY_VALUE = 10**15
 MARKET_TRADE = 1_000 * UNIT
 """The least value of a trade between two firms whose price is a market price."""
 LEVERAGE = 4
@@ -27,6 +32,16 @@ BY_OPERATORS = (
     *(BookingReason.OPENING_CASH, BookingReason.DEPOSIT, BookingReason.SHARES_IN),
     BookingReason.REVERSAL,
 )
+
+
+class Member(NamedTuple):
+    """An account, as the broker knows it."""
+
+    firm: str
+    account_type: int
+    cash: int
+    max_order_value: int = ANY_VALUE
+    max_gross_value: int = ANY_VALUE
 
 
 class Objection(AssertionError):
@@ -42,38 +57,41 @@ class Side:
     """One side of a trade, and all that it has led to since."""
 
     account: str
-    led_to: Counter
+    led_to: Holding
     opened: int  # the value of the shares that closed no position
     day: int
     first_action_day: int | None = None
 
 
 class Broker:
-    def __init__(self) -> None:
-        self.held = {name: Counter() for name in MEMBERS}
+    def __init__(
+        self, members: Mapping[str, Member], firm_limits: Mapping[str, int] | None = None
+    ) -> None:
+        self._members, self._firm_limits = members, firm_limits or {}
+        self.held: dict[str, Holding] = {name: Counter() for name in self._members}
         self.close: dict[str, int] = {}
         self.last: dict[str, int] = {}
         self.day = 0
         self.trades: dict[int, list[Side]] = defaultdict(list)
-        self.seen: Counter = Counter()
+        self.seen: Counter[str] = Counter()
         """How often each thing has happened, so that a run can show that it was not idle."""
         self._fees = 0
-        self._from_outside: Counter = Counter()
+        self._from_outside: Holding = Counter()
         self._market_prices: dict[str, set[int]] = defaultdict(set)
         self._rebased: set[str] = (
             set()
         )  # a bust may have brought back a price from before an action
-        self._may_leave: Counter = Counter()  # the worth at the close, and what was paid in since
+        self._may_leave: Holding = Counter()  # the worth at the close, and what was paid in since
         self._best_means: dict[int, int] = {}  # by order: the most that its account had meanwhile
         self._orders_of: dict[str, set[int]] = defaultdict(set)
         self._forced: set[int] = set()  # orders of the exchange, not of their accounts
-        self._opened: Counter = Counter()  # today, by account and by firm
-        self._opened_by_order: Counter = Counter()
+        self._opened: Counter[str] = Counter()  # today, by account and by firm
+        self._opened_by_order: Counter[int] = Counter()
         self._left_to_exits: dict[int, int] = {}  # by the first order of a list
-        self._statements = {name: Statement(name) for name in MEMBERS}
-        self._listed = {name: Counter() for name in MEMBERS}
-        self._stated: dict[str, Counter] = defaultdict(Counter)
-        self._owed: dict[str, Counter] = {}  # what this entry must leave each account with
+        self._statements = {name: Statement(name) for name in self._members}
+        self._listed: dict[str, Holding] = {name: Counter() for name in self._members}
+        self._stated: dict[str, Holding] = defaultdict(Counter)
+        self._owed: dict[str, Holding] = {}  # what this entry must leave each account with
         self._worth_before: dict[str, int] = {}
         self._slack = 0
         self._payers: list[str] = []
@@ -81,13 +99,13 @@ class Broker:
             str, int
         ] = {}  # in this entry: the rights that the issuer owed before
 
-    def worth_of(self, account: str) -> int:
+    def worth_of(self, account: str) -> Any:
         return worth(self.held[account], self.close)
 
-    def take(self, first_seq: int, now_ns: int, events: list[tuple], ledger) -> None:
+    def take(self, first_seq: int, now_ns: int, events: Sequence[Any], ledger: Any) -> None:
         """Take the events of one entry. `ledger` only makes claims: closing prices and fees."""
         for seq, event in enumerate(events, first_seq):
-            named = decode(event)
+            named: Any = decode(event)
             name = type(named).__name__
             self.seen[name] += 1
             if (account := getattr(named, "account", None)) in self._statements:
@@ -101,9 +119,11 @@ class Broker:
         self._check_payouts()
         self._check_exercises()
 
-    def _follow_corrected_closes(self, events: list[tuple], ledger) -> None:
+    def _follow_corrected_closes(self, events: Sequence[Any], ledger: Any) -> None:
         """A bust may bring back an earlier close, which a market must have paid as well."""
-        for symbol in {decode(each).symbol for each in events if each[0] == EventKind.TRADE_BUSTED}:
+        for symbol in {
+            each.symbol for each in map(decode, events) if isinstance(each, TradeBusted)
+        }:
             price = ledger.securities[symbol].close
             if price == self.close[symbol]:
                 continue
@@ -117,7 +137,7 @@ class Broker:
 
     # ---- orders and trades ----
 
-    def on_InstrumentAdded(self, event) -> None:
+    def on_InstrumentAdded(self, event: Any) -> None:
         self.note_listing(event.symbol, event.reference_price)
 
     def note_listing(self, symbol: str, price: int) -> None:
@@ -126,20 +146,20 @@ class Broker:
             self.close[symbol] = self.last[symbol] = price
             self._market_prices[symbol].add(price)
 
-    def on_OrderAccepted(self, event) -> None:
+    def on_OrderAccepted(self, event: Any) -> None:
         self._best_means[event.order_id] = self._may_leave[event.account]
         self._orders_of[event.account].add(event.order_id)
         if event.link:
             self._left_to_exits[Link(*event.link).first_order_id] = event.quantity
 
-    def on_LiquidationOrdered(self, event) -> None:
+    def on_LiquidationOrdered(self, event: Any) -> None:
         self._forced.add(event.order_id)
 
-    def on_OrderCanceled(self, event) -> None:
+    def on_OrderCanceled(self, event: Any) -> None:
         self._orders_of[event.account].discard(event.order_id)
 
-    def on_OrderExecuted(self, event) -> None:
-        account, symbol, member = event.account, event.symbol, MEMBERS[event.account]
+    def on_OrderExecuted(self, event: Any) -> None:
+        account, symbol, member = event.account, event.symbol, self._members[event.account]
         held, price = self.held[account], event.last_price
         shares = event.last_qty if event.side == BUY else -event.last_qty
         closing = min(event.last_qty, abs(held[symbol])) if held[symbol] * shares < 0 else 0
@@ -153,7 +173,7 @@ class Broker:
         self.last[symbol] = price
         sides = self.trades[event.match_number]
         sides.append(Side(account, moved, opened, self.day))
-        is_of_two_firms = MEMBERS[sides[0].account].firm != member.firm
+        is_of_two_firms = self._members[sides[0].account].firm != member.firm
         if is_of_two_firms and event.last_qty * price >= MARKET_TRADE:
             self._market_prices[symbol].add(price)
         self.seen[f"executions of type {event.order_type}"] += 1
@@ -164,7 +184,7 @@ class Broker:
         if not event.leaves_qty:
             self._orders_of[account].discard(event.order_id)
 
-    def on_OrderExecutedAway(self, event) -> None:
+    def on_OrderExecutedAway(self, event: Any) -> None:
         """The shares and their price come from outside. The fee passes through the fee account."""
         account, symbol, price = event.account, event.symbol, event.last_price
         held = self.held[account][symbol]
@@ -181,21 +201,21 @@ class Broker:
         if not event.leaves_qty:
             self._orders_of[account].discard(event.order_id)
 
-    def _check_exit(self, event) -> None:
+    def _check_exit(self, event: Any) -> None:
         first = Link(*event.link).first_order_id
         self.seen["executions of exits"] += 1
         self._left_to_exits[first] -= event.last_qty
         if self._left_to_exits[first] < 0:
             raise Objection("both exits filled", f"the list of order {first} trades too much")
 
-    def _check_limits(self, event, opened: int) -> None:
-        account, member = event.account, MEMBERS[event.account]
+    def _check_limits(self, event: Any, opened: int) -> None:
+        account, member = event.account, self._members[event.account]
         self._opened.update({account: opened, member.firm: opened})
         self._opened_by_order[event.order_id] += opened
         by_order = self._opened_by_order[event.order_id]
         for what, value, most in (
             (account, self._opened[account], member.max_gross_value),
-            (member.firm, self._opened[member.firm], FIRM_LIMITS.get(member.firm)),
+            (member.firm, self._opened[member.firm], self._firm_limits.get(member.firm)),
             (f"order {event.order_id} of {account}", by_order, member.max_order_value),
         ):
             if most is not None and value > most:
@@ -205,11 +225,11 @@ class Broker:
             facts = f"order {event.order_id} has traded {by_order}, and {account} had {means}"
             raise Objection("too much credit", facts)
 
-    def _move(self, account: str, moved: Counter, by: str) -> None:
+    def _move(self, account: str, moved: Holding, by: str) -> None:
         """Book what an account has asked for. None of it may overdraw a cash account."""
         held = self.held[account]
         held.update(moved)
-        if MEMBERS[account].account_type == CASH:
+        if self._members[account].account_type == CASH:
             for key, change in moved.items():
                 if change < 0 and held[key] < 0:
                     facts = f"{by} leaves {account} with {held[key]} {key or 'in cash'}"
@@ -217,7 +237,7 @@ class Broker:
 
     # ---- what operators do ----
 
-    def on_AccountBooked(self, event) -> None:
+    def on_AccountBooked(self, event: Any) -> None:
         account = event.account
         moved = Counter({event.symbol: event.quantity})
         moved[MONEY] += event.amount
@@ -241,7 +261,7 @@ class Broker:
         else:
             raise Objection("booking without a cause", str(event))
 
-    def on_RightsExercised(self, event) -> None:
+    def on_RightsExercised(self, event: Any) -> None:
         self._exercised[event.symbol] = self._from_outside[event.symbol]
 
     def _check_exercises(self) -> None:
@@ -260,12 +280,12 @@ class Broker:
 
     def _check_payouts(self) -> None:
         for account in self._payers:
-            firm = MEMBERS[account].firm
-            if MEMBERS[account].account_type == HOUSE:  # a member who clears for itself
+            firm = self._members[account].firm
+            if self._members[account].account_type == HOUSE:  # a member who clears for itself
                 continue
             guaranteed = [
                 name
-                for name, member in MEMBERS.items()
+                for name, member in self._members.items()
                 if member.firm == firm and member.account_type != HOUSE
             ]
             for whose, left in (
@@ -277,12 +297,12 @@ class Broker:
                     raise Objection("free money", f"after a payout {whose} is worth {left}")
         self._payers.clear()
 
-    def _owes(self, account: str) -> Counter:
+    def _owes(self, account: str) -> Holding:
         self._worth_before.setdefault(account, self.worth_of(account))
         return self._owed.setdefault(account, Counter(self.held[account]))
 
-    def on_CorporateActionApplied(self, event) -> None:
-        for account in MEMBERS:
+    def on_CorporateActionApplied(self, event: Any) -> None:
+        for account in self._members:
             self._owed[account] = after_action(self._owes(account), event)
         for sides in self.trades.values():
             for side in sides:
@@ -294,7 +314,7 @@ class Broker:
         self._market_prices[event.symbol] = {event.price_after}
         self._slack += UNIT // 100
 
-    def on_ExecutionBusted(self, event) -> None:
+    def on_ExecutionBusted(self, event: Any) -> None:
         account, sides = event.account, self.trades[event.match_number]
         shares = event.last_qty if event.side == BUY else -event.last_qty
         is_buy = event.side == BUY
@@ -308,7 +328,7 @@ class Broker:
         )
         self._fees -= event.fee
         if side.day == self.day:
-            self._opened.subtract({account: side.opened, MEMBERS[account].firm: side.opened})
+            self._opened.subtract({account: side.opened, self._members[account].firm: side.opened})
         if side.first_action_day is not None:
             self.seen["busts after an action"] += 1
             self._rebased.add(event.symbol)
@@ -331,14 +351,14 @@ class Broker:
 
     # ---- statements and the end of a day ----
 
-    def _list(self, account: str, lines) -> None:
+    def _list(self, account: str, lines: Iterable[Any]) -> None:
         for line in lines:
             if line.reason == UNEXPLAINED:
                 raise Objection("statement", f"{account}: {line}")
             self._listed[account].update({line.symbol: line.quantity})
             self._listed[account][MONEY] += line.amount
 
-    def on_BalancesStated(self, event) -> None:
+    def on_BalancesStated(self, event: Any) -> None:
         if event.occasion != Occasion.CLOSING:
             return
         account, stated = event.account, self._stated[event.account]
@@ -349,12 +369,12 @@ class Broker:
             if any(view != without_zeros(stated) for view in views):
                 raise Objection("statement", f"{account} has {stated}, but its lines give {views}")
 
-    def _end_day(self, ledger) -> None:
+    def _end_day(self, ledger: Any) -> None:
         total = Counter({MONEY: ledger.fees.balance})
         for stated in self._stated.values():
             total.update(stated)
         if without_zeros(total) != without_zeros(self._from_outside) or len(self._stated) != len(
-            MEMBERS
+            self._members
         ):
             raise Objection("sums", f"all have {total}, and {self._from_outside} came from outside")
         if not 0 <= ledger.fees.balance == self._fees:
@@ -368,7 +388,7 @@ class Broker:
         self._rebased.clear()
         self._opened.clear()
         self.day += 1
-        for account in MEMBERS:
+        for account in self._members:
             self._grant(account, max(self.worth_of(account), 0) - self._may_leave[account])
         for number in [
             n for n, sides in self.trades.items() if not sides or sides[0].day < self.day - 2

@@ -4,20 +4,24 @@ from __future__ import annotations
 
 from collections import Counter
 from fractions import Fraction
+from typing import Any, TypeAlias
 
 from oms.accounts.entitlements import ActionKind
 
 MONEY = ""
 """The key of the cash among the symbols."""
+Holding: TypeAlias = Any
+"""A Counter by symbol whose counts may be fractions."""
 
 
-def worth(holding: Counter, prices: dict[str, int]):
+def worth(holding: Holding, prices: dict[str, int]) -> Any:
     return sum(count * (prices[key] if key else 1) for key, count in holding.items())
 
 
-def after_action(holding: Counter, action) -> Counter:
+def after_action(holding: Holding, action: Any) -> Holding:
     """What a holder is owed after a CorporateActionApplied, without any rounding."""
-    owed, held = Counter(holding), holding[action.symbol]
+    owed: Holding = Counter(holding)
+    held = holding[action.symbol]
     if action.action == ActionKind.RIGHTS:
         owed[action.into] += held
         return owed
@@ -28,11 +32,11 @@ def after_action(holding: Counter, action) -> Counter:
     return owed
 
 
-def difference(one: Counter, other: Counter) -> Counter:
-    result = Counter(one)
+def difference(one: Holding, other: Holding) -> Holding:
+    result: Holding = Counter(one)
     result.subtract(other)
     return result
 
 
-def without_zeros(holding: Counter) -> dict:
+def without_zeros(holding: Holding) -> dict[str, Any]:
     return {key: count for key, count in holding.items() if count}

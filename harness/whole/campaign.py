@@ -1,0 +1,74 @@
+"""Many seeds of the whole, on as many processes as asked for."""
+
+from __future__ import annotations
+
+import multiprocessing
+from collections import Counter
+from collections.abc import Callable, Iterator
+from functools import partial
+from typing import Any, TypeVar
+
+from harness.whole.run import ROUNDS, Outcome, run_seed
+
+Say = Callable[[str], None]
+T = TypeVar("T")
+
+
+def _each(work: Callable[[int], T], numbers: range, jobs: int) -> Iterator[T]:
+    if min(jobs, len(numbers)) <= 1:
+        yield from map(work, numbers)
+        return
+    with multiprocessing.get_context("spawn").Pool(min(jobs, len(numbers))) as pool:
+        yield from pool.imap(work, numbers)
+
+
+def run_campaign(seeds: range, rounds: int, jobs: int, say: Say) -> dict[str, Any]:
+    """Return what `exchange simulate --whole --json` prints. `say` gets a line for each seed."""
+    counts: Counter[str] = Counter()
+    runs, violations = [], []
+    for outcome in _each(partial(run_seed, rounds=rounds), seeds, jobs):
+        counts.update(outcome.counts)
+        runs.append({"seed": outcome.seed, "cpu_s": round(outcome.cpu_s, 1), **outcome.digests})
+        if outcome.failure:
+            violations.append({"seed": outcome.seed, "violation": outcome.failure})
+            say(describe(outcome, rounds))
+        else:
+            say(f"seed {outcome.seed} has passed in {outcome.cpu_s:.1f} s of CPU time")
+    return {
+        "seeds": len(seeds),
+        "first_seed": seeds.start,
+        "counts": dict(sorted(counts.items())),
+        "runs": runs,
+        "violations": violations,
+    }
+
+
+def run_mutations(seeds: range, jobs: int, say: Say) -> list[dict[str, Any]]:
+    """Return one row for each mistake, with the keys of harness.simulation.campaign."""
+    from harness.whole.mutations import MISTAKES, find  # noqa: PLC0415  it loads both simulations
+
+    rows = []
+    found = _each(partial(find, seeds=seeds), range(len(MISTAKES)), jobs)
+    for mistake, (seed, tried, failure) in zip(MISTAKES, found, strict=True):
+        noticed = f"NOT noticed in {tried} seeds" if seed is None else f"seed {seed}"
+        say(f"{mistake.rule}: {noticed}")
+        rows.append(
+            {
+                "rule": mistake.rule,
+                "without it": mistake.story,
+                "noticed at seed": seed,
+                "seeds tried": tried,
+                "violation": failure.partition("\n")[0][:100],
+                "unneeded": "",
+            }
+        )
+    return rows
+
+
+def describe(outcome: Outcome, rounds: int = ROUNDS) -> str:
+    """The last actions of a seed that has failed, its failure, and the command that repeats it."""
+    command = f"exchange simulate --whole --seed {outcome.seed} --seeds 1"
+    command += f" --rounds {rounds}" * (rounds != ROUNDS)
+    log = [f"    {line}" for line in outcome.log]
+    head = f"seed {outcome.seed} has failed after these actions:"
+    return "\n".join([head, *log, outcome.failure, f"repeat it: {command}"])

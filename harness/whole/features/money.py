@@ -1,0 +1,78 @@
+"""Deposits, withdrawals and fees, under the eyes of the broker."""
+
+from __future__ import annotations
+
+from contextlib import suppress
+from itertools import groupby
+from random import Random
+from typing import Any
+
+from harness.whole.broker import Broker, Member
+from harness.whole.client import Client, Rows
+from harness.whole.draw import Draw
+from harness.whole.holdings import MONEY
+from harness.whole.registry import clients, operation, settings, tally
+from harness.whole.world import ACCOUNTS, Refused, World
+from oms import events as e
+from oms.accounts.limits import AccountType
+from oms.events.table import decode
+
+
+class Books(Client):
+    """Gives the broker each log entry. The broker reads closing prices and the sum of the fees from
+    the leader. Only commands and jumps in time change what it reads, and it reads after each."""
+
+    def __init__(self, world: World) -> None:
+        super().__init__(world, "the broker")
+        members = {
+            name: Member(str(one["firm"]), AccountType[str(one["type"]).upper()], 0)
+            for name, one in ACCOUNTS.items()
+        }
+        self._broker, self._taken = Broker(members), 0
+
+    async def start(self) -> None:
+        self.world.after_catch_up.append(self._take)
+
+    def _take(self) -> None:
+        leader, events = self.world.exchange.leader_now(), self.world.events
+        assert leader is not None
+        ledger = leader.state.ledger
+        for symbol, security in ledger.securities.items():
+            self._broker.note_listing(symbol, security.close)
+        for time_ns, group in groupby(events[self._taken :], lambda each: each[1]):
+            entry = list(group)
+            self._broker.take(entry[0][0], time_ns, [values for *_, values in entry], ledger)
+        self._taken = len(events)
+
+    async def told(self) -> Rows:
+        """The nodes have the cash that the broker has counted."""
+        seen = [(await self.world.ask_nodes("account", name))["cash"] for name in ACCOUNTS]
+        return seen, [self._broker.held[name][MONEY] for name in ACCOUNTS]
+
+
+@settings
+def fees(draw: Draw) -> dict[str, Any]:
+    return {"fees": [{"tier": "standard", "rates": {"add": "-0.00205", "remove": "0.0030+0.001%"}}]}
+
+
+@clients
+def broker(world: World) -> list[Client]:
+    return [Books(world)]
+
+
+@operation
+async def move_cash(world: World, chance: Random) -> None:
+    """The retail accounts take out all that the exchange allows."""
+    for account in ("ACC4", "ACC5"):
+        await world.operate(f"accounts deposit {account} {chance.randint(1, 9)}000")
+        if most := (await world.ask_nodes("account", account))["withdrawable"] // 10_000:
+            with suppress(Refused):  # an order may need the cash by now
+                await world.operate(f"accounts withdraw {account} {most}")
+        await world.operate(f"accounts deposit {account} 20000")
+
+
+@tally
+def payouts(world: World) -> dict[str, int]:
+    events = (decode(values) for *_, values in world.events)
+    reasons = [each.reason for each in events if type(each) is e.AccountBooked]
+    return {"withdrawals": reasons.count(e.BookingReason.WITHDRAWAL)}

@@ -1,0 +1,67 @@
+"""The nodes lose their old events, and services start with empty folders."""
+
+from __future__ import annotations
+
+import shutil
+from typing import Final
+
+from harness.old_events import delete_events
+from harness.whole.checks import check, views_of
+from harness.whole.features.fix import DropCopy
+from harness.whole.registry import after_rounds, before_round, tally
+from harness.whole.views import Gateway, MarketData
+from harness.whole.world import World
+
+_EMPTIED: Final = ("gateway-web-2", "marketdata", "gateway-drop-copy")
+
+
+def _losses(world: World) -> tuple[str, ...]:
+    options: tuple[tuple[str, ...], ...] = (("events", "folders"), ("folders",), ())
+    return world.draw.pick("losses", *options)
+
+
+async def delete_old_events(world: World) -> None:
+    """The nodes lose their events and feed messages in the middle of a day. A day must start next:
+    market data cannot fill a gap before, because it needs the feed from a day's start."""
+    await world.exchange.settle()
+    world.note("the nodes lose their events")
+    # Real events are days old when they go. By then surveillance has a later checkpoint, which it
+    # also writes when it stops, and the disks have all files.
+    await world.exchange.terminate("posttrade")
+    await world.restart("posttrade")
+    world.first_kept = await delete_events(world.exchange)
+    world.first_whole_day = world.truth.day + 1
+    world.write_back()
+
+
+@before_round
+async def lose_old_events(world: World) -> None:
+    if world.round % 2 == 0 and "events" in _losses(world):
+        await delete_old_events(world)
+
+
+@after_rounds
+async def start_with_empty_folders(world: World) -> None:
+    if "folders" not in _losses(world):
+        return
+    await world.kill(*_EMPTIED)
+    for name in _EMPTIED:
+        shutil.rmtree(world.config.data_dir / name)
+    await world.restart(*_EMPTIED)
+    gateway = Gateway(world, 2, world.first_kept, world.first_whole_day)
+    market_data = MarketData(world, world.config.addresses, world.first_whole_day)
+    views = views_of({"a new web gateway": gateway}, {"new market data": market_data})
+    drop_copy = DropCopy(world, since=world.first_kept)
+    await drop_copy.start()
+    try:
+        await check(world, views | {"a new drop copy": drop_copy.told})
+    finally:
+        await drop_copy.stop()
+
+
+@tally
+def losses(world: World) -> dict[str, int]:
+    return {
+        "deleted events": world.first_kept - 1,
+        "starts with empty folders": len(_EMPTIED) * ("folders" in _losses(world)),
+    }

@@ -1,0 +1,73 @@
+"""The reporting store, its reports, and the ledger."""
+
+from __future__ import annotations
+
+import json
+from collections import Counter
+from typing import Any
+
+from exchange.records.store_location import store_location
+from harness.whole.client import Rows
+from harness.whole.registry import after_rounds, tally, view
+from harness.whole.store_rows import rows_and_expected
+from harness.whole.truth import BUY
+from harness.whole.world import ACCOUNTS, World
+from oms import events as e
+from oms.events.table import decode
+from posttrade.store.connect import NoStore, read_store
+
+
+def _query(world: World, sql: str) -> list[Any]:
+    with read_store(store_location(world.config)) as store:
+        return list(store.rows(sql))
+
+
+@view
+async def the_store(world: World) -> Rows:
+    """It may be behind, or not exist yet."""
+    try:
+        return rows_and_expected(store_location(world.config), world.events)
+    except NoStore as error:
+        raise ConnectionError(str(error)) from error
+
+
+@view
+async def the_report_of_trades(world: World) -> Rows:
+    rows = json.loads(await world.operate("report trades --from 2027-01-01 --all --json"))["trades"]
+    truth = world.truth
+    return sorted((row["match_number"], row["symbol"], row["quantity"]) for row in rows), sorted(
+        (number, event.symbol, event.last_qty)
+        for number, (*_, event) in truth.trades.items()
+        if number not in truth.busted
+    )
+
+
+@view
+async def the_ledger(world: World) -> Rows:
+    """The books of an account sum to the cash and the shares that the events have moved."""
+    moved: Counter[tuple[str, str]] = Counter()
+    for *_, values in world.events:
+        event = decode(values)
+        if type(event) is e.AccountBooked:
+            moved[event.account, ""] += event.amount
+            moved[event.account, event.symbol] += event.quantity
+        elif isinstance(event, e.OrderExecuted | e.OrderExecutedAway | e.ExecutionBusted):
+            sign = -1 if isinstance(event, e.ExecutionBusted) else 1
+            shares = event.last_qty if event.side == BUY else -event.last_qty
+            moved[event.account, ""] -= sign * (shares * event.last_price + event.fee)
+            moved[event.account, event.symbol] += sign * shares
+    sums = "SELECT account, asset, sum(amount) FROM clearing_balances WHERE kind <= 8 GROUP BY 1, 2"
+    seen = sorted(row for row in _query(world, sums) if row[2] and row[0] in ACCOUNTS)
+    return seen, sorted((*key, amount) for key, amount in moved.items() if amount)
+
+
+@after_rounds
+async def check_the_ledger(world: World) -> None:
+    """Its own invariants, and its comparison at the last close."""
+    await world.operate("clearing check")
+
+
+@tally
+def settlement(world: World) -> dict[str, int]:
+    ((runs, trades),) = _query(world, "SELECT count(*), sum(trades) FROM clearing_runs")
+    return {"settlement runs": runs, "settled trades": trades or 0}

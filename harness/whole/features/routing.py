@@ -1,0 +1,95 @@
+"""Orders that are routed to other venues."""
+
+from __future__ import annotations
+
+import asyncio
+from random import Random
+
+from harness.whole.client import Client, Rows
+from harness.whole.registry import before_round, clients, operation, tally
+from harness.whole.truth import money
+from harness.whole.world import BETWEEN_S, PATIENCE_S, World
+from oms import events as e
+from oms.commands import CommandKind
+from oms.events.routing import OF_THE_ROUTER
+
+
+def set_routing(world: World, *, protects: bool) -> None:
+    fees = ("NORTH", 3_000, 0), ("SOUTH", -1_000, 0)
+    world.nodes.submit((CommandKind.SET_ROUTING, protects, 600_000, fees))
+
+
+class Venues(Client):
+    """Stands in for the router and two venues. They quote around the last trade, fill all, some or
+    none of a child, and repeat their reports until the child has ended."""
+
+    def __init__(self, world: World) -> None:
+        super().__init__(world, "venues")
+        self._filled: dict[int, int] = {}
+
+    async def step(self) -> None:
+        world, chance, submit = self.world, self.chance, self.world.nodes.submit
+        await asyncio.sleep(chance.uniform(0.05, 0.3))
+        for child in world.truth.children.values():
+            shares = chance.choice((0, child.quantity // 2, child.quantity, child.quantity))
+            shares = self._filled.setdefault(child.child_id, shares)
+            head = OF_THE_ROUTER, child.venue, child.child_id
+            if shares:
+                submit((CommandKind.FILL_CHILD, *head, "E1", shares, child.price))
+            submit((CommandKind.END_CHILD, *head, shares, 0))
+        if world.is_trading and chance.random() < 0.5:
+            self._quote()
+
+    def _quote(self) -> None:
+        world, chance, submit = self.world, self.chance, self.world.nodes.submit
+        rows = []
+        for symbol in world.symbols:
+            bid = (world.truth.prices.get(symbol, 100_0000) // 100 + chance.randint(-2, 1)) * 100
+            rows.append((symbol, bid, 60, bid + 100, 60))
+        venue = chance.choice(("NORTH", "SOUTH"))
+        submit((CommandKind.REPORT_VENUE, OF_THE_ROUTER, venue, True, 300, tuple(rows)))
+
+    async def told(self) -> Rows:
+        """Each venue's fills are booked once, and no child stays open."""
+        fills = self.world.truth.records_of(e.OrderExecutedAway)
+        booked = sorted((each.event.child_id, each.event.last_qty) for each in fills)
+        filled = sorted(each for each in self._filled.items() if each[1])
+        return [*booked, *self.world.truth.children], filled
+
+
+@clients
+def venues(world: World) -> list[Client]:
+    return [Venues(world)]
+
+
+@before_round
+async def choose_protection(world: World) -> None:
+    """With protection of the venues' prices, brackets and the orders of /v2 are routed too."""
+    set_routing(world, protects=world.draw.pick(f"protection {world.round}", True, False))
+
+
+@operation
+async def route_a_bracket(world: World, chance: Random) -> None:
+    """A user sends brackets through the venues' prices until a venue fills one."""
+    set_routing(world, protects=True)
+    async with asyncio.timeout(PATIENCE_S):
+        while not _linked_fills(world):
+            symbol = chance.choice(world.symbols)
+            price = money(world.truth.prices.get(symbol, 100_0000) // 100 * 100 + 500)
+            exits = {
+                "takeProfit": {"price": f"{price + 1}"},
+                "stopLoss": {"stopPrice": f"{price - 1}"},
+            }
+            order = {"symbol": symbol, "side": "BUY", "quantity": 200, "price": f"{price}"}
+            await world.ask(world.keys["ACC1"], "POST", "/v1/orders", order | exits, gateway=1)
+            await asyncio.sleep(BETWEEN_S / 2)
+
+
+def _linked_fills(world: World) -> int:
+    return sum(bool(each.event.link) for each in world.truth.records_of(e.OrderExecutedAway))
+
+
+@tally
+def routed_orders(world: World) -> dict[str, int]:
+    fills = world.truth.records_of(e.OrderExecutedAway)
+    return {"fills at venues": len(fills), "fills of linked orders at venues": _linked_fills(world)}

@@ -1,0 +1,50 @@
+"""Days with a schedule and without, and what every run has in them."""
+
+from __future__ import annotations
+
+from collections import Counter
+from typing import Any
+
+from harness.whole.client import Rows
+from harness.whole.days import night
+from harness.whole.draw import Draw
+from harness.whole.registry import before_round, settings, tally, view
+from harness.whole.world import World
+from oms import events as e
+
+
+@settings
+def schedule(draw: Draw) -> dict[str, Any]:
+    """In both zones, the trading hours have the date of UTC."""
+    zone = draw.pick("time zone", "UTC", "America/New_York")
+    return {"trading_day": {"enabled": draw.pick("schedule", True, False), "time_zone": zone}}
+
+
+@before_round
+async def start_another_day(world: World) -> None:
+    """Round N starts on day N or later, and not on a day whose first events are gone."""
+    if world.truth.day < max(world.round, world.first_whole_day):
+        async with night(world):
+            pass
+
+
+@view
+async def accepted_once(world: World) -> Rows:
+    """No copy of a request has made a second order."""
+    records = world.truth.records_of(e.OrderAccepted, e.OrderReplaced)
+    names = Counter((each.day, each.event.owner, each.event.cl_ord_id) for each in records)
+    return [name for name, times in names.items() if times > 1], []
+
+
+@tally
+def trading(world: World) -> dict[str, int]:
+    truth = world.truth
+    replaced = {order.now.owner for order in truth.orders.values() if len(order.versions) > 1}
+    return {
+        "days with a schedule": truth.day * world.config.trading_day.enabled,
+        "days without a schedule": truth.day * (not world.config.trading_day.enabled),
+        "orders": len(truth.orders),
+        "trades": len(truth.trades),
+        "sessions that replaced orders": len(replaced),
+        "activated exits": len(truth.records_of(e.OrderActivated)),
+    }

@@ -1,0 +1,128 @@
+"""Mistakes that are put into gateways and readers on purpose: the simulation must find each."""
+
+from __future__ import annotations
+
+from typing import Final
+
+from cluster.storage.database import Writer
+from gateway.fix import drop_copy
+from gateway.fix.order_entry import OrderEntry
+from gateway.fix.session_layer.store import SessionStore
+from gateway.ouch import outbound
+from gateway.web import journal_tables
+from gateway.web.v1.stream import Stream
+from harness.simulation.mutations import Mutation, edited, without
+from harness.whole.run import run_seed
+from marketdata.gap_filler import GapFiller
+from oms.events import EventKind
+from posttrade.clearing import trades
+from posttrade.store import mapping
+
+MISTAKES: Final = (
+    Mutation(
+        "FIX: continue at the position",
+        "a restarted gateway skips events",
+        OrderEntry,
+        "_load",
+        edited("= self._progress.event_seq", "= int(1.1 * self._progress.event_seq)"),
+    ),
+    Mutation(
+        "FIX: sync the store",
+        "a power failure takes messages that the client has",
+        SessionStore,
+        "flush",
+        edited("system.sync_data(self._file)"),
+    ),
+    Mutation(
+        "drop copy: fills at venues",
+        "the risk desk misses the fills of routed orders",
+        drop_copy,
+        "COPIED_KINDS",
+        lambda kinds: kinds - {EventKind.ORDER_EXECUTED_AWAY},
+        noticed_by="drop copy",
+    ),
+    Mutation(
+        "OUCH: broken trades",
+        "a client does not hear of a bust",
+        outbound,
+        "encode_broken_trade",
+        lambda _: lambda *_: None,
+        noticed_by="OUCH2",
+    ),
+    Mutation(
+        "web: resume after the last event",
+        "a stream that continues repeats an event",
+        Stream,
+        "_follow_orders",
+        edited("reader.last_sequence = after", "reader.last_sequence = after - 1"),
+        noticed_by="/v1/stream",
+    ),
+    Mutation(
+        "web: busted fills",
+        "the list of fills keeps a busted one",
+        journal_tables,
+        "store",
+        edited("change.event[0] == BUSTED", "False"),
+        noticed_by="v2_fills",
+    ),
+    Mutation(
+        "databases: rows with their position",
+        "a journal stores a position without its rows, and a kill loses them",
+        Writer,
+        "_write",
+        edited(
+            "rows, self._rows, position = self._rows, [], self.position",
+            "kept = 0 if self._has_committed._waiters else len(self._rows) // 2; "
+            "rows, self._rows = self._rows[: -kept or None], self._rows[len(self._rows) - kept :]; "
+            "position = self.position",
+        ),
+    ),
+    Mutation(
+        "market data: fill a gap",
+        "the books continue without the lost messages",
+        GapFiller,
+        "_fill",
+        edited("receiver.fill(first, messages)", "receiver.continue_at(first + len(messages))"),
+    ),
+    Mutation(
+        "store: busted executions",
+        "a bust marks the trade, but not its executions",
+        mapping,
+        "bust_marks",
+        lambda marks: lambda *number, **flag: marks(*number, **flag)[:1],
+        noticed_by="the_store",
+    ),
+    Mutation(
+        "ledger: fees of a bust",
+        "the ledger keeps the fees of a busted trade",
+        trades,
+        "_bust",
+        edited("book(Kind.HELD, CASH), side.fee)", "book(Kind.HELD, CASH), 0)"),
+        noticed_by="the_ledger",
+    ),
+)
+FOUND_AT: Final[dict[str, int]] = {
+    "FIX: continue at the position": 3,
+    "FIX: sync the store": 4,
+    "drop copy: fills at venues": 3,
+    "OUCH: broken trades": 3,
+    "web: resume after the last event": 3,
+    "web: busted fills": 3,
+    "databases: rows with their position": 2,
+    "market data: fill a gap": 3,
+    "store: busted executions": 3,
+    "ledger: fees of a bust": 3,
+}
+"""The seed that is tried first. A change of the product or of a feature may move it."""
+
+
+def find(number: int, seeds: range) -> tuple[int | None, int, str]:
+    """Try seeds with one of the MISTAKES. Returns the seed that finds it or None, how many were
+    tried, and the failure."""
+    mistake = MISTAKES[number]
+    order = dict.fromkeys((FOUND_AT.get(mistake.rule, seeds.start), *seeds))
+    with without(mistake):
+        for tried, seed in enumerate(order, 1):
+            if (failure := run_seed(seed).failure) and mistake.noticed_by in failure:
+                return seed, tried, failure
+    return None, len(order), ""

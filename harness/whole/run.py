@@ -1,0 +1,179 @@
+"""One seed: rounds of trading with operations and faults, and a check after each pair."""
+
+from __future__ import annotations
+
+import asyncio
+import contextlib
+import gc
+import hashlib
+import tempfile
+import time
+import traceback
+from collections.abc import Iterable, Sequence
+from contextlib import AbstractAsyncContextManager, AsyncExitStack
+from datetime import UTC, datetime
+from functools import partial
+from pathlib import Path
+from typing import Any, Final, NamedTuple
+
+from exchange.config.file import Config
+from exchange.records.store_location import store_location
+from harness.whole.checks import WrongViews, check, views_of
+from harness.whole.client import Client, running
+from harness.whole.draw import Draw
+from harness.whole.registry import (
+    Action,
+    after_rounds,
+    before_round,
+    clients,
+    fault,
+    operation,
+    settings,
+    tally,
+    view,
+)
+from harness.whole.store_rows import contents
+from harness.whole.views import Gateway, MarketData
+from harness.whole.world import ACCOUNTS, SYMBOLS, World
+from replicated_exchange.embedded.configuration import write_configuration
+from replicated_exchange.embedded.loop import EmbeddedLoop
+
+ROUNDS: Final = 2
+_TRADING_S: Final = 0.5
+"""Undisturbed trading before each action."""
+_LONGEST_S: Final = 300.0
+"""Of a round, in virtual time without the jumps."""
+_MONDAY_NS: Final = int(datetime(2027, 3, 1, 15, tzinfo=UTC).timestamp()) * 10**9
+_DAY_NS: Final = 86_400 * 10**9
+
+
+class Outcome(NamedTuple):
+    """`failure` is "" if the seed has passed. `log` has its last actions."""
+
+    seed: int
+    failure: str
+    log: list[str]
+    counts: dict[str, int]
+    digests: dict[str, str]
+    cpu_s: float
+
+
+def new_config(draw: Draw, folder: Path, more: dict[str, Any] | None = None) -> Config:
+    """Write an exchange.toml with the settings of all features, and `more` of them."""
+    chosen: dict[str, Any] = {}
+    for of_feature in settings:
+        chosen |= of_feature(draw)
+    (folder / "exchange").mkdir(parents=True)
+    return write_configuration(
+        folder / "exchange",
+        source=None,
+        instruments=dict.fromkeys(SYMBOLS, "100.00"),
+        accounts=ACCOUNTS,
+        settings=chosen | (more or {}),
+        is_virtual=True,
+    )
+
+
+def run_seed(seed: int, rounds: int = ROUNDS) -> Outcome:
+    """Play a seed on a loop of its own."""
+    draw, begun_s = Draw(seed), time.process_time()
+    loop = EmbeddedLoop(_MONDAY_NS + draw.chance("weekday").randrange(5) * _DAY_NS, seed)
+    with tempfile.TemporaryDirectory(prefix="exchange-whole-") as folder:
+        gc.disable()  # when it runs depends on earlier seeds of this process
+        try:
+            outcome = loop.run(_outcome(draw, Path(folder), rounds))
+        finally:
+            loop.finish()
+            gc.enable()
+    return outcome._replace(cpu_s=time.process_time() - begun_s)
+
+
+async def _outcome(draw: Draw, folder: Path, rounds: int) -> Outcome:
+    world, failure, digests = World(draw, new_config(draw, folder), folder), "", {}
+    world.counts.update({_label(each): 0 for each in (*operation, *fault)})
+    try:
+        async with world.opened():
+            digests = await _play(world, rounds)
+        for count_of in tally:
+            world.counts.update(count_of(world))
+    except Exception as error:
+        failure = _described(error)
+    return Outcome(draw.seed, failure, [*world.log], dict(sorted(world.counts.items())), digests, 0)
+
+
+def _described(error: BaseException) -> str:
+    if isinstance(error, BaseExceptionGroup):
+        return _described(error.exceptions[0])
+    if isinstance(error, WrongViews):
+        return str(error)
+    return (
+        f"{type(error).__name__}: {error}\n{''.join(traceback.format_exception(error, limit=-4))}"
+    )
+
+
+async def _play(world: World, rounds: int) -> dict[str, str]:
+    parts = [part for of_feature in clients for part in of_feature(world)]
+    views = views_of(
+        {f"web gateway {number}": Gateway(world, number) for number in (1, 2)},
+        {
+            "the witness": MarketData(world, world.witness.config.addresses),
+            "market data": MarketData(world, world.config.addresses),
+        },
+    )
+    views |= {each.__name__: partial(each, world) for each in view}
+    views |= {part.name: part.told for part in parts}
+    async with AsyncExitStack() as stack:
+        for part in parts:
+            stack.push_async_callback(part.stop)
+            await part.start()
+        async with running([part for part in parts if not part.trades]):
+            for world.round in range(1, rounds + 1):
+                async with asyncio.timeout(_LONGEST_S):
+                    await _play_round(world, [part for part in parts if part.trades])
+                    if world.round % 2 == 0 or world.round == rounds:
+                        rows = await check(world, views)
+                        world.symbols += world.resting
+                        world.resting.clear()
+    digests = {
+        "events": _digest(world.events),
+        "state": _digest((await world.exchange.state_hashes()).values()),
+        "store": _digest(contents(store_location(world.config))),
+        "reports": _digest(rows.items()),
+    }
+    for ending in after_rounds:
+        await ending(world)
+    return digests
+
+
+async def _play_round(world: World, traders: Sequence[Client]) -> None:
+    """Two rounds together have the seed's share of the actions."""
+    for prepare in before_round:
+        await prepare(world)
+    pair, half = divmod(world.round - 1, 2)
+    operations = world.draw.share(f"operations {pair}", [*operation])[half::2]
+    faults = world.draw.share(f"faults {pair}", [*fault])[half::2]
+    with world.network.rough():
+        async with running(traders), asyncio.TaskGroup() as group:
+            group.create_task(_one_by_one(world, operations, contextlib.nullcontext()))
+            group.create_task(_one_by_one(world, faults, world.disturbance))
+
+
+async def _one_by_one(
+    world: World, actions: Sequence[Action], turn: AbstractAsyncContextManager[Any]
+) -> None:
+    for action in actions:
+        chance = world.draw.chance(f"{action.__name__} {world.round}")
+        await asyncio.sleep(_TRADING_S * chance.uniform(0.5, 2.5))
+        async with turn:
+            world.note(_label(action))
+            await action(world, chance)
+        world.counts[_label(action)] += 1
+    await asyncio.sleep(_TRADING_S)
+
+
+def _label(action: Action) -> str:
+    return f"{'fault' if action in fault else 'operation'}: {action.__name__.replace('_', ' ')}"
+
+
+def _digest(rows: Iterable[Any]) -> str:
+    return hashlib.sha256(ascii([*rows]).encode()).hexdigest()[:16]

@@ -1,0 +1,318 @@
+"""The exchange of one seed, with the means to ask its nodes, its gateways and its operators.
+
+The first web gateway and a second market-data process, the witness, are never killed.
+"""
+
+from __future__ import annotations
+
+import asyncio
+import json
+import shlex
+from collections import Counter, deque
+from collections.abc import AsyncIterator, Callable
+from contextlib import AsyncExitStack, asynccontextmanager, suppress
+from pathlib import Path
+from random import Random
+from typing import Any, Final, NamedTuple
+
+from cluster import admin, system
+from cluster.client import ClusterClient, EventBatch
+from cluster.codec import TOOL_PREFIX
+from cluster.server.http_library import aiohttp
+from exchange.commands.options import EXIT_NO_QUORUM, EXIT_UNREACHABLE
+from exchange.commands.users import ROLES
+from exchange.config.file import Config, load
+from exchange.config.process_table import MARKET_DATA
+from exchange.config.settings import node_addresses
+from exchange.new_folder import write_exchange_folder
+from exchange.processes import check_data_dir
+from gateway.http.api_keys import new_key
+from harness.local import WatchedExchange, wait_for
+from harness.whole.disks import Disks
+from harness.whole.draw import Draw
+from harness.whole.network import Network
+from harness.whole.truth import Truth
+from oms.commands import AddUser, CommandKind
+from replicated_exchange.embedded.host import Host
+from replicated_exchange.embedded.ports import free_port
+from replicated_exchange.embedded.services import Services
+
+SYMBOLS: Final = ("AAPL", "MSFT", "NVDA")
+ACCOUNTS: Final = {
+    "ACC1": {"firm": "FIRM1", "type": "house", "cash": 1_000_000},
+    "ACC2": {"firm": "FIRM2", "type": "house", "cash": 1_000_000},
+    "ACC3": {"firm": "FIRM1", "type": "house", "cash": 1_000_000},
+    "ACC4": {"firm": "FIRM3", "type": "cash", "cash": 40_000},
+    "ACC5": {"firm": "FIRM3", "type": "margin", "cash": 30_000},
+}
+"""Account N has the FIX session CLIENTN and the OUCH user OUCHN."""
+USERS: Final = {"ACC1": "ann", "ACC2": "bob"}
+"""The web user of each account that has one."""
+NEVER_KILLED: Final = "gateway-web-1"
+PATIENCE_S: Final = 30.0
+BETWEEN_S: Final = 0.4
+"""How long a state lasts that an action ends itself, so that the traders meet it."""
+NO_ANSWER: Final = (aiohttp.ClientError, OSError)
+"""The errors of a request to a process that is down."""
+_LOG_LINES: Final = 40
+
+
+class Refused(Exception):
+    """A command has failed. `was_repeated`: an earlier attempt may have been carried out."""
+
+    def __init__(self, text: str, was_repeated: bool) -> None:
+        super().__init__(text)
+        self.was_repeated = was_repeated
+
+
+class Key(NamedTuple):
+    """Of a web user."""
+
+    key_id: str
+    secret: str
+
+    @property
+    def headers(self) -> dict[str, str]:
+        return {"APCA-API-KEY-ID": self.key_id, "APCA-API-SECRET-KEY": self.secret}
+
+
+class Reply(NamedTuple):
+    """Status, JSON and headers of an answer."""
+
+    status: int
+    body: Any
+    headers: Any
+
+
+class WholeExchange(Services, WatchedExchange):
+    """The services, and what their pages show."""
+
+    async def restart(self, name: str) -> None:
+        """Start a service, and wait until it is ready."""
+        self.spawn(name, self.config)
+        await self.until_ready(name)
+
+
+class World:
+    """It starts nothing until it is `opened`."""
+
+    def __init__(self, draw: Draw, config: Config, folder: Path) -> None:
+        self.draw, self.config = draw, config
+        self.counts: Counter[str] = Counter()
+        """How often each thing has happened."""
+        self.log: deque[str] = deque(maxlen=_LOG_LINES)
+        self.disks = Disks(config, folder / "synced")
+        self.exchange = WholeExchange(config, self._on_host)
+        self.witness = WholeExchange(_witness_of(config, folder / "witness"))
+        self.exchange.loop.clients.write_log = lambda _: None  # they would report each lost link
+        self.network = Network(self.exchange.loop, draw.chance("network"), self.counts)
+        self.http = aiohttp.ClientSession(connector=aiohttp.TCPConnector(limit=0))
+        self.nodes = ClusterClient(
+            f"{TOOL_PREFIX}views", node_addresses(config), on_batch=self.take, owners=None
+        )
+        self.truth = Truth()
+        self.events: list[tuple[int, int, Any]] = []
+        """Number, time and values of all that the truth has taken."""
+        self.after_catch_up: list[Callable[[], None]] = []
+        """Called when the truth is level with the leader, which it is after each command."""
+        self.keys: dict[str, Key] = {}
+        self.symbols = list(SYMBOLS)
+        self.resting: list[str] = []
+        """Symbols that nobody trades until the round is over."""
+        self.round = 0
+        self.first_kept = self.first_whole_day = 1
+        """The oldest event that the nodes still have, and the oldest day whose start they have."""
+        self.began_at = 0
+        """The last event before the first order."""
+        self.mornings = 0
+        """Rises before and after each start of a day, so it is odd in between."""
+        self.before_night: list[Callable[[], bool]] = []
+        """Conditions for which the operator waits before the end of a day."""
+        self.acknowledged: dict[str, dict[str, int]] = {account: {} for account in USERS}
+        """Client order id -> the Exchange-Sequence of the answer that acknowledged it."""
+        self.disturbance = asyncio.Lock()
+        """Held during a fault, and during a jump in time."""
+        self._may_trade, self._steps = asyncio.Event(), 0
+        self._may_trade.set()
+
+    def _on_host(self, host: Host) -> None:
+        self.disks.watch(host)
+        chance = self.draw.chance(f"threads of {host.name}")
+        host.job_delay_s = lambda: chance.expovariate(500) if chance.random() < 0.2 else 0.0
+
+    @asynccontextmanager
+    async def opened(self) -> AsyncIterator[None]:
+        """Run the exchange meanwhile, with its witness and its users."""
+        async with AsyncExitStack() as stack:
+            stack.push_async_callback(self.exchange.stop)
+            stack.push_async_callback(self.witness.stop)
+            await stack.enter_async_context(self.http)
+            await self.exchange.start()
+            check_data_dir(self.witness.config)
+            await self.witness.restart(MARKET_DATA.name)
+            stack.push_async_callback(self.nodes.close)
+            await self.nodes.start()
+            for account, name in USERS.items():
+                key = new_key()
+                without_password = ("", key.key_id, key.digest)  # hashing one takes long
+                user = AddUser(
+                    CommandKind.ADD_USER, name, account, ROLES["trader"], without_password
+                )
+                await admin.submit_operator_command(
+                    node_addresses(self.config), user, operator="operator"
+                )
+                self.keys[account] = Key(key.key_id, key.secret)
+            await self.catch_up()
+            await asyncio.sleep(BETWEEN_S)
+            self.began_at = self.truth.last_seq
+            yield
+        self.check_services()
+
+    def note(self, text: str) -> None:
+        """Add a line to the log that a failing seed prints."""
+        now = system.now(self.config.trading_day.time_zone)
+        self.log.append(f"{now:%a %X}.{now.microsecond // 1_000:03} #{self.truth.last_seq} {text}")
+
+    def check_services(self) -> None:
+        """Raise EmbeddedError if a service has failed."""
+        self.exchange.check()
+        self.witness.check()
+
+    # --- nodes ---
+
+    def take(self, batch: EventBatch) -> None:
+        """Give events to the truth."""
+        for seq, event in batch.events:
+            self.truth.take(seq, batch.time_ns, event)
+            self.events.append((seq, batch.time_ns, event))
+
+    async def ask_nodes(self, *question: Any) -> Any:
+        """The leader's answer to a query."""
+        async with asyncio.timeout(PATIENCE_S):
+            while True:
+                with suppress(TimeoutError):
+                    return await self.nodes.query("node", question)
+
+    async def leader(self) -> str:
+        """The name of the node that leads."""
+        return f"node-{(await self.exchange.leading_node()).node_id}"
+
+    async def catch_up(self) -> None:
+        """Wait until the truth has all events that the leader has."""
+
+        def is_level() -> bool:
+            self.check_services()
+            leader = self.exchange.leader_now()
+            return (
+                leader is not None and leader.events.next_event_seq - 1 == self.nodes.last_event_seq
+            )
+
+        await wait_for(is_level, "a client has all events of the leader", PATIENCE_S, 0.005)
+        for call in self.after_catch_up:
+            call()
+
+    # --- operators and users ---
+
+    async def operate(self, line: str) -> str:
+        """Type a command, again while there is no leader. Returns its output; raises Refused."""
+        was_repeated = False
+        async with asyncio.timeout(PATIENCE_S):
+            while True:
+                self.note(f"  $ exchange {line}")
+                code, output, errors = await self.exchange.command(*shlex.split(line))
+                if code not in (EXIT_UNREACHABLE, EXIT_NO_QUORUM):
+                    break
+                was_repeated = True
+                await asyncio.sleep(0.3)
+        await self.catch_up()
+        if code:
+            raise Refused(f"`{line}` has ended with {code}: {errors}{output}", was_repeated)
+        return output
+
+    async def operate_once(self, line: str) -> None:
+        """The same for a command that is refused if an earlier attempt was carried out."""
+        try:
+            await self.operate(line)
+        except Refused as refusal:
+            if not refusal.was_repeated:
+                raise
+
+    def url(self, path: str, gateway: int = 1) -> str:
+        """Where a web gateway has a path."""
+        return f"http://{self.config.addresses.web[gateway - 1]}{path}"
+
+    async def ask(
+        self, key: Key, method: str, path: str, body: Any = None, *, gateway: int, headers: Any = ()
+    ) -> Reply:
+        """Send a request to a web gateway."""
+        url, headers = self.url(path, gateway), key.headers | dict(headers)
+        async with self.http.request(method, url, headers=headers, json=body) as response:
+            data = await response.read()
+            return Reply(response.status, json.loads(data) if data else None, response.headers)
+
+    # --- faults and time ---
+
+    async def kill(self, *names: str, power: Random | None = None) -> None:
+        """Kill services at one moment. With `power`, they lose writes that are not synced."""
+        self.check_services()
+        self.note(f"  {'no power for' if power else 'kill'} {', '.join(names)}")
+        kills = (self.disks.kill(self.exchange, name, power) for name in names)
+        self.counts["files that lost writes"] += sum(await asyncio.gather(*kills))
+
+    async def restart(self, *names: str) -> None:
+        """Start services, and wait until they are ready and the cluster is whole."""
+        self.note(f"  restart {', '.join(names)}")
+        for name in names:
+            self.exchange.spawn(name, self.config)
+        for name in names:
+            await self.exchange.until_ready(name)
+        if any(name.startswith("node-") for name in names):
+            await self.exchange.wait_until_whole()
+
+    def write_back(self) -> None:
+        """Let all writes so far reach the disks."""
+        for name in self.exchange.running:
+            self.disks.write_back(name)
+
+    @property
+    def is_trading(self) -> bool:
+        return bool(self._steps)
+
+    @asynccontextmanager
+    async def step(self) -> AsyncIterator[None]:
+        """Time does not jump during this step of a trader."""
+        while not self._may_trade.is_set():
+            await self._may_trade.wait()
+        self._steps += 1
+        try:
+            yield
+        finally:
+            self._steps -= 1
+
+    async def jump_to(self, time_ns: int) -> None:
+        """Skip time, once the present fault is over and the traders have their answers."""
+        async with self.disturbance:
+            self._may_trade.clear()
+            await wait_for(lambda: not self.is_trading, "the traders rest", PATIENCE_S)
+            await self.exchange.jump_to(time_ns)
+            await self.catch_up()
+            self._may_trade.set()
+        self.note("  time has jumped")
+
+
+def _witness_of(config: Config, folder: Path) -> Config:
+    """A second market-data process of the same exchange, with its own ports and folder."""
+    at = config.addresses
+    own = ("marketdata_http", "rerequest", "glimpse")
+    values: dict[str, Any] = {f"addresses.{key}": f"127.0.0.1:{free_port()}" for key in own}
+    values |= {
+        "addresses.line_a": str(at.line_a),
+        "addresses.line_b": str(at.line_b),
+        "addresses.node_client": [str(each) for each in at.node_client],
+        "cluster.id": config.cluster.id,
+        "marketdata.feed_session": config.marketdata.feed_session,
+        "marketdata.client_id": "witness",
+        "trading_day.time_zone": str(config.trading_day.time_zone),
+    }
+    changes = {key: json.dumps(value) for key, value in values.items()}
+    return load(write_exchange_folder(folder, 0, changes))

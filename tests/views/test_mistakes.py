@@ -1,0 +1,42 @@
+"""The simulation of the whole finds the mistakes that are put into gateways and readers."""
+
+from __future__ import annotations
+
+import pytest
+
+from harness.simulation.mutations import without
+from harness.whole.campaign import describe
+from harness.whole.mutations import FOUND_AT, MISTAKES, find
+from harness.whole.run import Outcome
+
+IN_EVERY_RUN = ("FIX: sync the store", "web: resume after the last event")
+
+
+@pytest.mark.parametrize(
+    "number",
+    [
+        pytest.param(n, id=each.rule, marks=() if each.rule in IN_EVERY_RUN else pytest.mark.long)
+        for n, each in enumerate(MISTAKES)
+    ],
+)
+def test_a_seed_finds_the_mistake(number):
+    seed, tried, _ = find(number, range(1, 19))
+    assert seed is not None, f"{tried} seeds have not noticed that {MISTAKES[number].story}"
+
+
+def test_each_mistake_fits_the_code_and_has_a_seed():
+    assert [*FOUND_AT] == [each.rule for each in MISTAKES]
+    for mistake in MISTAKES:
+        real = getattr(mistake.owner, mistake.name)
+        with without(mistake):
+            assert getattr(mistake.owner, mistake.name) != real
+
+
+def test_a_failure_shows_the_last_actions_and_the_command_that_repeats_it():
+    outcome = Outcome(7, "candles: row 3", ["kill node-1"], {}, {}, 0)
+    assert describe(outcome, rounds=4).splitlines() == [
+        "seed 7 has failed after these actions:",
+        "    kill node-1",
+        "candles: row 3",
+        "repeat it: exchange simulate --whole --seed 7 --seeds 1 --rounds 4",
+    ]
