@@ -24,6 +24,8 @@ from oms.accounts.entitlements import ActionKind
 from oms.events.table import EVENT_TYPES, decode
 from oms.linked_orders import Link, LinkRole, OrderClass
 from oms.state_machine import ExchangeStateMachine
+from posttrade.bus.formats import Topic
+from posttrade.bus.records import Recorder
 
 sys.path.append(str(Path(__file__).parents[1] / "oms"))  # random_commands.py
 
@@ -216,3 +218,22 @@ def check_records(records, batches, partitions=1, accounts=None):
     assert not sorted(expected.keys() - places.keys())[:10], "these records are missing"
     for name, found in places.items():
         assert len(found) == (partitions if expected[name][1] is None else 1), name
+
+
+ROOMY = dict.fromkeys(Topic, 1 << 20)
+
+
+def seen(batches, recorder=None):
+    records = (recorder or Recorder(ROOMY, dict)).records(batches)
+    return [Seen(str(each.topic), each.key, json.loads(each.value)) for each in records]
+
+
+def without_the_lost(records):
+    """The rule of the manual, for each partition."""
+    kept = defaultdict(list)
+    for record in records:
+        earlier = kept[record.topic, record.partition]
+        if last := record.value.get("last_event_seq"):
+            earlier[:] = [each for each in earlier if each.value["event_seq"] <= last]
+        earlier.append(record)
+    return [record for partition in kept.values() for record in partition]

@@ -10,7 +10,16 @@ from decimal import Decimal
 from typing import get_type_hints
 
 import pytest
-from bus_lab import START_NS, Seen, accounts_of, check_records, random_history, validate, validator
+from bus_lab import (
+    ROOMY,
+    START_NS,
+    accounts_of,
+    check_records,
+    random_history,
+    seen,
+    validate,
+    validator,
+)
 
 from cluster.codec import unpack
 from cluster.reader import Position, ReadBatch
@@ -31,7 +40,6 @@ from posttrade.bus.records import KINDS, OVERHEAD_BYTES, SMALLEST_LIMIT_BYTES, F
 from posttrade.bus.settings import BusSettings
 from posttrade.consumer import Unavailable
 
-ROOMY = dict.fromkeys(Topic, 1 << 20)
 ACCEPTED = e.OrderAccepted(
     1, "C1", "a", 7, "ACC1", "AAPL", 1, 2, 0, 100, 1_000_500, 0, 100, 0, 0, 7
 )
@@ -43,11 +51,6 @@ RESTORED = e.ExchangeRestored(EventKind.EXCHANGE_RESTORED, "", False, 5, 0, 0)
 def batch(*events, first=1, epoch=1):
     numbered = list(enumerate(events, first))
     return ReadBatch(0, START_NS + first, numbered, Position(0, epoch, numbered[-1][0]), 0)
-
-
-def seen(batches, recorder=None):
-    records = (recorder or Recorder(ROOMY, dict)).records(batches)
-    return [Seen(str(each.topic), each.key, json.loads(each.value)) for each in records]
 
 
 def values(*events, recorder=None):

@@ -5,25 +5,14 @@ from __future__ import annotations
 import re
 import subprocess
 import sys
-from collections import Counter, defaultdict
+from collections import Counter
 
-from bus_lab import ROOT, check_records, committed, validate
+from bus_lab import ROOT, check_records, committed, validate, without_the_lost
 from day_lab import PARTITIONS, a_day
 
 from harness.deadlines import scaled
 from oms.events import EventKind
 from oms.events.table import decode
-
-
-def without_the_lost(records):
-    """The rule of the manual, for each partition."""
-    kept = defaultdict(list)
-    for record in records:
-        earlier = kept[record.topic, record.partition]
-        if last := record.value.get("last_event_seq"):
-            earlier[:] = [each for each in earlier if each.value["event_seq"] <= last]
-        earlier.append(record)
-    return [record for partition in kept.values() for record in partition]
 
 
 def output_of_the_example(*arguments):

@@ -2,13 +2,24 @@
 
 import csv
 import io
-import json
 from collections import Counter
 from html.parser import HTMLParser
 
 import pytest
-from clearing_lab import CASH_ACCOUNT, HOUSE, Lab, money, write_ledger
-from test_clearing_runs import ACCOUNTS, Play
+from clearing_lab import money, write_ledger
+from clearing_play import ACCOUNTS, Play
+from papers_lab import (
+    FAILED,
+    MONDAY,
+    PART,
+    PENDING,
+    SETTLED,
+    THURSDAY,
+    TUESDAY,
+    WEDNESDAY,
+    Papers,
+    ask,
+)
 
 from matching.types import BUY, SELL, OrderType, TimeInForce
 from oms.accounts.entitlements import ActionKind
@@ -16,44 +27,7 @@ from oms.commands import CommandKind
 from posttrade.clearing.inputs import AnnounceDividend, BuyIn, CollectPenalty, SetCycle, SetHolidays
 from posttrade.clearing.ledger import Kind
 from posttrade.reports import settlement_questions
-from posttrade.reports.questions import answer
 from posttrade.store.database import Location
-
-MONDAY, TUESDAY, WEDNESDAY, THURSDAY = range(2024_05_20, 2024_05_24)
-PENDING, SETTLED, PART, FAILED = "PENDING", "SETTLED", "PART", "FAILED"
-
-
-class Papers(Lab):
-    """A is a house account, which may sell shares that it lacks."""
-
-    def __init__(self, location):
-        funds = {"A": (HOUSE, 100_000), "B": (CASH_ACCOUNT, 100_000), "C": (CASH_ACCOUNT, 100_000)}
-        super().__init__(funds, {"ACME": 10, "BOLT": 20}, firms={"B": "FIRM", "C": "FIRM"})
-        self.location = location
-
-    def ask(self, question, **values):
-        write_ledger(self.location, self)
-        return ask(self.location, question, **values)
-
-    def statuses(self, account, **selection):
-        """Shares, status, open shares and the date of the last delivery, the oldest first."""
-        _, *records = self.ask("confirmations", account=account, **selection)
-        names = "quantity", "status", "open_quantity", "settled_on"
-        return [tuple(map(each.get, names)) for each in reversed(records)]
-
-    def next_day(self, date):
-        self.close()
-        self.open(date)
-        self.settle(date)
-
-    def file(self, account, period, form):
-        (item,) = self.ask("statement_file", account=account, period=period, form=form)
-        return item.get("text") or item["refusal"]
-
-
-def ask(location, question, **values):
-    """The items, as they arrive over the port."""
-    return json.loads(json.dumps(list(answer(location, question, values))))[1:]
 
 
 @pytest.fixture

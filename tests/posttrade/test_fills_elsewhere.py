@@ -5,15 +5,13 @@ from contextlib import closing
 from random import Random
 
 import pytest
-from bus_lab import check_records, validate
+from bus_lab import check_records, seen, validate
 from clearing_lab import Database, money, write_ledger
 from export_lab import ISIN, read_rts24
+from papers_lab import MONDAY, TUESDAY, WEDNESDAY, Papers
 from store_lab import events_of, select
 from support.store_check import assert_equals_events
 from surveillance_lab import DAY_S, Market
-from test_bus_records import seen
-from test_confirmations import MONDAY, TUESDAY, WEDNESDAY, Papers
-from test_store import in_sqlite, new_store  # noqa: F401
 
 from gateway.records.store_search import _order
 from matching.types import BUY, SELL, OrderType, Side, TimeInForce
@@ -80,7 +78,7 @@ class Routing(Papers):
 
 
 @pytest.fixture
-def lab(in_sqlite):  # noqa: F811
+def lab(in_sqlite):
     return Routing(in_sqlite())
 
 
@@ -94,7 +92,7 @@ def monday(lab):
     return lab
 
 
-def test_the_store_has_them_as_executions_and_not_as_trades(new_store):  # noqa: F811
+def test_the_store_has_them_as_executions_and_not_as_trades(new_store):
     lab = monday(Routing(new_store()))
     rows = lab.listed("executions", lists.EXECUTION_COLUMNS)
     assert [(row["venue"], row["match_number"], row["quantity"], row["fee"]) for row in rows] == [

@@ -11,7 +11,7 @@ from random import Random
 
 import pytest
 from clearing_lab import HOUSE, MARGIN, Lab, feed_writer, money, rows_in, write_ledger
-from test_clearing_runs import Play
+from clearing_play import Play
 
 from cluster.gaps import Gaps
 from cluster.reader import Position

@@ -5,14 +5,13 @@ from collections import Counter
 from random import Random
 
 import pytest
-from bus_lab import accounts_of, check_records
+from bus_lab import ROOMY, accounts_of, check_records, seen
 from export_lab import ISIN
 from random_lists import CountedLists
 from random_routing import VENUES, of_a_router, with_routing
 from store_lab import DAY_NS, batches_of, events_of, select, write
 from support.store_check import assert_equals_events
 from support.twins import in_a_log
-from test_bus_records import ROOMY, seen
 
 from oms.accounts.statement import UNEXPLAINED, Statement
 from oms.commands import CommandKind as Kind

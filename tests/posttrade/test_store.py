@@ -6,7 +6,7 @@ import asyncio
 import json
 import re
 from contextlib import closing
-from itertools import count, pairwise
+from itertools import pairwise
 from pathlib import Path
 from random import Random
 
@@ -63,23 +63,6 @@ def order(name, side=BUY, quantity=100, price=100_0000, tif=DAY, symbol="AAPL"):
 
 def story(*commands, span_ns=0, version=5):
     return batches_of(applied(enumerate((*OPENING, *commands)), version), span_ns)
-
-
-@pytest.fixture
-def in_sqlite(tmp_path):
-    names = count()
-    return lambda: Location(tmp_path / f"store {next(names)}?.db", exchange_id="ours")
-
-
-@pytest.fixture(params=["sqlite", pytest.param("postgres", marks=pytest.mark.services)])
-def new_store(request, in_sqlite):
-    """Makes the location of an empty store."""
-    if request.param == "sqlite":
-        return in_sqlite
-    server = request.getfixturevalue("postgres_server")
-    return lambda: Location(
-        Path(), server.url(server.new_database(), with_password=False), server.password_file, "ours"
-    )
 
 
 @pytest.fixture(scope="module")

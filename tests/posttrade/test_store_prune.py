@@ -6,9 +6,9 @@ from pathlib import Path
 
 import pytest
 from clearing_lab import write_ledger
+from clearing_play import ACCOUNTS, Play
 from click.testing import CliRunner
-from test_clearing_runs import ACCOUNTS, Play
-from test_confirmations import FAILED, MONDAY, THURSDAY, TUESDAY, WEDNESDAY, Papers, ask
+from papers_lab import FAILED, MONDAY, THURSDAY, TUESDAY, WEDNESDAY, Papers, ask
 
 from exchange.cli import cli
 from exchange.commands import options, store
