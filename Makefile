@@ -306,7 +306,7 @@ chaos: $(VENV)/.test  ## processes, cables, disks broken under load (CHAOS_SECON
 .PHONY: site-drill
 site-drill: TRIALS = 10
 site-drill: $(VENV)/.test  ## lose one of two sites that are 30 ms apart (TRIALS=10; as root)
-	SITE_TRIALS=$(TRIALS) $(PYTEST) -s -m "not services" tests/sites/test_site_drill.py $(ARGS)
+	SITE_TRIALS=$(TRIALS) $(PYTEST) -s -m "processes and not services" tests/sites/test_site_drill.py $(ARGS)
 
 soak: $(VENV)/.runtime  ## full load, no fault, no election (SOAK_SECONDS=1800)
 	$(BIN)/exchange bench soak --seconds $(SOAK_SECONDS) --json

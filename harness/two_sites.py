@@ -164,35 +164,45 @@ class Place(SeparateExchange):
         return subprocess.CompletedProcess(words, await child.wait(), out.decode(), err.decode())
 
 
-@contextlib.asynccontextmanager
-async def two_sites(
-    folder: Path, net: Network, changes: dict[str, str] | None = None
-) -> AsyncIterator[dict[str, Place]]:
-    """Start both sites and the witness, with TLS and roles, and stop them at the end."""
-    at_nodes = [HOSTS[site] for site in SITES for _ in range(3)]
-    common = COMMON_CHANGES | WITH_POST_TRADE | (changes or {})
+def write_site_folders(
+    folder: Path, hosts: dict[str, str], changes: dict[str, str], base_port: int = 0
+) -> dict[str, Config]:
+    """Write an exchange.toml with TLS and roles for each site and for the witness. In `changes`,
+    THIS-SITE stands for the host of each."""
+    at_nodes = [hosts[site] for site in SITES for _ in range(3)]
+    common = COMMON_CHANGES | WITH_POST_TRADE | changes
     for key, port in (("node_raft", 7000), ("node_client", 7100), ("node_http", 7200)):
         addresses = [f"{host}:{port + node}" for node, host in enumerate(at_nodes, 1)]
         common[f"addresses.{key}"] = toml_text(addresses)
     common |= {
-        "addresses.witness": toml_text(f"{HOSTS['witness']}:7300"),
-        "addresses.witness_http": toml_text(f"{HOSTS['witness']}:7301"),
+        "addresses.witness": toml_text(f"{hosts['witness']}:7300"),
+        "addresses.witness_http": toml_text(f"{hosts['witness']}:7301"),
         "addresses.fix": '["THIS-SITE:9001"]',
         "addresses.fix_http": '["THIS-SITE:9201"]',
         "sites.of_nodes": toml_text([site for site in SITES for _ in range(3)]),
         "sites.here": '"east"',
         "allow_plaintext_on_network": "true",  # for the members, who have no certificates here
     }
-    text = write_exchange_folder(folder, changes=common, tls=True).read_text()
-    places = {}
+    text = write_exchange_folder(folder, base_port, common, tls=True).read_text()
+    configs = {}
     for name in (*SITES, "witness"):
         here = f'here = "{name if name in SITES else ""}"'
         (folder / name).mkdir()
         (folder / name / "tls").symlink_to(folder / "tls")
         path = folder / name / FILE_NAME
-        path.write_text(text.replace("THIS-SITE", HOSTS[name]).replace('here = "east"', here))
+        path.write_text(text.replace("THIS-SITE", hosts[name]).replace('here = "east"', here))
         path.chmod(0o600)
-        places[name] = Place(name, load(path), net)
+        configs[name] = load(path)
+    return configs
+
+
+@contextlib.asynccontextmanager
+async def two_sites(
+    folder: Path, net: Network, changes: dict[str, str] | None = None
+) -> AsyncIterator[dict[str, Place]]:
+    """Start both sites and the witness, and stop them at the end."""
+    configs = write_site_folders(folder, HOSTS, changes or {})
+    places = {name: Place(name, config, net) for name, config in configs.items()}
     try:
         for place in places.values():
             await place.spawn_all()

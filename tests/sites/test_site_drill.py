@@ -1,7 +1,8 @@
-"""Two sites in network namespaces, 30 ms apart, under FIX load: `make site-drill TRIALS=10`.
+"""Two sites, 30 ms apart, under FIX load. They are processes in network namespaces, which
+`make site-drill TRIALS=10` measures. The story with all steps also runs embedded.
 
 The operator runs `exchange promote` as soon as the site is lost. These trials have the default
-times. Each test has its own namespaces, so several can run at once.
+times. Each test has its own network, so several can run at once.
 """
 
 from __future__ import annotations
@@ -10,17 +11,17 @@ import asyncio
 import contextlib
 import json
 import os
-import random
 import sqlite3
 import sys
-import time
 from collections.abc import AsyncIterator, Iterator
 from itertools import count
 from pathlib import Path
 from typing import Any
 
 import pytest
+from embedded_sites import EmbeddedNetwork, embedded_sites
 
+from cluster import system
 from cluster.server.http_library import aiohttp
 from exchange.config.keys import toml_text
 from exchange.http_client import get_json, is_ready, node_statuses
@@ -31,17 +32,19 @@ from harness.two_sites import HOSTS, Network, Place, network, two_sites
 from protocols.fix import FixMessage
 from replicated_exchange.clients.fix_client import FixClient, new_order_single
 
-pytestmark = [pytest.mark.long, pytest.mark.processes]
-
 TRIALS = range(int(os.environ.get("SITE_TRIALS", "1")))
 ORDERS_PER_S = 100
 ISOLATED = (("east", "west"), ("east", "witness"))
 SHORT_WAITS = {"sites.lease_s": "4", "sites.reopening_call_s": "1"}
 _NAMES = count(1)
+IN_PROCESSES = [pytest.mark.long, pytest.mark.processes]
 
 
 @pytest.fixture
-def net() -> Iterator[Network]:
+def net(request: pytest.FixtureRequest) -> Iterator[Network | EmbeddedNetwork]:
+    if request.node.get_closest_marker("embedded"):
+        yield EmbeddedNetwork(request.getfixturevalue("embedded_loop"))
+        return
     with contextlib.ExitStack() as stack:
         try:
             made = stack.enter_context(network())
@@ -50,9 +53,7 @@ def net() -> Iterator[Network]:
         yield made
 
 
-@pytest.fixture(
-    params=[False, pytest.param(True, marks=pytest.mark.services)], ids=["plain", "servers"]
-)
+@pytest.fixture
 def broker(request: pytest.FixtureRequest, net: Network, monkeypatch) -> Iterator[str]:
     """The address of a Kafka that both sites reach, or an empty text."""
     if not request.param:
@@ -119,9 +120,9 @@ class Member:
         elif message.msg_type == "8" and message.get(150) in ("0", "F"):
             self.reports[int(message.get(17))] = message.get(11)
             if message.get(150) == "0":
-                self.accepted[message.get(11)] = time.monotonic()
+                self.accepted[message.get(11)] = system.monotonic()
             else:
-                self.traded_s.append(time.monotonic())
+                self.traded_s.append(system.monotonic())
 
     async def trade(self) -> None:
         await self.client.start(scaled(90))
@@ -199,7 +200,8 @@ def by_number(lines: str) -> dict[int, dict]:
 async def stop_old_site(east: Place) -> dict[int, dict]:
     """Let its nodes learn of the promotion, and return the list."""
     nodes = [name for name in east.names if name.startswith("node-")]
-    assert [await east.ended(name, 60) for name in nodes] == [1, 1, 1], east.log_tails()
+    patience = [60] if isinstance(east, Place) else []
+    assert [await east.ended(name, *patience) for name in nodes] == [1, 1, 1], east.log_tails()
     await east.destroy()
     await run(east, "lost")
     return by_number(await run(east, "lost", "--json"))
@@ -219,6 +221,8 @@ def check_list(member: Member, kept: dict[int, dict], lost: dict[int, dict]) -> 
     return [*{order: None for seq, order in member.reports.items() if seq in lost}]
 
 
+@pytest.mark.long
+@pytest.mark.processes
 @pytest.mark.parametrize("trial", TRIALS)
 @pytest.mark.parametrize("wait_for_disk", ["never", "always"])
 def test_a_site_is_lost(tmp_path: Path, net: Network, wait_for_disk: str, trial: int) -> None:
@@ -231,10 +235,10 @@ def test_a_site_is_lost(tmp_path: Path, net: Network, wait_for_disk: str, trial:
                 await until_it_follows(west)
                 if wait_for_disk == "always":
                     await until_it_is_awaited(east)
-                await asyncio.sleep(1 + random.random())
+                await asyncio.sleep(1 + system.uniform(0, 1))
                 net.cut(*ISOLATED)
                 await east.destroy()
-                lost_s = time.monotonic()
+                lost_s = system.monotonic()
                 await run(west, "promote", "--yes")
                 await after.until_it_trades()
                 assert "already" in await run(west, "promote", "--yes")
@@ -257,9 +261,11 @@ def test_a_site_is_lost(tmp_path: Path, net: Network, wait_for_disk: str, trial:
                 assert resumed_s < 30
                 assert span_s < 1
 
-    asyncio.run(drill())
+    system.run(drill())
 
 
+@pytest.mark.long
+@pytest.mark.processes
 @pytest.mark.parametrize("trial", TRIALS)
 def test_with_the_link_cut_only_one_site_takes_orders(tmp_path: Path, net: Network, trial: int):
     async def drill() -> None:
@@ -284,7 +290,7 @@ def test_with_the_link_cut_only_one_site_takes_orders(tmp_path: Path, net: Netwo
             # Only a killed leader can forget that it has committed an entry.
             assert all(lost[each]["committed"] for each in before.reports.keys() & lost.keys())
 
-    asyncio.run(drill())
+    system.run(drill())
 
 
 async def check_archive(site: Place, kept: dict[int, dict], lost: dict[int, dict]) -> None:
@@ -305,8 +311,7 @@ async def check_archive(site: Place, kept: dict[int, dict], lost: dict[int, dict
 def check_topics(broker: str, kept: dict[int, dict], lost: dict[int, dict]) -> None:
     """A consumer that follows the manual has each execution that counts once, and no other."""
     sys.path.append(str(Path(__file__).parents[1] / "posttrade"))
-    from bus_lab import committed  # noqa: PLC0415
-    from test_bus_restores import without_the_lost  # noqa: PLC0415
+    from bus_lab import committed, without_the_lost  # noqa: PLC0415
 
     records = committed(broker, "exchange")
     assert any(each.value["event_seq"] in lost for each in records)
@@ -320,6 +325,15 @@ def check_topics(broker: str, kept: dict[int, dict], lost: dict[int, dict]) -> N
     ]
 
 
+@pytest.mark.parametrize(
+    "broker",
+    [
+        pytest.param(False, marks=pytest.mark.embedded, id="embedded"),
+        pytest.param(False, marks=IN_PROCESSES, id="plain"),
+        pytest.param(True, marks=[*IN_PROCESSES, pytest.mark.services], id="servers"),
+    ],
+    indirect=True,
+)
 def test_the_old_site_rejoins_and_both_hand_over(
     tmp_path: Path, net: Network, broker: str, records: dict[str, str]
 ) -> None:
@@ -329,10 +343,11 @@ def test_the_old_site_rejoins_and_both_hand_over(
         "kafka.brokers": toml_text([broker] if broker else []),
         "addresses.posttrade": '"THIS-SITE:8095"',
     }
+    both_sites = two_sites if isinstance(net, Network) else embedded_sites
     parts = ["store", "kafka"] if broker else ["store"]
 
     async def drill() -> None:
-        async with two_sites(tmp_path, net, changes) as places:
+        async with both_sites(tmp_path, net, changes) as places:
             east, west = places["east"], places["west"]
             async with trading_at(east) as first, trading_at(west) as second:
                 await first.until_it_trades()
@@ -352,7 +367,8 @@ def test_the_old_site_rejoins_and_both_hand_over(
                 await run(east, "rejoin", "--yes")
                 await east.spawn_all()
                 await until_it_follows(east)
-                await run(east, "roll", "--wait-for", "gateway-fix")  # it may keep waiting
+                if isinstance(east, Place):
+                    await run(east, "roll", "--wait-for", "gateway-fix")  # it may keep waiting
                 async with trading_at(east) as third:
                     await run(east, "promote", "--planned")
                     await third.until_it_trades()
@@ -391,4 +407,4 @@ def test_the_old_site_rejoins_and_both_hand_over(
             if broker:
                 check_topics(broker, kept, lost)
 
-    asyncio.run(drill())
+    system.run(drill())

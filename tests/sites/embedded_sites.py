@@ -1,0 +1,82 @@
+"""The two sites and the witness of harness/two_sites.py on an embedded loop.
+
+Each place has a loopback address of its own. A cut link holds its bytes until it is mended.
+"""
+
+import asyncio
+import math
+from contextlib import asynccontextmanager
+
+from support.embedded import EmbeddedExchange
+
+from harness.two_sites import ONE_WAY_S, write_site_folders
+from replicated_exchange.embedded.ports import free_base_port
+
+HOSTS = {"east": "127.0.0.2", "west": "127.0.0.3", "witness": "127.0.0.4"}
+AT_BOTH_SITES = {
+    "cluster.heartbeat_ms": "100",
+    "cluster.suspect_after_ms": "400",
+    "addresses.ouch": '["THIS-SITE:9101"]',
+    "addresses.glimpse": '"THIS-SITE:5201"',
+    "addresses.posttrade_web": '"THIS-SITE:8096"',
+    "addresses.rerequest": '"THIS-SITE:5101"',
+    "addresses.ouch_http": '["THIS-SITE:9202"]',
+    "addresses.marketdata_http": '"THIS-SITE:8081"',
+    "addresses.posttrade": '"THIS-SITE:8095"',
+}
+"""Calm heartbeats, and the ports that both sites open."""
+
+
+class EmbeddedNetwork:
+    def __init__(self, loop):
+        self._loop, self._cut = loop, []
+        self.place_of = {}
+        """By host. The test's own clients have no place, and reach all at once."""
+        loop.delay_delivery(self._delay_s)
+
+    def _delay_s(self, sender, receiver):
+        link = {self.place_of.get(sender), self.place_of.get(receiver)}
+        if link in self._cut:
+            return math.inf
+        return ONE_WAY_S if len(link) == 2 and None not in link else 0.0
+
+    def cut(self, *links):
+        self._cut = [set(link) for link in links]
+        self._loop.poller.forget_delays()
+
+
+class EmbeddedPlace(EmbeddedExchange):
+    def __init__(self, name, config, net):
+        super().__init__(config, on_host=self._place)
+        self.name, self._net = name, net
+        self.names = [name] if name == "witness" else [p.name for p in config.local_processes()]
+
+    def _place(self, host):
+        self._net.place_of[host] = self.name
+
+    async def spawn_all(self):
+        for name in self.names:
+            self.spawn(name)
+
+    async def destroy(self):
+        await asyncio.gather(*(self.kill(name) for name in self.names if self.runs(name)))
+
+    async def verb(self, *words):
+        command = await self.start_command(*words)
+        self._place(command.host)
+        return await command.outcome()
+
+
+@asynccontextmanager
+async def embedded_sites(folder, net, changes):
+    configs = write_site_folders(folder, HOSTS, AT_BOTH_SITES | changes, free_base_port())
+    places = {name: EmbeddedPlace(name, config, net) for name, config in configs.items()}
+    try:
+        for place in places.values():
+            await place.spawn_all()
+        yield places
+    finally:
+        net.cut()
+        await asyncio.gather(*(place.stop() for place in places.values()))
+    for place in places.values():
+        place.check()
