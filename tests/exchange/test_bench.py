@@ -346,6 +346,7 @@ def test_a_partition_without_the_means_ends_with_2_and_says_what_is_missing() ->
     assert "Traceback" not in done.stderr
 
 
+@pytest.mark.long
 @pytest.mark.processes
 def test_a_soak_tells_what_has_grown() -> None:
     # A machine with little time for us may see an election: that is for the bench to report.

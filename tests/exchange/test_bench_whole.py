@@ -38,6 +38,7 @@ def exchange(*words):
     return done.stdout
 
 
+@pytest.mark.long
 @pytest.mark.processes
 def test_all_processes_of_a_new_exchange_run_and_each_reader_is_reported(tmp_path):
     exchange("init", str(tmp_path))

@@ -66,6 +66,7 @@ def pauses_in_logs(exchange: LocalExchange) -> Iterator[str]:
             yield f"{ending.split(': ', 1)[1]}: no leader for {pause_ms:.0f} ms"
 
 
+@pytest.mark.long
 @pytest.mark.processes
 async def test_the_leader_is_replaced_under_exchange_up(tmp_path: Path):
     async with local_exchange(tmp_path / "exchange") as exchange:

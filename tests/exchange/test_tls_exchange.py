@@ -1,4 +1,4 @@
-"""Processes that speak TLS on uvloop: from `exchange init --tls` to the death of its leader."""
+"""A whole exchange that speaks TLS: from `exchange init --tls` to the death of its leader."""
 
 from __future__ import annotations
 
@@ -13,6 +13,7 @@ from typing import Any
 
 import pytest
 from support.embedded import (
+    EmbeddedExchange,
     verb,
 )
 
@@ -131,15 +132,23 @@ async def trade_through_a_failover(exchange: LocalExchange, stranger: Path) -> l
     return ledgers
 
 
-@pytest.mark.processes
-@pytest.mark.embedded(start=None)  # for the commands
-def test_an_exchange_with_tls_from_init_to_the_death_of_its_leader(tmp_path: Path) -> None:
+@pytest.mark.parametrize(
+    "kind",
+    [
+        pytest.param(EmbeddedExchange, marks=pytest.mark.embedded),
+        pytest.param(
+            LocalExchange,
+            marks=[pytest.mark.embedded(start=None), pytest.mark.processes, pytest.mark.long],
+        ),
+    ],
+)
+def test_an_exchange_with_tls_from_init_to_the_death_of_its_leader(tmp_path: Path, kind) -> None:
     folder, base_port = tmp_path / "x", str(free_base_port())
     made = verb(
         *("init", str(folder), "--tls", "--operator", "kim", "--base-port", base_port, "--json")
     )
     assert json.loads(made.stdout)["tls"] is True
-    exchange = LocalExchange(load(folder / "exchange.toml"))
+    exchange = kind(load(folder / "exchange.toml"))
     # The same exchange in the eyes of somebody who has an authority of his own.
     stranger = tmp_path / "stranger"
     verb("init", str(stranger), "--tls", "--operator", "kim")
@@ -150,7 +159,7 @@ def test_an_exchange_with_tls_from_init_to_the_death_of_its_leader(tmp_path: Pat
             await exchange.start()
             return await trade_through_a_failover(exchange, stranger / "exchange.toml")
         finally:
-            assert await exchange.stop() == 0
+            assert not await exchange.stop()
 
     ledgers = system.run(run())
     assert check_sessions(ledgers) == []

@@ -215,6 +215,7 @@ async def a_gateway_started_by_hand_is_known_by_its_pid_file(exchange: LocalExch
     await child.wait()
 
 
+@pytest.mark.long
 @pytest.mark.processes
 async def test_nothing_starts_twice_and_a_killed_up_leaves_no_process(tmp_path: Path) -> None:
     async with local_exchange(tmp_path / "first") as exchange:
