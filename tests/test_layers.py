@@ -43,7 +43,7 @@ FORBIDDEN = {
 # pysyncobj, and who measures it as it comes. And the only way to aiohttp that does not slow down
 # the start of a process.
 HOMES = {
-    "struct": {"protocols", "cluster", "gateway.fix.session_layer"},
+    "struct": {"protocols", "cluster", "gateway.fix.session_layer", "harness.whole.disks"},
     "msgpack": {"cluster.codec", "native.events"},
     "msgspec": {
         "cluster.codec",

@@ -6,8 +6,7 @@ from typing import Final
 
 from cluster.storage.database import Writer
 from gateway.fix import drop_copy
-from gateway.fix.order_entry import OrderEntry
-from gateway.fix.session_layer.store import SessionStore
+from gateway.fix.session_layer.store import ProgressFile, SessionStore
 from gateway.ouch import outbound
 from gateway.web import journal_tables
 from gateway.web.v1.stream import Stream
@@ -20,11 +19,11 @@ from posttrade.store import mapping
 
 MISTAKES: Final = (
     Mutation(
-        "FIX: continue at the position",
+        "FIX: store before the position moves",
         "a restarted gateway skips events",
-        OrderEntry,
-        "_load",
-        edited("= self._progress.event_seq", "= int(1.1 * self._progress.event_seq)"),
+        ProgressFile,
+        "write",
+        edited("self._writes, event_seq)", "self._writes, event_seq + 20)"),
     ),
     Mutation(
         "FIX: sync the store",
@@ -67,15 +66,10 @@ MISTAKES: Final = (
     ),
     Mutation(
         "databases: rows with their position",
-        "a journal stores a position without its rows, and a kill loses them",
+        "a database stores a position that is ahead of its rows",
         Writer,
-        "_write",
-        edited(
-            "rows, self._rows, position = self._rows, [], self.position",
-            "kept = 0 if self._has_committed._waiters else len(self._rows) // 2; "
-            "rows, self._rows = self._rows[: -kept or None], self._rows[len(self._rows) - kept :]; "
-            "position = self.position",
-        ),
+        "_commit",
+        edited('?)", position)', '?)", (*position[:2], position.number + 40))'),
     ),
     Mutation(
         "market data: fill a gap",
@@ -102,7 +96,7 @@ MISTAKES: Final = (
     ),
 )
 FOUND_AT: Final[dict[str, int]] = {
-    "FIX: continue at the position": 3,
+    "FIX: store before the position moves": 3,
     "FIX: sync the store": 4,
     "drop copy: fills at venues": 3,
     "OUCH: broken trades": 3,
