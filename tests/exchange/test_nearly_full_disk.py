@@ -86,7 +86,7 @@ async def operators_see_it(lab):
     assert "Free space until 24 MiB are free" in status.stdout
     async with lab.http.get(f"http://{local.node_http[2]}/metrics") as metrics:
         assert "\nexchange_node_short_disks 1\n" in await metrics.text()
-    page = OperationsLab(None, lab, {"olga": (await add_user(local, "olga", "")).password})
+    page = OperationsLab(lab, {"olga": (await add_user(local, "olga", "")).password})
 
     async def is_shown():
         return (await page.log_in("olga")).status == 200 and REFUSAL in str(await page.overview())

@@ -1,8 +1,8 @@
-"""A running exchange with an operations page, driven from plain functions."""
+"""A running exchange with an operations page."""
 
 from __future__ import annotations
 
-from collections.abc import AsyncIterator, Coroutine
+from collections.abc import AsyncIterator
 from contextlib import asynccontextmanager
 from pathlib import Path
 from typing import Any
@@ -22,18 +22,12 @@ ADDRESS = {"addresses.operations": '["127.0.0.1:8090"]'}
 class OperationsLab:
     """The exchange, its page, and who is logged in there."""
 
-    def __init__(self, runner: Any, web: WebLab, passwords: dict[str, str]) -> None:
-        """`runner` is an asyncio.Runner, or `cluster.system` in an embedded test."""
-        self._runner = runner
+    def __init__(self, web: WebLab, passwords: dict[str, str]) -> None:
         self.web = web
         self.passwords = passwords
         tls = web.exchange.config.operations.tls_certificate is not None
         self.url = f"http{'s' if tls else ''}://{web.exchange.config.addresses.operations[0]}"
         self._cookies: dict[str, str] = {}
-
-    def run(self, work: Coroutine[Any, Any, Any]) -> Any:
-        """Run a coroutine on the loop of the exchange."""
-        return self._runner.run(work)
 
     async def log_in(self, name: str) -> Reply:
         """Log somebody in."""
@@ -66,11 +60,7 @@ class OperationsLab:
 
 @asynccontextmanager
 async def operations_lab(
-    folder: Path,
-    runner: Any = system,
-    changes: dict[str, str] | None = None,
-    *,
-    tls: bool = False,
+    folder: Path, changes: dict[str, str] | None = None, *, tls: bool = False
 ) -> AsyncIterator[OperationsLab]:
     """Start an exchange with risk control and an operations page."""
     settings = ADDRESS | {"risk.enabled": "true", "web.burst": "100000"} | (changes or {})
@@ -79,7 +69,7 @@ async def operations_lab(
         for name, role in PEOPLE.items():
             credentials = (str(hash_password(passwords[name])), "", b"")
             await web.act(AddUser(CommandKind.ADD_USER, name, "", ROLES[role], credentials))
-        lab = OperationsLab(runner, web, passwords)
+        lab = OperationsLab(web, passwords)
 
         async def knows_all() -> bool:
             return (await lab.log_in("vera")).status == 200

@@ -56,6 +56,7 @@ class Desk:
         async def fresh() -> None:
             await self.lab.ask(self.ann, "DELETE", "/v1/orders")
             await self.page.set_viewport_size({"width": 1440, "height": 900})
+            await self.page.unroute_all()  # a test that has failed may have left routes
             await self.page.context.clear_cookies()
             await self.page.evaluate("localStorage.clear()")
             await self.page.goto("about:blank")

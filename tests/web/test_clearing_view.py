@@ -65,6 +65,7 @@ async def test_wrong_requests_get_a_sentence(lab):
         assert (reply.status, words in str(reply.body)) == (status, True), reply.body
 
 
+@pytest.mark.slow
 async def test_an_operator_settles_buys_in_and_sees_a_break_and_the_risk(lab, tmp_path):
     async with opened(lab.url) as page:
 

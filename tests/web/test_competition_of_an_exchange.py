@@ -177,6 +177,7 @@ async def test_teams_join_trade_and_start_again(tmp_path, monkeypatch):
         assert await status_of(keys["BULLS"].password) == 401
 
 
+@pytest.mark.slow
 async def test_the_page_shows_a_team_its_rank(tmp_path):
     browser = pytest.importorskip("support.browser_lab")
     async with web_lab(tmp_path / "x") as lab:

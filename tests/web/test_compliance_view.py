@@ -24,10 +24,8 @@ MARKUP = "<img src=x onerror=alert(1)> a drill"
 
 @pytest.fixture(scope="module")
 def watched(tmp_path_factory, embedded_loop):
-    with entered(embedded_loop, compliance_lab(tmp_path_factory.mktemp("compliance"))) as (
-        lab,
-        ids,
-    ):
+    context = compliance_lab(tmp_path_factory.mktemp("compliance"))
+    with entered(embedded_loop, context) as (lab, ids):
         embedded_loop.run(lab.web.act((CommandKind.SET_APPROVALS, 2)))
         yield lab, ids
 
@@ -138,6 +136,7 @@ async def test_one_of_two_closings_counts_and_no_other_role_reads_of_alerts(watc
     assert "SMITH" not in await wait_for(with_rejection, "the page has the rejection", 30)
 
 
+@pytest.mark.slow
 async def test_an_officer_reviews_an_alert_follows_an_order_and_closes_the_alert(watched):
     lab, ids = watched
 

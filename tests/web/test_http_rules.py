@@ -143,6 +143,7 @@ async def routes_of_ports(lab: OperationsLab) -> list[tuple[Address, dict, list[
     ]
 
 
+@pytest.mark.slow
 async def test_no_request_to_any_port_makes_a_handler_fail(lab: OperationsLab) -> None:
     rng = random.Random(1)
 

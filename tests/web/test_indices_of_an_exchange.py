@@ -20,6 +20,7 @@ SESSION = '\n[[market_data_sessions]]\ncomp_id = "MD1"\n'
 MEMBERS = 'Ticker,Shares Outstanding,IWF\nAAPL,"4,000",0.5\nMSFT,"2,000",1\n'
 
 
+@pytest.mark.slow
 async def test_all_views_have_one_level_through_a_split_a_bust_and_a_restart(tmp_path):
     async def verb(line: str) -> str:
         done = await lab.exchange.command(*shlex.split(line))

@@ -17,7 +17,6 @@ from support.embedded import entered
 from support.operations_lab import ADDRESS, OperationsLab
 from support.web_lab import TWO_GATEWAYS, web_lab
 
-from cluster import system
 from harness.local import wait_for
 from oms.commands import CommandKind
 
@@ -47,7 +46,7 @@ def lab(tmp_path_factory, embedded_loop, provider):
     changes = TWO_GATEWAYS | ADDRESS | {f"login.{key}": value for key, value in login.items()}
     context = web_lab(tmp_path_factory.mktemp("login"), changes, tls=True)
     with entered(embedded_loop, context) as web:
-        found = OperationsLab(system, web, {})
+        found = OperationsLab(web, {})
         provider.redirect_uris = [f"{page}/v1/login/callback" for page in (found.url, web.url(""))]
         provider.start()
         yield found

@@ -12,7 +12,7 @@ from support.operations_lab import OperationsLab
 
 from harness.local import wait_for
 
-pytestmark = pytest.mark.embedded(start=None)
+pytestmark = [pytest.mark.embedded(start=None), pytest.mark.slow]
 
 
 async def show(page: Any, view: str) -> None:

@@ -16,7 +16,7 @@ from support.page_lab import Desk, a_desk
 from gateway.http.errors import Code
 from harness.users import add_user
 
-pytestmark = pytest.mark.embedded(start=None)
+pytestmark = [pytest.mark.embedded(start=None), pytest.mark.slow]
 
 
 LOG_IN_AS_ANOTHER_TAB = """async (login) => (await fetch("/v1/login", {
@@ -44,7 +44,6 @@ async def operations_page(desk: Desk, name: str) -> AsyncIterator[Any]:
         await page.close()
 
 
-@pytest.mark.long_variants
 @pytest.mark.parametrize(
     ("status", "whom", "banner", "label", "refusal"),
     [

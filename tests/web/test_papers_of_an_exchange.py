@@ -153,6 +153,7 @@ async def test_a_member_and_an_operator_get_the_same_statement(firm):
     assert (await lab.ask(None, "GET", f"/v1/statement/{month}")).status == 401
 
 
+@pytest.mark.slow
 async def test_the_page_lists_confirmations_and_saves_statements(firm):
     from support.browser_lab import expect, log_in, opened, overflowing  # noqa: PLC0415 (it may skip)
 

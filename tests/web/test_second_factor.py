@@ -44,7 +44,7 @@ ORDER = {"symbol": "AAPL", "side": "BUY", "quantity": 1, "price": 90}
 def lab(tmp_path_factory, embedded_loop):
     context = web_lab(tmp_path_factory.mktemp("factors"), SETTINGS, tls=True, more=CLASSES)
     with entered(embedded_loop, context) as web:
-        yield OperationsLab(system, web, {})
+        yield OperationsLab(web, {})
 
 
 class Person:
