@@ -235,19 +235,11 @@ class Exchange:
         return self.run(f"provoke {fault}", *filter(None, [session]), *words)
 
     def events(self, last: int = 20) -> list[dict[str, Any]]:
-        """The last events of business and market, as `exchange events read` prints them."""
+        """The last events of business and market, each with event_seq, time_ns and event. One node
+        that runs is enough."""
         if not isinstance(last, int) or last < 1:
             raise ValueError(f"last is {last!r}: give a number of events, such as 20")
-        if (node := self._services.leader_now() or next(self._services.nodes(), None)) is None:
-            raise EmbeddedError("no node runs: restart one")
-        store = node.events
-        span = last
-        while True:
-            first = max(store.first_event_seq, store.next_event_seq - (span := 4 * span))
-            read = self.run("events read --from", first)
-            found: list[dict[str, Any]] = [read] if isinstance(read, dict) else read
-            if len(found) >= last or first == store.first_event_seq:
-                return found[-last:]
+        return self._driver.run(self._services.last_events(last))
 
     # --- faults ---
 

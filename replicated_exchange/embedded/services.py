@@ -7,7 +7,7 @@ import asyncio
 import contextlib
 from collections.abc import Awaitable, Callable, Iterator
 from datetime import UTC, time, timedelta
-from typing import TYPE_CHECKING, Final
+from typing import TYPE_CHECKING, Any, Final
 
 from cluster import process_metrics, system
 from cluster.http import CONDITION_S
@@ -17,6 +17,8 @@ from exchange.config.process_table import NODE, POST_TRADE
 from exchange.config.settings import has_https
 from exchange.http_client import readiness
 from exchange.wiring.running import build_labels
+from oms.events.schema import as_json
+from oms.events.table import RECORDED, kinds_of
 from oms.local_time import local_date, local_time_ns
 from replicated_exchange.embedded.commands import Command, Outcome, with_options
 from replicated_exchange.embedded.fibers import in_fiber
@@ -165,6 +167,26 @@ class Services:
     async def command(self, *words: str, stdin: str = "", as_json: bool = False) -> Outcome:
         """Run `exchange WORDS` to its end."""
         return await (await self.start_command(*words, stdin=stdin, as_json=as_json)).outcome()
+
+    async def last_events(self, count: int) -> list[dict[str, Any]]:
+        """The last events of business and market in the files of a node, as JSON."""
+        if (node := self.leader_now() or next(self.nodes(), None)) is None:
+            raise EmbeddedError("no node runs: restart one")
+        store, kinds, span = node.events, kinds_of(RECORDED), count
+        while True:
+            span *= 4
+            first = max(store.first_event_seq, store.next_event_seq - span)
+            found = [
+                (number, batch.time_ns, event)
+                for batch in store.read_from(first)
+                for number, event in enumerate(batch.events, batch.first_event_seq)
+                if event[0] in kinds
+            ]
+            if len(found) >= count or first == store.first_event_seq:
+                return [
+                    {"event_seq": number, "time_ns": time_ns, "event": as_json(event)}
+                    for number, time_ns, event in found[-count:]
+                ]
 
     # --- waiting ---
 
