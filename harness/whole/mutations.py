@@ -102,7 +102,7 @@ FOUND_AT: Final[dict[str, int]] = {
     "OUCH: broken trades": 3,
     "web: resume after the last event": 3,
     "web: busted fills": 3,
-    "databases: rows with their position": 2,
+    "databases: rows with their position": 4,
     "market data: fill a gap": 3,
     "store: busted executions": 3,
     "ledger: fees of a bust": 3,
