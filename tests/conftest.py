@@ -91,7 +91,7 @@ def pytest_collection_modifyitems(items: list[pytest.Item]) -> None:
         if PROCESSES in getattr(item, "fixturenames", ()):
             item.add_marker(PROCESSES)
         if item.get_closest_marker("embedded") and EMBEDDED_LOOP not in item.fixturenames:
-            item.fixturenames.append(EMBEDDED_LOOP)
+            item.fixturenames = [*item.fixturenames, EMBEDDED_LOOP]  # variants share the list
         parameters = item.callspec.params if hasattr(item, "callspec") else {}
         if "seed" in parameters:
             seeds = seeds_of.setdefault(item.nodeid.partition("[")[0], [])
