@@ -48,7 +48,7 @@ async def night(world: World) -> AsyncIterator[None]:
 
 async def _next_phase(world: World) -> None:
     await asyncio.sleep(BETWEEN_S / 3)
-    leader = await world.exchange.leading_node()
+    leader = await wait_for(world.exchange.leader_now, "a node leads", PATIENCE_S)
     phase = leader.state.trading_day.next_phase
     assert phase is not None, "a schedule has no last phase"
     await world.jump_to(phase[0])
