@@ -68,8 +68,6 @@ WITH_OBSERVER = {
 """Changes for an exchange whose fourth node is an observer."""
 COMMON_CHANGES: dict[str, str] = {}
 """Changes for all local exchanges of this process. The tests set small journal segments here."""
-UP_COMMAND: list[str] = []
-"""What runs `up` instead of `exchange`, if not empty. The tests set one that starts sooner."""
 CLOSE_BEHIND = 50
 """Log entries that a follower may be behind and still count as caught up."""
 _UNKNOWN_KEY = re.compile(r"configuration: (\S+): there is no such key")
@@ -218,8 +216,7 @@ class LocalExchange(WatchedExchange):
         """Start every process and wait for all; returns the ready line. Raises
         LocalExchangeError."""
         assert self.config.source is not None, "a local exchange needs its own exchange.toml"
-        command = UP_COMMAND if UP_COMMAND and self.program is None else self._command()
-        line = [*command, "up", "--config", str(self.config.source), *self.up_options]
+        line = [*self._command(), "up", "--config", str(self.config.source), *self.up_options]
         line += ["--supervised", str(os.getpid())]  # ends when this process is killed
         self.up = await asyncio.create_subprocess_exec(
             *line,

@@ -16,7 +16,6 @@ from functools import partial
 from pathlib import Path
 from typing import TYPE_CHECKING, Any
 
-import forking_up
 import pytest
 import uvloop
 from hypothesis import HealthCheck, settings
@@ -35,7 +34,7 @@ PROCESSES = "processes"
 EMBEDDED_LOOP = "embedded_loop"
 OWN_TARGETS = {"chaos", "docker", "interop", "services"}
 MAY_START_AN_EXCHANGE = {PROCESSES, *OWN_TARGETS}
-NO_FORKS = {"no_forks", "chaos", "interop"}
+DEFAULT_HEARTBEATS = {"default_heartbeats", "chaos", "interop"}
 CALM = {"cluster.heartbeat_ms": "50", "cluster.suspect_after_ms": "400"}
 """With the default heartbeats, nodes that wait would use a sixth of the suite's CPU time."""
 NEVER_CALM = {"cluster", "sites"}
@@ -68,7 +67,6 @@ def pytest_addoption(parser: pytest.Parser) -> None:
         action="store_true",
         help="replace the expected output of stories by that of the program",
     )
-    parser.addoption("--no-forks", action="store_true", help="start each process as a new one")
     parser.addoption("--core", type=Path, help="fail unless this file is the compiled core in use")
 
 
@@ -239,16 +237,13 @@ def priority_stays() -> Iterator[None]:
 
 
 @pytest.fixture(scope="module", autouse=True)
-def forked_processes(request: pytest.FixtureRequest) -> None:
-    """Chooses for each file how the exchanges of harness/local.py start (forking_up.py), and how
-    often their leaders send heartbeats."""
+def calm_heartbeats(request: pytest.FixtureRequest) -> None:
+    """Chooses for each file how often the leaders of harness/local.py send heartbeats."""
     if local := sys.modules.get("harness.local"):
-        is_new = request.config.getoption("--no-forks") or sys.platform != "linux"
-        is_new = is_new or any(each.name in NO_FORKS for each in request.node.iter_markers())
-        local.UP_COMMAND[:] = [] if is_new else forking_up.COMMAND
+        is_marked = any(each.name in DEFAULT_HEARTBEATS for each in request.node.iter_markers())
         for key in CALM:
             local.COMMON_CHANGES.pop(key, None)
-        if not is_new and request.path.parent.name not in NEVER_CALM:
+        if not is_marked and request.path.parent.name not in NEVER_CALM:
             local.COMMON_CHANGES.update(CALM)
 
 

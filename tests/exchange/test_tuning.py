@@ -32,7 +32,7 @@ from harness.deadlines import scaled
 from harness.local import new_local_exchange, wait_for
 from replicated_exchange.embedded.ports import free_base_port
 
-pytestmark = pytest.mark.no_forks
+pytestmark = pytest.mark.default_heartbeats
 
 UNIT = Path(__file__).parents[2] / "deploy" / "systemd" / "exchange@.service"
 USABLE = os.sched_getaffinity(0)

@@ -26,7 +26,7 @@ from harness.trading.reconcile import check_sessions
 from replicated_exchange.clients.fix_client import FixClient
 from replicated_exchange.embedded.ports import free_base_port
 
-pytestmark = pytest.mark.no_forks
+pytestmark = pytest.mark.default_heartbeats
 
 
 async def command(

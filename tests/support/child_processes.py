@@ -42,7 +42,7 @@ def starts_an_exchange(arguments: Sequence[object]) -> bool:
     words = [Path(str(argument)).name for argument in arguments]
     if "exchange" in words:
         return not SERVING_VERBS.isdisjoint(words[words.index("exchange") + 1 :][:1])
-    return not {"node_process.py", "forking_up.py"}.isdisjoint(words)
+    return "node_process.py" in words
 
 
 def descendants(owner: str) -> list[Leftover]:
