@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import asyncio
 import ssl
 from collections.abc import AsyncGenerator, Callable, Mapping, Sequence
 from contextlib import suppress
@@ -41,6 +42,8 @@ from replicated_exchange.clients.values import (
 
 TIMEOUT_S: Final = 60.0
 _STREAM_LAG_S: Final = 5.0
+_LIST_LAG_S: Final = 0.6
+"""A gateway keeps its list of instruments for half a second."""
 _PAGE: Final = 500
 ORDER_IS_CLOSED: Final = 42210000
 _status: Final = one_of("open", "partially_filled", "filled", "canceled", "expired", "rejected")
@@ -231,7 +234,10 @@ class AsyncTrader:
         (included) and `end` (excluded) bound the time of entry."""
         query = {"symbol": _text("symbol", symbol), **_span(start, end)}
         query["status"] = None if status is None else _status("status", status)
-        return [*map(self._orders.take, await self._list("/v1/orders", "orders", query, limit))]
+        rows = await self._list("/v1/orders", "orders", query, limit)
+        if symbol is not None and not rows:
+            await self._listed([symbol])
+        return [*map(self._orders.take, rows)]
 
     async def fills(
         self, *, start: Time = None, end: Time = None, limit: int | None = None
@@ -394,8 +400,11 @@ class AsyncTrader:
     async def _listed(self, symbols: Sequence[str]) -> list[Instrument]:
         """These instruments, or all. Raises ValueError."""
         listed = await self.instruments()
+        if any(checked_text("symbol", symbol) not in listed for symbol in symbols):
+            await asyncio.sleep(_LIST_LAG_S)
+            listed = await self.instruments()
         for symbol in symbols:
-            if checked_text("symbol", symbol) not in listed:
+            if symbol not in listed:
                 some = ", ".join([*listed][:10]) + (", ..." if len(listed) > 10 else "")
                 raise ValueError(f"symbol {symbol!r} is not listed: the exchange has {some}")
         return [listed[symbol] for symbol in dict.fromkeys(symbols or listed)]

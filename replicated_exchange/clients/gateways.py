@@ -56,9 +56,7 @@ class Gateways:
         self.urls = [_checked_url(each) for each in ([url] if isinstance(url, str) else url)]
         if not self.urls:
             raise ValueError('url is empty: give one, such as "http://127.0.0.1:8080"')
-        for name, text in (("key_id", key_id), ("secret", secret)):
-            if not (isinstance(text, str) and text and text.isascii() and text.isprintable()):
-                raise ValueError(f"{name} is empty or not text: `exchange users add` prints it")
+        key_id, secret = _checked_key("key_id", key_id), _checked_key("secret", secret)
         if not isinstance(timeout_s, int | float) or not timeout_s > 0:
             raise ValueError(f"timeout is {timeout_s!r}: give a number of seconds above 0")
         self.url = self.urls[0]
@@ -77,17 +75,18 @@ class Gateways:
         return self._session
 
     async def open(self) -> Json:
-        """Return the answer of /v1/me. Raises Unavailable at once if no gateway listens."""
+        """Return the answer of /v1/me. Raises Unavailable at once if no gateway listens, and
+        within the timeout if all are silent."""
         self._session = aiohttp.ClientSession(
             connector=aiohttp.TCPConnector(ssl=self._tls or True),
             headers=self._headers,
             timeout=aiohttp.ClientTimeout(sock_connect=CONNECT_S),
             cookie_jar=aiohttp.DummyCookieJar(),
         )
-        problems = []
+        problems, share_s = [], min(ANSWER_S, self.timeout_s / len(self.urls))
         for url in self.urls:
             try:
-                return await self._attempt(url, "GET", "/v1/me", {}, None)
+                return await self._attempt(url, "GET", "/v1/me", {}, None, share_s)
             except _Again as again:
                 if again.__cause__ is not None:
                     problems.append(f"{url}: {again}")
@@ -125,6 +124,7 @@ class Gateways:
         effect, `find_result` is asked first. Raises Rejected, Unavailable and OutcomeUnknown."""
         given = {name: value for name, value in (query or {}).items() if value is not None}
         problem, is_in_doubt, waits = "the gateway has not answered", False, pauses()
+        url = self.url
         try:
             async with asyncio.timeout(self.timeout_s):
                 while True:
@@ -143,6 +143,7 @@ class Gateways:
                             self.leave(url)
                         await asyncio.sleep(again.wait_s or next(waits))
         except TimeoutError:
+            self.leave(url)  # a short timeout must not keep the trader at a silent gateway
             problem = f"no result within {self.timeout_s:g} s; {problem}"
         except ExchangeError as error:
             if not is_in_doubt:
@@ -155,13 +156,19 @@ class Gateways:
         raise OutcomeUnknown(f"the request may still take effect: {advice} ({problem})", name)
 
     async def _attempt(
-        self, url: str, method: str, path: str, query: Mapping[str, str | int], body: Json | None
+        self,
+        url: str,
+        method: str,
+        path: str,
+        query: Mapping[str, str | int],
+        body: Json | None,
+        answer_s: float = ANSWER_S,
     ) -> Json:
         is_behind = method == "GET" and self._seen[url] < self.sequence
         headers = {_SEQUENCE: str(self.sequence)} if is_behind else None
         try:
             async with (
-                asyncio.timeout(ANSWER_S),
+                asyncio.timeout(answer_s),
                 self.session.request(
                     *(method, url + path),
                     params=query,
@@ -198,6 +205,18 @@ def _json_object(data: bytes) -> Json:
     except ValueError:
         return {}
     return found if isinstance(found, dict) else {}
+
+
+def _checked_key(name: str, value: str) -> str:
+    """A key from a file often ends with a newline. No message shows the value."""
+    if not isinstance(value, str) or not (text := value.strip()):
+        raise ValueError(f"{name} is empty or not text: `exchange users add` prints it")
+    if not (text.isascii() and text.isprintable()):
+        raise ValueError(
+            f"{name} contains a line break or a character that no key has: give it as "
+            "`exchange users add` has printed it"
+        )
+    return text
 
 
 def _checked_url(url: str) -> str:

@@ -3,9 +3,9 @@
 from __future__ import annotations
 
 import asyncio
-import concurrent.futures
 import threading
 from collections.abc import Coroutine
+from queue import SimpleQueue
 from typing import Any, Protocol, TypeVar
 
 from replicated_exchange.clients.errors import ExchangeError
@@ -28,13 +28,23 @@ class LoopThread:
         self._thread.start()
 
     def run(self, work: Coroutine[Any, Any, Value]) -> Value:
-        future = asyncio.run_coroutine_threadsafe(work, self._loop)
+        """Ctrl-C at the wrong moment breaks the lock of a concurrent Future, but no SimpleQueue."""
+        done = SimpleQueue[asyncio.Task[Value]]()
+        tasks: list[asyncio.Task[Value]] = []
+
+        def start() -> None:
+            tasks.append(self._loop.create_task(work))
+            tasks[0].add_done_callback(done.put)
+
         try:
-            return future.result()
-        except concurrent.futures.CancelledError:
-            raise ExchangeError("the trader was closed during the call: connect again") from None
-        finally:
-            future.cancel()  # after Ctrl-C, the request must not be repeated in the background
+            self._loop.call_soon_threadsafe(start)
+            task = done.get()
+        except BaseException:  # after Ctrl-C, the request must not be repeated in the background
+            self._loop.call_soon_threadsafe(lambda: [each.cancel() for each in tasks])
+            raise
+        if task.cancelled():
+            raise ExchangeError("the trader was closed during the call: connect again")
+        return task.result()
 
     def close(self) -> None:
         self._loop.call_soon_threadsafe(self._loop.stop)

@@ -137,7 +137,7 @@ def instrument_of(found: Json) -> Instrument:
 
 class Quote(NamedTuple):
     """The best prices. An empty side has the price None and the size 0. `state` is "trading",
-    "auction" or "halted", which includes a closed market."""
+    "auction_call" during any auction, or "halted", which includes a closed market."""
 
     time: datetime
     symbol: str
@@ -167,11 +167,12 @@ class Quote(NamedTuple):
 
 def quote_of(found: Json) -> Quote:
     """A quote from an answer, or from a tick."""
+    state = found["tradingState"].lower()
     return Quote(
         *(time_of(found), found["symbol"], decimal_or_none(found["bid"]), found["bidSize"]),
         *(decimal_or_none(found["ask"]), found["askSize"]),
         decimal_or_none(found.get("last") or found.get("price")),
-        *(found["volume"], found["tradingState"].lower()),
+        *(found["volume"], "auction_call" if state == "auction" else state),
     )
 
 

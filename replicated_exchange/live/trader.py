@@ -6,6 +6,7 @@ therefore be that of another thread, or one in virtual time that runs only durin
 
 from __future__ import annotations
 
+import os
 import ssl
 from collections.abc import AsyncGenerator, Callable, Coroutine, Iterator, Sequence
 from functools import wraps
@@ -75,6 +76,7 @@ class Trader:
             run = self._thread.run
         self._run = run
         self._is_closed = False
+        self._process_id = os.getpid()
         try:
             self._call(self._core.start())
         except BaseException:
@@ -121,6 +123,7 @@ class Trader:
 
         Without `symbols` it sees all instruments. Its open orders are canceled at the end, unless
         `keep_orders` is set. Raises StrategyError after that for an exception of the strategy.
+        A second Ctrl-C stops the cancels, and raises KeyboardInterrupt with advice.
         """
         from replicated_exchange.live.strategy_run import StrategyRun
 
@@ -140,7 +143,7 @@ class Trader:
     @property
     def is_connected(self) -> bool:
         """Whether updates can arrive at present."""
-        return self._core.is_connected
+        return self._core.is_connected and not self._is_inherited
 
     @property
     def sequence(self) -> int:
@@ -149,7 +152,7 @@ class Trader:
 
     def close(self) -> None:
         """End all connections and the thread. Open orders stay open."""
-        if self._is_closed:
+        if self._is_closed or self._is_inherited:
             return
         self._is_closed = True
         try:
@@ -167,7 +170,17 @@ class Trader:
     def __repr__(self) -> str:
         return repr(self._core).replace("Async", "", 1)
 
+    @property
+    def _is_inherited(self) -> bool:
+        """A fork copies the sockets, which remain the parent's, but not the loop's thread."""
+        return os.getpid() != self._process_id
+
     def _call(self, work: Coroutine[Any, Any, Value]) -> Value:
+        if self._is_inherited:
+            work.close()
+            raise ExchangeError(
+                "the trader belongs to the parent of this process: connect again after the fork"
+            )
         if self._is_closed:
             work.close()
             raise ExchangeError("the trader is closed: connect again")

@@ -6,7 +6,7 @@ from itertools import islice
 
 import pytest
 
-from replicated_exchange import Rejected
+from replicated_exchange import Exchange, Rejected
 from replicated_exchange.clients import async_trader, stream
 
 
@@ -118,6 +118,8 @@ def test_wrong_arguments_name_the_right_ones_and_send_nothing(ann):
         (lambda: ann.cancel(""), "is no order"),
         (lambda: ann.cancel_all(""), "not empty"),
         (lambda: ann.orders("live"), "'open'"),
+        (lambda: ann.open_orders("aapl"), "the exchange has AAPL"),
+        (lambda: ann.orders(symbol="aapl"), "the exchange has AAPL"),
         (lambda: ann.position("APPL"), "the exchange has AAPL"),
         (lambda: next(ann.watch_quotes("APPL")), "the exchange has AAPL"),
     ]
@@ -125,6 +127,25 @@ def test_wrong_arguments_name_the_right_ones_and_send_nothing(ann):
         with pytest.raises((TypeError, ValueError), match=text):
             call()
     assert ann.orders() == []
+
+
+def test_a_symbol_is_known_from_its_listing_on_and_after_its_delisting(exchange, ann):
+    assert ann.position("AAPL") == 0
+    with pytest.raises(Rejected, match="not listed"):
+        ann.cancel_all("NEW")
+    exchange.run("instruments add NEW --reference-price 4.00")
+    assert (ann.position("NEW"), ann.open_orders("NEW")) == (0, [])
+    exchange.run("instruments delist NEW")
+    exchange.advance(seconds=1)
+    assert (ann.position("NEW"), ann.orders(symbol="NEW")) == (0, [])
+    assert ann.quote("NEW").state == "halted"
+
+
+def test_an_auction_has_the_state_that_a_strategy_gets():
+    schedule = {"trading_day.enabled": True}
+    with Exchange(start="2027-03-01T09:00", seed=1, settings=schedule) as exchange:
+        exchange.settle()
+        assert exchange.trader().quote("AAPL").state == "auction_call"
 
 
 def test_the_same_request_twice_has_one_effect(ann):
@@ -220,4 +241,6 @@ def test_orders_through_the_end_of_the_day_and_a_split(exchange, ann, bob):
         "open",
     )
     assert bob.position("AAPL") == 20
+    again = bob.buy("MSFT", 1, 99, time_in_force="gtc", client_order_id=kept.client_order_id)
+    assert again is kept
     assert kept.replace(price=98).cancel().price == 98

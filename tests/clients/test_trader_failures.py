@@ -18,6 +18,7 @@ from replicated_exchange import (
     ExchangeError,
     OutcomeUnknown,
     Rejected,
+    Trader,
     Unavailable,
     UpdatesLost,
     connect,
@@ -106,6 +107,18 @@ def test_without_a_majority_the_outcome_is_unknown_and_a_copy_finds_it(exchange,
     assert [each.client_order_id for each in ann.orders()] == [unknown.value.client_order_id]
 
 
+def test_a_copy_after_a_long_outage_may_be_rejected_as_stale(exchange, ann):
+    killed = [exchange.kill_leader(), exchange.kill_leader()]
+    with pytest.raises(OutcomeUnknown) as unknown:
+        ann.buy("AAPL", 2, 96)
+    for name in killed:
+        exchange.restart(name)
+    exchange.settle()
+    with pytest.raises(Rejected, match="another client order ID") as refusal:
+        ann.buy("AAPL", 2, 96, client_order_id=unknown.value.client_order_id)
+    assert (refusal.value.reason, ann.open_orders()) == ("EXCHANGE_WAS_AWAY", [])
+
+
 def test_an_order_that_reached_no_gateway_has_changed_nothing(exchange, ann):
     exchange.kill("gateway-web-1")
     exchange.kill("gateway-web-2")
@@ -150,6 +163,9 @@ def test_connect_explains_what_is_wrong(live):
         connect("localhost:8080", key_id, secret)
     with pytest.raises(ValueError, match="secret is empty"):
         connect(live.web_url, key_id, None)
+    with pytest.raises(ValueError, match="secret contains a line break"):
+        connect(live.web_url, key_id, f"{secret}\n{secret}")
+    connect(live.web_url, f" {key_id}", f"{secret}\n").close()
     with pytest.raises(ValueError, match="not encrypted"):
         connect(live.web_url, key_id, secret, tls="ca.pem")
     with socket.socket() as deaf:
@@ -160,6 +176,40 @@ def test_connect_explains_what_is_wrong(live):
         with connect([url, live.web_url], key_id, secret) as trader:
             assert repr(trader) == f"<Trader of ACC1 at {live.web_url}>"
     assert not [each for each in set(threading.enumerate()) - threads if each.name == "trader"]
+
+
+def test_the_timeout_also_bounds_a_connection_to_a_silent_port(exchange):
+    key, run = key_of(exchange), exchange._driver.run
+    silent = f"http://127.0.0.1:{exchange.fix_address.port}"
+    start = exchange.now
+    with pytest.raises(Unavailable, match="no web gateway answers"):
+        Trader(silent, *key, timeout=3, run=run)
+    assert (exchange.now - start).total_seconds() == pytest.approx(3, abs=0.1)
+    with Trader([silent, exchange.web_url], *key, timeout=3, run=run) as trader:
+        assert trader.url == exchange.web_url
+    assert (exchange.now - start).total_seconds() < 6
+
+
+def test_a_trader_that_a_fork_has_copied_says_to_connect_again(live):
+    program = """if True:
+        import os, signal, sys
+        from replicated_exchange import ExchangeError, connect
+        with connect(*sys.argv[1:]) as trader:
+            if os.fork() == 0:
+                signal.alarm(60)
+                try:
+                    trader.cash()
+                except ExchangeError as error:
+                    trader.close()
+                    with connect(*sys.argv[1:]) as own:
+                        print(error, trader.is_connected, own.account, flush=True)
+                os._exit(0)
+            os.wait()
+            print(trader.portfolio().account)
+    """
+    command = [sys.executable, "-c", program, live.web_url, *key_of(live)]
+    done = subprocess.run(command, capture_output=True, text=True, timeout=120, check=True)
+    assert done.stdout.endswith("connect again after the fork False ACC1\nACC1\n")
 
 
 async def test_a_trader_works_inside_a_loop_and_its_end_wakes_other_threads(live):

@@ -211,7 +211,7 @@ class MarketHandlers:
 
     async def instruments(self, call: Call) -> InstrumentList:
         """GET /v1/instruments."""
-        listed, rules = await self._instruments.all(), self._instruments.access_rules
+        listed, rules = await self._instruments.all(fresh_s=0.5), self._instruments.access_rules
         return InstrumentList(
             [
                 InstrumentAnswer(
