@@ -101,7 +101,8 @@ def register(cli: click.Group) -> None:
         with the API key in APCA_API_KEY_ID and APCA_API_SECRET_KEY. At the end, at Ctrl-C and after
         an exception, the command cancels the strategy's open orders and prints the result.
 
-        Exit 1 if the strategy raises an exception, and 4 if its orders may still be open.
+        Exit 1 if the strategy raises an exception, and 4 if its orders may still be open. A second
+        Ctrl-C stops the cancels, with exit code 130.
         """
         from replicated_exchange.live.strategy_run import StrategyRun
         from replicated_exchange.live.trader import connect
@@ -131,6 +132,10 @@ def register(cli: click.Group) -> None:
                 try:
                     with files.prints_beside_json():
                         live.run(keep_orders)
+                except KeyboardInterrupt as interrupt:
+                    for warning in interrupt.args:
+                        say(f"exchange: {warning}")
+                    raise
                 finally:
                     if live.result is not None:
                         files.report_run(strategy, [heading], live.result, fills, plot)

@@ -76,6 +76,12 @@ class Order:
         elif new_total < total:
             order.agent.reduce(order, new_total)
 
+    def _take_bust(self, quantity: int) -> None:
+        """Busted shares do not return to the book, so a filled order counts as canceled."""
+        self._order.executed -= quantity
+        if self.status == "filled":
+            self.status = "canceled"
+
     def __repr__(self) -> str:
         limit = "market" if self.price is None else self.price
         shares = f"{self.filled} filled, {self.remaining} remaining"

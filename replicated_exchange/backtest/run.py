@@ -20,6 +20,7 @@ from oms.events.table import decode
 from oms.state.reference_data import HIGHEST_QUANTITY, Instrument
 from replicated_exchange.arguments import UNIT, price_units
 from replicated_exchange.backtest.desk import ACCOUNT, Desk, StrategyError
+from replicated_exchange.backtest.market import BacktestMarket
 from replicated_exchange.backtest.recorded import RecordedFlow
 from replicated_exchange.backtest.result import Recorder, Result
 from replicated_exchange.backtest.strategy import Strategy, attach, check_new
@@ -108,6 +109,7 @@ class _OwnEvents:
     def __init__(self, recorder: Recorder) -> None:
         self._recorder = recorder
         self._rejections = deque[str]()
+        self._rejected_changes = deque[tuple[int, str]]()
 
     def read(self, now_ns: int, events: Sequence[Event]) -> None:
         for event in events:
@@ -119,11 +121,18 @@ class _OwnEvents:
                 rejection = decode(event)
                 self._rejections.append(rejected(rejection).detail)
                 self._recorder.add_rejection(rejection.reason, self._rejections[-1])
+            elif event[0] == EventKind.CANCEL_REJECTED and event[1] == ACCOUNT:
+                refusal = decode(event)
+                self._rejected_changes.append((refusal.reason, rejected(refusal).detail))
 
     def reason_of(self, report: Report) -> str:
         """A report has only the code of a rejection. Reports arrive in the order of the events."""
         if report.kind is ReportKind.REJECTED:
             return self._rejections.popleft()
+        while self._rejected_changes:  # the change of an order that has ended has no report
+            code, sentence = self._rejected_changes.popleft()
+            if code == report.code:
+                return sentence
         return RejectReason(report.code).name.lower().replace("_", " ")
 
 
@@ -220,7 +229,7 @@ def _market(instruments: Sequence[Instrument], settings: Settings, start_ns: int
     kind = AccountType.MARGIN if settings.margin else AccountType.CASH
     funds = {ACCOUNT: Funds(kind, round(settings.cash * UNIT))}
     margin = SetMarginRules(CommandKind.SET_MARGIN_RULES, *US_RULES._replace(liquidates=0))
-    return OfflineMarket(instruments, funds, _fee_rates(settings), [margin], start_ns)
+    return BacktestMarket(instruments, funds, _fee_rates(settings), [margin], start_ns)
 
 
 def _fee_rates(settings: Settings) -> Sequence[RateRow]:

@@ -8,7 +8,7 @@ import logging
 from collections import deque
 from collections.abc import Awaitable, Callable, Coroutine, Sequence
 from contextlib import suppress
-from datetime import datetime
+from datetime import UTC, datetime
 from decimal import Decimal
 from functools import partial
 from typing import Any, Final, NamedTuple
@@ -35,7 +35,10 @@ STALE_S: Final = 5.0
 """An order or a change that has waited this long for its turn is not sent."""
 WAITING_MAX: Final = 10_000
 """Of the requests that wait for their turn, and of the trades that wait for the strategy."""
+WOULD_TRADE: Final = "POST_ONLY_WOULD_TRADE"
+_CANCELS_AT_ONCE: Final = 32
 _ACCOUNT_S: Final = 5.0
+_LAST_TRADES_S: Final = 5.0
 _TRADES_S: Final = 0.25
 """The pause between two reads of trades, which count against the key's rate limit."""
 _TRADES_READ: Final = 1_000
@@ -48,11 +51,13 @@ logger = logging.getLogger(__name__)
 
 
 class Refusal(NamedTuple):
-    """A request that has changed nothing. Equal `reason`s are counted together."""
+    """A request that has changed nothing. Equal `reason`s are counted together. It follows the
+    update with `sequence`."""
 
     request: Enter | Reduce | Replace | Cancel
     reason: str
     text: str
+    sequence: int
 
 
 class Statement(NamedTuple):
@@ -83,7 +88,7 @@ class News(NamedTuple):
 
 
 class StrategyLink:
-    """Only `notes` and `number_of` are used by the strategy's thread."""
+    """Only `notes`, `number_of` and `warning` are used by the strategy's thread."""
 
     def __init__(self, trader: AsyncTrader) -> None:
         self.notes = deque[Refusal | Trade]()
@@ -97,6 +102,10 @@ class StrategyLink:
         self._changes = 0
         self._shown: dict[str, tuple[Quote, Book | None] | None] = {}
         self._has_books = False
+        self._volumes: dict[str, int] = {}
+        """The volume of each instrument at the last read of its trades."""
+        self._last_trade_ids: dict[str, int] = {}
+        self._since = datetime.min.replace(tzinfo=UTC)
         self._loss = self._stream.loss
         self._tasks: list[asyncio.Task[None]] = []
 
@@ -104,6 +113,14 @@ class StrategyLink:
         """The number of an order of this strategy on its floor; 0 for any other order."""
         before, _, rest = order.client_order_id.partition(self._prefix)
         return 0 if before or not rest else int(rest.partition("-")[0])
+
+    def warning(self, why: object) -> str:
+        """The sentence for an end at which not all cancels were answered."""
+        return (
+            f"orders of the strategy may still be open ({why}): cancel those whose client order "
+            f"ID starts with {self._prefix}. `trader.cancel_all()` or DELETE /v1/orders cancels "
+            f"them together with the other web orders of account {self._trader.account}"
+        )
 
     async def listed(self, symbols: Sequence[str]) -> list[Instrument]:
         if self._trader.role != "trader":
@@ -124,7 +141,8 @@ class StrategyLink:
         self._spawn(self._send_requests())
         self._spawn(self._follow_account())
         if trades:
-            self._spawn(self._follow_trades(now))
+            self._since, self._volumes = now, {x: stream.quotes[x].volume for x in symbols}
+            self._spawn(self._follow_trades())
         return Start(now, asyncio.get_running_loop().time(), statement)
 
     async def step(self, requests: list[Request], position: int, until_s: float) -> News:
@@ -159,24 +177,49 @@ class StrategyLink:
         stream, now_s = self._stream, asyncio.get_running_loop().time()
         if keep_orders:
             self._requests.extend((now_s, each) for each in requests)
-        else:
-            while len(self._requests) > 1:
-                self._requests.pop()
-            under_way = [each.order for _, each in self._requests if isinstance(each, Enter)]
-            self._requests.extend((now_s, Cancel("", n)) for n in (*under_way, *self._orders))
-        stream.wake()
+            stream.wake()
+        while not keep_orders and len(self._requests) > 1:
+            self._requests.pop()
         try:
+            if not keep_orders:
+                await self._cancel_open()
             while left := len(self._requests):
                 self._raise_failure()
                 if not await stream.until(partial(self._is_past, left), self._patience_s):
                     raise Unavailable("the exchange does not answer")
-            if not keep_orders and any(each.is_open for each in self._orders.values()):
-                raise ExchangeError("the exchange has refused a cancel")
+            if not keep_orders:
+                await self._cancel_open()  # the request that was under way may have entered one
         except ExchangeError as error:
-            raise OutcomeUnknown(
-                f"orders of the strategy may still be open ({error}): cancel those whose client "
-                f"order ID starts with {self._prefix}"
-            ) from error
+            raise OutcomeUnknown(self.warning(error)) from error
+
+    async def _cancel_open(self) -> None:
+        """A mass cancel would take the account's other orders, too."""
+        waiting = deque(each for each in self._orders.values() if each.is_open)
+        failures: list[ExchangeError] = []
+
+        async def cancel_waiting() -> None:
+            while waiting:
+                try:
+                    await self._trader.cancel(waiting.popleft())
+                except Rejected as refusal:
+                    failures.append(refusal)
+                except ExchangeError as error:
+                    failures.append(error)
+                    return
+
+        await asyncio.gather(*(cancel_waiting() for _ in range(_CANCELS_AT_ONCE)))
+        if failures and any(each.is_open for each in self._orders.values()):
+            raise failures[0]
+
+    async def last_trades(self) -> list[Trade]:
+        """The trades that the strategy has not got yet. Call it after `close`."""
+        if self._volumes:
+            with suppress(TimeoutError, ExchangeError):
+                async with asyncio.timeout(_LAST_TRADES_S):
+                    await asyncio.sleep(_TRADES_S)  # the quotes follow the trades by a moment
+                    for symbol in self._traded():
+                        await self._read_trades(symbol)
+        return [each for each in self.notes if isinstance(each, Trade)]
 
     async def close(self) -> None:
         for task in self._tasks:
@@ -224,6 +267,8 @@ class StrategyLink:
         order = self._orders.get(request.order)
         if not isinstance(request, Enter) and not (order and order.is_open):
             return
+        if isinstance(request, Reduce) and order and request.quantity >= order.quantity:
+            return  # an earlier request has lowered it further
         try:
             if isinstance(request, Cancel):
                 while order and order.is_open:
@@ -235,9 +280,16 @@ class StrategyLink:
             self._orders[request.order] = await _until_known(self._call_for(request, order))
         except Rejected as refusal:
             if refusal.code != ORDER_IS_CLOSED:
-                self.notes.append(Refusal(request, refusal.reason or str(refusal), str(refusal)))
+                self._refuse(request, refusal.reason or str(refusal), refusal)
+            if refusal.reason == WOULD_TRADE:  # as in a backtest, a replace ends such an order
+                await self._send(since_s, Cancel("", request.order))
         except Unavailable as error:
-            self.notes.append(Refusal(request, "UNAVAILABLE", str(error)))
+            self._refuse(request, "UNAVAILABLE", error)
+
+    def _refuse(
+        self, request: Enter | Reduce | Replace | Cancel, reason: str, error: ExchangeError
+    ) -> None:
+        self.notes.append(Refusal(request, reason, str(error), self._stream.position))
 
     def _call_for(
         self, request: Enter | Reduce | Replace, order: Order | None
@@ -270,29 +322,28 @@ class StrategyLink:
             with suppress(Unavailable):
                 self._statement = await self._read_account()
 
-    async def _follow_trades(self, since: datetime) -> None:
+    async def _follow_trades(self) -> None:
         """The stream has only the volume, so the trades are read when that has changed."""
-        quotes = self._stream.quotes
-        volumes = {symbol: quotes[symbol].volume for symbol in self._shown}
-        last_ids: dict[str, int] = {}
-
-        def traded() -> list[str]:
-            return [each for each, volume in volumes.items() if quotes[each].volume != volume]
-
-        while await self._stream.until(traded, None):
-            for symbol in traded():
-                volume = quotes[symbol].volume
+        while await self._stream.until(self._traded, None):
+            for symbol in self._traded():
                 with suppress(Unavailable):
-                    trades = await self._trader.trades(symbol, _TRADES_READ)
-                    last_id = last_ids.get(symbol, 0)
-                    new = [x for x in trades if int(x.trade_id) > last_id and x.time >= since]
-                    if len(new) == _TRADES_READ or len(self.notes) > WAITING_MAX:
-                        logger.warning("the strategy is too slow for all trades of %s", symbol)
-                    self.notes.extend(new[: max(WAITING_MAX - len(self.notes), 0)])
-                    last_ids[symbol] = max((int(x.trade_id) for x in new), default=last_id)
-                    volumes[symbol] = volume
-                    self._stream.wake()
+                    await self._read_trades(symbol)
                 await asyncio.sleep(_TRADES_S)
+
+    def _traded(self) -> list[str]:
+        quotes = self._stream.quotes
+        return [each for each, volume in self._volumes.items() if quotes[each].volume != volume]
+
+    async def _read_trades(self, symbol: str) -> None:
+        volume, last_id = self._stream.quotes[symbol].volume, self._last_trade_ids.get(symbol, 0)
+        trades = await self._trader.trades(symbol, _TRADES_READ)
+        new = [x for x in trades if int(x.trade_id) > last_id and x.time >= self._since]
+        if len(new) == _TRADES_READ or len(self.notes) > WAITING_MAX:
+            logger.warning("the strategy is too slow for all trades of %s", symbol)
+        self.notes.extend(new[: max(WAITING_MAX - len(self.notes), 0)])
+        self._last_trade_ids[symbol] = max((int(x.trade_id) for x in new), default=last_id)
+        self._volumes[symbol] = volume
+        self._stream.wake()
 
 
 async def _until_known(call: Callable[[], Awaitable[Order]]) -> Order:

@@ -11,13 +11,14 @@ import math
 from collections.abc import Mapping, Sequence
 from contextlib import suppress
 from decimal import Decimal
+from operator import attrgetter
 from typing import Final
 
 from oms.events import Liquidity, TradingState
 from oms.state.reference_data import Instrument
 from replicated_exchange.arguments import UNIT
 from replicated_exchange.backtest import Fill, Result, Strategy
-from replicated_exchange.backtest.desk import Desk
+from replicated_exchange.backtest.desk import Desk, Order
 from replicated_exchange.backtest.result import Recorder
 from replicated_exchange.backtest.run import MOST_SYMBOLS
 from replicated_exchange.backtest.strategy import attach, check_new
@@ -27,17 +28,25 @@ from replicated_exchange.clients.async_trader import AsyncTrader
 from replicated_exchange.clients.errors import ExchangeError, OutcomeUnknown
 from replicated_exchange.clients.loop_thread import Run
 from replicated_exchange.clients.orders import Update
-from replicated_exchange.live.strategy_link import News, Refusal, Statement, StrategyLink
+from replicated_exchange.live.strategy_link import (
+    WOULD_TRADE,
+    News,
+    Refusal,
+    Statement,
+    StrategyLink,
+)
 from replicated_exchange.market import messages
 from replicated_exchange.market.floor import Floor
-from replicated_exchange.market.messages import SECOND_NS, Enter, Report, ReportKind, Request
+from replicated_exchange.market.messages import (
+    SECOND_NS,
+    Enter,
+    Replace,
+    Report,
+    ReportKind,
+    Request,
+)
 
 STREAMED_LEVELS: Final = 20
-_STATES: Final = {
-    "trading": TradingState.TRADING,
-    "auction": TradingState.AUCTION_CALL,
-    "halted": TradingState.HALTED,
-}
 _EARLY_NS: Final = 1_000
 """A loop may wake a little before its time, and a float is less exact than the floor's clock."""
 
@@ -75,11 +84,12 @@ class StrategyRun:
         self._depth = strategy.depth
         self._numbers: dict[str, int] = {}
         """The number on the floor of each open order of the strategy, by its ID."""
-        self._fills: dict[tuple[str, str], Fill] = {}
+        self._fills: dict[tuple[str, str], tuple[Fill, Order]] = {}
         """By order ID and trade ID, for busts."""
         self._last_fill = 0
         self._statement: Statement | None = None
         self._reason = ""
+        self._is_finished = False
         self._requests: list[Request] = []
 
         news = call(self._link.news(self._position))
@@ -93,20 +103,31 @@ class StrategyRun:
         attach(strategy, self._desk, self._end_ns, seed)
 
     def run(self, keep_orders: bool) -> Result:
-        """Trade until the end or Ctrl-C. Raises StrategyError."""
+        """Trade until the end or Ctrl-C. Raises StrategyError, OutcomeUnknown, and after a second
+        Ctrl-C a KeyboardInterrupt whose text says that orders may be open."""
         try:
-            with suppress(KeyboardInterrupt):
-                self._trade()
+            self._trade_and_finish(keep_orders)
+        except KeyboardInterrupt:
+            if self._is_finished:
+                raise
+            raise KeyboardInterrupt(self._link.warning("the end was interrupted")) from None
+        self._desk.stop()
+        assert self.result is not None, "_finish sets it"
+        return self.result
+
+    def _trade_and_finish(self, keep_orders: bool) -> None:
+        try:
+            self._trade()
+        except KeyboardInterrupt:
+            self._finish(keep_orders, is_interrupted=True)
         except BaseException as failure:
             try:
                 self._finish(keep_orders)
             except OutcomeUnknown as unknown:
                 raise unknown from failure
             raise
-        self._finish(keep_orders)
-        self._desk.stop()
-        assert self.result is not None, "_finish sets it"
-        return self.result
+        else:
+            self._finish(keep_orders, is_time_over=True)
 
     def _trade(self) -> None:
         floor = self._floor
@@ -121,13 +142,25 @@ class StrategyRun:
                 now_ns = int(next_ns)
             self._take(news, int(min(now_ns, self._end_ns)))
 
-    def _finish(self, keep_orders: bool) -> None:
+    def _finish(
+        self, keep_orders: bool, *, is_interrupted: bool = False, is_time_over: bool = False
+    ) -> None:
         """The last fills reach the account and the result, but no longer the strategy."""
         desk = self._desk
-        desk.is_stopped = True
         try:
-            self._call(self._link.finish(self._requests, keep_orders))
+            try:
+                self._call(self._link.finish(self._requests, keep_orders))
+            except KeyboardInterrupt:
+                if is_interrupted:
+                    raise
+                self._call(self._link.finish([], keep_orders))  # only a second one stops it
+            self._is_finished = True
+            if is_time_over:
+                self._call(self._link.close())
+                for trade in self._call(self._link.last_trades()):
+                    self._take_trade(trade)
         finally:
+            desk.is_stopped = True
             with suppress(ExchangeError):
                 self._call(self._link.close())
                 news = self._call(self._link.news(self._position))
@@ -146,16 +179,21 @@ class StrategyRun:
         """Timers that are due see the present market."""
         floor = self._floor
         floor.now_ns = max(floor.now_ns, now_ns)
-        for update in news.updates:
-            self._position = update.sequence
-            floor.schedule(now_ns, self._take_update, (update,))
+        notes = [self._link.notes.popleft() for _ in range(news.notes)]
+        refusals = [each for each in notes if isinstance(each, Refusal)]
+        events: list[Update | Refusal] = [*news.updates, *refusals]
+        for event in sorted(events, key=attrgetter("sequence")):
+            if isinstance(event, Refusal):
+                floor.schedule(now_ns, self._take_refusal, (event,))
+            else:
+                self._position = event.sequence
+                floor.schedule(now_ns, self._take_update, (event,))
         self._position = news.position
         for quote, book in news.markets:
             self._take_market(quote, book)
-        for _ in range(news.notes):
-            note = self._link.notes.popleft()
-            take = self._take_refusal if isinstance(note, Refusal) else self._take_trade
-            floor.schedule(now_ns, take, (note,))
+        for note in notes:
+            if isinstance(note, values.Trade):
+                floor.schedule(now_ns, self._take_trade, (note,))
         self._act(now_ns)
         if news.statement is not None and news.statement is not self._statement:
             self._take_statement(news.statement)
@@ -177,7 +215,7 @@ class StrategyRun:
             )
             best = *(bids[0] if bids else (0, 0)), *(asks[0] if asks else (0, 0))
             floor.set_book(now_ns, symbol, best, bids, asks)
-        floor.set_state(now_ns, symbol, _STATES[quote.state])
+        floor.set_state(now_ns, symbol, TradingState[quote.state.upper()])
 
     def _take_trade(self, trade: values.Trade) -> None:
         now_ns, price = self._floor.now_ns, _units(trade.price)
@@ -188,14 +226,22 @@ class StrategyRun:
     # ---- orders ----
 
     def _take_refusal(self, refusal: Refusal) -> None:
-        is_new = isinstance(refusal.request, Enter)
-        if is_new:
-            self._recorder.add_rejection(refusal.reason, refusal.text)
-        if order := self._floor.orders.get(refusal.request.order):
-            order.is_canceling = False
-        self._reason = refusal.text
-        kind = ReportKind.REJECTED if is_new else ReportKind.CHANGE_REJECTED
-        self._floor.deliver(Report(kind, refusal.request.order))
+        request = refusal.request
+        is_new, order = isinstance(request, Enter), self._floor.orders.get(request.order)
+        if order is None:
+            return
+        if refusal.reason == WOULD_TRADE:  # no rejection in a backtest: the order is canceled
+            if isinstance(request, Replace):  # the link has sent the cancel
+                report = Report(ReportKind.REPLACED, request.order, order.leaves, request.price)
+            else:
+                report = Report(ReportKind.CANCELED, request.order)
+        else:
+            if is_new:
+                self._recorder.add_rejection(refusal.reason, refusal.text)
+            order.is_canceling, self._reason = False, refusal.text
+            kind = ReportKind.REJECTED if is_new else ReportKind.CHANGE_REJECTED
+            report = Report(kind, request.order)
+        self._floor.deliver(report)
 
     def _take_update(self, update: Update) -> None:
         order_id, fill = update.order.id, update.fill
@@ -207,26 +253,28 @@ class StrategyRun:
             self._last_fill = update.sequence
             self._take_fill(number, fill, is_busted=update.event == "busted")
         elif update.event != "rejected":  # its refusal has the sentence
-            leaves = update.quantity - update.filled if is_open else 0
-            self._floor.deliver(Report(ReportKind.REPLACED, number, leaves, _units(update.price)))
+            kind = ReportKind.REPLACED if is_open else ReportKind.CANCELED
+            leaves = update.quantity - update.filled
+            self._floor.deliver(Report(kind, number, leaves, _units(update.price)))
 
     def _take_fill(self, number: int, fill: values.Fill, *, is_busted: bool) -> None:
         price, fee, key = _units(fill.price), _units(fill.fee), (fill.order_id, fill.trade_id)
-        side, order = "buy" if fill.side == "buy" else "sell", self._floor.orders.get(number)
+        side, order = "buy" if fill.side == "buy" else "sell", self._desk.open_orders.get(number)
         if order is not None and not is_busted:
             liquidity = fill.liquidity or "removed"  # an older gateway does not report it
             time = day_seconds(self._floor.now_ns)
-            self._fills[key] = Fill(
+            shown = Fill(
                 time, fill.symbol, side, fill.quantity, price / UNIT, fee / UNIT, liquidity
             )
-            self._recorder.add_fill(self._fills[key])
+            self._fills[key] = shown, order
+            self._recorder.add_fill(shown)
             facts = fill.quantity, price, fee, Liquidity[liquidity.upper()]
             self._floor.deliver(Report(ReportKind.EXECUTED, number, *facts))
             return
         if is_busted and key in self._fills:
-            self._recorder.remove_fill(self._fills.pop(key))
-            if order is not None:
-                order.executed -= fill.quantity
+            shown, order = self._fills.pop(key)
+            self._recorder.remove_fill(shown)
+            order._take_bust(fill.quantity)
         sign = -1 if is_busted else 1
         bought = sign * (fill.quantity if side == "buy" else -fill.quantity)
         self._desk.holding(fill.symbol).position += bought

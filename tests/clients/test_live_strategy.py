@@ -5,12 +5,14 @@ import os
 import signal
 import subprocess
 import sys
+from contextlib import suppress
 from pathlib import Path
 
 import pytest
 
 from replicated_exchange import Exchange, OutcomeUnknown, Strategy, StrategyError, backtest
 from replicated_exchange.backtest import Settings, loading, result
+from replicated_exchange.live.strategy_link import StrategyLink
 
 QUOTER = Path(__file__).parents[2] / "examples" / "backtest_quoter.py"
 
@@ -167,6 +169,68 @@ def test_an_exception_or_ctrl_c_cancels_the_orders_unless_they_are_kept(ann):
     assert len(ann.open_orders()) == 1
 
 
+def test_a_bust_reaches_orders_that_have_ended_and_open_ones(exchange, ann, bob):
+    bob.sell("AAPL", 8, 100)
+    orders = []
+    strategy = Script(
+        lambda s: orders.extend(s.buy("AAPL", 5, 100) for _ in range(2)),
+        lambda _: [exchange.run("bust", each.trade_id) for each in ann.fills()],
+    )
+    run(ann, strategy, keep_orders=True)
+    assert [(x.status, x.filled, x.remaining) for x in orders] == [
+        ("canceled", 0, 0),
+        ("open", 0, 2),
+    ]
+    assert strategy.told[-1] == ("stop", 0, 1_000_000)
+
+
+def test_the_trades_of_the_last_moment_arrive_before_the_stop(exchange, ann, bob):
+    class Counter(Script):
+        def on_trade(self, trade):
+            self.told.append(trade.quantity)
+
+    buyer = exchange.trader("ACC3")
+    bob.sell("AAPL", 500, 100)
+    strategy = Counter(lambda _: [buyer.buy("AAPL", 1, 100) for _ in range(130)])
+    run(ann, strategy, 1.5)
+    assert strategy.told == [1] * 130 + [("stop", 0, 1_000_000)]
+
+
+def test_the_last_cancels_do_not_wait_for_each_other(ann, monkeypatch):
+    cancel, under_way, most = ann._core.cancel, set(), []
+
+    async def counted(order):
+        under_way.add(order)
+        most.append(len(under_way))
+        await cancel(order)
+        under_way.remove(order)
+
+    monkeypatch.setattr(ann._core, "cancel", counted)
+    found = run(ann, Script(lambda s: [s.buy("AAPL", 1, 99) for _ in range(200)]), 2)
+    assert (found.orders, max(most), ann.open_orders()) == (200, 32, [])
+
+
+def test_a_first_ctrl_c_does_not_stop_the_last_cancels(ann, monkeypatch):
+    def interrupt(*_):
+        monkeypatch.undo()
+        raise KeyboardInterrupt
+
+    monkeypatch.setattr(StrategyLink, "finish", interrupt)
+    assert run(ann, Script(lambda s: s.buy("AAPL", 1, 99)), 2).orders == 1
+    assert [each.status for each in ann.orders()] == ["canceled"]
+
+
+def test_a_second_ctrl_c_says_that_orders_may_be_open(ann, monkeypatch):
+    def interrupt(*_):
+        raise KeyboardInterrupt
+
+    monkeypatch.setattr(StrategyLink, "finish", interrupt)
+    with pytest.raises(KeyboardInterrupt, match=r"may still be open.*cancel_all") as second:
+        ann.run(Script(lambda s: s.buy("AAPL", 1, 99), interrupt))
+    (order,) = ann.open_orders()
+    assert order.client_order_id.removesuffix("1") in str(second.value)
+
+
 def test_an_outage_loses_no_order_and_sends_no_stale_one(exchange, ann, bob):
     gateways = ("gateway-web-1", "gateway-web-2")
     bob.sell("AAPL", 100, 100)
@@ -245,9 +309,10 @@ def test_the_command(live, tmp_path):
     with start("--config", str(live.config_path), "--set", "size=10", "--json") as child:
         said = [child.stderr.readline(), child.stderr.readline()]
         child.send_signal(signal.SIGINT)
-        facts = json.loads(child.communicate(timeout=60)[0])
+        printed, rest = child.communicate(timeout=60)
     assert "Bidder for account ACC1" in said[0]
-    assert (said[1], child.returncode) == ("filled\n", 0)
+    assert (said[1], child.returncode) == ("filled\n", 0), rest
+    facts = json.loads(printed)
     assert (facts["parameters"]["size"], facts["shares"], ann.open_orders()) == (10, 3, [])
 
     bob.sell("AAPL", 3, 100)
@@ -256,6 +321,18 @@ def test_the_command(live, tmp_path):
     assert (child.returncode, ann.open_orders()) == (1, [])
     assert "profit after fees" in printed
     assert (said.count('File "'), "on purpose" in said) == (1, True)
+
+    bob.sell("AAPL", 3, 100)
+    with start("--url", live.web_url, "--set", "size=10") as child:
+        assert child.stdout.readline() == "filled\n"
+        live.kill("gateway-web-1")
+        while child.poll() is None:
+            child.send_signal(signal.SIGINT)
+            with suppress(subprocess.TimeoutExpired):
+                child.wait(3)
+        said = child.communicate(timeout=60)[1]
+    live.restart("gateway-web-1")
+    assert (child.returncode, "may still be open" in said, ann.cancel_all()) == (130, True, 1)
 
     with start("--cash", "5") as child:
         said = child.communicate(timeout=60)[1]
