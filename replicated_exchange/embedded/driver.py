@@ -7,8 +7,8 @@ import contextlib
 import os
 import threading
 from collections.abc import Coroutine
-from concurrent.futures import Future
 from functools import partial
+from queue import SimpleQueue
 from typing import Any, TypeVar
 
 from replicated_exchange.embedded.fibers import block, in_fiber
@@ -42,7 +42,7 @@ class Driver:
         if self._is_closed:
             work.close()
             raise RuntimeError("this exchange is closed: start another one")
-        result: Future[asyncio.Task[T]] = Future()
+        ended: SimpleQueue[None] = SimpleQueue()  # Ctrl-C cannot leave it locked
         tasks: list[asyncio.Task[T]] = []
 
         def begin() -> None:
@@ -52,8 +52,8 @@ class Driver:
         def cancel() -> None:
             tasks[0].cancel()
 
-        def end(task: asyncio.Task[T]) -> None:
-            result.set_result(task)
+        def end(_: asyncio.Task[T]) -> None:
+            ended.put(None)
             if self._is_virtual:
                 self._loop.stop()
 
@@ -62,12 +62,14 @@ class Driver:
             if self._is_virtual:
                 self._may_run.release()
             try:
-                return result.result().result()
+                ended.get()
+            except BaseException:
+                self._loop.call_soon_threadsafe(cancel)
+                raise
             finally:
-                if not result.done():
-                    self._loop.call_soon_threadsafe(cancel)
                 if self._is_virtual:
                     self._has_stopped.acquire()
+        return tasks[0].result()
 
     def close(self) -> None:
         """End all tasks, the loop and the thread."""

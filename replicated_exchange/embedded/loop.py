@@ -119,7 +119,7 @@ class EmbeddedLoop(asyncio.SelectorEventLoop):
 
     def descriptors(self) -> set[int]:
         """The sockets of all hosts."""
-        return {*self.poller.get_map(), *self._inner._transports}
+        return {key.fd for key in self.poller.get_map().values()} | {*self._inner._transports}
 
     # --- faults ---
 
