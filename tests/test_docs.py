@@ -4,13 +4,12 @@ from __future__ import annotations
 
 import re
 from dataclasses import fields
-from pathlib import Path
 
 import pytest
+from support.markdown import ROOT, anchors, prose
 
 from exchange.config.file import TABLES
 
-ROOT = Path(__file__).parents[1]
 BUILT = {"build", "dist"}
 PAGES = sorted(
     page
@@ -18,28 +17,8 @@ PAGES = sorted(
     if page.relative_to(ROOT).parts[0] not in BUILT
 )
 INTERFACES = ("fix.md", "market-data.md", "ouch.md", "web.md")
-_BLOCK = re.compile(r"^```.*?^```$", re.DOTALL | re.MULTILINE)
 _CODE = re.compile(r"`[^`\n]+`")
 _LINK = re.compile(r"\]\(([^)\s]+)\)")
-_HEADING = re.compile(r"^#+ +(.+?) *$", re.MULTILINE)
-
-
-def prose(page: Path) -> str:
-    """A page without its code blocks."""
-    return _BLOCK.sub("", page.read_text(encoding="utf-8"))
-
-
-def anchors(page: Path) -> set[str]:
-    """The anchors that GitHub gives to the headings of a page."""
-    found: set[str] = set()
-    for heading in _HEADING.findall(prose(page)):
-        text = re.sub(r"\[([^]]*)\]\([^)]*\)", r"\1", heading)
-        slug = re.sub(r"[^\w\- ]", "", text.lower()).replace(" ", "-")
-        count = 0
-        while (anchor := f"{slug}-{count}" if count else slug) in found:
-            count += 1
-        found.add(anchor)
-    return found
 
 
 @pytest.mark.parametrize("page", PAGES, ids=lambda page: str(page.relative_to(ROOT)))

@@ -13,7 +13,7 @@ from typing import Final
 
 from cluster import system
 
-__all__ = ["aiohttp", "web"]
+__all__ = ["aiohttp", "forget_servers", "web"]
 
 _AUTHORITIES: Final = "SSL_CERT_FILE"
 """Where OpenSSL looks for the file of the machine's authorities, if it is set."""
@@ -36,3 +36,8 @@ finally:
 # The age of an idle connection is all that aiohttp's client does not take from the loop's clock. In
 # virtual time, the speed of the machine would decide whether it is used again.
 vars(aiohttp.connector)["monotonic"] = system.monotonic
+
+
+def forget_servers() -> None:
+    """Empty aiohttp's cache of handlers, which would keep closed services in memory."""
+    sys.modules["aiohttp.web_app"]._cached_build_middleware.cache_clear()

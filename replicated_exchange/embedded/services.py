@@ -11,6 +11,7 @@ from typing import TYPE_CHECKING, Any, Final
 
 from cluster import process_metrics, system
 from cluster.http import CONDITION_S
+from cluster.server.http_library import forget_servers
 from exchange import processes
 from exchange.config.file import Config, load
 from exchange.config.process_table import NODE, POST_TRADE
@@ -142,6 +143,7 @@ class Services:
         for are_nodes in (False, True):
             some = [e for e in self.running.values() if (e.process.kind is NODE) == are_nodes]
             await asyncio.gather(*(each.stop() for each in some))
+        forget_servers()
 
     def check(self) -> None:
         """Raise EmbeddedError if a service has ended with an error."""

@@ -8,7 +8,7 @@ import re
 import pytest
 from alert_cases import CASES, promtool_tests
 from services.monitors import check
-from test_docs import ROOT, anchors
+from support.markdown import ROOT, anchors
 
 from deploy.configuration import MONITORING, monitoring_files
 from exchange.monitoring.files import RULES

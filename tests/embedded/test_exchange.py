@@ -14,6 +14,7 @@ import sys
 import threading
 import time
 import urllib.request
+import weakref
 from concurrent.futures import ThreadPoolExecutor
 from pathlib import Path
 
@@ -70,6 +71,10 @@ def test_an_exchange_leaves_nothing_behind(start, shared, recwarn, caplog, capsy
     assert (capsys.readouterr(), caplog.records) == (("", ""), [])
     with pytest.raises(RuntimeError, match="closed"):
         exchange.settle()
+    loop = weakref.ref(exchange._services.loop)
+    del exchange
+    gc.collect()
+    assert loop() is None
 
 
 def test_the_examples_of_the_manual_run(capsys):
@@ -271,7 +276,7 @@ def test_a_service_that_fails_is_reported_with_its_log(tmp_path):
     with pytest.raises(EmbeddedError, match=r"gateway-fix\.log"):
         exchange.close()
     log = (tmp_path / "kept/data/log/gateway-fix.log").read_text()
-    assert re.search(r"^2027-03-01T15:00:\S+ CRITICAL .*in use", log, re.MULTILINE)
+    assert re.search(r"^2027-03-01T15:00:\S+ ERROR .*in use", log, re.MULTILINE)
 
 
 @pytest.mark.slow

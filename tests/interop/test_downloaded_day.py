@@ -17,8 +17,8 @@ from alpaca.data.historical import StockHistoricalDataClient
 from alpaca.data.requests import StockQuotesRequest, StockTradesRequest
 from busy_day import FIX_CLIENTS, OUCH_USERS, SEED, ReducingTrader
 from meatpy.itch50 import ITCH50MessageReader
+from meatpy_books import TheirBooks
 from support.web_lab import Key, WebLab, web_lab
-from test_meatpy import TheirBooks
 
 from exchange.http_client import get_json
 from harness.local import WITH_POST_TRADE, wait_for

@@ -4,17 +4,16 @@ from __future__ import annotations
 
 import random
 from collections.abc import Iterator
-from datetime import datetime
 from pathlib import Path
 from typing import Any
 
 import pytest
 from busy_day import Day
 from every_type import every_type
-from meatpy.itch50 import ITCH50MarketProcessor, ITCH50MessageReader
-from meatpy.itch50.itch50_market_message import ITCH50MarketMessage
+from meatpy.itch50 import ITCH50MessageReader
+from meatpy_books import TheirBooks
 
-from marketdata.depth import InstrumentBook, MarketDepth, PriceLevel
+from marketdata.depth import InstrumentBook, MarketDepth
 from protocols import itch50
 from protocols.binaryfile import frame
 from protocols.itch50_messages import SideCode
@@ -25,48 +24,6 @@ COMPARE_EVERY = 25
 """Messages between two comparisons of all books."""
 MEATPY_CANNOT = "O"
 """Its Direct Listing message has a field too many: it wants 52 bytes, ITCH 5.0 has 48."""
-
-
-class TheirBooks:
-    """One processor per symbol, as MeatPy wants it; each gets the whole feed."""
-
-    def __init__(self, symbols: list[str]) -> None:
-        today = datetime(2026, 1, 1)
-        self._processors = {one: ITCH50MarketProcessor(one, today) for one in symbols}
-
-    def process(self, message: ITCH50MarketMessage) -> None:
-        for processor in self._processors.values():
-            processor.process_message(message)
-
-    def levels(self, symbol: str) -> tuple[list[PriceLevel], list[PriceLevel]]:
-        """Bids and asks, best first. Before the first order there is no book."""
-        book = self._processors[symbol].current_lob
-        if book is None:
-            return [], []
-        bids, asks = (
-            [
-                PriceLevel(one.price, sum(o.volume for o in one.queue), len(one.queue))
-                for one in side
-            ]
-            for side in (book.bid_levels, book.ask_levels)
-        )
-        return bids, asks
-
-    def orders(self, symbol: str) -> tuple[list[tuple[int, int]], list[tuple[int, int]]]:
-        """(reference number, shares) of bids and asks in priority."""
-        book = self._processors[symbol].current_lob
-        if book is None:
-            return [], []
-        bids, asks = (
-            [(order.order_id, order.volume) for level in side for order in level.queue]
-            for side in (book.bid_levels, book.ask_levels)
-        )
-        return bids, asks
-
-    def check_priority(self) -> None:
-        """Raises when an execution was not of the oldest order at the best price."""
-        for processor in self._processors.values():
-            processor.processing_done()
 
 
 def our_orders(book: InstrumentBook, side: SideCode) -> list[tuple[int, int]]:
