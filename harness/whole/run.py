@@ -6,6 +6,7 @@ import asyncio
 import contextlib
 import gc
 import hashlib
+import logging
 import tempfile
 import time
 import traceback
@@ -79,13 +80,20 @@ def run_seed(seed: int, rounds: int = ROUNDS) -> Outcome:
     draw, begun_s = Draw(seed), time.process_time()
     loop = EmbeddedLoop(_MONDAY_NS + draw.chance("weekday").randrange(5) * _DAY_NS, seed)
     with tempfile.TemporaryDirectory(prefix="exchange-whole-") as folder:
+        logging.getLogger("asyncio").addFilter(_is_error)
         gc.disable()  # when it runs depends on earlier seeds of this process
         try:
             outcome = loop.run(_outcome(draw, Path(folder), rounds))
         finally:
             loop.finish()
             gc.enable()
+            logging.getLogger("asyncio").removeFilter(_is_error)
     return outcome._replace(cpu_s=time.process_time() - begun_s)
+
+
+def _is_error(record: logging.LogRecord) -> bool:
+    """asyncio warns of writes to a link that has just broken."""
+    return record.levelno >= logging.ERROR
 
 
 async def _outcome(draw: Draw, folder: Path, rounds: int) -> Outcome:
