@@ -13,7 +13,7 @@ from replicated_exchange.embedded import ports
 
 
 def another_process_reserves(*each: list[int]) -> list[bool]:
-    program = f"from harness import ports; print(*map(ports.reserve, {each}))"
+    program = f"from replicated_exchange.embedded import ports; print(*map(ports.reserve, {each}))"
     asked = subprocess.run(
         [sys.executable, "-c", program], capture_output=True, text=True, check=True
     )
@@ -23,7 +23,7 @@ def another_process_reserves(*each: list[int]) -> list[bool]:
 def is_locked(port: int) -> bool:
     """Whether another process sees a lock. Unlike reserve(), this takes any number."""
     program = (
-        "import fcntl; from harness import ports;"
+        "import fcntl; from replicated_exchange.embedded import ports;"
         f"print(ports._lock({port}, fcntl.LOCK_EX | fcntl.LOCK_NB))"
     )
     return subprocess.check_output([sys.executable, "-c", program], text=True) == "False\n"
@@ -62,7 +62,8 @@ def test_the_ports_of_added_nodes_are_reserved_too() -> None:
 
 def test_another_temporary_folder_does_not_hide_the_reservations(tmp_path) -> None:
     program = (
-        f"import tempfile; from harness import ports; tempfile.tempdir = '{tmp_path}';"
+        f"import tempfile; from replicated_exchange.embedded import ports;"
+        f"tempfile.tempdir = '{tmp_path}';"
         f"print(ports.reserve([{ports.free_port()}]))"
     )
     assert subprocess.check_output([sys.executable, "-c", program], text=True) == "False\n"

@@ -10,7 +10,6 @@ import os
 import re
 import signal
 import threading
-import time
 from pathlib import Path
 from typing import Any
 
@@ -103,7 +102,7 @@ def test_strangers_cause_a_line_a_second(
     monkeypatch: pytest.MonkeyPatch, caplog: pytest.LogCaptureFixture
 ) -> None:
     now_s = [1_000.0]
-    monkeypatch.setattr(time, "monotonic", lambda: now_s[0])
+    monkeypatch.setattr("cluster.system.monotonic", lambda: now_s[0])
     limited = LimitedLog(logging.getLogger("port"))
     for number in range(10_000):
         limited.warning("%d has sent nonsense", number)
