@@ -145,14 +145,8 @@ demo: $(VENV)/.runtime  ## a real exchange; its leader is killed (KEEP=1: then a
 test-quick: $(VENV)/.test  ## the suite for each commit: minutes
 	$(PYTEST) $(WORKERS) -m "$(LOCAL) and (quick or not (slow or long or processes))" $(ARGS)
 
-# Tests that compute would take the processors from exchanges that have timeouts, so they go first.
 test: $(VENV)/.test  ## the suite, as CI runs it; it needs nothing but this machine
-ifeq ($(ARGS)$(MARKS),)
-	$(PYTEST) $(MORE_WORKERS) $(SLOWEST) -m "$(LOCAL) and not long and not processes"
-	$(PYTEST) $(MORE_WORKERS) $(SLOWEST) -m "$(LOCAL) and not long and processes"
-else
-	$(PYTEST) $(MORE_WORKERS) -m "$(LOCAL) and not long$(AND_MARKS)" $(ARGS)
-endif
+	$(PYTEST) $(MORE_WORKERS) --no-loadscope-reorder $(SLOWEST) -m "$(LOCAL) and not long$(AND_MARKS)" $(ARGS)
 
 .PHONY: test-long
 test-long: $(VENV)/.test  ## the rest: long tests and further seeds (SHARE=7/20: one share)

@@ -41,6 +41,8 @@ NEVER_CALM = {"cluster", "sites"}
 """Folders whose subject is the failure of nodes."""
 SEEDS_OF_EACH_RUN = 2
 """The further seeds of a random test are `long`, unless it has a make target of its own."""
+RARE_COLLECTIONS = (50_000, 10, 10)
+"""Python would scan the young objects 70 times as often. Each test file ends with a collection."""
 DESCRIPTORS_NEEDED = 4_096
 """Some tests open more than the 1,024 that many systems allow by default."""
 DESCRIPTORS_LEFT_MAX = 100
@@ -82,7 +84,8 @@ def pytest_collection_modifyitems(items: list[pytest.Item]) -> None:
     """Add the markers that follow from a test's fixtures and parameters, and its group.
 
     One worker runs all tests of a group. The tests of a file are a group, because they share
-    fixtures, unless they name a group themselves."""
+    fixtures, unless they name a group themselves. Tests with processes come last, because tests
+    that compute would take the processors from exchanges that have timeouts."""
     seeds_of: dict[str, list[object]] = {}
     with_variants: set[str] = set()
     for item in items:
@@ -104,7 +107,9 @@ def pytest_collection_modifyitems(items: list[pytest.Item]) -> None:
                 item.add_marker("long")
             with_variants.add(name)
         if not item.get_closest_marker("xdist_group"):
-            item.add_marker(pytest.mark.xdist_group(str(item.path)))
+            kind = " with processes" if item.get_closest_marker(PROCESSES) else ""
+            item.add_marker(pytest.mark.xdist_group(f"{item.path}{kind}"))
+    items.sort(key=lambda item: item.get_closest_marker(PROCESSES) is not None)
 
 
 @pytest.hookimpl(tryfirst=True)
@@ -154,6 +159,7 @@ class ExchangeGuard:
 
 def pytest_configure(config: pytest.Config) -> None:
     config.pluginmanager.register(ExchangeGuard())
+    gc.set_threshold(*RARE_COLLECTIONS)
     # A shell starts background jobs with SIGINT ignored, which the tests' processes would inherit.
     if signal.getsignal(signal.SIGINT) is signal.SIG_IGN:
         signal.signal(signal.SIGINT, signal.default_int_handler)

@@ -325,7 +325,7 @@ max_messages_per_s = 40
             assert facts["orders_left"] == 0
 
 
-@pytest.mark.slow
+@pytest.mark.long
 @pytest.mark.embedded(start="now")
 async def test_an_exchange_with_tls_and_passwords(tmp_path, lab):
     flow, path = lobster_file(tmp_path, 200)

@@ -328,7 +328,7 @@ def check_topics(broker: str, kept: dict[int, dict], lost: dict[int, dict]) -> N
 @pytest.mark.parametrize(
     "broker",
     [
-        pytest.param(False, marks=pytest.mark.embedded, id="embedded"),
+        pytest.param(False, marks=[pytest.mark.embedded, pytest.mark.long], id="embedded"),
         pytest.param(False, marks=IN_PROCESSES, id="plain"),
         pytest.param(True, marks=[*IN_PROCESSES, pytest.mark.services], id="servers"),
     ],
