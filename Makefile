@@ -143,7 +143,8 @@ demo: $(VENV)/.runtime  ## a real exchange; its leader is killed (KEEP=1: then a
 	$(BIN)/exchange demo $(if $(KEEP),--keep) $(ARGS)
 
 test-quick: $(VENV)/.test  ## the suite for each commit: minutes
-	$(PYTEST) $(WORKERS) -m "$(LOCAL) and (quick or not (slow or long or processes))" $(ARGS)
+	$(PYTEST) $(WORKERS) -m "$(LOCAL) and (quick or not (slow or long or processes or embedded))" \
+	  --ignore tests/clients --ignore tests/embedded $(ARGS)
 
 test: $(VENV)/.test  ## the suite, as CI runs it; it needs nothing but this machine
 	$(PYTEST) $(MORE_WORKERS) --no-loadscope-reorder $(SLOWEST) -m "$(LOCAL) and not long$(AND_MARKS)" $(ARGS)

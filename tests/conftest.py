@@ -93,6 +93,8 @@ def pytest_collection_modifyitems(items: list[pytest.Item]) -> None:
             item.add_marker(PROCESSES)
         if item.get_closest_marker("embedded") and EMBEDDED_LOOP not in item.fixturenames:
             item.fixturenames = [*item.fixturenames, EMBEDDED_LOOP]  # variants share the list
+        elif EMBEDDED_LOOP in item.fixturenames and not item.get_closest_marker("embedded"):
+            item.add_marker("embedded")
         parameters = item.callspec.params if hasattr(item, "callspec") else {}
         if "seed" in parameters:
             seeds = seeds_of.setdefault(item.nodeid.partition("[")[0], [])
