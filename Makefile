@@ -307,7 +307,7 @@ soak: $(VENV)/.runtime  ## full load, no fault, no election (SOAK_SECONDS=1800)
 	$(BIN)/exchange bench soak --seconds $(SOAK_SECONDS) --json
 
 docker-test: $(VENV)/.test  ## containers: leader killed, paused, cut off (needs Docker)
-	$(PYTEST) $(SLOWEST) -m "docker$(AND_MARKS)" $(IN_SHARE) tests/docker $(ARGS)
+	BUILD_NETWORK=$${BUILD_NETWORK:-host} $(PYTEST) $(SLOWEST) -m "docker$(AND_MARKS)" $(IN_SHARE) tests/docker $(ARGS)
 
 interop: $(VENV)/.interop  ## other people's programs read what we send
 	$(PYTEST) -m interop tests/interop $(ARGS)

@@ -5,8 +5,8 @@
 #   FIX market data at 127.0.0.1:9003, SenderCompID MD1 .. MD3, with ResetSeqNumFlag(141)=Y
 #   OUCH client to 127.0.0.1:9101, user OUCH1 .. OUCH9, password "password"
 #   ITCH over SoupBinTCP at 127.0.0.1:5301 and GLIMPSE at 127.0.0.1:5201, user GLIMPS, password "password"
-#   Page at http://localhost:8080 for: docker compose exec node1 exchange users add ann --account ACC1
-#   Operations at http://localhost:8090 for: docker compose exec node1 exchange users add eve --role operator
+#   Page at http://localhost:8080 for: docker compose exec cli exchange users add ann --account ACC1
+#   Operations at http://localhost:8090 for: docker compose exec cli exchange users add eve --role operator
 #   Simulated traders, with simulated money (docs/traders.md): docker compose --profile traders up -d --build
 #   The store in PostgreSQL (docs/guides/containers.md): docker compose --profile postgres up -d --build
 #   Prometheus, Alertmanager and Grafana at http://localhost:3000 (docs/monitoring.md): docker compose --profile monitoring up -d --build
@@ -26,7 +26,7 @@ x-container: &container
   tmpfs: ["/tmp:size=256m"]
   cap_drop: [ALL]
   security_opt: ["no-new-privileges:true"]
-  pids_limit: 128
+  pids_limit: 512
   mem_limit: 1g
   logging:
     driver: json-file
@@ -65,14 +65,14 @@ services:
       - gateway-market-data-tls:/tls/gateway-market-data
       - posttrade-tls:/tls/posttrade
       - operations-tls:/tls/operations
-      - traders-tls:/tls/operator
+      - operator-tls:/tls/operator
 
   node1:
     <<: *process
     build:
       context: .
       dockerfile: deploy/Dockerfile
-      network: host
+      network: "${BUILD_NETWORK:-default}"  # host: if only the host reaches the package index
       args: {COMPILED: "${COMPILED-1}"}  # COMPILED= docker compose up --build: no C compiler is fetched
     command: [node, --id, "1"]
     mem_limit: "${NODE_MEMORY:-3g}"
@@ -130,7 +130,7 @@ services:
     <<: *process
     command: [posttrade]
     environment: {PGPASSWORD: "${POSTGRES_PASSWORD:-password}"}  # used if store.postgres is set
-    volumes: ["posttrade:/data", "posttrade-tls:/etc/exchange/tls:ro", *configuration]
+    volumes: ["posttrade:/data", "archive:/archive", "posttrade-tls:/etc/exchange/tls:ro", *configuration]
     ports: ["127.0.0.1:8095:8095"]
 
   postgres:  # for [store] postgres = "postgresql://exchange@postgres/records"
@@ -152,6 +152,33 @@ services:
     volumes: ["operations:/data", "operations-tls:/etc/exchange/tls:ro", *configuration]
     ports: ["127.0.0.1:8090:8090"]
 
+  cli:  # for commands: docker compose exec cli exchange status
+    <<: *process
+    entrypoint: [sleep, infinity]
+    init: true
+    healthcheck: {disable: true}  # it has no port
+    mem_limit: "${NODE_MEMORY:-3g}"  # backup and verify load a node's state
+    environment:
+      PGPASSWORD: "${POSTGRES_PASSWORD:-password}"
+      EXCHANGE_BACKUP_INCLUDE: "/volumes/node1:/volumes/node2:/volumes/node3:/volumes/gateway-fix:\
+        /volumes/gateway-ouch:/volumes/gateway-web:/volumes/marketdata:/volumes/gateway-market-data:\
+        /volumes/operations"
+    volumes:
+      - *configuration
+      - operator-tls:/etc/exchange/tls:ro
+      - posttrade:/data  # the commands for store, ledger and alerts open its files
+      - archive:/archive
+      - ${BACKUPS:-backups}:/backups  # or a folder of the host that belongs to user 10001
+      - node1:/volumes/node1
+      - node2:/volumes/node2
+      - node3:/volumes/node3
+      - gateway-fix:/volumes/gateway-fix
+      - gateway-ouch:/volumes/gateway-ouch
+      - gateway-web:/volumes/gateway-web
+      - marketdata:/volumes/marketdata
+      - gateway-market-data:/volumes/gateway-market-data
+      - operations:/volumes/operations
+
   traders:  # an operator beside the OUCH gateway: it adds the traders' accounts, and their password to that folder
     <<: *process
     profiles: [traders]
@@ -159,7 +186,7 @@ services:
     depends_on:
       gateway-ouch: {condition: service_started}
     healthcheck: {disable: true}  # it has no port
-    volumes: ["gateway-ouch:/data", "traders-tls:/etc/exchange/tls:ro", *configuration]
+    volumes: ["gateway-ouch:/data", "operator-tls:/etc/exchange/tls:ro", *configuration]
 
   kafka:  # one broker for trials (docs/kafka.md), for [kafka] brokers = ["kafka:19092"]
     image: apache/kafka:4.1.2
@@ -230,6 +257,8 @@ volumes:
   marketdata:
   gateway-market-data:
   posttrade:
+  archive:
+  backups:
   postgres:
   operations:
   authority:
@@ -243,4 +272,4 @@ volumes:
   gateway-market-data-tls:
   posttrade-tls:
   operations-tls:
-  traders-tls:
+  operator-tls:

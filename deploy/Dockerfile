@@ -1,7 +1,7 @@
 # One image for every process of the exchange; the command says which one it is. The configuration is not
 # part of it: mount exchange.toml at /etc/exchange/exchange.toml, as docker-compose.yml does.
 #
-#   docker build --network=host -f deploy/Dockerfile -t replicated-exchange .
+#   docker build -f deploy/Dockerfile -t replicated-exchange .
 #
 # pip reads its own variables: where packages come from another index than the public one, pass
 # --build-arg PIP_INDEX_URL=... (and PIP_EXTRA_INDEX_URL, PIP_TRUSTED_HOST as needed). It has to serve the
@@ -62,7 +62,7 @@ ENV PATH=/opt/exchange/bin:$PATH
 
 RUN groupadd --system --gid 10001 exchange \
  && useradd --system --uid 10001 --gid exchange --home-dir /data --shell /usr/sbin/nologin exchange \
- && mkdir /data /etc/exchange && chown exchange: /data
+ && mkdir /data /archive /backups /etc/exchange && chown exchange: /data /archive /backups
 USER exchange
 WORKDIR /etc/exchange
 VOLUME /data

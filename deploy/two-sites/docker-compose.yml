@@ -22,7 +22,7 @@ services:
     build:
       context: ../..
       dockerfile: deploy/Dockerfile
-      network: host
+      network: "${BUILD_NETWORK:-default}"  # host: if only the host reaches the package index
       args: {COMPILED: "${COMPILED-1}"}
     command: [up]
     volumes: ["east:/data", "./east.toml:/etc/exchange/exchange.toml:ro"]

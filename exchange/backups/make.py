@@ -126,7 +126,7 @@ def make_backup(
             f"{partial}: another backup is running or was interrupted. If none is running, "
             "remove it"
         )
-    chosen, status = system.run(_choose_node(config, node_id)) if has_node else (0, {})
+    chosen, status = system.run(_choose_node(config, node_id, included)) if has_node else (0, {})
     try:
         with ExitStack() as stack:
             sources = [_Source(config.data_dir, is_part=False)]
@@ -157,7 +157,7 @@ def make_backup(
 
 def _source(path: Path, folder: Path) -> _Source:
     if not is_backup(folder):
-        if not _process_files(folder):
+        if not (_process_files(folder) or (folder / "run").is_dir()):
             raise BackupError(
                 f"--include {path}: neither a part of a backup nor a data folder. Name the folder "
                 "that contains gateway-* or marketdata"
@@ -173,9 +173,11 @@ def _source(path: Path, folder: Path) -> _Source:
     )
 
 
-async def _choose_node(config: Config, wanted: int | None) -> tuple[int, dict[str, Any]]:
+async def _choose_node(
+    config: Config, wanted: int | None, included: Sequence[Path] = ()
+) -> tuple[int, dict[str, Any]]:
     """A local node that answers, and its status."""
-    here = [node for node in config.node_ids if (_node_folder(config, node) / "wal").is_dir()]
+    here = [n for n in config.node_ids if (_node_folder(config, n, included) / "wal").is_dir()]
     if wanted is not None and wanted not in here:
         raise BackupError(f"{_node_folder(config, wanted)}: not a node folder")
     if not here:
@@ -212,8 +214,10 @@ async def _choose_node(config: Config, wanted: int | None) -> tuple[int, dict[st
     return node, found[node]
 
 
-def _node_folder(config: Config, node_id: int) -> Path:
-    return config.data_dir / f"node-{node_id}"
+def _node_folder(config: Config, node_id: int, included: Sequence[Path] = ()) -> Path:
+    """In the data folder, or else in an included one."""
+    folders = [root / f"node-{node_id}" for root in (config.data_dir, *included)]
+    return next((folder for folder in folders if (folder / "wal").is_dir()), folders[0])
 
 
 def _process_files(root: Path) -> list[Path]:
@@ -235,7 +239,7 @@ def make_sure_of_room(
     sizes = [_size(path) + _size(path.with_name(f"{path.name}-wal")) for path in paths]
     day_files = 0
     if node_id:
-        node = _node_folder(config, node_id)
+        node = _node_folder(config, node_id, included)
         day_files = sum(
             _size(path) for name in (EVENTS, SINK_NAME) for path in (node / name).iterdir()
         )
@@ -380,7 +384,8 @@ class _Copier:
     def _add_node(self, node_id: int, manifest: Manifest) -> Manifest:
         """Set the position, and add the node's files up to it."""
         index = system.run(_take_snapshot(self._config, node_id))
-        node, made_at_s = _node_folder(self._config, node_id), int(system.time())
+        node = _node_folder(self._config, node_id, [source.root for source in self._sources])
+        made_at_s = int(system.time())
         copies = SnapshotStore(_DISK, self._container.scratch)
         original = node / "snapshots" / snapshot_name(index)
         copy_file(_DISK, original, copies.path(index))

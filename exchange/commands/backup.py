@@ -52,6 +52,8 @@ def keys_in(path: Path | None) -> Keys | None:
     type=EXISTING,
     multiple=True,
     metavar="PART",
+    envvar="EXCHANGE_BACKUP_INCLUDE",
+    show_envvar=True,
     help="Add a part from another machine, or another data folder; repeatable.",
 )
 @click.option("--encrypt", is_flag=True, help="Create one file, encrypted for --key.")

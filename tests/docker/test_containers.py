@@ -202,7 +202,7 @@ def test_a_process_cannot_take_the_whole_machine(containers: Containers, service
     )
     pids = containers.read(service, "/sys/fs/cgroup/pids.max", "/sys/fs/cgroup/pids/pids.max")
     assert int(memory) == (3 if service in NODES else 1) * 1024**3
-    assert int(pids) == 128
+    assert int(pids) == 512
 
 
 def test_gateways_have_their_own_certificate_only(containers: Containers) -> None:

@@ -128,6 +128,10 @@ async def test_history_survives_damage_and_a_restore_in_place(tmp_path):
         assert f"{WEB}, {MARKET_DATA}. For processes on other machines" in alone
         await machines.trade(2, "100.50")
         await machines.type(nodes, "backup", tmp_path / "of volumes", "--include", machines.data)
+        await machines.type(
+            apart, "backup", tmp_path / "no node", "--include", nodes.config.data_dir
+        )
+        assert "node" in {path.name for path in (tmp_path / "no node").iterdir()}
         await machines.trade(7, "102.00")
         await machines.shows([10, 2, 7], 102)
 
