@@ -14,6 +14,9 @@ from typing import Final, NamedTuple
 
 ASIDE: Final = "aside"
 """The folder in DATA into which commands move what they replace. Nothing is deleted."""
+STORE_FILE: Final = "store/store.db"
+"""A backup has the store under this name, also if the exchange keeps it in PostgreSQL."""
+POST_TRADE_FOLDERS: Final = ("store", "history", "surveillance", "notifications", "posttrade")
 
 
 class Backup(Enum):
@@ -34,6 +37,8 @@ class Restore(Enum):
 
     FROM_BACKUP = "from the backup"
     FROM_BACKUP_OR_CUT_BACK = "from the backup, or else cut back"
+    REPLACED = "from the backup, or else kept"
+    """The restore sets the whole folder aside, if the backup has its database."""
     WRITTEN = "written"
     ABSENT = "starts without it"
     SET_ASIDE = "set aside"
@@ -72,6 +77,9 @@ class Format(Enum):
     CANDLES = auto()
     NOTIFICATIONS = auto()
     SHORT_CODES = auto()
+    STORE = auto()
+    HISTORY = auto()
+    ALERTS = auto()
     EXCHANGE_ID = auto()
     LOGIN_KEY = auto()
     PERSONAL_RECORD = auto()
@@ -101,6 +109,10 @@ _JOURNAL: Final = "gateway-web-*/events.db"
 _CANDLES: Final = "marketdata/candles-*.sqlite3"
 _NOTIFICATIONS: Final = "notifications/notifications.db"
 _SHORT_CODES: Final = "short-codes/short-codes.db"
+_HISTORY: Final = "history/days.db"
+_ALERTS: Final = "surveillance/alerts.db"
+_RECORDS: Final = Restore.REPLACED, Rescue.KEPT, Reset.SET_ASIDE
+"""After a rescue, the writers of these files undo the lost events themselves."""
 
 KINDS: Final = (
     Kind(
@@ -232,24 +244,35 @@ KINDS: Final = (
         (f"{_JOURNAL}.damaged", f"{_CANDLES}.damaged"),
         *_TRANSIENT,
     ),
-    # It may have days that the nodes no longer keep. Its writer undoes what a restore has lost.
     Kind(
-        "the reporting store",
-        ("store/store.db", "store/store.db-*"),
-        Format.UNCHECKED,
-        *(Backup.LEFT_OUT, Restore.KEPT, Rescue.KEPT, Reset.SET_ASIDE),
+        "the store, the ledger and reconciliation notes, also from PostgreSQL",
+        (STORE_FILE,),
+        Format.STORE,
+        *(Backup.DATABASE_BEFORE, *_RECORDS),
     ),
     Kind(
         "the market data of past days",
-        ("history/**",),
-        Format.UNCHECKED,
-        *(Backup.LEFT_OUT, Restore.KEPT, Rescue.KEPT, Reset.SET_ASIDE),
+        (_HISTORY,),
+        Format.HISTORY,
+        *(Backup.DATABASE_BEFORE, *_RECORDS),
     ),
     Kind(
-        "the alerts of surveillance",
-        ("surveillance/alerts.db", "surveillance/alerts.db-*"),
+        "the alerts and checkpoints of surveillance",
+        (_ALERTS,),
+        Format.ALERTS,
+        *(Backup.DATABASE_BEFORE, *_RECORDS),
+    ),
+    Kind(
+        "the latest transactions of these three",
+        (f"{STORE_FILE}-*", f"{_HISTORY}-*", f"{_ALERTS}-*"),
         Format.UNCHECKED,
-        *(Backup.LEFT_OUT, Restore.KEPT, Rescue.KEPT, Reset.SET_ASIDE),
+        *(Backup.WITH_DATABASE, *_RECORDS),
+    ),
+    Kind(
+        "downloads of past days, which are made again from their database",
+        ("history/files/**",),
+        Format.UNCHECKED,
+        *(Backup.LEFT_OUT, Restore.ABSENT, Rescue.KEPT, Reset.SET_ASIDE),
     ),
     Kind(
         "the next part of the archive",
@@ -331,13 +354,18 @@ def kind_of(name: PurePath | str) -> Kind | None:
 def _fits(parts: tuple[str, ...], pattern: str) -> bool:
     wanted = pattern.split("/")
     if wanted[-1] == "**":
-        return len(parts) > 1 and fnmatchcase(parts[0], wanted[0])
+        return len(parts) >= len(wanted) and all(map(fnmatchcase, parts, wanted[:-1]))
     return len(parts) == len(wanted) and all(map(fnmatchcase, parts, wanted))
 
 
 def is_top_name(name: str, kinds: Iterable[Kind] = KINDS) -> bool:
     """Whether an entry of DATA with this name is or holds files of these kinds."""
     return any(fnmatchcase(name, each.split("/")[0]) for kind in kinds for each in kind.patterns)
+
+
+def process_of(folder: str) -> str:
+    """The name under which `restore --process` knows the writer of an entry of DATA."""
+    return "posttrade" if folder in POST_TRADE_FOLDERS else folder
 
 
 def files_of(kind: Kind, data: Path) -> Iterator[Path]:

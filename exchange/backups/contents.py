@@ -48,7 +48,15 @@ from exchange.backups.manifest import (
     read_manifest,
 )
 from exchange.backups.scratch import scratch_folder
-from exchange.data_files import KINDS, Format, files_of, is_top_name, kind_of, unknown_files
+from exchange.data_files import (
+    KINDS,
+    STORE_FILE,
+    Format,
+    files_of,
+    is_top_name,
+    kind_of,
+    unknown_files,
+)
 from exchange.exchange_ids import check_noted_exchange
 from exchange.personal_data import Key, PersonalDataError, Record, read_file
 from exchange.service.replicated import ExchangeService
@@ -59,6 +67,7 @@ from gateway.web.journal_tables import check_journal
 from marketdata.candle_store import check_candles, file_name
 from marketdata.message_store import MESSAGE_FILES
 from marketdata.publisher import SINK_NAME
+from posttrade import file_checks
 from posttrade.exports.short_codes import check_short_codes
 from posttrade.notifications.database import check_notifications
 
@@ -68,6 +77,9 @@ _DATABASES: Final = {
     Format.CANDLES: check_candles,
     Format.NOTIFICATIONS: check_notifications,
     Format.SHORT_CODES: check_short_codes,
+    Format.STORE: file_checks.check_store,
+    Format.HISTORY: file_checks.check_history,
+    Format.ALERTS: file_checks.check_alerts,
 }
 _UNFINISHED: Final = (
     "unfinished: the backup, restore or rescue that writes it was interrupted or is still running. "
@@ -282,6 +294,8 @@ def _check_backup(backup: Path, keys: Keys | None, report: VerifyReport) -> None
 def _check_contents(folder: Path, manifest: Manifest, report: VerifyReport) -> None:
     if not manifest.is_part:
         load_state(folder, manifest)
+        if STORE_FILE not in manifest.files:
+            report.notes.append(f"{folder}: has no store and no ledger")
         _check_day_files(EVENT_FILES, folder / NODE / EVENTS, manifest.event_seq + 1, report)
         _check_day_files(
             MESSAGE_FILES, folder / NODE / SINK_NAME, manifest.feed_message + 1, report

@@ -1,7 +1,7 @@
 """`exchange backup`: a copy of a whole exchange while it trades.
 
-The order of the steps makes the copy consistent. The gateways' folders come first: a gateway
-continues from the end of its stores, so it may lag behind the nodes but must not be ahead. Next, a
+The order of the steps makes the copy consistent. Gateways and post-trade process come first: each
+continues from the end of its files, so it may lag behind the nodes but must not be ahead. Next, a
 marker passes through the log. The node then has everything acknowledged so far, and its state hash
 must equal the others'. The node takes a snapshot, and append-only files are copied up to it.
 
@@ -35,6 +35,7 @@ from cluster.storage.day_files import COMMAND_FILES, DayFileError, files_before
 from cluster.storage.disk import RealDisk
 from cluster.storage.event_store import EVENT_FILES
 from cluster.storage.segment import JournalError
+from exchange.backups import post_trade
 from exchange.backups.containers import Container, as_folder, new_archive, new_folder
 from exchange.backups.contents import UNKNOWN, Unusable, check_not_ahead, open_file
 from exchange.backups.encryption import Keys
@@ -50,14 +51,27 @@ from exchange.backups.manifest import (
 from exchange.backups.process_folders import cut_back_candles
 from exchange.config.file import FILE_NAME as CONFIG_NAME
 from exchange.config.file import Config
+from exchange.config.process_table import POST_TRADE
 from exchange.config.settings import client_tls, node_addresses
-from exchange.data_files import KINDS, Backup, Format, files_of, is_top_name, unknown_files
+from exchange.data_files import (
+    KINDS,
+    STORE_FILE,
+    Backup,
+    Format,
+    files_of,
+    is_top_name,
+    unknown_files,
+)
 from exchange.exchange_ids import FILE_NAME as ID_NAME
 from exchange.exchange_ids import configured_exchange, noted_exchange
 from exchange.service.replicated import ExchangeService
 from marketdata.candle_store import file_name, last_message
 from marketdata.message_store import MESSAGE_FILES
 from marketdata.publisher import SINK_NAME
+from posttrade import store_copy
+from posttrade.consumer import Unavailable
+from posttrade.store.connect import NoStore, read_store
+from posttrade.store.database import Location
 
 _SNAPSHOT_TIMEOUT_S: Final = 600.0
 _ANSWER_S: Final = 2.0
@@ -66,6 +80,8 @@ _LATE_ANSWER_S: Final = 10.0
 _LOOK_EVERY_S: Final = 0.05
 _CANDLES_PATIENCE_S: Final = 10.0
 """Market data writes once a second. A file that stands still for this long has no writer."""
+_CHECKPOINT_PATIENCE_S: Final = 20.0
+"""A reader that has no new events writes its checkpoint within this time."""
 _DATABASES: Final = (Backup.DATABASE_BEFORE, Backup.DATABASE_CUT_BACK)
 _OF_PROCESSES: Final = [kind for kind in KINDS if kind.backup in (Backup.BEFORE, *_DATABASES)]
 _DISK: Final = RealDisk()
@@ -78,17 +94,21 @@ class Made(NamedTuple):
     unknown: list[str]
     """Files of no kind in data_files.py."""
     damaged: list[str]
-    """A sentence for each database that was left out."""
+    """A sentence for each database that was left out, or cannot catch up."""
     elsewhere: list[str]
     """The processes of exchange.toml that have no folder here or in an included one."""
+    records_elsewhere: list[str]
+    """The content of each such folder of the post-trade process."""
     notes: list[str]
 
     def warnings(self) -> Iterator[str]:
         """A sentence for everything but `damaged`."""
         yield from (f"{path}: {UNKNOWN}, so it is NOT in the backup" for path in self.unknown)
         if self.elsewhere:
+            records = f"{POST_TRADE.name} ({', '.join(self.records_elsewhere)})"
+            names = (records if name == POST_TRADE.name else name for name in self.elsewhere)
             yield (
-                f"NOT in the backup: {', '.join(self.elsewhere)}. For processes on other machines, "
+                f"NOT in the backup: {', '.join(names)}. For processes on other machines, "
                 "run `exchange backup PART --no-node` there, and add --include PART here"
             )
         yield from self.notes
@@ -101,6 +121,7 @@ class _Source(NamedTuple):
     is_part: bool
     exchange_id: str = ""
     left_out: tuple[tuple[str, str], ...] = ()
+    store_postgres: str = ""
 
 
 def make_backup(
@@ -146,13 +167,17 @@ def make_backup(
                 new_folder(target) if keys is None else new_archive(target, keys, config.data_dir)
             )
             copier = _Copier(config, stack.enter_context(form), sources)
-            manifest = copier.fill(chosen)
+            manifest = copier.fill(chosen, status.get("event_seq", 0))
     except (OSError, DayFileError, JournalError, sqlite3.Error) as error:
         raise BackupError(f"{target} was not created: {error}") from error
     names = [each.name for each in config.processes() if is_top_name(each.name, _OF_PROCESSES)]
     absent = [name for name in names if not any((root / name).is_dir() for root in roots)]
     elsewhere = [name for name in absent if has_node and name not in manifest.processes]
-    return Made(manifest, unknown, copier.damaged, elsewhere, copier.notes)
+    known = {Path(name).parts[0] for name in (*manifest.files, *manifest.left_out)}
+    folders = post_trade.configured_folders(config) if has_node else {}
+    records = [content for name, content in folders.items() if name not in known]
+    elsewhere += [POST_TRADE.name] * bool(records)
+    return Made(manifest, unknown, copier.damaged, elsewhere, records, copier.notes)
 
 
 def _source(path: Path, folder: Path) -> _Source:
@@ -160,7 +185,7 @@ def _source(path: Path, folder: Path) -> _Source:
         if not (_process_files(folder) or (folder / "run").is_dir()):
             raise BackupError(
                 f"--include {path}: neither a part of a backup nor a data folder. Name the folder "
-                "that contains gateway-* or marketdata"
+                "that contains gateway-*, marketdata or store"
             )
         return _Source(folder, is_part=False)
     part = read_manifest(folder)
@@ -169,7 +194,11 @@ def _source(path: Path, folder: Path) -> _Source:
     for file, what in damaged_files(folder, part):
         raise BackupError(f"{file}: {what}. Make this part again")
     return _Source(
-        folder, is_part=True, exchange_id=part.exchange_id, left_out=tuple(part.left_out.items())
+        folder,
+        is_part=True,
+        exchange_id=part.exchange_id,
+        left_out=tuple(part.left_out.items()),
+        store_postgres=part.store_postgres,
     )
 
 
@@ -238,6 +267,9 @@ def make_sure_of_room(
     paths = [path for root in (config.data_dir, *included) for path in _process_files(root)]
     sizes = [_size(path) + _size(path.with_name(f"{path.name}-wal")) for path in paths]
     day_files = 0
+    if (store := _postgres_to_copy(config, included, has_node=bool(node_id))) is not None:
+        with suppress(Unavailable), read_store(store) as database:  # the copy reports a failure
+            sizes.append(database.size_bytes() // 2)  # SQLite stores small numbers in fewer bytes
     if node_id:
         node = _node_folder(config, node_id, included)
         day_files = sum(
@@ -258,6 +290,17 @@ def make_sure_of_room(
                 f"not enough space for a backup: {folder} has {free:,} bytes free, {needed:,} are "
                 "needed"
             )
+
+
+def _postgres_to_copy(
+    config: Config, included: Sequence[Path], *, has_node: bool
+) -> Location | None:
+    """A whole backup reads PostgreSQL unless a part has done so. A part reads it only where the
+    post-trade process runs, because other machines may not reach it."""
+    if any(is_backup(root) and (root / STORE_FILE).exists() for root in included):
+        return None
+    is_wanted = has_node or any(map(post_trade.has_run_in, (config.data_dir, *included)))
+    return post_trade.in_postgres(config) if is_wanted else None
 
 
 def _size(path: Path) -> int:
@@ -283,20 +326,37 @@ class _Copier:
             for name, finding in self._left_out.items()
         ]
         self.notes: list[str] = []
+        self._resumes: dict[str, int] = {}
+        """The event behind which each reader of the post-trade process continues."""
+        self._first_event_seq = 0
+        """The oldest event of the node, when the backup starts."""
 
-    def fill(self, node_id: int) -> Manifest:
-        """Add all files. Node 0: make a part."""
+    def fill(self, node_id: int, event_seq: int) -> Manifest:
+        """Add all files. `event_seq` is the node's last event so far. Node 0: make a part."""
         config, scratch = self._config, self._container.scratch
         for _, path, name, _ in self._of_processes(Backup.BEFORE):
             with suppress(FileNotFoundError):  # its process has deleted it since
                 self._copy(path, name)
+        included = [source.root for source in self._sources[1:]]
+        if node_id:
+            names = _DISK.list_directory(_node_folder(config, node_id, included) / EVENTS)
+            self._first_event_seq = min(EVENT_FILES.firsts(names), default=event_seq + 1)
         journals = {
             name: (form, position)
             for source, path, name, form in self._of_processes(Backup.DATABASE_BEFORE)
             if (position := self._add_database(source, path, name, form)) is not None
         }
+        postgres = max(source.store_postgres for source in self._sources)
+        store = _postgres_to_copy(config, included, has_node=bool(node_id))
+        if store is not None and STORE_FILE not in self._left_out:
+            postgres = store.postgres
+            if (position := self._add_postgres(store)) is not None:
+                journals[STORE_FILE] = Format.STORE, position
         manifest = Manifest(
-            version("replicated-exchange"), _utc(system.time()), configured_exchange(config)
+            version("replicated-exchange"),
+            _utc(system.time()),
+            configured_exchange(config),
+            store_postgres=postgres,
         )
         if node_id:
             manifest = self._add_node(node_id, manifest)
@@ -305,7 +365,8 @@ class _Copier:
                 check_not_ahead(Path(name), form, position, manifest)
             except Unusable as error:
                 raise BackupError(
-                    f"{name} {error}: it is of another history. Move its folder away"
+                    f"{name} {error}: it is of another history. `exchange status` shows what its "
+                    "process needs. Move its folder away, or leave its part out"
                 ) from error
         for source, path, name, form in self._of_processes(Backup.DATABASE_CUT_BACK):
             is_current = path.name == file_name(manifest.feed_session)
@@ -314,7 +375,7 @@ class _Copier:
             )
         if not self._files:
             raise BackupError(
-                f"{config.data_dir}: contains no files of a gateway or of market data"
+                f"{config.data_dir}: contains no files of a process that a backup takes"
             )
         exchange_id = self._one_exchange(manifest.exchange_id)
         if config.source is not None:
@@ -322,6 +383,10 @@ class _Copier:
         manifest = dataclasses.replace(
             manifest, exchange_id=exchange_id, files=self._files, left_out=self._left_out
         )
+        first = manifest.first_event_seq
+        if behind := {name: at for name, at in self._resumes.items() if 0 < at < first - 1}:
+            manifest = dataclasses.replace(manifest, behind=behind)
+            self.damaged += [f"{at} {text}" for at, text in manifest.lacks() if at in behind]
         (scratch / FILE_NAME).write_bytes(manifest.encode())
         self._container.move(scratch / FILE_NAME, FILE_NAME)
         return manifest
@@ -335,6 +400,10 @@ class _Copier:
             for source in self._sources:
                 for path in files_of(kind, source.root):
                     name = path.relative_to(source.root)
+                    is_file_unused = post_trade.in_postgres(self._config) and not source.is_part
+                    if kind.format is Format.STORE and is_file_unused:
+                        self.notes.append(f"{path} is NOT in the backup: store.postgres is set")
+                        continue
                     if (other := self._owners.setdefault(name.parts[0], source)) is not source:
                         raise BackupError(
                             f"{name.parts[0]} is both in {other.root} and in {source.root}: a "
@@ -362,6 +431,8 @@ class _Copier:
         try:
             if last is not None and not source.is_part:
                 _wait_for_candles(path, last)
+            if form in post_trade.SPANS and not source.is_part:
+                _wait_for_checkpoint(path, form, self._first_event_seq)
             copy_database(_DISK, path, copy, is_frozen=source.is_part)
             position = open_file(copy, form)
         except (sqlite3.DatabaseError, Unusable) as error:
@@ -378,8 +449,28 @@ class _Copier:
                 f"the candles end with feed message {position}. After a restore, market data reads "
                 f"the rest up to {last}, if the backup has the start of that day"
             )
-        self._files[name] = self._container.move(copy, name)
+        self._move_database(copy, name, form)
         return position
+
+    def _add_postgres(self, store: Location) -> int | None:
+        """Add the store, and return its position; None if there is none or it cannot be read."""
+        copy = self._container.scratch / Path(STORE_FILE).name
+        try:
+            store_copy.save(store, copy)
+            position = open_file(copy, Format.STORE)
+        except (Unavailable, Unusable) as error:
+            copy.unlink(missing_ok=True)
+            if not isinstance(error, NoStore):
+                self.damaged.append(f"the store and the ledger are NOT in the backup: {error}")
+                self._left_out[STORE_FILE] = str(error)
+            return None
+        self._move_database(copy, STORE_FILE, Format.STORE)
+        return position
+
+    def _move_database(self, copy: Path, name: str, form: Format) -> None:
+        if form in post_trade.SPANS:
+            self._resumes[name] = post_trade.span_of(copy, form, is_frozen=True).resumes
+        self._files[name] = self._container.move(copy, name)
 
     def _add_node(self, node_id: int, manifest: Manifest) -> Manifest:
         """Set the position, and add the node's files up to it."""
@@ -429,6 +520,16 @@ def _wait_for_candles(path: Path, last: int) -> None:
         if reached >= last or system.monotonic() > deadline_s:
             return
         system.sleep(_LOOK_EVERY_S)
+
+
+def _wait_for_checkpoint(path: Path, form: Format, first_event_seq: int) -> None:
+    """Give a running reader time to record that it has passed the events which the node lacks."""
+    deadline_s = system.monotonic() + _CHECKPOINT_PATIENCE_S
+    with suppress(sqlite3.Error):  # the check of the copy reports it
+        while path.with_name(f"{path.name}-wal").exists() and system.monotonic() < deadline_s:
+            if not 0 < post_trade.span_of(path, form).resumes < first_event_seq - 1:
+                return
+            system.sleep(10 * _LOOK_EVERY_S)
 
 
 def _utc(seconds: float) -> str:

@@ -3,10 +3,11 @@
     manifest.json    what the backup holds, with size and sha256 of every other file
     exchange.toml    as it was, for reference; it may hold passwords
     node/            of one node: snapshots/ (one), and as far as that says events/ and itch/
-    gateway-fix/     of each gateway and of market data: the files that data_files.py names
+    gateway-fix/     of each other process: the files that data_files.py names
 
 The manifest has its own checksum. The folder gets its final name when everything is on disk.
 Format 1 has no OUCH sessions and no candles, and has the web journal as plain copies of its files.
+Formats 1 and 2 have no store, no history and no alerts.
 """
 
 from __future__ import annotations
@@ -23,13 +24,14 @@ from cluster.replica import Replica
 from cluster.snapshots.store import SnapshotHeader, SnapshotStore, restore
 from cluster.storage.copying import Copied, describe_file
 from cluster.storage.disk import RealDisk
+from cluster.storage.event_store import EVENT_FILES
 from cluster.storage.segment import JournalError
 from exchange.service.replicated import ExchangeService
 
 FILE_NAME: Final = "manifest.json"
 NODE: Final = "node"
 GATEWAYS: Final = "gateway-*"
-FORMAT_VERSION: Final = 2
+FORMAT_VERSION: Final = 3
 
 
 class BackupError(Exception):
@@ -62,6 +64,16 @@ class Manifest:
     """By path below the folder."""
     left_out: dict[str, str] = dataclasses.field(default_factory=dict)
     """The finding for each database that was damaged, by the path that it would have had."""
+    behind: dict[str, int] = dataclasses.field(default_factory=dict)
+    """The position of each database that needs earlier events than the backup has, by its path."""
+    store_postgres: str = ""
+    """The URL of the database from which the store was copied. It has no password."""
+
+    @property
+    def first_event_seq(self) -> int:
+        """The oldest event that the backup has."""
+        names = [Path(name).name for name in self.files if Path(name).parts[0] == NODE]
+        return min(EVENT_FILES.firsts(names), default=self.event_seq + 1)
 
     @property
     def size(self) -> int:
@@ -79,7 +91,7 @@ class Manifest:
 
     @property
     def processes(self) -> list[str]:
-        """Names of the gateways and of market data, as far as their folders are here."""
+        """Names of the folders besides that of the node."""
         folders = {Path(name).parts[0] for name in self.files if "/" in name}
         return sorted(folders - {NODE})
 
@@ -89,8 +101,15 @@ class Manifest:
         return [name for name in self.processes if Path(name).match(GATEWAYS)]
 
     def lacks(self, processes: Container[str] | None = None) -> Iterator[tuple[str, str]]:
-        """The path of each database that was left out, and a text that follows it. `processes`
-        selects those of some folders."""
+        """The path of each database that was left out or cannot catch up, and a text that follows
+        it. `processes` selects those of some folders."""
+        for name, position in self.behind.items():
+            if processes is None or (Path(name).parts[0] in processes):
+                text = (
+                    f"cannot catch up from this backup: it continues behind event {position}, and "
+                    f"the backup starts with event {self.first_event_seq}"
+                )
+                yield name, f"{text}. Only an archive can supply the events between them"
         for name, finding in self.left_out.items():
             if processes is None or (Path(name).parts[0] in processes):
                 remedy = f"`exchange restore BACKUP --process {Path(name).parts[0]}`"

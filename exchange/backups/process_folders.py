@@ -1,4 +1,4 @@
-"""The folders of gateways and market data in a restore, a rescue and a reset, by the table in
+"""The folders of all processes but the nodes in a restore, a rescue and a reset, by the table in
 exchange/data_files.py."""
 
 from __future__ import annotations
@@ -15,6 +15,7 @@ from typing import Final
 from cluster import system
 from cluster.storage.copying import copy_database, copy_file
 from cluster.storage.disk import RealDisk, is_full
+from exchange.backups import post_trade
 from exchange.backups.contents import Unusable, check_not_ahead, open_file
 from exchange.backups.manifest import BackupError, Manifest
 from exchange.backups.scratch import scratch_folder
@@ -24,6 +25,7 @@ from exchange.config.settings import marketdata_settings
 from exchange.data_files import (
     ASIDE,
     KINDS,
+    STORE_FILE,
     Format,
     Rescue,
     Reset,
@@ -31,6 +33,7 @@ from exchange.data_files import (
     files_of,
     is_top_name,
     kind_of,
+    process_of,
 )
 from exchange.exchange_ids import FILE_NAME as ID_NAME
 from exchange.exchange_ids import note_exchange
@@ -40,6 +43,7 @@ from exchange.processes import running_pid
 from gateway.fix.restores import mark_as_copy
 from gateway.fix.session_layer.store import StoreError
 from marketdata.candle_store import CandleStore, file_name
+from posttrade.store.database import Location
 
 _DISK: Final = RealDisk()
 _NOTIFICATIONS: Final = "notifications"
@@ -48,23 +52,78 @@ _NOT_FOR_COPIES: Final = {
     _NOTIFICATIONS: "a copy must not write to the webhooks and mail addresses of real users",
     PERSONAL_DATA: "a copy must not hold the personal data of real customers",
 }
+_REPLACED: Final = [kind for kind in KINDS if kind.restore is Restore.REPLACED]
+_NO_LEDGER: Final = (
+    "WARNING: this backup has NO LEDGER and no store. The post-trade process continues with the "
+    "store that it finds. Without one it knows only the events of the backup and of the archive, "
+    "and lacks all earlier trades, fails, penalties and loans: see 'A ledger without its start' in "
+    "docs/clearing.md"
+)
 
 
-def restored_folders(config: Config, manifest: Manifest, *, as_copy: bool) -> list[str]:
-    """The folders besides those of nodes that a whole restore creates."""
-    names = manifest.processes
-    if _SHORT_CODES in names and (config.data_dir / _SHORT_CODES).exists():
-        say(f"{_SHORT_CODES} is not restored: the folder exists, and stays in use")
-        names.remove(_SHORT_CODES)
-    for name, reason in _NOT_FOR_COPIES.items():
-        folder = config.data_dir / name
-        if name in names and (as_copy or folder.exists()):
-            why = reason if as_copy else f"{folder} exists, and stays in use"
-            say(f"{name} is not restored: {why}")
+def restored_folders(
+    config: Config, manifest: Manifest, *, as_copy: bool, process: str = ""
+) -> list[str]:
+    """The folders besides those of nodes that a whole restore creates, or only those of a process.
+    Raises BackupError."""
+    names = [name for name in manifest.processes if process in ("", process_of(name))]
+    for name in [*names]:
+        if reason := _reason_to_leave_out(config, manifest, name, as_copy):
+            say(f"{name} is not restored: {reason}")
             names.remove(name)
+        elif notice := _notice_of_replacing(config, name):
+            say(notice)
     if PERSONAL_DATA in names:
         say("no backup has the keys of personal data: `exchange kyc repair` fetches them")
+    if post_trade.STORE in post_trade.configured_folders(config).keys() - manifest.processes:
+        say(_NO_LEDGER)
     return names
+
+
+def _reason_to_leave_out(config: Config, manifest: Manifest, name: str, as_copy: bool) -> str:
+    folder = config.data_dir / name
+    if as_copy and name in _NOT_FOR_COPIES:
+        return _NOT_FOR_COPIES[name]
+    if name in (_SHORT_CODES, *_NOT_FOR_COPIES) and folder.exists():
+        return f"{folder} exists, and stays in use"
+    store = post_trade.in_postgres(config) if name == post_trade.STORE else None
+    if store and (later := post_trade.later_event_in(store, manifest, as_copy=as_copy)):
+        return (
+            f"{store} has events up to {later}, which follow the backup, so it is not touched. To "
+            "load the backup's store instead, name an empty database in store.postgres"
+        )
+    for file in (file for file in manifest.behind if Path(file).parts[0] == name):
+        if (config.data_dir / file).exists():
+            return f"the backup's copy cannot catch up, so {folder} stays in use"
+    return ""
+
+
+def _notice_of_replacing(config: Config, name: str) -> str:
+    for kind in (kind for kind in _REPLACED if kind.format in post_trade.SPANS):
+        for path in files_of(kind, config.data_dir) if is_top_name(name, [kind]) else ():
+            try:
+                content = f"has events up to {post_trade.span_of(path, kind.format).last}"
+            except sqlite3.Error as error:
+                content = f"cannot be read ({error})"
+            return f"{path} {content}. It is set aside, and replaced by the backup's"
+    return ""
+
+
+def folders_of_processes(
+    config: Config, manifest: Manifest, processes: Sequence[str], *, as_copy: bool
+) -> list[str]:
+    """The folders that the options --process name. Raises BackupError."""
+    names = set(processes) - {POST_TRADE.name}
+    if POST_TRADE.name in processes:
+        names.update(restored_folders(config, manifest, as_copy=as_copy, process=POST_TRADE.name))
+        if not names:
+            raise BackupError(f"--process {POST_TRADE.name}: nothing of it can be restored here")
+    for name in (name for name in processes if is_top_name(name, _REPLACED)):
+        if reason := _reason_to_leave_out(config, manifest, name, as_copy):
+            raise BackupError(f"--process {name}: {reason}")
+        if notice := _notice_of_replacing(config, name):
+            say(notice)
+    return sorted(names)
 
 
 def stage(
@@ -87,11 +146,24 @@ def stage(
                 _stage_candles(config, manifest, backup / file, staging / file)
             elif kind.format is Format.WEB_JOURNAL:
                 _stage_journal(manifest, backup, file, staging)
-            elif kind.restore is Restore.FROM_BACKUP:
+            elif kind.restore in (Restore.FROM_BACKUP, Restore.REPLACED):
                 _DISK.make_directory((staging / file).parent)
                 copy_file(_DISK, backup / file, staging / file)
+                post_trade.give_to(exchange_id, staging / file, kind.format)
+    if post_trade.STORE in names and (store := post_trade.in_postgres(config)):
+        _load_postgres(config, staging / STORE_FILE, store)
     for folder in (path for path in staging.rglob("*") if path.is_dir()):
         _DISK.sync_directory(folder)
+
+
+def _load_postgres(config: Config, file: Path, store: Location) -> None:
+    """The rows that the database has are set aside first, as a file of SQLite."""
+    with scratch_folder(config.data_dir) as scratch:
+        if post_trade.save_present_rows(store, scratch / STORE_FILE):
+            folder = set_aside(config.data_dir, [scratch / post_trade.STORE])
+            say(f"copied the present rows of {store} to {folder / STORE_FILE}")
+    post_trade.load_store(file, store)
+    say(f"loaded {store}")
 
 
 def stage_local_candles(config: Config, manifest: Manifest, staging: Path) -> list[str]:
@@ -161,11 +233,15 @@ def cut_back_candles(config: Config, path: Path, last_message: int) -> None:
 def clear_the_way(config: Config, made: Sequence[str], *, with_keys: bool = True) -> None:
     """Set aside what a restore replaces. Raises OSError."""
     data = config.data_dir
-    paths = [data / name for name in made if name == MARKET_DATA.name and (data / name).exists()]
+    paths = [data / name for name in made if _is_replaced(name) and (data / name).exists()]
     for kind in KINDS if with_keys else ():
         paths += files_of(kind, data) if kind.restore is Restore.SET_ASIDE else ()
     if paths:
         say(f"moved {joined(path.name for path in paths)} to {set_aside(data, paths)}")
+
+
+def _is_replaced(name: str) -> bool:
+    return name == MARKET_DATA.name or is_top_name(name, _REPLACED)
 
 
 def check_processes(
@@ -175,8 +251,6 @@ def check_processes(
     for name in names:
         if as_copy and name in _NOT_FOR_COPIES:
             raise BackupError(f"--process {name}: {_NOT_FOR_COPIES[name]}")
-    if _NOTIFICATIONS in names and running_pid(config, POST_TRADE.name):
-        raise BackupError(f"{POST_TRADE.name}: still running. Stop it first")
     configured = {process.name for process in config.processes()}
     for name in names:
         folder = config.data_dir / name
@@ -185,9 +259,9 @@ def check_processes(
         if name not in manifest.processes and not (name == MARKET_DATA.name and folder.is_dir()):
             held = joined(manifest.processes) or "none"
             raise BackupError(f"--process {name}: not in this backup, which has {held}")
-        if name in configured and running_pid(config, name):
-            raise BackupError(f"{name}: still running. Stop it first")
-        if name != MARKET_DATA.name and folder.exists():
+        if process_of(name) in configured and running_pid(config, process_of(name)):
+            raise BackupError(f"{process_of(name)}: still running. Stop it first")
+        if not _is_replaced(name) and folder.exists():
             raise BackupError(f"{folder}: already exists and is not overwritten. Move it away")
 
 
@@ -267,6 +341,8 @@ def to_be_reset(data: Path, *, for_restore: bool = False) -> list[Path]:
     if for_restore:
         kinds = [kind for kind in kinds if kind.restore is not Restore.KEPT]
     paths = [path for path in sorted(data.glob("*")) if is_top_name(path.name, kinds)]
+    if for_restore:  # the backup may lack them
+        paths = [path for path in paths if not is_top_name(path.name, _REPLACED)]
     # The register does not depend on the log, and has the codes and erasures since the backup.
     return [path for path in paths if not (for_restore and path.name == _SHORT_CODES)]
 

@@ -46,7 +46,7 @@ def keys_in(path: Path | None) -> Keys | None:
 @click.option(
     "--node", type=int, help="Copy this node's folder.  [default: a local observer or follower]"
 )
-@click.option("--no-node", is_flag=True, help="Make a part: only gateways and market data.")
+@click.option("--no-node", is_flag=True, help="Make a part: all processes but the nodes.")
 @click.option(
     "--include",
     type=EXISTING,
@@ -69,10 +69,10 @@ def backup(
 ) -> None:
     """Back up the exchange while it trades.
 
-    Creates DIR with the state, events and feed messages of one node, and the sessions, order
-    history and candles on this machine. It contains everything acknowledged before the command
-    started. `exchange verify DIR` checks it and `exchange restore DIR` restores it. Exit 1 if a
-    damaged database was left out. See docs/backups.md.
+    Creates DIR with the state, events and feed messages of one node, the store with the ledger, and
+    the files of the other processes on this machine. It contains everything acknowledged before
+    the command started. `exchange verify DIR` checks it and `exchange restore DIR` restores it.
+    Exit 1 if a database was left out or cannot catch up. See docs/backups.md.
     """
     from exchange.backups.make import make_backup
     from exchange.backups.manifest import BackupError
@@ -134,13 +134,13 @@ def backup_key(path: Path) -> None:
     "--gateways/--no-gateways",
     default=True,
     show_default=True,
-    help="Also restore the folders of the gateways and of market data.",
+    help="Also restore gateways, market data and the post-trade process.",
 )
 @click.option(
     "--process",
     multiple=True,
     metavar="NAME",
-    help="Restore only this folder, such as gateway-web-1, and no node; repeatable.",
+    help="Restore only this process, such as gateway-web-1 or posttrade; repeatable.",
 )
 @key_option
 @click.option(
@@ -211,10 +211,15 @@ def restore_backup(
 def _restore_processes(
     config: Config, folder: Path, manifest: Manifest, names: list[str], as_copy: bool, yes: bool
 ) -> None:
-    from exchange.backups.process_folders import check_processes, restore_processes
+    from exchange.backups.process_folders import (
+        check_processes,
+        folders_of_processes,
+        restore_processes,
+    )
     from exchange.backups.restore import check_files, restored_identity, running_processes
 
     exchange_id = restored_identity(config, manifest, as_copy=as_copy).cluster_id
+    names = folders_of_processes(config, manifest, names, as_copy=as_copy)
     check_processes(config, manifest, names, as_copy=as_copy)
     check_files(folder, manifest)
     for path, text in manifest.lacks(names):
@@ -235,8 +240,8 @@ def _restore_processes(
 @click.option(
     "--for-restore",
     is_flag=True,
-    help="Keep the reporting store and the market data of past days, which no backup has, and the "
-    "register of short codes.",
+    help="Keep store, history and alerts, which the restore replaces if its backup has them, "
+    "and the register of short codes.",
 )
 @options.yes_option
 def reset(config: Config, for_restore: bool, yes: bool) -> None:
@@ -263,5 +268,5 @@ def reset(config: Config, for_restore: bool, yes: bool) -> None:
         raise Failed(f"the reset is not complete: {error}. Repeat it before any start") from error
     lines = [f"moved {joined(names)} to {folder}"]
     if unsaved := [name for name in names if name in ("history", "store", "surveillance")]:
-        lines.append(f"if a restore follows, move {joined(unsaved)} back: backups leave that out")
+        lines.append(f"if a backup without a ledger is restored next, move {joined(unsaved)} back")
     report({"moved": names, "to": str(folder)}, *lines)

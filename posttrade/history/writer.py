@@ -53,7 +53,7 @@ class HistoryWriter(Consumer):
         self._database: Database | None = None
         self._recorder: Recorder | None = None
         """None unless it is level with the file."""
-        self._position = Position()
+        self._position = self._saved = Position()
         self._due_s = 0.0
 
     def open(self) -> Position | None:
@@ -62,7 +62,7 @@ class HistoryWriter(Consumer):
             self._database = database = Database(open_database(self._path, MIGRATIONS))
             database.connection.execute(f"PRAGMA journal_size_limit = {64 << 20}")
             self._position, state = database.checkpoint() or (Position(), b"")
-            recorder = self._new_recorder(state)
+            recorder, self._saved = self._new_recorder(state), self._position
             with database.connection:
                 database.cut_back(self._position.number, recorder.day)
             self._expire(database, recorder.date)
@@ -87,6 +87,12 @@ class HistoryWriter(Consumer):
             if is_due:
                 self._expire(database, recorder.date)
         self._recorder = recorder
+
+    def check(self) -> None:
+        """Record the position of an idle writer, so that it needs no earlier event after a kill or
+        from a backup."""
+        if self._position != self._saved and system.monotonic() >= self._due_s:
+            self.write([])
 
     def close(self) -> None:
         database, recorder = self._database, self._recorder
@@ -123,7 +129,7 @@ class HistoryWriter(Consumer):
     def _checkpoint(self, database: Database, recorder: Recorder) -> None:
         started_s = system.monotonic()
         database.add_checkpoint(self._position, recorder.snapshot(), is_daily=False)
-        now_s = system.monotonic()
+        now_s, self._saved = system.monotonic(), self._position
         self._due_s = now_s + max(CHECKPOINT_S, (now_s - started_s) / CHECKPOINT_SHARE)
 
     def _expire(self, database: Database, today: str) -> None:

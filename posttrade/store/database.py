@@ -6,13 +6,15 @@ import json
 from abc import ABC, abstractmethod
 from collections.abc import Iterable, Iterator, Sequence
 from pathlib import Path
-from typing import Any, NamedTuple, TypeAlias
+from typing import Any, Final, NamedTuple, TypeAlias
 
 from posttrade.consumer import Unavailable
 from posttrade.store.schema import STORE, VERSION, Dialect, Table
 
 Row: TypeAlias = tuple[Any, ...]
 Parameters: TypeAlias = Sequence[int | str]
+LOADING: Final = 0
+"""In place of the version, while a restore loads the store. Every release refuses it."""
 
 
 class Location(NamedTuple):
@@ -125,7 +127,12 @@ class Database(ABC):
         """None for an empty database. Refuses the store of another exchange or a newer release."""
         if not self.has_table(STORE.name):
             return None
-        (version,) = self.one("SELECT max(version) FROM store") or (0,)
+        (version,) = self.one("SELECT max(version) FROM store") or (None,)
+        if version == LOADING:
+            raise Unavailable(
+                f"a restore is loading {self.location}, or was interrupted: wait for it, or run "
+                "`exchange restore BACKUP --process store`"
+            )
         if not version or version > VERSION:
             raise Unavailable(
                 f"{self.location} has version {version} of the schema, and this program knows "

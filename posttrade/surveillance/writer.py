@@ -142,12 +142,16 @@ class AlertWriter(Consumer):
 
     def check(self) -> None:
         """Some rules wait a moment for the party's next order, and only an event ends that wait. In
-        a silent market their alerts are stored early."""
+        a silent market their alerts are stored early, and the position is recorded."""
         db, monitor = self._db, self._monitor
         if db is not None and monitor is not None and (pending := monitor.pending()):
             with explained(self._path), db:
                 add_alerts(db, pending, is_early=True)
                 self._facts = self._facts | {"open_alerts": questions.count_open(db)}
+        is_due = self._position != self._saved and system.monotonic() >= self._due_s
+        if db is not None and monitor is not None and is_due:
+            with explained(self._path), db:
+                self._checkpoint(db, monitor.memory)
 
     def facts(self) -> dict[str, Any]:
         return self._facts

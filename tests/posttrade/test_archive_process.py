@@ -113,9 +113,9 @@ async def test_an_archive_replays_every_moment_and_outlives_a_restore(tmp_path):
         stored = {path: path.read_bytes() for path in folder.rglob("*.*")}
         await lab.verb("reset", "--for-restore", "--yes")
         assert all((data / name).is_dir() for name in ("store", "history"))
+        await lab.verb("restore", tmp_path / "backup", "--yes")
         for name in "store", "history":  # they are to be written again from the archive
             shutil.rmtree(data / name)
-        await lab.verb("restore", tmp_path / "backup", "--yes")
         for path in data.glob("node-*/events/events-*"):
             path.unlink()
         shutil.rmtree((data / FILE_NAME).parent)

@@ -1,0 +1,127 @@
+"""The databases of the post-trade process in a backup and in a restore.
+
+A backup has the store as a file of SQLite, wherever the exchange keeps it. So each backup can be
+restored into SQLite and into PostgreSQL.
+"""
+
+from __future__ import annotations
+
+import sqlite3
+from collections.abc import Callable, Iterator
+from contextlib import closing, contextmanager
+from pathlib import Path
+from typing import Final
+
+from cluster.storage.database import open_to_read
+from exchange.backups.manifest import BackupError, Manifest
+from exchange.config.file import Config
+from exchange.config.process_table import POST_TRADE
+from exchange.data_files import POST_TRADE_FOLDERS, STORE_FILE, Format
+from exchange.exchange_ids import configured_exchange
+from posttrade import store_copy
+from posttrade.consumer import Unavailable
+from posttrade.file_checks import Span, alerts_span, history_span, store_span
+from posttrade.notifications.database import check_notifications
+from posttrade.store.connect import connect
+from posttrade.store.database import Location
+
+STORE: Final = Path(STORE_FILE).parts[0]
+SPANS: Final[dict[Format, Callable[[sqlite3.Connection], Span]]] = {
+    Format.STORE: store_span,
+    Format.HISTORY: history_span,
+    Format.ALERTS: alerts_span,
+    Format.NOTIFICATIONS: lambda db: Span(*[check_notifications(db)] * 2),
+}
+"""These readers never skip an event, so a backup must have all that follow their copies."""
+_WITH_EXCHANGE_ID: Final = {Format.STORE: "store", Format.ALERTS: "progress"}
+
+
+def span_of(path: Path, form: Format, *, is_frozen: bool = False) -> Span:
+    """Raises sqlite3.Error."""
+    with closing(open_to_read(path, is_frozen=is_frozen)) as connection:
+        return SPANS[form](connection)
+
+
+def configured_folders(config: Config) -> dict[str, str]:
+    """The folders that the post-trade process of exchange.toml fills, with their content."""
+    folders = {
+        STORE: (config.store.enabled, "the store with the ledger"),
+        "history": (config.history.enabled, "the market data of past days"),
+        "surveillance": (config.surveillance.enabled, "the alerts of surveillance"),
+        "notifications": (config.notifications.is_enabled, "notifications"),
+    }
+    runs = bool(config.processes(POST_TRADE))
+    return {name: content for name, (is_on, content) in folders.items() if is_on and runs}
+
+
+def in_postgres(config: Config) -> Location | None:
+    """The store, if the exchange has one in PostgreSQL."""
+    path, store = config.data_dir / STORE_FILE, config.store
+    if not store.postgres or STORE not in configured_folders(config):
+        return None
+    return Location(path, store.postgres, store.password_file, configured_exchange(config))
+
+
+def has_run_in(data: Path) -> bool:
+    """Whether the post-trade process uses this data folder."""
+    traces = (*POST_TRADE_FOLDERS, f"run/{POST_TRADE.name}.*", f"log/{POST_TRADE.name}.log")
+    return any(any(data.glob(each)) for each in traces)
+
+
+def later_event_in(location: Location, manifest: Manifest, *, as_copy: bool) -> int:
+    """The last event of a store in PostgreSQL if it follows the backup, and else 0. Raises
+    BackupError if the restore must not use this database, or cannot."""
+    own = "Give the copy an empty database in store.postgres, or remove that key to use SQLite"
+    if as_copy and location.postgres == manifest.store_postgres:
+        raise BackupError(f"--as-copy: {location} is that of the real exchange. {own}")
+    try:
+        with closing(connect(location._replace(exchange_id=""), writes=False)) as database:
+            database.begin()
+            last = store_copy.last_event(database)
+            query = "SELECT exchange_id FROM store"
+            (owner,) = (database.has_table("store") and database.one(query)) or ("",)
+    except Unavailable as error:
+        raise BackupError(
+            f"{error}. The restore needs the database, to load the store and the ledger. Without "
+            "it, restore with --no-gateways and each --process but posttrade, and leave the "
+            "post-trade process stopped"
+        ) from error
+    if as_copy and owner == manifest.exchange_id:
+        raise BackupError(f"--as-copy: {location} is that of the real exchange. {own}")
+    if owner not in ("", location.exchange_id or manifest.exchange_id):
+        raise BackupError(
+            f"{location} belongs to exchange {owner}: name an empty database in store.postgres"
+        )
+    return last if last > manifest.event_seq else 0
+
+
+def give_to(exchange_id: str, path: Path, form: Format) -> None:
+    """Make a restored file that of this exchange, which may be a copy. Raises OSError."""
+    if form in _WITH_EXCHANGE_ID:
+        with _as_os_error(), closing(sqlite3.connect(path)) as db, db:
+            db.execute(f"UPDATE {_WITH_EXCHANGE_ID[form]} SET exchange_id = ?", (exchange_id,))
+
+
+def save_present_rows(location: Location, path: Path) -> bool:
+    """Write a store of PostgreSQL into a new file, unless it is empty. Raises OSError."""
+    with _as_os_error():
+        with closing(connect(location, writes=False)) as database:
+            if not store_copy.last_event(database):
+                return False
+        store_copy.save(location, path)
+    return True
+
+
+def load_store(path: Path, location: Location) -> None:
+    """Move the rows of a restored file into PostgreSQL. Raises OSError."""
+    with _as_os_error():
+        store_copy.load(path, location)
+    path.unlink()
+
+
+@contextmanager
+def _as_os_error() -> Iterator[None]:
+    try:
+        yield
+    except (Unavailable, sqlite3.Error) as error:
+        raise OSError(str(error)) from error
