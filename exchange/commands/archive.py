@@ -331,7 +331,6 @@ async def _flush(config: Config, timeout_s: int | None) -> int:
 
 def replayed(found: Archive, at: int | None, moment: str | None) -> dict[str, Any]:
     """The facts of `exchange replay` at an event, at a time, or else at the archive's end."""
-    from exchange.commands.records import time_option
     from exchange.journals import describe
     from exchange.service.replicated import ExchangeService
     from posttrade.archive.history import counting
@@ -341,8 +340,7 @@ def replayed(found: Archive, at: int | None, moment: str | None) -> dict[str, An
         raise Failed(f"{found.location} has no day yet")
     time_ns, end = NEVER, len(parts)
     if moment is not None:
-        time_ns = time_option("--time", moment, zone_of(parts[-1]))
-        time_ns -= len(moment) == len("2030-01-31") and moment[4] == "-"  # the end of that day
+        time_ns = moment_ns(moment, zone_of(parts[-1]))
         end = _parts_up_to_time(parts, time_ns)
     elif at is not None:
         end = _parts_up_to_event(parts, at)
@@ -352,6 +350,14 @@ def replayed(found: Archive, at: int | None, moment: str | None) -> dict[str, An
     if is_lost:
         warn("this is the state at that moment, but a later restore has lost its last events")
     return facts | {"day": part.day, "part": part.number, "is_lost": is_lost}
+
+
+def moment_ns(text: str, zone: tzinfo) -> int:
+    """The time of the option --time. A date stands for the last moment of that day."""
+    from exchange.commands.records import time_option
+
+    is_date = len(text) == len("2030-01-31") and text[4] == "-"
+    return time_option("--time", text, zone) - is_date
 
 
 def _parts_up_to_event(parts: Sequence[Manifest], event_seq: int) -> int:

@@ -3,8 +3,9 @@
 from __future__ import annotations
 
 import os
+from contextlib import ExitStack
 from pathlib import Path
-from typing import TYPE_CHECKING, Final
+from typing import TYPE_CHECKING, Any, Final
 
 import click
 
@@ -12,6 +13,7 @@ from cluster import system
 from exchange.backups.undone import undone_facts, undone_warning, warnings_of
 from exchange.commands import options
 from exchange.commands.options import PATH, Failed, check_nodes, cli, confirm, reraised
+from exchange.commands.recovery import recovery_options, source_of, wish_of
 from exchange.config.file import Config
 from exchange.output import first_lines, joined, report, say, wants_json
 
@@ -20,7 +22,6 @@ if TYPE_CHECKING:
     from exchange.backups.manifest import Manifest
 
 _NICENESS = 5
-_UNDONE = "the backup", "Restore a backup"
 EXISTING: Final = click.Path(path_type=Path, exists=True)
 key_option = click.option(
     "--key",
@@ -143,6 +144,7 @@ def backup_key(path: Path) -> None:
     help="Restore only this process, such as gateway-web-1 or posttrade; repeatable.",
 )
 @key_option
+@recovery_options
 @click.option(
     "--as-copy",
     is_flag=True,
@@ -158,6 +160,7 @@ def restore_backup(
     key: Path | None,
     as_copy: bool,
     yes: bool,
+    **moment: Any,
 ) -> None:
     """Restore an exchange from a backup.
 
@@ -165,6 +168,9 @@ def restore_backup(
     `exchange reset --for-restore`: nothing is overwritten. Everything after the backup is lost,
     also revocations, kill switches and lowered limits. exchange.toml sets the number of nodes,
     which may differ from the backup's. Read "Restore a backup" in docs/runbooks.md first.
+
+    With --time or --at, the archived commands continue the backup up to that moment, and only what
+    follows it is lost. `--time latest` is the end of the archive.
     """
     from exchange.backups.containers import as_folder
     from exchange.backups.manifest import BackupError, read_manifest
@@ -176,7 +182,9 @@ def restore_backup(
     nodes = sorted(set(node)) or list(config.node_ids)
     if process and (node or not gateways):
         raise click.UsageError("--process excludes --node and --no-gateways: run two commands")
-    with reraised(BackupError, Failed), as_folder(backup, keys_in(key), config.data_dir) as folder:
+    wish = wish_of(moment, has_nodes=not process)
+    with reraised(BackupError, Failed), ExitStack() as stack:
+        folder = stack.enter_context(as_folder(backup, keys_in(key), config.data_dir))
         manifest = read_manifest(folder)
         if manifest.is_part:
             raise BackupError(
@@ -191,21 +199,19 @@ def restore_backup(
         identity = restored_identity(config, manifest, as_copy=as_copy)
         check_target(running, nodes, with_gateways=gateways)
         check_files(folder, manifest)
-        click.echo(
-            f"{backup}: {manifest.describe()}.\n"
-            "LOST, even if acknowledged: everything after this event.\n"
-            f"{undone_warning(*_UNDONE, names)}",
-            err=wants_json(),
-        )
+        source = stack.enter_context(source_of(config, folder, manifest, wish, key, nodes))
+        undone = source.since, "Restore a backup", names
+        lines = f"{backup}: {manifest.describe()}.", *source.before, undone_warning(*undone)
+        click.echo("\n".join(lines), err=wants_json())
+        folder, manifest = source.folder, source.manifest
         for path, text in manifest.lacks() if gateways else ():
             say(f"{path} {text}")
         question = f"Create {joined(names)} of exchange {identity.cluster_id} in {config.data_dir}?"
         confirm(yes, question, "nothing was created")
         term = restore(config, folder, manifest, identity, nodes, gateway_names)
-    made = {"made": names, "term": term, "exchange_id": identity.cluster_id} | undone_facts(
-        *_UNDONE, names
-    )
-    report(manifest.facts() | made, f"created {joined(names)}, starting in term {term}")
+    made = {"made": names, "term": term, "exchange_id": identity.cluster_id} | source.facts
+    done = f"created {joined(names)}, starting in term {term}"
+    report(manifest.facts() | made | undone_facts(*undone), done, *source.after)
 
 
 def _restore_processes(

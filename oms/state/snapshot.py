@@ -44,7 +44,7 @@ from oms.accounts.limits import NO_LIMITS, Limits, stored
 from oms.accounts.quote_guard import QuoteGuard
 from oms.accounts.statuses import Statuses
 from oms.accounts.sums import DAY_LOSS, DaySums
-from oms.credentials import command_without_secrets, users_without_secrets
+from oms.credentials import Swap, command_without_secrets, stand_in, users_without_secrets
 from oms.state.action_rows import action_rows, restore_action_rows
 from oms.state.adjustments import Adjustments
 from oms.state.auctions import Auctions
@@ -343,17 +343,19 @@ def _hash_parts(parts: Iterable[Part]) -> str:
     return digest.hexdigest()
 
 
-def without_secrets(parts: Iterator[Part]) -> Iterator[Part]:
+def without_secrets(parts: Iterator[Part], swap: Swap = stand_in) -> Iterator[Part]:
     """Yield the parts with stand-ins for the credentials of users, proposals and tasks."""
     head = list(next(parts))
     later: list[Any] = [*head[_RISK_AT:], (), (), (), ()]
     risk, users, _, sections = later[:4]
     if risk and risk[1]:
         statuses, (approvals, last, waiting, *holders), ledger = risk
-        waiting = tuple((*row[:3], command_without_secrets(row[3]), *row[4:]) for row in waiting)
+        waiting = tuple(
+            (*row[:3], command_without_secrets(row[3], swap), *row[4:]) for row in waiting
+        )
         head[_RISK_AT] = statuses, (approvals, last, waiting, *holders), ledger
     if users:
-        head[_RISK_AT + 1] = users_without_secrets(users)
+        head[_RISK_AT + 1] = users_without_secrets(users, swap)
     yield tuple(head)
     names = [name for name, rows in sections for _ in range(0, rows, ROWS_PER_PART)]
     of_sections: deque[Part] = deque()  # they are the last parts
@@ -362,7 +364,7 @@ def without_secrets(parts: Iterator[Part]) -> Iterator[Part]:
         if len(of_sections) > len(names):
             yield of_sections.popleft()
     for name, part in zip(names, of_sections, strict=True):
-        yield tuple(map(row_without_secrets, part)) if name == "tasks" else part
+        yield tuple(row_without_secrets(row, swap) for row in part) if name == "tasks" else part
 
 
 def _released_hash(state: ExchangeState) -> str:

@@ -10,7 +10,7 @@ from enum import IntEnum
 from typing import Any, Final, NamedTuple, TypeAlias
 
 from oms.commands import Command, as_tuples
-from oms.credentials import command_without_secrets
+from oms.credentials import Swap, command_without_secrets
 
 TASKS_MAX: Final = 100
 RESULTS_KEPT: Final = 1_000
@@ -53,9 +53,9 @@ class Task(NamedTuple):
     findings: Findings = ()
 
 
-def row_without_secrets(row: Sequence[Any]) -> Sequence[Any]:
+def row_without_secrets(row: Sequence[Any], swap: Swap) -> Sequence[Any]:
     """Return one of Tasks.rows with stand-ins for the credentials in its command."""
-    return (*row[:6], command_without_secrets(row[6]), *row[7:]) if row[1] is True else row
+    return (*row[:6], command_without_secrets(row[6], swap), *row[7:]) if row[1] is True else row
 
 
 class Tasks:

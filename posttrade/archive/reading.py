@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from collections.abc import Callable, Collection, Iterator
+from collections.abc import Callable, Collection, Generator, Iterator
 from contextlib import AbstractContextManager, ExitStack, contextmanager
 from itertools import pairwise
 from pathlib import Path
@@ -123,7 +123,7 @@ class Archive:
     def read(self, part: Manifest, name: str) -> bytes:
         return b"".join(self.chunks(part, name))
 
-    def frames(self, part: Manifest, name: str) -> Iterator[Any]:
+    def frames(self, part: Manifest, name: str) -> Generator[Any, None, None]:
         """Yield the values of a file; manifest.py has their fields."""
         reader = FrameReader(MAX_FRAME_BYTES)
         try:
@@ -134,7 +134,7 @@ class Archive:
 
     # --- contents ---
 
-    def events(self, part: Manifest) -> Iterator[tuple[int, int, Event]]:
+    def events(self, part: Manifest) -> Generator[tuple[int, int, Event], None, None]:
         """Yield number, time and fields of all events of a part."""
         for _, _, time_ns, first, events in self.frames(part, EVENTS):
             for event_seq, event in enumerate(events, first):

@@ -37,6 +37,7 @@ from release_lab import (
     use_core,
 )
 from support.embedded import (
+    EmbeddedExchange,
     started,
 )
 from support.web_lab import Key, WebLab
@@ -397,6 +398,40 @@ async def test_a_backup_is_restored_without_the_personal_data_that_were_erased_l
         order = {"symbol": "GOOG", "side": "BUY", "quantity": 1, "price": "160.00"}
         assert (await opened.web.ask(opened.ann, "POST", "/v1/orders", order)).status == 201
         await opened.check_rules(RULES_VERSION)
+
+
+@AT_ANY_DATE
+async def test_the_archive_continues_the_backup_into_long_work_and_over_an_upgrade(
+    tmp_path: Path, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    folder, expected = read_folder(tmp_path)
+    monkeypatch.chdir(folder)
+    on_free_ports(folder / "exchange.toml")
+    go_to(expected["replay"]["data/node-1"]["time_ns"] + LATER_NS // 2)
+    first, *_, last = expected["long_work"]["sweep"]["log_indexes"]
+    sweep = [each["event_seq"] for each in expected["events"] if first <= each["log_index"] <= last]
+
+    def recovered(*moment: object) -> Any:
+        output_of("reset", "--yes")
+        facts = json_of("restore", "backup.age", "--key=backup.key", *moment, "--yes")
+        replayed = json_of("replay", "archive", "--at", facts["event_seq"])
+        assert facts["state_hash"] == replayed["state_hash"]
+        return facts
+
+    assert recovered("--at", sweep[0])["recovery"]["has_long_work"]
+    facts = recovered("--time", "latest")
+    assert facts["event_seq"] >= sweep[-1]
+    assert not facts["recovery"]["has_long_work"]
+    async with running(folder, expected) as opened:
+        await opened.check_rules(RULES)
+        await opened.exchange.verb("upgrade", "--finish", "--yes")
+        order = {"symbol": "GOOG", "side": "BUY", "quantity": 1, "price": "160.00"}
+        assert (await opened.web.ask(opened.ann, "POST", "/v1/orders", order)).status == 201
+        end = (await opened.exchange.verb("archive", "flush"))["event_seq"]
+    assert recovered("--time", "latest")["event_seq"] >= end
+    exchange = EmbeddedExchange(opened.config)
+    async with started(exchange, "node-1", "node-2", "node-3"):
+        await Opened(exchange, opened.web.http, expected).check_rules(RULES_VERSION)
 
 
 @pytest.mark.long

@@ -1,0 +1,146 @@
+"""Finds a moment in an archive, and the parts that lead to it from a backup.
+
+An archive also has the events that restores have lost. A moment is the state that the exchange had
+at that time, so it may lie among them. The way to it is found backwards, because each part names
+the event that it follows.
+"""
+
+from __future__ import annotations
+
+from contextlib import closing, suppress
+from itertools import pairwise
+from typing import NamedTuple
+
+from cluster.gaps import Gaps
+from exchange.backups.manifest import BackupError
+from exchange.output import time_text
+from posttrade.archive.history import Span, history
+from posttrade.archive.manifest import CHECKSUMS, EVENTS, Damaged, number_in
+from posttrade.archive.reading import Archive
+from posttrade.archive.replay import NEVER
+
+_VERIFY = "`exchange archive verify` shows what is missing or changed"
+
+
+class Changes(NamedTuple):
+    """How a return to a moment changes the history that counts in an archive."""
+
+    lost_events: int
+    lost_until_ns: int
+    returning_events: int
+    """Events up to the moment that an earlier restore had lost."""
+
+
+class ArchivedMoments:
+    """A damaged manifest costs only the moments that need its part. A moment is a Span, which ends
+    with its event. Methods raise BackupError, Unavailable and OSError."""
+
+    def __init__(self, archive: Archive, exchange_id: str) -> None:
+        self.archive, self._place = archive, archive.location
+        summed = [number_in(key) or 0 for key in archive.storage.keys(CHECKSUMS)]
+        numbers, parts = archive.numbers(), []
+        with suppress(Damaged):
+            archive.parts()  # reads many manifests at once
+        for number in numbers:
+            with suppress(Damaged):
+                parts.append(archive.part(number))
+        changed = {
+            part.number
+            for part, later in pairwise(parts)
+            if later.number == part.number + 1 and later.previous != part.sha256
+        }
+        self.parts = [part for part in parts if part.number not in changed]
+        if not self.parts:
+            raise BackupError(f"{self._place} has no readable part. Is it the right place?")
+        if others := {part.exchange_id for part in self.parts} - {exchange_id}:
+            raise BackupError(
+                f"{self._place} is the archive of exchange {min(others)}, and the backup is of "
+                f"exchange {exchange_id}. Name the archive of the backup's exchange"
+            )
+        expected = range(min(numbers), max(*numbers, *summed, 0) + 1)
+        self.unreadable = sorted({*expected} - {part.number for part in self.parts})
+        """The parts whose manifests are missing or changed."""
+
+    def latest(self) -> Span:
+        last = self.parts[-1]
+        if last.number + 1 in self.unreadable:
+            raise BackupError(
+                f"the end of {self._place} is unknown: the manifest of part {last.number + 1} is "
+                f"missing or changed. Use another copy of the archive, or --at {last.last_event}"
+            )
+        return Span(last, last.last_event)
+
+    def at_event(self, event_seq: int) -> Span:
+        for part in reversed(self.parts):
+            if part.first_event <= event_seq <= part.last_event:
+                return Span(part, event_seq)
+        raise BackupError(
+            f"{self._place} has no event {event_seq}. It ends with event "
+            f"{self.parts[-1].last_event}, and `exchange archive list` shows each day's numbers"
+        )
+
+    def at_time(self, time_ns: int, text: str) -> Span:
+        """The last event at or before a time, which messages call `text`."""
+        end = max(self.parts, key=lambda part: part.last_time_ns)
+        if time_ns > end.last_time_ns:
+            raise BackupError(
+                f"{text} is after the end of {self._place}, whose last event is of "
+                f"{time_text(end.last_time_ns)}. Name an earlier time, or use --time latest"
+            )
+        if not (started := [part for part in self.parts if part.first_time_ns <= time_ns]):
+            raise BackupError(f"{text} is before the start of {self._place}. Name a later time")
+        part = max(started, key=lambda each: (min(each.last_time_ns, time_ns), each.number))
+        if time_ns > part.last_time_ns:
+            later = next((one for one in self.parts if one.number == part.number + 1), None)
+            if part.number + 1 in self.unreadable or (later and later.missing_events):
+                raise BackupError(
+                    f"{self._place} lacks the events around {text}: {_VERIFY}. The moment before "
+                    f"the hole is --at {part.last_event}"
+                )
+            return Span(part, part.last_event)
+        event_seq = part.first_event
+        with closing(self.archive.frames(part, EVENTS)) as frames:
+            for _, _, entry_ns, first, events in frames:
+                if entry_ns > time_ns:
+                    break
+                event_seq = first + len(events) - 1
+        return Span(part, event_seq)
+
+    def way(self, after: int, moment: Span) -> list[Span]:
+        """The spans with the events from the one that follows `after` to the moment, ascending.
+        Each has its commands. Events that came back in a restore are in the archive twice, and
+        only their first copy may have commands."""
+        spans: list[Span] = []
+        wanted = moment.last_event
+        for part in reversed(self.parts[: self.parts.index(moment.part) + 1]):
+            has_it = part.first_event <= wanted <= part.last_event
+            if wanted > after and has_it and part.commands_after is not None:
+                spans.append(Span(part, wanted))
+                is_after_gap = (part.after_event, part.first_event) in part.gaps
+                wanted = part.after_event if is_after_gap else part.first_event - 1
+                if is_after_gap and wanted < after < part.first_event:
+                    raise BackupError(
+                        f"the backup is not on the way to this moment: a restore or a rescue has "
+                        f"returned to event {wanted} at {time_text(part.first_time_ns)}, and the "
+                        f"backup has event {after}. Use a backup from before event {wanted + 1} or "
+                        "from after that time, or name a moment before that time"
+                    )
+        if wanted > after:
+            raise BackupError(
+                f"{self._place} has a hole between the backup and this moment: it lacks event "
+                f"{wanted} or its command; {_VERIFY}. Use a backup that has this event, or name a "
+                "moment before the hole"
+            )
+        return spans[::-1]
+
+    def changes(self, gaps: Gaps, event_seq: int) -> Changes:
+        """For the state after an event, whose history has these gaps."""
+        shared = history(self.parts, Gaps([*gaps, (event_seq, NEVER)]))
+        last_shared = shared[-1].last_event if shared else 0
+        lost = [span for span in history(self.parts) if span.last_event > last_shared]
+        count = sum(last - max(part.first_event - 1, last_shared) for part, last in lost)
+        if not lost:
+            return Changes(0, 0, 0)
+        archived = min(event_seq, max(part.last_event for part in self.parts))
+        returning = gaps.count(max(last_shared, self.parts[0].first_event - 1), archived)
+        return Changes(count, lost[-1].part.last_time_ns, returning)
