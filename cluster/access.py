@@ -24,6 +24,10 @@ EVERYBODY: Final = "*"
 """Stands for all trading sessions in a grant."""
 ARCHIVE_QUERY: Final = "archive"
 """The queries of cluster/retention/. They are for operators, and for a recorder of all sessions."""
+HOLD_QUERY: Final = "hold"
+"""A reader's report of its position, or its request after a gap. It is for the same roles."""
+ORDERS_QUERY: Final = "open_orders"
+"""The service's list of open orders, which a store needs after a gap. It is for the same roles."""
 TREE_QUERY: Final = "tree"
 """The queries for checkpoints and proofs. They are for the same roles."""
 EDGE_QUERY: Final = "tree_edge"
@@ -284,7 +288,7 @@ def check_query(
         check_introduction(name, grants.get(name, _NOTHING), [str(request[1])], service.access)
     if asked in _FOR_ROLES or asked in service.queries:
         return
-    is_for_recorder = asked in (ARCHIVE_QUERY, TREE_QUERY)
+    is_for_recorder = asked in (ARCHIVE_QUERY, HOLD_QUERY, ORDERS_QUERY, TREE_QUERY)
     if is_for_recorder and any(_records_all(grants.get(name, _NOTHING)) for name in names):
         return
     role = grant_of(grants, certificate, TOOL_PREFIX).role

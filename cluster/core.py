@@ -271,6 +271,12 @@ class NodeCore:
         if commands := self.service.short_disk_commands(nodes):
             self.submit_own(*commands)
 
+    def restate(self) -> None:
+        """Let the service repeat its state for a reader that has missed events."""
+        if not self.is_ready:
+            raise ValueError(f"node {self.node_id} does not lead: try again")
+        self.submit_own(*self.service.restating_commands())
+
     # --- the log ---
 
     def _committed(self) -> None:

@@ -78,6 +78,12 @@ _OF_ARCHIVE: Final = {
     "silent_s": ("archive_silence_seconds", "Time since the archive's last report"),
     "warning": ("archive_warning", "1 while the archive is silent, or far behind for the disk"),
 }
+_OF_HOLDS: Final = {
+    "event_seq": ("held_event_seq", "Last event that a reader has reported since the start"),
+    "backlog_bytes": ("hold_backlog_bytes", "Size of the events that the node keeps for a reader"),
+    "silent_s": ("hold_silence_seconds", "Time since a reader's last report"),
+    "warning": ("hold_warning", "1 while a reader is silent or far behind, or has lost events"),
+}
 _OF_OBSERVER: Final = {
     "connected": ("observer_connected", "1 while an observer is connected to this voter"),
     "lag_entries": ("observer_lag_entries", "Committed entries that an observer's disk lacks"),
@@ -143,6 +149,11 @@ def _families(
         archive = archive | {"warning": archive["warning"] is not None}
         for fact, (name, text) in _OF_ARCHIVE.items():
             yield name, text, "gauge", {"": archive[fact]}
+    if holds := status.get("holds"):
+        holds = {part: one | {"warning": bool(one["warning"])} for part, one in holds.items()}
+        for fact, (name, text) in _OF_HOLDS.items():
+            by_part = {part: one[fact] for part, one in holds.items()}
+            yield name, text, "gauge", _labeled("part", by_part)
     for name, text, kind, value in status.get("service_metrics", ()):
         yield name, text, kind, {"": value}
     lags = _labeled("peer", status["peer_lag_entries"])

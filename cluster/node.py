@@ -12,7 +12,7 @@ from typing import TYPE_CHECKING, Any, Final
 
 import native
 from cluster import process_metrics, system
-from cluster.access import ARCHIVE_QUERY, operators_among
+from cluster.access import ARCHIVE_QUERY, HOLD_QUERY, operators_among
 from cluster.clients.long_answers import Steps
 from cluster.clients.port import ClientPort
 from cluster.codec import safe_repr
@@ -25,6 +25,7 @@ from cluster.http import NodeHttp
 from cluster.interface import EventSink, LeaderTask, NodeRole
 from cluster.observer_status import observer_facts
 from cluster.retention.feed import Feed
+from cluster.retention.holds import Holds
 from cluster.runtime import LiveRuntime
 from cluster.server.failures import handle_failures
 from cluster.server.limited_log import LimitedLog
@@ -114,6 +115,7 @@ class Node:
             segment_bytes=self.settings.segment_bytes,
             day_files_bytes=self.settings.day_files_bytes,
             has_archive=self.settings.archive_warn_after_s is not None,
+            has_readers=bool(self.settings.holding_readers),
             node_id=self.node_id,
             configured=self.settings.identity,
         )
@@ -124,6 +126,7 @@ class Node:
         self._replay = ReplayProcess(self._service, folders)
         runtime = LiveRuntime() if system.owns_process() else SharedRuntime()
         self._forks = runtime.forks
+        self._holds = Holds(self.events, runtime, self.settings.holding_readers)
         self._keeper = self._make_keeper(storage, runtime)
         self.core = NodeCore(
             self.settings,
@@ -160,6 +163,7 @@ class Node:
         self._has_replayed = True
         self._keep_members()
         self._space.start()
+        self._holds.start(self._space)
         if self._keeper is not None:
             from cluster.retention.source import ArchiveSource  # noqa: PLC0415
 
@@ -177,7 +181,7 @@ class Node:
         from cluster.retention.keeper import Keeper  # noqa: PLC0415
 
         assert self._feed is not None, "an archive includes the feed"
-        return Keeper(storage, self._feed, runtime, warn_after_s)
+        return Keeper(storage, self._holds, self._feed, runtime, warn_after_s)
 
     @property
     def role(self) -> NodeRole:
@@ -198,6 +202,7 @@ class Node:
         """Close everything that start() opened."""
         self._replay.stop()
         self._space.close()
+        self._holds.close()
         await self._port.close()
         await self.core.close()
         self._forks.kill_all()
@@ -282,6 +287,10 @@ class Node:
                     "[archive] of exchange.toml, and restart it"
                 )
             return self._archive_source.answer(tuple(values))
+        if kind == HOLD_QUERY and values == ["restate"]:
+            return self.core.restate()
+        if kind == HOLD_QUERY and [*map(type, values)] == [str, int]:
+            return self._holds.hear(values[0], values[1], self.core.gaps)
         if kind == "change_nodes":
             return self.core.changes.answer(tuple(values))
         if kind == TRACES_QUERY and len(values) == 1:
@@ -364,6 +373,8 @@ class Node:
             "disk_reserve_bytes": self._space.reserve.bytes,
             "disk_warning": self._space.warning,
             **({} if keeper is None else {"archive": keeper.status()}),
+            "holds": self._holds.status(),
+            "first_event_seq": self.events.first_event_seq,
             **observer_facts(core),
             "short_disks": list(core.service.short_disks()),
             "clients": self._port.clients,
@@ -373,6 +384,7 @@ class Node:
             "monitoring_s": round(self._http.used_s, 6),
             "warnings": [
                 *filter(None, [self._space.refusal, keeper and keeper.warning]),
+                *self._holds.warnings,
                 *clock.warnings,
                 *(() if core.site is None else core.site.warnings()),
                 *core.membership.warnings,

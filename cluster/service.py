@@ -280,6 +280,10 @@ class Service(ABC):
         """Return the commands to apply when a client has been disconnected for the grace time."""
         return ()
 
+    def restating_commands(self) -> Sequence[Command]:
+        """Return the commands whose events repeat what a reader needs after a gap."""
+        return ()
+
     def short_disks(self) -> tuple[int, ...]:
         """Return the nodes whose disks the log calls nearly full, ascending."""
         return ()

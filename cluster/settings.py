@@ -94,7 +94,8 @@ class ReplicationSettings:
     --check`."""
     day_files_bytes: Annotated[int, Meta(ge=1 << 28, le=1 << 44)] = 16 << 30
     """Events that a node keeps on disk, and as many bytes again of ITCH messages. The oldest are
-    removed first, and requests for removed ones are refused."""
+    removed first, and requests for removed ones are refused. An archive and store.holds_events hold
+    the removal back."""
     disk_reserve_segments: Annotated[int, Meta(ge=0, le=100_000)] = 4
     """The exchange refuses new orders while the disk of a node has no room for this many journal
     segments (at least 16 MiB) and one snapshot. 0: it never does."""
@@ -163,6 +164,8 @@ class NodeSettings(ReplicationSettings):
     """The service's commands with which the first leader of a new cluster starts the log."""
     archive_warn_after_s: int | None = None
     """The node warns when the archive has been silent for this long. None: there is no archive."""
+    holding_readers: tuple[str, ...] = ()
+    """The parts of the post-trade process whose next events the node does not delete."""
     tls: TlsSettings | None = None
     """None: Raft and client protocol are plain TCP."""
 

@@ -21,7 +21,7 @@ GROUPS: Final = {
     ),
     "Regulators": "export reference short-codes",
     "Cluster": "doctor status top trace nodes transfer roll upgrade snapshot hash monitoring",
-    "Recovery": "backup backup-key verify restore rescue replay reset",
+    "Recovery": "backup backup-key verify restore rescue replay reset skip-gap",
     "Second site": "promote lost rejoin",
     "Run one process": "node gateway marketdata posttrade operations witness process healthcheck",
     "Test the exchange": "kill bench simulate",
@@ -40,6 +40,7 @@ _MODULES: Final = {
     "kill-switch reinstate": "risk",
     "backup-key restore reset": "backup",
     "short-codes": "short_codes",
+    "skip-gap": "skip_gap",
     "fair-access": "fair_access",
     "help completion": "about",
 }

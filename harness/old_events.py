@@ -3,11 +3,15 @@
 from __future__ import annotations
 
 import asyncio
-from collections.abc import Sequence
+from collections.abc import Iterator, Sequence
+from contextlib import contextmanager
 from typing import Any
+from unittest import mock
 
 from cluster import admin
 from cluster.reader import EventReader
+from cluster.snapshots import node_storage
+from cluster.storage.event_store import EventStore
 from exchange.config.settings import client_tls, node_addresses
 
 POSITIONS_S = 1.3
@@ -33,3 +37,16 @@ async def delete_events(local: Any, node_ids: Sequence[int] | None = None) -> in
         await local.restart(name)
         await local.wait_until_whole()
     return (await EventReader(admin.tool_name(), addresses, tls=tls).extent()).first
+
+
+@contextmanager
+def small_event_files(file_bytes: int = 16 << 10) -> Iterator[None]:
+    """Nodes that start in this process keep four files of this size, so that they soon delete
+    events by themselves."""
+
+    def small(*arguments: Any, **options: Any) -> EventStore:
+        options |= {"max_bytes": 4 * file_bytes, "segment_bytes": file_bytes}
+        return EventStore(*arguments, **options, block_bytes=file_bytes // 4)
+
+    with mock.patch.object(node_storage, "EventStore", small):
+        yield

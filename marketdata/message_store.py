@@ -76,7 +76,7 @@ class MessageStore:
             disk=disk,
             segment_bytes=segment_bytes,
             max_bytes=max_bytes,
-            archived_below=0 if has_archive else None,
+            released_below=0 if has_archive else None,
         )
         self._open = _Block(resume_at)
         """The block being filled."""

@@ -8,6 +8,7 @@ from typing import Any, Protocol
 
 from cluster.reader import Position, ReadBatch
 from oms.events.table import RECORDED
+from posttrade.missed import Missed
 
 
 class Unavailable(Exception):
@@ -35,6 +36,8 @@ class Consumer(ABC):
     """One `write` gets about this many events at most."""
     pause_s = 0.1
     """The least time between two writes while the consumer is up to date."""
+    reached_ns = 0
+    """The time of the position that `open` has given; 0 if it is not known."""
 
     @abstractmethod
     def open(self) -> Position | None:
@@ -60,3 +63,12 @@ class Consumer(ABC):
         """The source cannot continue behind `after`, because a restore has lost that event or the
         exchange was reset. Return once `open` will give a position that it has."""
         raise Unavailable(sentence)
+
+
+class SkippingConsumer(Consumer):
+    """A consumer that `exchange skip-gap` can lead over deleted events."""
+
+    @abstractmethod
+    def skip(self, missed: Missed) -> None:
+        """Store the mark and the position behind the events, together or not at all. It directly
+        follows `open`, and `close` comes next."""

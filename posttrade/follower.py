@@ -1,4 +1,5 @@
-"""Feeds one consumer with events. It never skips one: whatever goes wrong, it waits and alerts."""
+"""Feeds one consumer with events. Whatever goes wrong, it waits and alerts. It skips events only
+when an operator orders it."""
 
 from __future__ import annotations
 
@@ -12,13 +13,18 @@ from cluster import system
 from cluster.codec import Refusal
 from cluster.errors import ClientRefused
 from cluster.reader import Position, ReadBatch
-from posttrade.consumer import Consumer, EventSource, Unavailable
+from posttrade.consumer import Consumer, EventSource, SkippingConsumer, Unavailable
+from posttrade.missed import Missed
 
 FIRST_WAIT_S: Final = 0.1
 LONGEST_WAIT_S: Final = 5.0
 STUCK_S: Final = 20.0
 """A consumer that has not returned for this long is reported."""
 _LOST_HISTORY: Final = (Refusal.OTHER_HISTORY, Refusal.NOT_YET)
+_OVER_A_GAP: Final = (
+    "Configure the archive that has these events, or run `exchange skip-gap`, which shows what is "
+    "missing and how to continue without it"
+)
 
 _Result = TypeVar("_Result")
 
@@ -31,8 +37,16 @@ class ConsumerRunner:
     def __init__(self, consumer: Consumer, source: EventSource) -> None:
         self.name = consumer.name
         self.position: Position | None = None
-        self.behind = self.failures = 0
+        self.behind = self.failures = self.openings = 0
+        self.can_skip = isinstance(consumer, SkippingConsumer)
+        self.is_following = False
+        """The source has accepted the position, and nothing has failed since."""
+        self.lacks_events = False
+        """The source no longer has the next event."""
+        self.reached_ns = 0
+        """The time of the position; 0 if it is not known."""
         self._consumer, self._source = consumer, source
+        self._skip: Missed | None = None
         self._thread = system.executor(1, consumer.name)
         self._problem = ""
         self._busy_since_s: float | None = None
@@ -51,8 +65,7 @@ class ConsumerRunner:
 
     def facts(self) -> dict[str, Any]:
         """The consumer's entry in /status."""
-        event_seq = self.position.number if self.position else 0
-        facts = {"event_seq": event_seq, "behind": self.behind, "failures": self.failures}
+        facts = {"event_seq": self.number, "behind": self.behind, "failures": self.failures}
         return facts | self._consumer.facts()
 
     async def run(self) -> None:
@@ -61,10 +74,20 @@ class ConsumerRunner:
             try:
                 await self._follow()
             except* (Unavailable, OSError, ClientRefused) as errors:
-                self._note_problem(str(errors.exceptions[0]))
+                self._note_problem(errors.exceptions[0])
+            self.is_following = False
             await self._close_consumer()
             await asyncio.sleep(self._wait_s)
             self._wait_s = min(2 * self._wait_s, LONGEST_WAIT_S)
+
+    async def skip(self, missed: Missed) -> None:
+        """Let the consumer pass over the events that follow its position, and wait until it has."""
+        self._skip = missed
+        try:
+            while self.number < missed.event_seq:  # noqa: ASYNC110
+                await asyncio.sleep(FIRST_WAIT_S)
+        finally:
+            self._skip = None
 
     async def close(self) -> None:
         """Wait for a write that is under way, and close the consumer."""
@@ -77,6 +100,14 @@ class ConsumerRunner:
 
     async def _follow(self) -> None:
         self.position = await self._call(self._consumer.open)
+        self.openings += 1
+        self.reached_ns, missed = self._consumer.reached_ns, self._skip
+        if missed is not None and missed.first_event_seq == self.number + 1:
+            assert isinstance(self._consumer, SkippingConsumer), f"{self.name} cannot skip"
+            await self._call(self._consumer.skip, missed)
+            logger.warning("%s", missed.sentence(f"{self.name} is"))
+            self.lacks_events, self._problem, self._wait_s = False, "", FIRST_WAIT_S
+            return
         waiting = _Waiting(self._consumer.most_events)
         async with asyncio.TaskGroup() as tasks:
             tasks.create_task(self._write(waiting))
@@ -102,13 +133,15 @@ class ConsumerRunner:
                 self.behind = batches[-1].behind + sum(len(each.events) for each in batches)
                 await self._call(self._consumer.write, batches)
                 self.position, self.behind = batches[-1].position, batches[-1].behind
+                self.reached_ns = max(self.reached_ns, batches[-1].time_ns)
             else:
                 await self._call(self._consumer.check)
             self._note_progress()
             await waiting.pause(pause_s)
 
     @property
-    def _number(self) -> int:
+    def number(self) -> int:
+        """The last event that the consumer has stored."""
         return self.position.number if self.position else 0
 
     async def _call(self, method: Callable[..., _Result], *arguments: Any) -> _Result:
@@ -120,16 +153,19 @@ class ConsumerRunner:
         finally:
             self._busy_since_s = None
 
-    def _note_problem(self, sentence: str) -> None:
+    def _note_problem(self, error: BaseException) -> None:
         self.failures += 1
+        self.lacks_events = isinstance(error, ClientRefused) and error.code is Refusal.NOT_KEPT
+        sentence = f"{error}. {_OVER_A_GAP}" if self.lacks_events else str(error)
         if sentence != self._problem:
-            logger.error("%s waits behind event %d: %s", self.name, self._number, sentence)
+            logger.error("%s waits behind event %d: %s", self.name, self.number, sentence)
         self._problem = sentence
 
     def _note_progress(self) -> None:
         if self._problem:
             logger.info("%s continues", self.name)
         self._problem, self._wait_s = "", FIRST_WAIT_S
+        self.is_following, self.lacks_events = True, False
 
 
 class _Waiting:

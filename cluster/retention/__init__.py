@@ -1,1 +1,1 @@
-"""What the nodes keep for an archive, and how the archive gets it (docs/archive.md)."""
+"""What the nodes keep for the archive, the store and the ledger, and how the archive gets it."""

@@ -8,7 +8,7 @@ from contextlib import suppress
 from typing import Any, Final, NamedTuple
 
 from cluster import system
-from cluster.access import ARCHIVE_QUERY
+from cluster.access import ARCHIVE_QUERY, HOLD_QUERY
 from cluster.codec import CodecError, FrameKind, LogFacts, decode_log_answer
 from cluster.directory import voters_among
 from cluster.errors import ClientRefused, Unreachable
@@ -106,6 +106,25 @@ class ArchiveClient(EventReader):
     async def mark(self, node_id: int) -> None:
         """Let a node take a snapshot."""
         await self._ask(node_id, "mark")
+
+    async def restate(self) -> None:
+        """Let the leader repeat as events what a reader needs after a gap, and wait for the first
+        ones. Raises the errors of EventReader, too."""
+        facts, leader_id = await self._find_leader(Search(self.patience_s))
+        await self.query(leader_id, "node", HOLD_QUERY, "restate")
+        while (end := (await self.extent()).end).number <= facts[leader_id].last:  # noqa: ASYNC110
+            await asyncio.sleep(_COPY_EVERY_S)
+        if end.epoch != facts[leader_id].term:
+            raise NodeFailure("the leader has just changed: try again")
+
+    async def tell_all(self, *query: int | str) -> None:
+        """Send a holder's report to each node that answers."""
+
+        async def tell(node_id: int) -> None:
+            with suppress(NodeFailure):
+                await self.query(node_id, "node", *query)
+
+        await asyncio.gather(*map(tell, self._nodes))
 
     async def _ask_all(self, *question: int | str) -> list[int]:
         answers = []

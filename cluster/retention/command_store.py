@@ -45,7 +45,7 @@ class CommandStore:
             disk=disk,
             segment_bytes=segment_bytes,
             max_bytes=0,
-            archived_below=0,
+            released_below=0,
         )
         if not has_files:
             self.files.begin_at(base_index + 1)

@@ -10,6 +10,7 @@ from typing import Any, Final, NamedTuple
 from cluster.disk_space import Reserve
 from cluster.retention.command_store import CommandStore
 from cluster.retention.feed import Feed
+from cluster.retention.holds import SHARE_OF_ROOM, Holds
 from cluster.runtime import Runtime, Timer
 from cluster.snapshots.node_storage import NodeStorage
 from cluster.snapshots.store import SnapshotError, SnapshotStore
@@ -17,8 +18,6 @@ from cluster.snapshots.store import SnapshotError, SnapshotStore
 _TICK_S: Final = 1.0
 _SNAPSHOT_PERIOD_NS: Final = 4 * 3600 * 10**9
 """While the archive is behind, one snapshot of each such period stays."""
-_SHARE_OF_ROOM: Final = 4
-"""The node warns when the backlog takes one part in this many of the room that it may use."""
 
 logger = logging.getLogger(__name__)
 
@@ -49,7 +48,7 @@ class Keeper:
     """The constructor may raise OSError and DayFileError."""
 
     def __init__(
-        self, storage: NodeStorage, feed: Feed, runtime: Runtime, warn_after_s: float
+        self, storage: NodeStorage, holds: Holds, feed: Feed, runtime: Runtime, warn_after_s: float
     ) -> None:
         disk, folders = storage.disk, storage.folders
         self.commands = CommandStore(folders.events, storage.base_index, disk)
@@ -59,7 +58,7 @@ class Keeper:
         self.warning: str | None = None
         self._storage, self._feed, self._runtime = storage, feed, runtime
         self._warn_after_s = warn_after_s
-        self._heard_s = runtime.time()
+        self._holder = holds.add("archive", yields=False)
         self._archived_index = 0
         self._snapshots: Sequence[int] = ()
         self._older_bytes = self._room_bytes = 0
@@ -98,26 +97,29 @@ class Keeper:
 
     def hear(self, archived: Archived) -> None:
         """Take the archive's report. One about an event of another history releases nothing."""
-        self._heard_s, events = self._runtime.time(), self._storage.events
+        self._holder.heard_s, events = self._runtime.time(), self._storage.events
         if archived.event_seq <= self.archived.event_seq:
             return
         if events.first_event_seq <= archived.event_seq < events.next_event_seq:
             record = next(events.records_from(archived.event_seq))
             if (record.term, record.time_ns) == (archived.epoch, archived.time_ns):
                 self.archived, self._archived_index = archived, record.log_index
+                self._holder.event_seq = archived.event_seq
 
     @property
     def backlog_bytes(self) -> int:
         """The size of the files that this node keeps for the archive."""
-        kinds = self._storage.events.day_files, self._feed.message_files, self.commands.files
-        return self._older_bytes + sum(files.unarchived_bytes for files in kinds)
+        others = self._feed.message_files, self.commands.files
+        of_events = self._storage.events.day_files.bytes_from(self.archived.event_seq)
+        of_others = sum(files.bytes_from(files.released_below or 0) for files in others)
+        return self._older_bytes + of_events + of_others
 
     def status(self) -> dict[str, Any]:
         """Facts for `exchange status` and the metrics."""
         return {
             "event_seq": self.archived.event_seq,
             "backlog_bytes": self.backlog_bytes,
-            "silent_s": round(self._runtime.time() - self._heard_s, 1),
+            "silent_s": round(self._runtime.time() - self._holder.heard_s, 1),
             "warning": self.warning,
         }
 
@@ -125,7 +127,6 @@ class Keeper:
         """Delete at most one file of each kind, because each deletion stalls the node."""
         self._timer = self._runtime.call_later(_TICK_S, self._tick)
         base = max((each for each in self._snapshots if each <= self._archived_index), default=0)
-        self._storage.events.day_files.release(self.archived.event_seq)
         self._feed.message_files.release(self.archived.next_message)
         self.commands.files.release(base + 1)
         if not self._is_tidying:
@@ -162,11 +163,11 @@ class Keeper:
 
     def _judge(self) -> str | None:
         backlog, room = self.backlog_bytes, self._room_bytes
-        silent_s = self._runtime.time() - self._heard_s
+        silent_s = self._runtime.time() - self._holder.heard_s
         if silent_s > self._warn_after_s:
             cause = f"the archive has not reported for {silent_s:.0f} s"
             remedy = "Start the post-trade process, or read the problem in its /status"
-        elif backlog * _SHARE_OF_ROOM > backlog + room:
+        elif backlog * SHARE_OF_ROOM > backlog + room:
             cause = "the archive is far behind for this disk"
             remedy = "Run `exchange archive flush`, lower archive.part_bytes or enlarge the disk"
         else:

@@ -97,6 +97,7 @@ class NodeStorage:
         segment_bytes: int,
         day_files_bytes: int = MAX_BYTES,
         has_archive: bool = False,
+        has_readers: bool = False,
         node_id: int | None = None,
         configured: Identity = NO_IDENTITY,
     ) -> None:
@@ -139,7 +140,7 @@ class NodeStorage:
                 resume_at=next_seq,
                 disk=disk,
                 max_bytes=day_files_bytes,
-                has_archive=has_archive,
+                is_held=has_archive or has_readers,
             )
         except BaseException:
             self.journal._destroy()

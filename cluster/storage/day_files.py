@@ -178,7 +178,7 @@ class DayFiles:
     that lead up to it. When the start or a read finds a damaged or missing file, a warning names
     it, and the items begin behind it. Raises ForeignDayFile, and changes nothing, if the files to
     continue have another `label` (at most 16 bytes). Beyond `max_bytes` in all, the oldest files
-    are removed. With an archive, only files whose items are all below `archived_below` are.
+    are removed. With holders, only files whose items are all below `released_below` are.
     """
 
     kind: FileKind
@@ -189,7 +189,7 @@ class DayFiles:
     label: bytes = b""
     segment_bytes: int = SEGMENT_BYTES
     max_bytes: int = MAX_BYTES
-    archived_below: int | None = None
+    released_below: int | None = None
 
     def __post_init__(self) -> None:
         assert self.resume_at >= 1, f"resume_at is {self.resume_at}: items are numbered from 1"
@@ -223,18 +223,21 @@ class DayFiles:
             return self._segments[0].first
         return self._waiting[0].first if self._waiting else self.next_number
 
-    @property
-    def unarchived_bytes(self) -> int:
-        """Length of the blocks from that of item `archived_below` on."""
-        below = self.archived_below or 0
-        held = [segment for segment in self._segments if segment.end > below]
-        passed = bisect_right(held[0].block_firsts, below) if held else 0
+    def bytes_from(self, number: int) -> int:
+        """Length of the blocks from that of this item on."""
+        held = [segment for segment in self._segments if segment.end > number]
+        passed = bisect_right(held[0].block_firsts, number) if held else 0
         return sum(each.size for each in held) - (passed and held[0].block_offsets[passed - 1])
 
-    def release(self, archived_below: int) -> None:
-        """Note that the archive has the items below this one, and remove one file if that is
+    def start_of_file_before(self, number: int) -> int:
+        """The first item of the file that precedes the one with this item; 0 if there is none."""
+        place = bisect_right(self._segments, number, key=lambda segment: segment.first)
+        return self._segments[place - 2].first if place > 1 else 0
+
+    def release(self, below: int) -> None:
+        """Note that no holder needs the items below this one, and remove one file if that is
         due."""
-        self.archived_below = archived_below
+        self.released_below = below
         self._remove_oldest()
 
     def begin_at(self, number: int) -> None:
@@ -366,14 +369,14 @@ class DayFiles:
         self._segments.append(_Segment(first, path, first))
         if self._given_up:
             self.disk.remove(self._given_up.popleft())
-        while self.archived_below is None and self._remove_oldest():
+        while self.released_below is None and self._remove_oldest():
             pass
 
     def _remove_oldest(self) -> bool:
         """Remove one file if the files exceed the limit; return whether one was removed."""
         if len(self._segments) <= 1 or self.total_bytes <= self.max_bytes:
             return False
-        if self.archived_below is not None and self._segments[0].end > self.archived_below:
+        if self.released_below is not None and self._segments[0].end > self.released_below:
             return False
         self._stop_reading()
         self.disk.remove(self._segments[0].path)

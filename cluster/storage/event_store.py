@@ -81,7 +81,7 @@ class EventStore:
         disk: Disk = _REAL_DISK,
         segment_bytes: int = SEGMENT_BYTES,
         max_bytes: int = MAX_BYTES,
-        has_archive: bool = False,
+        is_held: bool = False,
         block_bytes: int = BLOCK_BYTES,
         recent_records: int = 4096,
         recent_events: int = 100_000,
@@ -109,7 +109,7 @@ class EventStore:
                 disk=disk,
                 segment_bytes=segment_bytes,
                 max_bytes=max_bytes,
-                archived_below=0 if has_archive else None,
+                released_below=0 if is_held else None,
             )
         except OSError as error:
             raise EventStoreError(
@@ -119,7 +119,7 @@ class EventStore:
 
     @property
     def day_files(self) -> DayFiles:
-        """The files, for cluster/retention/keeper.py."""
+        """The files, for cluster/retention/holds.py."""
         return self._files
 
     @property

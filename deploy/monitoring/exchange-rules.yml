@@ -357,6 +357,15 @@ groups:
         annotations:
           summary: "The nodes keep events that the archive lacks, so their disks fill."
           runbook_url: "docs/runbooks.md#the-archive-waits"
+      - alert: ExchangeEventsAreHeld
+        expr: |-
+          max by (exchange, part) (exchange_node_hold_warning) == 1
+        for: 5m
+        labels:
+          severity: ticket
+        annotations:
+          summary: "The nodes keep or have deleted events that the part {{ $labels.part }} lacks."
+          runbook_url: "docs/runbooks.md#the-nodes-hold-events-for-the-store"
       - alert: ExchangeLedgerDiffers
         expr: |-
           exchange_posttrade_differences > 0

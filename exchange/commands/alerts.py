@@ -39,6 +39,7 @@ from exchange.records.store_location import store_zone
 from oms.commands import NoteSurveillance
 from oms.price import format_amount, format_price
 from posttrade.consumer import Unavailable
+from posttrade.missed import Missed
 from posttrade.surveillance import notes
 from posttrade.surveillance.parameters import RULES, Parameters
 
@@ -134,6 +135,8 @@ def list_alerts(
     found = _ask(config, "list", **values)
     if not found["alerts"] and (values["account"] or values["symbol"]):
         _refuse_unknown(config, values["account"], values["symbol"])
+    for gap in found.get("gaps", ()):
+        warn(Missed(**gap).sentence("the alerts are", zone))
     if found["next"]:
         shown = f"these are {len(found['alerts']):,} of {found['total']:,} alerts"
         say(f"{shown}; --before {found['next']} continues the list")

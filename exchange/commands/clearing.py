@@ -16,6 +16,7 @@ from exchange.commands.options import Failed, Function, cli, config_verb, confir
 from exchange.config.file import Config
 from exchange.output import Table, counted, first_lines, report, say, tell, wants_json, warn
 from oms.price import asset_text, format_exactly
+from posttrade.missed import Missed
 
 if TYPE_CHECKING:
     from cluster.reader import EventReader
@@ -79,6 +80,8 @@ def status(config: Config) -> None:
         f"WARNING: the ledger has refused event {each['event_seq']}: {each['refusal']}"
         for each in facts["refused"]
     ]
+    zone = config.trading_day.time_zone
+    parts += [Missed(**gap).sentence("the ledger is", zone) for gap in facts.get("gaps", ())]
     if facts["differences"]:
         found = counted(facts["differences"], "balance", "differs", "differ")
         parts.append(f"WARNING: {found} from the accounts: run `exchange clearing check`")

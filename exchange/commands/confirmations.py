@@ -61,6 +61,7 @@ def confirmations(
     """
     from oms.settlement_dates import as_number
     from posttrade import tables
+    from posttrade.missed import touching
 
     if as_csv and wants_json():
         raise click.UsageError("choose --csv or --json")
@@ -74,6 +75,9 @@ def confirmations(
         raise Failed(NOT_COUNTED)
     if not head["is_known"]:
         raise Failed(f"there is no account {account!r}: `exchange accounts list` shows them")
+    for gap in touching(head.get("gaps", ())):
+        reader.warnings.append(gap.sentence("the confirmations are", store_zone(config)))
+        warn(reader.warnings[-1])
     is_table = not (as_csv or wants_json())
     pairs = (word.partition(":")[::2] for word in _COLUMNS.split())
     columns = [

@@ -80,6 +80,12 @@ def _run(config: Config, work: Coroutine[None, None, _Result]) -> _Result:
         raise Failed(f"{error}: choose another folder") from error
 
 
+def _warn_of_gaps(days: dict[str, Any]) -> None:
+    for gap in days.get("gaps", ()):
+        end = gap["to"] or "the start of the next trading day"
+        warn(f"the history is incomplete from {gap['from']} to {end}, because events were skipped")
+
+
 @config_verb(history, "list", "exchange history list --from 2030-01-01")
 @click.option("--from", "first", type=_DATE, metavar="DATE", help="The oldest date.")
 @click.option("--to", "last", type=_DATE, metavar="DATE", help="The newest date.")
@@ -90,6 +96,7 @@ def list_verb(config: Config, first: datetime | None, last: datetime | None) -> 
     """
     query = {name: str(day.date()) for name, day in (("from", first), ("to", last)) if day}
     found = _run(config, list_days(_address(config), query | {"limit": "100000"}))
+    _warn_of_gaps(found)
     rows = (
         {
             "date": day["date"],
@@ -143,6 +150,7 @@ def download_verb(
         folder.mkdir(parents=True, exist_ok=True)
     names = [_name(date, each, form) for each in dict.fromkeys(contents or _CONTENTS)]
     files = [_run(config, download(address, name, folder)) for name in names]
+    _warn_of_gaps(_run(config, list_days(address, {"from": date, "to": date})))
     if not all(each["complete"] for each in files):
         ends = ", ".join(f"{each['name']} up to event {each['revision']}" for each in files)
         warn(f"{date} is not over: the files have the day so far ({ends})")

@@ -34,6 +34,7 @@ from exchange.records.store_reader import StoreReader
 from oms.local_time import local_time_ns
 from posttrade import tables
 from posttrade.consumer import Unavailable
+from posttrade.missed import touching
 from posttrade.reports import lists, sums
 from posttrade.reports.selection import NEVER_NS, SIDES, Selection
 from posttrade.tables import Column, Kind
@@ -120,6 +121,8 @@ class Reading:
         if state["first_event_seq"] > 1 and selection.from_ns < state["first_time_ns"]:
             since = time_text(state["first_time_ns"], zone)
             found.append(f"the store starts at {since}, and lacks the earlier events")
+        for gap in touching(state.get("gaps", ()), selection.from_ns, selection.to_ns):
+            found.append(gap.sentence("the store is", zone))
         for time_ns in self.open("restores", selection=selection):
             found.append(
                 f"the restore or rescue of {time_text(time_ns, zone)} may have lost earlier events"

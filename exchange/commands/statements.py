@@ -106,6 +106,7 @@ def statement(
             system.run(_read(config, excerpt, uses_store=False))
     lines = excerpt.lines()
     remarks = [f"the statement reaches back to {time_text(excerpt.since_ns, zone)}"]
+    remarks += (gap.sentence("the statement is", zone) for gap in excerpt.gaps)
     if any(line.reason == UNEXPLAINED for line in lines):
         remarks.append("the lines marked unexplained stand for changes that no kept event explains")
     if as_csv:

@@ -44,6 +44,7 @@ def status(config: Config) -> None:
     `exchange status` shows how far it is behind the nodes.
     """
     from posttrade.consumer import Unavailable
+    from posttrade.reports.selection import Store
     from posttrade.store.connect import read_store
 
     location = _location(config)
@@ -52,7 +53,7 @@ def status(config: Config) -> None:
         assert state is not None, "read_store has checked it"
         query = "SELECT day FROM days WHERE event_seq >= ? ORDER BY day"
         days = [_date_text(day) for (day,) in database.rows(query, (state.first_event_seq,))]
-        size_bytes = database.size_bytes()
+        size_bytes, gaps = database.size_bytes(), Store(database).gaps()
     place = location.postgres or str(location.path)
     facts = {"location": place, "days": days, "size_bytes": size_bytes} | state._asdict()
     del facts["carry"]
@@ -65,7 +66,9 @@ def status(config: Config) -> None:
         "size": f"{size_bytes / 1e6:,.1f} MB",
     }
     empty = f"{location} has no events yet"
-    report(facts, Table.of_values("The store", shown) if state.event_seq else empty)
+    facts["gaps"] = [gap._asdict() for gap in gaps]
+    marks = (gap.sentence("the store is") for gap in gaps)
+    report(facts, Table.of_values("The store", shown) if state.event_seq else empty, *marks)
 
 
 def _date_text(day: int) -> str:

@@ -210,6 +210,11 @@ class Config:
         return self.addresses.posttrade is not None and self.store.enabled
 
     @property
+    def holding_readers(self) -> tuple[str, ...]:
+        """The parts of the post-trade process whose next events the nodes keep."""
+        return ("store", "clearing") if self.has_store and self.store.holds_events else ()
+
+    @property
     def has_surveillance(self) -> bool:
         """Whether a post-trade process raises alerts."""
         return self.addresses.posttrade is not None and self.surveillance.enabled

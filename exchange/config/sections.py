@@ -273,6 +273,9 @@ class Store:
     """The PostgreSQL database that holds the store; "": SQLite, in DATA/store/store.db."""
     password_file: Path | None = None
     """File with the password of that database; "": none, or the one in ~/.pgpass."""
+    holds_events: bool = False
+    """true: the nodes delete no event that the store or the ledger lacks, until a disk is nearly
+    full. They need the same key. `exchange init` writes true."""
 
 
 @dataclass(frozen=True, slots=True)

@@ -185,6 +185,7 @@ def node_settings(config: Config, node_id: int) -> NodeSettings:
         witness=config.addresses.witness,
         grants=first_grants(config) if config.tls.roles else {},
         archive_warn_after_s=config.archive.warn_after_s if config.archive.is_configured else None,
+        holding_readers=config.holding_readers,
         first_commands=tuple(_first_commands(config)),
         tls=tls_settings(config, process.name),
     )

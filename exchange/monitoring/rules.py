@@ -283,6 +283,11 @@ ALERTS: Final = (
         "max by (exchange) (exchange_node_archive_warning) == 1",
     ),
     Alert(
+        "ExchangeEventsAreHeld", TICKET, "5m", "the-nodes-hold-events-for-the-store",
+        "The nodes keep or have deleted events that the part {{ $labels.part }} lacks.",
+        "max by (exchange, part) (exchange_node_hold_warning) == 1",
+    ),
+    Alert(
         "ExchangeLedgerDiffers", PAGE, "0s", "the-ledger-differs",
         "The ledger of clearing differs from the accounts in {{ $value }} balances.",
         "exchange_posttrade_differences > 0",

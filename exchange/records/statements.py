@@ -12,6 +12,7 @@ from cluster.gaps import Gaps
 from cluster.reader import EventReader, Position
 from oms.accounts.statement import CASH, OPENING_BALANCE, Line, Statement, with_opening
 from oms.events import Event
+from posttrade.missed import Missed, touching
 
 
 @dataclass(slots=True)
@@ -21,6 +22,7 @@ class Excerpt:
     statement: Statement
     period: range
     kept_from_ns: int = 0  # the time of the oldest event that is kept
+    gaps: list[Missed] = field(default_factory=list)
     _before: dict[str, int] = field(default_factory=dict)
     _lines: list[Line] = field(default_factory=list)
 
@@ -92,6 +94,7 @@ async def read_excerpt(
         and state["first_event_seq"] <= first
     ):
         excerpt.kept_from_ns = min(state["first_time_ns"], time_ns or state["first_time_ns"])
+        excerpt.gaps = touching(state.get("gaps", ()), excerpt.period.start, excerpt.period.stop)
         for seq, time_ns, event in takewhile(lambda each: each[0] <= end.number, stored):
             excerpt.take(seq, time_ns, event)
             if excerpt.is_finished_at(time_ns):

@@ -180,6 +180,9 @@ class ExchangeService(Service):
             return ()
         return (GatewayLost(CommandKind.GATEWAY_LOST, client_id),)
 
+    def restating_commands(self) -> Sequence[Command]:
+        return (StateOpening(CommandKind.STATE_OPENING, only_if_due=False),)
+
     def short_disks(self) -> tuple[int, ...]:
         return self.state.short_disks.nodes
 

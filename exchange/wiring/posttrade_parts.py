@@ -2,14 +2,19 @@
 
 from __future__ import annotations
 
+import asyncio
 from collections.abc import Callable
+from contextlib import aclosing, closing
+from dataclasses import replace
 from functools import partial
 from typing import TYPE_CHECKING, Any
 
+from cluster import system
 from cluster.access import Names, names_in
 from cluster.client import ClusterClient
 from cluster.errors import ClientRefused, NoQuorum, Unreachable
-from cluster.reader import EventReader
+from cluster.reader import EventReader, Position
+from cluster.retention.client import NodeFailure
 from cluster.server.http_library import web
 from cluster.server.tls import server_context
 from exchange.config import settings
@@ -20,12 +25,15 @@ from exchange.records import archive_location
 from exchange.records.store_location import alerts_path, store_location, store_zone
 from gateway.http.tokens import Tokens, read_or_make_key
 from posttrade.business import BusinessCounter
-from posttrade.consumer import Consumer, EventSource
+from posttrade.consumer import Consumer, EventSource, Unavailable
 from posttrade.follower import ConsumerRunner
 from posttrade.gateway_port import Certificates, GatewayPort, Refusal
 from posttrade.gateway_roles import GatewayRoles
+from posttrade.holding import HoldReporter, Report, report_of, report_of_archive
 from posttrade.reports.routes import ReportRoutes
 from posttrade.server import Part, PostTradeServer
+from posttrade.skipping import gap_routes
+from posttrade.store.caretaker import Caretaker
 from posttrade.store.source import StoreSource
 from posttrade.store.writer import StoreWriter
 
@@ -43,6 +51,8 @@ def _server(config: Config, process: Process) -> PostTradeServer:
     parts: list[Part] = []
     for_web: list[web.AbstractRouteDef] = []
     counters: list[BusinessCounter] = []
+    runners: list[ConsumerRunner] = []
+    reports: list[Report] = []
     if config.store.enabled:
         from posttrade.ledger.fail_statements import StatingFollower  # noqa: PLC0415
 
@@ -50,9 +60,12 @@ def _server(config: Config, process: Process) -> PostTradeServer:
         store = store_writer(config)
         extent = _reader(config, process, store).extent
         counters.append(business := BusinessCounter(_of_store(config, process, store), extent))
-        parts.append(ConsumerRunner(store, business))
+        parts.append(of_store := ConsumerRunner(store, business))
         of_ledger = ConsumerRunner(ledger, _of_store(config, process, ledger))
         parts.append(StatingFollower(of_ledger, ledger, connect))
+        runners.append(of_ledger)
+        reports += map(report_of, (of_store, of_ledger) if config.holding_readers else ())
+        parts.append(_caretaker(config, process, of_store))
         for_web += ReportRoutes(store_location(config)).routes()
     if config.kafka.brokers:
         from exchange.wiring.kafka_bridge import kafka_bridge  # noqa: PLC0415
@@ -76,18 +89,59 @@ def _server(config: Config, process: Process) -> PostTradeServer:
         for_web += history.routes()
         for_operators += history.routes()
     if config.archive.is_configured:
-        parts.append(archive_location.archiver(config, process, _supplements(config, process)))
+        archiver = archive_location.archiver(config, process, _supplements(config, process))
+        parts.append(archiver)
+        if config.only_site:  # the archiver itself knows only the nodes of this site
+            reports.append(report_of_archive(archiver))
+    if reports:
+        of_all_sites = archive_location.archive_client(replace(config, only_site=""), process)
+        parts.append(HoldReporter(of_all_sites, reports))
+    runners += (each for each in parts if isinstance(each, ConsumerRunner))
+    for_web += gap_routes(
+        runners, partial(_next_kept, config, process), partial(_restate, config, process)
+    )
     bind, names = config.bind("posttrade"), settings.http_names(config)
     port = gateway_port(config, process, for_web)
     return PostTradeServer(bind, names, parts, for_operators, port, counters)
 
 
+def _caretaker(config: Config, process: Process, of_store: ConsumerRunner) -> Part:
+    nodes = _reader(config, process, store_writer(config))
+    return Caretaker(store_location(config), of_store, nodes)
+
+
+async def _next_kept(config: Config, process: Process, after: int) -> tuple[int, int]:
+    """The number and the time of the first event behind `after` in the archive or at the nodes."""
+    nodes = _reader(config, process, store_writer(config))
+    first, _ = await nodes.extent()
+    archive = await asyncio.to_thread(archive_location.open_archive, config)
+    if archive is not None:
+        from posttrade.archive.history import history  # noqa: PLC0415
+
+        for part, last in history(await asyncio.to_thread(archive.parts), await nodes.gaps()):
+            if after < last and part.first_event < first:
+                return max(part.first_event, after + 1), part.first_time_ns
+    if first > (await nodes.extent()).end.number:
+        return first, system.time_ns()
+    async with aclosing(nodes.batches(Position(number=first - 1), Position(number=first))) as found:
+        return first, (await anext(found)).time_ns
+
+
+async def _restate(config: Config, process: Process) -> None:
+    """Let the leader put all accounts, sessions and balances into the log."""
+    with closing(archive_location.archive_client(config, process)) as nodes:
+        try:
+            await nodes.restate()
+        except (NodeFailure, NoQuorum, Unreachable) as error:
+            raise Unavailable(f"nothing was skipped: the balances are needed ({error})") from error
+
+
 def _surveillance(config: Config, process: Process) -> ConsumerRunner:
-    from posttrade.surveillance.writer import CANNOT_CONTINUE, AlertWriter  # noqa: PLC0415
+    from posttrade.surveillance.writer import AlertWriter  # noqa: PLC0415
 
     writer = AlertWriter(alerts_path(config), {each.account: each.firm for each in config.accounts})
     events, nodes = event_source(config, process, writer), _reader(config, process, writer)
-    return ConsumerRunner(writer, StoreSource(events, nodes, writer, CANNOT_CONTINUE))
+    return ConsumerRunner(writer, StoreSource(events, nodes, writer))
 
 
 def _supplements(config: Config, process: Process) -> list[Supplement]:

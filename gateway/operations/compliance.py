@@ -160,6 +160,7 @@ class Compliance:
             "next": rows[ROWS - 1]["event_seq"] if len(rows) > ROWS else None,
             "stored_from_ns": state["first_time_ns"],
             "stored_to_ns": state["time_ns"],
+            "gaps": [{"from_ns": gap[2], "to_ns": gap[3]} for gap in state.get("gaps", ())],
         }
 
     async def _alert(self, alert_id: str, at_least: int = 0) -> dict[str, Any]:

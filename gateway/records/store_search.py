@@ -69,6 +69,8 @@ class StoreSearch(LogSearch):
 
     def _store_lacks(self, from_ns: int) -> bool:
         assert self._state, "the store has answered"
+        if any(from_ns <= to_ns for *_, to_ns in self._state.get("gaps", ())):
+            return True
         return bool(self._state["first_event_seq"] > 1 and from_ns < self._state["first_time_ns"])
 
     # --- trades ---

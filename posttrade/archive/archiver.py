@@ -84,6 +84,8 @@ class Archiver:
         supplements: Sequence[Supplement] = (),
     ) -> None:
         self.problem = ""
+        self.end: Archived | None = None
+        """The last report to the nodes."""
         self._settings, self._open_archive, self._nodes = settings, open_archive, nodes
         self._supplements = supplements
         self._drafts, self._noted = settings.folder / "draft", settings.folder / "last-part.json"
@@ -275,7 +277,7 @@ class Archiver:
             end = Archived(
                 last.last_event, last.epochs[-1][1], last.last_time_ns, last.next_message
             )
-        self._flush_through = await self._nodes.report(end)
+        self.end, self._flush_through = end, await self._nodes.report(end)
         self._reported_s = system.monotonic()
 
     async def _seal(self, archive: Archive, draft: Draft, leader: LogFacts, after: int) -> None:

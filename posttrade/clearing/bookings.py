@@ -50,6 +50,7 @@ def take_balances(state: State, event_seq: int, event: BalancesStated) -> None:
     count as settled. Each later one is compared with the ledger."""
     stated = {symbol: quantity for symbol, quantity, *_ in event.positions}
     if not state.member(event.account).is_opened:
+        state.first_side = None  # the other side is among missing events
         for symbol, _, _, mark, *_ in event.positions:
             if state.prices.get(symbol) is None:  # its InstrumentAdded is among deleted events
                 state.prices.put(Price(symbol, mark))

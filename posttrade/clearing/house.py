@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 import json
-from collections.abc import Callable, Iterable, Iterator
+from collections.abc import Callable, Iterable, Iterator, Mapping
 from dataclasses import asdict
 from typing import Final
 
@@ -21,6 +21,7 @@ from posttrade.clearing import (
 )
 from posttrade.clearing.ledger import CASH, Code, Kind
 from posttrade.clearing.state import (
+    SKIPPED,
     Announcement,
     Changes,
     ClosedDay,
@@ -158,6 +159,19 @@ class ClearingHouse:
                 named.symbol
             ):
                 state.prices.put(Price(named.symbol, named.last_price))
+
+    def skip(self, event_seq: int, facts: Mapping[str, int]) -> None:
+        """Continue behind this event without those before it. All open items stay. The next
+        statement of each account books what it has gained or lost meanwhile, as settled."""
+        state = self.state
+        self._begin(event_seq, state.ledger.time_ns)
+        state.first_side = None
+        for symbol, _ in state.stated:
+            state.stated.drop(symbol)
+        for member in state.members:
+            state.members.put(member._replace(is_opened=False))
+        mark = Given(event_seq, state.ledger.time_ns, SKIPPED, json.dumps(facts), "")
+        state.records["inputs"].append(mark)
 
     def _apply(self, given: inputs.Input) -> None:
         """The log has checked the input. Only a loan can still be refused, because the replicated

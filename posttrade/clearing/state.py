@@ -18,6 +18,8 @@ DEFAULT_PENALTY_PPM: Final = 100
 """One basis point a day."""
 CORRECTIONS: Final = 0
 """In place of a trading day: busts of trades that are netted already. The next run takes them."""
+SKIPPED: Final = "SkipGap"
+"""The name of the input that marks events which the ledger has passed over."""
 
 
 class Progress(NamedTuple):

@@ -36,7 +36,9 @@ def take_side(state: State, event: Event) -> None:
     account, symbol = intern(event[_ACCOUNT]), intern(event[_SYMBOL])
     side = Side(event[_MATCH_NUMBER], account, symbol, quantity, event[_PRICE], fee)
     first = state.first_side
-    if first is None:
+    # The events behind a gap may start with a second side, which the next balances include.
+    is_other = first is not None and first.match_number != side.match_number
+    if first is None or (is_other and not state.member(first.account).is_opened):
         state.first_side = side
         return
     if (first.match_number, first.quantity) != (side.match_number, -quantity):

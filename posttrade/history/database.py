@@ -22,6 +22,7 @@ from cluster.storage.database import insert_rows, is_damage, open_to_read, versi
 from posttrade.consumer import Unavailable
 from posttrade.history.recorder import Recorded
 from posttrade.history.rows import CROSS_TYPES, WIDTHS, Bust, Day, Series, Trade
+from posttrade.missed import Missed, touching
 from protocols.binaryfile import frame
 
 FILE_NAME: Final = "days.db"
@@ -48,6 +49,11 @@ CREATE INDEX busts_by_time ON busts (time_ns);
 CREATE INDEX busts_by_symbol ON busts (symbol, time_ns);
 CREATE TABLE checkpoints (
     number INTEGER PRIMARY KEY, shard INTEGER, epoch INTEGER, is_daily INTEGER, state BLOB
+);
+""",
+    """
+CREATE TABLE gaps (
+    event_seq INTEGER PRIMARY KEY, first_event_seq INTEGER, from_ns INTEGER, to_ns INTEGER
 );
 """,
 )
@@ -145,6 +151,12 @@ class Database:
                 rows = [row for row in rows if first_ns <= row[0] <= last_ns]
             yield from reversed(rows) if descending else rows
 
+    def gaps(self, first_ns: int = 0, last_ns: int = LAST_NS - 1) -> list[Missed]:
+        """The periods without records that touch these times, both included."""
+        if version_of(self.connection, MIGRATIONS) < 2:
+            return []
+        return touching(self._execute("SELECT * FROM gaps ORDER BY 1"), first_ns, last_ns + 1)
+
     def used_bytes(self) -> int:
         pages, free, size = (
             int(self._execute(f"PRAGMA {name}").fetchone()[0])
@@ -165,6 +177,13 @@ class Database:
             if trade := self._busted_by(bust):
                 row = (bust.event_seq, bust.symbol, trade.time_ns, trade.message, bust.quantity)
                 self._execute("INSERT INTO busts VALUES (?, ?, ?, ?, ?)", row)
+
+    def add_gap(self, missed: Missed) -> None:
+        """The period has no end until `end_gaps`."""
+        self._execute("REPLACE INTO gaps VALUES (?, ?, ?, ?)", missed._replace(to_ns=LAST_NS))
+
+    def end_gaps(self, time_ns: int) -> None:
+        self._execute("UPDATE gaps SET to_ns = ? WHERE to_ns = ?", (time_ns, LAST_NS))
 
     def _busted_by(self, bust: Bust) -> Trade | None:
         """The trade itself, or the auction that it was part of, which has the next higher match
@@ -217,6 +236,7 @@ class Database:
             (event_seq,),
         )
         self._execute("DELETE FROM busts WHERE event_seq > ?", (event_seq,))
+        self._execute("DELETE FROM gaps WHERE event_seq > ?", (event_seq,))
         self._execute("DELETE FROM days WHERE date > ?", (day.date if day else "",))
         if day and self._execute("SELECT 1 FROM days WHERE date = ?", (day.date,)).fetchone():
             self._execute("REPLACE INTO days VALUES (?, ?, ?, ?, ?, ?, ?, ?)", astuple(day))

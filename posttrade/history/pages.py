@@ -15,6 +15,7 @@ from oms.local_time import time_text
 from oms.price import decimal_text
 from posttrade.history.database import Database, Row
 from posttrade.history.rows import Series
+from posttrade.missed import NEVER_NS, Missed
 
 _TOKEN: Final = re.compile(r"(\d{1,18}|[1-8]\d{18}):(\d{1,18}):(.+)", re.ASCII)
 
@@ -47,7 +48,15 @@ def page(database: Database, selection: Selection, *, single: str | None = None)
     else:
         body = f'{lists.get(single, "[]")},"symbol":{json.dumps(single)}'
     name = selection.series.name.lower()
+    if gaps := database.gaps(selection.first_ns, selection.last_ns):
+        body += f',"gaps":{json.dumps([*map(gap_as_json, gaps)])}'
     return f'{{"{name}":{body},"next_page_token":{json.dumps(token)}}}'.encode()
+
+
+def gap_as_json(gap: Missed) -> dict[str, str | None]:
+    """A period without records. It has no end until the next trading day has started."""
+    end = None if gap.to_ns == NEVER_NS else time_text(gap.to_ns)
+    return {"from": time_text(gap.from_ns), "to": end}
 
 
 def _selected(database: Database, selection: Selection) -> Iterator[tuple[str, Row]]:

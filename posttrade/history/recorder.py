@@ -27,7 +27,7 @@ from oms.events.table import Category, decode, kinds_of
 from posttrade.history.rows import Bust, Day
 from protocols import itch50
 from protocols.binaryfile import frame, unframe
-from protocols.itch50_messages import SystemEvent
+from protocols.itch50_messages import OrderDelete, SystemEvent
 
 KINDS: Final = kinds_of([Category.MARKET]) | {int(EventKind.ORDER_EXECUTED)}
 """The events that the feed is made of."""
@@ -97,6 +97,27 @@ class Recorder:
         self._changed: set[int] = set()
         if state:
             self._restore(state)
+
+    @property
+    def time_ns(self) -> int:
+        """The time of the last batch."""
+        return self._time_ns
+
+    @property
+    def knows_books(self) -> bool:
+        return bool(self._phase)
+
+    def follow_gap(self, before: Recorder, event_seq: int) -> None:
+        """Let this new recorder continue the days of another one, behind missing events. The file
+        of that day deletes all its resting orders, and the next start of a day adds them again."""
+        self.day, self.date, self._time_ns = before.day, before.date, before._time_ns
+        if before.day and before.day.date == before.date and before._phase not in ("", "E", "C"):
+            stamp = before.day.timestamp
+            resting = before._orders.in_sequence()
+            ends = [OrderDelete(side >> 1, 0, stamp, order) for side, order, _, _ in resting]
+            before._write(before.day, [*map(itch50.encode, ends)])
+            before.day.last_ns, before.day.revision = self._time_ns, event_seq
+            self._new = before.drain()
 
     def changes_date(self, batch: ReadBatch) -> bool:
         return self._date_and_time(batch.time_ns)[0] > self.date

@@ -29,9 +29,10 @@ from posttrade.gateway_port import Refusal
 from posttrade.history import export
 from posttrade.history.database import LAST_NS, Database, reading
 from posttrade.history.files import FILE_TYPES, File, Files, FileType, offered_types
-from posttrade.history.pages import Selection, page
+from posttrade.history.pages import Selection, gap_as_json, page
 from posttrade.history.recorder import closing_messages
 from posttrade.history.rows import Day, Series
+from posttrade.missed import Missed
 
 INTERVAL_S: Final = 2.0
 RETRY_S: Final = 30.0
@@ -194,7 +195,8 @@ class HistoryService:
         def listed(database: Database) -> dict[str, Any]:
             days = database.days()
             chosen = [day for day in reversed(days) if first <= day.date <= last]
-            return {
+            gaps = [gap_as_json(gap) for gap in database.gaps() if self._is_in(gap, first, last)]
+            return ({"gaps": gaps} if gaps else {}) | {
                 "timeZone": str(self._zone),
                 "days": [self._as_json(self._entry(day, days[-1])) for day in chosen[:limit]],
                 "next": chosen[limit].date if len(chosen) > limit else None,
@@ -202,6 +204,11 @@ class HistoryService:
             }
 
         return web.json_response(await self._answer(listed))
+
+    def _is_in(self, gap: Missed, first: str, last: str) -> bool:
+        """Whether a gap touches one of these dates."""
+        start, end = (local_date(each, self._zone).isoformat() for each in gap[2:])
+        return start <= last and first <= end
 
     def _as_json(self, entry: _Entry) -> dict[str, Any]:
         day, files = entry.day, []

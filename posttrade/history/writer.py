@@ -18,10 +18,11 @@ from typing import Final
 from cluster import system
 from cluster.reader import Position, ReadBatch
 from cluster.storage.database import open_database
-from posttrade.consumer import Consumer, Unavailable
+from posttrade.consumer import SkippingConsumer, Unavailable
 from posttrade.history.database import FILE_NAME, MIGRATIONS, Database, explained
 from posttrade.history.files import Files
 from posttrade.history.recorder import KINDS, Recorder
+from posttrade.missed import Missed
 
 CHECKPOINT_S: Final = 10.0
 CHECKPOINT_SHARE: Final = 0.02
@@ -32,7 +33,7 @@ _KEPT_EVENT: Final = re.compile(r"follows event (\d+)")
 logger = logging.getLogger(__name__)
 
 
-class HistoryWriter(Consumer):
+class HistoryWriter(SkippingConsumer):
     """`new_recorder` makes a recorder from a snapshot, or from b"". The newest day is kept whatever
     the limits."""
 
@@ -66,7 +67,7 @@ class HistoryWriter(Consumer):
             with database.connection:
                 database.cut_back(self._position.number, recorder.day)
             self._expire(database, recorder.date)
-        self._recorder = recorder
+        self._recorder, self.reached_ns = recorder, recorder.time_ns
         return self._position if self._position.number else None
 
     def write(self, batches: Sequence[ReadBatch]) -> None:
@@ -80,7 +81,10 @@ class HistoryWriter(Consumer):
                         database.add(recorder.drain(), recorder.day, self._position.number)
                         database.add_checkpoint(self._position, recorder.snapshot(), is_daily=True)
                         is_due = True
+                    knew_books = recorder.knows_books
                     self._take(recorder, batch)
+                    if recorder.knows_books and not knew_books:
+                        database.end_gaps(batch.time_ns)
                 database.add(recorder.drain(), recorder.day, self._position.number)
                 if is_due:
                     self._checkpoint(database, recorder)
@@ -93,6 +97,16 @@ class HistoryWriter(Consumer):
         from a backup."""
         if self._position != self._saved and system.monotonic() >= self._due_s:
             self.write([])
+
+    def skip(self, missed: Missed) -> None:
+        database, before, self._recorder = self._database, self._recorder, None
+        assert database is not None and before is not None, "open() comes first"  # noqa: PT018
+        recorder, self._position = self._new_recorder(b""), Position(number=missed.event_seq)
+        recorder.follow_gap(before, missed.event_seq)
+        with explained(self._path), database.connection:
+            database.add(recorder.drain(), recorder.day, missed.event_seq)
+            database.add_gap(missed)
+            database.add_checkpoint(self._position, recorder.snapshot(), is_daily=True)
 
     def close(self) -> None:
         database, recorder = self._database, self._recorder

@@ -95,6 +95,7 @@ def status(database: Database) -> Iterator[dict[str, Any]]:
         ],
         "comparison": compared[0] if compared else None,
         "differences": len(state.differences),
+        "gaps": [each._asdict() for each in reading.missed(database)],
         "refused": [each._asdict() | {"fields": json.loads(each.fields)} for each in refused],
     }
 

@@ -2,16 +2,18 @@
 
 from __future__ import annotations
 
+import json
 from collections import Counter
 from collections.abc import Collection, Iterator
 from typing import Any, Final
 
 from oms.settlement_dates import Calendar
 from posttrade.clearing.ledger import Balance, Kind, Transfer
-from posttrade.clearing.state import LAYOUTS, RECORDS, State
+from posttrade.clearing.state import LAYOUTS, RECORDS, SKIPPED, State
 from posttrade.consumer import Unavailable
 from posttrade.ledger import schema
 from posttrade.ledger.schema import LedgerPosition
+from posttrade.missed import Missed
 from posttrade.store.database import Database, Parameters
 from posttrade.store.values import storable
 
@@ -48,6 +50,12 @@ def rows_of(database: Database, name: str, end: str = "", *values: int | str) ->
     """The rows of a table of LAYOUTS or RECORDS as named tuples. `end` follows its name in SQL."""
     make = (LAYOUTS.get(name) or RECORDS[name]).row._make
     return map(make, database.rows(f"SELECT * FROM clearing_{name} {end}", values))
+
+
+def missed(database: Database) -> list[Missed]:
+    """The events that the ledger has skipped, the oldest first."""
+    marks = rows_of(database, "inputs", "WHERE name = ? ORDER BY event_seq", SKIPPED)
+    return [Missed(**json.loads(each.fields)) for each in marks]
 
 
 def state_rows(database: Database) -> dict[str, list[Any]]:

@@ -16,9 +16,10 @@ from oms.state.snapshot import without_collector
 from posttrade.clearing.fails import OpenFail, absent_shares, open_fails
 from posttrade.clearing.house import KINDS, ClearingHouse
 from posttrade.clearing.state import Member
-from posttrade.consumer import Consumer, Unavailable
+from posttrade.consumer import SkippingConsumer, Unavailable
 from posttrade.ledger import reading, saving
 from posttrade.ledger.schema import PAGE_TRANSFERS, LedgerPosition
+from posttrade.missed import Missed
 from posttrade.store import upkeep
 from posttrade.store.connect import connect, read_store
 from posttrade.store.database import Database, Location, StoreState
@@ -44,7 +45,7 @@ class OpenItems(NamedTuple):
     absent: Mapping[tuple[str, str], int]
 
 
-class LedgerWriter(Consumer):
+class LedgerWriter(SkippingConsumer):
     """`zone` is that of a new store. `members` are the accounts of the configuration, for a ledger
     whose first events are deleted. posttrade/store/source.py uses the first three attributes."""
 
@@ -88,6 +89,7 @@ class LedgerWriter(Consumer):
                 logger.info("the settlement run of event %d continues", position.event_seq)
                 self._settle(position)
         self._note_facts()
+        self.reached_ns = position.time_ns
         return Position(*position[1:4]) if position.event_seq else None
 
     def _load(self) -> None:
@@ -166,6 +168,13 @@ class LedgerWriter(Consumer):
         database.commit()
         self._position = position
         self._note_facts()
+
+    def skip(self, missed: Missed) -> None:
+        with self._failures():
+            self._house.skip(missed.event_seq, missed._asdict())
+            self._save(
+                self._position._replace(epoch=0, event_seq=missed.event_seq), with_books=True
+            )
 
     def check(self) -> None:
         if self._unsaved:

@@ -20,6 +20,7 @@ from posttrade.reports.selection import (
     of_orders,
 )
 from posttrade.store.database import Row
+from posttrade.store.schema import UNKNOWN_STATUS
 from posttrade.tables import Column, Kind
 
 ORDER_STATUSES: Final = {each.name.lower(): (each,) for each in OrdStatus} | {
@@ -125,7 +126,8 @@ def _order(row: Row) -> Row:
         *row[1:8],
         *(word(Side, side), word(OrderType, kind), word(TimeInForce, duration)),
         *(quantity, price or None, filled, left, value, average_price(value, filled)),
-        *(word(OrdStatus, status), word(reasons, reason) if reason else None, last_ns),
+        "unknown" if status == UNKNOWN_STATUS else word(OrdStatus, status),
+        *(word(reasons, reason) if reason else None, last_ns),
     )
 
 

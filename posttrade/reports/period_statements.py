@@ -141,6 +141,10 @@ class PeriodStatement:
             remarks.append("This statement is provisional: the records end within its period.")
         if self._late_start:
             remarks.append(self._late_start)
+        remarks += (
+            f"This statement is incomplete: records are missing {gap.period(self._store.zone)}."
+            for gap in self._store.in_days(self._account.gaps(), *self._period[1:])
+        )
         for name, moment in (("opening", self._opening), ("closing", self._closing)):
             in_ledger = moment.of((*_SETTLED, *_UNSETTLED))
             assets = sorted(in_ledger.keys() | moment.totals.keys())

@@ -14,7 +14,8 @@ from posttrade.store.connect import read_store
 from posttrade.store.database import Database, Location
 
 Answer: TypeAlias = Generator[Any, None, None]
-"""First the fields of the store's StoreState as a dict, and then the items. Close it after use."""
+"""First the fields of the store's StoreState as a dict, with its `gaps`, and then the items.
+Close it after use."""
 
 CATCH_UP_S: Final = 1.0
 """How long a question waits for a store that lacks the event `at_least`."""
@@ -100,7 +101,7 @@ def answer(
             store = Store(database)
             if store.state.event_seq >= at_least or system.monotonic() >= give_up_s:
                 on_open(database)
-                yield store.state._replace(carry="")._asdict()
+                yield store.state._replace(carry="")._asdict() | {"gaps": store.gaps()}
                 if "selection" in values:
                     asked = Selection(*values["selection"])
                     account = asked.account or store.account_of(asked.session)

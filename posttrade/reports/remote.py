@@ -18,7 +18,9 @@ from posttrade.consumer import Unavailable
 
 PATH: Final = "/operators/reports/"
 ALERTS_PATH: Final = "/operators/alerts/"
+GAPS_PATH: Final = "/operators/gaps/"
 _SWITCHED_OFF: Final = {
+    GAPS_PATH: "it runs an earlier release: restart it with this one",
     PATH: "it writes no store: see store.enabled",
     ALERTS_PATH: "it raises no alerts: see surveillance.enabled",
 }

@@ -8,6 +8,7 @@ from zoneinfo import ZoneInfo
 
 from matching.types import Side
 from oms.local_time import local_date
+from posttrade.missed import Missed, touching
 from posttrade.store.database import Database, StoreState
 from posttrade.store.schema import Dialect
 from posttrade.store.values import storable
@@ -78,12 +79,12 @@ class Store:
         self.state: StoreState = state
         self.database = database
         self.rows, self.one = database.rows, database.one
-        self._zone = ZoneInfo(state.time_zone)
+        self.zone = ZoneInfo(state.time_zone)
         self._has_partitions = database.dialect is Dialect.POSTGRES
 
     def day_of(self, time_ns: int) -> int:
         """The value of the column `day` at a time."""
-        day = local_date(time_ns, self._zone)
+        day = local_date(time_ns, self.zone)
         return day.year * 10_000 + day.month * 100 + day.day
 
     def days(self, from_ns: int, to_ns: int) -> list[int]:
@@ -97,6 +98,16 @@ class Store:
         """The last day that `exchange store prune` has removed, or 0."""
         sql = "SELECT max(day) FROM days WHERE event_seq < ?"
         return self.number(sql, self.state.first_event_seq)
+
+    def gaps(self, from_ns: int = 0, to_ns: int = NEVER_NS) -> list[Missed]:
+        """The skipped events that may lie in a period, the oldest first."""
+        sql = f"SELECT {', '.join(Missed._fields)} FROM gaps ORDER BY event_seq"
+        return touching(self.rows(sql), from_ns, to_ns)
+
+    def in_days(self, gaps: list[Missed], first_day: int, last_day: int) -> list[Missed]:
+        """Those gaps that touch these days."""
+        day_of = self.day_of
+        return [g for g in gaps if day_of(g.from_ns) <= last_day and first_day <= day_of(g.to_ns)]
 
     @property
     def has_routes(self) -> bool:
@@ -150,7 +161,8 @@ def of_orders(selection: Selection, day: int) -> Where:
     """`name` is any name that the order has had."""
     where = of_sides(selection, day)
     if not (selection.order_id or selection.name):
-        where.add("is_whole = 1")  # the others were entered before the store's first event
+        # The others were entered before the store's first event.
+        where.add("(is_whole = 1 OR event_seq >= (SELECT min(event_seq) FROM gaps))")
     if selection.name:
         # The index of the later names has only the events of this kind.
         where.add(

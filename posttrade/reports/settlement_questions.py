@@ -34,7 +34,8 @@ def confirmations(
     entries = Entries(store, account)
     records = Confirmations(store, entries, account, at)
     known = {"is_cleared": records.is_cleared, "is_known": records.is_known}
-    yield known | {"settled_seq": at, "time_zone": store.state.time_zone}
+    gaps = store.in_days(store.gaps(), first_day, last_day)
+    yield known | {"settled_seq": at, "time_zone": store.state.time_zone, "gaps": gaps}
     seqs = entries.seqs_of(first_day, last_day)
     seqs = range(seqs.start, min(seqs.stop, before_seq) if records.is_cleared else 0)
     for record in map(records.of, entries.read(seqs, symbol, step=-1)):

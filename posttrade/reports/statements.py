@@ -14,6 +14,8 @@ from typing import Any, Final, NamedTuple, TypeAlias
 from matching.types import BUY
 from oms.accounts.statement import CASH, Line, Statement, trade_note, with_opening
 from oms.events import BookingReason, Event, EventKind, ExecutionBusted, OrderExecuted
+from posttrade.ledger import reading
+from posttrade.missed import Missed
 from posttrade.reports.selection import NEVER_NS, Store, Where
 from posttrade.store.database import Row
 
@@ -74,6 +76,19 @@ class Account:
         """One for each trading day, the oldest first."""
         sql = "SELECT event_seq, time_ns, occasion, cash FROM balances WHERE account = ?"
         return [Stated(*row) for row in self._store.rows(f"{sql} ORDER BY event_seq", [self._name])]
+
+    def gaps(self) -> list[Missed]:
+        """The skipped events of the store and of the ledger. Each period lasts until the balances
+        were stated again, which is its `event_seq` here."""
+        found = {*self._store.gaps()}
+        if reading.saved_position(self._store.database) is not None:
+            found |= {*reading.missed(self._store.database)}
+        stated, never = self.stated() if found else [], (NEVER_NS, NEVER_NS)
+        ends: dict[tuple[int, int], Missed] = {}
+        for gap in sorted(found, key=lambda each: each.from_ns):
+            seq, time_ns = next((each[:2] for each in stated if each[0] > gap.event_seq), never)
+            ends.setdefault((seq, time_ns), gap._replace(event_seq=seq, to_ns=time_ns))
+        return list(ends.values())
 
     def positions(self, stated: Stated) -> list[Row]:
         """Symbol, quantity, cost and mark."""
@@ -177,11 +192,12 @@ def statement_page(
     )
     to_ns = min(to_ns, (following and following[0]) or NEVER_NS)
     seqs = range(origin.event_seq, before_seq)
+    telling = {origin.event_seq, *(gap.event_seq for gap in rows.gaps())}
     newest = (
         each
         for each in rows.events(max(from_ns, origin.time_ns), to_ns, seqs, step=-1)
-        # Later balances only repeat the sum of the lines.
-        if each[2][0] != EventKind.BALANCES_STATED or each[0] == origin.event_seq
+        # Other balances only repeat the sum of the lines.
+        if each[2][0] != EventKind.BALANCES_STATED or each[0] in telling
     )
     events = list(islice(newest, limit + 1))[::-1]
     statement = Statement(account)

@@ -32,7 +32,7 @@ class Location(NamedTuple):
 
 class StoreState(NamedTuple):
     """The row of the table `store`. The store has exactly the events from `first_event_seq` to
-    `event_seq`; both are 0 before the first write."""
+    `event_seq`, but for those in the table `gaps`; both are 0 before the first write."""
 
     version: int
     exchange_id: str

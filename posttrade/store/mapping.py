@@ -264,6 +264,12 @@ class Mapper:
         firm = self._firms.get(account, "")
         return (order_id, day, seq, time_ns, event[1], firm, account, event[5], name, *_NOT_KNOWN)
 
+    def listed(self, seq: int, time_ns: int, order: Event) -> Row:
+        """The row of an open order of the nodes, as of this event."""
+        terms, link = _named(order).terms, _named(order).link
+        state = storable(order[2]), *order[6:15], 0, terms_text(tuple(terms), tuple(link))
+        return (*self._entered_earlier(seq, time_ns, order), *state, seq, time_ns)
+
     def _rejected(self, at: Row, order: e.OrderRejected) -> None:
         """The event of a duplicate describes the original order, which must not change."""
         seq, day, time_ns = at

@@ -189,6 +189,9 @@ ALLOCATIONS: Final = _table(
     "event_seq day time_ns account name symbol is_reversal quantity value",
     "event_seq",
 )
+GAPS: Final = _table("gaps", "event_seq first_event_seq from_ns to_ns is_mended", "event_seq")
+UNKNOWN_STATUS: Final = -1
+"""The `ord_status` of an order that has ended in a gap."""
 
 _OF_VERSION_2: Final = (CLOSES, NOTES)
 _OF_VERSION_3: Final = (IDENTIFIERS, ORDER_ATTRIBUTES, PHASES, INDICATIONS)
@@ -198,7 +201,7 @@ OF_EVENTS: Final = (
     *(ORDER_DAYS, EPOCHS, SESSIONS, MARK_RULES),
     *_OF_VERSION_2,
     *_OF_VERSION_3,
-    *(ROUTES, ALLOCATIONS),
+    *(ROUTES, ALLOCATIONS, GAPS),
 )
 """The tables whose rows come from events. Each has the column event_seq."""
 TABLES: Final = (STORE, CODES, *OF_EVENTS)
@@ -230,7 +233,7 @@ def _first_tables(dialect: Dialect) -> Iterator[str]:
     for table in TABLES:
         if table is EXECUTIONS:
             yield from create_table(replace(table, columns=table.columns[:-1]), dialect)
-        elif table not in (*_OF_VERSION_2, *_OF_VERSION_3, ROUTES, ALLOCATIONS):
+        elif table not in (*_OF_VERSION_2, *_OF_VERSION_3, ROUTES, ALLOCATIONS, GAPS):
             yield from create_table(table, dialect)
 
 
@@ -254,12 +257,17 @@ def _allocations_of_version_5(dialect: Dialect) -> Iterator[str]:
     return create_table(ALLOCATIONS, dialect)
 
 
+def _gaps_of_version_6(dialect: Dialect) -> Iterator[str]:
+    return create_table(GAPS, dialect)
+
+
 MIGRATIONS: Final[tuple[Callable[[Dialect], Iterator[str]], ...]] = (
     _first_tables,
     _tables_of_version_2,
     _tables_of_version_3,
     _venues_of_version_4,
     _allocations_of_version_5,
+    _gaps_of_version_6,
 )
 """Entry N gives the statements that make version N + 1 of version N. The writer runs the missing
 ones in one transaction, and then creates the views again. The statements of a released entry never

@@ -4,18 +4,13 @@ from __future__ import annotations
 
 from collections.abc import AsyncGenerator
 from contextlib import aclosing, suppress
-from typing import Final, Protocol
+from typing import Protocol
 
 from cluster.codec import Refusal
 from cluster.errors import ClientRefused
 from cluster.gaps import Gaps
 from cluster.reader import EventReader, Position, ReadBatch
-from posttrade.consumer import EventSource, Unavailable
-
-_CANNOT_CONTINUE: Final = (
-    "the store cannot continue ({}). Configure the archive that has these events, or start again "
-    "at the oldest event with `exchange store rebuild --force`"
-)
+from posttrade.consumer import EventSource
 
 
 class Writer(Protocol):
@@ -32,18 +27,10 @@ class StoreSource:
     """A store in PostgreSQL outlives the data folder. An exchange that was reset has the same id,
     and uses the same epochs and numbers again, so only the time of an event shows the difference.
 
-    `source` gives the events, and `nodes` answers the questions. `cannot_continue` is the sentence
-    for deleted events, with `{}` for the cause.
+    `source` gives the events, and `nodes` answers the questions.
     """
 
-    def __init__(
-        self,
-        source: EventSource,
-        nodes: EventReader,
-        writer: Writer,
-        cannot_continue: str = _CANNOT_CONTINUE,
-    ) -> None:
-        self._cannot_continue = cannot_continue
+    def __init__(self, source: EventSource, nodes: EventReader, writer: Writer) -> None:
         self._source, self._nodes, self._writer = source, nodes, writer
 
     async def batches(self, after: Position | None = None) -> AsyncGenerator[ReadBatch, None]:
@@ -66,7 +53,7 @@ class StoreSource:
                     writer.gaps = await self._nodes.gaps()
                     raise
                 if not is_empty or position is None:
-                    raise Unavailable(self._cannot_continue.format(refused)) from None
+                    raise
                 writer.lacks_start = True
 
     async def _compare(self, number: int, time_ns: int) -> None:

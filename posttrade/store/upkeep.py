@@ -84,6 +84,10 @@ def cut_back(database: Database, state: StoreState, kept: int) -> None:
     if kept < state.first_event_seq:
         empty(database, state.time_zone)
         return
+    # A store that returns into a gap stays before it, because the lost events were not read.
+    skipped = "SELECT min(first_event_seq) FROM gaps WHERE event_seq > ?"
+    kept = min(kept, (_number(database, skipped, kept) or kept + 1) - 1)
+    database.execute("UPDATE gaps SET is_mended = 0")
     lost_busts = "SELECT DISTINCT match_number FROM busts WHERE event_seq > ?"
     for (match_number,) in list(database.rows(lost_busts, (kept,))):
         for statement, parameters in bust_marks(match_number, is_busted=False):
@@ -91,6 +95,8 @@ def cut_back(database: Database, state: StoreState, kept: int) -> None:
     database.execute("DELETE FROM orders WHERE event_seq > ?", (kept,))
     for table in (each.name for each in OF_EVENTS if each is not tables.ORDERS):
         database.execute(f"DELETE FROM {table} WHERE event_seq > ?", (kept,))
+    has_no_event = f"{_last('1')} IS NULL"  # the nodes have listed it after a gap
+    database.execute(f"DELETE FROM orders WHERE last_event_seq > ? AND {has_no_event}", (kept,))
     database.execute(_RESTATE_ORDERS, (kept,))
     (epoch,) = database.one("SELECT epoch FROM epochs ORDER BY event_seq DESC LIMIT 1") or (0,)
     latest = "SELECT time_ns FROM order_events ORDER BY event_seq DESC LIMIT 1"

@@ -58,7 +58,8 @@ _MOVEMENTS: Final = f"""
 
 def code_rows() -> list[Row]:
     """The rows of the table `codes`."""
-    return [(field, int(one), one.name.lower()) for field, kind in _CODES.items() for one in kind]
+    rows = [(field, int(one), one.name.lower()) for field, kind in _CODES.items() for one in kind]
+    return [*rows, ("ord_status", tables.UNKNOWN_STATUS, "unknown")]
 
 
 def views(dialect: Dialect) -> dict[str, str]:

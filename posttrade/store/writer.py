@@ -11,7 +11,8 @@ from zoneinfo import ZoneInfo
 
 from cluster.gaps import Gaps
 from cluster.reader import Position, ReadBatch
-from posttrade.consumer import Consumer, Unavailable
+from posttrade.consumer import SkippingConsumer, Unavailable
+from posttrade.missed import Missed
 from posttrade.same_history import foreign_store
 from posttrade.store import schema as tables
 from posttrade.store import upkeep
@@ -23,7 +24,7 @@ from posttrade.store.values import compact_json
 logger = logging.getLogger(__name__)
 
 
-class StoreWriter(Consumer):
+class StoreWriter(SkippingConsumer):
     """A new store divides its days in `zone`. `firms` has the firm of each account of the
     configuration. posttrade/store/source.py sets and reads the public attributes."""
 
@@ -54,7 +55,7 @@ class StoreWriter(Consumer):
         carried = json.loads(state.carry or "{}")
         self.last_event = tuple(carried.pop("last_event", None) or ()) or None
         carried.pop("is_foreign", None)
-        memory = _memory_in(database, Carry(**carried))
+        memory = memory_in(database, Carry(**carried))
         database.commit()
         zone = UTC if state.time_zone == str(UTC) else ZoneInfo(state.time_zone)
         if state.time_zone != str(self._zone):
@@ -64,6 +65,7 @@ class StoreWriter(Consumer):
                 *(self._location, zone, self._zone),
             )
         self._mapper, self._days = Mapper(zone, memory, self._firms), set()
+        self.reached_ns = state.time_ns
         return Position(state.shard, state.epoch, state.event_seq) if state.event_seq else None
 
     def expect_exchange(self, exchange_id: str) -> None:
@@ -102,6 +104,13 @@ class StoreWriter(Consumer):
             carry=compact_json(asdict(self._mapper.memory.carry) | {"last_event": self.last_event}),
         )
         upkeep.save_state(database, self._state)
+        database.commit()
+
+    def skip(self, missed: Missed) -> None:
+        """posttrade/store/mending.py then corrects the open orders."""
+        database, state = self._begin()
+        database.insert(tables.GAPS, [(*missed, 0)])
+        upkeep.save_state(database, state._replace(epoch=0, event_seq=missed.event_seq, carry=""))
         database.commit()
 
     def check(self) -> None:
@@ -150,7 +159,7 @@ class StoreWriter(Consumer):
             database.close()
 
 
-def _memory_in(database: Database, carry: Carry) -> Memory:
+def memory_in(database: Database, carry: Carry) -> Memory:
     firms = database.rows("SELECT account, firm FROM account_history ORDER BY account, event_seq")
     memory = Memory(dict(firms), carry=carry)
     memory.accounts.update(database.rows("SELECT session, account FROM sessions"))

@@ -18,7 +18,8 @@ from cluster.gaps import Gaps
 from cluster.reader import Position, ReadBatch
 from cluster.storage.database import open_database
 from oms.state.snapshot import without_collector
-from posttrade.consumer import Consumer, Unavailable
+from posttrade.consumer import SkippingConsumer, Unavailable
+from posttrade.missed import Missed
 from posttrade.surveillance import checkpoints, questions
 from posttrade.surveillance.database import MIGRATIONS, REBUILD, add_alerts, explained
 from posttrade.surveillance.memory import Memory
@@ -30,15 +31,11 @@ CHECKPOINT_SHARE: Final = 0.02
 """A large memory lengthens the interval, so checkpoints take at most this share of the time."""
 CHECKPOINT_DAYS: Final = 7
 """The first checkpoint of so many days stays, for a restore."""
-CANNOT_CONTINUE: Final = (
-    "surveillance cannot continue ({}). Configure the archive that has these events, or start "
-    "again at the oldest event: stop the post-trade process and move DATA/surveillance away"
-)
 
 logger = logging.getLogger(__name__)
 
 
-class AlertWriter(Consumer):
+class AlertWriter(SkippingConsumer):
     """`firms` are those of the configuration's accounts, for a log whose first events are deleted.
     posttrade/store/source.py uses the first three attributes."""
 
@@ -70,6 +67,7 @@ class AlertWriter(Consumer):
             self._position, memory = self._load(db)
             self._saved, self._monitor = self._position, Monitor(memory)
             self._facts = {"open_alerts": questions.count_open(db)}
+        self.reached_ns = memory.time_ns
         return self._position if self._position.number else None
 
     def _load(self, db: sqlite3.Connection) -> tuple[Position, Memory]:
@@ -140,6 +138,21 @@ class AlertWriter(Consumer):
             add_alerts(db, (each for each in monitor.pending() if each.id in early), is_early=True)
         self._facts = self._facts | {"open_alerts": questions.count_open(db)}
 
+    def skip(self, missed: Missed) -> None:
+        """The rules start again without their orders and books, as in a log without its start."""
+        db, monitor, self._monitor = self._db, self._monitor, None
+        assert db is not None and monitor is not None, "open() comes first"  # noqa: PT018
+        old, self._position = monitor.memory, Position(number=missed.event_seq)
+        memory = Memory(firms=old.firms, makers=old.makers, time_ns=old.time_ns)
+        memory.settings = questions.settings_before(db, missed.event_seq)
+        with explained(self._path), db:
+            add_alerts(db, monitor.pending())
+            db.execute("UPDATE alerts SET is_early = 0 WHERE is_early")
+            db.execute("REPLACE INTO gaps VALUES (?, ?, ?, ?)", missed)
+            moved = "UPDATE progress SET event_seq = ?1, last_seq = 0 WHERE event_seq < ?1"
+            db.execute(moved, (missed.event_seq,))
+            self._checkpoint(db, memory)
+
     def check(self) -> None:
         """Some rules wait a moment for the party's next order, and only an event ends that wait. In
         a silent market their alerts are stored early, and the position is recorded."""
@@ -183,6 +196,7 @@ class AlertWriter(Consumer):
                 )
             db.execute("DELETE FROM alerts WHERE raised_seq > ?", (gap.kept,))
             db.execute("DELETE FROM notes WHERE event_seq > ?", (gap.kept,))
+            db.execute("DELETE FROM gaps WHERE event_seq > ?", (gap.kept,))
             db.execute("DELETE FROM checkpoints WHERE number > ?", (gap.kept,))
             db.execute("UPDATE progress SET event_seq = ?, last_seq = 0", (gap.kept,))
         logger.warning(

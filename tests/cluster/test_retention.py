@@ -24,7 +24,7 @@ HOUR_NS = 3600 * 10**9
 
 
 def day_files(folder, resume_at):
-    options = {"segment_bytes": 100, "max_bytes": 300, "archived_below": 0}
+    options = {"segment_bytes": 100, "max_bytes": 300, "released_below": 0}
     return DayFiles(EVENT_FILES, folder, resume_at=resume_at, disk=RealDisk(), **options)
 
 
@@ -33,14 +33,17 @@ def test_files_beyond_the_limit_stay_until_the_archive_has_them_also_after_a_sta
         files = day_files(tmp_path, first)
         for number in range(first, first + 10):
             files.append(number, 1, bytes(40))
-        assert (files.first_number, files.unarchived_bytes) == (1, 100 * (first + 9))
+        assert (files.first_number, files.bytes_from(files.released_below)) == (
+            1,
+            100 * (first + 9),
+        )
         if first == 1:
             files.close()
     for archived_below, oldest in ((5, 5), (21, 18)):
         for _ in range(20):
             files.release(archived_below)
         assert files.first_number == oldest
-    assert files.unarchived_bytes == 0
+    assert files.bytes_from(files.released_below) == 0
     files.close()
 
 

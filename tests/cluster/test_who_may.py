@@ -240,7 +240,7 @@ MAY_ASK: Final = {
     "clearing": {"operator", "page"},
     "kyc": {"operator", "page"},
     "kyc_of": {"operator", "page"},
-    "open_orders": {"operator", "page"},
+    "open_orders": {"operator", "page", "recorder"},
     "known_orders": {"operator", "page"},
     "selected_sessions": {"operator", "page"},
     "busts": {"operator", "page"},

@@ -191,6 +191,8 @@ CASES = (
          | of(POST, {STORE: f"9000+0x5 {steady(6e13)}"}), {6: "", 7: "", 8: "", 9: ""}),
     Case("the archive waits", of(NODES, {"node_archive_warning": from_5m(0, 1)}),
          {10: "ArchiveWaits"}),
+    Case("the nodes hold events", of(NODES, {'node_hold_warning{part="store"}': from_5m(0, 1)}),
+         {10: "EventsAreHeld"}),
     Case("the ledger differs", of(POST, {DIFFERENCES: from_5m(0, 2)}), {5: "LedgerDiffers"}),
     Case("a dead letter", of(POST, {DEAD_LETTERS: from_5m(3, 4)}), {4: "", 5: "DeadLetters"}),
     Case("a notification fails", of(POST, {GIVEN_UP: from_5m(0, 1)}), {5: "NotificationsFail"}),

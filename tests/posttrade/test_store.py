@@ -317,7 +317,7 @@ def test_only_an_empty_store_passes_over_deleted_events(in_sqlite):
     batches = story(order("a"), order("b"), order("c"))
     follow(new := in_sqlite(), Nodes(batches[-1:]))
     assert state_of(new).first_event_seq == batches[-1].events[0][0]
-    with pytest.raises(Unavailable, match=r"cannot continue \(the oldest event is"):
+    with pytest.raises(ClientRefused, match="the oldest event is"):
         follow(write(in_sqlite(), batches[:-2]), Nodes(batches[-1:]))
 
 
@@ -364,7 +364,7 @@ def test_a_store_of_version_1_gets_the_later_tables(new_store):
         later = ("closes", "notes", "identifiers", "order_attributes", "phases", "indications")
         for change in (
             *("DROP VIEW routes_view", "DROP VIEW executions_view"),
-            *(f"DROP TABLE {name}" for name in (*later, "routes", "allocations")),
+            *(f"DROP TABLE {name}" for name in (*later, "routes", "allocations", "gaps")),
             *("ALTER TABLE executions DROP COLUMN venue", "UPDATE store SET version = 1"),
         ):
             database.execute(change)

@@ -19,7 +19,7 @@ const FIELDS = [
 /** @param {{query: Record<string, string>}} props */
 export function StoredOrders({ query }) {
   const answer = useAnswer(`/v1/${VIEW}${queryText(only(query, [...FIELDS.map(([key]) => key), "before"]))}`, 0);
-  const { orders = [], next, stored_from_ns: fromNs, stored_to_ns: toNs } = answer.value ?? {};
+  const { orders = [], gaps = [], next, stored_from_ns: fromNs, stored_to_ns: toNs } = answer.value ?? {};
   /** @param {any} each */
   const cells = (each) => [
     each.order_id ? orderLink(each.order_id) : "–", momentOf(each.time_ns), html`<${Party} scope="account" name=${each.account} />`,
@@ -29,6 +29,7 @@ export function StoredOrders({ query }) {
   ];
   const foot = answer.value && html`
     ${countedText(orders.length, "order")}${next && ", and there are more"}. The store has the events from ${momentText(fromNs / 1e6)} to ${momentText(toNs / 1e6)} UTC.
+    ${gaps.map((/** @type {any} */ gap) => `It lacks those from ${momentText(gap.from_ns / 1e6)} to ${momentText(gap.to_ns / 1e6)} UTC. `)}
     ${query.before && html`<a href=${addressOf(VIEW, "", { ...query, before: "" })}>Newest orders</a>`}
     ${next && html`<a href=${addressOf(VIEW, "", { ...query, before: next })}>Older orders</a>`}
   `;

@@ -1,0 +1,68 @@
+"""skip-gap: lets the parts of the post-trade process continue without events that are gone."""
+
+from __future__ import annotations
+
+from typing import Any, Final
+
+import click
+
+from exchange.commands.options import Failed, cli, config_verb, confirm, reraised
+from exchange.config.file import Config
+from exchange.config.keys import ConfigError
+from exchange.output import report, say
+
+_SILENCE_S: Final = 60.0
+_EFFECTS: Final = {
+    "store": "Reports, statements and exports of that period will say that they are incomplete",
+    "clearing": (
+        "The ledger keeps its open items, and counts the trades of that period as settled. It "
+        "lacks their fails, loans and penalties"
+    ),
+    "surveillance": "That period gets no alerts",
+    "history": "The history continues at the start of the next trading day",
+    "kafka": "Set kafka.first_event = {next} in exchange.toml, and restart the post-trade process",
+    "notifications": "Run `exchange notifications skip`",
+}
+
+
+@config_verb(cli, "skip-gap", "exchange skip-gap")
+@click.option("--yes", is_flag=True, help="Do not ask for confirmation.")
+def skip_gap(config: Config, yes: bool) -> None:
+    """Continue the records without events that are gone.
+
+    It first lists the events and the period that each part of the post-trade process misses. Store,
+    ledger, surveillance and history keep all their rows, and mark the period as incomplete. If an
+    archive has the events, configure it instead. The post-trade process must run.
+    """
+    from cluster.access import OPERATOR
+    from exchange.records.store_reader import operators_port
+    from posttrade.consumer import Unavailable
+    from posttrade.reports import remote
+
+    if (port := operators_port(config, OPERATOR)) is None:
+        problem = (
+            "the command asks the post-trade process at this address. Without TLS it also needs "
+            "DATA/web-logins.key of that machine"
+        )
+        raise ConfigError("addresses.posttrade_web", problem, '"127.0.0.1:8096"')
+    with reraised(Unavailable, Failed):
+        gaps = list(remote.ask(port, "list", {}, _SILENCE_S, remote.GAPS_PATH))
+        for gap in gaps:
+            say(_described(config, gap))
+        if agreed := {gap["part"]: gap["event_seq"] for gap in gaps if gap["can_skip"]}:
+            confirm(yes, f"Let {', '.join(agreed)} skip these events?", "nothing was changed")
+            list(remote.ask(port, "skip", agreed, _SILENCE_S, remote.GAPS_PATH))
+    sentence = "no part waits for deleted events" if not gaps else "nothing was skipped"
+    if agreed:
+        sentence = f"skipped by {', '.join(agreed)}; `exchange status` shows how far each is behind"
+    report({"gaps": gaps, "skipped": list(agreed)}, sentence)
+
+
+def _described(config: Config, gap: dict[str, Any]) -> str:
+    from posttrade.missed import Missed
+
+    missed = Missed(*(gap[name] for name in Missed._fields))
+    first, last = missed.first_event_seq, missed.event_seq
+    period = f", {missed.period(config.trading_day.time_zone)}" if missed.from_ns else ""
+    effect = _EFFECTS[gap["part"]].format(next=last + 1)
+    return f"{gap['part']} misses the events {first} to {last}{period}. {effect}"

@@ -1,0 +1,56 @@
+"""Reports to the nodes how far the store and the ledger have read (cluster/retention/holds.py)."""
+
+from __future__ import annotations
+
+import asyncio
+from collections.abc import Callable, Sequence
+from typing import TYPE_CHECKING, Any, Final, TypeAlias
+
+from cluster.access import ARCHIVE_QUERY, HOLD_QUERY
+from cluster.retention.client import ArchiveClient
+from posttrade.follower import ConsumerRunner
+
+if TYPE_CHECKING:
+    from posttrade.archive.archiver import Archiver
+
+REPORT_EVERY_S: Final = 10.0
+
+Report: TypeAlias = Callable[[], tuple[int | str, ...] | None]
+"""Gives a holder's query to the nodes, or None while it has nothing to report."""
+
+
+def report_of(runner: ConsumerRunner) -> Report:
+    """A part that waits is silent, so the nodes warn. Its position may be of another history."""
+    return lambda: (HOLD_QUERY, runner.name, runner.number) if runner.is_following else None
+
+
+def report_of_archive(archiver: Archiver) -> Report:
+    def report() -> tuple[int | str, ...] | None:
+        end = None if archiver.problem else archiver.end
+        return None if end is None else (ARCHIVE_QUERY, "stored", *end)
+
+    return report
+
+
+class HoldReporter:
+    """A Part of posttrade/server.py. `nodes` has those of all sites. A node that is away keeps its
+    events until it has heard the next report."""
+
+    name = "holds"
+    problem = ""
+
+    def __init__(self, nodes: ArchiveClient, reports: Sequence[Report]) -> None:
+        self._nodes, self._reports = nodes, reports
+
+    def facts(self) -> dict[str, Any]:
+        return {}
+
+    async def run(self) -> None:
+        while True:
+            await asyncio.sleep(REPORT_EVERY_S)
+            for report in self._reports:
+                if (query := report()) is not None:
+                    await self._nodes.tell_all(*query)
+
+    async def close(self) -> None:
+        self._nodes.close()

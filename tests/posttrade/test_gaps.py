@@ -1,0 +1,228 @@
+"""The nodes keep the events that store and ledger lack, and each reader can pass those that are
+gone all the same."""
+
+from __future__ import annotations
+
+import asyncio
+import shutil
+
+import pytest
+from store_lab import select
+from support.embedded import embedded_exchange
+from support.web_lab import WebLab
+
+from cluster import admin, system
+from cluster.reader import EventReader
+from cluster.retention import holds
+from cluster.server.http_library import aiohttp
+from exchange.config.settings import WEB_LOGINS_KEY, node_addresses
+from exchange.http_client import get_json
+from exchange.records.store_location import store_location
+from harness.bench.reader import fill
+from harness.local import WITH_POST_TRADE, WITH_WEB
+from harness.old_events import delete_events, small_event_files
+from posttrade.holding import REPORT_EVERY_S
+
+HOLDING = WITH_POST_TRADE | {"store.holds_events": "true", "risk.enabled": "true"}
+SESSIONS = ["CLIENT1", "CLIENT2", "CLIENT3"]
+NODES = ("node-1", "node-2", "node-3")
+
+
+async def oldest_event(exchange):
+    return (await EventReader("test", node_addresses(exchange.config)).extent()).first
+
+
+async def parts_of(exchange):
+    return (await get_json(exchange.config.addresses.posttrade, "/status"))["parts"]
+
+
+async def stopped_during_trades(exchange):
+    """Return the last event of the store."""
+    await fill(exchange.config, SESSIONS, 30, 10)
+    await exchange.settle()
+    await asyncio.sleep(2 * REPORT_EVERY_S)
+    stored = (await parts_of(exchange))["store"]["event_seq"]
+    await exchange.terminate("posttrade")
+    await fill(exchange.config, SESSIONS, 1_500, 10)
+    await asyncio.sleep(15)
+    return stored
+
+
+@pytest.mark.embedded
+async def test_the_nodes_keep_what_a_stopped_store_lacks_also_after_their_restart(
+    tmp_path, monkeypatch
+):
+    monkeypatch.setattr(holds, "SILENCE_S", 30)
+    with small_event_files():
+        async with embedded_exchange(tmp_path, HOLDING) as exchange:
+            stored = await stopped_during_trades(exchange)
+            assert await oldest_event(exchange) <= stored
+            for node_id, address in node_addresses(exchange.config).items():
+                await admin.take_snapshot(address, node_id)
+            await asyncio.gather(*map(exchange.kill, NODES))
+            await exchange.start_only(*NODES)
+            await asyncio.sleep(holds.SILENCE_S + 5)
+            assert await oldest_event(exchange) <= stored
+            status = (await exchange.command("status")).stdout
+            assert "the part clearing of the post-trade process has not reported" in status
+
+            await exchange.restart("posttrade")
+            await exchange.settle()
+            await asyncio.sleep(4 * REPORT_EVERY_S)
+            assert await oldest_event(exchange) > stored
+            assert "has not reported" not in await exchange.output("status")
+            assert "0 differences" in await exchange.output("clearing", "check")
+
+
+@pytest.mark.embedded
+async def test_the_nodes_delete_again_before_a_disk_stops_orders(tmp_path):
+    with small_event_files():
+        async with embedded_exchange(tmp_path, HOLDING) as exchange:
+            stored = await stopped_during_trades(exchange)
+            for space in (node._space for node in exchange.nodes()):
+                space._measure = lambda space=space: (2 * space.reserve.bytes, 0)
+            await asyncio.sleep(15)
+            assert await oldest_event(exchange) > stored + 1
+            status = (await exchange.command("status")).stdout
+            assert "nearly full, so the node has deleted the events" in status
+            assert "new orders are refused" not in status
+
+
+@pytest.mark.embedded
+async def test_an_old_file_keeps_its_bound(tmp_path):
+    with small_event_files():
+        async with embedded_exchange(tmp_path, HOLDING | {"store.holds_events": "false"}) as one:
+            stored = await stopped_during_trades(one)
+            assert await oldest_event(one) > stored + 1
+
+
+READERS = ["clearing", "history", "store", "surveillance"]
+WITH_ALL = WITH_WEB | HOLDING | {"clearing.settled_cash": "true", "surveillance.enabled": "true"}
+
+
+class Members:
+    def __init__(self, exchange, http):
+        self._web, self._keys = WebLab(exchange, http), {}
+
+    async def ask(self, account, *request):
+        if account not in self._keys:
+            self._keys[account] = await self._web.add_user(account.lower(), account)
+        return await self._web.ask(self._keys[account], *request)
+
+    async def order(self, account, side, quantity, price="100.00"):
+        order = {"symbol": "AAPL", "side": side, "quantity": quantity, "price": price}
+        assert (await self.ask(account, "POST", "/v1/orders", order)).status == 201
+
+    async def trade(self, buyer, seller, quantity):
+        await self.order(buyer, "BUY", quantity)
+        await self.order(seller, "SELL", quantity)
+
+
+async def settle_a_day(exchange):
+    for line in ("market end-day", "clearing settle", "market open"):
+        await exchange.verb(*line.split())
+    await asyncio.sleep(2)
+
+
+async def lose_the_events(exchange):
+    """The post-trade process is stopped."""
+    await delete_events(exchange)
+    await exchange.restart("posttrade")
+    await asyncio.sleep(12)
+
+
+async def all_it_says(exchange, line):
+    done = await exchange.command(*line.split())
+    assert done.returncode == 0, done
+    return done.stdout + done.stderr
+
+
+@pytest.fixture
+def store(request, tmp_path):
+    if request.param == "sqlite":
+        return {}
+    server = request.getfixturevalue("postgres_server")
+    url = server.url(server.new_database(), with_password=False)
+    return {"store.postgres": f'"{url}"', "store.password_file": f'"{server.password_file}"'}
+
+
+STORES = ["sqlite", pytest.param("postgres", marks=pytest.mark.services)]
+
+
+@pytest.mark.embedded
+@pytest.mark.parametrize("store", STORES, indirect=True)
+async def test_each_reader_passes_a_gap_with_its_rows_and_marks_the_period(tmp_path, store):
+    async with (
+        embedded_exchange(tmp_path / "x", WITH_ALL | store) as exchange,
+        aiohttp.ClientSession() as http,
+    ):
+        members, location = Members(exchange, http), store_location(exchange.config)
+        shares = tmp_path / "shares.csv"
+        shares.write_text("account,symbol,quantity,price\nACC2,AAPL,60,100\nACC4,AAPL,50,100\n")
+        await exchange.verb("accounts", "import-positions", shares)
+        await members.trade("ACC1", "ACC2", 100)
+        await settle_a_day(exchange)
+        fails = (await exchange.verb("clearing", "fails"))["fails"]
+        assert [each["quantity"] for each in fails] == [40, -40]
+        await members.order("ACC3", "BUY", 5)
+        await members.order("ACC3", "BUY", 20, "99.00")
+        await members.order("ACC3", "BUY", 7, "90.00")
+        await exchange.settle()
+        assert (await exchange.verb("skip-gap"))["gaps"] == []
+
+        await exchange.terminate("posttrade")
+        await members.order("ACC4", "SELL", 15, "99.00")  # fills the first, and half of the second
+        await members.order("ACC4", "SELL", 3, "105.00")
+        await lose_the_events(exchange)
+        parts = await parts_of(exchange)
+        assert [n for n in sorted(parts) if "exchange skip-gap" in parts[n]["problem"]] == READERS
+        unconfirmed = await exchange.command("skip-gap")
+        assert "store misses the events" in unconfirmed.stderr
+        assert unconfirmed.returncode
+        assert select(location, "SELECT * FROM gaps") == []
+
+        elsewhere = tmp_path / "another machine"
+        (elsewhere / "data").mkdir(parents=True)
+        shutil.copy(exchange.config.source, elsewhere)
+        shutil.copy(exchange.config.data_dir / WEB_LOGINS_KEY, elsewhere / "data")
+        done = await exchange.verb("skip-gap", "--yes", "--config", elsewhere / "exchange.toml")
+        assert sorted(done["skipped"]) == READERS
+        await exchange.kill("posttrade")
+        await exchange.restart("posttrade")
+        await members.trade("ACC1", "ACC4", 2)
+        await asyncio.sleep(15)
+        assert not any(each["problem"] for each in (await parts_of(exchange)).values())
+        assert (await exchange.verb("skip-gap", "--yes"))["skipped"] == []
+
+        orders = (await exchange.verb("report", "orders"))["orders"]
+        states = {each["quantity"]: (each["open"], each["status"]) for each in orders}
+        assert states == {
+            **dict.fromkeys((100, 2), (0, "filled")),
+            **{5: (0, "unknown"), 20: (10, "partially_filled"), 7: (7, "new"), 3: (3, "new")},
+        }
+        assert select(location, "SELECT quantity FROM trades ORDER BY 1") == [(2,), (100,)]
+        assert (await exchange.verb("clearing", "fails"))["fails"] == fails
+        assert "have not settled" in await exchange.refusal(
+            "accounts", "withdraw", "ACC2", "1009000.00"
+        )
+        checked = await exchange.verb("clearing", "check")
+        assert (checked["is_ok"], checked["accounts_compared"]) == (True, 9)
+        statement = await exchange.verb("accounts", "statement", "ACC3")
+        assert statement["positions"] == {"AAPL": 15}
+        for line in (
+            *("report trades", "accounts statement ACC3", "accounts statement ACC3 --day today"),
+            *("clearing status", "clearing confirmations ACC1", "alerts list", "history list"),
+            f"export cat --day 2027-03-01 --output {tmp_path / 'cat.json'}",
+        ):
+            assert "incomplete" in await all_it_says(exchange, line), line
+
+        await settle_a_day(exchange)
+        await members.trade("ACC1", "ACC4", 4)
+        await exchange.settle()
+        (gap,) = (await exchange.verb("history", "list"))["gaps"]
+        assert gap["to"]
+        assert (await exchange.verb("clearing", "check"))["is_ok"]
+        assert not any(each["problem"] for each in (await parts_of(exchange)).values())
+        await exchange.jump_to(system.time_ns() + 86_400 * 10**9)
+        for line in ("report trades --day 2027-03-02", "accounts statement ACC3 --day today"):
+            assert "incomplete" not in await all_it_says(exchange, line), line
