@@ -58,8 +58,7 @@ _MOVEMENTS: Final = f"""
 
 def code_rows() -> list[Row]:
     """The rows of the table `codes`."""
-    rows = [(field, int(one), one.name.lower()) for field, kind in _CODES.items() for one in kind]
-    return [*rows, ("ord_status", tables.UNKNOWN_STATUS, "unknown")]
+    return [(field, int(one), one.name.lower()) for field, kind in _CODES.items() for one in kind]
 
 
 def views(dialect: Dialect) -> dict[str, str]:
@@ -79,7 +78,10 @@ def _columns(table: Table, dialect: Dialect) -> Iterator[str]:
             yield f"{_timestamp(name, dialect)} AS {name.removesuffix('_ns')}"
         elif name in _CODES or name in ("reason", "aggressor_side"):
             field = _REASONS[table] if name == "reason" else repr(name.removeprefix("aggressor_"))
-            yield f"(SELECT name FROM codes WHERE field = {field} AND code = {name}) AS {name}"
+            word = f"(SELECT name FROM codes WHERE field = {field} AND code = {name})"
+            if name == "ord_status":
+                word = f"CASE {name} WHEN {tables.UNKNOWN_STATUS} THEN 'unknown' ELSE {word} END"
+            yield f"{word} AS {name}"
         else:
             yield name
 
