@@ -24,7 +24,7 @@ from cluster.hash_points import StateHashes
 from cluster.identity import Identity, Introductions, check_identity, listed
 from cluster.interface import EventSink, LeaderTask, NodeRole
 from cluster.leadership import Clients, Leadership
-from cluster.member_changes import MemberChanges
+from cluster.member_changes import MemberChanges, WaitingSite
 from cluster.member_view import MemberView
 from cluster.membership import Membership
 from cluster.replica import ClientRecord
@@ -42,7 +42,7 @@ from cluster.upgrades import Upgrades
 logger = logging.getLogger(__name__)
 
 
-class SitePart(Site, Protocol):
+class SitePart(Site, WaitingSite, Protocol):
     """cluster.sites.member.SiteMember, as far as the node and its port need it."""
 
     def start(self) -> None: ...
@@ -62,7 +62,7 @@ class NodeCore:
     * `scheduled_commands` returns the commands that are due as time passes.
     * `collect_garbage()` follows each few thousand events, once they are published and released.
     * `cpu_clock_ns` is the CPU time of this thread. The leader sizes its entries by it.
-    * `make_site` is given if there are two sites. It may raise Superseded.
+    * `make_site` is called once the file or the log has two sites. It may raise Superseded.
     """
 
     def __init__(
@@ -86,7 +86,7 @@ class NodeCore:
         trace: NodeTrace | None = None,
         make_site: Callable[[NodeCore], SitePart] | None = None,
     ) -> None:
-        self.settings = settings
+        self.settings, self._runtime = settings, runtime
         self.node_id = settings.node_id
         self.replica = storage.replica
         self.service: Service = self.replica.service
@@ -174,13 +174,24 @@ class NodeCore:
         self.changes = MemberChanges(self, runtime)
         self._on_removed = on_removed
         self.members.listen(self._members_changed)
-        self.site = self.raft.site = None if make_site is None else make_site(self)
+        self.site: SitePart | None = None
+        self._make_site, self._has_started = make_site, False
+        self._make_site_if_due()
+
+    def _make_site_if_due(self) -> None:
+        """A file from before the second site must not free a node from its leases."""
+        has_sites = self.settings.sites or self.members.current.safety
+        if has_sites and self.site is None and self._make_site is not None:
+            self.site = self.raft.site = self._make_site(self)
+            if self._has_started:
+                self._runtime.call_soon(self.site.start)
 
     async def start(self, clients: Clients) -> None:
         """Replay the journal, then connect to the peers."""
         self.clients = self.leadership.clients = clients
         await self.raft.start()
         self.hashes.start()
+        self._has_started = True
         if self.site is not None:
             self.site.start()
 
@@ -296,6 +307,7 @@ class NodeCore:
     # --- roles ---
 
     def _members_changed(self, before: Membership, now: Membership) -> None:
+        self._make_site_if_due()
         self.changes.look_soon()
         self.clients.members_changed()
         if now.has_removed(self.node_id):

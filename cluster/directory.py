@@ -66,7 +66,7 @@ def keep_learned(folder: Path, new: Learned) -> None:
             old = None
         if old and old.cluster_id == new.cluster_id and old[1].serial >= new[1].serial:
             return
-        row = new.membership.row()
+        row = new.membership.directory_row()
         content = {"version": _VERSION, "exchange": new.cluster_id, "membership": row}
         content["crc32c"] = crc32c(pack((new.cluster_id, row)))
         write_file(folder / FILE_NAME, json.dumps(content).encode() + b"\n")

@@ -6,7 +6,7 @@ Each step is in the log, so whichever node leads next continues an interrupted c
 from __future__ import annotations
 
 import logging
-from collections.abc import Collection, Sequence
+from collections.abc import Collection, Mapping, Sequence
 from typing import Any, Final, Protocol
 
 from cluster.consensus.member import Consensus
@@ -29,6 +29,18 @@ _BEHIND_ENTRIES_MAX: Final = 100
 logger = logging.getLogger(__name__)
 
 
+class WaitingSite(Protocol):
+    """What a change needs of cluster.sites.member.SiteMember."""
+
+    @property
+    def second_site(self) -> Sequence[int]: ...
+    @property
+    def has_stored_members(self) -> bool: ...
+    def absence(self) -> str: ...
+    def lease_faults(self) -> dict[int, str]: ...
+    def change_problem(self, new: Membership, faults: Mapping[int, str]) -> str | None: ...
+
+
 class Core(Protocol):
     """What a change needs of cluster.core.NodeCore."""
 
@@ -38,6 +50,8 @@ class Core(Protocol):
     raft: Consensus
     leadership: Leadership
 
+    @property
+    def site(self) -> WaitingSite | None: ...
     @property
     def is_ready(self) -> bool: ...
     @property
@@ -71,8 +85,8 @@ class MemberChanges:
             "leader": core.node_id,
             "membership": current.row(),
             "recorded": recorded and recorded.row(),
-            "faults": list(self.faults().items()),
-            "waits_for": self._obstacle(current.wanted) if current.wanted else None,
+            "faults": list(self.all_faults().items()),
+            "waits_for": self._waits_for(current),
         }
 
     def answer(self, request: Sequence[Any]) -> Any:
@@ -87,11 +101,26 @@ class MemberChanges:
                     self._submit(current.changed(), "first change of the nodes")
                 return None
             case ("plan", tuple(added), tuple(removed), bool(vote)):
-                new = planned(current, [*map(added_member, added)], removed, vote=vote)
+                members, rules = [*map(added_member, added)], self._core.replica.rules
+                new = planned(current, members, removed, vote=vote, rules=rules)
                 if new.wanted and (problem := majority_problem(new.wanted, self.faults())):
                     raise ValueError(f"{problem}. Repair or replace the nodes that fail first")
+                if added or removed:
+                    self._check_sites(current, new)
                 return new.row()
         raise ValueError("change_nodes takes record, or plan with three values")
+
+    def _check_sites(self, current: Membership, new: Membership) -> None:
+        """A new node counts as working only if the change waits for it."""
+        if (site := self._core.site) is None:
+            return
+        counted = {each.id for each in new.observers if current.find(each.id) is None}
+        unborn = dict.fromkeys(
+            counted - {*new.joining, *new.wanted},
+            "would count before it has started, until `exchange upgrade --finish`",
+        )
+        if problem := site.change_problem(new, self.all_faults() | unborn):
+            raise ValueError(problem)
 
     def _leader(self) -> Core:
         if not self._core.is_ready:
@@ -119,6 +148,11 @@ class MemberChanges:
         """Return, for each node that could not vote at once, the end of a sentence about it."""
         nodes = self._core.members.current.nodes
         return {each.id: fault for each in nodes if (fault := self._fault(each.id))}
+
+    def all_faults(self) -> dict[int, str]:
+        """Return `faults`, and those of nodes that should grant leases and do not."""
+        site = self._core.site
+        return ({} if site is None else site.lease_faults()) | self.faults()
 
     def _fault(self, node_id: int) -> str | None:
         raft = self._core.raft
@@ -156,7 +190,7 @@ class MemberChanges:
     def look_soon(self) -> None:
         """Call when the membership or this node's role has changed."""
         current = self._core.members.current
-        if self._timer is None and (current.wanted or current.leaving):
+        if self._timer is None and current.is_changing:
             self._timer = self._runtime.call_later(_LOOK_S, self._look)
 
     def _look(self) -> None:
@@ -164,12 +198,30 @@ class MemberChanges:
         core, current = self._core, self._core.members.current
         if not core.is_ready:
             return
-        if current.wanted:
-            if not core.leadership.is_ending_epoch and self._obstacle(current.wanted) is None:
-                self.begin(current.with_voters(current.wanted), reason="the nodes have caught up")
+        if core.leadership.is_ending_epoch or self._waits_for(current) is not None:
+            pass
+        elif current.wanted:
+            self.begin(current.with_voters(current.wanted), reason="the nodes have caught up")
+        elif current.joining:
+            self._submit(current.changed(joining=()), "the nodes have caught up")
         elif current.leaving:
-            self._submit(without_leavers(current), "the new voters have taken over")
+            self._submit(without_leavers(current), "the other nodes have taken over")
         self.look_soon()
+
+    def _waits_for(self, current: Membership) -> str | None:
+        """Return what keeps the leader from the next step."""
+        if current.wanted:
+            return self._obstacle(current.wanted)
+        faults, site = self.all_faults(), self._core.site
+        if late := [f"node {node} {faults[node]}" for node in current.joining if node in faults]:
+            return "; ".join(late)
+        if site is None or not (current.joining or {*site.second_site} & {*current.leaving}):
+            return None
+        if problem := site.change_problem(current, faults):
+            return problem
+        if site.has_stored_members or site.absence():
+            return None
+        return "the waiting site has not yet stored the last step"
 
     def _submit(self, new: Membership, reason: str) -> None:
         if self._submitted != (attempt := (self._core.term, new.serial)):

@@ -7,7 +7,8 @@ decides. Each such entry raises `serial`; one that changes the voters also start
 from __future__ import annotations
 
 from collections.abc import Collection, Sequence
-from typing import Any, NamedTuple
+from enum import Enum
+from typing import Any, Final, NamedTuple
 
 import msgspec
 
@@ -15,6 +16,10 @@ from cluster.address import Address
 from cluster.codec import MEMBERS
 from cluster.identity import listed
 from cluster.service import Command
+from cluster.settings import WaitForDisk
+
+_RELEASED_FIELDS: Final = 13
+"""Programs of rules 5 refuse a membership with more fields."""
 
 
 class Member(NamedTuple):
@@ -39,6 +44,25 @@ class Promotion(NamedTuple):
     kept_event_seq: int
 
 
+class Safety(NamedTuple):
+    """The settings that keep two sites from taking orders at once, and from losing any."""
+
+    witness: Address | None
+    lease_s: int
+    wait_for_disk: WaitForDisk
+    is_forced: bool = False
+    """Whether it applies although the other site may rely on another witness."""
+
+    @property
+    def plain(self) -> Safety:
+        """Only the settings."""
+        return self._replace(is_forced=False)
+
+    def __str__(self) -> str:
+        witness = f"witness {self.witness}" if self.witness else "no witness"
+        return f"{witness}, lease_s {self.lease_s}, wait_for_disk {self.wait_for_disk}"
+
+
 class Membership(NamedTuple):
     """The nodes of a cluster, each list in ascending order of ids."""
 
@@ -57,7 +81,7 @@ class Membership(NamedTuple):
     last_id: int = 0
     """The highest id that a node has ever had. No id is given twice."""
     leaving: tuple[int, ...] = ()
-    """Nodes that the leader removes once they no longer vote."""
+    """Nodes that the leader removes once they no longer vote, and none is joining."""
     tokens: tuple[int, ...] = ()
     """Those of the new voters' processes when their epoch was proposed (consensus/epochs.py)."""
     site_epoch: int = 0
@@ -66,6 +90,15 @@ class Membership(NamedTuple):
     """All so far, oldest first."""
     is_level: bool = False
     """Whether a leader that is set to wait for the disks of the second site does so."""
+    safety: tuple[Safety, ...] = ()
+    """The last value is the one that is wanted (sites/safety.py); (): each node's file decides."""
+    joining: tuple[int, ...] = ()
+    """New observers that count for nothing until they have caught up."""
+
+    @property
+    def is_changing(self) -> bool:
+        """Whether a change of the nodes is under way."""
+        return bool(self.wanted or self.joining or self.leaving)
 
     @property
     def voter_ids(self) -> tuple[int, ...]:
@@ -109,12 +142,19 @@ class Membership(NamedTuple):
         return self.changed(voters=voters, observers=observers, wanted=(), **fields)
 
     def row(self) -> tuple[Any, ...]:
-        """Return the value as plain tuples, for the log, a snapshot or an answer."""
+        """Return the value as plain tuples, for the log, a snapshot or an answer. It has the
+        newer fields only if they are in use."""
         row: tuple[Any, ...] = _plain(self)
-        return row
+        return row if any(row[_RELEASED_FIELDS:]) else row[:_RELEASED_FIELDS]
+
+    def directory_row(self) -> tuple[Any, ...]:
+        """Return the part of `row()` that says where the nodes are. Every release can read it."""
+        return self.row()[:_RELEASED_FIELDS]
 
 
 def _plain(value: Any) -> Any:
+    if isinstance(value, Enum):
+        return value.value
     return tuple(map(_plain, value)) if isinstance(value, tuple) else value
 
 
@@ -147,13 +187,15 @@ def change_command(
     return (MEMBERS, new.row(), operator, reason, certificate)
 
 
-def summary_of(new: Membership) -> Command:
+def summary_of(new: Membership, before: Membership) -> Command:
     """Return the form in which the audit list keeps a change."""
-    return (MEMBERS, new.epoch, new.voter_ids, new.observer_ids, new.site, new.rules)
+    summary = (MEMBERS, new.epoch, new.voter_ids, new.observer_ids, new.site, new.rules)
+    return summary if new.safety == before.safety else (*summary, *map(str, new.safety[-1:]))
 
 
 def change_text(summary: Command) -> str:
     """Describe the result of `summary_of`."""
-    _, epoch, voters, observers, site, rules = summary
+    _, epoch, voters, observers, site, rules, *safety = summary
     facts = {"voters": listed(voters), "observers": listed(observers), "site": site, "rules": rules}
-    return "; ".join([f"nodes: epoch {epoch}", *(f"{k} {v}" for k, v in facts.items() if v)])
+    named = (f"{key} {value}" for key, value in facts.items() if value)
+    return "; ".join([*(f"sites: {each}" for each in safety), f"nodes: epoch {epoch}", *named])

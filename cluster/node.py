@@ -142,7 +142,7 @@ class Node:
             cpu_clock_ns=system.thread_time_ns,
             keeper=self._keeper,
             trace=self._trace,
-            make_site=partial(_site_member, storage, runtime) if self.settings.sites else None,
+            make_site=partial(_site_member, storage, runtime),
         )
         self.core.members.listen(lambda before, now: self._keep_members())
         self._space = DiskSpace(self.core, storage, runtime)

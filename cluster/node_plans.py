@@ -4,6 +4,10 @@
 2. Once they have caught up, the leader starts their epoch (member_changes.py).
 3. `without_leavers`: the leader removes the former voters. Until then they observe, and so can
    still give the end of their epoch to a node that lacks it.
+
+A new node of the waiting site, or one that replaces an observer, is `joining` in step 1, and counts
+from step 2 on. The nodes of the waiting site then leave one at a time, so that the nodes which hold
+an entry or grant a lease always include one of each majority that a promotion could seal.
 """
 
 from __future__ import annotations
@@ -20,6 +24,8 @@ VOTERS_MAX: Final = 7
 NODES_MAX: Final = 16
 """Voters and observers together: each node has a connection to every other one."""
 _HIGHEST_PORT: Final = 65_535
+_STAGED_SINCE_RULES: Final = 6
+"""Under older rules, every change of the observers takes effect at once."""
 
 
 def added_row(member: Member) -> tuple[int, str, int, int, int, str]:
@@ -34,13 +40,18 @@ def added_member(row: Sequence[Any]) -> Member:
 
 
 def planned(
-    current: Membership, added: Sequence[Member], removed: Collection[int], *, vote: bool = True
+    current: Membership,
+    added: Sequence[Member],
+    removed: Collection[int],
+    *,
+    vote: bool = True,
+    rules: int = _STAGED_SINCE_RULES,
 ) -> Membership:
     """Return the first step of a change. The `added` nodes are going to `vote`, or stay observers.
     With nothing to add or remove, the change under way ends. Raises ValueError with the reason."""
     if not added and not removed:
         return _canceled(current)
-    if current.wanted or current.leaving:
+    if current.is_changing:
         raise ValueError(
             "another change of the nodes is under way: `exchange nodes list` shows what it waits "
             "for, and `exchange nodes cancel` ends it"
@@ -55,11 +66,22 @@ def planned(
         raise ValueError(
             f"{len(wanted)} nodes would vote; {VOTERS_MIN} to {VOTERS_MAX} are allowed: {remedy}"
         )
+    joining, staying = tuple[int, ...](), {*current.voter_ids}
+    if rules >= _STAGED_SINCE_RULES:
+        joining = tuple(one.id for one in added if not vote and (removed or _waits(current, one)))
+        staying |= {one.id for one in current.observers if joining or _waits(current, one)}
+    gone = {*removed} - staying
     return current.changed(
-        observers=(*(each for each in current.observers if each.id not in removed), *added),
+        observers=(*(each for each in current.observers if each.id not in gone), *added),
         wanted=() if tuple(wanted) == current.voter_ids else tuple(wanted),
-        leaving=tuple(node for node in current.voter_ids if node in removed),
+        joining=joining,
+        leaving=tuple(sorted({*removed} - gone)),
     )
+
+
+def _waits(current: Membership, member: Member) -> bool:
+    """Whether the log places a node at the waiting site."""
+    return member.site not in ("", current.site or member.site)
 
 
 def _check_added(current: Membership, added: Sequence[Member]) -> None:
@@ -84,20 +106,29 @@ def _normalized(address: Address) -> tuple[str, int]:
 
 
 def _canceled(current: Membership) -> Membership:
-    if not current.wanted:
-        raise ValueError("no change of the voters waits, so there is nothing to cancel")
+    waiting = (one.id for one in current.observers if _waits(current, one))
+    if not (current.wanted or current.joining or {*waiting} & {*current.leaving}):
+        raise ValueError("no change of the nodes waits, so there is nothing to cancel")
     # Observers that were there before the change, such as those of a second site, stay.
     new = {*current.wanted} - {*current.voter_ids}
     observers = tuple(
-        each for each in current.observers if each.id not in new or each.site != current.site
+        each
+        for each in current.observers
+        if (each.id not in new or each.site != current.site) and each.id not in current.joining
     )
-    return current.changed(observers=observers, wanted=(), leaving=())
+    return current.changed(observers=observers, wanted=(), joining=(), leaving=())
 
 
 def without_leavers(current: Membership) -> Membership:
-    """Return the last step of a change."""
-    observers = tuple(each for each in current.observers if each.id not in current.leaving)
-    return current.changed(observers=observers, leaving=())
+    """Return the last step of a change, or one of them if several nodes of the waiting site leave
+    and others stay."""
+    waiting = [each.id for each in current.observers if _waits(current, each)]
+    later = [node for node in waiting if node in current.leaving][1:]
+    if {*waiting} <= {*current.leaving}:
+        later = []
+    gone = {*current.leaving} - {*later}
+    observers = tuple(each for each in current.observers if each.id not in gone)
+    return current.changed(observers=observers, leaving=tuple(later))
 
 
 def majority_problem(voters: Collection[int], faults: dict[int, str]) -> str | None:

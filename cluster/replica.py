@@ -371,7 +371,7 @@ class Replica:
         if new.rules > self.rules:
             check_rules(new.rules, type(self.service))
             self.rules = new.rules
-        self.actions.append(Action(now_ns, operator, reason, summary_of(new), certificate))
+        self.actions.append(Action(now_ns, operator, reason, summary_of(new, before), certificate))
         if new.epoch != before.epoch:
             self.membership_index = self.log_index
         self.membership = new
@@ -401,7 +401,8 @@ class Replica:
         for added, removed, vote in node_changes:
             assert self.membership is not None, "the service has checked the serial"
             with suppress(ValueError):  # the verb has made the same checks at the same serial
-                new = planned(self.membership, [*map(added_member, added)], removed, vote=vote)
+                members = [*map(added_member, added)]
+                new = planned(self.membership, members, removed, vote=vote, rules=self.rules)
                 self.membership = new
                 self.on_membership(new)
         return events

@@ -22,7 +22,7 @@ GROUPS: Final = {
     "Regulators": "export reference short-codes",
     "Cluster": "doctor status top trace nodes transfer roll upgrade snapshot hash monitoring",
     "Recovery": "backup backup-key verify restore rescue replay reset skip-gap",
-    "Second site": "promote lost rejoin",
+    "Second site": "sites promote lost rejoin",
     "Run one process": "node gateway marketdata posttrade operations witness process healthcheck",
     "Test the exchange": "kill bench simulate",
     "This command": "help completion",
@@ -32,6 +32,7 @@ GROUPS: Final = {
 _MODULES: Final = {
     "up node gateway marketdata posttrade operations witness process healthcheck": "run",
     "promote lost rejoin": "sites",
+    "sites": "site_settings",
     "init check-config settings hash-password": "setup",
     "status hash replay verify": "observe",
     "transfer snapshot rescue kill": "operate",

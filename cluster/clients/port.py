@@ -206,7 +206,7 @@ class ClientPort:
 
     def _send_members(self, connection: ClientConnection) -> None:
         if (membership := self.host.replica.membership) is not None:
-            connection.write((FrameKind.MEMBERS, self.host.cluster_id, membership.row()))
+            connection.write((FrameKind.MEMBERS, self.host.cluster_id, membership.directory_row()))
 
     def cut(self, client_id: str) -> None:
         """Abort the connections of a client, some of whose commands were lost in transit."""

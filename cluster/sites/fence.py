@@ -27,6 +27,8 @@ from cluster.storage.segment import TEMPORARY_SUFFIX, JournalError
 FILE_NAME: Final = "fence"
 WITNESS: Final = 0
 """Stands for the witness among the ids of nodes."""
+FORMER_WITNESS: Final = -1
+"""The witness that the other site may still rely on (safety.py)."""
 EPOCH_STEP: Final = 1_000
 """A promotion raises the epoch by this much. The lost site may have changed its members a few times
 without the other one knowing."""
@@ -108,7 +110,7 @@ class Grantor:
         if found is not None:
             # A process that was killed may have left a name that a power failure would remove.
             write_fence(disk, directory, found)
-        self.fence = found or absent
+        self.fence, self._started_s = found or absent, time()
         self._granted_until_s = time() + WAIT_FACTOR * lease_s
         """An earlier process may have granted a lease just before this one started."""
         self._older_until_s = 0.0 if self.fence.is_settled else self._granted_until_s
@@ -117,6 +119,14 @@ class Grantor:
     def wait_s(self) -> float:
         """The time until every lease of a lower epoch than the fence's has expired."""
         return max(0.0, self._older_until_s - self._time())
+
+    def allow(self, lease_s: float) -> None:
+        """The log has leases of this length. So an earlier process may have granted one."""
+        if lease_s > self._lease_s:
+            self._lease_s, until_s = lease_s, self._started_s + WAIT_FACTOR * lease_s
+            self._granted_until_s = max(self._granted_until_s, until_s)
+            if not self.fence.is_settled:
+                self._older_until_s = max(self._older_until_s, until_s)
 
     def grant(self, cluster_id: str, epoch: int, site: str, wanted_s: float) -> float:
         """Return the length of a lease for the promotion `epoch` of `site`; 0.0 refuses it."""
@@ -165,6 +175,12 @@ class Lease:
         """A lease counts from the question, since the answer may have been under way for long."""
         if granted_s:
             self._until_s[grantor] = max(self._until_s.get(grantor, 0.0), asked_s + granted_s)
+
+    def shorten(self, by_s: float) -> None:
+        self._until_s = {grantor: end_s - by_s for grantor, end_s in self._until_s.items()}
+
+    def forget(self, grantor: int) -> None:
+        self._until_s.pop(grantor, None)
 
     def until_s(self, second_site: Collection[int]) -> float:
         """When the later of two leases ends: the witness's, and that of the second site."""

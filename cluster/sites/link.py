@@ -14,7 +14,7 @@ from cluster.resolver import Resolver
 from cluster.server.failures import report_failure
 from cluster.server.tls import WITNESS_NAME, dial_options, reason
 from cluster.settings import Address
-from cluster.sites.fence import WITNESS
+from cluster.sites.fence import FORMER_WITNESS, WITNESS
 from cluster.sites.messages import SINK, Facts, Question, facts_of
 from cluster.tcp import TcpConnection
 
@@ -27,7 +27,8 @@ Answer: TypeAlias = Facts | ValueError | Unreachable
 
 def name_of(target: int) -> str:
     """A node or the witness in a sentence."""
-    return "the witness" if target == WITNESS else f"node {target}"
+    names = {WITNESS: "the witness", FORMER_WITNESS: "the former witness"}
+    return names.get(target, f"node {target}")
 
 
 class Links:
@@ -52,8 +53,11 @@ class Links:
         link = self._idle.pop(target, None)
         try:
             async with asyncio.timeout(self._timeout_s):
-                if link is None or link.transport is None:
-                    link = _Link()
+                address = self._address_of(target)
+                if link is not None and link.address != address:
+                    link.abort()
+                if link is None or link.transport is None or link.address != address:
+                    link = _Link(address)
                     await self._connect(link, target)
                 is_answered, value = await link.ask(question)
             facts = facts_of(value) if is_answered else None
@@ -69,9 +73,9 @@ class Links:
 
     async def _connect(self, link: _Link, target: int) -> None:
         options = dial_options(self._tls, target)
-        if options and target == WITNESS:
+        if options and target in (WITNESS, FORMER_WITNESS):
             options["server_hostname"] = WITNESS_NAME
-        await self._resolver.connect(lambda: link, self._address_of(target), **options)
+        await self._resolver.connect(lambda: link, link.address, **options)
 
     def ask_later(self, target: int, question: Question, done: Callable[[Answer], None]) -> None:
         """Ask in the background; `done` follows unless the links are closed."""
@@ -93,7 +97,8 @@ class Links:
 
 
 class _Link(TcpConnection):
-    def __init__(self) -> None:
+    def __init__(self, address: Address) -> None:
+        self.address = address
         self._frames = codec.FrameReader(_ANSWER_BYTES_MAX)
         self._answer: asyncio.Future[tuple[bool, Any]] | None = None
 

@@ -10,7 +10,7 @@ from __future__ import annotations
 
 import logging
 import math
-from collections.abc import Callable, Sequence
+from collections.abc import Callable, Mapping, Sequence
 from functools import partial
 from typing import Any, Final, NamedTuple, Protocol
 
@@ -27,7 +27,8 @@ from cluster.new_history import Loss
 from cluster.runtime import Message, Runtime, Timer
 from cluster.server.tls import client_context, is_client, is_node
 from cluster.settings import Address, WaitForDisk
-from cluster.sites.fence import WITNESS, Fence, Grantor, Lease
+from cluster.sites import waiting_nodes
+from cluster.sites.fence import FORMER_WITNESS, WITNESS, Fence, Grantor, Lease, quorum_of
 from cluster.sites.link import Answer, Links
 from cluster.sites.losses import read_loss, record_loss
 from cluster.sites.messages import (
@@ -39,9 +40,12 @@ from cluster.sites.messages import (
     Question,
     Renew,
     Seal,
+    SetSafety,
     check_exchange,
     question_of,
 )
+from cluster.sites.safety import depends_on_other_site, witnesses_of
+from cluster.sites.safety_keeper import SafetyKeeper, values_of
 from cluster.sites.second_disks import SecondDisks
 from cluster.snapshots.node_storage import NodeStorage
 
@@ -51,6 +55,7 @@ _RENEWALS: Final = 10
 _RENEWAL_S_MAX: Final = 1.0
 _YIELD_AFTER_S: Final = 0.5
 """A leader without a lease steps down after this time, if another voter has one."""
+_NO_LEASE: Final = "grants no lease on its port for clients"
 _OF_ANY_HISTORY: Final = frozenset({"era", *CLOCK_MESSAGES})
 
 logger = logging.getLogger(__name__)
@@ -67,11 +72,11 @@ class Asker(Protocol):
 
 def links_of(core: NodeCore) -> Links:
     """The connections of a live node. Raises TlsError."""
-    witness, tls = core.settings.witness, core.settings.tls
+    tls = core.settings.tls
 
     def address_of(target: int) -> Address:
-        if target == WITNESS and witness is not None:
-            return witness
+        if target in (WITNESS, FORMER_WITNESS):
+            return witnesses_of(values_of(core))[target]
         return {each.id: each.client for each in core.members.known.nodes}[target]
 
     return Links(address_of, None if tls is None else client_context(tls))
@@ -100,13 +105,15 @@ class SiteMember:
         self._core, self._storage, self._runtime, self._asker = core, storage, runtime, asker
         self._settings = settings = core.settings
         self._time: Callable[[], float] = lambda: steady_clock_ns() / 1e9
-        self._lease_s = settings.site_rules.lease_s
-        absent = Fence(is_settled=True)
-        self.grantor = Grantor(storage.disk, storage.folders.wal, absent, self._lease_s, self._time)
+        self.safety = SafetyKeeper(core, self)
+        absent, lease_s = Fence(is_settled=True), settings.site_rules.lease_s
+        self.grantor = Grantor(storage.disk, storage.folders.wal, absent, lease_s, self._time)
         self.disks: SecondDisks | None = None
-        if (mode := settings.site_rules.wait_for_disk) is not WaitForDisk.NEVER:
-            self.disks = SecondDisks(core, mode, lambda: self.second_site, self._time)
-            core.raft.feed.on_report = lambda _: core.raft.advance()
+        self._follow_wait_for_disk()
+        self._members_index = core.raft.applied_index
+        """An entry up to which the log has the present membership."""
+        self._fences: dict[int, Facts] = {}
+        """The last facts from each target, which count although it has become silent."""
         self._lease = Lease()
         self._lease_until_s = 0.0
         self._permitted_term = self._revoked_term = 0
@@ -136,17 +143,19 @@ class SiteMember:
 
     # --- the sites ---
 
-    def _site_of(self, member: Member) -> str:
+    def site_of(self, member: Member) -> str:
         """The log may have named the nodes before the exchange had sites."""
         return member.site or self._settings.sites.get(member.id, "")
 
     def _note_sites(self, membership: Membership) -> None:
         self.sites: dict[str, list[int]] = {}
-        self.active_site = membership.site or self._site_of(membership.voters[0])
-        for member in membership.nodes:
-            self.sites.setdefault(self._site_of(member) or self.active_site, []).append(member.id)
-        own = (name for name, ids in self.sites.items() if self._core.node_id in ids)
-        self.site = next(own, self._settings.sites.get(self._core.node_id, ""))
+        self.active_site = membership.site or self.site_of(membership.voters[0])
+        self._placed = {one.id: self.site_of(one) or self.active_site for one in membership.nodes}
+        for node, name in self._placed.items():
+            if node not in membership.joining:
+                self.sites.setdefault(name, []).append(node)
+        node_id = self._core.node_id
+        self.site = self._placed.get(node_id, self._settings.sites.get(node_id, ""))
         others = (ids for name, ids in self.sites.items() if name != self.active_site)
         self.second_site: Sequence[int] = [node for ids in others for node in ids]
         self._promotions = membership.promotions
@@ -154,6 +163,9 @@ class SiteMember:
 
     def _members_changed(self, before: Membership, now: Membership) -> None:
         self._note_sites(now)
+        self._members_index = self._core.replica.log_index
+        if now.safety != before.safety:
+            self._safety_changed()
         if now.promotions != before.promotions:
             self._lease = Lease()
             self._announce()  # before any entry of the new history leaves this node
@@ -161,6 +173,70 @@ class SiteMember:
         if now.epoch != before.epoch:
             self._asked_s.clear()
             self._runtime.call_soon(self._ask_all)
+
+    def _safety_changed(self) -> None:
+        safety = self.safety
+        lease_s, witnesses = safety.lease_s, safety.witnesses
+        safety.follow()
+        self._follow_wait_for_disk()
+        self._lease.shorten(max(lease_s - safety.lease_s, 0))
+        if safety.witnesses.get(WITNESS) != witnesses.get(WITNESS) or depends_on_other_site(
+            safety.values
+        ):
+            self._lease.forget(WITNESS)
+        records: tuple[dict[int, Any], ...] = (self._answers, self._fences)
+        for record in records:
+            known = {at: record.pop(key) for key, at in witnesses.items() if key in record}
+            record |= {key: known[at] for key, at in safety.witnesses.items() if at in known}
+        self._asked_s.clear()
+
+    def _follow_wait_for_disk(self) -> None:
+        raft, mode = self._core.raft, self.safety.wanted.wait_for_disk
+        if mode is WaitForDisk.NEVER:
+            self.disks, raft.feed.on_report = None, lambda _: None
+        elif self.disks is None:
+            self.disks = SecondDisks(self._core, mode, lambda: self.second_site, self._time)
+            raft.feed.on_report = lambda _: raft.advance()
+        else:
+            self.disks.mode = mode
+
+    # --- the nodes of the waiting site, as the leader sees them ---
+
+    @property
+    def has_stored_members(self) -> bool:
+        """Whether every promotion of the waiting site would have the present membership."""
+        reports, nodes = self._core.raft.feed.reports, self.second_site
+        held = (reports[node].durable_index for node in nodes if node in reports)
+        return not nodes or sum(index >= self._members_index for index in held) >= quorum_of(nodes)
+
+    def absence(self) -> str:
+        """Return the faults of the waiting site's nodes if too few of them work; otherwise ""."""
+        return waiting_nodes.absence(self.second_site, self._core.changes.all_faults())
+
+    def lease_faults(self) -> dict[int, str]:
+        waiting = (node for node, name in self._placed.items() if name != self.active_site)
+        granting = {node for node, facts in self.heard.items() if facts.granted_s}
+        return dict.fromkeys({*waiting} - granting if self.safety.witnesses else (), _NO_LEASE)
+
+    def change_problem(self, new: Membership, faults: Mapping[int, str]) -> str | None:
+        """Return why the nodes must not become those of `new`, without the ones that leave."""
+        staying = [each for each in new.nodes if each.id not in new.leaving]
+        after = [each.id for each in staying if self.site_of(each) not in ("", self.active_site)]
+        if len(names := {self.site_of(each) or self.active_site for each in new.nodes}) > 2:
+            return f"an exchange has two sites, and these would be {', '.join(sorted(names))}"
+        is_needed = bool(self.safety.witnesses) or self.disks is not None
+        return waiting_nodes.change_problem(self.second_site, after, faults, is_needed=is_needed)
+
+    # --- fences ---
+
+    @property
+    def heard(self) -> dict[int, Facts]:
+        """The facts of each target that has answered its last question."""
+        return {target: one for target, one in self._answers.items() if type(one) is Facts}
+
+    def rival(self) -> Facts | None:
+        """Return the facts of a target that knows of a promotion which this node's log lacks."""
+        return next((f for f in self._fences.values() if f.fence_epoch > self._fence_epoch), None)
 
     @property
     def _fence_epoch(self) -> int:
@@ -197,20 +273,31 @@ class SiteMember:
         return term == self._permitted_term
 
     def _has_disks(self) -> bool:
-        return self.disks is None or self.disks.permits_orders
+        return self.safety.permits_orders and (self.disks is None or self.disks.permits_orders)
+
+    @property
+    def has_taken_orders(self) -> bool:
+        """Whether this node may lead in the present term, or could at the last look."""
+        return self._core.term == self._permitted_term
+
+    def lacks_lease(self) -> bool:
+        return bool(self.safety.witnesses) and not self._has_lease()
 
     def _has_lease(self) -> bool:
         return self._time() < self._lease_until_s
 
     def _note_lease(self) -> None:
         """Without a witness no lease is needed. A node then asks the other site once before it
-        leads, in case that has been promoted meanwhile."""
-        if self._settings.witness is not None:
-            self._lease_until_s = self._lease.until_s(self.second_site)
-            return
-        answers = [self._answers.get(node) for node in self.second_site]
-        is_fenced = any(type(a) is Facts and a.fence_epoch > self._fence_epoch for a in answers)
-        self._lease_until_s = 0.0 if None in answers or is_fenced else math.inf
+        leads, in case that has been promoted meanwhile. After a forced change of the witness it
+        also asks the former one."""
+        wanted = self.safety.wanted
+        needs_lease = wanted.witness is not None or depends_on_other_site(self.safety.values)
+        self._lease_until_s = self._lease.until_s(self.second_site) if needs_lease else math.inf
+        if wanted.is_forced or not needs_lease:
+            asked = [*self.second_site, *self.safety.witnesses.keys() - {WITNESS}]
+            fences = (self._fences[each].fence_epoch for each in asked if each in self._fences)
+            if {*asked} - self._answers.keys() or max(fences, default=0) > self._fence_epoch:
+                self._lease_until_s = 0.0
 
     def _step_down_if_due(self) -> None:
         raft, term = self._core.raft, self._core.term
@@ -240,9 +327,10 @@ class SiteMember:
         now_s = self._time()
         late_s, self._tick_due_s = now_s - self._tick_due_s, now_s + _TICK_S
         self._timer = self._runtime.call_later(_TICK_S, self._tick)
+        if (observer := self._core.raft.observer) is not None:
+            observer.is_awaited = self.is_awaited
+        self.safety.tick()
         if self.disks is not None:
-            if (observer := self._core.raft.observer) is not None:
-                observer.is_awaited = self.is_awaited
             self.disks.stalled(max(late_s, 0.0))
             self.disks.tick()
         self._ask_all()
@@ -255,33 +343,40 @@ class SiteMember:
         """Every voter keeps a lease, so that a failover need not wait for one."""
         if self._stopped or not self._is_started:
             return
-        now_s, core = self._time(), self._core
-        period_s = min(self._lease_s / _RENEWALS, _RENEWAL_S_MAX)
+        now_s, core, safety = self._time(), self._core, self.safety
+        period_s = min(safety.lease_s / _RENEWALS, _RENEWAL_S_MAX)
         if self._is_voter and not self._has_lease():
             period_s = min(period_s, 2 * _TICK_S)
-        look, witness = Look(core.cluster_id), [WITNESS] if self._settings.witness else []
+        look, logged_s = Look(core.cluster_id), safety.lease_s * safety.is_logged
         site = self._promotions[-1].site if self._promotions else ""
-        renew = Renew(core.cluster_id, self._promotion_epoch, site, self._lease_s)
-        for target in (*witness, *(node for ids in self.sites.values() for node in ids)):
+        renew = Renew(core.cluster_id, self._promotion_epoch, site, safety.lease_s, logged_s)
+        for target in (*safety.witnesses, *self._placed):
             is_due = now_s - self._asked_s.get(target, float("-inf")) >= period_s
             if is_due and target != core.node_id and target not in self._asking:
-                is_grantor = target == WITNESS or target in self.second_site
-                question = renew if witness and is_grantor and self._is_voter else look
+                is_grantor = self._placed.get(target) != self.active_site
+                question = renew if is_grantor and self._is_voter else look
                 self._asking.add(target)
                 self._asked_s[target] = now_s
-                done = partial(self._answered, target, self._promotion_epoch, now_s)
+                address = safety.witnesses.get(target)
+                done = partial(self._answered, target, address, self._promotion_epoch, now_s)
                 self._asker.ask_later(target, question, done)
 
-    def _answered(self, target: int, epoch: int, asked_s: float, answer: Answer) -> None:
+    def _answered(
+        self, target: int, address: Address | None, epoch: int, asked_s: float, answer: Answer
+    ) -> None:
+        """`address` is that of a witness when it was asked."""
         self._asking.discard(target)
-        if self._stopped or self._core.raft.is_closed:
+        safety = self.safety
+        if self._stopped or self._core.raft.is_closed or address != safety.witnesses.get(target):
             return
         self._answers[target] = answer
         if isinstance(answer, Facts):
             if target == WITNESS:
                 self._heard_witness_s = self._time()
-            if epoch == self._promotion_epoch:
-                self._lease.granted(target, asked_s, answer.granted_s)
+            self._fences[target] = answer
+            counts = address is None or not depends_on_other_site(safety.values)
+            if epoch == self._promotion_epoch and counts:
+                self._lease.granted(target, asked_s, min(answer.granted_s, safety.lease_s))
             self._core.raft.or_fail(self._learn, answer.promotions)
         self._note_lease()
 
@@ -375,7 +470,9 @@ class SiteMember:
         elif not is_client(names) or (
             has_roles and grant_of(self._core.grants, names, TOOL_PREFIX).role != Role.OPERATOR
         ):
-            raise Denied(f"{found} may not promote a site: that is for operators")
+            raise Denied(
+                f"{found} may not promote a site or change its settings: that is for operators"
+            )
         return self.answer(question, ", ".join(names_in(names)))
 
     def answer(self, question: AnyQuestion, certificate: str = "") -> Facts:
@@ -385,6 +482,8 @@ class SiteMember:
             raise ValueError("it is stopping")
         granted_s = 0.0
         try:
+            if isinstance(question, Renew | Seal):
+                self.grantor.allow(question.logged_lease_s)
             if isinstance(question, Renew):
                 granted_s = self._grant(question)
             elif isinstance(question, Seal):
@@ -393,6 +492,8 @@ class SiteMember:
                 self._promote(question, certificate)
             elif isinstance(question, HandOver):
                 self._hand_over(question, certificate)
+            elif isinstance(question, SetSafety):
+                self.safety.accept(question, certificate)
         except ValueError:
             raise
         except Exception as error:  # the disk, or an entry that was half applied
@@ -436,6 +537,7 @@ class SiteMember:
             site_epoch=question.epoch,
             promotions=(*self._promotions, record),
             is_level=False,
+            safety=self.safety.promoted(question.safety),
             leaving=(),
             tokens=question.tokens,
         )
@@ -454,7 +556,7 @@ class SiteMember:
         if question.site == self.active_site or len(ids) < 3:
             raise ValueError(f"site {question.site} is active already, or has too few nodes")
         current = core.members.current
-        if current.wanted or current.leaving:
+        if current.is_changing:
             raise ValueError("a change of the nodes is under way: see `exchange nodes list`")
         new = current.with_voters(ids, site=question.site, site_epoch=current.epoch + 1)
         try:
@@ -486,6 +588,10 @@ class SiteMember:
             last_index=journal.last_index,
             event_seq=core.replica.next_event_seq - 1,
             time_ns=core.replica.last_time_ns,
+            is_leader=core.raft.is_leader,
+            serial=membership.serial,
+            safety=self.safety.reported,
+            configured=self.safety.configured,
         )
 
     # --- status ---
@@ -493,9 +599,10 @@ class SiteMember:
     def status(self) -> dict[str, Any]:
         facts: dict[str, Any] = {"site": self.site, "sites": self.sites}
         facts |= {"active_site": self.active_site, "promotion_epoch": self._promotion_epoch}
+        facts |= self.safety.status()
         if self.disks is not None:
             facts["waits_for_second_site"] = self.disks.is_awaited
-        if self._settings.witness is not None:
+        if WITNESS in self.safety.witnesses:
             answer, now_s = self._answers.get(WITNESS), self._time()
             facts["witness"] = {
                 "reachable": isinstance(answer, Facts),
@@ -507,7 +614,7 @@ class SiteMember:
         return facts
 
     def warnings(self) -> list[str]:
-        found, witness = [], self._answers.get(WITNESS)
+        found, witness = self.safety.warnings(), self._answers.get(WITNESS)
         if isinstance(witness, Exception):
             found.append(f"{witness}; no site can be promoted after a disaster without it")
         if self.is_sealed:
@@ -518,18 +625,19 @@ class SiteMember:
             )
         if not self._is_voter:
             return found
-        facts = (each for each in self._answers.values() if isinstance(each, Facts))
-        latest = max(facts, key=lambda each: each.fence_epoch, default=Facts())
-        if latest.fence_epoch > self._fence_epoch:
+        if (latest := self.rival()) is not None:
             found.append(
                 f"a promotion of site {latest.fence_site} has started in epoch "
                 f"{latest.fence_epoch}, so this node's lease is not renewed"
             )
-        elif self._settings.witness is not None and not self._has_lease():
+        elif self.lacks_lease():
             found.append("this node has no lease from the witness or the other site")
         if self.disks is not None and self._core.raft.is_leader:
             if self.disks.is_stalled:
-                found.append("the other site does not store the log (sites.wait_for_disk)")
+                found.append(
+                    "the other site does not store the log (sites.wait_for_disk). To trade without "
+                    "it: exchange sites set --wait-for-disk while-connected --force"
+                )
             elif not self.disks.is_awaited:
                 found.append("orders do not wait for the other site, because it is behind")
         return found

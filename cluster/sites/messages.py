@@ -10,7 +10,7 @@ from typing import Annotated, Any, Final, TypeAlias
 import msgspec
 from msgspec import Meta, Struct
 
-from cluster.membership import Promotion
+from cluster.membership import Promotion, Safety
 
 SINK: Final = "site"
 
@@ -36,6 +36,8 @@ class Renew(Question, tag="renew", frozen=True):
     epoch: _Number
     site: _Name
     lease_s: _Seconds
+    logged_lease_s: _Seconds = 0.0
+    """The length of a lease in the log, which overrides the grantor's file; 0 if there is none."""
 
 
 class Seal(Question, tag="seal", frozen=True):
@@ -43,6 +45,7 @@ class Seal(Question, tag="seal", frozen=True):
 
     epoch: _Number
     site: _Name
+    logged_lease_s: _Seconds = 0.0
 
 
 class Promote(Question, tag="promote", frozen=True):
@@ -56,6 +59,8 @@ class Promote(Question, tag="promote", frozen=True):
     call_s: Annotated[int, Meta(ge=0, le=86_400)]
     operator: _Name
     reason: _Text
+    safety: Safety | None = None
+    """The settings that the promotion has obeyed."""
 
 
 class HandOver(Question, tag="hand over", frozen=True):
@@ -66,7 +71,26 @@ class HandOver(Question, tag="hand over", frozen=True):
     reason: _Text
 
 
-AnyQuestion: TypeAlias = Look | Renew | Seal | Promote | HandOver
+class SetSafety(Question, tag="set", frozen=True):
+    """The leader changes the safety settings, even if it takes no orders. With `is_for_promotion`,
+    a node of the waiting site keeps the new ones for its promotion."""
+
+    before: Safety
+    after: Safety
+    forces: bool
+    is_for_promotion: bool
+    operator: _Name
+    reason: _Text
+
+    def __post_init__(self) -> None:
+        witness = self.after.witness
+        if not 1 <= self.after.lease_s <= 3_600:
+            raise ValueError("a lease lasts 1 to 3,600 s")
+        if witness and not (0 < len(witness.host) <= 255 and 0 < witness.port <= 65_535):
+            raise ValueError("the witness needs a host and a port")
+
+
+AnyQuestion: TypeAlias = Look | Renew | Seal | Promote | HandOver | SetSafety
 
 
 class Facts(Struct, frozen=True, omit_defaults=True):
@@ -96,6 +120,12 @@ class Facts(Struct, frozen=True, omit_defaults=True):
     event_seq: _Number = 0
     time_ns: int = 0
     """The time of its last entry."""
+    is_leader: bool = False
+    serial: _Number = 0
+    safety: tuple[Safety, ...] = ()
+    """As in its membership."""
+    configured: Safety | None = None
+    """The settings of its file; None from a program of rules 5."""
 
     @property
     def promotion_epoch(self) -> int:

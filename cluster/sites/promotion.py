@@ -17,7 +17,7 @@ from dataclasses import dataclass
 from typing import Final, TypeAlias
 
 from cluster.identity import listed
-from cluster.membership import Promotion
+from cluster.membership import Promotion, Safety
 from cluster.new_history import term_after_rescue
 from cluster.sites.fence import EPOCH_STEP, WITNESS
 from cluster.sites.link import Answer
@@ -50,6 +50,8 @@ class Request:
     reason: str = ""
     forces: bool = False
     """Whether to promote although the other site is seen to take orders, or this one is active."""
+    safety: Safety | None = None
+    """The settings in the site's log, if it has any."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -101,7 +103,8 @@ def promote(
     _check_start(request, seen, own)
     confirm(max(_facts(seen, own).values(), key=_completeness))
 
-    seal = Seal(request.cluster_id, highest + EPOCH_STEP, site)
+    lease_s = request.safety.lease_s if request.safety else 0.0
+    seal = Seal(request.cluster_id, highest + EPOCH_STEP, site, lease_s)
     sealed: dict[int, Answer] = {}
     if witness:
         sealed |= yield {WITNESS: seal}
@@ -121,7 +124,7 @@ def promote(
     term = term_after_rescue(max(one.term for one in (everyone | logs).values()), randbelow)
     tokens = tuple(one.token for one in logs.values())
     rest = logs[longest].last_index, tokens, request.call_s, request.operator, request.reason
-    done = yield {longest: Promote(request.cluster_id, seal.epoch, term, *rest)}
+    done = yield {longest: Promote(request.cluster_id, seal.epoch, term, *rest, request.safety)}
     if problem := _problems(done, [longest]):
         raise NotPromoted(f"{problem}. {_AGAIN}")
     return (yield from _await_leader(request, own, say, is_new=True))
@@ -184,7 +187,7 @@ def _check_start(request: Request, seen: Answers, own: Collection[int]) -> None:
     if request.has_witness and (problem := _problems(seen, [WITNESS])):
         raise NotPromoted(
             f"{problem}. {unchanged}. Without the witness the other site may still take orders: "
-            "see docs/second-site.md, Without a witness"
+            "if it is lost too, `exchange sites set --no-witness --force` permits the promotion"
         )
 
 

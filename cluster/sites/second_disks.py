@@ -11,8 +11,9 @@ import logging
 from collections.abc import Callable, Collection
 from typing import Final
 
+from cluster.codec import MEMBERS, batch_payload, decode_batch, unpack_commands
 from cluster.core import NodeCore
-from cluster.membership import change_command
+from cluster.membership import change_command, membership_of
 from cluster.settings import WaitForDisk
 from cluster.sites.fence import quorum_of
 
@@ -35,14 +36,14 @@ class SecondDisks:
         nodes: Callable[[], Collection[int]],
         time: Callable[[], float],
     ) -> None:
-        self._core, self._mode, self._nodes, self._time = core, mode, nodes, time
+        self._core, self.mode, self._nodes, self._time = core, mode, nodes, time
         self._decided: tuple[int, bool] | None = None
         """Term and decision of this leader, which the log may not have yet."""
         self._stored_index = 0
         """The last entry that the second site is known to have on its disks."""
         self._waiting_since_s: float | None = None
         self._commit_before = 0
-        self._submitted = (0, 0)
+        self._submitted = self._searched = (0, 0)
 
     @property
     def is_awaited(self) -> bool:
@@ -92,10 +93,8 @@ class SecondDisks:
         before, self._commit_before = self._commit_before, raft.commit_index
         if not raft.is_leader:
             self._waiting_since_s = None
-        elif self.is_stalled and self._mode is WaitForDisk.WHILE_CONNECTED:
-            logger.error("the second site does not answer: trading continues without its disks")
-            self._decided, self._waiting_since_s = (core.term, False), None
-            raft.advance()
+        elif self.is_stalled and (self.mode is WaitForDisk.WHILE_CONNECTED or self._has_ended()):
+            self.give_up()
         elif core.is_ready and not self.is_awaited and self._has_caught_up(before):
             logger.info("the second site has caught up: orders wait for its disks")
             self._decided = core.term, True
@@ -107,6 +106,30 @@ class SecondDisks:
             core.submit_own(
                 change_command(current.changed(is_level=self.is_awaited), reason=reason)
             )
+
+    def give_up(self) -> None:
+        """On the leader: commit without the second site, until that has caught up again."""
+        if self.is_awaited:
+            logger.error("the second site does not answer: trading continues without its disks")
+            self._decided, self._waiting_since_s = (self._core.term, False), None
+            self._core.raft.advance()
+
+    def _has_ended(self) -> bool:
+        """Whether the entries that this leader has not applied end the waiting. Story: (1) an
+        operator ends it by force; (2) the nodes are killed, and forget that this entry is
+        committed; (3) the next leader waits for the second site before it commits the entry."""
+        core, journal = self._core, self._core.raft.journal
+        if self._searched == (position := (core.term, journal.last_index)):
+            return False
+        self._searched = position
+        for index in range(journal.last_index, core.raft.applied_index, -1):
+            if (payload := batch_payload(journal.entry(index)[0])) is None:
+                continue
+            for frame in decode_batch(payload, type(core.service)).frames:
+                command = () if frame.client_id else unpack_commands(frame.commands)[0]
+                if command and command[0] == MEMBERS:
+                    return not membership_of(command[1]).is_level
+        return False
 
     def _has_caught_up(self, index: int) -> bool:
         reports, nodes = self._core.raft.feed.reports, self._nodes()

@@ -42,6 +42,8 @@ class Witness:
         """Raises ValueError with the reason of a refusal, and JournalError."""
         check_exchange(question, self._cluster_id)
         grantor, granted_s = self.grantor, 0.0
+        if isinstance(question, Renew | Seal):
+            grantor.allow(question.logged_lease_s)
         if isinstance(question, Renew):
             epoch, site = question.epoch, question.site
             granted_s = grantor.grant(self._cluster_id, epoch, site, question.lease_s)

@@ -3,8 +3,10 @@
 from __future__ import annotations
 
 import asyncio
+import contextlib
 import dataclasses
-from collections.abc import Sequence
+from collections import Counter
+from collections.abc import Iterator, Sequence
 from typing import Any, Final
 
 import click
@@ -16,7 +18,15 @@ from cluster.membership import Member, Membership, membership_of
 from cluster.node_plans import added_member, added_row
 from cluster.server.tls import node_name
 from exchange.commands.nodes import act_or_fail, on_nodes
-from exchange.commands.options import Failed, acting_verb, cli, config_verb, reraised
+from exchange.commands.options import (
+    Failed,
+    acting_verb,
+    cli,
+    config_verb,
+    confirm,
+    reraised,
+    yes_option,
+)
 from exchange.config.exposure import check_exposure
 from exchange.config.file import Config, tcp_addresses
 from exchange.output import Table, joined, program, report, say
@@ -25,6 +35,7 @@ from oms.commands import ChangeNodes, CommandKind
 _POLL_S: Final = 0.05
 _PROGRESS_S: Final = 3.0
 _RECORD_S: Final = 5.0
+_HOW_TO_GO_ON: Final = "`exchange nodes list` shows it, and `exchange nodes cancel` ends it"
 
 _wait_option = click.option(
     "--wait",
@@ -58,15 +69,32 @@ def list_nodes(config: Config) -> None:
 @acting_verb(nodes, "add", "exchange nodes add host-4 host-5 --reason 'survive two failures'")
 @click.argument("places", metavar="HOST[:PORT,PORT,PORT]...", nargs=-1, required=True)
 @click.option("--observer", is_flag=True, help="The new nodes follow the log without a vote.")
+@click.option(
+    "--site", metavar="NAME", help="The site of the new nodes.  [default: the active one]"
+)
 @_wait_option
-def add(config: Config, places: tuple[str, ...], observer: bool, wait_s: float) -> None:
+@yes_option
+def add(
+    config: Config,
+    places: tuple[str, ...],
+    observer: bool,
+    site: str | None,
+    wait_s: float,
+    yes: bool,
+) -> None:
     """Add a node at each HOST.
 
     The ports are those for nodes, for clients and for HTTP; by default they continue the ports in
     exchange.toml. A new node gets the next number, copies the log as an observer, and votes once it
     has caught up. `exchange up` starts a node on its machine; start any other one yourself.
+    Nodes of the waiting site observe. The command asks first if nodes have been added at all these
+    hosts before.
     """
-    _change(config, places, (), wait_s, vote=not observer)
+    names = dict.fromkeys([*config.sites.of_nodes, *config.node_sites.values()])
+    if site is not None and site not in names:
+        known = f"the sites are {joined(names)}" if names else "sites.of_nodes is not set"
+        raise click.UsageError(f"--site {site}: {known}")
+    _change(config, places, (), wait_s, vote=not observer, site=site, may_repeat=yes)
 
 
 @acting_verb(nodes, "remove", "exchange nodes remove 4 5")
@@ -76,6 +104,7 @@ def remove(config: Config, node_ids: tuple[int, ...], wait_s: float) -> None:
     """Remove nodes, which then stop.
 
     The leader may be among them. At least three voters remain, and a majority of them must work.
+    The waiting site keeps three nodes too, of which all but one must work.
     The folders of removed nodes are kept, and their numbers are not used again.
     """
     _change(config, (), node_ids, wait_s)
@@ -95,7 +124,7 @@ def replace(config: Config, node_id: int, place: str, wait_s: float) -> None:
 
 @acting_verb(nodes, "cancel", "exchange nodes cancel")
 def cancel(config: Config) -> None:
-    """End a change that waits: the voters stay, and the joining nodes are removed."""
+    """End a change that waits: the present nodes stay, and the joining nodes are removed."""
     _change(config, (), (), _RECORD_S)
 
 
@@ -103,43 +132,79 @@ def cancel(config: Config) -> None:
 
 
 def _change(
-    config: Config, places: Sequence[str], removed: Sequence[int], wait_s: float, vote: bool = True
+    config: Config,
+    places: Sequence[str],
+    removed: Sequence[int],
+    wait_s: float,
+    *,
+    vote: bool = True,
+    site: str | None = None,
+    may_repeat: bool = True,
 ) -> None:
     with reraised(ValueError, Failed):  # the role may be missing
         current = membership_of(on_nodes(config, _ask)["membership"])
     old = current.find(removed[0]) if places and removed else None
-    vote = vote and old not in current.observers
-    site = current.site if old is None else old.site
+    active = current.site or config.node_sites.get(current.voter_ids[0], "")
+    site = site or (active if old is None else old.site or config.node_sites.get(old.id, ""))
+    vote = vote and site in ("", active) and old not in current.observers
     numbered = enumerate(places, current.last_id + 1)
     added = [_member_at(config, place, node_id, site) for node_id, place in numbered]
     rows, gone = tuple(map(added_row, added)), tuple(sorted({*removed}))
     with reraised(ValueError, lambda text: Failed(f"{text}. Nothing was changed")):
         planned = membership_of(on_nodes(config, _ask, "plan", rows, gone, vote))
+        if earlier := _added_before(config, current, places):
+            confirm(may_repeat, f"{earlier}. Add further nodes there?", "nothing was changed")
         _prepare(config, planned, added)
         serial = current.serial or on_nodes(config, _record)
-    act_or_fail(config, ChangeNodes(CommandKind.CHANGE_NODES, serial, rows, gone, vote))
-    facts = on_nodes(config, _ask)
-    _keep(config, facts)
-    for member in added:
-        say(
-            f"node {member.id} has joined as an observer. Unless `exchange up` runs on "
-            f"{member.raft.host}, start it there: {program()} node --id {member.id}"
-        )
-    wanted = planned.wanted or planned.voter_ids
-    facts = on_nodes(config, _wait, facts, wait_s)
+    with _reporting(f"the change may have started: if so, {_HOW_TO_GO_ON}"):
+        act_or_fail(config, ChangeNodes(CommandKind.CHANGE_NODES, serial, rows, gone, vote))
+    with _reporting(f"the change is in the log, and goes on: {_HOW_TO_GO_ON}"):
+        facts = on_nodes(config, _ask)
+        _keep(config, facts)
+        for member in added:
+            say(
+                f"node {member.id} has joined as an observer. Unless `exchange up` runs on "
+                f"{member.raft.host}, start it there: {program()} node --id {member.id}"
+            )
+        awaited = [each.id for each in added if removed and not vote]
+        facts = on_nodes(config, _wait, facts, awaited, wait_s)
     _keep(config, facts)
     _report(facts)
-    now = membership_of(facts["membership"])
-    if now.wanted or now.leaving:
+    now, wanted = membership_of(facts["membership"]), planned.wanted or planned.voter_ids
+    stays = any(now.find(node) for node in gone) or not all(now.find(one.id) for one in added)
+    if now.is_changing:
         if wait_s:
             raise Failed(
-                f"the change has not ended within {wait_s:g} s, and continues: `exchange nodes "
-                "list` shows it, and `exchange nodes cancel` ends it"
+                f"the change has not ended within {wait_s:g} s, and continues: {_HOW_TO_GO_ON}"
             )
-    elif now.voter_ids != wanted:
+    elif now.voter_ids != wanted or stays:
         raise Failed("the change was canceled: `exchange audit list` shows by whom")
+    elif wait_s and (late := _late(facts, awaited)):
+        raise Failed(f"node {gone[0]} has been replaced, but {late}. Start it")
     elif len(wanted) % 2 == 0:
         say(f"{len(wanted)} voters survive no more failures than {len(wanted) - 1}")
+
+
+def _added_before(config: Config, current: Membership, places: Sequence[str]) -> str:
+    """Name the nodes that earlier commands have added, if there is one for each of these hosts. A
+    place with ports cannot be taken twice."""
+    hosts, written = Counter(map(str.lower, places)), len(config.addresses.node_raft)
+    found = [one for one in current.nodes if one.id > written and one.raft.host.lower() in hosts]
+    if hosts - Counter(one.raft.host.lower() for one in found):
+        return ""
+    return "; ".join(f"node {one.id} has been added at {one.raft.host} already" for one in found)
+
+
+@contextlib.contextmanager
+def _reporting(state: str) -> Iterator[None]:
+    """Add the state of the change to an interruption, or to a failure to reach the leader."""
+    try:
+        yield
+    except (KeyboardInterrupt, asyncio.CancelledError):
+        say(state)
+        raise
+    except (admin.Unreachable, admin.NoQuorum) as error:
+        raise type(error)(f"{error}; {state}") from error
 
 
 def _member_at(config: Config, place: str, node_id: int, site: str) -> Member:
@@ -217,23 +282,33 @@ async def _record(addresses: admin.Addresses, *, tls: admin.Tls) -> int:
 
 
 async def _wait(
-    addresses: admin.Addresses, facts: dict[str, Any], wait_s: float, *, tls: admin.Tls
+    addresses: admin.Addresses,
+    facts: dict[str, Any],
+    awaited: Sequence[int],
+    wait_s: float,
+    *,
+    tls: admin.Tls,
 ) -> dict[str, Any]:
-    """Return the facts at the end of the change, or after `wait_s`."""
+    """Return the facts at the end of the change, or after `wait_s`. Under rules 5 an observer is
+    replaced at once, so the nodes `awaited` must work, too."""
     begun_s = said_s = system.monotonic()
     while system.monotonic() - begun_s < wait_s:
-        now = membership_of(facts["membership"])
-        if not now.wanted and not now.leaving:
+        late = _late(facts, awaited)
+        if not (membership_of(facts["membership"]).is_changing or late):
             break
-        if system.monotonic() - said_s > _PROGRESS_S and facts["waits_for"]:
+        if system.monotonic() - said_s > _PROGRESS_S and (why := facts["waits_for"] or late):
             said_s = system.monotonic()
-            say(f"waiting: {facts['waits_for']}")
+            say(f"waiting: {why}")
         await asyncio.sleep(_POLL_S)
         try:
             facts = await _ask(addresses, tls=tls)
         except (admin.Unreachable, admin.NoQuorum) as error:  # the next leader continues
             facts["waits_for"] = str(error)
     return facts
+
+
+def _late(facts: dict[str, Any], awaited: Sequence[int]) -> str:
+    return "; ".join(f"node {node} {fault}" for node, fault in facts["faults"] if node in awaited)
 
 
 def _keep(config: Config, facts: dict[str, Any]) -> None:
@@ -267,13 +342,16 @@ def _report(facts: dict[str, Any]) -> None:
         "voters": now.voter_ids,
         "observers": now.observer_ids,
         "wanted": now.wanted,
+        "joining": now.joining,
+        "leaving": now.leaving,
         "waits_for": facts["waits_for"],
         "nodes": found,
     }
     lines = []
-    if now.wanted:
+    if now.is_changing:
         why = f": {facts['waits_for']}" if facts["waits_for"] else ""
-        lines.append(f"The change to voters {joined(now.wanted)} waits{why}")
+        what = f"to voters {joined(now.wanted)}" if now.wanted else "of the observers"
+        lines.append(f"The change {what} waits{why}")
     report(shown, Table(f"epoch {now.epoch}, voters {joined(now.voter_ids)}", rows), *lines)
 
 
@@ -281,4 +359,5 @@ def _part(now: Membership, member: Member, leader: int) -> str:
     part = "leader" if member.id == leader else "voter" if member in now.voters else "observer"
     if member.id in now.leaving:
         return f"{part}, leaving"
-    return f"{part}, joining" if member in now.observers and member.id in now.wanted else part
+    joins = member in now.observers and member.id in (*now.wanted, *now.joining)
+    return f"{part}, joining" if joins else part

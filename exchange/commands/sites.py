@@ -16,7 +16,7 @@ import click
 from cluster import system
 from cluster.directory import FILE_NAME as NODES_FILE
 from cluster.identity import listed
-from cluster.settings import WaitForDisk
+from cluster.settings import Address, WaitForDisk
 from cluster.sites import promotion
 from cluster.sites.fence import WITNESS, Fence, write_fence
 from cluster.sites.link import Links, name_of
@@ -38,6 +38,7 @@ from exchange.commands.options import (
     verb,
     yes_option,
 )
+from exchange.commands.site_settings import settings_at
 from exchange.config.file import Config
 from exchange.config.keys import ConfigError
 from exchange.config.process_table import NODE
@@ -108,7 +109,8 @@ def promote(
         )
     if planned and (halt or is_off or force):
         raise click.UsageError("--planned loses nothing, and takes no option for a disaster")
-    has_witness = config.addresses.witness is not None
+    safety, is_logged = settings_at(config, site)
+    has_witness = safety.witness is not None
     request = promotion.Request(
         config.cluster.id,
         site,
@@ -118,13 +120,14 @@ def promote(
         operator=operator_name(config),
         reason=reason(),
         forces=force,
+        safety=safety if is_logged else None,
     )
 
     def ask_operator(longest: Facts) -> None:
-        if not (has_witness or is_off):
-            waits = sites.wait_for_disk is WaitForDisk.ALWAYS
+        if (safety.is_forced or not has_witness) and not is_off:
+            waits = safety.wait_for_disk is WaitForDisk.ALWAYS and not safety.is_forced
             raise Failed(
-                "there is no witness, so nothing "
+                f"{'the witness is new' if has_witness else 'there is no witness'}, so nothing "
                 f"{'but sites.wait_for_disk ' if waits else ''}keeps the other site from taking "
                 "orders too. Switch it off or cut it from its members, then repeat with "
                 "--other-site-is-off. Nothing was changed"
@@ -137,7 +140,7 @@ def promote(
         steps = promotion.promote(request, ask_operator, say, system.chance().randrange)
     begun_s = system.monotonic()
     with reraised(promotion.NotPromoted, Failed):
-        result = system.run(_perform(config, steps))
+        result = system.run(_perform(config, steps, safety.witness))
     seconds = system.monotonic() - begun_s
     kept = result.promotion.kept_event_seq if result.promotion and not planned else None
     facts = {"site": site, "epoch": result.epoch, "leader": result.leader_id}
@@ -159,11 +162,13 @@ def promote(
 
 
 async def _perform(
-    config: Config, steps: Generator[promotion.Step, promotion.Answers, promotion.Result]
+    config: Config,
+    steps: Generator[promotion.Step, promotion.Answers, promotion.Result],
+    witness: Address | None,
 ) -> promotion.Result:
     addresses, tls = dict(node_addresses(config)), client_tls(config)
-    if config.addresses.witness is not None:
-        addresses[WITNESS] = config.addresses.witness
+    if witness is not None:
+        addresses[WITNESS] = witness
     quick, slow = (Links(addresses.__getitem__, tls, each_s) for each_s in (_ASK_S, _CHANGE_S))
     try:
         step = next(steps)

@@ -224,3 +224,29 @@ async def test_a_change_waits_for_the_second_operator_and_a_survivor_is_rescued(
     async with started(EmbeddedExchange(with_learned(config))) as exchange:
         await exchange.wait_until_whole()
         assert (await exchange.verb("hash"))["equal"]
+
+
+@pytest.mark.embedded
+async def test_an_interrupted_change_goes_on_and_is_not_repeated_silently(tmp_path: Path):
+    async with embedded_exchange(tmp_path) as exchange:
+        adding = await exchange.start_command("nodes", "add", HERE, HERE)
+        await exchange.until(lambda: "node 5 has joined" in adding.output("stderr"), "it waits")
+        adding.interrupt()
+        outcome = await adding.outcome()
+        assert outcome.returncode == 130
+        assert "goes on: `exchange nodes list` shows it, and `exchange nodes can" in outcome.stderr
+        await change(exchange, "list")
+        await asyncio.gather(exchange.restart("node-4"), exchange.restart("node-5"))
+        await voters_are(exchange, [1, 2, 3, 4, 5])
+        again = await exchange.command("nodes", "add", HERE, HERE, stdin="n\n")
+        assert again.returncode == 1
+        assert f"node 4 has been added at {HERE} already" in again.stderr
+        assert "sites.of_nodes" in await exchange.refusal("nodes", "add", HERE, "--site=a", code=2)
+
+        # An observer stays until its successor works.
+        assert (await change(exchange, "add", HERE, "--observer", "--yes"))["observers"] == [6]
+        await exchange.restart("node-6")
+        assert "continues" in await exchange.refusal("nodes", "replace", 6, HERE, "--wait", 1)
+        assert (await change(exchange, "list"))["observers"] == [6, 7]
+        await exchange.restart("node-7")
+        assert await exchange.ended("node-6") == 0

@@ -1,0 +1,270 @@
+"""sites: the settings that decide the safety of two sites, which the log holds."""
+
+from __future__ import annotations
+
+import asyncio
+import re
+from collections.abc import Mapping
+from contextlib import closing
+from typing import Any, Final, NamedTuple
+
+import click
+
+from cluster import system
+from cluster.admin import NoQuorum, Unreachable
+from cluster.member_changes import NOT_LEADING
+from cluster.membership import Safety
+from cluster.settings import Address, WaitForDisk
+from cluster.sites import safety
+from cluster.sites.fence import FORMER_WITNESS, WITNESS
+from cluster.sites.link import Answer, Links
+from cluster.sites.messages import Facts, Look, Question, SetSafety
+from exchange.commands.nodes import operator_name, reason
+from exchange.commands.options import Failed, acting_verb, cli, config_verb
+from exchange.config.file import Config
+from exchange.config.keys import HIGHEST_PORT, ConfigError
+from exchange.config.settings import client_tls, node_addresses
+from exchange.output import joined, report, say, warn
+
+_POLL_S: Final = 0.2
+_ELECTION_S: Final = 5.0
+_CHANGE_S: Final = 20.0
+_UNCHANGED: Final = "Nothing was changed"
+_MAY_GO_ON: Final = "the change may still take effect: see `exchange sites show`, or repeat it"
+
+
+@cli.group(epilog="Example: exchange sites show")
+def sites() -> None:
+    """Show or change the witness, the lease and the wait for the second site.
+
+    The log holds these settings. exchange.toml gives their first values. See docs/second-site.md.
+    """
+
+
+@config_verb(sites, "show", "exchange sites show")
+def show(config: Config) -> None:
+    """Show the settings in force, and the files that differ from them."""
+    _report(config, _look(config))
+
+
+def _address(ctx: click.Context, param: click.Parameter, text: str | None) -> Address | None:
+    if text is None:
+        return None
+    found = re.fullmatch(r"([!-9;-~]{1,255}):([0-9]{1,5})", text)
+    if found is None or not 1 <= int(found[2]) <= HIGHEST_PORT:
+        raise click.BadParameter(f"{text!r} is not HOST:PORT, such as witness.example.com:7300")
+    return Address(found[1], int(found[2]))
+
+
+@acting_verb(sites, "set", "exchange sites set --wait-for-disk while-connected")
+@click.option("--witness", metavar="HOST:PORT", callback=_address, help="A witness that runs.")
+@click.option("--no-witness", is_flag=True, help="Continue without a witness.")
+@click.option("--lease-s", type=click.IntRange(1, 3_600), help="As sites.lease_s.")
+@click.option(
+    "--wait-for-disk", type=click.Choice([*map(str, WaitForDisk)]), help="As sites.wait_for_disk."
+)
+@click.option("--force", is_flag=True, help="Also if the other site cannot learn of the change.")
+def set_settings(
+    config: Config,
+    witness: Address | None,
+    no_witness: bool,
+    lease_s: int | None,
+    wait_for_disk: str | None,
+    force: bool,
+) -> None:
+    """Change the settings while the exchange trades, or while they keep it from trading.
+
+    Settings without an option stay. If the change is not safe because the other site does not
+    answer, the command says what it would give up, and needs --force. It is safe to repeat it.
+    Afterwards, write the new values into each exchange.toml.
+    """
+    if witness and no_witness:
+        raise click.UsageError("give --witness or --no-witness, not both")
+    if not (witness or no_witness or lease_s or wait_for_disk):
+        raise click.UsageError("give --witness, --no-witness, --lease-s or --wait-for-disk")
+    seen = _look(config)
+    before = seen.values[-1].plain
+    after = Safety(
+        None if no_witness else witness or before.witness,
+        lease_s or before.lease_s,
+        WaitForDisk(wait_for_disk or before.wait_for_disk),
+    )
+    witnesses = _ask_witnesses(config, (*seen.values, after))
+    if after.witness not in (None, before.witness) and not isinstance(witnesses[WITNESS], Facts):
+        raise Failed(f"{witnesses[WITNESS]}. Start it at {after.witness} first. {_UNCHANGED}")
+    has_voters = any(one.is_voter for one in seen.nodes.values())
+    recorded = operator_name(config), reason()
+    question = SetSafety(config.cluster.id, before, after, force, not has_voters, *recorded)
+    if not has_voters:
+        _set_for_promotion(config, seen, question, witnesses)
+        return
+    _check_no_rival(config, seen, witnesses)
+    try:
+        seen = system.run(_change(config, question, seen))
+    except (KeyboardInterrupt, asyncio.CancelledError):
+        say(_MAY_GO_ON)
+        raise
+    _report(config, seen)
+
+
+# --- questions ---
+
+
+class _Seen(NamedTuple):
+    """The facts of the nodes that answer, and the values of the best informed one."""
+
+    nodes: dict[int, Facts]
+    best: Facts
+    values: safety.Values
+
+
+def _written(config: Config) -> Safety:
+    return Safety(config.addresses.witness, config.sites.lease_s, config.sites.wait_for_disk)
+
+
+async def _ask(
+    config: Config, addresses: Mapping[int, Address], question: Question | None = None
+) -> dict[int, Answer]:
+    asked = question or Look(config.cluster.id)
+    with closing(Links(addresses.__getitem__, client_tls(config))) as links:
+        answers = await asyncio.gather(*(links.ask(target, asked) for target in addresses))
+    return dict(zip(addresses, answers, strict=True))
+
+
+def _ask_witnesses(config: Config, values: safety.Values) -> dict[int, Answer]:
+    return system.run(_ask(config, safety.witnesses_of(values)))
+
+
+def _seen(config: Config, answers: Mapping[int, Answer]) -> _Seen:
+    nodes = {node: one for node, one in answers.items() if isinstance(one, Facts)}
+    best = max(nodes.values(), key=lambda one: (one.promotion_epoch, one.serial), default=Facts())
+    return _Seen(nodes, best, best.safety or (best.configured or _written(config),))
+
+
+def _look(config: Config) -> _Seen:
+    answers = system.run(_ask(config, node_addresses(config)))
+    seen = _seen(config, answers)
+    if not seen.nodes and not config.sites.of_nodes:
+        problem = "is not set, so this exchange has one site (docs/second-site.md)"
+        raise ConfigError("sites.of_nodes", problem, '["east", "east", "east", "west", ...]')
+    if not seen.nodes:
+        raise Unreachable(f"no node answers: {'; '.join(map(str, answers.values()))}")
+    return seen
+
+
+def settings_at(config: Config, site: str) -> tuple[Safety, bool]:
+    """Return the settings with which a site is promoted, and whether its log has them."""
+    addresses, placed = node_addresses(config), config.node_sites
+    own = {node: address for node, address in addresses.items() if placed.get(node) == site}
+    seen = _seen(config, system.run(_ask(config, own)))
+    if not seen.best.safety:
+        return _written(config), False
+    _warn_of_file(config, seen.values[-1])
+    return seen.values[-1], True
+
+
+# --- a change ---
+
+
+def _check_no_rival(config: Config, seen: _Seen, witnesses: Mapping[int, Answer]) -> None:
+    """The command may reach a witness or a node that the leader does not."""
+    voters = (one for one in seen.nodes.values() if one.is_voter)
+    _, ours = max((one.site == config.sites.here, one.fence_epoch) for one in voters)
+    for one in (*seen.nodes.values(), *witnesses.values()):
+        if isinstance(one, Facts) and one.fence_epoch > ours:
+            raise Failed(f"{safety.rival_text(one.fence_site, one.fence_epoch)}. {_UNCHANGED}")
+
+
+async def _change(config: Config, question: SetSafety, seen: _Seen) -> _Seen:
+    """Ask each leader in turn, until the log has the change. Only the nodes that have answered are
+    asked again, since each silent one would cost a timeout."""
+    addresses = {node: at for node, at in node_addresses(config).items() if node in seen.nodes}
+    begun_s, is_accepted = system.monotonic(), False
+    newest = max((one.promotion_epoch, one.epoch) for one in seen.nodes.values() if one.is_voter)
+    while system.monotonic() - begun_s < (_CHANGE_S if is_accepted else _ELECTION_S):
+        is_logged = bool(seen.best.safety) and seen.values[-1].plain == question.after
+        if is_accepted and is_logged and not safety.depends_on_other_site(seen.values):
+            return seen
+        leaders = {
+            one.term: node
+            for node, one in seen.nodes.items()
+            if one.is_leader and (one.promotion_epoch, one.epoch) >= newest
+        }
+        if leaders:
+            leader = leaders[max(leaders)]
+            answer = (await _ask(config, {leader: addresses[leader]}, question))[leader]
+            if isinstance(answer, ValueError) and NOT_LEADING not in str(answer):
+                raise Failed(f"{answer}. {_MAY_GO_ON.capitalize() if is_accepted else _UNCHANGED}")
+            is_accepted = is_accepted or not isinstance(answer, ValueError)
+        await asyncio.sleep(_POLL_S)
+        seen = _seen(config, await _ask(config, addresses))
+    if is_accepted:
+        raise NoQuorum(f"the change has not ended within {_CHANGE_S:g} s; {_MAY_GO_ON}")
+    raise NoQuorum(
+        f"no node leads, so most voters do not work; nodes that answer: {joined(seen.nodes)}. "
+        f"{_UNCHANGED}"
+    )
+
+
+def _set_for_promotion(
+    config: Config, seen: _Seen, question: SetSafety, witnesses: Mapping[int, Answer]
+) -> None:
+    """No voter answers. The waiting site can only replace a witness that is lost, too."""
+    before, after = question.before, question.after
+    former = witnesses.get(FORMER_WITNESS)
+    if former is None or isinstance(former, Facts) or before[1:] != after[1:]:
+        raise NoQuorum(
+            "no node of the active site answers. If that site is lost, run `exchange promote` "
+            "first. Before that, only a witness that is lost too can be removed or replaced. "
+            f"{_UNCHANGED}"
+        )
+    if not question.forces:
+        raise Failed(
+            "neither the active site nor the witness answers, but they may still reach each other. "
+            "A promotion without that witness does not stop the active site, and both could take "
+            f"orders. To accept that, repeat with --force. {_UNCHANGED}"
+        )
+    addresses = {node: at for node, at in node_addresses(config).items() if node in seen.nodes}
+    answers = system.run(_ask(config, addresses, question))
+    if problems := [str(one) for one in answers.values() if not isinstance(one, Facts)]:
+        raise Failed(f"{'; '.join(problems)}. It is safe to repeat the command")
+    report(
+        safety.facts_of(after) | {"in_log": False, "for_promotion": True},
+        f"for the promotion: {after}",
+        "`exchange promote --other-site-is-off` writes this into the log. A node forgets it when "
+        "it restarts, or when the active site returns",
+    )
+
+
+# --- output ---
+
+
+def _warn_of_file(config: Config, logged: Safety) -> None:
+    if text := safety.difference_text(str(config.source), _written(config), logged):
+        warn(text)
+
+
+def _report(config: Config, seen: _Seen) -> None:
+    wanted, is_logged = seen.values[-1], bool(seen.best.safety)
+    files = {node: one.configured for node, one in seen.nodes.items() if one.configured}
+    differ = {node: file for node, file in files.items() if file != wanted.plain}
+    facts: dict[str, Any] = safety.facts_of(wanted) | {"in_log": is_logged}
+    facts |= {"active_site": seen.best.active_site, "forced": wanted.is_forced}
+    facts["other_site_has_it"] = is_logged and len(seen.values) == 1
+    facts["files_that_differ"] = {str(node): safety.facts_of(one) for node, one in differ.items()}
+    lines = [f"site {seen.best.active_site} is active; {wanted}"]
+    if not is_logged:
+        lines.append("The log does not have these settings yet, so each node obeys its own file")
+    elif wanted.is_forced:
+        lines.append(
+            "The other site has not stored this change of the witness. Do not promote it until it "
+            "has: both sites could take orders"
+        )
+    elif len(seen.values) > 1:
+        lines.append(f"Until the other site has stored this, it may rely on: {seen.values[0]}")
+    for file in dict.fromkeys(differ.values()):
+        nodes = joined(node for node, one in differ.items() if one == file)
+        lines.append(f"The exchange.toml of nodes {nodes} had at their start: {file}")
+    if is_logged:
+        _warn_of_file(config, wanted)
+    report(facts, *lines)
