@@ -7,7 +7,7 @@ decides. Each such entry raises `serial`; one that changes the voters also start
 from __future__ import annotations
 
 from collections.abc import Collection, Sequence
-from enum import Enum
+from enum import Enum, StrEnum
 from typing import Any, Final, NamedTuple
 
 import msgspec
@@ -16,7 +16,6 @@ from cluster.address import Address
 from cluster.codec import MEMBERS
 from cluster.identity import listed
 from cluster.service import Command
-from cluster.settings import WaitForDisk
 
 _RELEASED_FIELDS: Final = 13
 """Programs of rules 5 refuse a membership with more fields."""
@@ -42,6 +41,14 @@ class Promotion(NamedTuple):
     kept_index: int
     kept_term: int
     kept_event_seq: int
+
+
+class WaitForDisk(StrEnum):
+    """When a leader waits for the disks of the second site."""
+
+    NEVER = "never"
+    WHILE_CONNECTED = "while-connected"
+    ALWAYS = "always"
 
 
 class Safety(NamedTuple):

@@ -5,17 +5,16 @@ from __future__ import annotations
 from dataclasses import dataclass, field
 from enum import StrEnum
 from pathlib import Path
-from typing import TYPE_CHECKING, Annotated, Final, NamedTuple
+from typing import Annotated, Final, NamedTuple
 
 from msgspec import Meta
 
 from cluster.access import Grant
 from cluster.address import Address as Address  # noqa: PLC0414  its public name is here
 from cluster.identity import Identity
+from cluster.membership import Membership
+from cluster.membership import WaitForDisk as WaitForDisk  # noqa: PLC0414
 from cluster.service import Command
-
-if TYPE_CHECKING:
-    from cluster.membership import Membership
 
 HTTP_IDLE_S: Final = 15.0
 """An idle HTTP connection is closed after this time, because it uses a file descriptor."""
@@ -107,25 +106,18 @@ class ReplicationSettings:
     another node can; `exchange status` shows a warning."""
 
 
-class WaitForDisk(StrEnum):
-    """When a leader waits for the disks of the second site."""
-
-    NEVER = "never"
-    WHILE_CONNECTED = "while-connected"
-    ALWAYS = "always"
-
-
 @dataclass(frozen=True)
 class SiteRules:
     """The keys of [sites] in exchange.toml that a node reads."""
 
     lease_s: Annotated[int, Meta(ge=1, le=3_600)] = 10
     """With a witness, a site takes orders only while the witness or the other site has answered
-    within this time. A promotion waits for 1.2 times as long."""
+    within this time. A promotion waits for 1.2 times as long. This is the first value; `exchange
+    sites set` changes it."""
     wait_for_disk: WaitForDisk = WaitForDisk.NEVER
     """Whether an order is also on the disks of the second site before it is acknowledged: never,
     always (trading stops while that site does not answer), while-connected (trading continues
-    without it after a second)."""
+    without it after a second). This is the first value; `exchange sites set` changes it."""
 
 
 @dataclass(frozen=True, kw_only=True)

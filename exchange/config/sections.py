@@ -106,7 +106,8 @@ class Addresses:
     """Where the post-trade process answers web gateways; "": they offer nothing that needs it.
     `exchange init` writes "127.0.0.1:8096"."""
     witness: Address | None = None
-    """The witness of a [second site](second-site.md); "": there is none."""
+    """The witness of a [second site](second-site.md); "": there is none. This is the first
+    value; `exchange sites set` changes it."""
     witness_http: Address | None = None
     """HTTP of the witness, for operators."""
     line_a: Annotated[Address, keys.GROUP] = feed.LINE_A
