@@ -375,6 +375,15 @@ groups:
         annotations:
           summary: "The ledger of clearing differs from the accounts in {{ $value }} balances."
           runbook_url: "docs/runbooks.md#the-ledger-differs"
+      - alert: ExchangeLedgerIncomplete
+        expr: |-
+          exchange_posttrade_is_incomplete == 1
+        for: 1m
+        labels:
+          severity: page
+        annotations:
+          summary: "The ledger of clearing lacks events, so it does not know all fails and loans."
+          runbook_url: "docs/runbooks.md#the-ledger-lacks-events"
       - alert: ExchangeDeadLetters
         expr: |-
           delta(exchange_posttrade_dead_letters[1h]) > 0

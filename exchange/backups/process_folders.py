@@ -56,8 +56,8 @@ _REPLACED: Final = [kind for kind in KINDS if kind.restore is Restore.REPLACED]
 _NO_LEDGER: Final = (
     "WARNING: this backup has NO LEDGER and no store. The post-trade process continues with the "
     "store that it finds. Without one it knows only the events of the backup and of the archive, "
-    "and lacks all earlier trades, fails, penalties and loans: see 'A ledger without its start' in "
-    "docs/clearing.md"
+    "and lacks all earlier trades, fails, penalties and loans: see 'The ledger lacks events' in "
+    "docs/runbooks.md"
 )
 
 

@@ -95,6 +95,7 @@ class LedgerReader:
                     raise
                 system.sleep(10 * _POLL_S)  # the post-trade process may be starting
                 continue
+            self._note_gap(found.get("open_gap", 0))
             behind, now_s = event_seq - found["event_seq"], system.monotonic()
             is_ahead = behind < 0 < event_seq and 0 < self._last_event() < found["event_seq"]
             if event_seq and behind <= 0 and not (is_ahead or found["is_settling"]):
@@ -115,6 +116,13 @@ class LedgerReader:
         self.warnings.append(f"{sentence}: see `exchange status`")
         warn(self.warnings[-1])
         return False
+
+    def _note_gap(self, gap: int) -> None:
+        from posttrade.ledger.gaps import sentence
+
+        if gap and sentence(gap) not in self.warnings:
+            self.warnings.append(sentence(gap))
+            warn(self.warnings[-1])
 
     def objection_to(self, given: Input, force: bool = False) -> str:
         """Why an operator should not submit an input now, or ""."""

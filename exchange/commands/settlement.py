@@ -7,6 +7,9 @@ from typing import TYPE_CHECKING, Any, Final
 
 import click
 
+from cluster import system
+from cluster.errors import ClientRefused
+from exchange.commands import options
 from exchange.commands.clearing import clearing
 from exchange.commands.clearing_reader import LedgerReader
 from exchange.commands.nodes import act_in_parts, act_or_fail, ask, end_if_waiting
@@ -14,7 +17,7 @@ from exchange.commands.options import ExitWith, Failed, Function, acting_verb
 from exchange.config.clearing import DATE
 from exchange.config.file import Config
 from exchange.config.keys import Kind
-from exchange.output import Table, counted, report, warn
+from exchange.output import Table, counted, report, say, warn
 from oms import commands
 from oms.commands import CommandKind
 from oms.events import EventKind, SettlementOrdered
@@ -127,6 +130,51 @@ def settle(config: Config, date: int | None, no_wait: bool, force: bool) -> None
     if later := [date_text(each) for each in ask(config, "clearing")["due_dates"] if each > date]:
         lines.append(f"further trades are due on {', '.join(later)}")
     report({"date": date, "run": run}, *lines)
+
+
+@acting_verb(clearing, "accept-gap", "exchange clearing accept-gap")
+@options.yes_option
+def accept_gap(config: Config, yes: bool) -> None:
+    """Continue with a ledger that lacks events.
+
+    The balances that the ledger has found after its gap then count as settled, and the nodes
+    release the money and the shares that they withhold for earlier fails and loans. The command
+    lists these first. Read "The ledger lacks events" in docs/runbooks.md.
+    """
+    from posttrade.ledger.fail_statements import releases, withheld
+    from posttrade.ledger.gaps import acceptance
+
+    reader = LedgerReader(config)
+    if not reader.catch_up():
+        raise Failed("the ledger is not up to date, so nothing was changed: try again")
+    ledger = reader.one("clearing_status")
+    if not (gap := ledger.get("open_gap")):
+        report({"gap": 0, "released": []}, "the ledger has no gap that needs to be accepted")
+        return
+    with options.reraised(ClientRefused, Failed), options.reraised(ValueError, Failed):
+        theirs = system.run(withheld(reader.nodes(patience_s=3).ask))
+    if theirs is not None and not ledger["is_started"]:
+        raise Failed("the ledger gets its opening balances at the next close: accept them then")
+    released = releases(reader.ask("clearing_stated"), theirs or ())
+    lines = [
+        f"{account} in {symbol}: {format_exactly(proceeds)} withheld, {owed:,} shares owed, "
+        f"{absent:,} shares awaited or lent"
+        for account, symbol, proceeds, owed, absent in released
+    ]
+    for line in lines:
+        say(line)
+    total = format_exactly(sum(each.proceeds for each in released))
+    question = (
+        f"Release {counted(len(released), 'item')} with proceeds of {total}, and count all trades "
+        f"up to event {gap} as delivered?"
+    )
+    options.confirm(yes, question, "nothing was changed")
+    subject = f"accept the ledger's gap up to event {gap}, and release {total}"
+    act_or_fail(
+        config, commands.NoteClearing(CommandKind.NOTE_CLEARING, subject, (acceptance(gap),))
+    )
+    done = f"accepted: the nodes release {counted(len(released), 'item')} with proceeds of {total}"
+    report({"gap": gap, "released": [each._asdict() for each in released]}, done)
 
 
 @acting_verb(clearing, "buy-in", "exchange clearing buy-in ACC1 AAPL 40 --price 100.25")

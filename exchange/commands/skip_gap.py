@@ -16,7 +16,8 @@ _EFFECTS: Final = {
     "store": "Reports, statements and exports of that period will say that they are incomplete",
     "clearing": (
         "The ledger keeps its open items, and counts the trades of that period as settled. It "
-        "lacks their fails, loans and penalties"
+        "lacks their fails, loans and penalties, so the nodes release nothing that they withhold "
+        "until `exchange clearing accept-gap`"
     ),
     "surveillance": "That period gets no alerts",
     "history": "The history continues at the start of the next trading day",

@@ -293,6 +293,11 @@ ALERTS: Final = (
         "exchange_posttrade_differences > 0",
     ),
     Alert(
+        "ExchangeLedgerIncomplete", PAGE, "1m", "the-ledger-lacks-events",
+        "The ledger of clearing lacks events, so it does not know all fails and loans.",
+        "exchange_posttrade_is_incomplete == 1",
+    ),
+    Alert(
         "ExchangeDeadLetters", TICKET, "0s", "messages-were-not-delivered",
         "The bridge to Kafka has published events as dead letters.",
         "delta(exchange_posttrade_dead_letters[1h]) > 0",

@@ -62,7 +62,8 @@ def _server(config: Config, process: Process) -> PostTradeServer:
         counters.append(business := BusinessCounter(_of_store(config, process, store), extent))
         parts.append(of_store := ConsumerRunner(store, business))
         of_ledger = ConsumerRunner(ledger, _of_store(config, process, ledger))
-        parts.append(StatingFollower(of_ledger, ledger, connect))
+        ask = _reader(config, process, ledger).ask
+        parts.append(StatingFollower(of_ledger, ledger, connect, ask))
         runners.append(of_ledger)
         reports += map(report_of, (of_store, of_ledger) if config.holding_readers else ())
         parts.append(_caretaker(config, process, of_store))

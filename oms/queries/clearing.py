@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+from heapq import nsmallest
 from itertools import islice
 from typing import Any, Final
 
@@ -11,6 +12,22 @@ from oms.trading.dates import current_date, next_run_date
 from oms.trading.fails import is_restricted
 
 ROWS_LISTED: Final = 2_000
+
+
+def withheld_page(state: ExchangeState, after: str) -> list[tuple[Any, ...]] | None:
+    """The fails and absent shares of some accounts that follow `after`, as sorted rows of
+    StateFails. None for an exchange that follows no settlement."""
+    fails, absent = state.clearing.fails, state.clearing.absent_shares
+    if state.ledger is None or not state.rules.follows_settlement:
+        return None
+    rows: list[tuple[Any, ...]] = []
+    for name in nsmallest(ROWS_LISTED, (each for each in {*fails, *absent} if each > after)):
+        own, shares = fails.get(name, {}), absent.get(name, {})
+        for symbol in sorted({*own, *shares}):
+            rows.append((name, symbol, *own.get(symbol, (0, 0, 0))[:3], shares.get(symbol, 0)))
+        if len(rows) >= ROWS_LISTED:
+            break
+    return rows
 
 
 def clearing_facts(state: ExchangeState) -> dict[str, Any]:

@@ -25,7 +25,7 @@ from oms.queries.accounts import (
     status_rows,
 )
 from oms.queries.approvals import one_proposal, proposal_facts
-from oms.queries.clearing import clearing_facts
+from oms.queries.clearing import clearing_facts, withheld_page
 from oms.queries.competition import competition_facts, round_facts, round_for_teams
 from oms.queries.fees import fee_accounts_page, fee_facts
 from oms.queries.firms import firm_facts
@@ -66,6 +66,7 @@ QUERIES: Final[dict[str, Callable[..., Any]]] = {
     "currency": currency_on,
     "configuration": replicated_configuration,
     "children": routing.children_page,
+    "withheld": withheld_page,
 }
 """The queries of gateways and readers. Each takes the state, and then the client's arguments."""
 

@@ -1,17 +1,20 @@
 """Puts the ledger's failed deliveries into the log, so that the nodes restrict short sales and
-withhold proceeds and shares without an operator."""
+withhold proceeds and shares without an operator.
+
+A ledger that lacks events (gaps.py) only adds to what the nodes withhold, and confirms no run.
+"""
 
 from __future__ import annotations
 
 import asyncio
 import logging
-from collections.abc import Callable, Iterable, Iterator, Mapping, Sequence
+from collections.abc import Awaitable, Callable, Iterable, Iterator, Mapping, Sequence
 from itertools import groupby
 from operator import itemgetter
-from typing import Final, TypeAlias
+from typing import Any, Final, NamedTuple, TypeAlias
 
 from cluster.client import ClusterClient, ConnectionState, EventBatch
-from cluster.errors import ClientRefused
+from cluster.errors import ClientRefused, NoQuorum, Unreachable
 from oms.accounts.limits import clamped
 from oms.commands import CommandKind, StateFails
 from oms.events.clearing import OF_THE_LEDGER
@@ -19,7 +22,7 @@ from oms.trading.fails import FAILS_TOGETHER
 from posttrade.clearing.fails import OpenFail
 from posttrade.clearing.venues import is_venue
 from posttrade.follower import ConsumerRunner
-from posttrade.ledger.writer import LedgerWriter
+from posttrade.ledger.writer import LedgerWriter, OpenItems
 
 Row: TypeAlias = tuple[str, str, int, int, int, int]
 
@@ -46,8 +49,53 @@ def rows_of(fails: Iterable[OpenFail], absent: Mapping[tuple[str, str], int]) ->
     ]
 
 
-def statements(event_seq: int, rows: Sequence[Row]) -> Iterator[StateFails]:
-    """Commands whose ranges cover all accounts, so that they also end the fails of the others."""
+Ask: TypeAlias = Callable[..., Awaitable[tuple[Any, Any]]]
+"""EventReader.ask."""
+
+
+async def withheld(ask: Ask) -> list[Row] | None:
+    """The rows that the nodes have; None if they follow no settlement. Raises as `ask` does."""
+    rows: list[Row] = []
+    while page := (await ask("withheld", rows[-1][0] if rows else ""))[1]:
+        rows += map(tuple, page)
+    return None if page is None else rows
+
+
+def stricter(ours: Iterable[Row], theirs: Iterable[Row]) -> list[Row]:
+    """For each account and symbol, the higher amounts and the earlier close-out date."""
+    found = {row[:2]: row for row in theirs}
+    for row in ours:
+        other = found.get(row[:2], row)
+        date = min(filter(None, (row[4], other[4])), default=0)
+        amounts = max(row[2], other[2]), max(row[3], other[3]), date, max(row[5], other[5])
+        found[row[:2]] = *row[:2], *amounts
+    return sorted(found.values())
+
+
+class Release(NamedTuple):
+    """What the nodes withhold from an account beyond the knowledge of the ledger."""
+
+    account: str
+    symbol: str
+    proceeds: int
+    owed_shares: int
+    absent_shares: int
+
+
+def releases(ours: Iterable[Sequence[Any]], theirs: Iterable[Row]) -> list[Release]:
+    """The effect of stating the ledger's rows to nodes that have others."""
+    known, found = {(row[0], row[1]): row for row in ours}, []
+    for row in theirs:
+        kept = known.get(row[:2], (0,) * len(row))
+        amounts = [max(row[at] - kept[at], 0) for at in (2, 3, 5)]
+        if any(amounts):
+            found.append(Release(*row[:2], *amounts))
+    return found
+
+
+def statements(event_seq: int, rows: Sequence[Row], end: str = "") -> Iterator[StateFails]:
+    """Commands whose ranges cover all accounts before `end`, so that they also end the fails of the
+    others. Only a statement without an end confirms the last run."""
     head = CommandKind.STATE_FAILS, OF_THE_LEDGER, event_seq
     first, part = "", list[Row]()
     for account, group in groupby(rows, itemgetter(0)):
@@ -56,7 +104,7 @@ def statements(event_seq: int, rows: Sequence[Row]) -> Iterator[StateFails]:
             yield StateFails(*head, first, account, tuple(part))
             first, part = account, []
         part += own
-    yield StateFails(*head, first, "", tuple(part))
+    yield StateFails(*head, first, end, tuple(part))
 
 
 class StatingFollower:
@@ -65,13 +113,26 @@ class StatingFollower:
     which changes nothing if the nodes have them."""
 
     def __init__(
-        self, follower: ConsumerRunner, ledger: LedgerWriter, connect: Callable[..., ClusterClient]
+        self,
+        follower: ConsumerRunner,
+        ledger: LedgerWriter,
+        connect: Callable[..., ClusterClient],
+        ask: Ask,
     ) -> None:
         """`connect` takes `on_batch` and `on_state`, and returns a client without events."""
-        self.name, self.facts, self.close = follower.name, follower.facts, follower.close
+        self.name, self.close, self._ask = follower.name, follower.close, ask
         self._follower, self._ledger, self._connect = follower, ledger, connect
-        self._stated: tuple[tuple[int, int], list[Row]] = (0, 0), []
+        self._stated: tuple[tuple[int, int], list[Row]] | None = (0, 0), []
         self._problem = ""
+        self._is_gap_harmless = False
+        """The nodes follow no settlement, so the ledger has nothing to miss."""
+
+    def facts(self) -> dict[str, Any]:
+        facts = self._follower.facts()
+        if self._is_gap_harmless and not facts.get("differences"):
+            facts.pop("alert", None)
+            facts["is_incomplete"] = False
+        return facts
 
     @property
     def problem(self) -> str:
@@ -95,9 +156,11 @@ class StatingFollower:
                 continue
             rows = await asyncio.to_thread(rows_of, found.fails, found.absent)
             try:
-                if (found.causes, rows) != self._stated:
+                if found.gap:
+                    await self._add(found, rows)
+                elif (found.causes, rows) != self._stated:
                     await self._submit(statements(found.event_seq, rows))
-            except (ClientRefused, TimeoutError) as error:
+            except (ClientRefused, NoQuorum, Unreachable, TimeoutError, ValueError) as error:
                 cause = str(error) or "no leader answers"
                 problem = f"the nodes have not taken the ledger's fails ({cause}): it tries again"
                 if problem != self._problem:
@@ -105,7 +168,15 @@ class StatingFollower:
                 self._problem = problem
                 await asyncio.sleep(_AGAIN_S)
             else:
-                done, self._stated, self._problem = found, (found.causes, rows), ""
+                done, self._problem = found, ""
+                self._stated = None if found.gap else (found.causes, rows)
+
+    async def _add(self, found: OpenItems, rows: list[Row]) -> None:
+        async with asyncio.timeout(_PATIENCE_S):
+            theirs = await withheld(self._ask)
+        self._is_gap_harmless = theirs is None
+        if theirs is not None and (both := stricter(rows, theirs)) != theirs:
+            await self._submit(statements(found.event_seq, both, end=f"{both[-1][0]}!"))
 
     async def _submit(self, commands: Iterable[StateFails]) -> None:
         """Each command gets a log entry of its own."""

@@ -14,10 +14,11 @@ from oms.local_time import local_date
 from oms.price import asset_text
 from oms.settlement_dates import as_number
 from posttrade.clearing import inputs, views
-from posttrade.clearing.fails import open_fails
+from posttrade.clearing.fails import absent_shares, open_fails
 from posttrade.clearing.ledger import Kind
 from posttrade.clearing.state import CORRECTIONS, Run, Stage, State
-from posttrade.ledger import reading, schema
+from posttrade.ledger import gaps, reading, schema
+from posttrade.ledger.fail_statements import Row, rows_of
 from posttrade.store.database import Database
 
 RUNS_SHOWN: Final = 10
@@ -31,7 +32,8 @@ _WITH_FAILS: Final = (
 def position(database: Database) -> Iterator[dict[str, Any]]:
     found = reading.position(database)
     names = "event_seq", "time_ns", "first_event_seq"
-    yield {name: getattr(found, name) for name in names} | {"is_settling": bool(found.is_settling)}
+    facts = {"is_settling": bool(found.is_settling), "open_gap": gaps.open_gap(database)}
+    yield {name: getattr(found, name) for name in names} | facts
 
 
 def _head(database: Database, total: int | None) -> dict[str, Any]:
@@ -134,6 +136,12 @@ def fails(
     ages = {since: state.calendar.days_between(since, last) for since in {f.since for f in found}}
     yield _head(database, len(found))
     yield from (each._asdict() | {"age": ages[each.since]} for each in found[:limit])
+
+
+def stated(database: Database) -> Iterator[Row]:
+    """The rows that the ledger states to the nodes."""
+    state = reading.read_state(database, [Kind.OPEN, Kind.HELD, Kind.LOAN])
+    yield from rows_of(open_fails(state), absent_shares(state))
 
 
 def penalties(database: Database) -> Iterator[dict[str, Any]]:

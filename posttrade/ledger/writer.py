@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import json
 import logging
 from collections.abc import Iterator, Mapping, Sequence
 from contextlib import contextmanager
@@ -11,13 +12,13 @@ from zoneinfo import ZoneInfo
 
 from cluster.gaps import Gaps
 from cluster.reader import Position, ReadBatch
-from oms.events import EventKind
+from oms.events import ClearingNoted, EventKind
 from oms.state.snapshot import without_collector
 from posttrade.clearing.fails import OpenFail, absent_shares, open_fails
 from posttrade.clearing.house import KINDS, ClearingHouse
-from posttrade.clearing.state import Member
+from posttrade.clearing.state import Given, Member
 from posttrade.consumer import SkippingConsumer, Unavailable
-from posttrade.ledger import reading, saving
+from posttrade.ledger import gaps, reading, saving
 from posttrade.ledger.schema import PAGE_TRANSFERS, LedgerPosition
 from posttrade.missed import Missed
 from posttrade.store import upkeep
@@ -43,6 +44,7 @@ class OpenItems(NamedTuple):
     causes: tuple[int, int]  # the events of the last run and loan, which need a confirmation
     fails: list[OpenFail]
     absent: Mapping[tuple[str, str], int]
+    gap: int = 0  # above 0: the ledger lacks events, so there may be further items (gaps.py)
 
 
 class LedgerWriter(SkippingConsumer):
@@ -50,7 +52,7 @@ class LedgerWriter(SkippingConsumer):
     whose first events are deleted. posttrade/store/source.py uses the first three attributes."""
 
     name = "clearing"
-    kinds = KINDS
+    kinds = KINDS | {int(EventKind.CLEARING_NOTED)}
     most_events = 20_000
     pause_s = 0.2
 
@@ -62,7 +64,7 @@ class LedgerWriter(SkippingConsumer):
         self.last_event: tuple[int, int] | None = None
         self.open_items: OpenItems | None = None
         """Any thread may read this."""
-        self._last_loan = 0
+        self._last_loan = self._gap = 0
         self._location, self._zone, self._members = location, zone, members
         self._database: Database | None = None
         self._store = StoreState(0, "", "")
@@ -96,7 +98,7 @@ class LedgerWriter(SkippingConsumer):
         """A large ledger takes seconds, during which the store's writer must not wait."""
         with read_store(self._location) as reader:
             position = self._position = reading.position(reader)
-            state = reading.read_state(reader)
+            state, self._gap = reading.read_state(reader), gaps.open_gap(reader)
             state.ledger.mark_changed(reading.unsaved_keys(reader))
         self._house, self._fails_may_differ = ClearingHouse(state), True
         self._unsaved = (position.page - position.saved_page) * PAGE_TRANSFERS + 1
@@ -110,6 +112,8 @@ class LedgerWriter(SkippingConsumer):
         if self.lacks_start and not self._position.event_seq:
             for member in self._members:
                 house.state.members.put(member)
+            first = self._at(batches, batches[0].position, 0).first_event_seq
+            self._note_gap(Given(first - 1, batches[0].time_ns, gaps.LATE_START, "{}", ""))
         with self._failures(), without_collector():
             for _, time_ns, events, place, _ in batches:
                 for event_seq, event in events:
@@ -119,10 +123,21 @@ class LedgerWriter(SkippingConsumer):
                     self._fails_may_differ = True
                     if event[0] == EventKind.SHARES_LENT:
                         self._last_loan = event_seq
+                    elif event[0] == EventKind.CLEARING_NOTED and self._gap:
+                        self._take_note(event_seq, time_ns, ClearingNoted(*event))
                     if house.is_settling:
                         self._settle(self._at(batches, place._replace(number=event_seq), time_ns))
             last = batches[-1]
             self._save(self._at(batches, last.position, last.time_ns), with_books=not last.behind)
+
+    def _take_note(self, event_seq: int, time_ns: int, note: ClearingNoted) -> None:
+        if gaps.accepts(note.text, self._gap):
+            fields = json.dumps({"gap": self._gap, "operator": note.operator})
+            self._note_gap(Given(event_seq, time_ns, gaps.ACCEPTED, fields, ""))
+
+    def _note_gap(self, mark: Given) -> None:
+        self._house.state.records["inputs"].append(mark)
+        self._gap = gaps.gap_after(self._gap, [mark])
 
     def _at(self, batches: Sequence[ReadBatch], place: Position, time_ns: int) -> LedgerPosition:
         """The next position, while these batches are written."""
@@ -148,6 +163,7 @@ class LedgerWriter(SkippingConsumer):
     def _save(self, position: LedgerPosition, *, with_books: bool) -> None:
         state, is_settling = self._house.state, self._house.is_settling
         changes, ledger = state.take_changes(), state.ledger
+        self._gap = gaps.gap_after(self._gap, changes.records.get("inputs", ()))
         database = self._begin()
         position = saving.save_transfers(database, position, changes.transfers, self._zone)
         position = position._replace(is_settling=int(is_settling))
@@ -219,10 +235,16 @@ class LedgerWriter(SkippingConsumer):
             )
             if differences != self._facts.get("differences"):
                 logger.error("%s", facts["alert"])
+        facts["is_incomplete"] = bool(self._gap)
+        if self._gap:
+            facts["alert"] = ". ".join(filter(None, (facts.get("alert"), gaps.sentence(self._gap))))
+            if not self._facts.get("is_incomplete"):
+                logger.warning("%s", gaps.sentence(self._gap))
         self._facts = facts
-        if self._fails_may_differ and not self._house.is_settling:
+        is_outdated = self.open_items is None or self.open_items.gap != self._gap
+        if (self._fails_may_differ or is_outdated) and not self._house.is_settling:
             places = self._position.event_seq, (state.last_run, self._last_loan)
-            self.open_items = OpenItems(*places, open_fails(state), absent_shares(state))
+            self.open_items = OpenItems(*places, open_fails(state), absent_shares(state), self._gap)
             self._fails_may_differ = False
         ledger = state.ledger
         self.last_event = (ledger.event_seq, ledger.time_ns) if ledger.event_seq else None

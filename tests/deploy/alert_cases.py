@@ -56,6 +56,7 @@ TRADING = 'marketdata_instruments{state="trading"}'
 ACCEPTED, REJECTED = (f'orders_total{{outcome="{each}"}}' for each in ("accepted", "rejected"))
 STORE, WAITS = 'posttrade_event_seq{part="store"}', 'posttrade_waits{part="store"}'
 DIFFERENCES = 'posttrade_differences{part="clearing"}'
+INCOMPLETE = 'posttrade_is_incomplete{part="clearing"}'
 DEAD_LETTERS = 'posttrade_dead_letters{part="kafka"}'
 GIVEN_UP = 'posttrade_given_up_total{part="notifications-sender"}'
 PERIODS = "gateway_leaderless_seconds_count"
@@ -92,7 +93,7 @@ HEALTHY = {
     }),
     **of(POST, {
         STORE: steady(8_900, 6_000), WAITS: ZERO, 'posttrade_event_seq{part="archive"}': ONE,
-        DIFFERENCES: ZERO, DEAD_LETTERS: steady(3), GIVEN_UP: ZERO,
+        DIFFERENCES: ZERO, INCOMPLETE: ZERO, DEAD_LETTERS: steady(3), GIVEN_UP: ZERO,
         ACCEPTED: steady(0, 1_000), REJECTED: steady(0, 10), "trades_total": steady(0, 300),
     }),
 }
@@ -194,6 +195,8 @@ CASES = (
     Case("the nodes hold events", of(NODES, {'node_hold_warning{part="store"}': from_5m(0, 1)}),
          {10: "EventsAreHeld"}),
     Case("the ledger differs", of(POST, {DIFFERENCES: from_5m(0, 2)}), {5: "LedgerDiffers"}),
+    Case("the ledger lacks events", of(POST, {INCOMPLETE: from_5m(0, 1)}),
+         {5: "", 6: "LedgerIncomplete"}),
     Case("a dead letter", of(POST, {DEAD_LETTERS: from_5m(3, 4)}), {4: "", 5: "DeadLetters"}),
     Case("a notification fails", of(POST, {GIVEN_UP: from_5m(0, 1)}), {5: "NotificationsFail"}),
     Case("nothing trades", of(POST, {"trades_total": ZERO}), {9: "", 12: "NoFills"}),

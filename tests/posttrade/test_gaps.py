@@ -205,7 +205,10 @@ async def test_each_reader_passes_a_gap_with_its_rows_and_marks_the_period(tmp_p
         assert "have not settled" in await exchange.refusal(
             "accounts", "withdraw", "ACC2", "1009000.00"
         )
+        assert "WARNING: the ledger lacks events" in (await exchange.command("status")).stdout
+        assert (await exchange.verb("clearing", "accept-gap", "--yes"))["released"] == []
         checked = await exchange.verb("clearing", "check")
+        assert checked["open_gap"] == 0
         assert (checked["is_ok"], checked["accounts_compared"]) == (True, 9)
         statement = await exchange.verb("accounts", "statement", "ACC3")
         assert statement["positions"] == {"AAPL": 15}

@@ -7,25 +7,33 @@ import json
 import shutil
 import sqlite3
 from contextlib import asynccontextmanager, closing
+from itertools import count
 
 import pytest
 from support.embedded import new_embedded_exchange
 from support.web_lab import WebLab
 
+from cluster import admin
 from cluster.server.http_library import aiohttp
+from exchange.backups.manifest import read_manifest
 from exchange.config.file import load
+from exchange.config.settings import node_addresses
 from exchange.records.posttrade_status import post_trade_status
 from exchange.records.store_location import store_location
 from harness.local import WITH_POST_TRADE, WITH_WEB
 from harness.old_events import delete_events
+from posttrade.consumer import Unavailable
 from posttrade.ledger.schema import OF_HISTORY, TRANSFERS
 from posttrade.store.connect import read_store
+from posttrade.store.database import Location
 from posttrade.store.schema import BOOKINGS, NOTES, ORDERS, TRADES
 
 PROCESSES = ("node-1", "node-2", "node-3", "gateway-web-1", "posttrade")
 KEYS = (
     WITH_WEB | WITH_POST_TRADE | {"clearing.settled_cash": "true", "surveillance.enabled": "true"}
 )
+USERS = count()
+RECORDS = ("store", "history", "surveillance")
 WITHDRAWAL = ("accounts", "withdraw", "ACC2", "1009000.00")
 pytestmark = pytest.mark.embedded
 
@@ -36,10 +44,10 @@ class Venue:
         self.config, self.verb = self.exchange.config, self.exchange.verb
         self.data = self.config.data_dir
 
-    async def start(self):
+    async def start(self, others=PROCESSES[3:]):
         await asyncio.gather(*map(self.exchange.restart, PROCESSES[:3]))
         await self.exchange.wait_until_whole()
-        await self.exchange.start_only(*PROCESSES[3:])
+        await self.exchange.start_only(*others)
 
     async def typed(self, *words, code=0):
         done = await self.exchange.command(*map(str, words))
@@ -66,10 +74,15 @@ class Venue:
         async with aiohttp.ClientSession() as http:
             web = WebLab(self.exchange, http)
             for account, side in ((buyer, "BUY"), (seller, "SELL")):
-                key = await web.add_user(f"{account.lower()}-{quantity}", account)
+                key = await web.add_user(f"user{next(USERS)}", account)
                 order = {"symbol": "AAPL", "side": side, "quantity": quantity, "price": "100.00"}
                 answer = await web.ask(key, "POST", "/v1/orders", order)
                 assert answer.status == 201, answer
+
+    async def late_sellers(self):
+        """As the nodes know them."""
+        facts = await admin.ask_leader(node_addresses(self.config), "clearing")
+        return sorted((account, lacking) for account, _, lacking, *_ in facts["close_outs"])
 
     async def parts(self):
         return (await post_trade_status(self.config.addresses.posttrade, 0))["parts"]
@@ -99,9 +112,11 @@ class Venue:
 
 
 @asynccontextmanager
-async def a_venue(folder, changes=None):
+async def a_venue(folder, changes=None, restore=()):
     venue = Venue(folder, changes)
     try:
+        if restore:
+            await venue.typed(*restore)
         await venue.start()
         yield venue
     finally:
@@ -146,3 +161,171 @@ async def test_debts_and_loans_survive_the_loss_of_all_disks(tmp_path, new_store
         await venue.settle_a_day()
         assert "have not settled" in await venue.typed(*WITHDRAWAL, code=1)
         assert (await venue.verb("clearing", "check"))["is_ok"]
+
+
+async def lose_the_ledger(venue):
+    await venue.exchange.terminate("posttrade")
+    shutil.rmtree(venue.data / "store")
+    await venue.exchange.start_only("posttrade")
+    await venue.verb("accounts", "deposit", "ACC9", "1")
+    await asyncio.sleep(3)
+
+
+async def test_a_ledger_without_its_start_releases_nothing_until_that_is_accepted(tmp_path):
+    async with a_venue(tmp_path) as venue:
+        await venue.fail_and_lend()
+        await delete_events(venue.exchange)
+        await lose_the_ledger(venue)
+        assert "at the next close" in await venue.typed("clearing", "accept-gap", "--yes", code=1)
+        await venue.settle_a_day()
+        assert "have not settled" in await venue.typed(*WITHDRAWAL, code=1)
+        assert "WARNING: the ledger lacks events" in await venue.typed("status")
+        assert "the ledger lacks events" in await venue.typed("clearing", "check")
+
+        # A new fail still reaches the nodes, also after a restart.
+        await venue.exchange.kill("posttrade")
+        await venue.exchange.start_only("posttrade")
+        await venue.trade("ACC1", "ACC5", 30)
+        await venue.settle_a_day()
+        assert (await venue.parts())["clearing"]["is_incomplete"]
+        assert await venue.late_sellers() == [("ACC2", 40), ("ACC5", 30)]
+
+        asked = await venue.typed("clearing", "accept-gap", code=130)  # nobody answers
+        assert "ACC2 in AAPL: 4,000.00 withheld, 40 shares owed" in asked
+        assert "ACC3 in MSFT: 0.00 withheld, 0 shares owed, 50 shares awaited or lent" in asked
+        assert "ACC5" not in asked
+        assert await venue.late_sellers() == [("ACC2", 40), ("ACC5", 30)]
+        await venue.verb("clearing", "accept-gap", "--yes")
+        await asyncio.sleep(2)
+        assert await venue.late_sellers() == [("ACC5", 30)]
+        assert "lacks events" not in await venue.typed("status")
+        assert (await venue.verb("clearing", "accept-gap"))["gap"] == 0
+
+        # The acceptance does not cover a later gap.
+        await delete_events(venue.exchange)
+        await lose_the_ledger(venue)
+        await venue.settle_a_day()
+        assert await venue.late_sellers() == [("ACC5", 30)]
+
+
+async def test_the_store_of_a_backup_mends_a_ledger_that_lacks_its_start(tmp_path):
+    async with a_venue(tmp_path) as venue:
+        await venue.fail_and_lend()
+        await delete_events(venue.exchange)
+        await venue.verb("backup", tmp_path / "backup")
+        await lose_the_ledger(venue)
+        await venue.settle_a_day()
+        words = ("restore", tmp_path / "backup", "--process", "store", "--yes")
+        assert "posttrade: still running" in await venue.typed(*words, code=1)
+        await venue.exchange.terminate("posttrade")
+        assert "It is set aside, and replaced by the backup's" in await venue.typed(*words)
+        await venue.exchange.start_only("posttrade")
+        assert [each["quantity"] for each in (await venue.views())["clearing fails"]] == [40, -40]
+        assert len(list(venue.data.glob("aside/*/store/store.db"))) == 1
+
+
+def alerts_in(data):
+    with closing(sqlite3.connect(data / "surveillance" / "alerts.db")) as database:
+        return database.execute("SELECT rule, accounts FROM alerts").fetchall()
+
+
+async def test_a_restore_in_place_replaces_the_records_from_a_part(tmp_path):
+    async with a_venue(tmp_path) as venue:
+        await venue.fail_and_lend()
+        for buyer, seller in [("ACC6", "ACC7"), ("ACC7", "ACC6")] * 3:
+            await venue.trade(buyer, seller, 1000)
+        await asyncio.sleep(20)
+        await delete_events(venue.exchange)
+        original, alerts = await venue.views(), alerts_in(venue.data)
+        assert alerts
+        await venue.exchange.stop()
+
+        # The post-trade process has a machine of its own.
+        apart = tmp_path / "apart"
+        (apart / "data").mkdir(parents=True)
+        settings = shutil.copy(venue.config.source, apart)
+        for name in RECORDS:
+            (venue.data / name).rename(apart / "data" / name)
+        await venue.start(PROCESSES[3:4])
+        alone = await venue.typed("backup", tmp_path / "alone")
+        assert "posttrade (the store with the ledger, the market data of past days, the al" in alone
+        assert "has no store and no ledger" in await venue.typed("verify", tmp_path / "alone")
+        await venue.typed("backup", tmp_path / "part", "--no-node", "--config", settings)
+        words = ("backup", tmp_path / "late", "--include", tmp_path / "part")
+        assert "store/store.db cannot catch up" not in await venue.typed(*words)
+        await venue.exchange.stop()
+        for name in RECORDS:
+            (apart / "data" / name).rename(venue.data / name)
+        await venue.start()
+        await venue.trade("ACC3", "ACC1", 7)
+        await venue.settle_a_day()
+        await delete_events(venue.exchange)
+
+        # The same part is now too old.
+        words = ("backup", tmp_path / "stale", "--include", tmp_path / "part")
+        await venue.exchange.terminate("posttrade")
+        for name in RECORDS:
+            (venue.data / name).rename(apart / name)
+        assert "store/store.db cannot catch up from this" in await venue.typed(*words, code=1)
+        assert set(read_manifest(tmp_path / "stale").behind) >= {"store/store.db"}
+        assert "cannot catch up" in await venue.typed("verify", tmp_path / "stale", code=1)
+        for name in RECORDS:
+            (apart / name).rename(venue.data / name)
+
+        await venue.exchange.stop()
+        await venue.verb("reset", "--for-restore", "--yes")
+        await venue.verb("restore", tmp_path / "late", "--no-gateways", "--yes")
+        words = ("--process", "posttrade", "--process", "gateway-web-1", "--yes")
+        made = (await venue.verb("restore", tmp_path / "late", *words))["made"]
+        assert made == ["gateway-web-1", *sorted(RECORDS)]
+        assert len(list(venue.data.glob("aside/*/history/days.db"))) == 1
+        await venue.start()
+        assert (await venue.views(), alerts_in(venue.data)) == (original, alerts)
+
+
+def trades_in(location):
+    with read_store(location) as database:
+        return sorted(quantity for (quantity,) in database.rows("SELECT quantity FROM trades"))
+
+
+@pytest.mark.parametrize("new_store", ["postgres"], indirect=True)
+@pytest.mark.services
+async def test_a_restore_replaces_only_a_database_that_is_behind(tmp_path, new_store, monkeypatch):
+    real, older, newer = new_store(), tmp_path / "older", tmp_path / "newer"
+    async with a_venue(tmp_path, keys_of(real)) as venue:
+        await venue.fail_and_lend()
+        await venue.verb("backup", older)
+        await venue.trade("ACC3", "ACC1", 7)
+        original = await venue.views()
+        await venue.verb("backup-key", tmp_path / "key")
+        await venue.verb("backup", newer, "--encrypt", "--key", tmp_path / "key.pub")
+        await venue.lose_all_disks()
+        assert "so it is not touched" in await venue.typed("restore", older, "--yes")
+        assert trades_in(store_location(venue.config)) == [7, 100]
+
+        # A rehearsal is refused the real database, and gets the store in SQLite.
+        copy = Venue(tmp_path / "copy", keys_of(real))
+        words = ("restore", newer, "--key", tmp_path / "key", "--yes")
+        assert "that of the real exchange" in await copy.typed(*words, "--as-copy", code=1)
+        async with a_venue(tmp_path / "rehearsal", restore=(*words, "--as-copy")) as rehearsal:
+            assert await rehearsal.views() == original
+
+        name_database(venue, real, new_store())
+        await venue.verb("restore", older, "--process", "posttrade", "--yes")
+        location = store_location(venue.config)
+        assert trades_in(location) == [100]
+        await venue.lose_all_disks()
+        with monkeypatch.context() as patch:
+            patch.setattr("posttrade.store_copy._fill", interrupt)
+            assert "not created: interrupted" in await venue.typed(*words, code=1)
+        with pytest.raises(Unavailable, match="a restore is loading"):
+            trades_in(location)
+        (aside,) = venue.data.glob("aside/*/store/store.db")
+        assert trades_in(Location(aside)) == [100]
+        await venue.typed(*words)
+        await venue.start()
+        assert await venue.views() == original
+
+
+def interrupt(*_):
+    raise Unavailable("interrupted")
