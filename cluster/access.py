@@ -35,7 +35,7 @@ EDGE_QUERY: Final = "tree_edge"
 _FOR_ALL: Final = ("ping", "exchange", "status")
 """Queries that need no role: the HTTP port shows the same facts. This and the next constant are
 tuples, because a request may be unhashable."""
-_FOR_ROLES: Final = ("commits", "cpu", "mark", "operators", "nodes", EDGE_QUERY)
+_FOR_ROLES: Final = ("commits", "cpu", "mark", "operators", "nodes", "losses", EDGE_QUERY)
 """Queries for nodes and for every role, like those of the service. All others change something or
 reveal operators' actions, and need the operator role."""
 _FOR_THE_PAGE: Final = ("audit", "timings")

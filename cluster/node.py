@@ -16,6 +16,7 @@ from cluster.access import ARCHIVE_QUERY, HOLD_QUERY, operators_among
 from cluster.clients.long_answers import Steps
 from cluster.clients.port import ClientPort
 from cluster.codec import safe_repr
+from cluster.confirmed_losses import losses_of
 from cluster.core import NodeCore, SitePart
 from cluster.directory import Learned, keep_in_background
 from cluster.disk_space import DiskSpace
@@ -438,6 +439,7 @@ _READS: Final[dict[str, Callable[[Node], Any]]] = {
     "grants": lambda node: [(name, *grant) for name, grant in node.core.grants.items()],
     "operators": lambda node: operators_among(node.core.grants),
     "audit": lambda node: node.core.replica.audit(),
+    "losses": lambda node: losses_of(node.core.replica.membership, node.core.replica.actions),
     "timings": lambda node: {name: each.counted[1] for name, each in node.core.timings.items()},
     "commits": lambda node: list(node.core.applier.recent_commits),
     "cpu": lambda node: list(node.core.leadership.recent_cpu),

@@ -21,7 +21,7 @@ GROUPS: Final = {
     ),
     "Regulators": "export reference short-codes",
     "Cluster": "doctor status top trace nodes transfer roll upgrade snapshot hash monitoring",
-    "Recovery": "backup backup-key verify restore rescue replay reset skip-gap",
+    "Recovery": "backup backup-key verify restore rescue confirm-restore replay reset skip-gap",
     "Second site": "sites promote lost rejoin",
     "Run one process": "node gateway marketdata posttrade operations witness process healthcheck",
     "Test the exchange": "kill bench simulate",
@@ -43,6 +43,7 @@ _MODULES: Final = {
     "short-codes": "short_codes",
     "skip-gap": "skip_gap",
     "fair-access": "fair_access",
+    "confirm-restore": "confirm_restore",
     "help completion": "about",
 }
 """The modules of exchange/commands, for the verbs that have none of their own name."""

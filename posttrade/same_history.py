@@ -17,17 +17,28 @@ from posttrade.consumer import Unavailable
 
 _COMPARED_EVENTS: Final = 200
 """A reader does not get every event, so the check looks at several."""
+AFTER_A_JUMP: Final = 10**13
+"""Event numbers above this one come from the jump of a restore (cluster/gaps.py)."""
 
 
 async def check_store(nodes: EventReader, store: object, event_seq: int, time_ns: int) -> None:
     """Raise Unavailable if the nodes do not have the event with which a store ends."""
     if (await nodes.gaps()).around(event_seq):
         raise Unavailable(
-            f"{store} has events that a restore or a rescue has lost: start the post-trade "
-            "process, which removes them"
+            f"{store} has events that a restore or a rescue has lost. The post-trade process sets "
+            "them aside, in PostgreSQL only after `exchange confirm-restore`: see `exchange status`"
         )
+    if event_seq > max((await nodes.extent()).end.number, AFTER_A_JUMP):
+        raise of_a_copy(store)
     if await is_foreign(nodes, event_seq, time_ns):
         raise foreign_store(store)
+
+
+def of_a_copy(destination: object) -> Unavailable:
+    return Unavailable(
+        f"{destination} has events of a restored exchange, and these nodes do not have them: "
+        "`exchange status` shows whether that was a rehearsal, and what to do"
+    )
 
 
 def foreign_store(store: object, cause: str = "") -> Unavailable:

@@ -17,6 +17,7 @@ from cluster.server.http_library import web
 from cluster.server.http_server import HttpServer
 from cluster.settings import Address
 from posttrade.gateway_port import GatewayPort, answer_refusals
+from posttrade.takeover import Takeover
 
 
 class Part(Protocol):
@@ -49,8 +50,9 @@ class PostTradeServer:
         routes: Sequence[web.AbstractRouteDef] = (),
         gateway_port: GatewayPort | None = None,
         collectors: Sequence[Collector] = (),
+        takeover: Takeover | None = None,
     ) -> None:
-        self._gateway_port = gateway_port
+        self._gateway_port, self._takeover = gateway_port, takeover
         self._bind, self.parts = bind, parts
         self._registry = CollectorRegistry()
         for collector in (self, *collectors):
@@ -116,6 +118,9 @@ class PostTradeServer:
 
     async def _status(self, request: web.Request) -> web.Response:
         parts = {each.name: each.facts() | {"problem": each.problem} for each in self.parts}
+        for facts in parts.values():
+            if self._takeover and (later := self._takeover.behind(facts["problem"])):
+                facts["later_events"] = later._asdict() | {"text": later.describe()}
         return web.json_response({"parts": parts})
 
     async def _metrics(self, request: web.Request) -> web.Response:

@@ -25,7 +25,7 @@ from exchange.commands.options import (
     reraised,
 )
 from exchange.config.file import Config
-from exchange.output import Table, counted, first_lines, report, time_text, warn, warning_if_slow
+from exchange.output import Table, counted, first_lines, report, say, time_text, warn
 
 if TYPE_CHECKING:
     from posttrade.archive.history import Day
@@ -36,6 +36,7 @@ if TYPE_CHECKING:
 
 _LOOK_EVERY_S: Final = 0.1
 _FLUSH_S: Final = 120
+_QUIET_S: Final = 5
 _SILENCE_S: Final = 10
 """A flush waits so long for a post-trade process that does not answer, because it may restart."""
 
@@ -291,8 +292,7 @@ def flush(config: Config, timeout: int | None) -> None:
 
     if not config.archive.is_configured:
         raise click.UsageError("no archive is configured: add [archive] to exchange.toml")
-    waits = "the archive has not finished yet: `exchange status` shows whether it waits"
-    with reraised(NodeFailure, Failed), reraised(ClientRefused, Failed), warning_if_slow(waits):
+    with reraised(NodeFailure, Failed), reraised(ClientRefused, Failed):
         event_seq = system.run(_flush(config, timeout))
     report({"event_seq": event_seq}, f"the archive has all events up to {event_seq}")
 
@@ -304,6 +304,7 @@ async def _flush(config: Config, timeout_s: int | None) -> int:
     watched = None if timeout_s else config.addresses.posttrade
     timeout_s, answered_s = timeout_s or _FLUSH_S, system.monotonic()
     nodes, deadline_s = archive_client(config), answered_s + timeout_s
+    progress_s = answered_s + _QUIET_S
     try:
         wanted = (await nodes.holdings())[0].last
         while (archived := await nodes.flush(wanted)) < wanted:
@@ -312,7 +313,16 @@ async def _flush(config: Config, timeout_s: int | None) -> int:
                     f"after {timeout_s} s the nodes know the archive up to event {archived} of "
                     f"{wanted}. `exchange status` shows whether the post-trade process waits"
                 )
-            if watched is None or (await post_trade_status(watched, wanted))["reachable"]:
+            status = None if watched is None else await post_trade_status(watched, wanted)
+            part = status["parts"].get("archive", {}) if status else {}
+            if "later_events" in part:
+                raise Failed(part["problem"])
+            if system.monotonic() > progress_s:
+                progress_s = float("inf")
+                say(
+                    f"waiting for the events up to {wanted}; the archive has those up to {archived}"
+                )
+            if status is None or status["reachable"]:
                 answered_s = system.monotonic()
             elif system.monotonic() - answered_s >= _SILENCE_S:
                 raise Failed(

@@ -10,6 +10,7 @@ from typing import TYPE_CHECKING, Any, Final
 import click
 
 from cluster import system
+from exchange.backups.destinations import announce_takeover
 from exchange.backups.undone import undone_facts, undone_warning, warnings_of
 from exchange.commands import options
 from exchange.commands.options import PATH, Failed, check_nodes, cli, confirm, reraised
@@ -204,6 +205,7 @@ def restore_backup(
         lines = f"{backup}: {manifest.describe()}.", *source.before, undone_warning(*undone)
         click.echo("\n".join(lines), err=wants_json())
         folder, manifest = source.folder, source.manifest
+        outside = announce_takeover(config, as_copy=as_copy)
         for path, text in manifest.lacks() if gateways else ():
             say(f"{path} {text}")
         question = f"Create {joined(names)} of exchange {identity.cluster_id} in {config.data_dir}?"
@@ -211,7 +213,7 @@ def restore_backup(
         term = restore(config, folder, manifest, identity, nodes, gateway_names)
     made = {"made": names, "term": term, "exchange_id": identity.cluster_id} | source.facts
     done = f"created {joined(names)}, starting in term {term}"
-    report(manifest.facts() | made | undone_facts(*undone), done, *source.after)
+    report(manifest.facts() | made | outside | undone_facts(*undone), done, *source.after)
 
 
 def _restore_processes(

@@ -14,6 +14,7 @@ from typing import TYPE_CHECKING, Any
 import click
 
 from cluster import admin, system
+from exchange.backups.destinations import announce_takeover
 from exchange.backups.undone import undone_facts, undone_warning
 from exchange.commands.nodes import on_nodes
 from exchange.commands.options import (
@@ -181,10 +182,11 @@ def rescue(config: Config, folder: Path, node_id: int, to: Path | None, yes: boo
             click.echo(line, err=wants_json())
         for line in folders_ahead(config.data_dir, survivor.committed_event_seq):
             click.echo(line, err=wants_json())
+        outside = announce_takeover(config)
         confirm(yes, f"Create node {node_id} from it in {target}?", "nothing was created")
         term = make_member(ExchangeService, survivor, node_id, target, is_rescued)
     made = {"gateway_event_seq": passed, "made": str(target), "as": node_id, "made_term": term}
-    facts = asdict(survivor) | made | undone_facts(*_UNDONE)
+    facts = asdict(survivor) | made | undone_facts(*_UNDONE) | outside
     del facts["voters"]
     report(facts, f"created {target}: node {node_id}, starting in term {term}")
 

@@ -22,6 +22,7 @@ if TYPE_CHECKING:
     from cluster.retention.client import ArchiveClient
     from posttrade.archive.archiver import Archiver, Supplement
     from posttrade.archive.reading import Archive
+    from posttrade.takeover import Takeover
 
 _PATIENCE_S: Final = 5.0
 
@@ -144,11 +145,14 @@ def archive_client(config: Config, process: Process | None = None) -> ArchiveCli
     )
 
 
-def archiver(config: Config, process: Process, supplements: Sequence[Supplement]) -> Archiver:
+def archiver(
+    config: Config, process: Process, supplements: Sequence[Supplement], takeover: Takeover
+) -> Archiver:
     """The part of the post-trade process. The configuration must have an archive."""
     from posttrade.archive.archiver import Archiver, ArchiverSettings
 
     own = config.archive
     limits = own.part_bytes, own.part_after_s, own.retention_days
     archiving = ArchiverSettings(_work_folder(config), config.trading_day.time_zone, *limits)
-    return Archiver(archiving, _opener(config), archive_client(config, process), supplements)
+    nodes = archive_client(config, process)
+    return Archiver(archiving, _opener(config), nodes, supplements, takeover)

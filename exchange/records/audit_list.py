@@ -40,16 +40,20 @@ class Selection(NamedTuple):
 
 def archived_actions(archive: Archive, wanted: Selection, gaps: Gaps) -> list[Numbered]:
     """Read as few parts as the selection needs. Raises Unavailable and OSError."""
-    parts, pieces, count = archive.parts(), [], 0
-    ends = counting(parts)
-    for part in reversed(parts):
-        if count >= wanted.last or part.last_time_ns < wanted.from_ns:
+    parts = archive.parts()
+    ends, found = counting(parts), dict[tuple[int, int, int], Numbered]()
+    # After a second restore a part repeats older events. Their first copy has more details.
+    for part in sorted(parts, key=lambda part: (part.last_time_ns, part.number), reverse=True):
+        is_enough = len(found) >= wanted.last and part.last_time_ns < min(found)[0]
+        if is_enough or part.last_time_ns < wanted.from_ns:
             break
         if part.actions and part.first_time_ns < wanted.to_ns:
-            found = [one for one in archive.actions(part) if one.action.time_ns < wanted.to_ns]
-            pieces.append([_marked(one, ends[part.number], gaps) for one in found])
-            count += len(found)
-    return [one for piece in reversed(pieces) for one in piece]
+            for place, one in enumerate(archive.actions(part)):
+                key = one.action.time_ns, one.event_seq, 0 if one.event_seq else place
+                has_details = key in found and Record(*found[key].action.record).text
+                if one.action.time_ns < wanted.to_ns and not has_details:
+                    found[key] = _marked(one, ends[part.number], gaps)
+    return [found[key] for key in sorted(found)]
 
 
 def _marked(one: Numbered, last_counting: int, gaps: Gaps) -> Numbered:

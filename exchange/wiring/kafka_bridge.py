@@ -11,11 +11,12 @@ from oms.events.table import Category
 from posttrade.bus.bridge import Bridge
 from posttrade.bus.nodes import Nodes
 from posttrade.bus.settings import BusSettings
+from posttrade.takeover import Takeover
 
 _PATIENCE_S = 5.0
 
 
-def kafka_bridge(config: Config, process: Process) -> Bridge:
+def kafka_bridge(config: Config, process: Process, takeover: Takeover) -> Bridge:
     """The consumer for [kafka]."""
     reader = EventReader(
         process.client_id,
@@ -26,4 +27,5 @@ def kafka_bridge(config: Config, process: Process) -> Bridge:
         cluster_id=configured_exchange(config),
         patience_s=_PATIENCE_S,
     )
-    return Bridge(BusSettings(**same_names(BusSettings._fields, config.kafka)), Nodes(reader))
+    own = BusSettings(**same_names(BusSettings._fields, config.kafka))
+    return Bridge(own, Nodes(reader), takeover=takeover)

@@ -25,10 +25,11 @@ from posttrade.notifications.standing import Standing
 from posttrade.notifications.watcher import NewEvents, Watcher
 from posttrade.notifications.webhooks import Webhooks
 from posttrade.server import Part
+from posttrade.takeover import Takeover
 
 
 def notification_parts(
-    config: Config, process: Process, for_web: list[web.AbstractRouteDef]
+    config: Config, process: Process, for_web: list[web.AbstractRouteDef], takeover: Takeover
 ) -> list[Part]:
     """Return the parts, and add their routes to `for_web`. Raises ConfigError."""
     reader = EventReader(
@@ -45,7 +46,7 @@ def notification_parts(
     mailer = Mailer(own, tls, _password(own))
     dispatcher = Dispatcher(database, own, Webhooks(own, tls), mailer)
     wake = partial(asyncio.get_running_loop().call_soon_threadsafe, dispatcher.wake)
-    follower = ConsumerRunner(Watcher(database, own, wake), NewEvents(source, reader))
+    follower = ConsumerRunner(Watcher(database, own, wake, takeover), NewEvents(source, reader))
     standing = Standing(database, own, reader, follower, wake)
     for_web += Requests(database, own, standing, wake).routes()
     return [follower, dispatcher, standing]

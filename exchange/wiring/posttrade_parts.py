@@ -36,6 +36,7 @@ from posttrade.skipping import gap_routes
 from posttrade.store.caretaker import Caretaker
 from posttrade.store.source import StoreSource
 from posttrade.store.writer import StoreWriter
+from posttrade.takeover import Takeover
 
 if TYPE_CHECKING:
     from posttrade.archive.archiver import Supplement
@@ -53,11 +54,12 @@ def _server(config: Config, process: Process) -> PostTradeServer:
     counters: list[BusinessCounter] = []
     runners: list[ConsumerRunner] = []
     reports: list[Report] = []
+    takeover = _takeover(config, process)
     if config.store.enabled:
         from posttrade.ledger.fail_statements import StatingFollower  # noqa: PLC0415
 
-        ledger, connect = _ledger_writer(config), partial(_client, config, process)
-        store = store_writer(config)
+        ledger, connect = _ledger_writer(config, takeover), partial(_client, config, process)
+        store = store_writer(config, takeover)
         extent = _reader(config, process, store).extent
         counters.append(business := BusinessCounter(_of_store(config, process, store), extent))
         parts.append(of_store := ConsumerRunner(store, business))
@@ -67,15 +69,17 @@ def _server(config: Config, process: Process) -> PostTradeServer:
         runners.append(of_ledger)
         reports += map(report_of, (of_store, of_ledger) if config.holding_readers else ())
         parts.append(_caretaker(config, process, of_store))
-        for_web += ReportRoutes(store_location(config)).routes()
+        for_web += ReportRoutes(
+            store_location(config), lambda: takeover.behind(of_store.problem)
+        ).routes()
     if config.kafka.brokers:
         from exchange.wiring.kafka_bridge import kafka_bridge  # noqa: PLC0415
 
-        parts.append(follower(config, process, kafka_bridge(config, process)))
+        parts.append(follower(config, process, kafka_bridge(config, process, takeover)))
     if config.notifications.is_enabled:
         from exchange.wiring.notification_parts import notification_parts  # noqa: PLC0415
 
-        parts += notification_parts(config, process, for_web)
+        parts += notification_parts(config, process, for_web, takeover)
     if config.surveillance.enabled:
         from posttrade.surveillance.routes import alert_routes  # noqa: PLC0415
 
@@ -90,7 +94,9 @@ def _server(config: Config, process: Process) -> PostTradeServer:
         for_web += history.routes()
         for_operators += history.routes()
     if config.archive.is_configured:
-        archiver = archive_location.archiver(config, process, _supplements(config, process))
+        archiver = archive_location.archiver(
+            config, process, _supplements(config, process), takeover
+        )
         parts.append(archiver)
         if config.only_site:  # the archiver itself knows only the nodes of this site
             reports.append(report_of_archive(archiver))
@@ -103,7 +109,19 @@ def _server(config: Config, process: Process) -> PostTradeServer:
     )
     bind, names = config.bind("posttrade"), settings.http_names(config)
     port = gateway_port(config, process, for_web)
-    return PostTradeServer(bind, names, parts, for_operators, port, counters)
+    return PostTradeServer(bind, names, parts, for_operators, port, counters, takeover)
+
+
+def _takeover(config: Config, process: Process) -> Takeover:
+    nodes = EventReader(
+        process.client_id,
+        settings.node_addresses(config),
+        categories=Consumer.categories,
+        tls=settings.client_tls(config, process.name),
+        cluster_id=configured_exchange(config),
+        patience_s=5.0,
+    )
+    return Takeover(nodes)
 
 
 def _caretaker(config: Config, process: Process, of_store: ConsumerRunner) -> Part:
@@ -225,17 +243,17 @@ def _client(config: Config, process: Process, **callbacks: Any) -> ClusterClient
     )
 
 
-def store_writer(config: Config) -> StoreWriter:
+def store_writer(config: Config, takeover: Takeover | None = None) -> StoreWriter:
     firms = {each.account: each.firm for each in config.accounts}
-    return StoreWriter(store_location(config), store_zone(config), firms)
+    return StoreWriter(store_location(config), store_zone(config), firms, takeover)
 
 
-def _ledger_writer(config: Config) -> LedgerWriter:
+def _ledger_writer(config: Config, takeover: Takeover) -> LedgerWriter:
     from posttrade.clearing.state import Member  # noqa: PLC0415
     from posttrade.ledger.writer import LedgerWriter  # noqa: PLC0415
 
     members = [Member(each.account, each.firm, int(each.type)) for each in config.accounts]
-    return LedgerWriter(store_location(config), store_zone(config), members)
+    return LedgerWriter(store_location(config), store_zone(config), members, takeover)
 
 
 def _of_store(config: Config, process: Process, writer: StoreWriter | LedgerWriter) -> EventSource:

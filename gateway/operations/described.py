@@ -5,9 +5,11 @@ from __future__ import annotations
 from typing import Any
 
 from cluster.codec import GRANT, MEMBERS
+from cluster.confirmed_losses import confirmation_in
 from cluster.membership import change_text
 from cluster.replica import Action
 from oms.commands import CommandKind
+from oms.operators.confirmations import CONFIRMING
 from oms.operators.outcomes import Outcome
 from oms.operators.records import Record
 from oms.operators.table import command_text
@@ -18,13 +20,17 @@ def described(action: Action) -> dict[str, Any]:
     record, (kind, *fields) = Record(*action.record), action.command
     command = (CommandKind.GRANT_ROLE if kind == GRANT else kind, *fields)
     is_approved = kind == CommandKind.APPROVE_CHANGE and fields[1] and record.has_ended
+    reason = action.reason
+    if action.command == CONFIRMING and (confirmed := confirmation_in(reason)):
+        gap, reason = confirmed
+        record = record._replace(text=f"confirm-restore (events after {gap.kept})")
     return {
         "operator": action.operator,
         "certificate": action.certificate,
         "added_by": record.added_by or None,
         "action": record.text or (change_text if kind == MEMBERS else command_text)(command),
         "details": list(record.details),
-        "reason": action.reason,
+        "reason": reason,
         "outcome": record.outcome or None,
         "problem": record.problem or None,
         "change": record.change or None,

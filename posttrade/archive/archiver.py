@@ -20,7 +20,7 @@ from typing import Any, Final, NamedTuple, TypeAlias, TypeVar
 from cluster import system
 from cluster.codec import LogFacts, Standing
 from cluster.errors import ClientRefused, NoQuorum, Unreachable
-from cluster.gaps import Gaps
+from cluster.gaps import Gap, Gaps
 from cluster.replica import Action
 from cluster.retention.client import ArchiveClient, Holding, NodeFailure
 from cluster.retention.keeper import Archived
@@ -40,6 +40,7 @@ from posttrade.archive.manifest import (
 from posttrade.archive.reading import Archive
 from posttrade.consumer import Unavailable
 from posttrade.follower import FIRST_WAIT_S, LONGEST_WAIT_S
+from posttrade.takeover import LaterEvents, Takeover
 
 Supplement: TypeAlias = Callable[[int, int], Awaitable[dict[str, bytes]]]
 """Returns further files for the part with this first and last event. It may raise Unavailable."""
@@ -82,15 +83,19 @@ class Archiver:
         open_archive: Callable[[], Archive],
         nodes: ArchiveClient,
         supplements: Sequence[Supplement] = (),
+        takeover: Takeover | None = None,
     ) -> None:
         self.problem = ""
         self.end: Archived | None = None
         """The last report to the nodes."""
+        self._takeover = takeover
         self._settings, self._open_archive, self._nodes = settings, open_archive, nodes
         self._supplements = supplements
         self._drafts, self._noted = settings.folder / "draft", settings.folder / "last-part.json"
         self._thread = system.executor(1, self.name)
         self._last: Manifest | None = None
+        self._last_own: Manifest | None = None
+        """The same, unless a restored copy of this exchange has added parts."""
         self._behind = self._drafted = self._failures = self._flush_through = 0
         self._wait_s = FIRST_WAIT_S
         self._reported_s = self._advanced_s = system.monotonic()
@@ -176,7 +181,7 @@ class Archiver:
             self._check_nothing_is_gone(archive.location, archive.numbers())
             part = upload(self._drafts, draft, archive.storage)
             self._check_nothing_is_gone(archive.location, archive.numbers())
-            self._last = part
+            self._last = self._last_own = part
             self._note_part(archive.location, part)
             text = "archived part %d of %s: events %d to %d, %d bytes"
             logger.info(text, part.number, part.day, part.first_event, part.last_event, part.size)
@@ -209,22 +214,21 @@ class Archiver:
         self, archive: Archive, leader: LogFacts, holdings: Sequence[Holding]
     ) -> int:
         """Return the last archived event that the exchange has, too."""
-        if (last := self._last) is None:
+        self._last_own = last = self._last
+        if last is None:
             return 0
-        has_new_gap = leader.gaps != last.gaps
         if last.exchange_id == leader.cluster_id:
-            parts = await self._call(archive.parts) if has_new_gap else [last]
-            spans = history(parts, Gaps(leader.gaps))
-            while spans and spans[-1].last_event <= leader.last:
-                if await self._is_on_nodes(spans[-1], holdings):
-                    return spans[-1].last_event
-                if not has_new_gap:
-                    break
-                # A rescue has kept the entries of a leader that had been replaced.
-                part, end = spans[-1]
-                cut_back(spans, max(first for first, _ in part.epochs if first <= end) - 1)
-            if has_new_gap and not spans and leader.gaps[-1][0] < parts[0].first_event:
-                return leader.gaps[-1][0]  # the backup is older than the archive
+            parts = await self._call(archive.parts) if leader.gaps != last.gaps else [last]
+            own, copy = list(parts), await self._copy_in(last, leader)
+            while copy and own and _follows_other_restore(own[-1], leader):
+                own.pop()
+            after = await self._end_among(own, leader, holdings) if own else 0
+            if after is not None:
+                if self._takeover and after < last.last_event:
+                    later = _later_events(archive.location, parts, after, Gaps(leader.gaps), copy)
+                    await self._call(self._takeover.require, later)
+                self._last_own = own[-1] if own else None
+                return after
             if leader.standing is not Standing.LEADS:
                 raise NodeFailure("the leader is not ready")
         raise Unavailable(
@@ -232,6 +236,32 @@ class Archiver:
             f"{last.exchange_id} has not happened here. After a reset, give the exchange a new "
             "archive in [archive]; the old one stays as it is"
         )
+
+    async def _copy_in(self, last: Manifest, leader: LogFacts) -> Gap | None:
+        """The restore with which a copy of this exchange has continued in the archive."""
+        is_lost = Gaps(leader.gaps).around(last.last_event)
+        if not self._takeover or is_lost or not _follows_other_restore(last, leader):
+            return None
+        end = last.last_event, last.last_time_ns
+        return await self._call(self._takeover.copy_among, Gaps(last.gaps), *end)
+
+    async def _end_among(
+        self, parts: Sequence[Manifest], leader: LogFacts, holdings: Sequence[Holding]
+    ) -> int | None:
+        """The last event of these parts that the exchange has; None for another history."""
+        has_new_gap = not set(leader.gaps) <= set(parts[-1].gaps)
+        spans = history(parts, Gaps(leader.gaps))
+        while spans and spans[-1].last_event <= leader.last:
+            if await self._is_on_nodes(spans[-1], holdings):
+                return spans[-1].last_event
+            if not has_new_gap:
+                break
+            # A rescue has kept the entries of a leader that had been replaced.
+            part, end = spans[-1]
+            cut_back(spans, max(first for first, _ in part.epochs if first <= end) - 1)
+        if has_new_gap and not spans and leader.gaps[-1][0] < parts[0].first_event:
+            return leader.gaps[-1][0]  # the backup is older than the archive
+        return None
 
     async def _is_on_nodes(self, span: Span, holdings: Sequence[Holding]) -> bool:
         part, event_seq = span
@@ -264,7 +294,8 @@ class Archiver:
                 await self._report()
             if not self._behind:
                 is_wanted = draft.first and draft.first.first_event_seq <= self._flush_through
-                if is_wanted or draft.is_due(system.time_ns()):
+                ends_copy = draft.first and self._last_own is not self._last
+                if is_wanted or ends_copy or draft.is_due(system.time_ns()):
                     return
                 await asyncio.sleep(_POLL_S)
             if facts.standing is not Standing.FOLLOWS and system.monotonic() - chosen_s > _STAY_S:
@@ -272,7 +303,7 @@ class Archiver:
                 node_id, chosen_s = _best(holdings, first).node_id, system.monotonic()
 
     async def _report(self) -> None:
-        end, last = Archived(), self._last
+        end, last = Archived(), self._last_own
         if last is not None:
             end = Archived(
                 last.last_event, last.epochs[-1][1], last.last_time_ns, last.next_message
@@ -378,14 +409,15 @@ class Archiver:
             one.node_id: await self._nodes.query(one.node_id, _FEED, "status") for one in holdings
         }
         gaps = Gaps(next(iter(feeds.values()))["gaps"])
-        passed = gaps.at_or_before(self._last.next_message - 1) if self._last else 0
+        before = self._last_own
+        passed = gaps.at_or_before(before.next_message - 1) if before else 0
         wanted = gaps.number_after(passed)
         node_id, feed = min(
             feeds.items(),
             key=lambda each: (bool(each[1]["store_failed"]), max(wanted, each[1]["first"])),
         )
         number, count, lacks = max(wanted, feed["first"]), 0, part.lacks
-        if self._last and number > wanted:
+        if before and number > wanted:
             lacks += (f"the nodes no longer had the feed messages {wanted} to {number - 1}",)
         most_bytes = self._settings.part_bytes + 2 * draft.size_of(EVENTS)
         while (number := gaps.number_after(number - 1)) < end:
@@ -396,17 +428,34 @@ class Archiver:
                 raise NodeFailure(f"node {node_id} cannot read feed message {number}")
             await self._call(draft.write_frames, MESSAGES, [(number, messages)])
             number, count = number + len(messages), count + len(messages)
+        number = gaps.at_or_before(number - 1) + 1  # the jump may be that of a rehearsal
         return dataclasses.replace(
             part, feed_session=feed["session"], messages=count, next_message=number, lacks=lacks
         )
 
     async def _add_actions(self, draft: Draft, part: Manifest, node_id: int) -> Manifest:
-        since_ns = self._last.last_time_ns if self._last else 0
+        since_ns = self._last_own.last_time_ns if self._last_own else 0
         of_nodes = [Action(*each) for each in await self._nodes.actions(node_id)]
         recent = (one for one in of_nodes if since_ns < one.time_ns <= part.last_time_ns)
         actions = with_details(draft.actions.found, recent)
         await self._call(draft.write_frames, ACTIONS, actions)
         return dataclasses.replace(part, actions=len(actions))
+
+
+def _follows_other_restore(part: Manifest, leader: LogFacts) -> bool:
+    return any(resumed <= part.first_event for _, resumed in {*part.gaps} - {*leader.gaps})
+
+
+def _later_events(
+    location: str, parts: Sequence[Manifest], after: int, gaps: Gaps, copy: Gap | None
+) -> LaterEvents:
+    """The events that would no longer count if the archive continued behind event `after`."""
+    last, spans = parts[-1], history(parts)
+    gap = copy or gaps.around(last.last_event) or [*gaps][-1]
+    after = min(after, gap.kept)
+    events = sum(max(end - max(after, part.first_event - 1), 0) for part, end in spans)
+    destination = f"the archive {location}"
+    return LaterEvents(destination, gap, after, events, last.last_time_ns, is_of_copy=bool(copy))
 
 
 def _best(holdings: Sequence[Holding], event_seq: int) -> Holding:

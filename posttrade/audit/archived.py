@@ -183,8 +183,9 @@ def stretches_of(part: ArchivedPart) -> list[Stretch]:
 
 
 def stretch_with(parts: Iterable[ArchivedPart], event_seq: int) -> Stretch | None:
-    """The stretch with the leaf of an event. Raises Invalid."""
-    having = (part for part in parts if part.first_event <= event_seq <= part.last_event)
+    """The stretch with the leaf of an event, if possible one that counts. Raises Invalid."""
+    having = [part for part in parts if part.first_event <= event_seq <= part.last_event]
+    having.sort(key=lambda part: event_seq in part.lost)
     stretches = (stretch for part in having for stretch in stretches_of(part))
     return next((each for each in stretches if event_seq in each.events), None)
 

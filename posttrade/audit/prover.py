@@ -28,6 +28,8 @@ class Prover:
         self.is_lost = False
         """A restore or a rescue has lost the proved event."""
         self._nodes, self._parts = nodes, parts
+        self._is_in_tree = False
+        """The nodes count the event. They know of a restore before the archive does."""
 
     def inclusion(self, event_seq: int) -> Inclusion:
         why = Unavailable("the archive has no checkpoint that covers it")
@@ -40,7 +42,8 @@ class Prover:
         if stretch is None:
             raise type(why)(f"event {event_seq} cannot be proved: {why}")
         self.remarks = [f"the proof is from the archive, {stretch.part.title}"]
-        self.is_lost = isinstance(why, _Lost) or event_seq in stretch.part.lost
+        is_lost_in_archive = event_seq in stretch.part.lost and not self._is_in_tree
+        self.is_lost = isinstance(why, _Lost) or is_lost_in_archive
         if self.is_lost:
             self.remarks.append("the event took place, but a restore or a rescue has lost it")
         index, checkpoint = event_seq - stretch.tree.first_event, stretch.checkpoint
@@ -56,6 +59,7 @@ class Prover:
             raise NotKept(f"the first tree starts at event {trees[0].first_event}")
         if tree is None:
             raise _Lost("a restore or a rescue has lost or skipped it")
+        self._is_in_tree = True
         leaf, index = nodes.leaf(tree, event_seq), event_seq - tree.first_event
         checkpoint = self._signed(nodes, tree, last)
         path = TiledTree(checkpoint.size, partial(self._tile, nodes, tree)).inclusion_path(index)

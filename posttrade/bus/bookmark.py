@@ -10,6 +10,7 @@ from crc32c import crc32c
 from msgspec.structs import replace
 
 from cluster.codec import SHARD, pack, unpack
+from cluster.gaps import Gap
 from cluster.reader import Position, ReadBatch
 from oms.events import EventKind
 from posttrade.bus.records import FirstSide
@@ -24,6 +25,23 @@ class Span(msgspec.Struct, frozen=True, array_like=True):
     epoch: int
     first: int
     last: int
+
+
+class Restore(msgspec.Struct, frozen=True, array_like=True):
+    """An ExchangeRestored that the topics have, without its kind and owner."""
+
+    event_seq: int
+    time_ns: int
+    fields: tuple[bool, int, int, int]
+
+    @property
+    def gap(self) -> Gap:
+        return Gap(self.fields[1], self.event_seq)
+
+    def batch(self) -> ReadBatch:
+        event = int(EventKind.EXCHANGE_RESTORED), "", *self.fields
+        position = Position(number=self.event_seq)
+        return ReadBatch(0, self.time_ns, [(self.event_seq, event)], position, 0)
 
 
 class Bookmark(msgspec.Struct, frozen=True):
@@ -41,6 +59,8 @@ class Bookmark(msgspec.Struct, frozen=True):
     packed_side: bytes = b""
     """A FirstSide in msgpack, if the position is between the executions of one trade."""
     dead_letters: int = 0
+    restores: tuple[Restore, ...] = ()
+    """The latest ones in the history that the topics have, oldest first."""
 
     @property
     def position(self) -> Position | None:
@@ -55,9 +75,14 @@ class Bookmark(msgspec.Struct, frozen=True):
         self, batches: Iterable[ReadBatch], first_side: FirstSide | None, dead_letters: int
     ) -> Bookmark:
         """The bookmark after these batches, which have made so many further dead letters."""
-        spans, witness = list(self.spans), self.witness
+        spans, witness, restores = list(self.spans), self.witness, self.restores
         for _, time_ns, events, (_, epoch, number), _ in batches:
             is_restored = bool(events) and events[0][1][0] == EventKind.EXCHANGE_RESTORED
+            if is_restored:
+                event_seq, (_, _, is_rescue, kept, order_id, match_number, *_) = events[0]
+                restores += (
+                    Restore(event_seq, time_ns, (is_rescue, kept, order_id, match_number)),
+                )
             if spans and spans[-1].epoch == epoch and not is_restored:
                 spans[-1] = Span(epoch, spans[-1].first, number)
             else:
@@ -68,6 +93,7 @@ class Bookmark(msgspec.Struct, frozen=True):
             self,
             spans=tuple(spans[-SPANS_KEPT:]),
             witness=witness,
+            restores=restores[-SPANS_KEPT:],
             packed_side=pack(first_side) if first_side else b"",
             dead_letters=self.dead_letters + dead_letters,
         )
@@ -76,7 +102,8 @@ class Bookmark(msgspec.Struct, frozen=True):
         """The bookmark after a restore that has kept the events up to `kept`. The topics may end
         before that event, if an earlier restore had lost it."""
         spans = [Span(s.epoch, s.first, min(s.last, kept)) for s in self.spans if s.first <= kept]
-        return self._at(spans or [Span(0, kept, kept)])
+        restores = tuple(each for each in self.restores if each.event_seq <= kept)
+        return replace(self._at(spans or [Span(0, kept, kept)]), restores=restores)
 
     def moved(self, first_event: int) -> Bookmark:
         """The bookmark before the event at which an operator lets the bridge continue."""

@@ -9,14 +9,16 @@ from typing import TYPE_CHECKING, Any
 from msgspec.structs import replace
 
 from cluster import system
+from cluster.gaps import Gap, Gaps
 from cluster.reader import Position, ReadBatch
 from posttrade import DISTRIBUTION
-from posttrade.bus.bookmark import Bookmark, decode, encode
+from posttrade.bus.bookmark import Bookmark, Restore, decode, encode
 from posttrade.bus.formats import Topic
 from posttrade.bus.nodes import History, Nodes
 from posttrade.bus.records import KINDS, Record, Recorder, skipped
 from posttrade.bus.settings import BusSettings
 from posttrade.consumer import Consumer, Unavailable
+from posttrade.takeover import LaterEvents, Takeover
 
 if TYPE_CHECKING:
     from posttrade.bus.broker import Broker
@@ -35,7 +37,14 @@ class Bridge(Consumer):
 
     _recorder: Recorder
 
-    def __init__(self, settings: BusSettings, nodes: Nodes, timeout_s: float = 10.0) -> None:
+    def __init__(
+        self,
+        settings: BusSettings,
+        nodes: Nodes,
+        timeout_s: float = 10.0,
+        takeover: Takeover | None = None,
+    ) -> None:
+        self._takeover = takeover
         self._settings, self._nodes, self._timeout_s = settings, nodes, timeout_s
         self._id = system.token_hex(8)
         self._has_written = False
@@ -68,7 +77,11 @@ class Bridge(Consumer):
         )
         self._commit(records, replace(bookmark, bridge=self._id))
         if stored and (old := stored.position) and (new := bookmark.position) and old != new:
-            why = "for kafka.first_event" if records else "because a restore has lost events"
+            why = (
+                "for kafka.first_event"
+                if new.number > old.number
+                else "because a restore has lost events"
+            )
             logger.warning("kafka goes from event %d to %d %s", old.number, new.number, why)
         return bookmark.position
 
@@ -96,8 +109,9 @@ class Bridge(Consumer):
             broker.close()
 
     def on_lost_history(self, after: Position, sentence: str) -> None:
-        if self._nodes.history().gaps.around(after.number) is None:
-            raise Unavailable(self._other_history(after.number))
+        if self._nodes.history().gaps.around(after.number) or self._copy_in(self._bookmark):
+            return
+        raise Unavailable(self._other_history(after.number))
 
     def _commit(self, records: list[Record], bookmark: Bookmark) -> None:
         assert self._broker is not None
@@ -148,8 +162,17 @@ class Bridge(Consumer):
             )
 
     def _continuation(self, bookmark: Bookmark, history: History) -> tuple[Bookmark, list[Record]]:
-        """The bookmark in the nodes' present history, and the dead letter of a jump."""
+        """The bookmark in the nodes' present history, and the records that announce the move."""
+        records: list[Record] = []
+        is_ahead = bookmark.position and bookmark.position.number > history.last_event_seq
+        if is_ahead and (copy := self._copy_in(bookmark)):
+            assert self._broker is not None
+            self._require_confirmation(bookmark, copy.gap, is_of_copy=True)
+            # Its repetition makes consumers discard everything that the copy has published.
+            records = Recorder(self._broker.limits, self._nodes.symbols).records([copy.batch()])
+            bookmark = bookmark.rewound(copy.gap.kept)
         while (position := bookmark.position) and (gap := history.gaps.around(position.number)):
+            self._require_confirmation(bookmark, gap, is_of_copy=False)
             bookmark = bookmark.rewound(gap.kept)
         if bookmark.witness:
             event_seq, time_ns = bookmark.witness
@@ -159,16 +182,31 @@ class Bridge(Consumer):
                 raise Unavailable(self._other_history(event_seq))
         first, passed = self._settings.first_event, position.number if position else 0
         if first == bookmark.first_event or first <= passed + 1:
-            return replace(bookmark, first_event=first), []
+            return replace(bookmark, first_event=first), records
         if first > history.last_event_seq + 1 or history.gaps.around(first - 1):
             raise Unavailable(
                 f"kafka.first_event is {first}, and the exchange has no such event: choose one "
                 "that `exchange events read` shows"
             )
         if position is None:
-            return bookmark.moved(first), []
+            return bookmark.moved(first), records
         moved = replace(bookmark.moved(first), dead_letters=bookmark.dead_letters + 1)
-        return moved, [skipped(passed + 1, first - 1, system.time_ns())]
+        return moved, [*records, skipped(passed + 1, first - 1, system.time_ns())]
+
+    def _copy_in(self, bookmark: Bookmark) -> Restore | None:
+        """The restore with which a copy of this exchange has continued in the topics."""
+        if not (self._takeover and bookmark.witness and bookmark.restores):
+            return None
+        gap = self._takeover.copy_among((one.gap for one in bookmark.restores), *bookmark.witness)
+        return next((one for one in bookmark.restores if one.gap == gap), None)
+
+    def _require_confirmation(self, bookmark: Bookmark, gap: Gap, *, is_of_copy: bool) -> None:
+        if self._takeover and (position := bookmark.position):
+            events = Gaps(one.gap for one in bookmark.restores).count(gap.kept, position.number)
+            time_ns = bookmark.witness[1] if bookmark.witness else 0
+            topics = f"Kafka ({self._settings.topic_prefix}.*)"
+            later = LaterEvents(topics, gap, gap.kept, events, time_ns, is_of_copy=is_of_copy)
+            self._takeover.require(later)
 
     def _other_history(self, event_seq: int) -> str:
         return (

@@ -18,6 +18,7 @@ from posttrade.ledger import reading, schema
 from posttrade.ledger.schema import LedgerPosition, Page
 from posttrade.store.connect import connect
 from posttrade.store.database import Database, Location, Row
+from posttrade.store.lost_rows import set_aside
 from posttrade.store.schema import Dialect, Table
 
 CHECKPOINTS_KEPT: Final = 60
@@ -113,9 +114,15 @@ def save_checkpoint(database: Database, position: LedgerPosition) -> None:
 
 
 def cut_back(database: Database, latest: int) -> int:
-    """Return to the last checkpoint up to this event, or else to the start. Return its number."""
+    """Return to the last checkpoint up to this event, or else to the start. Return its number.
+    The rows that go or change are set aside."""
     query = f"SELECT * FROM {schema.CHECKPOINTS.name} WHERE event_seq <= ? ORDER BY event_seq DESC"
-    if (found := database.one(f"{query} LIMIT 1", (latest,))) is None:
+    found = database.one(f"{query} LIMIT 1", (latest,))
+    growing = schema.TRANSFERS, schema.PAGES, *schema.OF_HISTORY.values()
+    whole = schema.POSITION, schema.BALANCES, *schema.OF_STATE.values()
+    later = f"event_seq > {found[0] if found else 0}"
+    set_aside(database, [*((one, later) for one in growing), *((one, "1 = 1") for one in whole)])
+    if found is None:
         empty(database)
         return 0
     kept, (saved, tables) = int(found[0]), json.loads(found[1])

@@ -21,9 +21,10 @@ from posttrade.consumer import SkippingConsumer, Unavailable
 from posttrade.ledger import gaps, reading, saving
 from posttrade.ledger.schema import PAGE_TRANSFERS, LedgerPosition
 from posttrade.missed import Missed
-from posttrade.store import upkeep
+from posttrade.store import lost_rows, upkeep
 from posttrade.store.connect import connect, read_store
 from posttrade.store.database import Database, Location, StoreState
+from posttrade.takeover import LaterEvents, Takeover
 
 TRANSFERS_PER_COMMIT: Final = 1 << 16
 """Of a settlement run. The store's writer gets its turn between two commits."""
@@ -57,8 +58,13 @@ class LedgerWriter(SkippingConsumer):
     pause_s = 0.2
 
     def __init__(
-        self, location: Location, zone: tzinfo = UTC, members: Sequence[Member] = ()
+        self,
+        location: Location,
+        zone: tzinfo = UTC,
+        members: Sequence[Member] = (),
+        takeover: Takeover | None = None,
     ) -> None:
+        self._takeover = takeover
         self.gaps = Gaps()
         self.lacks_start = False
         self.last_event: tuple[int, int] | None = None
@@ -75,8 +81,11 @@ class LedgerWriter(SkippingConsumer):
         """The event and the trading day of the last checkpoint, or of the start of this writer."""
         self._facts: dict[str, Any] = {}
         self._fails_may_differ = True
+        self._is_followed = False
+        """Whether the nodes have continued behind the position, so the ledger has their history."""
 
     def open(self) -> Position | None:
+        self._is_followed = False
         database = self._database = connect(self._location, writes=True)
         database.begin()
         self._store = upkeep.prepare(database, str(self._zone))
@@ -108,7 +117,7 @@ class LedgerWriter(SkippingConsumer):
         self._store.check_exchange(self._location._replace(exchange_id=exchange_id))
 
     def write(self, batches: Sequence[ReadBatch]) -> None:
-        house, take = self._house, self._house.take
+        house, take, self._is_followed = self._house, self._house.take, True
         if self.lacks_start and not self._position.event_seq:
             for member in self._members:
                 house.state.members.put(member)
@@ -193,6 +202,7 @@ class LedgerWriter(SkippingConsumer):
             )
 
     def check(self) -> None:
+        self._is_followed = True
         if self._unsaved:
             with self._failures():
                 self._save(self._position, with_books=True)
@@ -242,7 +252,8 @@ class LedgerWriter(SkippingConsumer):
                 logger.warning("%s", gaps.sentence(self._gap))
         self._facts = facts
         is_outdated = self.open_items is None or self.open_items.gap != self._gap
-        if (self._fails_may_differ or is_outdated) and not self._house.is_settling:
+        is_due = self._is_followed and (self._fails_may_differ or is_outdated)
+        if is_due and not self._house.is_settling:
             places = self._position.event_seq, (state.last_run, self._last_loan)
             self.open_items = OpenItems(*places, open_fails(state), absent_shares(state), self._gap)
             self._fails_may_differ = False
@@ -254,15 +265,27 @@ class LedgerWriter(SkippingConsumer):
 
     def on_lost_history(self, after: Position, sentence: str) -> None:
         """If the checkpoint is lost too, as after a rescue, the source says so again."""
-        gap = self.gaps.around(after.number)
-        if gap is None and not any(each.kept >= after.number for each in self.gaps):
+        database, takeover, is_of_copy = self._begin(), self._takeover, False
+        passed, time_ns = lost_rows.gaps_in(database), self._position.time_ns
+        database.commit()  # no lock is held while the nodes are asked
+        if gap := self.gaps.around(after.number):
+            latest = gap.kept
+        elif gap := next((each for each in self.gaps if each.kept >= after.number), None):
+            latest = after.number - 1
+        elif takeover and (gap := takeover.copy_among(passed, after.number, time_ns)):
+            latest, is_of_copy = gap.kept, True
+        else:
             raise Unavailable(
                 f"the ledger in {self._location} has events that this exchange never had, as "
                 f"after `exchange reset` ({sentence}). Copy what you need of it, and run "
                 "`exchange store rebuild --force`"
             )
+        if takeover and (is_of_copy or self._location.postgres):
+            name = f"the ledger in {self._location}"
+            amount = passed.count(latest, after.number), time_ns
+            takeover.require(LaterEvents(name, gap, latest, *amount, is_of_copy=is_of_copy))
         database = self._begin()
-        kept = saving.cut_back(database, gap.kept if gap else after.number - 1)
+        kept = saving.cut_back(database, latest)
         database.commit()
         logger.warning(
             "a restore or a rescue has lost event %d: the ledger continues behind event %d",

@@ -10,6 +10,7 @@ from typing import Any, Final
 
 from cluster.codec import Refusal
 from cluster.errors import ClientRefused
+from cluster.gaps import Gap
 from cluster.reader import EventReader, Position, ReadBatch
 from oms.accounts.entitlements import ActionKind
 from oms.events import (
@@ -27,6 +28,7 @@ from posttrade.notifications.database import Database, now_ms, position_of
 from posttrade.notifications.messages import Alert, Message, Topic
 from posttrade.notifications.outbox import Outbox
 from posttrade.notifications.settings import NotificationSettings
+from posttrade.takeover import LaterEvents, Takeover
 
 _OF_ACCOUNTS: Final[dict[int, tuple[Topic, Callable[[int, int, Any], Message]]]] = {
     **dict.fromkeys(FILLS, (Topic.FILLS, messages.fill)),
@@ -185,15 +187,33 @@ class Watcher(Consumer):
     """Senders and users' requests wait for each transaction."""
 
     def __init__(
-        self, database: Database, settings: NotificationSettings, on_queued: Callable[[], object]
+        self,
+        database: Database,
+        settings: NotificationSettings,
+        on_queued: Callable[[], object],
+        takeover: Takeover | None = None,
     ) -> None:
+        self._takeover = takeover
         self._database, self._settings, self._on_queued = database, settings, on_queued
 
     def open(self) -> Position | None:
         with self._database.transaction() as db:
             return position_of(db)
 
+    def _require_confirmation(self, takeover: Takeover, gap: Gap) -> None:
+        """A receiver cannot be asked what it has, and the file of a backup does not know it."""
+        with self._database.transaction() as db:
+            query = f"SELECT count(*) FROM destinations WHERE {_CONFIRMED}"
+            if not (count := db.execute(query).fetchone()[0]):
+                return
+            db.execute("UPDATE state SET doubts = max(doubts, 1)")  # the queue may have lost events
+        receivers = f"the webhooks and mail addresses of members ({count:,})"
+        takeover.require(LaterEvents(receivers, gap, gap.kept, 0, detail="all notifications"))
+
     def write(self, batches: Sequence[ReadBatch]) -> None:
+        for seq, event in (batch.events[0] for batch in batches if batch.events):
+            if self._takeover and event[0] == EventKind.EXCHANGE_RESTORED:
+                self._require_confirmation(self._takeover, Gap(decode(event).last_event_seq, seq))
         with self._database.transaction() as db:
             outbox = Outbox(db, self._settings, now_ms())
             reactions = Reactions(db, outbox)

@@ -63,8 +63,8 @@ def _interrupt(database: Database) -> None:
 
 
 class ReportRoutes:
-    def __init__(self, location: Location) -> None:
-        self._location = location
+    def __init__(self, location: Location, has_lost_events: Callable[[], object] = bool) -> None:
+        self._location, self._has_lost_events = location, has_lost_events
         self._turns = asyncio.Semaphore(MEMBERS_AT_ONCE)
         self._asking: list[str] = []
         """The account of each question of a web user that runs or waits."""
@@ -78,6 +78,8 @@ class ReportRoutes:
 
     async def _for_member(self, request: web.Request) -> web.Response:
         question, values = await _asked(request, OF_ONE_ACCOUNT)
+        if self._has_lost_events():
+            raise Refusal(503, "the exchange's records wait for an operator: try again later")
         try:
             async with asyncio.timeout(MEMBER_TIMEOUT_S), self._turn(values["account"]):
                 with contextlib.closing(_Reading(self._location, question, values)) as reading:

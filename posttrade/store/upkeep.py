@@ -10,6 +10,7 @@ from posttrade.consumer import Unavailable
 from posttrade.store import schema as tables
 from posttrade.store.connect import connect
 from posttrade.store.database import Database, Location, StoreState
+from posttrade.store.lost_rows import set_aside
 from posttrade.store.mapping import bust_marks
 from posttrade.store.schema import MIGRATIONS, OF_EVENTS, ORDER_STATE, TABLES, VERSION, Dialect
 from posttrade.store.views import code_rows, views
@@ -75,15 +76,18 @@ def discard(location: Location, time_zone: str) -> None:
         database.commit()
 
 
-def cut_back(database: Database, state: StoreState, kept: int) -> None:
-    """Undo all events after number `kept`, which ends a log entry."""
+def cut_back(database: Database, state: StoreState, kept: int) -> str:
+    """Undo all events after number `kept`, which ends a log entry. Return the start of the names of
+    the tables that keep their rows."""
     # The store has no event between two epochs, so it cannot know the epoch of a number there.
     between = "SELECT min(event_seq_before) FROM epochs WHERE event_seq > ?"
     (before,) = database.one(between, (kept,)) or (None,)
     kept = kept if before is None else min(kept, before)
+    columns = dict.fromkeys(OF_EVENTS, "event_seq") | {tables.ORDERS: "last_event_seq"}
+    aside = set_aside(database, ((table, f"{name} > {kept}") for table, name in columns.items()))
     if kept < state.first_event_seq:
         empty(database, state.time_zone)
-        return
+        return aside
     # A store that returns into a gap stays before it, because the lost events were not read.
     skipped = "SELECT min(first_event_seq) FROM gaps WHERE event_seq > ?"
     kept = min(kept, (_number(database, skipped, kept) or kept + 1) - 1)
@@ -102,6 +106,7 @@ def cut_back(database: Database, state: StoreState, kept: int) -> None:
     latest = "SELECT time_ns FROM order_events ORDER BY event_seq DESC LIMIT 1"
     (time_ns,) = database.one(latest) or (state.first_time_ns,)
     save_state(database, state._replace(epoch=epoch, event_seq=kept, time_ns=time_ns, carry=""))
+    return aside
 
 
 def _last(columns: str, condition: str = "") -> str:

@@ -14,12 +14,13 @@ from cluster.reader import Position, ReadBatch
 from posttrade.consumer import SkippingConsumer, Unavailable
 from posttrade.missed import Missed
 from posttrade.same_history import foreign_store
+from posttrade.store import lost_rows, upkeep
 from posttrade.store import schema as tables
-from posttrade.store import upkeep
 from posttrade.store.connect import connect
 from posttrade.store.database import Database, Location, Row, StoreState
 from posttrade.store.mapping import KINDS, ORDER_CHANGES, Carry, Mapper, Memory
 from posttrade.store.values import compact_json
+from posttrade.takeover import LaterEvents, Takeover
 
 logger = logging.getLogger(__name__)
 
@@ -33,8 +34,13 @@ class StoreWriter(SkippingConsumer):
     most_events = 20_000
 
     def __init__(
-        self, location: Location, zone: tzinfo = UTC, firms: Mapping[str, str] | None = None
+        self,
+        location: Location,
+        zone: tzinfo = UTC,
+        firms: Mapping[str, str] | None = None,
+        takeover: Takeover | None = None,
     ) -> None:
+        self._takeover, self._counted = takeover, (0, 0, "")
         self.gaps = Gaps()
         """The events that restores and rescues have lost."""
         self.lacks_start = False
@@ -134,24 +140,44 @@ class StoreWriter(SkippingConsumer):
 
     def on_lost_history(self, after: Position, sentence: str) -> None:
         database, state = self._begin()
+        start = "SELECT event_seq_before FROM epochs ORDER BY event_seq DESC LIMIT 1"
+        (before_epoch,), passed = database.one(start) or (0,), lost_rows.gaps_in(database)
+        database.commit()  # no lock is held while the nodes are asked
+        takeover, is_of_copy = self._takeover, False
         if (gap := self.gaps.around(after.number)) is not None:
             kept = gap.kept
-        elif any(each.kept >= after.number for each in self.gaps):
+        elif gap := next((each for each in self.gaps if each.kept >= after.number), None):
             # A rescue has kept a replaced leader's entries in place of those of its successor.
-            start = "SELECT event_seq_before FROM epochs ORDER BY event_seq DESC LIMIT 1"
-            (kept,) = database.one(start) or (0,)
+            kept = before_epoch
+        elif takeover and (gap := takeover.copy_among(passed, after.number, state.time_ns)):
+            kept, is_of_copy = gap.kept, True
         else:
             # The mark makes every reader refuse the store, also while the nodes are stopped.
+            database, state = self._begin()
             marked = json.loads(state.carry or "{}") | {"is_foreign": True}
             upkeep.save_state(database, state._replace(carry=compact_json(marked)))
             database.commit()
             raise foreign_store(self._location, sentence)
-        upkeep.cut_back(database, state, kept)
+        if takeover and (is_of_copy or self._location.postgres):
+            amount = passed.count(kept, after.number), state.time_ns
+            later = LaterEvents(str(self._location), gap, kept, *amount, is_of_copy=is_of_copy)
+            takeover.require(later._replace(detail=self._trades_and_busts(kept, after.number)))
+        database, state = self._begin()
+        aside = upkeep.cut_back(database, state, kept)
         database.commit()
         logger.warning(
-            "%s has discarded its events after %d up to %d, which a restore or a rescue has lost",
-            *(self._location, kept, after.number),
+            "%s has discarded its events after %d up to %d, which a restore or a rescue has lost. "
+            "Their rows are in the tables %s*",
+            *(self._location, kept, after.number, aside),
         )
+
+    def _trades_and_busts(self, kept: int, last: int) -> str:
+        """A waiting writer counts them once, because that reads the whole tables."""
+        if self._counted[:2] != (kept, last):
+            database, _ = self._begin()
+            self._counted = kept, last, lost_rows.trades_and_busts(database, kept)
+            database.commit()
+        return self._counted[2]
 
     def close(self) -> None:
         database, self._database = self._database, None

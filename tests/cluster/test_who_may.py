@@ -210,6 +210,7 @@ MAY_ASK: Final = {
     "currency": WITH_A_ROLE | {"node"},
     "commits": WITH_A_ROLE | {"node"},
     "operators": WITH_A_ROLE | {"node"},
+    "losses": WITH_A_ROLE | {"node"},
     "nodes": WITH_A_ROLE | {"node"},
     "change_nodes": {"operator"},
     "cpu": WITH_A_ROLE | {"node"},

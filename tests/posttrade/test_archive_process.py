@@ -121,6 +121,7 @@ async def test_an_archive_replays_every_moment_and_outlives_a_restore(tmp_path):
         shutil.rmtree((data / FILE_NAME).parent)
         shutil.copytree(early, (data / FILE_NAME).parent)
         await lab.start()
+        await lab.verb("confirm-restore", "--yes")
         await lab.trade(30)
         end = await lab.flush()
         # A revaluation after the last event changes the nodes' present state.

@@ -1,0 +1,46 @@
+"""The losses that an operator has confirmed, as the log records them. Pure.
+
+A restored backup of a release runs under that release's rules, which have no command for this. So
+the confirmation is the reason of an operator's action, which all rules record.
+"""
+
+from __future__ import annotations
+
+import re
+from collections.abc import Iterable
+from typing import Final, NamedTuple
+
+from cluster.codec import REASON_LENGTH
+from cluster.gaps import Gap
+from cluster.membership import Membership
+from cluster.replica import Action
+from cluster.service import Command
+
+_REASON: Final = re.compile(r"confirm-restore ([0-9]{1,19}) ([0-9]{1,19})(?:: (.*))?", re.DOTALL)
+
+
+class Losses(NamedTuple):
+    """A node's answer to the query ("losses",). It names no person and no reason."""
+
+    promoted_after: list[int]
+    """The last event that each promotion has kept."""
+    confirmed: list[tuple[Gap, Command]]
+    """The gap that each confirmation names, and the command that has carried it."""
+
+
+def confirming_reason(gap: Gap, reason: str) -> str:
+    """The reason of the action that confirms a gap. It ends with the operator's own."""
+    return f"confirm-restore {gap.kept} {gap.resumed}{reason and f': {reason}'}"[:REASON_LENGTH]
+
+
+def confirmation_in(reason: str) -> tuple[Gap, str] | None:
+    """The arguments of `confirming_reason`; None for any other text."""
+    found = _REASON.fullmatch(reason)
+    return None if found is None else (Gap(int(found[1]), int(found[2])), found[3] or "")
+
+
+def losses_of(membership: Membership | None, actions: Iterable[Action]) -> Losses:
+    promotions = membership.promotions if membership else ()
+    named = ((confirmation_in(each.reason), each.command) for each in actions)
+    confirmed = [(found[0], command) for found, command in named if found]
+    return Losses([each.kept_event_seq for each in promotions], confirmed)

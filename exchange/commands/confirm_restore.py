@@ -1,0 +1,111 @@
+"""confirm-restore: let the destinations outside the data folder follow this exchange."""
+
+from __future__ import annotations
+
+from typing import Any, Final
+
+import click
+
+from cluster import system
+from cluster.confirmed_losses import confirming_reason
+from cluster.errors import ClientRefused
+from cluster.gaps import Gap
+from exchange.commands.events import event_reader
+from exchange.commands.nodes import act_or_fail, reason
+from exchange.commands.options import Failed, acting_verb, cli, confirm, reraised, yes_option
+from exchange.config.file import Config
+from exchange.output import joined, report, say, wants_json, warn
+from exchange.records.posttrade_status import post_trade_status
+from oms.operators.confirmations import CONFIRMING
+
+_LOOK_EVERY_S: Final = 0.2
+_PATIENCE_S: Final = 20.0
+_OUTSIDE: Final = ("store", "clearing", "kafka", "archive", "notifications")
+"""The parts of the post-trade process that may write outside the data folder."""
+
+Parts = dict[str, dict[str, Any]]
+
+
+@acting_verb(cli, "confirm-restore", "exchange confirm-restore")
+@yes_option
+def confirm_restore(config: Config, yes: bool) -> None:
+    """Confirm the loss of later events after a restore or a rescue.
+
+    PostgreSQL, Kafka and the archive may have events that this exchange lacks, and webhooks and
+    mail may have reported them. The post-trade process then writes nothing there. This command
+    shows what each destination would lose, and lets all of them continue. Run it only on the real
+    exchange, never in a rehearsal. See docs/restores.md.
+    """
+    with reraised(ClientRefused, Failed):
+        latest = [*system.run(event_reader(config, None).gaps())][-1:]
+        parts, unknown = _parts_at_rest(config, latest[0].resumed if latest else 1)
+    waiting = {name: part["later_events"] for name, part in parts.items() if "later_events" in part}
+    for name in unknown:
+        cause = parts[name]["problem"] or "it has not reached its destination yet"
+        warn(f"it is not known what {name} would lose, and a confirmation covers it too: {cause}")
+    gaps = {Gap(*each["gap"]) for each in waiting.values()}.union(latest if unknown else ())
+    facts = {"confirmed": sorted(gaps), "destinations": waiting, "unknown": unknown}
+    if not gaps:
+        report(facts | {"still_waiting": []}, "no destination waits for a confirmation")
+        return
+    for name, each in waiting.items():
+        click.echo(f"{name}: {each['text']}", err=wants_json())
+    click.echo(
+        "The store keeps the rows of these events in tables aside_*, and the archive keeps its "
+        "parts. Consumers of Kafka, webhooks and mail are told that the events are void, which "
+        "cannot be taken back.",
+        err=wants_json(),
+    )
+    confirm(yes, "Is this the real exchange, and are these events lost?", "nothing was confirmed")
+    own_reason = reason()
+    for gap in sorted(gaps):
+        click.get_current_context().meta["reason"] = confirming_reason(gap, own_reason)
+        act_or_fail(config, CONFIRMING)
+    left = _still_waiting(config)
+    if left:
+        say(f"{joined(left)} still waited after {_PATIENCE_S:.0f} s: see `exchange status`")
+    continuing = [name for name in waiting if name not in left]
+    text = f"confirmed; continuing: {joined(continuing)}" if continuing else "confirmed"
+    report(facts | {"still_waiting": left}, text)
+
+
+def _parts(config: Config) -> Parts | None:
+    if (address := config.addresses.posttrade) is None:
+        return {}
+    status = system.run(post_trade_status(address, 0))
+    if not status["reachable"]:
+        return None
+    return {name: part for name, part in status["parts"].items() if name in _OUTSIDE}
+
+
+def _parts_at_rest(config: Config, resumed: int) -> tuple[Parts, list[str]]:
+    """The parts, and the names of those that neither wait for a confirmation nor have reached the
+    events from `resumed` on. A process that has just started needs a moment for one of the two."""
+    deadline_s = system.monotonic() + _PATIENCE_S
+    while True:
+        parts, is_late = _parts(config), system.monotonic() > deadline_s
+        if parts is not None:
+            end = system.run(event_reader(config, None).extent()).end.number
+            unknown = [
+                name
+                for name, part in parts.items()
+                if not ("later_events" in part or part.get("drafted"))
+                and not resumed <= part["event_seq"] <= end
+            ]
+            if is_late or all(parts[name]["problem"] for name in unknown):
+                return parts, unknown
+        if is_late:
+            raise Failed(
+                f"the post-trade process does not answer at {config.addresses.posttrade}, and only "
+                "it knows what each destination would lose: start it, and repeat the command"
+            )
+        system.sleep(_LOOK_EVERY_S)
+
+
+def _still_waiting(config: Config) -> list[str]:
+    deadline_s = system.monotonic() + _PATIENCE_S
+    while True:
+        left = [name for name, part in (_parts(config) or {}).items() if "later_events" in part]
+        if not left or system.monotonic() > deadline_s:
+            return left
+        system.sleep(_LOOK_EVERY_S)

@@ -1,0 +1,10 @@
+"""The command that carries an operator's confirmation of a loss (cluster/confirmed_losses.py)."""
+
+from __future__ import annotations
+
+from typing import Final
+
+from oms.commands import ChangeAccounts, CommandKind
+
+CONFIRMING: Final = ChangeAccounts(CommandKind.CHANGE_ACCOUNTS, ())
+"""It changes nothing under any rules, and the operations page may not give it."""
