@@ -90,6 +90,11 @@ class ArchivedMoments:
         if not (started := [part for part in self.parts if part.first_time_ns <= time_ns]):
             raise BackupError(f"{text} is before the start of {self._place}. Name a later time")
         part = max(started, key=lambda each: (min(each.last_time_ns, time_ns), each.number))
+        # A rehearsal may have written parts while the exchange was only stopped.
+        for (before, last), (after, _) in pairwise(history(self.parts)):
+            is_between = before.last_time_ns <= time_ns < after.first_time_ns
+            if is_between and last == before.last_event == after.first_event - 1:
+                part = before
         if time_ns > part.last_time_ns:
             later = next((one for one in self.parts if one.number == part.number + 1), None)
             if part.number + 1 in self.unreadable or (later and later.missing_events):

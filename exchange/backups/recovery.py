@@ -80,7 +80,7 @@ def recovered(
             _DISK.make_directory(parent)
             folder = stack.enter_context(scratch_folder(parent))
             with closing(_Replay(backup, manifest, moments.archive, folder)) as replay:
-                replay.check_is_same_history(moments.parts, moment)
+                replay.check_is_same_history(moments.parts, spans or [moment])
                 for span in spans:
                     replay.add(span)
                 result = replay.finish()
@@ -135,10 +135,10 @@ class _Replay:
 
     # --- the backup and the archive ---
 
-    def check_is_same_history(self, parts: Sequence[archived.Manifest], moment: Span) -> None:
+    def check_is_same_history(self, parts: Sequence[archived.Manifest], way: list[Span]) -> None:
         """An exchange that was reset has the same id and the same numbers, at other times."""
         last, backup_ns = self._manifest.event_seq, self._start.time_ns
-        for part in parts[: parts.index(moment.part) + 1]:
+        for part, _ in way:
             is_too_late = part.last_event <= last and part.last_time_ns > backup_ns
             if is_too_late or (part.first_event > last and part.first_time_ns < backup_ns):
                 raise self._other_history()

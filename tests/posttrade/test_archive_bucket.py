@@ -62,6 +62,7 @@ async def test_a_locked_bucket_keeps_every_day(s3_server, secret_file, tmp_path)
             "retention_days = 1\nwarn_after_s = 3\npart_bytes = 4096"
         )
         await lab.start()
+        await lab.verb("backup", tmp_path / "backup")
         await lab.trade(60)
         archive = lab.archive
         await wait_for(lambda: len(archive.numbers()) > 1, "an open day has parts", 30, 0.1)
@@ -104,4 +105,8 @@ async def test_a_locked_bucket_keeps_every_day(s3_server, secret_file, tmp_path)
         assert numbers == [*range(1, parts[-1].next_message)]
         assert (parts[0].commands_after, parts[-1].commands_after > 0) == (None, True)
         facts = await lab.verb("replay", f"s3://{name}/ours")
+        assert (facts["event_seq"], facts["state_hash"]) == state
+        words = "--archive", f"s3://{name}/ours", "--time", "latest", "--yes"
+        await lab.verb("reset", "--yes")
+        facts = await lab.verb("restore", tmp_path / "backup", *words)
         assert (facts["event_seq"], facts["state_hash"]) == state

@@ -14,13 +14,21 @@ from zoneinfo import ZoneInfo
 
 import pytest
 from archive_lab import NODES, Lab, archive_lab, invoke
-from support.embedded import entered, new_embedded_exchange, own_loop, started, verb
+from support.embedded import (
+    EmbeddedExchange,
+    entered,
+    new_embedded_exchange,
+    own_loop,
+    started,
+    verb,
+)
 from support.web_lab import Key, WebLab
 
 from cluster import system
 from cluster.server.http_library import aiohttp
 from cluster.storage.disk import RealDisk
 from cluster.storage.event_store import stored_records
+from exchange.config.file import load
 from exchange.records.archive_location import open_archive
 from gateway.login.codes import code_at
 from harness.local import WITH_POST_TRADE, WITH_WEB
@@ -162,6 +170,18 @@ def test_machines_that_restore_their_own_node_get_the_same_one(past, tmp_path):
     names = [name for name in one if name.parts[0] != "wal"]
     assert {name.suffix for name in names} == {".snapshot", ".evt", ".cmd", ".messages"}
     assert [one[name] for name in names] == [other[name] for name in names]
+
+
+async def test_a_node_that_was_restored_to_a_later_moment_is_refused(past, tmp_path):
+    for node, moment in (1, past.noon[0]), (2, past.noon[0]), (3, past.end):
+        words = "--node", node, "--no-gateways", "--at", moment, "--yes"
+        assert invoke(*words_for(past, tmp_path, *words))[0] == 0
+    lab = Lab(exchange := EmbeddedExchange(load(tmp_path / "exchange.toml")))
+    async with started(exchange, "node-1", "node-2"):
+        await lab.trade(200)
+        exchange.spawn("node-3")
+        await asyncio.sleep(1)
+        assert "it has another log entry" in (await exchange.command("status")).stdout
 
 
 def test_an_interrupted_replay_leaves_nothing_and_can_be_repeated(past, tmp_path):
@@ -321,6 +341,30 @@ async def test_a_recovery_follows_earlier_restores_and_can_be_taken_back(tmp_pat
         assert (await lab.verb("archive", "verify", "--replay"))["problems"] == []
 
 
+async def test_a_recovery_leaves_out_what_a_rescue_has_lost(tmp_path):
+    async with archive_lab(tmp_path / "x", ARCHIVE) as lab:
+        data = lab.config.data_dir
+        await lab.start()
+        await lab.verb("backup", tmp_path / "backup")
+        await lab.trade(6)
+        await lab.local.wait_until_level()
+        await lab.local.terminate("node-1")
+        await lab.trade(6)
+        lost = await lab.flush()
+        await lab.stop()
+        for node in 2, 3:
+            shutil.rmtree(data / f"node-{node}")
+            await lab.verb("rescue", data / "node-1", "--as", node, "--yes")
+        await lab.start()
+        await lab.trade(6)
+        end, events = await lab.flush(), await lab.events()
+        assert lost not in [each[0] for each in events]
+        await loses_all_disks(lab)
+        await lab.verb("restore", tmp_path / "backup", "--time", "latest", "--yes")
+        await lab.start()
+        assert [each for each in await lab.events() if each[0] <= end] == events
+
+
 async def test_a_backup_that_is_newer_than_the_archive_is_the_latest_moment(tmp_path):
     async with archive_lab(tmp_path / "x", ARCHIVE) as lab:
         await lab.start()
@@ -373,6 +417,9 @@ async def test_only_the_secrets_of_the_backup_that_still_hold_come_back(tmp_path
             await lab.verb("users", "revoke", "--key", cat.key_id)
             dans_secret, _ = await enrols(dan)
             eve = await web.add_user("eve")
+            order = {"symbol": "AAPL", "side": "BUY", "quantity": 1, "price": 90}
+            assert (await web.ask(ann, "POST", "/v1/orders", order)).status == 201
+            orders = (await web.ask(ann, "GET", "/v1/orders")).body
             await lab.verb("approvals", "require", 2)
             await exchange.command("users", "add", "fay", "--account", "ACC1")
             await lab.flush()
@@ -404,8 +451,9 @@ async def test_only_the_secrets_of_the_backup_that_still_hold_come_back(tmp_path
                 (False, False),
                 (False, False),
             ]
-            await asyncio.sleep(90)
-            step = int(system.time()) // 30
+            assert (await web.ask(ann, "GET", "/v1/orders")).body == orders
+            await asyncio.sleep(31)  # a restore uses up the codes that a gateway accepts then
+            step = int(system.time()) // 30 + 1
             assert (await logs_in(tom, code_at(toms_secret, step))).status == 200
             assert (await logs_in(dan, code_at(dans_secret, step))).status == 401
             assert (await logs_in(dan)).status == 401
