@@ -400,6 +400,7 @@ async def test_a_backup_is_restored_without_the_personal_data_that_were_erased_l
         await opened.check_rules(RULES_VERSION)
 
 
+@pytest.mark.long
 @AT_ANY_DATE
 async def test_the_archive_continues_the_backup_into_long_work_and_over_an_upgrade(
     tmp_path: Path, monkeypatch: pytest.MonkeyPatch
