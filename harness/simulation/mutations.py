@@ -28,9 +28,11 @@ from cluster.consensus.raft import RaftCore
 from cluster.identity import Introductions
 from cluster.leadership import Leadership
 from cluster.replica import Replica
-from cluster.sites import promotion, second_disks
+from cluster.sites import member as site_member
+from cluster.sites import promotion, safety, second_disks
 from cluster.sites.fence import Grantor, Lease
 from cluster.sites.member import SiteMember
+from cluster.sites.safety_keeper import SafetyKeeper
 from cluster.sites.second_disks import SecondDisks
 from cluster.sites.witness import Witness
 from cluster.snapshots import node_storage
@@ -850,6 +852,34 @@ SITES = (
         second_disks,
         "quorum_of",
         always(1),
+    ),
+    _of_sites(
+        "sites: a new witness counts later",
+        "the old site has leases of a witness that the promoted site does not know",
+        site_member,
+        "depends_on_other_site",
+        always(False),
+    ),
+    _of_sites(
+        "sites: a longer lease counts later",
+        "the old site has a longer lease than the promoted site waits for",
+        SafetyKeeper,
+        "follow",
+        edited("min(each.lease_s for each in values)", "self.wanted.lease_s"),
+    ),
+    _of_sites(
+        "sites: the promotion waits for the log's lease",
+        "a witness that has restarted waits only for the lease of its file",
+        Grantor,
+        "allow",
+        edited("self._started_s + WAIT_FACTOR * lease_s", "0.0"),
+    ),
+    _of_sites(
+        "sites: the former witness is asked",
+        "a site that has dropped its witness by force misses a promotion",
+        safety,
+        "witnesses_of",
+        edited("former.witness if former else None", "None"),
     ),
     _of_sites(
         "sites: the numbers jump",

@@ -13,7 +13,7 @@ from cluster.codec import Refusal, pack, unpack
 from cluster.core import NodeCore
 from cluster.errors import Superseded, Unreachable
 from cluster.interface import AppliedBatch
-from cluster.settings import WaitForDisk
+from cluster.settings import Address, WaitForDisk
 from cluster.sites.fence import WITNESS, Fence, write_fence
 from cluster.sites.link import Answer, name_of
 from cluster.sites.losses import Loss, LostEvent, read_loss
@@ -34,6 +34,10 @@ CLUSTER_ID: Final = "simulated"
 LEASE_S: Final = 1
 OPERATOR: Final = -1
 """The sender of the questions of `exchange promote`; further operators have lower numbers."""
+FIRST_WITNESS: Final = Address("simulated", 1)
+SPARE_WITNESS: Final = Address("simulated", 2)
+"""A second witness, to which an operator can move. It has the links of the first."""
+_SPARE: Final = -100
 _FOLDER: Final = Path("witness")
 _TIMEOUT_S: Final = 0.3
 _ANSWERS: Final = (EventKind.ORDER_ACCEPTED, EventKind.ORDER_REJECTED)
@@ -135,6 +139,13 @@ class Questions:
     first: int | None = None
     """A node that answers before all others."""
 
+    def __post_init__(self) -> None:
+        self._spare = SimulatedWitness(self.world)
+
+    @staticmethod
+    def target_at(witness: Address) -> int:
+        return WITNESS if witness == FIRST_WITNESS else _SPARE
+
     def ask(
         self,
         sender: int,
@@ -159,7 +170,7 @@ class Questions:
         def arrive() -> None:
             if not self._passes(sender, target):
                 return
-            if target == WITNESS:
+            if target not in self.nodes:
                 respond()
             elif (node := self.nodes[target]).is_up and node.runtime is not None:
                 node.runtime.run(respond)
@@ -172,13 +183,15 @@ class Questions:
         return 0.0 if target == self.first else self.world.rng.uniform(0.001, 0.015)
 
     def _passes(self, sender: int, target: int) -> bool:
+        target = WITNESS if target == _SPARE else target
         blocked = {} if self.ignores_fabric else self.fabric.blocked
         is_blocked = (sender, target) in blocked or (target, sender) in blocked
         return not is_blocked and (sender, target) not in self.cut
 
     def _answer(self, target: int, question: Question) -> Answer | None:
         node = self.nodes.get(target)
-        host = self.witness.process if node is None else (node.site if node.is_up else None)
+        witness = self._spare if target == _SPARE else self.witness
+        host = witness.process if node is None else (node.site if node.is_up else None)
         if host is None:
             return None
         try:
@@ -196,10 +209,12 @@ class NodeLinks:
     """cluster.sites.member.Asker of one life of a node."""
 
     questions: Questions
-    node: Member
+    node: SiteNode
 
     def ask_later(self, target: int, question: Question, done: Callable[[Answer], None]) -> None:
         assert self.node.runtime is not None
+        if (witness := self.node.site.safety.witnesses.get(target)) is not None:
+            target = self.questions.target_at(witness)
         self.questions.ask(self.node.node_id, self.node.runtime, target, question, done)
 
     def close(self) -> None:
@@ -218,6 +233,8 @@ class SiteChecks(Watch):
         """Those that a leader has reported while it was set to wait for the second site."""
         self.listed: dict[int, Event] = {}
         """All that `exchange lost` has listed."""
+        self.is_forced = False
+        """Whether an operator is giving up the wait for the second site."""
 
     def stamped(self, member: Member, time_ns: int) -> None:
         """Once a promoted site has taken an order, no node of an older history takes one."""
@@ -232,8 +249,11 @@ class SiteChecks(Watch):
 
     def applied(self, member: Member, batch: AppliedBatch) -> None:
         """No number has a second meaning."""
-        core, waits = member.core, member.settings.site_rules.wait_for_disk is WaitForDisk.ALWAYS
-        is_promised = waits and core is not None and core.is_ready and core.members.current.is_level
+        core, is_promised = member.core, False
+        if core is not None and core.is_ready and not self.is_forced:
+            now = core.members.current
+            rules = now.safety[-1] if now.safety else member.settings.site_rules
+            is_promised = rules.wait_for_disk is WaitForDisk.ALWAYS and now.is_level
         for event_seq, event in enumerate(batch.events, batch.first_event_seq):
             if self._events.setdefault(event_seq, event) != event:
                 raise Violation(f"event {event_seq} is another one on node {member.node_id}")

@@ -1,7 +1,7 @@
 """A run with two sites: hand-overs and disasters follow each other, among faults of single nodes.
 
 The operator is the real procedure of `exchange promote`. It is interrupted, repeated, and run twice
-at once.
+at once. The question of `exchange sites set` changes the settings meanwhile.
 """
 
 from __future__ import annotations
@@ -13,18 +13,22 @@ from itertools import permutations, product
 from typing import Final, NamedTuple, TypeAlias
 
 from cluster.consensus.raft import use_clock
+from cluster.membership import Safety
 from cluster.settings import SiteRules, WaitForDisk
 from cluster.sites import promotion
 from cluster.sites.fence import WITNESS
 from cluster.sites.link import Answer
 from cluster.sites.losses import is_complete, most_complete
+from cluster.sites.messages import SetSafety
 from harness.simulation.gateway import Gateway
 from harness.simulation.network import Fabric, Faults
-from harness.simulation.options import NOWHERE, SESSIONS, Options
+from harness.simulation.options import SESSIONS, Options
 from harness.simulation.site_world import (
     CLUSTER_ID,
+    FIRST_WITNESS,
     LEASE_S,
     OPERATOR,
+    SPARE_WITNESS,
     NodeLinks,
     Questions,
     SimulatedWitness,
@@ -80,8 +84,9 @@ class SiteRun:
             snapshot_after_bytes=rng.choice((8_000, 1 << 30, 1 << 30)),
             sites=SITES,
             site_rules=SiteRules(LEASE_S, mode),
-            witness=NOWHERE if self._has_witness else None,
+            witness=FIRST_WITNESS if self._has_witness else None,
         )
+        self._safety = Safety(options.nodes.witness, LEASE_S, mode)
         use_clock(world.time)
         self._checks = SiteChecks(world)
         self._fabric = Fabric(world, tuple(SITES), Faults(rng.choice((0.0005, 0.005)), 0.002))
@@ -129,6 +134,8 @@ class SiteRun:
             steps.insert(rng.randrange(2), rng.choice((None, None, another)))
         for plot in steps:
             yield from self._until(self._is_whole, "both sites have the log")
+            self._has_faults = self._checks.is_forced = False
+            yield from self._set(self._safety)
             self._has_faults = not self._is_plain and rng.random() < 0.7
             yield rng.uniform(0.3, 0.6)
             yield from self._hand_over() if plot is None else self._disaster(plot)
@@ -197,6 +204,9 @@ class SiteRun:
         elif chance < 0.8:
             peer = rng.choice([other for other in SITES if other != node.node_id])
             self._fabric.break_link(node.node_id, peer)
+        elif chance < 0.9:
+            witness = self._safety.witness and rng.choice((FIRST_WITNESS, SPARE_WITNESS))
+            self._ask_to_set(Safety(witness, rng.choice((1, 2)), rng.choice(list(WaitForDisk))))
         elif self._witness.process is not None:
             self._witness.lose_power(rng.choice((0.01, 0.3, 1.5)))
 
@@ -211,11 +221,37 @@ class SiteRun:
     # --- the operator ---
 
     def _request(self, *, forces: bool = False) -> promotion.Request:
+        safety = self._safety_at(self._other)
+        has_witness = (safety or self._safety).witness is not None
         return promotion.Request(
-            CLUSTER_ID, self._other, SITES, self._has_witness, 1, forces=forces
+            CLUSTER_ID, self._other, SITES, has_witness, 1, forces=forces, safety=safety
         )
 
-    def _operate(self, operator: int, steps: Steps, steps_max: int) -> None:
+    def _safety_at(self, site: str) -> Safety | None:
+        logs = (node.core.members.current for node in self._at(site) if node.core is not None)
+        newest = max(logs, key=lambda each: (len(each.promotions), each.serial), default=None)
+        return newest.safety[-1] if newest and newest.safety else None
+
+    def _ask_to_set(self, new: Safety, *, forces: bool = False) -> None:
+        if (before := self._safety_at(self._active)) is None:
+            return
+        self.world.note("operator: sites set %s%s", new, " --force" * forces)
+        self.world.count("changes of the settings")
+        question = SetSafety(CLUSTER_ID, before, new, forces, False, "operator", "")
+        for node in self._at(self._active):
+            self._questions.ask(OPERATOR, Life(self.world), node.node_id, question, lambda _: None)
+
+    def _set(self, new: Safety, *, forces: bool = False) -> Script:
+        """Repeat the question until the active site has the change. Some plots prevent it."""
+        for _ in range(20):
+            if (self._safety_at(self._active) or self._safety).plain == new:
+                return
+            self._ask_to_set(new, forces=forces)
+            yield 0.1
+
+    def _operate(
+        self, operator: int, steps: Steps, steps_max: int, safety: Safety | None = None
+    ) -> None:
         """Run a procedure in the background. It is killed after `steps_max` steps."""
         self._operators += 1
         life = Life(self.world)
@@ -234,7 +270,9 @@ class SiteRun:
                 found: dict[int, Answer] = {}
                 for target, question in step.items():
                     done = partial(collect, found, len(step), left, target)
-                    self._questions.ask(operator, life, target, question, done)
+                    witness = safety.witness if safety and target == WITNESS else None
+                    asked = target if witness is None else self._questions.target_at(witness)
+                    self._questions.ask(operator, life, asked, question, done)
 
         def collect(
             found: dict[int, Answer], count: int, left: int, target: int, one: Answer
@@ -248,7 +286,7 @@ class SiteRun:
     def _promote(self, operator: int, forces: bool, steps_max: int) -> None:
         note, request = partial(self.world.note, "operator: %s"), self._request(forces=forces)
         steps = promotion.promote(request, lambda _: None, note, self._rng.randrange)
-        self._operate(operator, steps, steps_max)
+        self._operate(operator, steps, steps_max, request.safety)
 
     def _repeat(self, attempt: Callable[[int], None]) -> Script:
         """Run the command again until the other site takes orders. Faults end meanwhile."""
@@ -443,6 +481,40 @@ class SiteRun:
             yield 0.02
         self._afterwards = lambda: iter((LEASE_S,))
 
+    def _cut_during(self, new: Safety) -> Script:
+        """The leader takes a change before it notices that the link is cut."""
+        self._ask_to_set(new)
+        yield from self._cut_sites()
+        yield 0.6
+
+    def _witness_moves(self) -> Script:
+        yield from self._cut_during(self._safety._replace(witness=SPARE_WITNESS))
+
+    def _lease_grows(self, *, is_stored: bool) -> Script:
+        """The witness then restarts with the shorter lease of its file."""
+        longer = self._safety._replace(lease_s=3 * LEASE_S)
+        if is_stored:
+            yield from self._set(longer)
+            yield 0.5
+        yield from self._cut_during(longer)
+        yield 3 * _ALL_EXPIRED_S if is_stored else _ALL_EXPIRED_S
+        self._cut_witness(self._old)
+        self._witness.lose_power(0.001)
+
+    def _forced_without_witness(self) -> Script:
+        """The old site is cut off and continues by force. Only its link to the witness returns."""
+        self._has_faults, self._checks.is_forced = False, True
+        self._cut_witness(self._old)
+        yield from self._cut_sites()
+        yield 2 * _ALL_EXPIRED_S
+        yield from self._set(Safety(None, LEASE_S, WaitForDisk.NEVER), forces=True)
+        for node in self._old:
+            node.crash(power_loss=False)
+            node.start()
+        yield from self._until(lambda: self._leads(self._active), "the forced site takes orders")
+        self._questions.cut.clear()
+        yield 0.5
+
     def _nothing(self) -> Script:
         self._forces = True
         yield 0.0
@@ -491,6 +563,10 @@ PLOTS: Final = (
     Plot("the witness is cut off first", SiteRun._witness_then_link),
     Plot("one node keeps the link", SiteRun._one_node_keeps_the_link),
     Plot("suspended", SiteRun._suspended),
+    Plot("the witness moves", SiteRun._witness_moves),
+    Plot("the lease grows", partial(SiteRun._lease_grows, is_stored=False)),
+    Plot("the lease has grown", partial(SiteRun._lease_grows, is_stored=True)),
+    Plot("the settings are forced", SiteRun._forced_without_witness, _ALWAYS),
     Plot("none, but forced", SiteRun._nothing, WaitForDisk.WHILE_CONNECTED),
 )
 """The seeds take them in turn. In the first turn a run has nothing else."""

@@ -26,6 +26,10 @@ PLOT_THAT_NOTICES = {
     "sites: the longest log": "power, orders wait",
     "sites: wait for the disks": "power, orders wait",
     "sites: one disk is not enough": "the longest log is away",
+    "sites: a new witness counts later": "the witness moves",
+    "sites: a longer lease counts later": "the lease grows",
+    "sites: the promotion waits for the log's lease": "the lease has grown",
+    "sites: the former witness is asked": "the settings are forced",
     "sites: the numbers jump": "power",
     "sites: the auction": "power",
 }
@@ -55,6 +59,7 @@ def test_disasters_among_faults():
     said: list[str] = []
     facts = run_campaign(SEEDS, 2, said.append)
     assert not facts["violations"], "\n".join(said)
+    assert facts["work"]["changes of the settings"] > 20
     for what in ("hand-overs of a site", "promotions interrupted", "failures of the witness"):
         assert facts["work"][what] > 20, facts["work"]
     assert facts["work"]["events lost with a site"] > 1_000
