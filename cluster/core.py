@@ -18,6 +18,7 @@ from cluster import system
 from cluster.access import Grant, Names
 from cluster.applier import Applier, CommandKeeper
 from cluster.consensus.epochs import Site
+from cluster.consensus.founding import Founding
 from cluster.consensus.member import Consensus
 from cluster.gaps import Gaps
 from cluster.hash_points import StateHashes
@@ -50,6 +51,7 @@ class SitePart(Site, WaitingSite, Protocol):
     def answer_port(self, value: Any, names: Names | None, *, has_roles: bool) -> object: ...
     def status(self) -> dict[str, Any]: ...
     def warnings(self) -> list[str]: ...
+    def waits_for(self) -> str: ...
 
 
 class NodeCore:
@@ -130,6 +132,10 @@ class NodeCore:
         )
         self.upgrades = Upgrades(self.replica, self.membership, lambda: self.members.current)
         self._rng = rng or system.chance()
+        is_copy = marker is not None and not may_vote
+        self.founding = Founding(
+            settings, self.members, self.replica, self.membership, is_copy=is_copy
+        )
         self.raft: Consensus = Consensus(
             settings,
             storage,
@@ -142,6 +148,7 @@ class NodeCore:
             on_change=self._role_changed,
             on_fatal=on_fatal,
             may_vote=may_vote,
+            founding=self.founding,
             set_voter=self._set_voter,
             derived=applier.derived,
             replay=replay,
@@ -232,6 +239,11 @@ class NodeCore:
         """Whether this node takes clients. Its role follows the consensus by one tick, and only a
         node that had the role drops its clients and their commands when it is deposed."""
         return self.role is NodeRole.LEADER and self.raft.is_ready
+
+    @property
+    def waits_for(self) -> str:
+        """Why this node's log must not lead, and the remedy; "" if nothing is known."""
+        return self.founding.waits_for or ("" if self.site is None else self.site.waits_for())
 
     @property
     def gaps(self) -> Gaps:

@@ -11,6 +11,7 @@ import json
 import logging
 import os
 from collections.abc import Callable, Collection, Mapping
+from contextlib import suppress
 from pathlib import Path
 from typing import Any, Final, NamedTuple
 
@@ -52,6 +53,21 @@ def read_learned(folder: Path) -> Learned | None:
             f"{path} is not used ({error}). The nodes replace it if one of those in exchange.toml "
             "answers; otherwise copy it from another machine"
         ) from error
+
+
+def node_folders(folder: Path) -> list[Path]:
+    """Return the folders of nodes in a data folder, without those that were renamed."""
+    return sorted(each for each in folder.glob("node-*") if each.name[len("node-") :].isdigit())
+
+
+def read_copy(folder: Path, cluster_id: str) -> Learned | None:
+    """Return the latest of the copies that the nodes keep in their own folders below `folder`."""
+    copies = []
+    for node_folder in node_folders(folder):
+        with suppress(ValueError):
+            if (found := read_learned(node_folder)) and cluster_id in ("", found.cluster_id):
+                copies.append(found)
+    return max(copies, key=lambda each: each.membership.serial, default=None)
 
 
 def keep_learned(folder: Path, new: Learned) -> None:

@@ -7,7 +7,7 @@ do not belong together refuse each other with a text that names both sides.
 
 from __future__ import annotations
 
-from collections.abc import Callable
+from collections.abc import Callable, Collection
 from dataclasses import dataclass
 from random import Random
 from typing import Any, Final, NamedTuple, Protocol
@@ -229,6 +229,16 @@ class Introductions:
                 "that was traded on. `exchange verify` on both shows where they diverge"
             )
 
+    def has_other_history(self, peer_id: int) -> bool:
+        """Whether this log has since committed another entry than a peer had when they met."""
+        if (theirs := self.met.get(peer_id)) is None or self.is_void(theirs.committed[0]):
+            return False
+        try:
+            self._check_history(theirs.committed, is_committed=True)
+        except PeerMismatch:
+            return True
+        return False
+
     @property
     def warnings(self) -> list[str]:
         """Settings that differ between peers but are allowed."""
@@ -286,3 +296,8 @@ def rules_text(oldest: int, newest: int) -> str:
 def listed(members: tuple[int, ...]) -> str:
     """Numbers of nodes in a sentence."""
     return ", ".join(map(str, members))
+
+
+def nodes_text(nodes: Collection[int]) -> str:
+    """The same with the noun: "node 4", "nodes 4, 5"."""
+    return f"node{'s' * (len(nodes) > 1)} {listed(tuple(sorted(nodes)))}"

@@ -64,7 +64,11 @@ def unrecorded_loss(journal: Journal, term: int) -> Loss | None:
     index = journal.last_index
     while index > journal.first_index and batch_payload(journal.entry(index)[0]) is None:
         index -= 1
-    last_term = journal.term_at(index) or 0
+    return loss_between(journal.term_at(index) or 0, term)
+
+
+def loss_between(last_term: int, term: int) -> Loss | None:
+    """Return the loss that a node of `term` proves, whose last batch is of `last_term`."""
     if last_term and last_term % SECOND == 0:
         return Loss.RESTORE
     if term - last_term >= TERM_STEP and term % SECOND >= _HALF:

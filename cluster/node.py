@@ -219,10 +219,11 @@ class Node:
         self.stop()
 
     def _keep_members(self) -> None:
-        """Let the other processes of this machine know the nodes at their next start."""
+        """Let the other processes of this machine know the nodes at their next start. The copy in
+        this node's folder stands in for a damaged file."""
         if self._has_replayed and (membership := self.core.replica.membership) is not None:
-            folder = self.settings.data_dir.parent
-            keep_in_background(folder, Learned(self.core.cluster_id, membership))
+            for folder in (self.settings.data_dir.parent, self.settings.data_dir):
+                keep_in_background(folder, Learned(self.core.cluster_id, membership))
 
     def _removed(self, why: str) -> None:
         if not self._stopped.done():
@@ -258,7 +259,9 @@ class Node:
             answer = self._read(sink, request)
         return _guarded(answer) if isinstance(answer, Generator) else answer
 
-    def _carry_out(self, request: tuple[Any, ...]) -> int:
+    def _carry_out(self, request: tuple[Any, ...]) -> int | str:
+        if request == ("bootstrap",):
+            return self.core.founding.waive()
         if request == ("snapshot",):
             return self.core.snapshots.take()
         if request == ("check",):
@@ -383,8 +386,10 @@ class Node:
             "clock_error_ms": clock.error_ms,
             "monitoring_answers": self._http.answers,
             "monitoring_s": round(self._http.used_s, 6),
+            "waits_for": core.waits_for,
+            "can_bootstrap": core.founding.can_be_waived,
             "warnings": [
-                *filter(None, [self._space.refusal, keeper and keeper.warning]),
+                *filter(None, [core.waits_for, self._space.refusal, keeper and keeper.warning]),
                 *self._holds.warnings,
                 *clock.warnings,
                 *(() if core.site is None else core.site.warnings()),
@@ -410,7 +415,7 @@ def _site_member(storage: NodeStorage, runtime: LiveRuntime, core: NodeCore) -> 
     return SiteMember(core, storage, runtime, links_of(core))
 
 
-_REQUESTS: Final = (("snapshot",), ("check",), ("transfer",))
+_REQUESTS: Final = (("snapshot",), ("check",), ("transfer",), ("bootstrap",))
 """Queries that start something."""
 
 
@@ -450,4 +455,4 @@ _READS: Final[dict[str, Callable[[Node], Any]]] = {
 def known_queries(service: type[Service]) -> list[str]:
     """Return the names of all queries to a node."""
     of_service = (*service.queries, *service.operator_queries)
-    return [*_READS, *of_service, "mark", "change_nodes", "transfer", "snapshot", "check"]
+    return [*_READS, *of_service, "mark", "change_nodes", *(name for (name,) in _REQUESTS)]

@@ -14,6 +14,7 @@ from cluster.identity import listed
 LAG_S_MAX: Final = 5.0
 """An observer or a site that lacks older entries counts as behind."""
 _OF_OBSERVER: Final = ("connected", "lag_entries", "lag_s")
+_DIFFERS: Final = "has_other_entries"
 
 Facts = dict[str, Any]
 
@@ -40,6 +41,7 @@ def topology(
             "site": next((name for name, nodes in sites.items() if node in nodes), None),
             "source_id": sources.get(node),
             **{key: reports.get(str(node), {}).get(key) for key in _OF_OBSERVER},
+            **({_DIFFERS: True} if reports.get(str(node), {}).get(_DIFFERS) else {}),
         }
         for node in sorted(best.get("observer_ids", observer_ids))
     ]
@@ -71,7 +73,7 @@ def _site(
     site["connected"] = sum(bool(each["connected"]) for each in own)
     for key in ("lag_entries", "lag_s"):
         site[key] = min((each[key] for each in own if each[key] is not None), default=None)
-    return site
+    return site | ({_DIFFERS: True} if any(_DIFFERS in each for each in own) else {})
 
 
 def is_plain(facts: Facts) -> bool:
@@ -96,6 +98,10 @@ def lines(facts: Facts) -> Iterator[str]:
     yield "; ".join(filter(None, [version_text(facts), voters])) + upgrade
     for site in facts["sites"]:
         state = "active" if site["is_active"] else f"waits; {_lag_text(site)}"
+        if (named := (facts["witness"] or {}).get("later_site")) and site["is_active"]:
+            state = f"active in an outdated log; the orders have moved to site {named}"
+        elif named == site["name"]:
+            state = "has taken over"
         yield f"site {site['name']} (nodes {listed(tuple(site['nodes']))}): {state}"
     for each in facts["observers"]:
         source = f"follows node {each['source_id']}; " if each["source_id"] else ""
@@ -112,6 +118,8 @@ def _lag_text(part: Facts) -> str:
 
 
 def _disk_text(part: Facts) -> str:
+    if _DIFFERS in part:
+        return "its disk has entries that the voters lack"
     if (entries := part["lag_entries"]) is None:
         return "its lag is unknown"
     if not entries:

@@ -133,7 +133,7 @@ KINDS: Final = (
         Format.UNCHECKED,
         *(Backup.LEFT_OUT, Restore.ABSENT, Rescue.NOT_COPIED, Reset.SET_ASIDE),
     ),
-    Kind("the latest promotion that the witness knows of", ("witness/fence*",), *_TRANSIENT),
+    Kind("the active site, as the witness knows it", ("witness/fence*",), *_TRANSIENT),
     Kind(
         "since when a FIX gateway's site takes orders",
         tuple(f"{folder}/site-epoch" for folder in _FIX),
@@ -299,6 +299,12 @@ KINDS: Final = (
         ("nodes.json", "nodes.json.tmp"),
         Format.UNCHECKED,
         *(Backup.LEFT_OUT, Restore.SET_ASIDE, Rescue.KEPT, Reset.SET_ASIDE),
+    ),
+    Kind(
+        "a node's copy of that list",
+        ("node-*/nodes.json", "node-*/nodes.json.tmp"),
+        Format.UNCHECKED,
+        *(Backup.LEFT_OUT, Restore.ABSENT, Rescue.NOT_COPIED, Reset.SET_ASIDE),
     ),
     Kind(
         "a node's signing key, checkpoints and tiles",

@@ -7,16 +7,21 @@ folder. A gateway records in its folder which exchange its stores belong to.
 from __future__ import annotations
 
 import logging
+import os
+from contextlib import suppress
 from dataclasses import replace
 from pathlib import Path
 from typing import Final
 
 from cluster import admin, system
 from cluster.codec import CodecError, pack, unpack
+from cluster.directory import FILE_NAME as NODES_FILE
+from cluster.directory import node_folders, read_learned
 from cluster.server.small_files import write_file
 from cluster.server.tls import TlsError, client_context, node_name
 from cluster.settings import TlsSettings
 from cluster.snapshots.install import checked
+from cluster.storage.day_files import HEADER_BYTES
 from cluster.storage.disk import RealDisk
 from cluster.storage.marker import find_marker
 from cluster.storage.segment import JournalError
@@ -44,6 +49,47 @@ def configured_exchange(config: Config) -> str:
         if marker is not None and marker.identity.cluster_id:
             return marker.identity.cluster_id
     return ""
+
+
+def _exchange_with_log(folder: Path) -> str | None:
+    """The exchange whose log a node's folder has: "" if it names none, None if it has no log."""
+    try:
+        marker = find_marker(RealDisk(), folder / "wal") if (folder / "wal").is_dir() else None
+        if marker is not None and marker.identity.cluster_id:
+            return marker.identity.cluster_id
+        if (learned := read_learned(folder)) is not None:
+            return learned.cluster_id
+        has_events = any(each.stat().st_size > HEADER_BYTES for each in folder.glob("*/*.evt"))
+    except (JournalError, OSError, ValueError):  # damaged, or readable only by the node's user
+        return ""
+    return "" if has_events else None
+
+
+def local_log(config: Config, node_id: int) -> str:
+    """Return what shows that this exchange has had a log, among the folders beside that of a node;
+    "" if nothing does. `exchange reset` sets all of it aside."""
+    data, own = config.data_dir, config.cluster.id
+    others = (each for each in node_folders(data) if each.name != f"node-{node_id}")
+    found = {folder: _exchange_with_log(folder) for folder in others}
+    for path in (data / each.name / FILE_NAME for each in config.processes()):
+        if path.match("gateway-*/*") and os.path.exists(path):
+            found[path.parent] = noted_exchange(path)
+    with suppress(ValueError):
+        learned = read_learned(data)
+        found[data / NODES_FILE] = None if learned is None else learned.cluster_id
+    known = [
+        path for path, its in found.items() if its is not None and (not own or its in ("", own))
+    ]
+    if not known:
+        return ""
+    remedy = "Bring back the nodes' folders, or restore a backup"
+    if any(each.match("node-*") for each in known):
+        remedy = (
+            "Keep these folders: they may be the only copy. If `exchange nodes` has replaced this "
+            f"node, copy {NODES_FILE} from the folder of a present node or from another machine "
+            f"into {data}, and start again"
+        )
+    return f"{data} has {', '.join(each.name for each in known)} of its earlier log. {remedy}"
 
 
 def exchange_of_gateway(config: Config, name: str) -> str:

@@ -271,6 +271,7 @@ class Supervisor:
             if time.monotonic() - told_s > _PROGRESS_S:
                 told_s = time.monotonic()
                 print(f"waiting for {', '.join(waits) or 'a leader'}", file=sys.stderr)
+                await self._explain_wait()
             await self._stopped_within(LATE_POLL_S if self._was_ready else READY_POLL_S)
         self._was_ready = True
         if self._has_traders:
@@ -289,6 +290,13 @@ class Supervisor:
             waits = [name for name in waits if name in late]
         await self._stop.wait()
         return 0
+
+    async def _explain_wait(self) -> None:
+        """Print why the nodes elect no leader, if they know."""
+        nodes = {each.number: each.http for each in self._processes if each.kind is NODE}
+        reasons = (status.get("waits_for") for status in (await node_statuses(nodes)).values())
+        for sentence in dict.fromkeys(filter(None, reasons)):
+            print(sentence, file=sys.stderr)
 
     async def _stands_by(self, waits: list[str]) -> bool:
         """Whether the nodes of this site have caught up with the other site, which takes orders."""

@@ -21,7 +21,9 @@ GROUPS: Final = {
     ),
     "Regulators": "export reference short-codes",
     "Cluster": "doctor status top trace nodes transfer roll upgrade snapshot hash monitoring",
-    "Recovery": "backup backup-key verify restore rescue confirm-restore replay reset skip-gap",
+    "Recovery": (
+        "backup backup-key verify restore rescue confirm-restore replay reset bootstrap skip-gap"
+    ),
     "Second site": "sites promote lost rejoin",
     "Run one process": "node gateway marketdata posttrade operations witness process healthcheck",
     "Test the exchange": "kill bench simulate",

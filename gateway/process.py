@@ -276,11 +276,17 @@ class GatewayProcess(ABC, Generic[Settings]):
             advice = " Each gateway needs its own id"
         elif code is Refusal.NOT_KEPT:
             advice = f" {self.if_events_are_gone}"
-        elif code in _AHEAD:
+        elif code is Refusal.OTHER_HISTORY:
             advice = (
-                f" {self.settings.data_dir} is newer than the data of the nodes, as "
-                "after a backup was restored, or belongs to another exchange: move it away and "
+                f" {self.settings.data_dir} is newer than the data of the nodes, and has reports "
+                "that a restore, a rescue or a promotion has undone: move it to DATA/aside, and "
                 "start this gateway again; FIX clients log on with ResetSeqNumFlag(141)=Y"
+            )
+        elif code is Refusal.NOT_YET:
+            advice = (
+                f" {self.settings.data_dir} is newer than the data of the nodes, which show no "
+                "restore, rescue or promotion. Keep it: the nodes may have lost their log. See "
+                "docs/runbooks.md, The voters have another history"
             )
         return advice
 

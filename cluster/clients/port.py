@@ -687,9 +687,9 @@ class ClientConnection(TcpConnection):
             self._refuse(
                 Refusal.NOT_YET,
                 f"event {self.hello.from_event_seq - 1} {NOT_YET}, the last one is "
-                f"{last_event_seq}: the client is ahead of this exchange. After a reset of the "
-                "exchange, the gateways' folders must be empty too (docs/runbooks.md, Reset the "
-                "exchange)",
+                f"{last_event_seq}: the client is ahead of this exchange. The nodes have lost "
+                "their log, or the client was left out of a reset (docs/runbooks.md, The voters "
+                "have another history)",
             )
             return
         host, position = self._host, self.hello.from_event_seq - 1

@@ -23,6 +23,7 @@ from typing import Final
 from cluster.clock import NodeClock
 from cluster.consensus import guard
 from cluster.consensus.disk_gate import DiskGate
+from cluster.consensus.founding import Founding
 from cluster.consensus.raft import RaftCore
 from cluster.identity import Position
 from cluster.runtime import Message, Network
@@ -249,9 +250,10 @@ class Elections:
 
     So a node without its own voter's marker (storage/marker.py) asks every other member for its
     position. It becomes a voter when its disk has every entry that any of them had, and it has
-    given up its vote in every term that any of them had seen. A new cluster is no special case: its
-    members meet, none has entries, and all become voters. `set_voter(may_vote)` durably writes or
-    removes the marker.
+    given up its vote in every term that any of them had seen. Unless it has heard a leader, it also
+    needs the permission of `founding`, as the members of a new cluster do. `set_voter(may_vote)`
+    durably writes or removes the marker, and `site_may_lead()` is False while an election is of no
+    use.
     """
 
     def __init__(
@@ -266,6 +268,8 @@ class Elections:
         may_vote: bool,
         set_voter: Callable[[bool], None],
         schedule_tick: Callable[[], None],
+        founding: Founding | None = None,
+        site_may_lead: Callable[[], bool] = lambda: True,
     ) -> None:
         self.may_vote = may_vote
         self.campaigns = 0
@@ -277,6 +281,8 @@ class Elections:
         self._clock = clock
         self._set_voter = set_voter
         self._schedule_tick = schedule_tick
+        self._founding, self._site_may_lead = founding, site_may_lead
+        self._has_heard_leader = False
         self._votes = guard.VoteCount()
         self._positions: dict[int, tuple[int, Position]] = {}
         """Without the right to vote: term and end of log of each member that has answered."""
@@ -303,7 +309,7 @@ class Elections:
             self._cut_off_until_s = now_s
         if self._gate.hangs or self._gate.holds_vote_request or not self._may_stand(now_s):
             return
-        if self._timer.starts_round(now_s):
+        if self._site_may_lead() and self._timer.starts_round(now_s):
             question = self._position("pre_vote", self._core.term + 1)
             for peer_id in self._network.connected:
                 self._clock.ask(peer_id)  # the peer's time arrives before its pre-vote
@@ -373,8 +379,12 @@ class Elections:
 
     # --- the right to vote ---
 
-    def ask_for_positions(self) -> None:
+    def ask_for_positions(self, now_s: float) -> None:
         """Without the right to vote: ask the members that have not answered yet."""
+        if self._founding is not None:
+            last = self._journal.last_term, self._journal.last_index
+            is_free = self.may_vote or self._has_heard_leader
+            self._founding.note(last, None if is_free else self._positions, now_s)
         for peer_id in self._timer.others:
             if not self.may_vote and peer_id not in self._positions:
                 self._network.send(peer_id, {"type": "position_request"})
@@ -382,7 +392,13 @@ class Elections:
     def _covers_all(self, last: Position) -> bool:
         """Whether all members have answered, and a log that ends at `last` has their entries."""
         heard = self._positions.values()
-        return len(heard) == len(self._timer.others) and all(last >= end for _, end in heard)
+        covers = len(heard) == len(self._timer.others) and all(last >= end for _, end in heard)
+        return covers and self._is_permitted(last)
+
+    def _is_permitted(self, last: Position) -> bool:
+        if self._has_heard_leader or self._founding is None:
+            return True
+        return not self._founding.obstacle(last, self._positions)
 
     def _may_elect(self, request: Message) -> bool:
         """A node without the right to vote still votes for a candidate that has every entry, in a
@@ -399,6 +415,7 @@ class Elections:
         """Take the next step towards the right to vote: catch up, abstain, write the marker."""
         if self.may_vote:
             return
+        self._has_heard_leader |= self._timer.leader_id is not None
         durable_index = self._journal.durable_index
         durable_last = (self._journal.term_at(durable_index) or 0, durable_index)
         if self._abstained_at is not None:
@@ -421,6 +438,7 @@ class Elections:
         """Give up the right to vote and seek it again. A running campaign fails."""
         self._set_voter(False)
         self.may_vote, self._positions, self._abstained_at = False, {}, None
+        self._has_heard_leader = False
 
 
 def _log_end(message: Message) -> Position:

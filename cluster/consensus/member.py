@@ -30,6 +30,7 @@ from cluster.consensus import guard
 from cluster.consensus.disk_gate import DiskGate
 from cluster.consensus.election import STALL_S, Elections, ElectionTimer
 from cluster.consensus.epochs import Epochs, Site
+from cluster.consensus.founding import Founding
 from cluster.consensus.log_feed import LogFeed
 from cluster.consensus.observer import Observer
 from cluster.consensus.raft import RaftCore
@@ -80,6 +81,7 @@ class Consensus:
         on_change: Callable[[], None],
         on_fatal: Callable[[BaseException], None],
         may_vote: bool,
+        founding: Founding,
         set_voter: Callable[[bool], None],
         derived: Callable[[], dict[str, Any]],
         replay: Replay,
@@ -151,7 +153,7 @@ class Consensus:
             offer_snapshot=self._offer_snapshot,
         )
         self._core: RaftCore = self._new_core(voters=voters, base_index=storage.base_index)
-        self._rng, self._set_voter = rng, set_voter
+        self._rng, self._set_voter, self._founding = rng, set_voter, founding
         self._timer = self._new_timer()
         self.snapshots: SnapshotLink = SnapshotLink(
             settings,
@@ -195,6 +197,8 @@ class Consensus:
             may_vote=may_vote,
             set_voter=self._set_voter,
             schedule_tick=self._schedule_tick,
+            founding=self._founding,
+            site_may_lead=lambda: self.site is None or self.site.may_stand(),
         )
 
     def _new_observer(self) -> Observer:
@@ -692,8 +696,9 @@ class Consensus:
         elif self.observer is None:
             self._or_fail(self.elections.stand_if_due, now_s)
         if self.observer is None:
-            self.elections.ask_for_positions()
+            self.elections.ask_for_positions(now_s)
         else:
+            self._founding.note((0, 0), None, now_s)
             self._or_fail(self.observer.beat)
         if self.is_leader or self._has_work():
             self._tick()

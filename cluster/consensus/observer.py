@@ -17,6 +17,7 @@ from cluster.consensus.guard import SafetyViolation
 from cluster.consensus.log_feed import ANSWER_ENTRIES_MAX, NO_TERM
 from cluster.consensus.raft import RaftCore
 from cluster.consensus.snapshot_link import SnapshotLink
+from cluster.new_history import TERM_STEP
 from cluster.runtime import Message, Network, Runtime
 from cluster.storage.epoch_entries import is_void
 from cluster.storage.journal import Journal
@@ -262,12 +263,22 @@ class Observer:
         """Stop if the source has another committed entry than this node. Story: (1) an observer has
         applied 9; (2) the voters are restored from a backup after 7, and commit other entries 8 to
         10; (3) the observer applies that 10 to a state that no voter ever had."""
-        if (own := self._journal.term_at(index)) != term:
-            raise SafetyViolation(
-                f"entry {index} is committed with term {own} here, and with term {term} on node "
-                f"{peer_id}: the voters have another history, as after a restore or a rescue. Move "
-                "this observer's folder away, and start it with an empty one"
+        if (own := self._journal.term_at(index)) == term:
+            return
+        advice = (
+            "Nothing shows a restore or a rescue, so keep this folder: it may be the only copy of "
+            "the exchange. See docs/runbooks.md, The voters have another history"
+        )
+        if term - (own or 0) >= TERM_STEP:
+            advice = (
+                "Its term shows a restore or a rescue. If that was intended, move this observer's "
+                "folder, which has the events that were lost, to DATA/aside, and start it with an "
+                "empty one"
             )
+        raise SafetyViolation(
+            f"entry {index} is committed with term {own} here, and with term {term} on node "
+            f"{peer_id}: the voters have another history. {advice}"
+        )
 
     def _write(self, command: bytes, index: int, term: int) -> None:
         """A former voter may have entries after its commit index.

@@ -4,7 +4,7 @@ A *grantor* is the witness, or a node of the site that does not take orders. A l
 epoch of the holder's latest promotion, 0 if it has had none. A promotion raises the grantors' fence
 to its own epoch, and they never again grant a lease for a lower one. The new site starts when all
 earlier leases have expired. Holder and grantor only compare durations, each on its own steady
-clock, so the clocks need not show the same time.
+clock, so the clocks need not show the same time. activity.py orders the planned hand-overs.
 
     fence   magic 8s | format version u32 | crc32c u32 (of all the rest) | msgpack: id of the
             exchange, epoch, site, whether all leases of lower epochs have expired
@@ -15,7 +15,7 @@ from __future__ import annotations
 import struct
 from collections.abc import Callable, Collection
 from pathlib import Path
-from typing import Final, NamedTuple
+from typing import Final, Generic, NamedTuple, TypeVar
 
 import msgspec
 from crc32c import crc32c
@@ -36,9 +36,10 @@ WAIT_FACTOR: Final = 1.2
 """A grantor counts a lease as this much longer than its holder does, for clocks of unequal speed
 and for the entries that are in flight when it ends."""
 
-_MAGIC: Final = b"EXCHFENC"
 _VERSION: Final = 1
 _HEAD: Final = struct.Struct("<8sII")
+
+T = TypeVar("T")
 
 
 class Fence(NamedTuple):
@@ -51,48 +52,57 @@ class Fence(NamedTuple):
     """Whether all leases of lower epochs are known to have expired."""
 
 
-def read_fence(disk: Disk, directory: Path) -> Fence | None:
-    """Return the fence in a folder; None if there is none. Raises JournalError."""
-    path = directory / FILE_NAME
-    try:
-        if FILE_NAME not in disk.list_directory(directory):
-            return None
-        data = disk.read(path)
-    except OSError as error:
-        raise JournalError(f"{path}: cannot be read: {error}") from error
-    damaged = JournalError(f"{path}: damaged. See docs/second-site.md, A lost fence")
-    if len(data) < _HEAD.size:
-        raise damaged
-    (magic, version, crc), body = _HEAD.unpack_from(data), data[_HEAD.size :]
-    if magic != _MAGIC or crc != _checksum(version, body):
-        raise damaged
-    if version > _VERSION:
-        raise JournalError(f"{path}: format version {version}; this program knows {_VERSION}")
-    try:
-        return msgspec.msgpack.decode(body, type=Fence)
-    except msgspec.DecodeError as error:
-        raise damaged from error
+class SmallFile(Generic[T]):
+    """A file that holds one value, and is replaced as a whole."""
 
+    def __init__(self, name: str, magic: bytes, kind: type[T]) -> None:
+        self._name, self._magic, self._kind = name, magic, kind
 
-def write_fence(disk: Disk, directory: Path, fence: Fence) -> None:
-    """Replace the fence in a folder, atomically and durably. Raises JournalError."""
-    path, body = directory / FILE_NAME, pack(fence)
-    temporary = directory / f"{FILE_NAME}{TEMPORARY_SUFFIX}"
-    try:
-        file = disk.create(temporary)
+    def read(self, disk: Disk, directory: Path) -> T | None:
+        """Return the value in a folder; None if it has no such file. Raises JournalError."""
+        path = directory / self._name
         try:
-            file.write_at(0, _HEAD.pack(_MAGIC, _VERSION, _checksum(_VERSION, body)) + body)
-            file.sync_data()
-        finally:
-            file.close()
-        disk.rename(temporary, path)
-        disk.sync_directory(directory)
-    except OSError as error:
-        raise JournalError(f"{path}: write or sync failed ({error})") from error
+            if self._name not in disk.list_directory(directory):
+                return None
+            data = disk.read(path)
+        except OSError as error:
+            raise JournalError(f"{path}: cannot be read: {error}") from error
+        damaged = JournalError(f"{path}: damaged. See docs/second-site.md, A lost fence")
+        if len(data) < _HEAD.size:
+            raise damaged
+        (magic, version, crc), body = _HEAD.unpack_from(data), data[_HEAD.size :]
+        if magic != self._magic or crc != self._checksum(version, body):
+            raise damaged
+        if version > _VERSION:
+            raise JournalError(f"{path}: format version {version}; this program knows {_VERSION}")
+        try:
+            return msgspec.msgpack.decode(body, type=self._kind)
+        except msgspec.DecodeError as error:
+            raise damaged from error
+
+    def write(self, disk: Disk, directory: Path, value: T) -> None:
+        """Replace the value in a folder, atomically and durably. Raises JournalError."""
+        path, body = directory / self._name, pack(value)
+        temporary = directory / f"{self._name}{TEMPORARY_SUFFIX}"
+        head = _HEAD.pack(self._magic, _VERSION, self._checksum(_VERSION, body))
+        try:
+            file = disk.create(temporary)
+            try:
+                file.write_at(0, head + body)
+                file.sync_data()
+            finally:
+                file.close()
+            disk.rename(temporary, path)
+            disk.sync_directory(directory)
+        except OSError as error:
+            raise JournalError(f"{path}: write or sync failed ({error})") from error
+
+    def _checksum(self, version: int, body: bytes) -> int:
+        return int(crc32c(body, crc32c(self._magic + version.to_bytes(4, "little"))))
 
 
-def _checksum(version: int, body: bytes) -> int:
-    return int(crc32c(body, crc32c(_MAGIC + version.to_bytes(4, "little"))))
+_FILE: Final = SmallFile(FILE_NAME, b"EXCHFENC", Fence)
+read_fence, write_fence = _FILE.read, _FILE.write
 
 
 class Grantor:

@@ -49,7 +49,7 @@ class Loss(NamedTuple):
         return (
             f"site {self.by.site} was promoted in epoch {self.by.epoch}, and has this node's "
             f"history up to event {self.by.kept_event_seq}. `exchange lost` lists the later "
-            "events, and `exchange rejoin` makes this node an observer"
+            "events. `exchange rejoin` then sets this folder aside, and makes the node an observer"
         )
 
 
@@ -130,7 +130,9 @@ def read_loss(disk: Disk, folder: Path) -> tuple[Loss, Iterable[LostEvent]] | No
         data = disk.read(path)
     except OSError as error:
         raise JournalError(f"{path}: cannot be read: {error}") from error
-    damaged = JournalError(f"{path}: damaged. Remove it and start the node, which writes it again")
+    damaged = JournalError(
+        f"{path}: damaged. Move it to DATA/aside, and start the node, which writes it again"
+    )
     body = data[:-_CRC_BYTES]
     if not body or crc32c(body).to_bytes(_CRC_BYTES, "little") != data[-_CRC_BYTES:]:
         raise damaged

@@ -2,6 +2,7 @@
 
 * A voter renews its lease, and leads only while it has one (fence.py).
 * An observer of the second site grants leases, until a promotion seals it (promotion.py).
+* Each node reports its log to the witness, and none leads on a log that is known to be outdated.
 * A node exchanges Raft messages only with nodes behind the same fence.
 * A node that learns of a promotion which has left its log behind records the loss and stops.
 """
@@ -23,15 +24,17 @@ from cluster.codec import RENUMBER, TOOL_PREFIX, ClientFrame, encode_batch, pack
 from cluster.core import NodeCore
 from cluster.errors import Superseded
 from cluster.membership import Member, Membership, Promotion, change_command
-from cluster.new_history import Loss
+from cluster.new_history import Loss, unrecorded_loss
 from cluster.runtime import Message, Runtime, Timer
 from cluster.server.tls import client_context, is_client, is_node
 from cluster.settings import Address, WaitForDisk
 from cluster.sites import waiting_nodes
 from cluster.sites.fence import FORMER_WITNESS, WITNESS, Fence, Grantor, Lease, quorum_of
+from cluster.sites.later_history import activity_of, later_events, later_site, named_site, utc_text
 from cluster.sites.link import Answer, Links
 from cluster.sites.losses import read_loss, record_loss
 from cluster.sites.messages import (
+    Activity,
     AnyQuestion,
     Facts,
     HandOver,
@@ -123,6 +126,8 @@ class SiteMember:
         self._asking: set[int] = set()
         self._asked_s: dict[int, float] = {}
         self._answers: dict[int, Answer] = {}
+        self._holder = f"{core.node_id} {steady_clock_ns()}"
+        core.founding.ask_witness = self._log_at_witness
         self._heard_witness_s = self._tick_due_s = self._followed_s = self._time()
         self._timer: Timer | None = None
         self._note_sites(core.members.current)
@@ -158,7 +163,7 @@ class SiteMember:
         self.site = self._placed.get(node_id, self._settings.sites.get(node_id, ""))
         others = (ids for name, ids in self.sites.items() if name != self.active_site)
         self.second_site: Sequence[int] = [node for ids in others for node in ids]
-        self._promotions = membership.promotions
+        self._promotions, self._site_epoch = membership.promotions, membership.site_epoch
         self._promotion_epoch = membership.promotions[-1].epoch if membership.promotions else 0
 
     def _members_changed(self, before: Membership, now: Membership) -> None:
@@ -166,8 +171,9 @@ class SiteMember:
         self._members_index = self._core.replica.log_index
         if now.safety != before.safety:
             self._safety_changed()
+        if now.site_epoch != before.site_epoch:
+            self._lease = Lease()  # the next report to the witness releases them
         if now.promotions != before.promotions:
-            self._lease = Lease()
             self._announce()  # before any entry of the new history leaves this node
         self._note_lease()
         if now.epoch != before.epoch:
@@ -258,6 +264,15 @@ class SiteMember:
 
     # --- the right to take orders ---
 
+    def may_stand(self) -> bool:
+        """S8: a node asks the witness before it stands for election, and does not stand if its log
+        lacks a hand-over. Story: (1) the folders from before the hand-over are put back; (2) their
+        nodes elect a leader, whose first entry differs from the other site's; (3) they can never
+        follow that site."""
+        if any(each.promotion_epoch == self._promotion_epoch for each in self._later_sites()):
+            return False
+        return self._has_lease() or self.safety.witnesses.keys() <= self._answers.keys()
+
     def may_lead(self) -> bool:
         """On a leader that is otherwise ready. Once this turns False, it stays so for the term: the
         clients have missed the events that were applied meanwhile.
@@ -269,8 +284,36 @@ class SiteMember:
             if not self._has_lease():
                 self._permitted_term, self._revoked_term = 0, term
         elif term != self._revoked_term and self._has_lease() and self._has_disks():
-            self._permitted_term = term
+            self._permitted_term = 0 if self._lacks_events() else term
         return term == self._permitted_term
+
+    def _lacks_events(self) -> str:
+        """S7: a new leader has every event that others know, unless it is about to make the numbers
+        jump. Story: (1) the disks of the site are put back in place, so its nodes keep their votes;
+        (2) they have a lease, because the site is the active one; (3) they give numbers again."""
+        core = self._core
+        if unrecorded_loss(core.raft.journal, core.term) is not None:
+            return ""
+        return later_events(self._position(), self._fences)
+
+    def _position(self) -> Facts:
+        """The part of this node's facts that later_history.py reads."""
+        replica = self._core.replica
+        return Facts(
+            site=self.site,
+            site_epoch=self._site_epoch,
+            promotions=self._promotions,
+            event_seq=replica.next_event_seq - 1,
+            time_ns=replica.last_time_ns,
+        )
+
+    def _log_at_witness(self) -> str | None:
+        """See Founding.ask_witness."""
+        if (facts := self._fences.get(WITNESS)) is None:
+            return None if WITNESS in self.safety.witnesses else ""
+        if (found := facts.activity) is not None and found.event_seq:
+            return f"event {found.event_seq} of site {found.site}, of {utc_text(found.event_ns)}"
+        return f"a promotion of site {facts.fence_site}" if facts.fence_epoch else ""
 
     def _has_disks(self) -> bool:
         return self.safety.permits_orders and (self.disks is None or self.disks.permits_orders)
@@ -298,13 +341,22 @@ class SiteMember:
             fences = (self._fences[each].fence_epoch for each in asked if each in self._fences)
             if {*asked} - self._answers.keys() or max(fences, default=0) > self._fence_epoch:
                 self._lease_until_s = 0.0
+        if self._later_sites():
+            self._lease_until_s = 0.0
+
+    def _later_sites(self) -> list[Activity]:
+        """The changes of the active site that others know, and this log lacks."""
+        known = map(activity_of, self._fences.values())
+        return [each for each in known if each.site_epoch > self._site_epoch]
 
     def _step_down_if_due(self) -> None:
         raft, term = self._core.raft, self._core.term
         if term == self._permitted_term and self.disks is not None and self.disks.is_stalled:
             self._permitted_term, self._revoked_term = 0, term
         if raft.is_leader and not raft.is_ready and term == self._revoked_term:
-            logger.error("no longer taking orders: %s", "; ".join(self.warnings()))
+            logger.error(
+                "no longer taking orders: %s", self.waits_for() or "; ".join(self.warnings())
+            )
             raft.step_down()
 
     def commit_limit(self, agreed_index: int) -> int:
@@ -349,16 +401,20 @@ class SiteMember:
             period_s = min(period_s, 2 * _TICK_S)
         look, logged_s = Look(core.cluster_id), safety.lease_s * safety.is_logged
         site = self._promotions[-1].site if self._promotions else ""
-        renew = Renew(core.cluster_id, self._promotion_epoch, site, safety.lease_s, logged_s)
+        wanted_s = safety.lease_s if self._is_voter else 0
+        log = core.replica.next_event_seq - 1, core.replica.last_time_ns
+        report = self._holder, self._site_epoch, self.active_site, *log
+        renew = Renew(core.cluster_id, self._promotion_epoch, site, wanted_s, logged_s, *report)
         for target in (*safety.witnesses, *self._placed):
             is_due = now_s - self._asked_s.get(target, float("-inf")) >= period_s
             if is_due and target != core.node_id and target not in self._asking:
                 is_grantor = self._placed.get(target) != self.active_site
-                question = renew if is_grantor and self._is_voter else look
+                is_witness = target in safety.witnesses
+                question = renew if is_witness or (is_grantor and self._is_voter) else look
                 self._asking.add(target)
                 self._asked_s[target] = now_s
                 address = safety.witnesses.get(target)
-                done = partial(self._answered, target, address, self._promotion_epoch, now_s)
+                done = partial(self._answered, target, address, self._site_epoch, now_s)
                 self._asker.ask_later(target, question, done)
 
     def _answered(
@@ -375,7 +431,7 @@ class SiteMember:
                 self._heard_witness_s = self._time()
             self._fences[target] = answer
             counts = address is None or not depends_on_other_site(safety.values)
-            if epoch == self._promotion_epoch and counts:
+            if epoch == self._site_epoch and counts:
                 self._lease.granted(target, asked_s, min(answer.granted_s, safety.lease_s))
             self._core.raft.or_fail(self._learn, answer.promotions)
         self._note_lease()
@@ -505,6 +561,8 @@ class SiteMember:
         """Only a node that follows the holder's history grants a lease."""
         if question.epoch != self._promotion_epoch or self.site == self.active_site:
             return 0.0
+        if question.holder and question.site_epoch < self._site_epoch:
+            return 0.0
         cluster_id = self._core.cluster_id
         return self.grantor.grant(cluster_id, question.epoch, question.site, question.lease_s)
 
@@ -558,6 +616,11 @@ class SiteMember:
         current = core.members.current
         if current.is_changing:
             raise ValueError("a change of the nodes is under way: see `exchange nodes list`")
+        if WITNESS in self.safety.witnesses and WITNESS not in self.heard:
+            raise ValueError(
+                "the witness does not answer, and must store the hand-over. Start it, or replace "
+                "it with `exchange sites set`. Nothing was changed"
+            )
         new = current.with_voters(ids, site=question.site, site_epoch=current.epoch + 1)
         try:
             core.changes.begin(new, question.operator, question.reason, certificate)
@@ -592,9 +655,26 @@ class SiteMember:
             serial=membership.serial,
             safety=self.safety.reported,
             configured=self.safety.configured,
+            waits_for=core.waits_for,
         )
 
     # --- status ---
+
+    def waits_for(self) -> str:
+        """Why this voter's log is outdated, and the remedy; "" if nothing shows that it is."""
+        if not self._is_voter or self._core.is_ready:
+            return ""
+        if found := later_site(self._position(), self._fences):
+            return (
+                f"{found}. These nodes take no orders. Start the other site and restore the link: "
+                "they then follow it, or stop and list what they have lost"
+            )
+        if self._core.raft.is_leader and self._has_lease() and (found := self._lacks_events()):
+            return (
+                f"{found}. The voters' disks may have been put back, so they take no orders. Bring "
+                "back their newer disks, or run `exchange promote` at the other site"
+            )
+        return ""
 
     def status(self) -> dict[str, Any]:
         facts: dict[str, Any] = {"site": self.site, "sites": self.sites}
@@ -606,9 +686,12 @@ class SiteMember:
             answer, now_s = self._answers.get(WITNESS), self._time()
             facts["witness"] = {
                 "reachable": isinstance(answer, Facts),
-                "site": answer.fence_site if isinstance(answer, Facts) else "",
+                "site": named_site(answer) if isinstance(answer, Facts) else "",
                 "silent_s": round(now_s - self._heard_witness_s, 1),
             }
+            found = answer.activity if isinstance(answer, Facts) else None
+            if found and found.site_epoch > self._site_epoch and found.site != self.active_site:
+                facts["witness"]["later_site"] = found.site
             if self._is_voter:
                 facts["lease_s"] = round(max(self._lease_until_s - now_s, 0.0), 1)
         return facts
@@ -623,7 +706,7 @@ class SiteMember:
                 f"this node waits for the log of site {fence.site} in epoch {fence.epoch}. If "
                 "`exchange promote` was interrupted, run it again"
             )
-        if not self._is_voter:
+        if not self._is_voter or later_site(self._position(), self._fences):
             return found
         if (latest := self.rival()) is not None:
             found.append(

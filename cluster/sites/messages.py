@@ -31,13 +31,22 @@ class Look(Question, tag="look", frozen=True):
 
 
 class Renew(Question, tag="renew", frozen=True):
-    """A voter asks for a lease. `epoch` and `site` are those of its latest promotion."""
+    """A voter asks for a lease; an observer asks the witness for one of 0 s, to report its log.
+    `epoch` and `site` are those of its latest promotion. An earlier release sends and reads only
+    the first three fields."""
 
     epoch: _Number
     site: _Name
     lease_s: _Seconds
     logged_lease_s: _Seconds = 0.0
     """The length of a lease in the log, which overrides the grantor's file; 0 if there is none."""
+    holder: _Name = ""
+    """Names the process that asks."""
+    site_epoch: _Number = 0
+    active_site: _Name = ""
+    event_seq: _Number = 0
+    event_ns: _Number = 0
+    """Its last event, and the time of its last entry."""
 
 
 class Seal(Question, tag="seal", frozen=True):
@@ -93,8 +102,26 @@ class SetSafety(Question, tag="set", frozen=True):
 AnyQuestion: TypeAlias = Look | Renew | Seal | Promote | HandOver | SetSafety
 
 
+class Activity(Struct, frozen=True):
+    """The latest change of the active site that the witness has heard of, and what has followed."""
+
+    promotion_epoch: _Number = 0
+    site_epoch: _Number = 0
+    site: _Name = ""
+    is_settled: bool = False
+    """Whether the leases of the site before are known to have ended."""
+    since_ns: _Number = 0
+    renewed_ns: _Number = 0
+    """The site's first and last lease, by the witness's clock; 0 if it has had none."""
+    first_event_seq: _Number = 0
+    """The last event at the first lease."""
+    event_seq: _Number = 0
+    event_ns: _Number = 0
+    """The last event that any node has reported."""
+
+
 class Facts(Struct, frozen=True, omit_defaults=True):
-    """The answer to every question. The witness has only the first five fields."""
+    """The answer to every question. The witness has only the first six fields."""
 
     cluster_id: _Name = ""
     fence_epoch: _Number = 0
@@ -103,6 +130,8 @@ class Facts(Struct, frozen=True, omit_defaults=True):
     """The time until its leases of lower epochs have expired."""
     granted_s: _Seconds = 0.0
     """The lease that answers a Renew."""
+    activity: Activity | None = None
+    """None from a node, and from the witness of an earlier release."""
     site: _Name = ""
     site_nodes: tuple[int, ...] = ()
     """The nodes of its site, as far as its log knows them."""
@@ -126,6 +155,8 @@ class Facts(Struct, frozen=True, omit_defaults=True):
     """As in its membership."""
     configured: Safety | None = None
     """The settings of its file; None from a program of rules 5."""
+    waits_for: str = ""
+    """Why its log must not lead."""
 
     @property
     def promotion_epoch(self) -> int:

@@ -1,7 +1,7 @@
 """The steps of `exchange promote` after a disaster. Pure: the caller asks and waits.
 
 1. Look. Nothing changes unless the witness and a majority of the site's nodes answer, and no node
-   of the other site is seen to take orders.
+   of the other site is seen to take orders. Nobody may know a later change of the active site.
 2. Seal the witness, then the nodes. From then on they refuse the old site's leases and entries.
 3. Wait until the leases that they have granted have expired.
 4. The sealed node with the longest log appends the entry that starts the new epoch. The others
@@ -16,10 +16,11 @@ from collections.abc import Callable, Collection, Generator, Mapping
 from dataclasses import dataclass
 from typing import Final, TypeAlias
 
-from cluster.identity import listed
+from cluster.identity import listed, nodes_text
 from cluster.membership import Promotion, Safety
 from cluster.new_history import term_after_rescue
 from cluster.sites.fence import EPOCH_STEP, WITNESS
+from cluster.sites.later_history import later_events, later_site, utc_text
 from cluster.sites.link import Answer
 from cluster.sites.messages import Facts, HandOver, Look, Promote, Question, Seal
 
@@ -49,7 +50,8 @@ class Request:
     operator: str = ""
     reason: str = ""
     forces: bool = False
-    """Whether to promote although the other site is seen to take orders, or this one is active."""
+    """Whether to promote although the other site is seen to take orders or to have taken over, or
+    this one is active."""
     safety: Safety | None = None
     """The settings in the site's log, if it has any."""
 
@@ -77,6 +79,10 @@ def _completeness(facts: Facts) -> tuple[int, int, int]:
     return facts.promotion_epoch, facts.last_term, facts.last_index
 
 
+def _highest_epoch(facts: Facts) -> int:
+    return max(facts.fence_epoch, facts.epoch, facts.activity.site_epoch if facts.activity else 0)
+
+
 def _has_majority(found: Mapping[int, Facts]) -> bool:
     """Whether these are most of their site's nodes, as each of their logs knows the site."""
     return bool(found) and all(
@@ -97,11 +103,19 @@ def promote(
     witness = [WITNESS] if request.has_witness else []
     seen = yield dict.fromkeys([*witness, *request.sites], look)
     everyone = _facts(seen, seen)
-    highest = max((max(one.fence_epoch, one.epoch) for one in everyone.values()), default=0)
+    highest = max(map(_highest_epoch, everyone.values()), default=0)
     if _is_active(site, _facts(seen, own), everyone) and not request.forces:
+        waits = [one.waits_for for one in _facts(seen, own).values() if one.waits_for]
+        if waits and not any(one.is_ready for one in everyone.values()):
+            raise NotPromoted(
+                f"site {site} is the active one in its log, but {waits[0]}. Nothing was changed"
+            )
         return (yield from _await_leader(request, own, say, is_new=False))
     _check_start(request, seen, own)
-    confirm(max(_facts(seen, own).values(), key=_completeness))
+    best = max(_facts(seen, own).values(), key=_completeness)
+    if loss := _known_loss(best, {key: one for key, one in everyone.items() if key not in own}):
+        say(f"LOST: {loss}")
+    confirm(best)
 
     lease_s = request.safety.lease_s if request.safety else 0.0
     seal = Seal(request.cluster_id, highest + EPOCH_STEP, site, lease_s)
@@ -154,9 +168,39 @@ def hand_over(request: Request, say: Callable[[str], None]) -> Generator[Step, A
 def _is_active(site: str, own: Mapping[int, Facts], everyone: Mapping[int, Facts]) -> bool:
     """Whether the site has voters that no later promotion or hand-over has passed."""
     fence = max((one.fence_epoch for one in everyone.values()), default=0)
-    newest = max(everyone.values(), key=lambda one: one.epoch, default=Facts())
+    nodes = (one for target, one in everyone.items() if target != WITNESS)
+    newest = max(nodes, key=lambda one: one.epoch, default=Facts())
     has_voter = any(one.is_voter and one.promotion_epoch >= fence for one in own.values())
-    return has_voter and newest.active_site == site
+    is_passed = bool(own) and later_site(max(own.values(), key=_completeness), everyone)
+    return has_voter and newest.active_site == site and not is_passed
+
+
+def _later_history(best: Facts, others: Mapping[int, Facts]) -> str:
+    """Describe a change of the active site that the log `best` lacks; "" if none is known."""
+    witness = others.get(WITNESS, Facts())
+    is_unknown = witness.activity is None and witness.fence_site != best.site
+    if found := later_site(best, others):
+        return found
+    if is_unknown and witness.fence_epoch > best.promotion_epoch:
+        return (
+            f"the witness names site {witness.fence_site} for epoch {witness.fence_epoch}, which "
+            f"the log of site {best.site} lacks. It runs an earlier release, and cannot say "
+            "whether that site has taken orders"
+        )
+    return ""
+
+
+def _known_loss(best: Facts, others: Mapping[int, Facts]) -> str:
+    """Describe what a promotion of the log `best` is known to lose; "" if nothing is known."""
+    if found := _later_history(best, others):
+        return f"{found}. All of that is undone"
+    found, witness = later_events(best, others), others.get(WITNESS, Facts()).activity
+    if found and witness is not None and witness.renewed_ns:
+        found += (
+            f". Site {witness.site} last renewed its lease at {utc_text(witness.renewed_ns)}, and "
+            "may have taken orders until that lease ends"
+        )
+    return found
 
 
 def _check_start(request: Request, seen: Answers, own: Collection[int]) -> None:
@@ -172,9 +216,14 @@ def _check_start(request: Request, seen: Answers, own: Collection[int]) -> None:
             f"most nodes of site {site} must answer: {_problems(seen, own)}. {unchanged}. Start "
             "them and repeat"
         )
+    best = max(logs.values(), key=_completeness)
+    others = {target: one for target, one in _facts(seen, seen).items() if target not in own}
     if not any(one.event_seq for one in logs.values()):
+        known = later_site(best, others) or later_events(best, others)
         raise NotPromoted(
-            f"the nodes of site {site} have never received the log. {unchanged}. Restore a backup"
+            f"the nodes of site {site} have never received the log, or have lost it"
+            f"{f': {known}' if known else ''}. {unchanged}. Start the other site and promote that "
+            "one. Restore a backup only if its disks are lost, too"
         )
     newest = max(one.promotion_epoch for one in _facts(seen, seen).values())
     if any(0 < newest == one.fence_epoch for one in logs.values()) and newest > max(
@@ -188,6 +237,11 @@ def _check_start(request: Request, seen: Answers, own: Collection[int]) -> None:
         raise NotPromoted(
             f"{problem}. {unchanged}. Without the witness the other site may still take orders: "
             "if it is lost too, `exchange sites set --no-witness --force` permits the promotion"
+        )
+    if (later := _later_history(best, others)) and not request.forces:
+        raise NotPromoted(
+            f"{later}. A promotion of site {site} would undo all of that. {unchanged}. Start the "
+            "nodes that have the later log. Only if their disks are lost, repeat with --force"
         )
 
 
@@ -213,15 +267,14 @@ def _await_leader(
 def _why_no_leader(answers: Answers, own: Collection[int]) -> str:
     nodes_by_state: dict[str, list[int]] = {}
     for node, one in _facts(answers, own).items():
-        if not one.is_voter:
+        if one.waits_for:
+            state = one.waits_for
+        elif not one.is_voter:
             state = f"site {one.active_site} is still the active one in the log"
         elif not one.may_lead:
             state = "no lease from the witness or the other site"
         else:
             state = "the election has not ended"
         nodes_by_state.setdefault(state, []).append(node)
-    found = [
-        f"node{'s' * (len(nodes) > 1)} {listed(tuple(nodes))}: {state}"
-        for state, nodes in nodes_by_state.items()
-    ]
+    found = [f"{nodes_text(nodes)}: {state}" for state, nodes in nodes_by_state.items()]
     return "; ".join(filter(None, [*found, _problems(answers, own)]))

@@ -1,4 +1,4 @@
-"""The witness without its sockets: it grants leases, and stores the latest promotion."""
+"""The witness without its sockets: it grants leases, and stores which site is active."""
 
 from __future__ import annotations
 
@@ -6,6 +6,8 @@ import logging
 from collections.abc import Callable
 from pathlib import Path
 
+from cluster import system
+from cluster.sites.activity import ActiveSite
 from cluster.sites.fence import Fence, Grantor
 from cluster.sites.messages import AnyQuestion, Facts, Look, Renew, Seal, check_exchange
 from cluster.storage.disk import Disk
@@ -15,10 +17,10 @@ logger = logging.getLogger(__name__)
 
 
 class Witness:
-    """Raises JournalError if its file is damaged or belongs to another exchange.
+    """Raises JournalError if a file is damaged or belongs to another exchange.
 
     A witness without a file may have lost it. So it grants nothing for the length of a lease, in
-    which the site that takes orders reports its promotion."""
+    which the site that takes orders reports its promotion and hand-over."""
 
     def __init__(
         self,
@@ -27,6 +29,7 @@ class Witness:
         cluster_id: str,
         lease_s: float,
         time: Callable[[], float],
+        wall_clock_ns: Callable[[], int] = system.time_ns,
     ) -> None:
         disk.make_directory(directory)
         self.grantor = Grantor(disk, directory, Fence(cluster_id), lease_s, time)
@@ -37,6 +40,12 @@ class Witness:
                 f"{directory} belongs to exchange {stored}, and exchange.toml is of exchange "
                 f"{cluster_id} (cluster.id). Give each exchange its own witness"
             )
+        self.active = ActiveSite(disk, directory, self.grantor.fence, lease_s, time, wall_clock_ns)
+
+    @property
+    def wait_s(self) -> float:
+        """The time until it grants leases."""
+        return max(self.grantor.wait_s, self.active.listens_s)
 
     def answer(self, question: AnyQuestion) -> Facts:
         """Raises ValueError with the reason of a refusal, and JournalError."""
@@ -45,14 +54,27 @@ class Witness:
         if isinstance(question, Renew | Seal):
             grantor.allow(question.logged_lease_s)
         if isinstance(question, Renew):
-            epoch, site = question.epoch, question.site
-            granted_s = grantor.grant(self._cluster_id, epoch, site, question.lease_s)
-            self.leases += bool(granted_s)
-            self.refusals += not granted_s
+            granted_s = self._grant(question)
         elif isinstance(question, Seal):
             grantor.seal(self._cluster_id, question.epoch, question.site)
             logger.warning("site %s is named for epoch %d", question.site, question.epoch)
         elif not isinstance(question, Look):
             raise ValueError("this is the witness, not a node: see [addresses] in exchange.toml")
         fence = grantor.fence
-        return Facts(self._cluster_id, fence.epoch, fence.site, grantor.wait_s, granted_s)
+        return Facts(
+            self._cluster_id, fence.epoch, fence.site, grantor.wait_s, granted_s, self.active.now
+        )
+
+    def _grant(self, question: Renew) -> float:
+        promotion, granted_s = (self._cluster_id, question.epoch, question.site), 0.0
+        self.grantor.learn(*promotion)
+        self.active.learn(question)
+        if not question.lease_s:
+            return 0.0
+        if self.active.permits(question):
+            granted_s = self.grantor.grant(*promotion, question.lease_s)
+        if granted_s:
+            self.active.granted(question, granted_s)
+        self.leases += bool(granted_s)
+        self.refusals += not granted_s
+        return granted_s

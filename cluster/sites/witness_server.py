@@ -18,6 +18,7 @@ from cluster.server.http_server import HttpServer
 from cluster.server.limited_log import LimitedLog
 from cluster.server.tls import Listener, is_node, server_context
 from cluster.settings import Address, TlsSettings
+from cluster.sites.later_history import named_site
 from cluster.sites.messages import SINK, AnyQuestion, Look, Renew, question_of
 from cluster.sites.witness import Witness
 from cluster.storage.disk import RealDisk
@@ -123,12 +124,16 @@ class WitnessServer:
     # --- pages ---
 
     def _facts(self) -> dict[str, Any]:
-        witness, grantor = self._witness, self._witness.grantor
+        witness, grantor, active = self._witness, self._witness.grantor, self._witness.active.now
         return {
             "cluster_id": grantor.fence.cluster_id,
             "epoch": grantor.fence.epoch,
-            "site": grantor.fence.site,
-            "wait_s": round(grantor.wait_s, 1),
+            "site": named_site(witness.answer(Look(""))),
+            "site_epoch": active.site_epoch,
+            "active_since_ns": active.since_ns,
+            "renewed_ns": active.renewed_ns,
+            "event_seq": active.event_seq,
+            "wait_s": round(witness.wait_s, 1),
             "leases": witness.leases,
             "refusals": witness.refusals,
         }
@@ -137,7 +142,7 @@ class WitnessServer:
         return web.Response(text="ok\n")
 
     async def _readiness(self, request: web.Request) -> web.Response:
-        if wait_s := self._witness.grantor.wait_s:
+        if wait_s := self._witness.wait_s:
             text = f"earlier leases may be valid for another {wait_s:.1f} s\n"
             return web.Response(status=503, text=text)
         return web.Response(text="ready\n")

@@ -69,7 +69,9 @@ def status(config: Config) -> int:
         for sentence in filter(None, map(node.get, ("disk_warning", "snapshot_problem"))):
             lines.append(f"WARNING: node {node['node_id']}: {sentence}")
     for node in answering[:1]:  # all have the same warnings; the leader knows most about the others
-        lines += [f"WARNING: {sentence}" for sentence in node.get("warnings", ())]
+        waits = filter(None, (each.get("waits_for") for each in answering))
+        sentences = dict.fromkeys([*waits, *node.get("warnings", ())])
+        lines += [f"WARNING: {sentence}" for sentence in sentences]
     lines += [
         f"WARNING: {node['signer_warning']}" for node in answering if "signer_warning" in node
     ]

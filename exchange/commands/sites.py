@@ -6,8 +6,7 @@ import asyncio
 import json
 import sys
 from collections import Counter
-from collections.abc import Generator, Iterable, Mapping, Sequence
-from datetime import UTC, datetime
+from collections.abc import Collection, Generator, Iterable, Mapping, Sequence
 from pathlib import Path
 from typing import Any, Final
 
@@ -16,12 +15,14 @@ import click
 from cluster import system
 from cluster.directory import FILE_NAME as NODES_FILE
 from cluster.identity import listed
+from cluster.membership import Promotion
 from cluster.settings import Address, WaitForDisk
 from cluster.sites import promotion
 from cluster.sites.fence import WITNESS, Fence, write_fence
+from cluster.sites.later_history import utc_text
 from cluster.sites.link import Links, name_of
 from cluster.sites.losses import Loss, LostEvent, is_complete, most_complete, read_loss
-from cluster.sites.messages import Facts, Question
+from cluster.sites.messages import Facts, Look, Question
 from cluster.storage.disk import RealDisk
 from cluster.storage.segment import JournalError
 from exchange.commands.nodes import operator_name, reason
@@ -42,7 +43,7 @@ from exchange.commands.site_settings import settings_at
 from exchange.config.file import Config
 from exchange.config.keys import ConfigError
 from exchange.config.process_table import NODE
-from exchange.config.settings import client_tls, node_addresses
+from exchange.config.settings import any_client_tls, client_tls, node_addresses
 from exchange.config.sites import check_here
 from exchange.output import counted, joined, report, say
 from exchange.processes import running_pid
@@ -85,7 +86,9 @@ def _own_site(config: Config) -> str:
     is_flag=True,
     help="Without a witness: state that no node of the other site runs or will be started.",
 )
-@click.option("--force", is_flag=True, help="Also if a site is seen to be active.")
+@click.option(
+    "--force", is_flag=True, help="Also if a site is seen to be active, or to have a later history."
+)
 @yes_option
 def promote(
     config: Config,
@@ -99,7 +102,8 @@ def promote(
     """Make this site the one that takes orders.
 
     Without --planned this is for a disaster: what the site has not received is lost, and an auction
-    reopens the market. It is safe to repeat the command. See docs/second-site.md.
+    reopens the market. The command first says what the witness and the other site know of that
+    loss. It is safe to repeat it. See docs/second-site.md.
     """
     sites = config.sites
     site = site or _own_site(config)
@@ -132,7 +136,8 @@ def promote(
                 "orders too. Switch it off or cut it from its members, then repeat with "
                 "--other-site-is-off. Nothing was changed"
             )
-        say(f"site {site} has the log up to event {longest.event_seq}, of {_time(longest.time_ns)}")
+        last = f"event {longest.event_seq}, of {utc_text(longest.time_ns)}"
+        say(f"site {site} has the log up to {last}")
         confirm(yes, f"Promote site {site}? All later events are LOST", "nothing was changed")
 
     steps = promotion.hand_over(request, say)
@@ -198,11 +203,6 @@ async def _ask(links: Links, questions: Mapping[int, Question]) -> promotion.Ans
     return {target: task.result() for target, task in tasks.items()}
 
 
-def _time(time_ns: int) -> str:
-    when = datetime.fromtimestamp(time_ns // 1_000_000 / 1_000, UTC)
-    return f"{when:%Y-%m-%d %H:%M:%S.%f}"[:-3] + " UTC"
-
-
 def _losses(folders: Iterable[Path]) -> dict[Path, tuple[Loss, Iterable[LostEvent]]]:
     with reraised(JournalError, Failed):
         found = {folder: read_loss(_DISK, folder) for folder in folders if folder.is_dir()}
@@ -228,7 +228,7 @@ def lost(config: Config, folders: Sequence[Path], as_json: bool) -> None:
         raise Failed(
             "no node here has learned of a promotion. Start the nodes of the old site while they "
             "can reach the other one, or name their folders. After `exchange rejoin` these are in "
-            f"{config.data_dir / 'aside'}"
+            f"{config.data_dir / 'aside'}. If their disks are lost, no list exists"
         )
     losses = [loss for loss, _ in found.values()]
     if len({(loss.cluster_id, loss.by) for loss in losses}) > 1:
@@ -284,7 +284,9 @@ def _print_text(loss: Loss, events: Iterable[LostEvent], certain: int) -> None:
         times_ns[1:] = [each.time_ns]
         if each.event[0] in _SHOWN:
             doubt = "" if each.event_seq <= certain else "  (may never have been reported)"
-            click.echo(f"{each.event_seq}  {_time(each.time_ns)}  {_describe(each.event)}{doubt}")
+            click.echo(
+                f"{each.event_seq}  {utc_text(each.time_ns)}  {_describe(each.event)}{doubt}"
+            )
     if not counts:
         click.echo("nothing was lost")
         return
@@ -307,49 +309,97 @@ def _describe(values: tuple[Any, ...]) -> str:
     return f"{order} {event.quantity} {event.symbol}{limit}"
 
 
+async def _look_at_nodes(config: Config) -> dict[int, Facts]:
+    """The facts of the nodes that answer."""
+    addresses = dict(node_addresses(config))
+    links = Links(addresses.__getitem__, any_client_tls(config))
+    try:
+        answers = await _ask(links, dict.fromkeys(addresses, Look(config.cluster.id)))
+    finally:
+        links.close()
+    return {node: each for node, each in answers.items() if isinstance(each, Facts)}
+
+
+def _check_promoted_site(by: Promotion, nodes: Collection[Facts], *, forces: bool) -> None:
+    """The folders of the old site are the only copy if the promoted site has lost its own."""
+    if any(each.promotion_epoch >= by.epoch for each in nodes):
+        return
+    if not any(each.site == by.site for each in nodes):
+        say(
+            f"no node of site {by.site} answers. Keep what is set aside until this site has copied "
+            "the log: it may be the only copy"
+        )
+    elif not forces:
+        raise Failed(
+            f"the nodes of site {by.site} that answer no longer have the log of its promotion, so "
+            "the folders here may be the only copy of the exchange. Nothing was changed. See "
+            "docs/second-site.md, The promoted site is lost too; --force sets them aside anyway"
+        )
+
+
+def _is_replaced(site: str, losses: Collection[Loss], nodes: Collection[Facts]) -> bool:
+    """Whether a promotion of the other site is proven, and no node says that this one is active."""
+    newest = max(nodes, key=lambda each: each.epoch, default=Facts())
+    if newest.active_site == site and all(newest.epoch >= each.by.epoch for each in losses):
+        return False
+    promotions = [*(each.by for each in losses), *newest.promotions[-1:]]
+    return any(each.site != site for each in promotions)
+
+
 @config_verb(cli, "rejoin", "exchange rejoin")
-@click.option("--force", is_flag=True, help="Also if `exchange lost` has no complete list here.")
+@click.option(
+    "--force",
+    is_flag=True,
+    help="Also if `exchange lost` has no complete list here, or the promoted site has no log.",
+)
 @yes_option
 def rejoin(config: Config, force: bool, yes: bool) -> None:
     """Prepare the old site to observe the promoted one.
 
     Run it on each machine of that site while its processes are stopped. The folders of nodes that
     have learned of the promotion, and those of the gateways, move to DATA/aside. At their next
-    start the nodes copy the log. Nothing is deleted.
+    start the nodes copy the log. Nothing is deleted, and the gateways of the active site keep
+    their folders.
     """
     from exchange.backups.process_folders import set_aside
     from exchange.data_files import KINDS, Rescue, is_top_name
 
-    _own_site(config)
+    site = _own_site(config)
     data, found = config.data_dir, _losses(_node_folders(config))
+    losses, nodes = (
+        [loss for loss, _ in found.values()],
+        system.run(_look_at_nodes(config)).values(),
+    )
     ahead = [kind for kind in KINDS if kind.rescue is Rescue.KEPT_UNLESS_AHEAD]
-    local = config.local_processes()
-    gateways = [
-        each for each in local if is_top_name(each.name, ahead) and (data / each.name).exists()
-    ]
-    names = [*(folder.name for folder in found), *(each.name for each in gateways)]
+    local = [each for each in config.local_processes() if (data / each.name).exists()]
+    is_replaced = _is_replaced(site, losses, nodes)
+    gateways = [each.name for each in local if is_replaced and is_top_name(each.name, ahead)]
+    names = [*(folder.name for folder in found), *gateways]
     if running := [name for name in names if running_pid(config, name)]:
         raise Failed(f"{joined(running)} must be stopped first. Nothing was changed")
-    unaware = [
-        each.name
-        for each in local
-        if each.kind is NODE and (data / each.name).exists() and data / each.name not in found
-    ]
+    unaware = [each.name for each in local if each.kind is NODE and data / each.name not in found]
     if not names or (unaware and not found):
         raise Failed(
-            "no node here has learned of a promotion: start the nodes while they can reach the "
-            "other site. Nothing was changed"
+            "no node here has learned of a promotion, so nothing shows that these folders are "
+            "outdated. If this site was replaced, start its nodes while they can reach the other "
+            "one. Nothing was changed"
         )
-    if found and not force:
-        _require_complete_list(data, [loss for loss, _ in found.values()])
+    if found:
+        best = most_complete(losses)
+        _check_promoted_site(best.by, nodes, forces=force)
+        if is_replaced and not force:
+            _require_complete_list(data, losses)
+        count = sum(1 for loss, rows in found.values() if loss is best for _ in rows)
+        say(f"the folders have {counted(count, 'event')} that site {best.by.site} lacks")
     confirm(yes, f"Move {joined(names)} to {data / 'aside'}?", "nothing was changed")
     with reraised(OSError, Failed), reraised(JournalError, Failed):
-        aside = set_aside(data, [*(data / name for name in names), *data.glob(NODES_FILE)])
-        # Three empty nodes would otherwise start a new exchange.
+        others = data.glob(NODES_FILE) if is_replaced else ()
+        aside = set_aside(data, [*(data / name for name in names), *others])
+        # The nodes then only observe, until they have the promotion in their logs.
         for folder, (loss, _) in found.items():
             _DISK.make_directory(folder / "wal")
             write_fence(_DISK, folder / "wal", Fence(loss.cluster_id, loss.by.epoch, loss.by.site))
     lines = [f"moved to {aside}: {joined(names)}", "Start this site again: it copies the log"]
-    if unaware:
+    if unaware and is_replaced:
         lines.append(f"{joined(unaware)} may not know of the promotion; if it stops, repeat this")
     report({"aside": str(aside), "moved": names}, *lines)

@@ -22,7 +22,7 @@ from msgspec import Meta
 
 from cluster.access import EVERYBODY
 from cluster.codec import MAX_OWNERS
-from cluster.directory import read_learned
+from cluster.directory import read_copy, read_learned
 from cluster.identity import listed
 from cluster.membership import Membership
 from cluster.settings import NO_KEY, Address
@@ -428,7 +428,7 @@ def with_learned(config: Config) -> Config:
     except ValueError as error:
         if str(error) not in config.file_warnings:
             config.file_warnings.append(str(error))
-        return config
+        found = read_copy(config.data_dir, config.cluster.id)
     if found is None or config.cluster.id not in ("", found.cluster_id):
         return config
     return replace(config, learned=found.membership)

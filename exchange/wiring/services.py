@@ -17,7 +17,12 @@ from exchange.config.file import FILE_NAME, Config, load, with_learned
 from exchange.config.keys import ConfigError
 from exchange.config.process_table import Process
 from exchange.config.simulated_traders import users_at
-from exchange.exchange_ids import configured_exchange, exchange_of_gateway, note_exchange_once
+from exchange.exchange_ids import (
+    configured_exchange,
+    exchange_of_gateway,
+    local_log,
+    note_exchange_once,
+)
 
 _Settings = TypeVar("_Settings")
 
@@ -62,7 +67,8 @@ def node(config: Config, process: Process) -> Factory:
 
     def make() -> Node:
         # A node that starts again on a snapshot may have learned of other nodes meanwhile.
-        now = dataclasses.replace(own, learned=with_learned(config).learned)
+        learned, known = with_learned(config).learned, local_log(config, process.number)
+        now = dataclasses.replace(own, learned=learned, local_log=known)
         itch = ItchPublisher(feed)
         one_in, sinks = config.trace.one_in, {SINK_NAME: itch}
         trace = NodeTrace(one_in, describe, lambda: itch.next_message) if one_in else None

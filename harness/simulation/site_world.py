@@ -26,7 +26,7 @@ from harness.simulation.gateway import Gateway
 from harness.simulation.member import Member, Watch
 from harness.simulation.network import Fabric
 from harness.simulation.options import FOLDERS
-from harness.simulation.world import Life, Violation, World
+from harness.simulation.world import EPOCH_NS, Life, Violation, World
 from oms.events import Event, EventKind, TradingState
 from oms.events.table import decode
 
@@ -107,7 +107,8 @@ class SimulatedWitness:
 
     def start(self) -> None:
         if self.process is None:
-            self.process = Witness(self.disk, _FOLDER, CLUSTER_ID, LEASE_S, self._world.time)
+            clocks = self._world.time, lambda: EPOCH_NS + int(self._world.time() * 1e9)
+            self.process = Witness(self.disk, _FOLDER, CLUSTER_ID, LEASE_S, *clocks)
 
     def lose_power(self, for_s: float) -> None:
         self._world.note("the witness loses its power")

@@ -5,6 +5,7 @@ from collections.abc import Iterator
 import pytest
 
 from cluster.interface import NodeRole
+from cluster.new_history import TERM_STEP
 from cluster.observer_status import observer_facts
 from harness.simulation.member import Member
 from harness.simulation.options import Options
@@ -127,11 +128,15 @@ def test_a_leader_observes_and_leads_again_with_the_same_state_in_memory(run: Ru
     assert node.core.replica is replica
 
 
-def test_an_observer_stops_at_entries_of_another_history(run: Run):
+@pytest.mark.parametrize(
+    ("step", "advice"),
+    [(7, "keep this folder: it may be the only copy"), (TERM_STEP, "start it with an empty one")],
+)
+def test_an_observer_stops_at_entries_of_another_history(run: Run, step: int, advice: str):
     observer = run.observers[0]
-    index, term = observer.core.raft.commit_index, observer.core.term + 7
+    index, term = observer.core.raft.commit_index, observer.core.term + step
     message = {"prevLogIdx": index, "prevLogTerm": term, "entries": ((b"\1", index + 1, term),)}
-    with pytest.raises(Violation, match=r"another history.*start it with an empty one"):
+    with pytest.raises(Violation, match=f"another history.*{advice}"):
         observer.core.raft._received(1, 0, {"type": "committed_entries", **message})
 
 

@@ -68,11 +68,13 @@ class EmbeddedPlace(EmbeddedExchange):
 
 
 @asynccontextmanager
-async def embedded_sites(folder, net, changes):
+async def embedded_sites(folder, net, changes, *, only_nodes=False):
     configs = write_site_folders(folder, HOSTS, AT_BOTH_SITES | changes, free_base_port())
     places = {name: EmbeddedPlace(name, config, net) for name, config in configs.items()}
     try:
         for place in places.values():
+            if only_nodes:
+                place.names = [n for n in place.names if n.startswith(("node-", "witness"))]
             await place.spawn_all()
         yield places
     finally:

@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import asyncio
 import json
+import re
 import shutil
 import tomllib
 from dataclasses import replace
@@ -35,6 +36,7 @@ from exchange.supervisor import Supervisor
 from gateway.fix.restores import is_acceptable, mark_as_moved, must_reset, restore_news
 from gateway.fix.session_layer.store import SessionStore
 from oms.events import EventKind
+from replicated_exchange.embedded.ports import free_base_port
 
 DISK = RealDisk()
 EXAMPLES = Path(__file__).parents[2] / "deploy" / "two-sites"
@@ -193,6 +195,7 @@ def test_a_fix_client_resets_its_numbers_after_a_move(tmp_path):
 
 def test_the_old_site_lists_its_loss_and_rejoins(tmp_path):
     text = (EXAMPLES / "east.toml").read_text().replace('"/data"', '"data"')
+    text = f"base_port = {free_base_port()}\n" + re.sub(r'"[a-z]+:(\d+)"', r'"127.0.0.1:\1"', text)
     (tmp_path / "exchange.toml").write_text(text)
     data, by = tmp_path / "data", Promotion(1_000, "west", 1_600_000, 5, 1, 40)
 

@@ -1,0 +1,42 @@
+"""bootstrap: found an exchange although an observer or the witness does not answer."""
+
+from __future__ import annotations
+
+from cluster import admin
+from cluster.identity import nodes_text
+from exchange.commands.nodes import on_nodes
+from exchange.commands.options import Failed, changing_verb, cli, confirm, yes_option
+from exchange.config.file import Config
+from exchange.output import report, say
+
+_ASK_S = 4.0
+
+
+@changing_verb(cli, "bootstrap", "exchange bootstrap")
+@yes_option
+def bootstrap(config: Config, yes: bool) -> None:
+    """Start without observers or a witness that do not answer.
+
+    Voters with empty or copied folders wait for every observer and for the witness, because these
+    may have the only log of the exchange. This command ends that wait. It changes nothing if any
+    of them, or a folder on a voter's machine, is known to have a log.
+    """
+    statuses = on_nodes(config, admin.ask_each, "status", _ASK_S, only_voters=True)
+    if silent := [str(each) for each in statuses.values() if type(each) is not dict]:
+        raise Failed(f"all voters must answer: {'; '.join(silent)}. Nothing was changed")
+    waiting = {node: why for node, each in statuses.items() if (why := each.get("waits_for"))}
+    if not waiting:
+        raise Failed("no voter waits for an observer or the witness. Nothing was changed")
+    for node, why in waiting.items():
+        if not statuses[node].get("can_bootstrap"):
+            raise Failed(f"node {node}: {why}. Nothing was changed")
+    for why in dict.fromkeys(waiting.values()):
+        say(why)
+    question = "Start without them? ALL orders and trades that only they have are LOST"
+    confirm(yes, question, "nothing was changed")
+    answers = on_nodes(config, admin.ask_each, "bootstrap", _ASK_S, only_voters=True)
+    done = {node: each for node, each in answers.items() if type(each) is str}
+    if not done:
+        raise Failed(f"{'; '.join(map(str, answers.values()))}. Nothing was changed")
+    without = "; ".join(dict.fromkeys(done.values()))
+    report({"nodes": sorted(done)}, f"{nodes_text(done)}: no longer waiting for {without}")

@@ -1,0 +1,260 @@
+"""Empty disks, old folders and commands at the wrong site never give an exchange two histories."""
+
+import asyncio
+import json
+import re
+import shutil
+from contextlib import asynccontextmanager
+
+import pytest
+from embedded_sites import EmbeddedNetwork, embedded_sites
+
+from exchange.http_client import get_json, is_ready, node_statuses
+from harness.local import wait_for
+
+pytestmark = pytest.mark.embedded
+QUICK = {"sites.lease_s": "2", "sites.reopening_call_s": "1", "audit.checkpoint_s": "0"}
+TIME = r"\d{4}-\d\d-\d\d \d\d:\d\d:\d\d\.\d{3} UTC"
+SITES_APART = ("east", "west")
+
+
+@pytest.fixture
+def net(embedded_loop):
+    return EmbeddedNetwork(embedded_loop)
+
+
+@asynccontextmanager
+async def sites(folder, net):
+    """Only nodes and witness run. Operators' commands stand for orders."""
+    async with embedded_sites(folder, net, QUICK, only_nodes=True) as places:
+        east, west = places["east"], places["west"]
+        await until_ready(east, west)
+        await act(east)
+        yield east, west, places["witness"]
+
+
+def own_nodes(site):
+    return {node: http for node, http in site.node_http.items() if f"node-{node}" in site.names}
+
+
+async def until_ready(*places):
+    async def are_ready():
+        return all([await is_ready(http) for one in places for http in own_nodes(one).values()])
+
+    await wait_for(are_ready, "the nodes are ready", 30, poll_s=0.3)
+
+
+async def run(site, *words, code=0):
+    done = await site.verb(*words)
+    assert done.returncode == code, done
+    return done.stderr + done.stdout
+
+
+async def act(site):
+    """Add events to the log, and wait until observers and witness have heard of them."""
+    await run(site, "market", "halt", "AAPL")
+    await run(site, "market", "resume", "AAPL")
+    await asyncio.sleep(0.6)
+
+
+async def last_event(site):
+    return max(each["event_seq"] for each in (await node_statuses(own_nodes(site))).values())
+
+
+async def restart(site, change, wait_s=3):
+    await site.destroy()
+    change(site.config.data_dir)
+    await site.spawn_all()
+    await asyncio.sleep(wait_s)
+
+
+async def takes_no_orders(site):
+    statuses = await node_statuses(own_nodes(site))
+    assert len(statuses) == 3
+    return not any(each["ready"] for each in statuses.values())
+
+
+async def all_are_superseded(site):
+    return [await site.ended(name) for name in site.names] == [1, 1, 1]
+
+
+async def keep_folders(site):
+    """Return a function that puts the present folders back, with their votes."""
+    await site.destroy()
+    data = site.config.data_dir
+    files = {path: path.read_bytes() for path in data.rglob("*") if path.is_file()}
+    await site.spawn_all()
+
+    def put_back(_):
+        for path in (path for path in data.rglob("*") if path.is_file()):
+            if path.name != "voter":
+                path.write_bytes(files[path]) if path in files else path.unlink()
+
+    return put_back
+
+
+async def test_empty_voters_wait_and_then_observe_the_promoted_site(tmp_path, net):
+    async with sites(tmp_path, net) as (east, west, _):
+        kept = await last_event(west)
+        assert "takes orders already" in await run(east, "promote", "--yes")
+        await restart(east, shutil.rmtree)
+        status = await run(east, "status", code=4)
+        assert "has a log on nodes 4, 5, 6" in status
+        assert "`exchange promote` at site west" in status
+        assert "every committed entry" not in status
+        assert "at site west" in await run(east, "bootstrap", "--yes", code=1)
+        assert "at site west" in await run(east, "promote", "--yes", code=1)
+        forced = await run(east, "promote", "--yes", "--force", code=1)
+        assert f"lacks at least {kept} events" in forced
+        assert await last_event(east) == 0
+
+        assert "LOST:" not in await run(west, "promote", "--yes")
+        await until_ready(east, west)
+        await run(east, "promote", "--planned")
+        assert "it names site east" in await run(east, "status")
+        assert await last_event(east) > kept
+
+
+@pytest.mark.long
+async def test_empty_voters_that_reach_nobody_or_only_the_witness_found_nothing(tmp_path, net):
+    async with sites(tmp_path, net) as (east, _, _):
+        net.cut(SITES_APART, ("east", "witness"))
+        await restart(east, shutil.rmtree)
+        status = await run(east, "status", code=4)
+        assert "wait for nodes 4, 5, 6 and the witness" in status
+        assert "`exchange bootstrap`" in status
+        net.cut(SITES_APART)
+        await asyncio.sleep(3)
+        refusal = await run(east, "bootstrap", "--yes", code=1)
+        assert re.search(rf"the witness knows event \d+ of site east, of {TIME}", refusal)
+        assert await last_event(east) == 0
+
+
+async def test_after_a_hand_over_new_disks_at_the_old_site_get_no_lease(tmp_path, net):
+    async with sites(tmp_path, net) as (east, west, witness):
+        done = json.loads(await run(west, "promote", "--planned", "--json"))
+        assert done["seconds"] < 0.5
+        net.cut(SITES_APART)
+        await restart(east, shutil.rmtree)
+        await act(west)
+        assert await takes_no_orders(east)
+        stored = await get_json(witness.config.addresses.witness_http, "/status")
+        assert (stored["site"], stored["site_epoch"]) == ("west", 1)
+        assert "the orders have moved to site west" in await run(east, "status", code=4)
+        net.cut()
+        await until_ready(east)
+
+        await restart(west, shutil.rmtree)  # it copies the log, but may have had more
+        assert "`exchange promote` at site east" in await run(west, "status", code=4)
+        await run(east, "promote", "--yes")
+        assert await all_are_superseded(west)
+
+
+@pytest.mark.long
+async def test_folders_from_before_a_hand_over_neither_lead_nor_are_promoted(tmp_path, net):
+    async with sites(tmp_path, net) as (east, west, _):
+        put_back = await keep_folders(east)
+        await until_ready(east, west)
+        await run(west, "promote", "--planned")
+        await act(west)
+        net.cut(SITES_APART)
+        await restart(east, put_back)
+        assert await takes_no_orders(east)
+        refusal = await run(east, "promote", "--yes", code=1)
+        assert "the hand-over of epoch 1 to site west" in refusal
+        net.cut()
+        await until_ready(east)
+        await run(east, "hash")
+
+
+async def test_the_replaced_site_is_promoted_only_by_force(tmp_path, net):
+    async with sites(tmp_path, net) as (east, west, witness):
+        await east.destroy()
+        await run(west, "promote", "--yes")
+        await act(west)
+        await west.destroy()
+        await restart(witness, lambda _: None, 0)
+        await east.spawn_all()
+        await asyncio.sleep(2)
+        since = rf"Site west has taken orders since {TIME}, and last renewed its lease at {TIME}"
+        assert re.search(since, await run(east, "status", code=4))
+        refusal = await run(east, "promote", "--yes", code=1)
+        assert re.search(rf"{since}, after at least [1-9]\d* events.*--force", refusal)
+        assert "nothing shows that these folders are outdated" in await run(
+            west, "rejoin", "--yes", code=1
+        )
+        assert re.search(f"LOST: .*{since}", await run(east, "promote", "--yes", "--force"))
+
+
+@pytest.mark.long
+async def test_a_site_that_was_cut_off_says_what_its_promotion_loses(tmp_path, net):
+    async with sites(tmp_path, net) as (east, west, _):
+        net.cut(SITES_APART)
+        await asyncio.sleep(5)
+        await act(east)
+        lacking = await last_event(east) - await last_event(west)
+        await east.destroy()
+        said = await run(west, "promote", "--yes")
+        assert re.search(rf"LOST: .* lacks at least {lacking} events of \d+\.\d s", said)
+
+        net.cut()
+        await east.spawn_all()
+        assert await all_are_superseded(east)
+        await restart(west, shutil.rmtree)
+        assert "may be the only copy" in await run(east, "rejoin", "--yes", code=1)
+        assert not (east.config.data_dir / "aside").exists()
+
+        for path in east.config.data_dir.glob("node-*/lost-events"):
+            path.rename(tmp_path / path.parent.name)
+        await east.spawn_all()
+        await asyncio.sleep(2)
+        await west.destroy()
+        await run(east, "promote", "--yes", "--force")
+        await restart(west, shutil.rmtree, 0)
+        await until_ready(east, west)
+
+
+@pytest.mark.long
+@pytest.mark.parametrize("is_copy", [False, True])
+async def test_old_folders_of_the_active_site_take_no_orders(tmp_path, net, is_copy):
+    async with sites(tmp_path, net) as (east, west, _):
+        shutil.copytree(east.config.data_dir, tmp_path / "copy")
+        put_back = await keep_folders(east)
+        await until_ready(east, west)
+        await act(east)
+
+        def put_copy(data):
+            shutil.rmtree(data)
+            shutil.copytree(tmp_path / "copy", data)
+
+        await restart(east, put_copy if is_copy else put_back)
+        assert await takes_no_orders(east)
+        status = await run(east, "status", code=4)
+        assert "`exchange promote` at" in status
+        assert "every committed entry" not in status
+        await run(west, "promote", "--yes")
+        assert await all_are_superseded(east)
+        await run(east, "rejoin", "--yes")
+        await east.spawn_all()
+        await until_ready(east)
+
+
+@pytest.mark.long
+async def test_a_hand_over_needs_the_witness_and_a_reset_includes_it(tmp_path, net):
+    async with sites(tmp_path, net) as (east, west, witness):
+        await witness.destroy()
+        await asyncio.sleep(1)
+        assert "must store the hand-over" in await run(west, "promote", "--planned", code=1)
+        await asyncio.gather(east.destroy(), west.destroy())
+        for site in (east, west):
+            await run(site, "reset", "--yes")
+        for place in (east, west, witness):
+            await place.spawn_all()
+        await asyncio.sleep(3)
+        assert "also on that of the witness" in await run(east, "status", code=4)
+        await asyncio.gather(east.destroy(), west.destroy(), witness.destroy())
+        await run(witness, "reset", "--yes")
+        for place in (west, east, witness):
+            await place.spawn_all()
+            await asyncio.sleep(2)
+        await until_ready(east, west)
