@@ -25,14 +25,17 @@ from support.embedded import (
 from support.web_lab import Key, WebLab
 
 from cluster import system
+from cluster.client import ClusterClient
 from cluster.server.http_library import aiohttp
 from cluster.storage.disk import RealDisk
 from cluster.storage.event_store import stored_records
 from exchange.config.file import load
+from exchange.config.settings import node_addresses
 from exchange.records.archive_location import open_archive
 from gateway.login.codes import code_at
-from harness.local import WITH_POST_TRADE, WITH_WEB
+from harness.local import WITH_POST_TRADE, WITH_WEB, wait_for
 from marketdata.message_store import scan
+from oms.commands import CommandKind, OpenSession
 from oms.credentials import stand_in
 from posttrade.archive.draft import Draft, completed, discard, upload
 from posttrade.archive.history import counting
@@ -309,6 +312,8 @@ async def test_a_recovery_follows_earlier_restores_and_can_be_taken_back(tmp_pat
             facts = await lab.verb("restore", tmp_path / backup, *words, "--yes")
             await lab.start()
             await lab.trade(6)
+            if facts["recovery"]["lost_events"]:
+                await lab.verb("confirm-restore", "--yes")
             return facts["recovery"] | facts, await lab.flush()
 
         await lab.start()
@@ -341,6 +346,7 @@ async def test_a_recovery_follows_earlier_restores_and_can_be_taken_back(tmp_pat
         assert (await lab.verb("archive", "verify", "--replay"))["problems"] == []
 
 
+@pytest.mark.long
 async def test_a_recovery_leaves_out_what_a_rescue_has_lost(tmp_path):
     async with archive_lab(tmp_path / "x", ARCHIVE) as lab:
         data = lab.config.data_dir
@@ -357,12 +363,69 @@ async def test_a_recovery_leaves_out_what_a_rescue_has_lost(tmp_path):
             await lab.verb("rescue", data / "node-1", "--as", node, "--yes")
         await lab.start()
         await lab.trade(6)
+        await lab.verb("confirm-restore", "--yes")
         end, events = await lab.flush(), await lab.events()
         assert lost not in [each[0] for each in events]
         await loses_all_disks(lab)
         await lab.verb("restore", tmp_path / "backup", "--time", "latest", "--yes")
         await lab.start()
         assert [each for each in await lab.events() if each[0] <= end] == events
+
+
+@pytest.mark.long
+async def test_the_parts_of_a_rehearsal_are_no_moment_of_the_exchange(tmp_path):
+    async with archive_lab(tmp_path / "x", ARCHIVE) as lab:
+        data = lab.config.data_dir
+        await lab.start()
+        await lab.verb("backup", tmp_path / "thursday")
+        await lab.trade(6)
+        friday = await lab.flush()
+        await lab.stop()
+        real = data.rename(tmp_path / "real")
+        await lab.verb("restore", tmp_path / "thursday", "--time", "latest", "--yes")
+        await lab.start()
+        await lab.trade(6)
+        await lab.flush()
+        sunday = local_time(system.time_ns()).isoformat()
+        await loses_all_disks(lab)
+        await asyncio.sleep(2)
+        real.rename(data)
+        await lab.start()
+        await lab.trade(6)
+        await lab.verb("confirm-restore", "--yes")
+        await lab.verb("backup", tmp_path / "monday")
+        await lab.trade(6)
+        end = await lab.flush()
+        for backup, moment, wanted in (
+            ("thursday", sunday, friday),
+            ("thursday", "latest", end),
+            ("monday", "latest", end),
+        ):
+            await loses_all_disks(lab)
+            facts = await lab.verb("restore", tmp_path / backup, "--time", moment, "--yes")
+            assert (facts["event_seq"], facts["recovery"]["returning_events"]) == (wanted, 0)
+
+
+async def test_an_entry_without_events_between_two_parts_is_not_lost(tmp_path):
+    """A client connects after the last event of a day, and before the snapshot for the next."""
+    async with archive_lab(tmp_path / "x", ARCHIVE) as lab:
+        await lab.start()
+        await lab.verb("backup", tmp_path / "backup")
+        await lab.trade(3)
+        await lab.flush()
+        client = ClusterClient("fix-1", node_addresses(lab.config), on_batch=len)
+        await client.start()
+        await lab.snapshots()
+        await lab.local.jump_to(system.time_ns() + DAY_NS)
+        client.submit(OpenSession(CommandKind.OPEN_SESSION, "CLIENT1", "fix-1", False, True))
+        await wait_for(lambda: not client.pending, "the session is open", 30)
+        end = await lab.flush()
+        await client.close()
+        before, last = lab.archive.parts()[-2:]
+        assert last.commands_after > before.last_index
+        await loses_all_disks(lab)
+        facts = await lab.verb("restore", tmp_path / "backup", "--time", "latest", "--yes")
+        assert facts["event_seq"] == end
 
 
 async def test_a_backup_that_is_newer_than_the_archive_is_the_latest_moment(tmp_path):
