@@ -43,7 +43,7 @@ TABLE_ROWS: Final = 100
 _SUFFIXES: Final = (".csv", ".json", ".parquet", ".txt")
 _NOT_IN_TABLES: Final = """
     event_seq firm first_name filled_value last_time buy_firm buy_session buy_fee sell_firm
-    sell_session sell_fee
+    sell_session sell_fee gateway source_address user
 """.split()  # noqa: SIM905
 """Only files have these columns of the lists, which would not fit a terminal."""
 _MIDNIGHT: Final = " 00:00:00"
@@ -335,6 +335,8 @@ def _write(
     reading = Reading(config, selection)
     items = reading.open(question, selection=selection, **values)
     first = list(islice(items, 1))
+    if first and (lacking := (None,) * (len(columns) - len(first[0]))):  # from an earlier release
+        first, items = [(*first[0], *lacking)], ((*row, *lacking) for row in items)
     if not first:
         reading.refuse_unknown_names()
     warnings = reading.gaps()

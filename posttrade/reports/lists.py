@@ -49,10 +49,12 @@ def _columns(names: str) -> tuple[Column, ...]:
     return tuple(Column(name, kinds.get(name, Kind.TEXT)) for name in names.split())
 
 
-ORDER_COLUMNS: Final = _columns(
+_OF_PAGES: Final = _columns(
     "order_id time firm account session name first_name symbol side type time_in_force quantity "
     "price filled open filled_value average_price status reason last_time"
 )
+"""The operations page does not get the source of an order, which is personal data."""
+ORDER_COLUMNS: Final = _OF_PAGES + _columns("gateway source_address user")
 TRADE_COLUMNS: Final = _columns(
     "match_number time symbol quantity price value aggressor buy_firm buy_account buy_session "
     "buy_order_id buy_fee sell_firm sell_account sell_session sell_order_id sell_fee is_busted"
@@ -89,16 +91,17 @@ def orders(store: Store, selection: Selection) -> Iterator[Row]:
     """The orders that were entered in the period, in their latest state."""
     for day in store.days(selection.from_ns, selection.to_ns):
         where = _with_status(selection, day)
-        sql = f"SELECT {_OF_ORDERS} FROM orders WHERE {where} ORDER BY event_seq"
-        yield from map(_order, store.rows(sql, where.parameters))
+        sql = f"SELECT {_OF_ORDERS}, gateway, source_address, user_name FROM orders WHERE {where}"
+        for row in store.rows(f"{sql} ORDER BY event_seq", where.parameters):
+            yield *_order(row[:-3]), *(text or None for text in row[-3:])
 
 
 def latest_orders(
     store: Store, selection: Selection, before: int, most: int
 ) -> Iterator[dict[str, Any]]:
     """Up to `most` of the same orders that were entered before the event `before`, the newest
-    first. Each has its `event_seq`, and the ORDER_COLUMNS by name."""
-    names = ("event_seq", *(each.name + "_ns" * (each.kind is Kind.TIME) for each in ORDER_COLUMNS))
+    first. Each has its `event_seq`, and the ORDER_COLUMNS up to `last_time` by name."""
+    names = ("event_seq", *(each.name + "_ns" * (each.kind is Kind.TIME) for each in _OF_PAGES))
     last_day = store.number("SELECT max(day) FROM days WHERE event_seq < ?", before)
     for day in reversed(store.days(selection.from_ns, selection.to_ns)):
         if most and day <= last_day:
