@@ -14,7 +14,7 @@ from exchange.config.file import load
 from exchange.config.keys import toml_text
 from exchange.config.process_table import NODE
 from exchange.config.text import default_text
-from exchange.monitoring.files import File, Setup, files
+from exchange.monitoring.files import File, Setup, files, watched
 from exchange.new_folder import RETENTIONS, new_config
 
 PATH: Final = Path(__file__).with_name("exchange.toml")
@@ -61,7 +61,7 @@ def container_text() -> str:
 def monitoring_files() -> list[File]:
     """The content of deploy/monitoring."""
     setup = Setup("containers", PurePath("/etc/exchange"), "prometheus:9090", "alertmanager:9093")
-    return list(files(load(PATH), setup))
+    return list(files(watched(load(PATH)), setup))
 
 
 if __name__ == "__main__":

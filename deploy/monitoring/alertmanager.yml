@@ -23,7 +23,7 @@ inhibit_rules:
   - source_matchers:
       - 'alertname="ExchangeMajorityLost"'
     target_matchers:
-      - 'alertname=~"ExchangeNoLeader|ExchangeNodeDown"'
+      - 'alertname=~"ExchangeNoLeader|ExchangeNodeDown|ExchangeNoSiteServes"'
     equal:
       - exchange
   - source_matchers:

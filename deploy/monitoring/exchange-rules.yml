@@ -61,6 +61,11 @@ groups:
             sum by (exchange) (exchange_node_may_vote * exchange_node_has_leader)
             or 0 * exchange:nodes:count
           ) - floor(exchange:nodes:count / 2) - 1
+      - record: exchange:site_active:max
+        expr: |-
+          max by (exchange, site) (
+            exchange_node_site_active and on (exchange, process) (exchange_node_epoch == on (exchange) group_left () max by (exchange) (exchange_node_epoch))
+          )
       - record: exchange:margin_calls:max
         expr: |-
           max by (exchange) (max_over_time(exchange_node_calls_total[5m]))
@@ -208,6 +213,43 @@ groups:
         annotations:
           summary: "The witness does not answer the leader, so trading depends on the link between the sites."
           runbook_url: "docs/runbooks.md#the-witness-does-not-answer"
+      - alert: ExchangeNoSiteServes
+        expr: |-
+          group by (exchange) (up{job="exchange", site!=""})
+          unless on (exchange) group by (exchange, site) (exchange_gateway_ready{site!=""} == 1)
+        for: 1m
+        labels:
+          severity: page
+        annotations:
+          summary: "No site that Prometheus watches has a gateway that serves clients."
+          runbook_url: "docs/runbooks.md#no-site-or-both-sites-serve"
+      - alert: ExchangeBothSitesServe
+        expr: |-
+          count by (exchange) (group by (exchange, site) (exchange_gateway_ready{site!=""} == 1)) > 1
+        for: 15s
+        labels:
+          severity: page
+        annotations:
+          summary: "Gateways of both sites serve clients."
+          runbook_url: "docs/runbooks.md#no-site-or-both-sites-serve"
+      - alert: ExchangeWaitingProcessDown
+        expr: |-
+          up{job="exchange"} == 0 and on (exchange, site) exchange:site_active:max == 0
+        for: 5m
+        labels:
+          severity: ticket
+        annotations:
+          summary: "{{ $labels.process }}{{ with $labels.site }} at site {{ . }}{{ end }} does not answer, so it would be missing after a promotion."
+          runbook_url: "docs/runbooks.md#a-process-is-down-or-not-ready"
+      - alert: ExchangeSiteNotWatched
+        expr: |-
+          exchange:site_active:max unless on (exchange, site) up{job="exchange"}
+        for: 5m
+        labels:
+          severity: ticket
+        annotations:
+          summary: "Prometheus has no gateway of site {{ $labels.site }} as a target."
+          runbook_url: "docs/runbooks.md#no-site-or-both-sites-serve"
       - alert: ExchangeEpochsDiffer
         expr: |-
           exchange_node_epoch < on (exchange) group_left () max by (exchange) (exchange_node_epoch)
@@ -292,22 +334,23 @@ groups:
           runbook_url: "docs/runbooks.md#the-leader-changes-often"
       - alert: ExchangeProcessDown
         expr: |-
-          up{job="exchange", kind!~"node|posttrade"} == 0
+          up{job="exchange", kind!~"node|posttrade"} == 0 unless on (exchange, site) exchange:site_active:max == 0
         for: 15s
         labels:
           severity: page
         annotations:
-          summary: "{{ $labels.process }} does not answer."
+          summary: "{{ $labels.process }}{{ with $labels.site }} at site {{ . }}{{ end }} does not answer."
           runbook_url: "docs/runbooks.md#a-process-is-down-or-not-ready"
       - alert: ExchangeProcessNotReady
         expr: |-
-          (exchange_gateway_ready == 0 or exchange_marketdata_ready == 0)
+          (exchange_gateway_ready == 0 or exchange_marketdata_ready == 0 or exchange_process_waits)
           and on (exchange) max by (exchange) (exchange_node_has_leader) == 1
+          unless on (exchange, site) exchange:site_active:max == 0
         for: 1m
         labels:
           severity: page
         annotations:
-          summary: "{{ $labels.process }} runs, but serves no clients."
+          summary: "{{ $labels.process }}{{ with $labels.site }} at site {{ . }}{{ end }} runs, but serves no clients."
           runbook_url: "docs/runbooks.md#a-process-is-down-or-not-ready"
       - alert: ExchangeFeedLineSilent
         expr: |-
@@ -322,7 +365,7 @@ groups:
           runbook_url: "docs/runbooks.md#a-feed-line-is-silent"
       - alert: ExchangeReaderDown
         expr: |-
-          up{job="exchange", kind="posttrade"} == 0
+          up{job="exchange", kind="posttrade"} == 0 unless on (exchange, site) exchange:site_active:max == 0
         for: 15s
         labels:
           severity: page

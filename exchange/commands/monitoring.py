@@ -13,7 +13,7 @@ import click
 
 from cluster.server.small_files import write_file
 from exchange.commands.options import Failed, cli, config_verb
-from exchange.config.file import Config
+from exchange.config.file import Config, load
 from exchange.monitoring import files
 from exchange.monitoring.yaml_text import yaml_text
 from exchange.output import Table, joined, report, wants_json, warn
@@ -53,6 +53,12 @@ def _address_option(name: str, reached_by: str) -> Callable[[Any], Any]:
     help="The label `exchange` of all metrics and alerts. Default: the folder of exchange.toml.",
 )
 @click.option(
+    "--other-site",
+    type=click.Path(path_type=Path, exists=True, dir_okay=False),
+    metavar="FILE",
+    help="The exchange.toml of the other site, which has the addresses of its gateways.",
+)
+@click.option(
     "--runbooks",
     default=_DEFAULTS["runbooks"],
     show_default=True,
@@ -70,7 +76,9 @@ def _address_option(name: str, reached_by: str) -> Callable[[Any], Any]:
 )
 @_address_option("prometheus", "Grafana")
 @_address_option("alertmanager", "Prometheus")
-def monitoring(config: Config, folder: Path | None, name: str | None, **choices: Any) -> None:
+def monitoring(
+    config: Config, folder: Path | None, name: str | None, other_site: Path | None, **choices: Any
+) -> None:
     """Write the files for Prometheus, Alertmanager and Grafana.
 
     DIR gets the targets of this exchange, the alert rules and the dashboards, which replace earlier
@@ -78,14 +86,15 @@ def monitoring(config: Config, folder: Path | None, name: str | None, **choices:
     scrape job for a Prometheus that you already have.
     """
     name = name or _default_name(config)
-    if hidden := files.on_loopback_only(config):
+    watched = files.watched(config, _other_site(config, other_site))
+    if hidden := files.on_loopback_only(watched):
         warn(
             f"the metrics of {joined(hidden)} are on loopback, so only a Prometheus on their own "
             "machine reaches them. Give their HTTP ports private addresses in [addresses], and "
             "check monitoring_bind_host"
         )
     if folder is None:
-        job = files.scrape_config(config, name, choices["interval_s"])
+        job = files.scrape_config(watched, name, choices["interval_s"])
         if wants_json():
             report(job)
         else:
@@ -93,12 +102,34 @@ def monitoring(config: Config, folder: Path | None, name: str | None, **choices:
         return
     folder = folder.absolute()
     setup = files.Setup(name, folder, **choices)
-    rows = [_write(folder, file) for file in files.files(config, setup)]
+    rows = [_write(folder, file) for file in files.files(watched, setup)]
     _warn_of_unused_options(setup)
-    _warn_of_other_names(setup, config)
-    processes = [process.name for process in files.watched(config)]
+    _warn_of_other_names(setup, watched)
+    processes = [target.name for target in watched]
     facts = {"folder": str(folder), "name": name, "processes": processes, "files": rows}
     report(facts, Table(f"{folder}: {len(processes)} processes of the exchange {name}", rows))
+
+
+def _other_site(config: Config, path: Path | None) -> Config | None:
+    """Raises UsageError unless the two files are those of the two sites of one exchange."""
+    sites = config.sites
+    if path is None:
+        if sites.of_nodes:
+            warn(
+                "only this file's gateways, market data and post-trade process are watched, and "
+                "after a promotion those of the other site serve. Add --other-site FILE"
+            )
+        return None
+    if not sites.here:
+        raise click.UsageError("--other-site needs a configuration with sites.here")
+    other = load(path)
+    (wanted,) = {*sites.of_nodes} - {sites.here}
+    if (other.cluster.id, other.sites.here) != (config.cluster.id, wanted):
+        raise click.UsageError(
+            f"--other-site {path} has cluster.id {other.cluster.id!r} and sites.here "
+            f"{other.sites.here!r}. Name the file with {config.cluster.id!r} and {wanted!r}"
+        )
+    return other
 
 
 def _warn_of_unused_options(setup: files.Setup) -> None:
@@ -113,9 +144,9 @@ def _warn_of_unused_options(setup: files.Setup) -> None:
                 warn(f"{path} is kept, and lacks --{option} {value}: edit that file, or remove it")
 
 
-def _warn_of_other_names(setup: files.Setup, config: Config) -> None:
+def _warn_of_other_names(setup: files.Setup, watched: list[files.Target]) -> None:
     """After a change of the name, Prometheus would scrape each process twice."""
-    own = [group["targets"] for group in files.targets(config, setup.name)]
+    own = [group["targets"] for group in files.targets(watched, setup.name)]
     for path in sorted(Path(setup.folder, "targets").glob("*.json")):
         with contextlib.suppress(OSError, ValueError, LookupError, TypeError):
             groups = json.loads(path.read_bytes())

@@ -12,18 +12,22 @@ from cluster.topology import LAG_S_MAX
 
 _SOURCE: Final = {"type": "prometheus", "uid": "${datasource}"}
 _COLUMNS: Final = 24
+_GRAPH, _FIGURE, _STATES, _TABLE = "timeseries", "stat", "state-timeline", "table"
+_SIZES: Final = {_GRAPH: (12, 8), _FIGURE: (4, 4), _STATES: (12, 8), _TABLE: (24, 6)}
+_ALERT_COLUMNS: Final = ("alertname", "severity", "process", "site", "peer", "part")
 
 
 class Panel(NamedTuple):
     """`queries` are by their legend, and `unit` is one of Grafana's. A `figure` shows one number,
-    which is red outside the range `good`; any other panel is a graph."""
+    which is red outside the range `good`. `words` replace the values 0 and 1."""
 
     title: str
     unit: str
     queries: dict[str, str]
     description: str = ""
-    is_figure: bool = False
+    kind: str = _GRAPH
     good: tuple[float | None, float | None] = (None, None)
+    words: tuple[str, ...] = ()
 
 
 def _figure(
@@ -35,11 +39,24 @@ def _figure(
     least: float | None = None,
     below: float | None = None,
 ) -> Panel:
-    return Panel(title, unit, {"": query}, description, True, (least, below))
+    return Panel(title, unit, {"": query}, description, _FIGURE, (least, below))
+
+
+def _yes_or_no(title: str, query: str, description: str = "") -> Panel:
+    return _figure(title, "none", query, description, least=1)._replace(words=("no", "yes"))
+
+
+def _states(title: str, queries: dict[str, str], *words: str, is_0_bad: bool = False) -> Panel:
+    good = (1 if is_0_bad else None, None)
+    return Panel(title, "none", queries, kind=_STATES, good=good, words=words)
 
 
 def _each(query: str) -> dict[str, str]:
     return {"{{process}}": query}
+
+
+def _at_sites(query: str) -> dict[str, str]:
+    return {"{{process}} {{site}}": query}
 
 
 def _of_gateways(query: str, protocols: str = "fix ouch") -> str:
@@ -69,6 +86,10 @@ _LEADERLESS: Final = "exchange_gateway_leaderless_seconds"
 _ANSWER_RATES: Final = _of_gateways(f"rate({_ANSWERS}_bucket{{@}}[~])")
 _TIMELY: Final = _of_gateways(_in_range(f"{_ANSWERS}_bucket", '@, le="0.01"'))
 _TIMELY_SHARE: Final = f"sum({_TIMELY}) / sum({_of_gateways(_in_range(f'{_ANSWERS}_count'))})"
+_FIRING: Final = (
+    f'group by ({", ".join(_ALERT_COLUMNS)}) (ALERTS{{@, alertstate="firing"}})'
+    ' or on () label_replace(vector(1), "alertname", "none", "", "")'
+)
 _PERIODS: Final = _in_range(f"{_LEADERLESS}_count")
 
 
@@ -90,6 +111,8 @@ DASHBOARDS: Final = {
         _figure("Failovers above 250 ms", "none", _periods_above("0.25"),
                 "At the gateway that saw most of them. The objective is 1 in 100.", below=1),
         _figure("Failovers above 1 s", "none", _periods_above("1.0"), below=1),
+        Panel("The alerts that fire", "none", {"": _FIRING},
+              "docs/monitoring.md has the runbook of each.", _TABLE),
         Panel("Time to the answer", "s", {
             f"p{percent}": f"histogram_quantile({percent / 100}, sum by (le) ({_ANSWER_RATES}))"
             for percent in (50, 90, 99)
@@ -107,7 +130,7 @@ DASHBOARDS: Final = {
         Panel("Journal writes, p99", "s", _p99("exchange_node_fsync_duration_seconds")),
         Panel("Clock error", "s", _each("exchange_node_clock_error_seconds{@}"),
               "Against the cluster's time. The objective is 100 us."),
-        Panel("Processes that answer", "none", _each('up{@, job="exchange"}')),
+        _states("Processes", _at_sites('up{@, job="exchange"}'), "down", "answers", is_0_bad=True),
     )),
     "business": ("Exchange: business", (
         _figure("Orders", "short", f"round(sum({_in_range('exchange_orders_total')}))"),
@@ -141,7 +164,7 @@ DASHBOARDS: Final = {
         Panel("Instruments", "none", {"{{state}}": "exchange_marketdata_instruments{@}"}),
     )),
     "nodes": ("Exchange: nodes", (
-        Panel("Leader", "none", _each("exchange_node_is_leader{@}")),
+        _states("Leader", _each("exchange_node_is_leader{@}"), "follows", "leads"),
         Panel("Commands per second", "short",
               _each("rate(exchange_node_executed_commands_total{@}[~])")),
         Panel("Proposal to commit, p99", "s", _p99("exchange_node_commit_duration_seconds")),
@@ -171,22 +194,26 @@ DASHBOARDS: Final = {
         _figure("Observers that answer", "none", "sum(exchange_node_is_observer{@})"),
         _figure("Lag of the second site", "s", _of_leader("site_lag_seconds"),
                 "What a promotion would lose now. Empty without a second site.", below=LAG_S_MAX),
-        _figure("The witness answers", "bool_yes_no", _of_leader("witness_reachable"),
-                "Empty without a witness.", least=1),
+        _yes_or_no("The witness answers", _of_leader("witness_reachable"),
+                   "Empty without a witness."),
         Panel("Lag of each observer", "s",
               {"node-{{peer}}": _of_leader("observer_lag_seconds", "peer")},
               "The age of the oldest committed entry that its disk lacks."),
         Panel("Entries that an observer's disk lacks", "short",
               {"node-{{peer}}": _of_leader("observer_lag_entries", "peer")}),
         Panel("Lag of the waiting site", "s", {"{{site}}": _of_leader("site_lag_seconds", "site")}),
-        Panel("Active site", "none", {"{{site}}": _of_leader("site_active", "site")}),
+        _states("Sites", {"{{site}}": _of_leader("site_active", "site")}, "waits", "active"),
         Panel("Time for which a voter may still take orders", "s",
               _each("exchange_node_lease_seconds{@}"),
               "Each answer of the witness or of the other site renews it."),
         Panel("Epoch of each node", "none", _each("exchange_node_epoch{@}")),
+        _states("Gateways of each site", _at_sites(
+            "exchange_gateway_ready{@} or 0 * exchange_process_waits{@, kind=~\"gateway-.*\"}"
+        ), "serves nobody", "serves"),
     )),
     "gateways": ("Exchange: gateways", (
-        Panel("Ready", "none", _each("exchange_gateway_ready{@}")),
+        _states("Gateways", _at_sites("exchange_gateway_ready{@}"), "not ready", "ready",
+                is_0_bad=True),
         Panel("Sessions logged on", "none", _each(
             _of_gateways("exchange_PROTOCOL_sessions_active{@}", "fix ouch fix_market_data"))),
         Panel("Messages and requests received per second", "short", _each(
@@ -211,7 +238,7 @@ DASHBOARDS: Final = {
               _each("rate(exchange_web_errors_total{@}[~])")),
     )),
     "readers": ("Exchange: market data and post-trade", (
-        _figure("Books are ready", "bool_yes_no", "min(exchange_marketdata_ready{@})", least=1),
+        _yes_or_no("Books are ready", "min(exchange_marketdata_ready{@})"),
         _figure("Feed messages missing", "short", "max(exchange_marketdata_missing_messages{@})",
                 below=1),
         _figure("Parts that wait", "none", "sum(exchange_posttrade_waits{@})", below=1),
@@ -269,26 +296,45 @@ def _dashboard(name: str, title: str, panels: tuple[Panel, ...]) -> dict[str, An
 
 
 def _laid_out(panels: tuple[Panel, ...]) -> Iterator[dict[str, Any]]:
-    """Six figures or two graphs fill a row."""
+    """Six figures, two graphs or a table fill a row."""
     x = y = 0
     for number, panel in enumerate(panels, 1):
-        width, height = (4, 4) if panel.is_figure else (12, 8)
+        width, height = _SIZES[panel.kind]
         yield {"id": number, "gridPos": {"x": x, "y": y, "w": width, "h": height}, **_model(panel)}
         x = (x + width) % _COLUMNS
         y += 0 if x else height
 
 
 def _model(panel: Panel) -> dict[str, Any]:
+    is_instant = panel.kind in (_FIGURE, _TABLE)
     targets = [
         {"refId": chr(ord("A") + place), "expr": _expanded(query), "legendFormat": legend}
-        | {"instant": panel.is_figure, "range": not panel.is_figure}
+        | {"instant": is_instant, "range": not is_instant}
+        | ({"format": "table"} if panel.kind == _TABLE else {})
         for place, (legend, query) in enumerate(panel.queries.items())
     ]
     defaults: dict[str, Any] = {"unit": panel.unit}
-    if panel.is_figure:
+    extra: dict[str, Any] = {}
+    if panel.kind == _FIGURE:
         defaults["thresholds"] = {"mode": "absolute", "steps": _steps(*panel.good)}
-    return {
-        "type": "stat" if panel.is_figure else "timeseries",
+    elif panel.kind == _STATES:  # with colors by thresholds, the bars would show those as text
+        defaults["color"] = {"mode": "fixed", "fixedColor": "text"}
+    elif panel.kind == _TABLE:
+        columns = {
+            "excludeByName": {"Time": True, "Value": True},
+            "indexByName": {name: place for place, name in enumerate(_ALERT_COLUMNS)},
+            "renameByName": {"alertname": "alert"},
+        }
+        extra["transformations"] = [{"id": "organize", "options": columns}]
+    if panel.words:
+        colors = "red" if panel.good[0] else "blue", "green"
+        options = {
+            str(value): {"text": word, "color": colors[value], "index": value}
+            for value, word in enumerate(panel.words)
+        }
+        defaults["mappings"] = [{"type": "value", "options": options}]
+    return extra | {
+        "type": panel.kind,
         "title": panel.title,
         "description": panel.description,
         "datasource": _SOURCE,

@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 import json
-from collections.abc import Iterator
+from collections.abc import Iterator, Sequence
 from ipaddress import ip_address
 from pathlib import PurePath
 from typing import Any, Final, NamedTuple
@@ -47,19 +47,41 @@ class File(NamedTuple):
     is_own: bool = False
 
 
-def watched(config: Config) -> list[Process]:
-    """The processes that Prometheus reads. The only port of the operations page is for browsers."""
-    return [process for process in config.processes() if process.kind is not OPERATIONS]
+class Target(NamedTuple):
+    """A process that Prometheus reads. `site` is set for those that both sites have under the same
+    name. A node has none, because its own metrics use that label."""
+
+    process: Process
+    address: str
+    site: str
+
+    @property
+    def name(self) -> str:
+        return f"{self.process.name} at {self.site}" if self.site else self.process.name
 
 
-def targets(config: Config, name: str) -> list[dict[str, Any]]:
+def watched(config: Config, other_site: Config | None = None) -> list[Target]:
+    """The processes of a file, and those that only the other site's file has. The only port of the
+    operations page is for browsers."""
+    found = [(config, process) for process in config.processes()]
+    if other_site is not None:
+        found += [(other_site, process) for process in other_site.processes() if process.client_id]
+    return [
+        Target(process, _address(file, process), file.sites.here if process.client_id else "")
+        for file, process in found
+        if process.kind is not OPERATIONS
+    ]
+
+
+def targets(watched: Sequence[Target], name: str) -> list[dict[str, Any]]:
     """One group for each process, as both static_configs and file_sd_configs take them."""
     return [
         {
-            "targets": [_address(config, process)],
-            "labels": {"exchange": name, "kind": process.kind.name, "process": process.name},
+            "targets": [address],
+            "labels": {"exchange": name, "kind": process.kind.name, "process": process.name}
+            | ({"site": site} if site else {}),
         }
-        for process in watched(config)
+        for process, address, site in watched
     ]
 
 
@@ -69,13 +91,12 @@ def _address(config: Config, process: Process) -> str:
     return f"{process.http.host if host == '0.0.0.0' else host}:{port}"
 
 
-def on_loopback_only(config: Config) -> list[str]:
+def on_loopback_only(watched: Sequence[Target]) -> list[str]:
     """The processes that a Prometheus on another machine cannot reach, if the exchange uses
     addresses other than loopback."""
-    processes = watched(config)
-    if all(_is_loopback(each.host) for one in processes for each in one.addresses.values()):
+    if all(_is_loopback(each.host) for one in watched for each in one.process.addresses.values()):
         return []
-    return [one.name for one in processes if _is_loopback(_address(config, one).rpartition(":")[0])]
+    return [one.name for one in watched if _is_loopback(one.address.rpartition(":")[0])]
 
 
 def _is_loopback(host: str) -> bool:
@@ -85,20 +106,20 @@ def _is_loopback(host: str) -> bool:
         return host == "localhost"
 
 
-def scrape_config(config: Config, name: str, interval_s: int) -> dict[str, Any]:
+def scrape_config(watched: Sequence[Target], name: str, interval_s: int) -> dict[str, Any]:
     """A job for an existing Prometheus. Job names must differ, and the rules select job="exchange",
     so the targets get that label."""
-    groups = targets(config, name)
+    groups = targets(watched, name)
     for group in groups:
         group["labels"]["job"] = "exchange"
     job = {"job_name": f"exchange-{name}", "scrape_interval": f"{interval_s}s"}
     return {"scrape_configs": [job | {"static_configs": groups}]}
 
 
-def files(config: Config, setup: Setup) -> Iterator[File]:
+def files(watched: Sequence[Target], setup: Setup) -> Iterator[File]:
     """All files, with paths relative to their folder."""
     yield File("prometheus.yml", yaml_text(_prometheus(setup), _OWN), is_own=True)
-    yield File(f"targets/{setup.name}.json", _json(targets(config, setup.name)))
+    yield File(f"targets/{setup.name}.json", _json(targets(watched, setup.name)))
     rules = rule_file(setup.runbooks)
     rules["groups"] = [
         {"name": group["name"], "interval": f"{setup.interval_s}s"} | group

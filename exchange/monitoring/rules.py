@@ -1,7 +1,8 @@
 """The recording rules and the alerts.
 
 Each target has the labels job="exchange", `exchange`, `kind` and `process` (files.py). Every rule
-keeps `exchange`, so one Prometheus can watch several exchanges.
+keeps `exchange`, so one Prometheus can watch several exchanges. With two sites, the processes that
+are neither nodes nor the witness also have `site`.
 """
 
 from __future__ import annotations
@@ -20,6 +21,9 @@ _OF_LATEST_EPOCH: Final = (
     "(exchange_node_epoch == on (exchange) group_left () max by (exchange) (exchange_node_epoch))"
 )
 _ON_LEADER: Final = "and on (exchange, process) exchange_node_is_leader == 1"
+_AT_WAITING_SITE: Final = "on (exchange, site) exchange:site_active:max == 0"
+_SERVING_SITES: Final = 'group by (exchange, site) (exchange_gateway_ready{site!=""} == 1)'
+_PROCESS: Final = "{{ $labels.process }}{{ with $labels.site }} at site {{ . }}{{ end }}"
 _WINDOWS: Final = ("5m", "30m", "1h", "6h")
 
 
@@ -64,6 +68,14 @@ def _recordings() -> Iterator[tuple[str, str]]:
           sum by (exchange) (exchange_node_may_vote * exchange_node_has_leader)
           or 0 * exchange:nodes:count
         ) - floor(exchange:nodes:count / 2) - 1
+        """,
+    )
+    yield (
+        "exchange:site_active:max",
+        f"""
+        max by (exchange, site) (
+          exchange_node_site_active and on (exchange, process) {_OF_LATEST_EPOCH}
+        )
         """,
     )
     # All nodes have the same replicated counter, and one that restarts repeats its old values.
@@ -172,6 +184,29 @@ ALERTS: Final = (
         f"max by (exchange) (exchange_node_witness_reachable {_ON_LEADER}) == 0",
     ),
     Alert(
+        "ExchangeNoSiteServes", PAGE, "1m", "no-site-or-both-sites-serve",
+        "No site that Prometheus watches has a gateway that serves clients.",
+        f"""
+        group by (exchange) (up{{job="exchange", site!=""}})
+        unless on (exchange) {_SERVING_SITES}
+        """,
+    ),
+    Alert(
+        "ExchangeBothSitesServe", PAGE, "15s", "no-site-or-both-sites-serve",
+        "Gateways of both sites serve clients.",
+        f"count by (exchange) ({_SERVING_SITES}) > 1",
+    ),
+    Alert(
+        "ExchangeWaitingProcessDown", TICKET, "5m", "a-process-is-down-or-not-ready",
+        f"{_PROCESS} does not answer, so it would be missing after a promotion.",
+        f'up{{job="exchange"}} == 0 and {_AT_WAITING_SITE}',
+    ),
+    Alert(
+        "ExchangeSiteNotWatched", TICKET, "5m", "no-site-or-both-sites-serve",
+        "Prometheus has no gateway of site {{ $labels.site }} as a target.",
+        'exchange:site_active:max unless on (exchange, site) up{job="exchange"}',
+    ),
+    Alert(
         "ExchangeEpochsDiffer", TICKET, "5m", "a-node-is-in-an-old-epoch",
         "{{ $labels.process }} is still in epoch {{ $value }}.",
         "exchange_node_epoch < on (exchange) group_left () max by (exchange) (exchange_node_epoch)",
@@ -236,15 +271,16 @@ ALERTS: Final = (
     # --- gateways and market data ---
     Alert(
         "ExchangeProcessDown", PAGE, "15s", "a-process-is-down-or-not-ready",
-        "{{ $labels.process }} does not answer.",
-        'up{job="exchange", kind!~"node|posttrade"} == 0',
+        f"{_PROCESS} does not answer.",
+        f'up{{job="exchange", kind!~"node|posttrade"}} == 0 unless {_AT_WAITING_SITE}',
     ),
     Alert(
         "ExchangeProcessNotReady", PAGE, "1m", "a-process-is-down-or-not-ready",
-        "{{ $labels.process }} runs, but serves no clients.",
+        f"{_PROCESS} runs, but serves no clients.",
         f"""
-        (exchange_gateway_ready == 0 or exchange_marketdata_ready == 0)
+        (exchange_gateway_ready == 0 or exchange_marketdata_ready == 0 or exchange_process_waits)
         and on (exchange) {_LED}
+        unless {_AT_WAITING_SITE}
         """,
     ),
     Alert(
@@ -260,7 +296,7 @@ ALERTS: Final = (
     Alert(
         "ExchangeReaderDown", PAGE, "15s", "a-reader-is-stopped-or-behind",
         "The post-trade process does not answer, so its records fall behind.",
-        'up{job="exchange", kind="posttrade"} == 0',
+        f'up{{job="exchange", kind="posttrade"}} == 0 unless {_AT_WAITING_SITE}',
     ),
     Alert(
         "ExchangeReaderWaits", PAGE, "1m", "a-reader-is-stopped-or-behind",
@@ -390,7 +426,7 @@ ALERTS: Final = (
 # fmt: on
 
 SUPERSEDED: Final = {
-    "ExchangeMajorityLost": ("ExchangeNoLeader", "ExchangeNodeDown"),
+    "ExchangeMajorityLost": ("ExchangeNoLeader", "ExchangeNodeDown", "ExchangeNoSiteServes"),
     "ExchangeSecondSiteCutOff": ("ExchangeSecondSiteLags", "ExchangeObserverLags"),
     "ExchangeOrdersRefused": ("ExchangeDiskFills",),
     "ExchangeAnswersSlow": ("ExchangeAnswerBudgetBurns",),

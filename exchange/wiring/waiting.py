@@ -31,6 +31,11 @@ SITE_EPOCH: Final = "site-epoch"
 that differs from the present epoch has the same effect, so it needs no checksum."""
 _POLL_S: Final = 0.25
 _VERDICT_S: Final = 1.0
+_WAITS: Final = b"""\
+# HELP exchange_process_waits The process waits until its site takes the orders
+# TYPE exchange_process_waits gauge
+exchange_process_waits 1
+"""
 
 logger = logging.getLogger(__name__)
 
@@ -121,7 +126,7 @@ class AtActiveSite:
 
         async def page(request: web.Request) -> web.Response:
             if request.path == "/metrics":
-                return web.Response(body=process_metrics.page(), content_type="text/plain")
+                return web.Response(body=_WAITS + process_metrics.page(), content_type="text/plain")
             status = 200 if request.path == "/healthz" else 503
             return web.Response(status=status, text=f"{sentence}\n")
 

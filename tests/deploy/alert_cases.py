@@ -22,7 +22,7 @@ def from_5m(before: float, after: float, step: float = 0) -> str:
     return f"{before}+0x4 {steady(after, step)}"
 
 
-def of(processes: str | tuple[str, ...], series: dict[str, str]) -> dict[str, str]:
+def of(processes: str | tuple[str, ...], series: dict[str, str], site: str = "") -> dict[str, str]:
     """Series by NAME or NAME{LABELS}, without the prefix exchange_, for each process."""
     named = {}
     for process in [processes] if isinstance(processes, str) else processes:
@@ -30,6 +30,7 @@ def of(processes: str | tuple[str, ...], series: dict[str, str]) -> dict[str, st
         for selector, values in series.items():
             name, _, own = selector.removesuffix("}").partition("{")
             labels = f'job="exchange",exchange="x",kind="{kind}",process="{process}",{own}'
+            labels = f'site="{site}",{labels}' if site else labels
             named[f"{name if name == 'up' else 'exchange_' + name}{{{labels}}}"] = values
     return named
 
@@ -120,7 +121,36 @@ TWO_SITES = of(("node-4", "node-5", "node-6"), {
     OBSERVER_LAG: steady(0.1), OBSERVER_LINK: ONE, SITE_LAG: steady(0.1), SITE_LINKS: steady(3),
     "node_witness_reachable": ONE,
 })
+SERVES, WAITING = {"up": ONE, "gateway_ready": ONE}, {"up": ONE, "process_waits": ONE}
+GONE = {"up": from_5m(1, 0)}
+
+
+def sites(active: str, **gateways: dict[str, str]) -> dict[str, str]:
+    """Two sites, and the series of a FIX gateway at each of those that are named."""
+    found = TWO_SITES | of(NODES, {
+        f'node_site_active{{site="{site}"}}': steady(int(site == active))
+        for site in ("east", "west")
+    })
+    for site, series in gateways.items():
+        found |= of(FIX, series, site)
+    return found
+
+
 CASES = (
+    Case("east serves", sites("east", east=SERVES, west=WAITING), {10: ""}),
+    Case("west serves", sites("west", east=WAITING, west=SERVES), {10: ""}),
+    Case("both sites serve", sites("west", east=SERVES, west=SERVES), {1: "BothSitesServe"}),
+    Case("both sites wait", sites("west", east=WAITING, west=WAITING),
+         {2: "NoSiteServes ProcessNotReady"}),
+    Case("the promoted site is not watched", sites("west", east=WAITING),
+         {2: "NoSiteServes", 6: "NoSiteServes SiteNotWatched"}),
+    Case("processes of the waiting site are down",
+         sites("east", east=SERVES, west=GONE) | of(POST, GONE, "west"),
+         {7: "", 11: "WaitingProcessDown"}),
+    Case("processes of the active site are down",
+         sites("west", east=WAITING, west=SERVES) | of((OUCH, POST), GONE, "west"),
+         {4: "", 11: "ProcessDown ReaderDown"}),
+    Case("the witness is down", of("witness", GONE), {4: "", 6: "ProcessDown"}),
     Case("observers are no majority", TWO_SITES | down("node-2", "node-3"),
          {4: "", 6: "MajorityLost NodeDown"}),
     Case("three observers are down", TWO_SITES
