@@ -18,7 +18,10 @@ GROUPS: Final = {
     "cores": (cores.checks, "count governor steal throttled pinning exclusive isolated interrupts"),
     "limits": (limits.checks, "open_files process memory"),
     "ports": (ports.checks, "names free outgoing_range"),
-    "peers": (peers.checks, "nodes processes quorum observers identity clocks versions"),
+    "peers": (
+        peers.checks,
+        "nodes processes quorum observers identity clocks versions sites settings",
+    ),
 }
 NAMES: Final = tuple(f"{group}.{n}" for group, (_, names) in GROUPS.items() for n in names.split())
 

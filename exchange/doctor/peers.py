@@ -15,15 +15,17 @@ from cluster.topology import LAG_S_MAX, problems, topology
 from exchange.config.keys import ConfigError
 from exchange.config.process_table import NODE
 from exchange.config.settings import client_tls, has_https, node_addresses
+from exchange.doctor import sites
 from exchange.doctor.check import Check, Fault, of_faults, skipped
 from exchange.doctor.clock import ERROR_S_MAX, SET_THE_CLOCK
 from exchange.doctor.machine import Machine
 from exchange.exchange_ids import configured_exchange
-from exchange.http_client import build_of, is_ready, leader_of
+from exchange.http_client import build_of, leader_of, readiness
 from exchange.wiring.running import build_labels
 
 TIMEOUT_S: Final = 3.0
 _NAMES: Final = ("nodes", "processes", "quorum", "observers", "identity", "clocks", "versions")
+_NAMES_OF_SITES: Final = ("sites", "settings")
 
 Statuses = dict[int, dict[str, Any]]
 
@@ -34,7 +36,8 @@ class Seen(NamedTuple):
     statuses: Statuses
     errors: dict[int, str]
     """Why the other nodes gave no status."""
-    not_ready: list[str]
+    not_ready: dict[str, str]
+    """The reason that each of these processes gives."""
     builds: dict[str, dict[str, str]]
     """The labels of exchange_build_info by process."""
 
@@ -44,7 +47,8 @@ def checks(machine: Machine) -> Iterator[Check]:
     config = machine.config
     is_alone = len(machine.processes) == len(config.processes())
     if is_alone and not machine.pids and not any(config.data_dir.glob("node-*")):
-        yield from (skipped(f"peers.{name}", "the exchange has never run") for name in _NAMES)
+        for name in _NAMES + _NAMES_OF_SITES:
+            yield skipped(f"peers.{name}", "the exchange has never run")
     else:
         yield from judge(machine, system.run(_look(machine)))
 
@@ -52,10 +56,10 @@ def checks(machine: Machine) -> Iterator[Check]:
 async def _look(machine: Machine) -> Seen:
     config = machine.config
     others = [each for each in config.processes() if each.kind is not NODE]
-    answers, ready, builds = await asyncio.gather(
+    answers, reasons, builds = await asyncio.gather(
         admin.ask_each(node_addresses(config), "status", TIMEOUT_S, _tls(machine)),
         asyncio.gather(
-            *(is_ready(each.http, TIMEOUT_S, has_https=has_https(config, each)) for each in others)
+            *(readiness(each.http, TIMEOUT_S, has_https=has_https(config, each)) for each in others)
         ),
         asyncio.gather(
             *(
@@ -68,7 +72,7 @@ async def _look(machine: Machine) -> Seen:
     return Seen(
         statuses,
         {node: str(answer) for node, answer in answers.items() if node not in statuses},
-        [each.name for each, is_good in zip(others, ready, strict=True) if not is_good],
+        {each.name: why for each, why in zip(others, reasons, strict=True) if why},
         {each.name: one for each, one in zip(config.processes(), builds, strict=True) if one},
     )
 
@@ -85,11 +89,10 @@ def judge(machine: Machine, seen: Seen) -> Iterator[Check]:
     """The checks for these answers."""
     count = len(machine.config.node_ids)
     yield of_faults("peers.nodes", _nodes(seen), f"all {count} answer and reach each other")
-    remedy = "Start each, read data/log/NAME.log on its machine, and allow its HTTP port."
-    idle = [Fault(f"not ready: {', '.join(seen.not_ready)}", remedy)] if seen.not_ready else []
-    yield of_faults("peers.processes", idle, "all other processes are ready")
     leader, config = leader_of(seen.statuses), machine.config
     members = topology(seen.statuses.values(), config.node_ids, config.observer_ids)
+    active = next((site["name"] for site in members["sites"] if site["is_active"]), None)
+    yield sites.processes(machine, seen.not_ready, active)
     lacks = _quorum(seen.statuses, len(members["voters"]))
     yield of_faults("peers.quorum", lacks, f"node {leader} leads")
     yield _observers(members)
@@ -100,6 +103,7 @@ def judge(machine: Machine, seen: Seen) -> Iterator[Check]:
         yield of_faults("peers.identity", _identity(machine, seen.statuses), agreed)
         yield of_faults("peers.clocks", _clocks(seen.statuses), "the nodes agree within 1 ms")
     yield _versions(seen)
+    yield from sites.checks(machine, seen.statuses)
 
 
 def _nodes(seen: Seen) -> Iterator[Fault]:

@@ -367,12 +367,22 @@ def three_nodes():
         ({3: {"compiled": False}}, {}, "peers.versions: node-3 runs without the compiled core"),
         ({}, {"marketdata": {"version": "0.0.1"}}, "peers.versions: marketdata has version 0.0.1"),
         ({}, {"node-2": {"rules": "3"}}, "peers.versions: node-2 has rules 3"),
+        (
+            {1: {"active_site": "east"}, 2: {"active_site": "west"}},
+            {},
+            "peers.sites: site east is active for node 1; site west is active for node 2",
+        ),
+        (
+            {1: {"active_site": "east", "site_settings": {"witness": "w:1", "in_log": True}}},
+            {},
+            "peers.settings: this file has witness = none, but the exchange has w:1$",
+        ),
     ],
 )
 def test_peers_that_differ(tmp_path, changes, builds, expected):
     statuses = {node: one | changes.get(node, {}) for node, one in three_nodes().items()}
     machine = machine_in(tmp_path, toml='[cluster]\nid = "ours"')
-    checks = peers.judge(machine, peers.Seen(statuses, {}, [], builds))
+    checks = peers.judge(machine, peers.Seen(statuses, {}, {}, builds))
     failed = [f"{check.name}: {check.found}" for check in checks if not check.ok]
     assert len(failed) == bool(expected)
     assert all(re.match(expected, each) for each in failed)

@@ -1,0 +1,100 @@
+"""The checks of two sites, from the statuses of the nodes."""
+
+from __future__ import annotations
+
+from collections.abc import Iterator, Mapping
+from typing import Any, Final
+
+from exchange.config.sites import waiting_text
+from exchange.doctor.check import Check, Fault, of_faults, skipped
+from exchange.doctor.machine import Machine
+from exchange.output import joined
+
+_START: Final = "Start each, read data/log/NAME.log on its machine, and allow its HTTP port."
+
+Statuses = Mapping[int, Mapping[str, Any]]
+
+
+def processes(machine: Machine, reasons: Mapping[str, str], active_site: str | None) -> Check:
+    """`reasons` say why processes are not ready. At the waiting site, the clients of the nodes must
+    wait. `active_site` is None if there is one site, or no node answers."""
+    sites = machine.config.sites
+    twins = [each.name for each in machine.config.processes() if each.client_id]
+    waits = active_site not in (None, sites.here)
+    # The witness's file may have the addresses of either site.
+    expected = waiting_text(sites) if sites.here else "waits until"
+    waiting = [name for name in twins if waits and reasons.get(name, "").startswith(expected)]
+    faults = []
+    if missing := [name for name in reasons if name not in waiting]:
+        state = "neither ready nor waiting" if waits else "not ready"
+        faults.append(Fault(f"{state}: {joined(missing)}", _START))
+    if waits and sites.here and (serving := [name for name in twins if name not in reasons]):
+        remedy = "Correct sites.here or [addresses] in the file of each, and restart it."
+        faults.append(
+            Fault(f"ready, although site {active_site} is active: {joined(serving)}", remedy)
+        )
+    fine = f"{len(waiting)} processes wait, because site {active_site} is active"
+    return of_faults(
+        "peers.processes", faults, fine if waiting else "all other processes are ready"
+    )
+
+
+def checks(machine: Machine, statuses: Statuses) -> Iterator[Check]:
+    """peers.sites and peers.settings."""
+    of_sites = {node: status for node, status in statuses.items() if status.get("active_site")}
+    if not of_sites:
+        why = "the exchange has one site" if statuses else "no node answers"
+        yield from (skipped(f"peers.{name}", why) for name in ("sites", "settings"))
+        return
+    active = next(iter(of_sites.values()))["active_site"]
+    yield of_faults(
+        "peers.sites", _sites(machine, of_sites), f"all nodes name site {active} as active"
+    )
+    agreed = "all files have the same witness, lease_s and wait_for_disk as the exchange"
+    if any("site_settings" in status for status in of_sites.values()):
+        yield of_faults("peers.settings", _settings(machine, of_sites), agreed)
+    else:
+        yield skipped("peers.settings", "the release of the nodes does not report them")
+
+
+def _sites(machine: Machine, statuses: Statuses) -> Iterator[Fault]:
+    names = sorted({status["active_site"] for status in statuses.values()})
+    for name in names if len(names) > 1 else ():
+        nodes = joined(node for node, status in statuses.items() if status["active_site"] == name)
+        remedy = "See 'No site or both sites serve' in docs/runbooks.md, and keep all folders."
+        yield Fault(f"site {name} is active for node {nodes}", remedy)
+    if cut_off := [
+        n for n, one in statuses.items() if not one.get("witness", {}).get("reachable", 1)
+    ]:
+        remedy = (
+            "Start the witness, and allow addresses.witness from both sites: a promotion needs it."
+        )
+        yield Fault(f"the witness does not answer node {joined(cut_off)}", remedy)
+    here = machine.config.sites.here
+    for node, status in statuses.items():
+        if f"node-{node}" in machine.pids and status["site"] != here:
+            yield Fault(
+                f"node {node} of site {status['site']} runs here, but sites.here is {here!r}",
+                "Give this machine the file of its own site, and restart its processes.",
+            )
+
+
+def _settings(machine: Machine, statuses: Statuses) -> Iterator[Fault]:
+    """The nodes compare the files with which they have started. This file may be newer."""
+    config = machine.config
+    remedy = (
+        "Correct the file and restart its nodes, or change the exchange with `exchange sites set`."
+    )
+    witness = config.addresses.witness
+    written = {
+        "witness": witness and str(witness),
+        "lease_s": config.sites.lease_s,
+        "wait_for_disk": str(config.sites.wait_for_disk),
+    }
+    for status in statuses.values():
+        for sentence in status.get("files_that_differ", ()):
+            yield Fault(sentence.partition(". ")[0], remedy)
+        for key, value in status.get("site_settings", {}).items():
+            if written.get(key, value) != value:
+                found = f"this file has {key} = {written[key] or 'none'}"
+                yield Fault(f"{found}, but the exchange has {value or 'none'}", remedy)
