@@ -55,6 +55,8 @@ COMMANDS_PER_FRAME: Final = 1000
 _SUBMIT, _EVENTS = int(FrameKind.SUBMIT), int(FrameKind.EVENTS)
 """Plain integers are found and packed faster than members of an enumeration."""
 _PING_EVERY_S: Final = 0.5
+_PING_FOLLOWER_EVERY_S: Final = 1.25
+"""A connection that only stands by. With either interval, a silent one is closed after 2.5 s."""
 _SILENCE_S: Final = 2.0
 _CONNECT_TIMEOUT_S: Final = 1.0
 _FIRST_PAUSE_S: Final = 0.02
@@ -392,8 +394,9 @@ class ClusterClient:
                     pause_s = await self._rest(pause_s)
                     continue
             link.write((FrameKind.QUERY, 0, "node", ("ping",)))
+            stands_by = link.has_answered and self.leader_id not in (None, node_id)
             with contextlib.suppress(TimeoutError):
-                async with asyncio.timeout(_PING_EVERY_S):
+                async with asyncio.timeout(_PING_FOLLOWER_EVERY_S if stands_by else _PING_EVERY_S):
                     await link.closed.wait()
             if link.has_answered:
                 self._warnings.end(node_id)

@@ -29,6 +29,7 @@ from cluster.runtime import Network, Runtime, Timer
 MESSAGES: Final = ("clock_request", "clock")
 """Messages between nodes that belong here."""
 _ASK_EVERY_NS: Final = 250_000_000
+_IDLE_ASK_EVERY_NS: Final = 1_000_000_000
 _SLOWER: Final = 20
 """While the log is ahead of the clocks, its time runs slower by 1/20: a lead of two hours is gone
 after 40 hours, and no auction or pause takes noticeably longer."""
@@ -199,13 +200,14 @@ class NodeClock:
 
     # --- the clocks of the others ---
 
-    def beat(self) -> None:
+    def beat(self, *, is_idle: bool = False) -> None:
         """With each heartbeat: detect a jump of the wall clock, and request the peers' times."""
         now_ns = self._steady_clock_ns()
         moved_ns = self._wall_clock_ns() - now_ns - self._offset_ns
         if self.agrees and abs(moved_ns) > self._limit_ns:
             self._compare()
-        if now_ns - self._asked_ns >= _ASK_EVERY_NS:
+        every_ns = _IDLE_ASK_EVERY_NS if is_idle and self.agrees else _ASK_EVERY_NS
+        if now_ns - self._asked_ns >= every_ns:
             self._ask_all()
 
     def ask(self, peer_id: int) -> None:

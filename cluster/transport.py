@@ -45,7 +45,9 @@ _SEND_QUEUE_BYTES_MAX: Final = 256 << 20
 _HELLO_BYTES_MAX: Final = 1024
 _REASON_LENGTH_MAX: Final = 600
 _HELLO_TIMEOUT_S: Final = 2.0
-_PING_EVERY_S: Final = 0.1
+_PING_EVERY_S: Final = 0.25
+_DOUBT_EVERY_S: Final = 0.1
+"""The interval while a peer has been silent for half of its time."""
 _SILENCE_S: Final = 1.0
 _STALL_S: Final = 0.1
 """A shorter stall of this loop cannot explain a peer's silence."""
@@ -244,17 +246,19 @@ class PeerNetwork:
     async def _watch(self) -> None:
         """Ping idle connections and close silent ones."""
         loop = asyncio.get_running_loop()
-        expected_s = loop.time() + _PING_EVERY_S
         patient_until_s = 0.0
         while True:
-            await asyncio.sleep(_PING_EVERY_S)
+            now_s = loop.time()
+            heard_s = min((link.last_received_s for link in self._links.values()), default=now_s)
+            pause_s = _DOUBT_EVERY_S if now_s - heard_s > _SILENCE_S / 2 else _PING_EVERY_S
+            expected_s = now_s + pause_s
+            await asyncio.sleep(pause_s)
             now_s = loop.time()
             # A stall of this loop is not silence of the peers, and its cause, a long log entry, may
             # stall them for longer. The usual lateness of timers is not a stall.
             late_s = max(0.0, now_s - expected_s)
             if late_s > _STALL_S:
                 patient_until_s = max(patient_until_s, now_s + PEER_STALL_FACTOR * late_s)
-            expected_s = now_s + _PING_EVERY_S
             for link in list(self._links.values()):
                 link.last_received_s += late_s
                 if now_s - link.last_received_s > _SILENCE_S and now_s > patient_until_s:

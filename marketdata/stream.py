@@ -371,7 +371,7 @@ class ItchStream(SoupPort[Reader]):
     async def _keep_time(self) -> None:
         while True:
             asleep_s = system.monotonic()
-            await asyncio.sleep(TICK_S)
+            await asyncio.sleep(TICK_S if self._connections else HEARTBEAT_S / 2)
             now_s = system.monotonic()
             for reader in list(self._connections):
                 if now_s - asleep_s > HEARTBEAT_S:  # a pause of this process is not their silence

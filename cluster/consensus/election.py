@@ -145,6 +145,11 @@ class ElectionTimer:
         self.cause = "the voters have changed"
 
     @property
+    def deadline_s(self) -> float:
+        """When this member starts its next round, unless it hears a leader."""
+        return self._deadline_s
+
+    @property
     def is_asking(self) -> bool:
         """Whether a round of pre-votes is open."""
         return self._is_asking

@@ -53,6 +53,11 @@ _ANNOUNCE_AFTER_S: Final = 0.002
 """The leader waits this long for a next batch, which announces the commit index at no cost."""
 _STANDBY_LAG_MAX: Final = 100
 """Entries that a new standby may lack. It publishes once it has applied them."""
+_IDLE_AFTER_S: Final = 1.0
+"""A member beats less often once its log has not changed for this long."""
+_IDLE_HEARTBEAT: Final = 0.3
+"""An idle leader's interval, as a share of the followers' timeout: they still hear three."""
+_IDLE_PERIOD_S_MAX: Final = 0.05
 
 logger = logging.getLogger(__name__)
 
@@ -123,8 +128,11 @@ class Consensus:
         self._last_leader: int | None = None
         self._led_term = 0
         """The term that this node led at the last `_note_changes`; 0 if it did not lead."""
-        self._beat_due_s = self._time()
-        self._was_ready = self._tick_scheduled = False
+        self._beat_due_s = self._busy_s = self._time()
+        self._beat_index = 0
+        self._idle_beat: Timer | None = None
+        """The next beat, if it is later than `heartbeat_ms`."""
+        self._was_ready = self._tick_scheduled = self._skips_answer = False
         self._announcement: Timer | None = None
         self._ticking = self._failed = self._stopped = False
         self._is_replaying = True
@@ -229,6 +237,7 @@ class Consensus:
             self.observer.stop()
         old, campaigns = self._core, self.elections.campaigns
         self._cancel_announcement()
+        self._end_idleness()
         self._gate.drop_held()
         self.voters, self._leader_position = voters, (0, 0, 0.0)
         self._core = self._new_core(voters=voters, base_index=old.applied_index)
@@ -266,6 +275,7 @@ class Consensus:
 
     def elect_now(self, first_id: int) -> None:
         """Start the first election of an epoch. Node `first_id` stands first."""
+        self._end_idleness()
         self._timer.new_epoch(first_id, self._time())
         self.elections.stand_if_due(self._time())
 
@@ -457,9 +467,13 @@ class Consensus:
         """Take an append_entries that continues the log, or return False. A new commit index
         without an entry needs no answer."""
         core, entries, commit_index = self._core, message["entries"], message["commit_index"]
-        commits = commit_index > core.commit_index
-        if not (core.follows(peer_id, message) and (entries or commits) and self._gate.has_room()):
+        commits, is_idle = commit_index > core.commit_index, self._idle_beat is not None
+        is_usual = (entries or commits or is_idle) and core.follows(peer_id, message)
+        if not (is_usual and self._gate.has_room()):
             return False
+        if not (entries or commits):
+            self._take_idle_heartbeat(peer_id, message)
+            return True
         self._heard_leader(peer_id, message)
         for entry in entries:
             self.journal.add(*entry)
@@ -469,6 +483,22 @@ class Consensus:
             core.commit(min(commit_index, self.journal.last_index))
             self._apply()
         return True
+
+    def _take_idle_heartbeat(self, peer_id: int, message: Message) -> None:
+        """Every second answer suffices, because the leader waits twice as long as a follower. The
+        heartbeat also replaces this member's timer, so that it wakes only once."""
+        assert self._idle_beat is not None, "this member is idle"
+        self._idle_beat.cancel()
+        self._discount_lateness()
+        self._heard_leader(peer_id, message)
+        self._skips_answer, now_s = not self._skips_answer, self._time()
+        if self._skips_answer:
+            self._plan_beat(now_s, (self._timer.deadline_s - now_s) / 2)
+        else:
+            answer = guard.answer(self.journal.last_index + 1, success=True)
+            self._acknowledge(peer_id, answer, is_heartbeat=True)
+            self._beat_due_s = min(self._beat_due_s, now_s)
+            self._beat()
 
     def _heard_leader(self, peer_id: int, message: Message) -> None:
         now_s, standby = self._time(), message.get("standby", "")
@@ -681,11 +711,10 @@ class Consensus:
         if self._stopped:
             return
         self._discount_lateness()
-        now_s, period_s = self._time(), self._settings.heartbeat_ms / 1000
+        now_s = self._time()
         self.pauses.add(now_s - self._beat_due_s)
-        self._beat_due_s = now_s + period_s
-        self._runtime.call_later(period_s, self._beat)
-        self.clock.beat()
+        self._plan_beat(now_s, self._idle_period_s(now_s))
+        self.clock.beat(is_idle=self._idle_beat is not None)
         if self.epochs.is_unsettled:
             self._or_fail(self.epochs.settle)
         if self.is_leader and self._gate.hangs:
@@ -700,10 +729,44 @@ class Consensus:
         else:
             self._founding.note((0, 0), None, now_s)
             self._or_fail(self.observer.beat)
-        if self.is_leader or self._has_work():
+        if self._has_work() or (self.is_leader and self._idle_beat is None):
             self._tick()
-        else:
-            self._note_changes()
+            return
+        if self.is_leader:
+            self._or_fail(self._core.send_entries)
+        self._note_changes()
+
+    def _plan_beat(self, now_s: float, idle_period_s: float = 0.0) -> None:
+        usual_s = self._settings.heartbeat_ms / 1000
+        period_s = max(usual_s, min(idle_period_s, _IDLE_PERIOD_S_MAX))
+        self._beat_due_s = now_s + period_s
+        timer = self._runtime.call_later(period_s, self._beat)
+        self._idle_beat = timer if period_s > usual_s else None
+
+    def _idle_period_s(self, now_s: float) -> float:
+        """The time for which the next beat can wait without delaying a timeout; 0 while there is
+        work. A follower looks again halfway to its deadline, so it notices a silent leader as early
+        as ever. A leader waits only while every peer has all entries and answers."""
+        core, last_index = self._core, self.journal.last_index
+        is_level = self._beat_index == last_index == core.applied_index
+        if not is_level or self.epochs.is_unsettled or self._has_work():
+            self._beat_index, self._busy_s = last_index, now_s
+        if now_s - self._busy_s < _IDLE_AFTER_S or self.observer is not None:
+            return 0.0
+        if not core.is_leader:
+            return 0.0 if self.leader_id is None else (self._timer.deadline_s - now_s) / 2
+        timeout_ms, peers = self._settings.suspect_after_ms, self.network.connected
+        if any(map(self.lag, peers)) or max(core.silences_ms) > timeout_ms:
+            return 0.0
+        return _IDLE_HEARTBEAT * timeout_ms / 1000
+
+    def _end_idleness(self) -> None:
+        """An election or a connection may have moved a deadline."""
+        if self._idle_beat is not None:
+            self._idle_beat.cancel()
+            self._discount_lateness()
+            self._busy_s = now_s = self._time()
+            self._plan_beat(now_s)
 
     def _has_work(self) -> bool:
         """Whether a follower needs a tick. Skipping the others keeps an idle cluster cheap."""
@@ -712,6 +775,7 @@ class Consensus:
         return is_behind or self.journal.needs_sync() or seeks_vote
 
     def _schedule_tick(self) -> None:
+        self._end_idleness()
         if not self._tick_scheduled and not self._stopped:
             self._tick_scheduled = True
             self._runtime.call_soon(self._tick)

@@ -16,7 +16,7 @@ from cluster import system
 from cluster.topology import topology
 
 AGE_S: Final = 1.0
-WATCH_S: Final = 0.1
+WATCH_S: Final = 0.5
 TIMEOUT_S: Final = 1.0
 FAILOVERS_KEPT: Final = 100
 _CLOSE_ENTRIES: Final = 100
