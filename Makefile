@@ -309,6 +309,10 @@ soak: $(VENV)/.runtime  ## full load, no fault, no election (SOAK_SECONDS=1800)
 docker-test: $(VENV)/.test  ## containers: leader killed, paused, cut off (needs Docker)
 	BUILD_NETWORK=$${BUILD_NETWORK:-host} $(PYTEST) $(SLOWEST) -m "docker$(AND_MARKS)" $(IN_SHARE) tests/docker $(ARGS)
 
+.PHONY: idle-cost
+idle-cost:  ## CPU time and memory of the running containers; fails above a tenth of a core
+	$(PYTHON) deploy/idle_cost.py $(ARGS)
+
 interop: $(VENV)/.interop  ## other people's programs read what we send
 	$(PYTEST) -m interop tests/interop $(ARGS)
 	@command -v tshark >/dev/null || { \

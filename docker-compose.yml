@@ -10,14 +10,19 @@
 #   Simulated traders, with simulated money (docs/traders.md): docker compose --profile traders up -d --build
 #   The store in PostgreSQL (docs/guides/containers.md): docker compose --profile postgres up -d --build
 #   Prometheus, Alertmanager and Grafana at http://localhost:3000 (docs/monitoring.md): docker compose --profile monitoring up -d --build
-#   docker kill the leader's container: trading goes on. docker start brings it back.
+#   docker compose kill the leader's service: trading goes on. docker compose start brings it back.
+#   If only the host reaches the package index: BUILD_NETWORK=host docker compose build
 #
 # The configuration is deploy/exchange.toml, which the containers read where it is: after a change, restart.
 # Ports are published on loopback only: by default the sessions have no passwords, or known ones.
 
 x-configuration: &configuration ./deploy/exchange.toml:/etc/exchange/exchange.toml:ro
 
-x-huge-pages: &huge-pages {GLIBC_TUNABLES: glibc.malloc.hugetlb=1}  # shortens the forks of a node
+x-stay: &stay {EXCHANGE_STAY: "1"}  # a refusal makes a container unhealthy, and no crash loop: deploy/entrypoint
+
+x-huge-pages: &huge-pages
+  <<: *stay
+  GLIBC_TUNABLES: glibc.malloc.hugetlb=1  # shortens the forks of a node
 
 x-container: &container
   image: replicated-exchange
@@ -35,12 +40,15 @@ x-container: &container
 x-process: &process
   <<: *container
   networks: [exchange]
+  restart: unless-stopped  # not after `docker compose kill`
+  environment: *stay
   stop_grace_period: 15s
   depends_on:
     certificates: {condition: service_completed_successfully}
 
 x-monitor: &monitor
   profiles: [monitoring]
+  restart: unless-stopped
   networks: [exchange]
   cap_drop: [ALL]
   security_opt: ["no-new-privileges:true"]
@@ -129,13 +137,16 @@ services:
   posttrade:
     <<: *process
     command: [posttrade]
-    environment: {PGPASSWORD: "${POSTGRES_PASSWORD:-password}"}  # used if store.postgres is set
+    environment:
+      <<: *stay
+      PGPASSWORD: "${POSTGRES_PASSWORD:-password}"  # used if store.postgres is set
     volumes: ["posttrade:/data", "archive:/archive", "posttrade-tls:/etc/exchange/tls:ro", *configuration]
     ports: ["127.0.0.1:8095:8095"]
 
   postgres:  # for [store] postgres = "postgresql://exchange@postgres/records"
     image: postgres:15
     profiles: [postgres]
+    restart: unless-stopped
     networks: [exchange]
     security_opt: ["no-new-privileges:true"]
     shm_size: 256m
@@ -165,6 +176,7 @@ services:
         /volumes/operations"
     volumes:
       - *configuration
+      - ./examples:/examples:ro
       - operator-tls:/etc/exchange/tls:ro
       - posttrade:/data  # the commands for store, ledger and alerts open its files
       - archive:/archive
@@ -191,6 +203,7 @@ services:
   kafka:  # one broker for trials (docs/kafka.md), for [kafka] brokers = ["kafka:19092"]
     image: apache/kafka:4.1.2
     profiles: [kafka]
+    restart: unless-stopped
     networks: [exchange]
     security_opt: ["no-new-privileges:true"]
     mem_limit: 1g

@@ -59,17 +59,20 @@ RUN python -m pip --python /opt/exchange/bin/python install --no-cache-dir --dis
       --no-index --no-deps /tmp/built/*.whl \
  && rm -rf /tmp/built
 ENV PATH=/opt/exchange/bin:$PATH
+COPY deploy/entrypoint deploy/healthcheck /usr/local/bin/
 
-RUN groupadd --system --gid 10001 exchange \
+RUN chmod 755 /usr/local/bin/entrypoint /usr/local/bin/healthcheck \
+ && groupadd --system --gid 10001 exchange \
  && useradd --system --uid 10001 --gid exchange --home-dir /data --shell /usr/sbin/nologin exchange \
  && mkdir /data /archive /backups /etc/exchange && chown exchange: /data /archive /backups
 USER exchange
 WORKDIR /etc/exchange
 VOLUME /data
 STOPSIGNAL SIGTERM
+# Docker itself spends some 20 ms on each check, which sets the interval.
 # A process has 2 s for its answer. The rest of the timeout is for starting Python on a busy host.
-HEALTHCHECK --interval=10s --timeout=10s --retries=3 --start-period=20s \
-  CMD ["python", "-m", "exchange.healthcheck", "--remember", "/tmp/health"]
+HEALTHCHECK --interval=30s --timeout=10s --retries=2 --start-period=20s \
+  CMD ["/usr/local/bin/healthcheck"]
 
-ENTRYPOINT ["exchange"]
+ENTRYPOINT ["/usr/local/bin/entrypoint"]
 CMD ["--help"]

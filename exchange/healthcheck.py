@@ -8,6 +8,7 @@ python -m exchange.healthcheck --remember FILE                  the first form, 
 from __future__ import annotations
 
 import contextlib
+import os
 import ssl
 import sys
 import time
@@ -15,7 +16,6 @@ import urllib.request
 from pathlib import Path
 
 TIMEOUT_S = 2.0
-REMEMBERED_S = 300.0
 
 
 def check(url: str, timeout_s: float = TIMEOUT_S) -> str:
@@ -33,9 +33,9 @@ def check(url: str, timeout_s: float = TIMEOUT_S) -> str:
     return content.decode("utf-8", "replace").strip()
 
 
-def own_urls() -> list[str]:
-    """The /healthz URL of every process of ./exchange.toml that runs here. Raises ValueError if
-    there is none, or ConfigError."""
+def own_urls() -> tuple[Path, list[str]]:
+    """The folder of the pid files, and the /healthz URL of every process of ./exchange.toml that
+    runs here. Raises ValueError if there is none, or ConfigError."""
     from exchange.config.file import load
     from exchange.config.settings import has_https
     from exchange.processes import running_pid
@@ -49,7 +49,7 @@ def own_urls() -> list[str]:
         host, port = config.bind(process.kind.http, process.number)
         scheme = "https" if has_https(config, process) else "http"
         found.append(f"{scheme}://{'127.0.0.1' if host == '0.0.0.0' else host}:{port}/healthz")
-    return found
+    return config.data_dir / "run", found
 
 
 def check_all(urls: list[str]) -> str:
@@ -57,17 +57,20 @@ def check_all(urls: list[str]) -> str:
     return "\n".join(f"{url}: {check(url)}" for url in urls)
 
 
-def check_own(cache: Path) -> str:
+def check_own(notes: Path) -> str:
     """Check the processes that run here. Loading the configuration costs several times as much as
-    the check, so their URLs are kept in `cache` until it is old or one of them fails. After such a
-    failure they are looked up and asked once more."""
+    the check, so `notes` keeps the folder of the pid files and the URLs, one a line. They are
+    looked up again once a process has started or a URL fails. deploy/healthcheck reads them too."""
     with contextlib.suppress(OSError, ValueError):
-        is_recent = abs(time.time() - cache.stat().st_mtime) < REMEMBERED_S
-        if is_recent and (urls := cache.read_text().split()):
+        folder, *urls = notes.read_text().splitlines()
+        noted_ns = notes.stat().st_mtime_ns
+        if urls and all(pid.stat().st_mtime_ns < noted_ns for pid in Path(folder).glob("*.pid")):
             return check_all(urls)
-    urls = own_urls()
+    begun_s = time.time()
+    pid_folder, urls = own_urls()
     with contextlib.suppress(OSError):  # a container may have no writable /tmp
-        cache.write_text("\n".join(urls))
+        notes.write_text("".join(f"{line}\n" for line in (pid_folder, *urls)))
+        os.utime(notes, (begun_s, begun_s))  # a process may have started meanwhile
     return check_all(urls)
 
 
@@ -77,6 +80,6 @@ if __name__ == "__main__":
             case ["--remember", file]:
                 print(check_own(Path(file)))
             case given:
-                print(check_all(given or own_urls()))
+                print(check_all(given or own_urls()[1]))
     except (OSError, ValueError) as error:
         sys.exit(f"unhealthy: {error}")

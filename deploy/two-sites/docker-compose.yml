@@ -13,6 +13,8 @@ x-container: &container
   tmpfs: ["/tmp:size=256m"]
   cap_drop: [ALL]
   security_opt: ["no-new-privileges:true"]
+  restart: unless-stopped  # not after `docker compose kill`
+  environment: {EXCHANGE_STAY: "1"}  # a replaced site stays down, and unhealthy: deploy/entrypoint
   stop_grace_period: 30s
   networks: [sites]
 

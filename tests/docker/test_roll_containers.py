@@ -40,7 +40,8 @@ PRICES = {symbol: price * 10_000 for symbol, price in SAMPLE_PRICES.items()}
 @pytest.fixture
 def containers(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> Iterator[Containers]:
     text = (ROOT / "docker-compose.yml").read_text().replace("replicated-exchange", NAME)
-    text = text.replace("./deploy/", f"{ROOT}/deploy/").replace("context: .", f"context: {ROOT}")
+    text = text.replace(" ./", f" {ROOT}/").replace('"./', f'"{ROOT}/')
+    text = text.replace("context: .", f"context: {ROOT}")
     file = tmp_path / "docker-compose.yml"
     file.write_text(re.sub(r'"127\.0\.0\.1:\d+:', '"127.0.0.1::', text))  # any free ports
     monkeypatch.setenv("COMPOSE_FILE", str(file))

@@ -290,7 +290,7 @@ def test_the_check_of_a_container_remembers_addresses_that_answer(tmp_path, monk
     with ThreadingHTTPServer(("127.0.0.1", 0), Healthy) as server:
         Thread(target=server.serve_forever, daemon=True).start()
         url = f"http://127.0.0.1:{server.server_port}/healthz"
-        own_urls = Mock(return_value=[url])
+        own_urls = Mock(return_value=(tmp_path, [url]))
         monkeypatch.setattr(healthcheck, "own_urls", own_urls)
 
         def loads(path=cache):
@@ -299,9 +299,10 @@ def test_the_check_of_a_container_remembers_addresses_that_answer(tmp_path, monk
             return own_urls.called
 
         assert [loads(), loads()] == [True, False]
-        for wrong in (b"", b"\xff", url[:-1].encode()):
+        for wrong in (b"", b"\xff", f"{tmp_path}\n{url[:-1]}".encode()):
             cache.write_bytes(wrong)
             assert [loads(), loads()] == [True, False]
+        (tmp_path / "node-1.pid").touch()
         os.utime(cache, (0, 0))
         assert loads()
         assert loads(tmp_path / "no folder" / "health")
