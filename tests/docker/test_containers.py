@@ -234,19 +234,6 @@ def test_the_host_reaches_no_node_without_a_certificate(containers: Containers) 
             asyncio.run(admin.status(address))
 
 
-def test_every_container_becomes_healthy(containers: Containers) -> None:
-    def all_healthy() -> bool:
-        return all(containers.health(service)["Status"] == "healthy" for service in SERVICES)
-
-    try:
-        asyncio.run(wait_for(all_healthy, "every container is healthy", 60.0, poll_s=0.5))
-    except LocalExchangeError as error:
-        for service in SERVICES:
-            error.add_note(f"{service}: {containers.health(service)['Log'][-1:]}")
-        raise
-    assert containers.read("node1", "/tmp/health") == "http://127.0.0.1:7201/healthz"
-
-
 def test_the_store_follows_the_nodes(containers: Containers) -> None:
     asyncio.run(wait_for_leader())
     end = containers.exchange("node1", "events", "range")["last"]
@@ -265,17 +252,17 @@ def test_the_image_has_the_libraries_of_each_destination(containers: Containers)
     assert run(*line).strip() == "found"
 
 
-def test_top_and_trace_run_in_a_nodes_container(containers: Containers) -> None:
+def test_top_and_trace_run_in_the_container_for_commands(containers: Containers) -> None:
     program = (
         "import exchange.top.screen, exchange.tracing.export as export\n"
         "for protocol in ('otlp', 'zipkin'): export.exporter_for(protocol, 'http://127.0.0.1:1')"
     )
-    run("docker", "exec", containers.container("node1"), "python", "-c", program)
+    run("docker", "exec", containers.container("cli"), "python", "-c", program)
 
     def both_answer() -> bool:
         try:
-            book = containers.exchange("node1", "top", "--once", "--interval", "0.5")["book"]
-            return book is not None and not containers.exchange("node1", "trace")["problems"]
+            book = containers.exchange("cli", "top", "--once", "--interval", "0.5")["book"]
+            return book is not None and not containers.exchange("cli", "trace")["problems"]
         except AssertionError:  # the exchange is still starting
             return False
 
@@ -309,6 +296,32 @@ def test_the_host_subscribes_to_market_data_over_fix(containers: Containers) -> 
         assert client.problems == []
 
     asyncio.run(subscribe())
+
+
+def test_doctor_has_no_objection_to_what_the_compose_file_decides(containers: Containers) -> None:
+    asyncio.run(wait_until_whole())
+    names = "configuration", "certificates", "limits.process", "ports", "peers.processes"
+    assert containers.exchange("node1", "doctor", *(f"--only={name}" for name in names))["ok"]
+
+
+def test_every_container_returns_with_the_engine(containers: Containers) -> None:
+    ids = map(containers.container, (*SERVICES, "gateway-web", "operations", "cli"))
+    policies = run("docker", "inspect", "-f", "{{.HostConfig.RestartPolicy.Name}}", *ids)
+    assert set(policies.split()) == {"unless-stopped"}
+
+
+def test_every_container_becomes_healthy(containers: Containers) -> None:
+    def all_healthy() -> bool:
+        return all(containers.health(service)["Status"] == "healthy" for service in SERVICES)
+
+    try:
+        asyncio.run(wait_for(all_healthy, "every container is healthy", 60.0, poll_s=0.5))
+    except LocalExchangeError as error:
+        for service in SERVICES:
+            error.add_note(f"{service}: {containers.health(service)['Log'][-1:]}")
+        raise
+    noted = containers.read("node1", "/tmp/health").split()
+    assert noted == ["/data/run", "http://127.0.0.1:7201/healthz"]
 
 
 def test_trading_goes_on_while_the_leader_is_killed_paused_and_cut_off(
