@@ -17,6 +17,17 @@ ASIDE: Final = "aside"
 STORE_FILE: Final = "store/store.db"
 """A backup has the store under this name, also if the exchange keeps it in PostgreSQL."""
 POST_TRADE_FOLDERS: Final = ("store", "history", "surveillance", "notifications", "posttrade")
+_WRITERS: Final = {
+    "node": ("node-", "audit-"),
+    "witness": ("witness",),
+    "FIX gateway": ("gateway-fix", "gateway-drop-copy"),
+    "OUCH gateway": ("gateway-ouch",),
+    "web gateway": ("gateway-web",),
+    "router": ("gateway-router",),
+    "market data": ("marketdata",),
+    "post-trade": POST_TRADE_FOLDERS,
+}
+"""By the starts of the names of their folders."""
 
 
 class Backup(Enum):
@@ -412,11 +423,21 @@ def _has_kinds(folder: tuple[str, ...]) -> bool:
     )
 
 
+def _writer_of(top: str) -> str:
+    """The kind of process that writes an entry of DATA; "" for commands, and for several kinds."""
+    return next((name for name, tops in _WRITERS.items() if top.startswith(tops)), "")
+
+
 def as_markdown() -> str:
     """The table for the manual."""
-    lines = ["| content | below `DATA` | backup | restore | rescue | reset |", "|---" * 6 + "|"]
+    lines = [
+        "| content | process | below `DATA` | backup | restore | rescue | reset |",
+        "|---" * 7 + "|",
+    ]
     for kind in KINDS:
         treatments = (kind.backup.value, kind.restore.value, kind.rescue.value, kind.reset.value)
         patterns = ", ".join(f"`{each}`" for each in kind.patterns)
-        lines.append(f"| {' | '.join((kind.content, patterns, *treatments))} |")
+        writers = {_writer_of(each.split("/")[0]) for each in kind.patterns}
+        process = writers.pop() if len(writers) == 1 else ""
+        lines.append(f"| {' | '.join((kind.content, process, patterns, *treatments))} |")
     return "\n".join(lines) + "\n"

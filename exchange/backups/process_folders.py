@@ -75,9 +75,13 @@ def restored_folders(
             say(notice)
     if PERSONAL_DATA in names:
         say("no backup has the keys of personal data: `exchange kyc repair` fetches them")
+    return names
+
+
+def warn_without_ledger(config: Config, manifest: Manifest) -> None:
+    """On every machine of a restore, because none may restore the post-trade process."""
     if post_trade.STORE in post_trade.configured_folders(config).keys() - manifest.processes:
         say(_NO_LEDGER)
-    return names
 
 
 def _reason_to_leave_out(config: Config, manifest: Manifest, name: str, as_copy: bool) -> str:

@@ -175,7 +175,7 @@ def restore_backup(
     """
     from exchange.backups.containers import as_folder
     from exchange.backups.manifest import BackupError, read_manifest
-    from exchange.backups.process_folders import restored_folders
+    from exchange.backups.process_folders import restored_folders, warn_without_ledger
     from exchange.backups.restore import check_files, check_target, restore, restored_identity
 
     running, config = config, config.as_written()  # the file names the restored nodes
@@ -192,6 +192,7 @@ def restore_backup(
                 f"{backup}: a part of a backup. Restore the backup that has included it, with "
                 f"--process {manifest.processes[0]}"
             )
+        warn_without_ledger(config, manifest)
         if process:
             _restore_processes(running, folder, manifest, sorted(set(process)), as_copy, yes)
             return

@@ -60,7 +60,8 @@ def _pieces(
             if remote.tls is not None:
                 name = remote.name_in_certificate
                 link = connection.sock = remote.tls.wrap_socket(link, server_hostname=name)
-            link.settimeout(2 * _CONNECT_S)
+            # The answer to a skip starts only when the readers have woken up and passed the gap.
+            link.settimeout(silence_s if path == GAPS_PATH else 2 * _CONNECT_S)
             connection.request("POST", path + question, json.dumps(values), headers)
             with connection.getresponse() as response:
                 if response.status != 200:

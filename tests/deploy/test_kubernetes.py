@@ -575,6 +575,7 @@ async def test_a_backup_is_restored(venue: Venue) -> None:
         pass
     venue.command("personal-data-1", "kyc", "store", "ACC4", "-", stdin=OWNER)
     folders = {"gateway-fix-1": "gateway-fix", "marketdata-1": "marketdata"}
+    folders["posttrade-1"] = "posttrade"
     folders |= {pod: pod for pod in PROCESSES if pod.startswith(("gateway-ouch", "gateway-web"))}
     parts = (*folders, "personal-data-1")
     for pod in parts:

@@ -390,7 +390,8 @@ async def test_a_backup_is_restored_without_the_personal_data_that_were_erased_l
     on_free_ports(folder / "exchange.toml")
     go_to(expected["replay"]["data/node-1"]["time_ns"] + LATER_NS // 2)
     output_of("reset", "--for-restore", "--yes")
-    output_of("restore", *backup, "--yes")
+    restored = CliRunner().invoke(cli, ["restore", *backup, "--yes"])
+    assert (restored.exit_code, "this backup has NO LEDGER" in restored.stderr) == (0, True)
     async with running(folder, expected) as opened:
         await opened.check_verbs(expected["backup"])
         assert (await opened.exchange.verb("kyc", "person", "ACC8"))["fields"] == {}

@@ -166,11 +166,12 @@ async def check_copy(original, folder, backup, facts):
     assert verified["ok"]
     config = new_config(original.draw, folder, WITHOUT_SCHEDULE)
     await typed(original, "restore", *backup, "--as-copy", "--yes", "--config", config.source)
-    # The original's store is ahead of the backup, as after a restore in place, and must undo that.
-    location = store_location(config)
-    shutil.copytree(store_location(original.config).path.parent, location.path.parent)
-    with closing(sqlite3.connect(location.path)) as store, store:
-        store.execute("UPDATE store SET exchange_id = ?", (location.exchange_id,))
+    if "--key" not in backup:  # a store that a restore keeps is ahead, and must undo that
+        location = store_location(config)
+        shutil.rmtree(location.path.parent)
+        shutil.copytree(store_location(original.config).path.parent, location.path.parent)
+        with closing(sqlite3.connect(location.path)) as store, store:
+            store.execute("UPDATE store SET exchange_id = ?", (location.exchange_id,))
     async with AsyncExitStack() as stack:
         copy = Copy(original, config, folder, facts["event_seq"])
         stack.push_async_callback(copy.exchange.stop)
