@@ -269,7 +269,7 @@ def make_sure_of_room(
     day_files = 0
     if (store := _postgres_to_copy(config, included, has_node=bool(node_id))) is not None:
         with suppress(Unavailable), read_store(store) as database:  # the copy reports a failure
-            sizes.append(database.size_bytes() // 2)  # SQLite stores small numbers in fewer bytes
+            sizes.append(database.size_bytes())
     if node_id:
         node = _node_folder(config, node_id, included)
         day_files = sum(

@@ -57,7 +57,9 @@ async def use_everything(exchange):
 
 
 @pytest.mark.embedded
-async def test_each_file_has_a_kind_and_the_backup_has_each_kind_that_it_should(tmp_path, monkeypatch):
+async def test_each_file_has_a_kind_and_the_backup_has_each_kind_that_it_should(
+    tmp_path, monkeypatch
+):
     monkeypatch.setattr("gateway.ouch.order_entry.SAVED_EVERY_EVENTS", 10)
     options = {"with_pages": True, "more": DROP_COPY}
     async with embedded_exchange(tmp_path, FEATURES, **options) as exchange:

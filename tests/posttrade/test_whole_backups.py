@@ -208,6 +208,7 @@ async def test_a_ledger_without_its_start_releases_nothing_until_that_is_accepte
         assert await venue.late_sellers() == [("ACC5", 30)]
 
 
+@pytest.mark.long
 async def test_the_store_of_a_backup_mends_a_ledger_that_lacks_its_start(tmp_path):
     async with a_venue(tmp_path) as venue:
         await venue.fail_and_lend()
