@@ -9,6 +9,7 @@ A correction that changes a value must be listed in `read_folder`, with its reas
 
 from __future__ import annotations
 
+import asyncio
 import gzip
 import json
 import shutil
@@ -286,7 +287,9 @@ class Opened:
 
 
 @asynccontextmanager
-async def running(folder: Path, expected: Any) -> AsyncIterator[Opened]:
+async def running(
+    folder: Path, expected: Any, *, is_restored: bool = False
+) -> AsyncIterator[Opened]:
     """Start the exchange in the working directory. Its webhook leads to a port of this test."""
 
     async def receive(request: web.Request) -> web.Response:
@@ -308,8 +311,18 @@ async def running(folder: Path, expected: Any) -> AsyncIterator[Opened]:
         exchange = ExchangeAtDate(on_free_ports(file), killed_at_ns + LATER_NS)
         http = aiohttp.ClientSession(cookie_jar=aiohttp.DummyCookieJar())
         opened = Opened(exchange, await stack.enter_async_context(http), expected)
+        if is_restored:
+            await confirms_the_restore(exchange)
         await stack.enter_async_context(started(exchange))
         yield opened
+
+
+async def confirms_the_restore(exchange: ExchangeAtDate) -> None:
+    """The post-trade process waits, because ann has a webhook."""
+    async with started(exchange, "node-1", "node-2", "node-3"):
+        await exchange.restart("posttrade")
+        await asyncio.sleep(2)
+        await exchange.verb("confirm-restore", "--yes")
 
 
 @BOTH_BUILDS
@@ -392,7 +405,7 @@ async def test_a_backup_is_restored_without_the_personal_data_that_were_erased_l
     output_of("reset", "--for-restore", "--yes")
     restored = CliRunner().invoke(cli, ["restore", *backup, "--yes"])
     assert (restored.exit_code, "this backup has NO LEDGER" in restored.stderr) == (0, True)
-    async with running(folder, expected) as opened:
+    async with running(folder, expected, is_restored=True) as opened:
         await opened.check_verbs(expected["backup"])
         assert (await opened.exchange.verb("kyc", "person", "ACC8"))["fields"] == {}
         await opened.exchange.verb("upgrade", "--finish", "--yes")
@@ -424,7 +437,7 @@ async def test_the_archive_continues_the_backup_into_long_work_and_over_an_upgra
     facts = recovered("--time", "latest")
     assert facts["event_seq"] >= sweep[-1]
     assert not facts["recovery"]["has_long_work"]
-    async with running(folder, expected) as opened:
+    async with running(folder, expected, is_restored=True) as opened:
         await opened.check_rules(RULES)
         await opened.exchange.verb("upgrade", "--finish", "--yes")
         order = {"symbol": "GOOG", "side": "BUY", "quantity": 1, "price": "160.00"}
