@@ -46,6 +46,8 @@ class ActiveSite:
         self._time, self._wall_clock_ns = time, wall_clock_ns
         self._write_every_s = min(lease_s / 4, _WRITE_EVERY_S_MAX)
         self._written_s = self._listens_until_s = 0.0
+        self._assumed_s: float | None = lease_s
+        """The lease of the file, until a question has named that of the log."""
         self._holders: dict[str, tuple[int, float]] = {}
         """Of each process with a lease: the epoch of its site, and the end of the lease."""
         self.now = Activity()
@@ -65,6 +67,16 @@ class ActiveSite:
         """The time until an old record counts. It may have been put back, or may have missed a
         hand-over, so the sites first get the length of a lease to report a later one."""
         return max(0.0, self._listens_until_s - self._time())
+
+    def allow(self, lease_s: float) -> None:
+        """The log has leases of this length, so the waits after a start must cover one."""
+        if self._assumed_s is None or not lease_s:
+            return
+        longer_s, self._assumed_s = WAIT_FACTOR * max(lease_s - self._assumed_s, 0), None
+        if self._listens_until_s:
+            self._listens_until_s += longer_s
+        if (earlier := self._holders.get("")) is not None:
+            self._holders[""] = earlier[0], earlier[1] + longer_s
 
     def learn(self, report: Renew) -> None:
         """Store a later change of the active site before any answer, and later events soon."""

@@ -101,7 +101,8 @@ class SafetyKeeper:
         """Return the values of a promotion's entry. The lost site cannot confirm a change, so one
         that is under way becomes a forced one. Raises ValueError.
 
-        S6: story: (1) this node has a change of the witness on its disk, and restarts before it
+        S6: the promotion must have obeyed the whole log.
+        Story: (1) this node has a change of the witness on its disk, and restarts before it
         applies it; (2) the promotion seals the former witness; (3) the old site continues with the
         leases of the new one."""
         values, self._for_promotion = self.reported, None
@@ -128,6 +129,8 @@ class SafetyKeeper:
             raise ValueError("the settings have changed meanwhile: see `exchange sites show`")
         if (rival := self._site.rival()) is not None:
             raise ValueError(safety.rival_text(rival.fence_site, rival.fence_epoch))
+        if core.raft.applied_index == core.raft.journal.last_index and core.waits_for:
+            raise ValueError(core.waits_for)
         obstacles = list(self._obstacles(new))
         if obstacles and not question.forces:
             raise ValueError(f"{'. '.join(obstacles)}. To accept that, repeat with --force")
@@ -200,7 +203,7 @@ class SafetyKeeper:
         reason = f"{question.reason} (forced)".lstrip() if order.is_forced else question.reason
         if core.is_ready:
             self._submit(new, question.operator, reason, order.certificate)
-        elif not raft.has_stopped:
+        elif not (raft.has_stopped or core.waits_for):
             self._propose(change_command(new, question.operator, reason, order.certificate))
 
     def _with(self, values: safety.Values) -> Membership:

@@ -35,6 +35,7 @@ class Witness:
         self.grantor = Grantor(disk, directory, Fence(cluster_id), lease_s, time)
         self.leases = self.refusals = 0
         self._cluster_id = cluster_id
+        self._written_s, self._has_warned = lease_s, False
         if (stored := self.grantor.fence.cluster_id) != cluster_id:
             raise JournalError(
                 f"{directory} belongs to exchange {stored}, and exchange.toml is of exchange "
@@ -52,7 +53,7 @@ class Witness:
         check_exchange(question, self._cluster_id)
         grantor, granted_s = self.grantor, 0.0
         if isinstance(question, Renew | Seal):
-            grantor.allow(question.logged_lease_s)
+            self._allow(question.logged_lease_s)
         if isinstance(question, Renew):
             granted_s = self._grant(question)
         elif isinstance(question, Seal):
@@ -64,6 +65,19 @@ class Witness:
         return Facts(
             self._cluster_id, fence.epoch, fence.site, grantor.wait_s, granted_s, self.active.now
         )
+
+    def _allow(self, lease_s: float) -> None:
+        """Follow the lease of the log; 0 if that has none."""
+        self.grantor.allow(lease_s)
+        self.active.allow(lease_s)
+        if lease_s not in (0, self._written_s) and not self._has_warned:
+            self._has_warned = True
+            logger.warning(
+                "exchange.toml has sites.lease_s = %g, but the log has %g. The log decides: "
+                "correct the file, or change the log with `exchange sites set`",
+                self._written_s,
+                lease_s,
+            )
 
     def _grant(self, question: Renew) -> float:
         promotion, granted_s = (self._cluster_id, question.epoch, question.site), 0.0

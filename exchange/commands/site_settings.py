@@ -17,6 +17,7 @@ from cluster.membership import Safety
 from cluster.settings import Address, WaitForDisk
 from cluster.sites import safety
 from cluster.sites.fence import FORMER_WITNESS, WITNESS
+from cluster.sites.later_history import later_site
 from cluster.sites.link import Answer, Links
 from cluster.sites.messages import Facts, Look, Question, SetSafety
 from exchange.commands.nodes import operator_name, reason
@@ -169,10 +170,13 @@ def settings_at(config: Config, site: str) -> tuple[Safety, bool]:
 def _check_no_rival(config: Config, seen: _Seen, witnesses: Mapping[int, Answer]) -> None:
     """The command may reach a witness or a node that the leader does not."""
     voters = (one for one in seen.nodes.values() if one.is_voter)
-    _, ours = max((one.site == config.sites.here, one.fence_epoch) for one in voters)
-    for one in (*seen.nodes.values(), *witnesses.values()):
-        if isinstance(one, Facts) and one.fence_epoch > ours:
+    ours = max(voters, key=lambda one: (one.site == config.sites.here, one.fence_epoch, one.epoch))
+    known = seen.nodes | {key: one for key, one in witnesses.items() if isinstance(one, Facts)}
+    for one in known.values():
+        if one.fence_epoch > ours.fence_epoch:
             raise Failed(f"{safety.rival_text(one.fence_site, one.fence_epoch)}. {_UNCHANGED}")
+    if later := later_site(ours, known):
+        raise Failed(f"{later}. So this site must not take orders. {_UNCHANGED}")
 
 
 async def _change(config: Config, question: SetSafety, seen: _Seen) -> _Seen:

@@ -1,5 +1,8 @@
 """The rules of a change of the safety settings or of the waiting site, without a cluster."""
 
+from pathlib import Path
+from random import Random
+
 import pytest
 
 from cluster.codec import pack, unpack
@@ -8,8 +11,10 @@ from cluster.node_plans import added_member, planned, without_leavers
 from cluster.settings import Address, WaitForDisk
 from cluster.sites import safety
 from cluster.sites.fence import FORMER_WITNESS, WITNESS
-from cluster.sites.messages import question_of
+from cluster.sites.messages import Renew, question_of
 from cluster.sites.waiting_nodes import change_problem
+from cluster.sites.witness import Witness
+from harness.simulation.disk import SimulatedDisk
 
 FIRST = Safety(Address("first", 7300), 10, WaitForDisk.NEVER)
 MOVED = FIRST._replace(witness=Address("second", 7300))
@@ -87,3 +92,21 @@ def test_nodes_of_the_waiting_site_leave_one_at_a_time():
 def test_the_waiting_site_keeps_its_working_nodes(after, failing, problem):
     found = change_problem((4, 5, 6), after, dict.fromkeys(failing, "is down"), is_needed=True)
     assert found is None if problem is None else problem in found
+
+
+def test_a_restarted_witness_holds_a_hand_over_back_for_the_lease_of_the_log(caplog):
+    disk, now_s = SimulatedDisk(Random(1)), 0.0
+
+    def start():
+        return Witness(disk, Path("witness"), "id", 2, lambda: now_s, lambda: int(now_s * 1e9))
+
+    def granted_s(witness, site_epoch, site):
+        return witness.answer(Renew("id", 0, "", 20, 20, site, site_epoch, site)).granted_s
+
+    witness, now_s = start(), 30.0
+    assert granted_s(witness, 0, "east") == 20
+    assert "sites.lease_s = 2, but the log has 20" in caplog.text
+    witness, now_s = start(), 45.0
+    assert granted_s(witness, 1, "west") == 0
+    now_s = 55.0
+    assert granted_s(witness, 1, "west") == 20

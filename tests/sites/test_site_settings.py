@@ -7,6 +7,7 @@ import shutil
 import pytest
 from site_nodes import ISOLATED, LEASE_S, Site, site_nodes
 
+from exchange.commands import sites
 from exchange.config.file import load
 
 pytestmark = pytest.mark.embedded
@@ -53,6 +54,7 @@ async def test_a_file_without_sites_does_not_free_a_node_from_its_leases(tmp_pat
         await east.destroy()
 
 
+@pytest.mark.long
 async def test_a_witness_that_only_the_file_has_does_not_count(tmp_path):
     async with site_nodes(tmp_path) as (net, east, west, _):
         await east.until_it_takes_orders()
@@ -195,3 +197,38 @@ async def test_a_forced_change_after_a_rescue_lets_the_numbers_jump(tmp_path):
         await east.run("sites", "set", "--no-witness", "--force")
         await east.until_it_takes_orders()
         await east.until_all("the numbers have jumped", lambda one: one["event_seq"] > 1e6 * before)
+
+
+@pytest.mark.long
+async def test_force_does_not_revive_folders_from_before_a_hand_over(tmp_path):
+    async with site_nodes(tmp_path) as (net, east, west, _):
+        await east.destroy()
+        shutil.copytree(east.config.data_dir, tmp_path / "old")
+        await east.spawn_all()
+        await east.until_it_takes_orders()
+        await asyncio.sleep(1)
+        await west.run("promote", "--planned")
+        await east.destroy()
+        shutil.rmtree(east.config.data_dir)
+        shutil.copytree(tmp_path / "old", east.config.data_dir)
+        net.cut(("east", "west"))
+        await east.spawn_all()
+        await asyncio.sleep(3)
+        said = await east.run("sites", "set", "--no-witness", "--force", code=1)
+        assert "knows the hand-over of epoch 1 to site west" in said
+        assert not await east.takes_orders()
+
+
+@pytest.mark.long
+async def test_a_promotion_that_has_obeyed_outdated_settings_must_be_repeated(
+    tmp_path, monkeypatch
+):
+    async with site_nodes(tmp_path) as (_, east, west, _):
+        before = sites.settings_at(west.config, "west")
+        await east.run("sites", "set", "--no-witness")
+        await east.destroy()
+        with monkeypatch.context() as patch:
+            patch.setattr(sites, "settings_at", lambda config, site: before)
+            assert "has changed the witness" in await west.run("promote", "--yes", code=1)
+        assert "--other-site-is-off" in await west.run("promote", "--yes", code=1)
+        await west.run("promote", "--yes", "--other-site-is-off")
