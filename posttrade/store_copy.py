@@ -24,10 +24,6 @@ from posttrade.store.schema import MIGRATIONS, STORE, TABLES, VERSION, Table
 from posttrade.store.views import views
 
 _ROWS_PER_COMMIT: Final = 100_000
-_PARTITIONS: Final = (
-    "SELECT relname FROM pg_inherits JOIN pg_class ON oid = inhrelid "
-    "WHERE inhparent = ?::regclass ORDER BY 1"
-)
 
 
 def last_event(database: Database) -> int:
@@ -76,8 +72,7 @@ def _creation(target: Database, state: StoreState, has_ledger: bool) -> Iterator
 
 
 def _parts_of(source: Database, table: Table) -> Iterator[Iterator[Row]]:
-    partitions = list(source.rows(_PARTITIONS, (table.name,))) if table.is_daily else None
-    for (name,) in [(table.name,)] if partitions is None else partitions:
+    for name in source.partitions(table) if table.is_daily else [table.name]:
         source.execute("SAVEPOINT part")
         yield source.rows(f"SELECT * FROM {name}")
         source.execute("ROLLBACK TO part; RELEASE part")  # frees the locks, and keeps the moment
@@ -124,7 +119,7 @@ def _empty(target: Database, table: Table) -> None:
     target.begin()
     statements = [f"TRUNCATE {table.name}"]
     if table.is_daily:
-        statements = [f"DROP TABLE {name}" for (name,) in target.rows(_PARTITIONS, (table.name,))]
+        statements = [f"DROP TABLE {name}" for name in target.partitions(table)]
     target.commit()
     for statement in statements:
         target.begin()

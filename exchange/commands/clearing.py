@@ -137,6 +137,7 @@ def _list(config: Config, name: str, columns: str, options: dict[str, Any], **va
     reader = LedgerReader(config)
     items = reader.ask(f"clearing_{name}", limit=limit and limit + 1, **values)
     head, out = next(items), sys.stdout.buffer
+    reader.note_removed(head, name)
     first = list(islice(items, 1))
     rows = (row for part in (first, islice(items, limit and limit - 1)) for row in part)
     if wants_json():
@@ -322,28 +323,27 @@ def _difference_line(row: dict[str, Any]) -> str:
 
 
 @config_verb(clearing, "rebuild", "exchange clearing rebuild")
-@click.option("--force", is_flag=True, help="Also discard rows that cannot be written again.")
+@click.option("--force", is_flag=True, help="Also if some rows cannot be written again.")
 @click.option("--yes", is_flag=True, help="Do not ask for confirmation.")
 def rebuild(config: Config, force: bool, yes: bool) -> None:
-    """Empty the ledger, so that it is computed again.
+    """Set the ledger aside, so that it is computed again.
 
-    The rest of the store stays. Run it where the store is. Exit 1 if the ledger's first event can
-    no longer be read from the archive or the nodes.
+    Its rows move into tables named aside_..., and the rest of the store stays. Run it where the
+    store is. Exit 1 if neither the archive nor the nodes have the ledger's first event.
     """
-    from exchange.commands.store import check_readable
+    from exchange.commands.store import announce_loss
     from exchange.records.store_location import store_location
     from posttrade.consumer import Unavailable
-    from posttrade.ledger import reading, saving
+    from posttrade.store.aside import set_ledger_aside
     from posttrade.store.connect import read_store
 
     LedgerReader(config)
     location = store_location(config)
     with reraised(Unavailable, Failed):
-        with read_store(location) as database:
-            first = 0 if force else reading.position(database).first_event_seq
-        if first:
-            system.run(check_readable(config, first, "the ledger"))
-        confirm(yes, f"Discard the ledger in {location}?", "nothing was changed")
-        saving.discard(location)
+        with read_store(location):
+            announce_loss(config, location, force=force, of_ledger=True)
+        confirm(yes, f"Set the ledger in {location} aside?", "nothing was changed")
+        place = f"the tables {set_ledger_aside(location)}*"
     sentence = "the ledger is empty, and the post-trade process computes it again"
-    report({"emptied": True}, f"{sentence}; `exchange status` shows how far it is behind")
+    lines = f"{sentence}; `exchange status` shows how far it is behind", f"its rows are in {place}"
+    report({"emptied": True, "aside": place}, *lines)

@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 import contextlib
-from collections.abc import Iterator
+from collections.abc import Iterator, Mapping
 from dataclasses import asdict
 from typing import TYPE_CHECKING, Any, Final
 
@@ -17,6 +17,7 @@ from exchange.config.settings import client_tls, node_addresses
 from exchange.exchange_ids import configured_exchange
 from exchange.output import counted, warn
 from exchange.records.store_reader import StoreReader
+from oms.settlement_dates import date_text
 from posttrade.consumer import Unavailable
 
 if TYPE_CHECKING:
@@ -122,6 +123,12 @@ class LedgerReader:
 
         if gap and sentence(gap) not in self.warnings:
             self.warnings.append(sentence(gap))
+            warn(self.warnings[-1])
+
+    def note_removed(self, head: Mapping[str, Any], what: str) -> None:
+        """Warn if the head of a list says that its period has days which the store has removed."""
+        if day := head.get("removed_through"):
+            self.warnings.append(f"the {what} up to {date_text(day)} are removed from the store")
             warn(self.warnings[-1])
 
     def objection_to(self, given: Input, force: bool = False) -> str:

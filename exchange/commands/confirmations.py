@@ -75,6 +75,7 @@ def confirmations(
         raise Failed(NOT_COUNTED)
     if not head["is_known"]:
         raise Failed(f"there is no account {account!r}: `exchange accounts list` shows them")
+    reader.note_removed(head, "settled trades")
     for gap in touching(head.get("gaps", ())):
         reader.warnings.append(gap.sentence("the confirmations are", store_zone(config)))
         warn(reader.warnings[-1])

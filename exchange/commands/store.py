@@ -3,24 +3,24 @@
 from __future__ import annotations
 
 import asyncio
-from contextlib import aclosing, closing
+from contextlib import aclosing, closing, suppress
 from datetime import datetime
-from itertools import pairwise
 from typing import TYPE_CHECKING
 
 import click
 
 from cluster import system
-from exchange.commands.options import Failed, cli, config_verb, confirm, reraised
+from exchange.commands.options import ExitWith, Failed, cli, config_verb, confirm, reraised
 from exchange.config.file import Config
 from exchange.config.keys import ConfigError
 from exchange.config.process_table import POST_TRADE
-from exchange.output import Table, counted, report, say, time_text, warn, warning_if_slow
+from exchange.output import Table, counted, report, time_text, warn, warning_if_slow
 
 if TYPE_CHECKING:
     from posttrade.store.database import Location
 
 _PATIENCE_S = 10.0
+_CAUSES_SHOWN = 5
 _yes_option = click.option("--yes", is_flag=True, help="Do not ask for confirmation.")
 
 
@@ -76,37 +76,92 @@ def _date_text(day: int) -> str:
 
 
 @config_verb(store, "rebuild", "exchange store rebuild")
-@click.option("--force", is_flag=True, help="Also discard rows that cannot be written again.")
+@click.option("--force", is_flag=True, help="Also if some rows cannot be written again.")
 @_yes_option
 def rebuild(config: Config, force: bool, yes: bool) -> None:
-    """Empty the store, so that it is written again.
+    """Set the store aside, so that it is written again.
 
+    The file moves into DATA/aside, and in PostgreSQL the rows move into tables named aside_...
     The post-trade process notices it within five seconds or at its next start, and reads the events
     from the archive and the nodes. Exit 1 if the oldest events of the store can no longer be read.
     """
+    from exchange.backups.process_folders import set_aside
     from exchange.records.store_location import store_zone
     from posttrade.consumer import Unavailable
-    from posttrade.ledger import reading, saving
-    from posttrade.store.connect import read_store
-    from posttrade.store.upkeep import discard
+    from posttrade.store.aside import set_store_aside
 
     location = _location(config)
-    with reraised(Unavailable, Failed):
-        if not force:
-            with read_store(location) as database:
-                found = database.state(), reading.saved_position(database)
-            if starts := [each.first_event_seq for each in found if each and each.event_seq]:
-                system.run(check_readable(config, min(starts), "the store"))
-        confirm(yes, f"Discard all rows of {location}?", "nothing was changed")
+    with reraised(Unavailable, Failed), reraised(OSError, Failed):
+        announce_loss(config, location, force=force, of_ledger=False)
+        confirm(yes, f"Set all rows of {location} aside?", "nothing was changed")
         with warning_if_slow("waiting for the database: an open transaction may lock the store"):
-            discard(location, str(store_zone(config)))
-            if location.postgres:  # a file has gone with its ledger
-                saving.discard(location)
+            place = ""
+            if location.postgres:
+                prefix = set_store_aside(location, str(store_zone(config)))
+                place = prefix and f"the tables {prefix}*"
+            elif location.path.exists():
+                place = str(set_aside(config.data_dir, [location.path.parent]))
     sentence = f"{location} is empty, and the post-trade process writes it again"
-    report({"emptied": True}, f"{sentence}; `exchange status` shows how far it is behind")
+    lines = [f"its rows are in {place}, until you delete them"] * bool(place)
+    facts = {"emptied": True, "aside": place or None}
+    report(facts, f"{sentence}; `exchange status` shows how far it is behind", *lines)
 
 
-async def check_readable(config: Config, first_seq: int, what: str) -> None:
+def announce_loss(config: Config, location: Location, *, force: bool, of_ledger: bool) -> None:
+    """Say which rows a rebuild cannot write again. Without `force`, raise if there are any."""
+    from cluster.admin import Unreachable
+    from posttrade.consumer import Unavailable
+    from posttrade.ledger import reading
+    from posttrade.store.connect import read_store
+
+    what = "the ledger" if of_ledger else "the store"
+    try:
+        with read_store(location) as database:
+            found = reading.saved_position(database), None if of_ledger else database.state()
+    except Unavailable as error:
+        if not force:
+            raise
+        warn(f"nobody can count the rows, and all may be missing afterwards: {error}")
+        return
+    if not (starts := [each.first_event_seq for each in found if each and each.event_seq]):
+        return
+    try:
+        system.run(_check_readable(config, min(starts), what))
+    except (ExitWith, Unreachable) as error:
+        loss = _loss(config, location, of_ledger=of_ledger)
+        if not force:
+            remedy = f"`exchange skip-gap` keeps all rows; --force sets {what} aside all the same"
+            ending = Failed if isinstance(error, ExitWith) else Unreachable
+            raise ending(f"{error}. {loss}. {remedy}") from None
+        warn(f"{error}. {loss}")
+
+
+def _loss(config: Config, location: Location, *, of_ledger: bool) -> str:
+    """The rows from before the oldest event of the nodes, or all if they do not answer."""
+    from cluster.errors import ClientRefused, NoQuorum, Unreachable
+    from exchange.records.archive_location import archive_client
+    from posttrade.ledger import reading
+    from posttrade.reports.selection import NEVER_NS, Store
+    from posttrade.store.connect import read_store
+
+    oldest = NEVER_NS
+    with suppress(ClientRefused, NoQuorum, Unreachable):
+        oldest = system.run(archive_client(config).extent()).first
+    names = {} if of_ledger else {"order": "orders", "trade": "trades", "booking": "bookings"}
+    with read_store(location) as database:
+        store, items = Store(database), []
+        if reading.saved_position(database) is not None:
+            names["transfer"] = "clearing_journal"
+            items = [counted(store.number("SELECT count(*) FROM clearing_fails"), "open fail")]
+        amounts = (
+            counted(store.number(f"SELECT count(*) FROM {name} WHERE event_seq < ?", oldest), noun)
+            for noun, name in names.items()
+        )
+        lost = ", ".join([*amounts, *items])
+    return f"A rebuild would lose up to {lost}, and the loans and penalties of that time"
+
+
+async def _check_readable(config: Config, first_seq: int, what: str) -> None:
     """Raise unless the event with which `what` starts can be read again."""
     from cluster.admin import Unreachable
     from cluster.errors import ClientRefused
@@ -114,7 +169,6 @@ async def check_readable(config: Config, first_seq: int, what: str) -> None:
     from exchange.wiring.posttrade_parts import event_source, store_writer
 
     source = event_source(config, config.process(POST_TRADE), store_writer(config))
-    remedy = f"--force discards {what} all the same"
     try:
         async with (
             asyncio.timeout(_PATIENCE_S),
@@ -123,10 +177,10 @@ async def check_readable(config: Config, first_seq: int, what: str) -> None:
             await anext(batches)
     except ClientRefused as refused:
         problem = f"{what} starts with event {first_seq}, which cannot be read again"
-        raise Failed(f"{problem} ({refused}). {remedy}") from None
+        raise Failed(f"{problem} ({refused})") from None
     except TimeoutError:
         problem = f"no node has sent event {first_seq}, with which {what} starts"
-        raise Unreachable(f"{problem}: is the exchange up? {remedy}") from None
+        raise Unreachable(f"{problem}, so the exchange may be down") from None
 
 
 @config_verb(store, "prune", "exchange store prune --before 2026-10-01")
@@ -139,35 +193,49 @@ async def check_readable(config: Config, first_seq: int, what: str) -> None:
 )
 @_yes_option
 def prune(config: Config, before: datetime, yes: bool) -> None:
-    """Remove the orders and trades of old days.
+    """Remove the orders, trades and transfers of old days.
 
-    Open orders, busts, bookings, balances and positions stay, and so does the store's last day.
-    The removal stops at the first day with a trade that has not settled.
+    Open orders, unsettled trades, busts, bookings, balances and positions stay, and so does the
+    store's last day. With store.kept_days, the post-trade process does this by itself.
     """
+    from posttrade import retention
     from posttrade.consumer import Unavailable
     from posttrade.reports.selection import Store
-    from posttrade.reports.unsettled import first_unsettled
-    from posttrade.store.connect import connect, read_store
-    from posttrade.store.upkeep import remove_days
+    from posttrade.reports.unsettled import unsettled
+    from posttrade.store.connect import read_store
 
-    location, first_kept = _location(config), int(f"{before:%Y%m%d}")
-    with reraised(Unavailable, Failed):
+    location = _location(config)
+    with reraised(Unavailable, Failed), reraised(OSError, Failed):
+        archived_seq = _archived_seq(config)
         with read_store(location) as database:
-            query = "SELECT day FROM days JOIN store ON days.event_seq >= first_event_seq"
-            days = sorted(day for (day,) in database.rows(query))
-            limit, cause = first_unsettled(Store(database), first_kept) or (first_kept, "")
-        if kept := [_date_text(day) for day in days[:-1] if limit <= day < first_kept]:
-            warn(f"the days from {kept[0]} on stay, because {cause}")
-        steps = [(day, later) for day, later in pairwise(days) if day < limit]
-        removed = [_date_text(day) for day, _ in steps]
-        what = f"the orders and trades of {counted(len(steps), 'day')}"
-        if steps:
+            records = Store(database)
+            found = retention.reach(records, int(f"{before:%Y%m%d}"), archived_seq)
+            has_work = bool(found.days or (found.first_kept and records.last_removed_day()))
+            staying = unsettled(records, found.first_kept) if has_work else []
+        if found.later:
+            warn(f"the days from {_date_text(found.later[0])} on stay, because {found.cause}")
+        for each in staying[:_CAUSES_SHOWN]:
+            warn(f"trades of {_date_text(each.day)} in {each.symbol} stay, because {each.cause}")
+        removed = [*map(_date_text, found.days)]
+        what = f"the orders and trades of {counted(len(removed), 'day')}"
+        if removed:
+            if not config.archive.is_configured:
+                warn("no archive is configured, so only earlier backups will have these days")
             question = f"Remove {what}, {removed[0]} to {removed[-1]}, from {location}?"
             confirm(yes, question, "nothing was removed")
-        with closing(connect(location, writes=True)) as database:
-            for day, later in steps:
-                say(f"removing {_date_text(day)}")
-                database.begin()
-                remove_days(database, later)
-                database.commit()
+        if has_work:
+            with closing(retention.removal(location, found.first_kept)) as steps:
+                for _ in steps:
+                    system.sleep(retention.PAUSE_S)
+    kept = [*map(_date_text, sorted({*found.later, *(each.day for each in staying)}))]
     report({"removed_days": removed, "kept_days": kept}, f"removed {what}")
+
+
+def _archived_seq(config: Config) -> int:
+    """The last event of the archive. Without one, nothing waits for it."""
+    from exchange.records.archive_location import open_archive
+    from posttrade.reports.entries import NEVER_SEQ
+
+    if (archive := open_archive(config)) is None:
+        return NEVER_SEQ
+    return archive.part(numbers[-1]).last_event if (numbers := archive.numbers()) else 0

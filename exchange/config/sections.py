@@ -277,6 +277,10 @@ class Store:
     holds_events: bool = False
     """true: the nodes delete no event that the store or the ledger lacks, until a disk is nearly
     full. They need the same key. `exchange init` writes true."""
+    kept_days: Annotated[int, Meta(ge=0, le=36_500)] = 0
+    """Calendar days after which the orders, trades and transfers of a day are removed; 0: never.
+    Open orders and unsettled trades stay, and so do days that the archive has not reached.
+    `exchange init` writes 400."""
 
 
 @dataclass(frozen=True, slots=True)

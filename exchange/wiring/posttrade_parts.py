@@ -30,6 +30,7 @@ from posttrade.follower import ConsumerRunner
 from posttrade.gateway_port import Certificates, GatewayPort, Refusal
 from posttrade.gateway_roles import GatewayRoles
 from posttrade.holding import HoldReporter, Report, report_of, report_of_archive
+from posttrade.reports.entries import NEVER_SEQ
 from posttrade.reports.routes import ReportRoutes
 from posttrade.server import Part, PostTradeServer
 from posttrade.skipping import gap_routes
@@ -68,7 +69,7 @@ def _server(config: Config, process: Process) -> PostTradeServer:
         parts.append(StatingFollower(of_ledger, ledger, connect, ask))
         runners.append(of_ledger)
         reports += map(report_of, (of_store, of_ledger) if config.holding_readers else ())
-        parts.append(_caretaker(config, process, of_store))
+        parts.append(_caretaker(config, process, of_store, parts))
         for_web += ReportRoutes(
             store_location(config), lambda: takeover.behind(of_store.problem)
         ).routes()
@@ -124,9 +125,15 @@ def _takeover(config: Config, process: Process) -> Takeover:
     return Takeover(nodes)
 
 
-def _caretaker(config: Config, process: Process, of_store: ConsumerRunner) -> Part:
-    nodes = _reader(config, process, store_writer(config))
-    return Caretaker(store_location(config), of_store, nodes)
+def _caretaker(
+    config: Config, process: Process, of_store: ConsumerRunner, parts: list[Part]
+) -> Part:
+    def archived_seq() -> int:
+        ends = (each.facts()["event_seq"] for each in parts if each.name == "archive")
+        return next(ends, NEVER_SEQ)
+
+    nodes, kept_days = _reader(config, process, store_writer(config)), config.store.kept_days
+    return Caretaker(store_location(config), of_store, nodes, kept_days, archived_seq)
 
 
 async def _next_kept(config: Config, process: Process, after: int) -> tuple[int, int]:

@@ -178,7 +178,8 @@ def transfers(
 ) -> Iterator[dict[str, Any]]:
     """The fields of ledger.Transfer, with names for codes. They are not counted first."""
     _check_names(reading.read_state(database, ()), account, "")
-    yield _head(database, None)
+    removed = reading.last_removed_day(database)
+    yield _head(database, None) | {"removed_through": removed if first_day <= removed else 0}
     for day, _, each in islice(reading.transfers(database, account, first_day, last_day), limit):
         yield each._asdict() | {
             "day": day,
@@ -248,6 +249,8 @@ def _unexplained(database: Database, state: State) -> Iterator[str]:
     """The balances that are not the sum of their transfers."""
     book = "kind, asset, symbol, serial, account"
     saved = f"SELECT {book}, -amount FROM clearing_balances"
+    if database.has_table(schema.REMOVED.name):
+        saved += f" UNION ALL SELECT * FROM {schema.REMOVED.name}"
     query = (
         f"SELECT {book}, sum(amount) FROM ({schema.halves('1 = 1')} UNION ALL {saved}) AS parts "
         f"GROUP BY {book} HAVING sum(amount) <> 0 ORDER BY {book}"

@@ -58,6 +58,15 @@ def missed(database: Database) -> list[Missed]:
     return [Missed(**json.loads(each.fields)) for each in marks]
 
 
+def last_removed_day(database: Database) -> int:
+    """The ledger may lack the transfers up to this day; 0 if it has all."""
+    name = schema.REMOVED.name
+    if not database.has_table(name) or database.one(f"SELECT 1 FROM {name} LIMIT 1") is None:
+        return 0
+    query = "SELECT max(day) FROM days WHERE event_seq < (SELECT first_event_seq FROM store)"
+    return int((database.one(query) or (0,))[0] or 0)
+
+
 def state_rows(database: Database) -> dict[str, list[Any]]:
     """The tables of the state, without the balances."""
     return {name: list(rows_of(database, name)) for name in LAYOUTS}

@@ -5,7 +5,6 @@ from __future__ import annotations
 import json
 from bisect import bisect_left
 from collections.abc import Iterable, Sequence
-from contextlib import closing
 from datetime import time, timedelta, tzinfo
 from operator import itemgetter
 from typing import Any, Final
@@ -16,10 +15,9 @@ from posttrade.clearing.ledger import BookChanges, Transfer, TransferRow
 from posttrade.clearing.state import Changes
 from posttrade.ledger import reading, schema
 from posttrade.ledger.schema import LedgerPosition, Page
-from posttrade.store.connect import connect
-from posttrade.store.database import Database, Location, Row
+from posttrade.store.database import Database, Row
+from posttrade.store.schema import Dialect, Table, create_table
 from posttrade.store.lost_rows import set_aside
-from posttrade.store.schema import Dialect, Table
 
 CHECKPOINTS_KEPT: Final = 60
 _NAMES_PER_DELETE: Final = 500
@@ -32,6 +30,9 @@ def prepare(database: Database) -> None:
         for statement in schema.creation(database.dialect):
             database.execute(statement)
         save_position(database, LedgerPosition())
+    elif not database.has_table(schema.REMOVED.name):
+        for statement in create_table(schema.REMOVED, database.dialect):
+            database.execute(statement)
 
 
 def save_position(database: Database, position: LedgerPosition) -> None:
@@ -113,13 +114,30 @@ def save_checkpoint(database: Database, position: LedgerPosition) -> None:
     database.execute(f"DELETE FROM {name} WHERE event_seq NOT IN ({newest})")
 
 
+def remove_transfers(database: Database, page: int, last_seq: int, stays: str) -> None:
+    """Replace the transfers of a page up to an event by their sums, unless they meet the SQL
+    condition `stays`. The ledger can then no longer return to an earlier checkpoint."""
+    goes, sums = f"page = {page:d} AND event_seq <= {last_seq:d} AND NOT ({stays})", schema.REMOVED
+    book, journal = ", ".join(sums.key), schema.TRANSFERS.name
+    of_page = f"SELECT {book}, sum(amount) FROM ({schema.halves(goes)}) AS h GROUP BY {book}"
+    rows = list(database.rows(of_page))
+    database.merge(sums, rows, f"amount = {sums.name}.amount + excluded.amount")
+    is_zero = f"DELETE FROM {sums.name} WHERE amount = 0 AND kind = ? AND asset = ? AND symbol = ?"
+    for key in sorted({row[:4] for row in rows if row[3]}):  # the book of a day, or of a dividend
+        database.execute(f"{is_zero} AND serial = ?", key)
+    database.execute(f"DELETE FROM {journal} WHERE {goes}")
+    if database.one(f"SELECT 1 FROM {journal} WHERE page = ? LIMIT 1", (page,)) is None:
+        database.execute(f"DELETE FROM {schema.PAGES.name} WHERE page = ?", (page,))
+    database.execute(f"DELETE FROM {schema.CHECKPOINTS.name} WHERE event_seq < ?", (last_seq,))
+
+
 def cut_back(database: Database, latest: int) -> int:
     """Return to the last checkpoint up to this event, or else to the start. Return its number.
     The rows that go or change are set aside."""
     query = f"SELECT * FROM {schema.CHECKPOINTS.name} WHERE event_seq <= ? ORDER BY event_seq DESC"
     found = database.one(f"{query} LIMIT 1", (latest,))
     growing = schema.TRANSFERS, schema.PAGES, *schema.OF_HISTORY.values()
-    whole = schema.POSITION, schema.BALANCES, *schema.OF_STATE.values()
+    whole = schema.POSITION, schema.BALANCES, schema.REMOVED, *schema.OF_STATE.values()
     later = f"event_seq > {found[0] if found else 0}"
     set_aside(database, [*((one, later) for one in growing), *((one, "1 = 1") for one in whole)])
     if found is None:
@@ -154,18 +172,13 @@ def empty(database: Database) -> None:
     save_position(database, LedgerPosition())
 
 
-def discard(location: Location) -> None:
-    """Remove the ledger of any release, in a transaction of its own. A running writer then starts
-    again."""
-    if not location.postgres and not location.path.exists():
+def remove(database: Database) -> None:
+    """Remove the ledger of any release. A running writer then starts again."""
+    if not database.has_table(schema.POSITION.name):
         return
-    with closing(connect(location, writes=True)) as database:
-        database.begin()
-        if not database.has_table(schema.POSITION.name):
-            return
-        if database.one(f"SELECT version FROM {schema.POSITION.name}") == (schema.VERSION,):
-            empty(database)
-        else:
-            for statement in schema.removal(database.dialect):
-                database.execute(statement)
-        database.commit()
+    if database.one(f"SELECT version FROM {schema.POSITION.name}") == (schema.VERSION,):
+        prepare(database)
+        empty(database)
+    else:
+        for statement in schema.removal(database.dialect):
+            database.execute(statement)

@@ -78,13 +78,15 @@ POSITION: Final = _table("position", LedgerPosition, 1)
 PAGES: Final = _table("pages", Page, 1, "day", "event_seq")
 TRANSFERS: Final = _table("journal", Transfer, "page account event_seq number", before="page")
 BALANCES: Final = _table("saved_balances", Balance, 5)
+REMOVED: Final = _table("removed_sums", Balance, 5)
+"""The sums of the transfers that the retention has removed. An earlier release lacks the table."""
 CHECKPOINTS: Final = _table("checkpoints", Checkpoint, 1)
 OF_STATE: Final = {name: _table(name, *layout) for name, layout in LAYOUTS.items()}
 OF_HISTORY: Final = {
     name: _table(name, *layout, *_INDEXES.get(name, ())) for name, layout in RECORDS.items()
 }
 TABLES: Final = (
-    *(POSITION, PAGES, TRANSFERS, BALANCES, CHECKPOINTS),
+    *(POSITION, PAGES, TRANSFERS, BALANCES, REMOVED, CHECKPOINTS),
     *OF_STATE.values(),
     *OF_HISTORY.values(),
 )

@@ -93,6 +93,10 @@ def custody_holdings(store: Store, date: int) -> Iterator[list[Any]]:
         from_day = min(
             from_day, store.number("SELECT day FROM clearing_pages WHERE page = ?", page)
         )
+    if (removed := reading.last_removed_day(database)) and from_day <= removed:
+        raise ValueError(
+            f"the transfers up to {date_text(removed)} are removed: choose a later date"
+        )
     later = (
         f"FROM clearing_transfers WHERE day >= {from_day:d} "
         f"AND event_seq NOT IN ({late_runs or 0}) "

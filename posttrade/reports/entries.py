@@ -90,10 +90,12 @@ class Entries:
         self._last_removed_day = store.last_removed_day()
         self._first_trade = cache(self._read_first_trade)
 
-    def seqs_of(self, first_day: int, last_day: int) -> range:
-        """The event numbers of these days of the calendar, without the removed days."""
+    def seqs_of(self, first_day: int, last_day: int, *, with_removed: bool = False) -> range:
+        """The event numbers of these days of the calendar. Of removed days the store has only the
+        unsettled trades."""
         starts = [*self._starts, NEVER_SEQ]
-        first = starts[bisect_left(self._dates, max(first_day, self._last_removed_day + 1))]
+        first_day = first_day if with_removed else max(first_day, self._last_removed_day + 1)
+        first = starts[bisect_left(self._dates, first_day)]
         stop = starts[bisect_right(self._dates, last_day)]
         return range(first, stop)
 
@@ -158,6 +160,16 @@ class Entries:
         """The event of the first trade of a trading day, or of a later one."""
         return self._first_trade(day)[0]
 
+    def span(self, day: int) -> tuple[int, int]:
+        """The events between which the trades of a trading day lie."""
+        end = self._ends[day] if self.has_ended(day) else 0
+        return self._ends[day - 1] if day else 0, end or NEVER_SEQ
+
+    def first_transfers(self, before: int) -> set[int]:
+        """The events of the ledger's first trade in each trading day that starts before this event.
+        They mark that start once the store's trades are removed."""
+        return {self._first_in_ledger(end)[0] for end in set(self._ends) if end < before}
+
     def _read_first_trade(self, day: int) -> tuple[int, int]:
         sql = "SELECT event_seq, day FROM trades WHERE match_number > ? ORDER BY match_number"
         before = self._last_matches[day - 1] if day else 0
@@ -177,7 +189,7 @@ class Entries:
         return seq, date
 
     def _first_in_ledger(self, after: int) -> tuple[int, int]:
-        """The event and the day of the next trade. The ledger keeps those of removed days."""
+        """The event and the day of the next trade. The ledger keeps the first of each day."""
         store = self._store
         pages = "SELECT page, day FROM clearing_pages WHERE page >= ? ORDER BY page"
         sql = f"SELECT min(event_seq) FROM {TRANSFERS.name} WHERE page = ? AND event_seq > ?"

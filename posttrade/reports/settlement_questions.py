@@ -35,13 +35,16 @@ def confirmations(
     records = Confirmations(store, entries, account, at)
     known = {"is_cleared": records.is_cleared, "is_known": records.is_known}
     gaps = store.in_days(store.gaps(), first_day, last_day)
-    yield known | {"settled_seq": at, "time_zone": store.state.time_zone, "gaps": gaps}
-    seqs = entries.seqs_of(first_day, last_day)
+    removed = store.last_removed_day()
+    lacks = {"gaps": gaps, "removed_through": removed if first_day <= removed else 0}
+    yield known | {"settled_seq": at, "time_zone": store.state.time_zone} | lacks
+    seqs = entries.seqs_of(first_day, last_day, with_removed=True)
     seqs = range(seqs.start, min(seqs.stop, before_seq) if records.is_cleared else 0)
     for record in map(records.of, entries.read(seqs, symbol, step=-1)):
         # The record of the trade already shows a bust that leaves nothing to settle.
         is_void = record.entry.kind == BUST and record.status is Status.CANCELED
-        if not is_void and status in ("", record.status):
+        is_removed = record.entry.day <= removed and not record.open_quantity
+        if not (is_void or is_removed) and status in ("", record.status):
             facts = record.entry._asdict() | record._asdict()
             del facts["entry"], facts["allocated_at"]
             yield facts | {"status": str(record.status), "price": record.entry.price}

@@ -1,8 +1,9 @@
-"""The oldest day that the store must keep, because one of its trades has not settled."""
+"""The trades of old days that the store must keep, because they have not settled."""
 
 from __future__ import annotations
 
 from collections.abc import Iterator
+from typing import NamedTuple
 
 from posttrade.clearing.ledger import Kind
 from posttrade.clearing.state import CORRECTIONS
@@ -12,32 +13,48 @@ from posttrade.reports.entries import NEVER_SEQ, Entries
 from posttrade.reports.selection import Store
 
 
-def first_unsettled(store: Store, before: int) -> tuple[int, str] | None:
-    """The first such day of the calendar before a date, and a clause that says what is open."""
-    return min((each for each in _unsettled(store, before) if each[0] < before), default=None)
+class Unsettled(NamedTuple):
+    """The trades of an account in one instrument and trading day, which settle together. They lie
+    from `event_seq` to before `end_seq`. The account "" stands for all."""
+
+    symbol: str
+    account: str
+    event_seq: int
+    end_seq: int
+    day: int  # of the calendar
+    cause: str
 
 
-def _unsettled(store: Store, before: int) -> Iterator[tuple[int, str]]:
+def unsettled(store: Store, before: int) -> list[Unsettled]:
+    """Those that start before a day of the calendar, the oldest first."""
+    if reading.saved_position(store.database) is None:
+        return []
+    found: dict[tuple[str, str, int], Unsettled] = {}
+    for each in _unsettled(store, before):
+        found.setdefault(each[:3], each)
+    return sorted((each for each in found.values() if each.day < before), key=lambda each: each.day)
+
+
+def _unsettled(store: Store, before: int) -> Iterator[Unsettled]:
     database = store.database
-    ledger = reading.saved_position(database)
-    if ledger is None or ledger.event_seq < store.state.event_seq:
-        day = store.day_of(ledger.time_ns) if ledger else 0
-        yield day, "the ledger has not read all their trades: see `exchange status`"
-    if ledger is None:
-        return
     state, days = reading.read_state(database, kinds=()), Entries(store, "")
-    waiting = [each.day for each in state.batches if each.day != CORRECTIONS]
-    if ledger.is_settling and state.run:
+
+    waiting = [each[:2] for each in state.batches]
+    if reading.position(database).is_settling and state.run:
         netted = reading.rows_of(database, "netted", "WHERE event_seq = ?", state.run.event_seq)
-        waiting += [each.day for each in netted if each.day != CORRECTIONS]
-    if waiting:
-        for day in days.days_of(range(days.first_seq(min(waiting)), NEVER_SEQ))[:1]:
-            yield day, "trades wait for their settlement run: see `exchange clearing obligations`"
+        waiting += [(each.day, each.symbol) for each in netted]
+    cause = "trades wait for their settlement run: see `exchange clearing obligations`"
+    for trading_day, symbol in (each for each in waiting if each[0] != CORRECTIONS):
+        for day in days.days_of(range(days.first_seq(trading_day), NEVER_SEQ))[:1]:
+            yield Unsettled(symbol, "", *days.span(trading_day), day, cause)
     corrected = reading.balances(database, [Kind.DUE], condition=f"serial = {CORRECTIONS:d}")
-    for account in {each.account for each in state.fails} | {each.account for each in corrected}:
+    accounts = {each.account for each in state.fails} | {each.account for each in corrected}
+    for account in sorted(accounts):
         entries = Entries(store, account)
         records = Confirmations(store, entries, account, last_complete_event(store))
-        older = entries.read(entries.seqs_of(0, before - 1))
-        if entry := next((each for each in older if records.of(each).open_quantity), None):
-            what = f"{account} has an unsettled {entry.kind} in {entry.symbol}"
-            yield entry.day, f"{what}: see `exchange clearing confirmations {account}`"
+        for entry in entries.read(range(entries.seqs_of(0, before - 1).stop)):
+            if records.of(entry).open_quantity:
+                first, end = entries.span(entries.trading_day(entry))
+                what = f"{account} has an unsettled {entry.kind} in {entry.symbol}"
+                cause = f"{what}: see `exchange clearing confirmations {account}`"
+                yield Unsettled(entry.symbol, account, first, end, entry.day, cause)

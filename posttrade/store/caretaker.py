@@ -1,4 +1,5 @@
-"""The part that looks after the store beside its writer. It corrects the orders after a gap."""
+"""The part that looks after the store beside its writer. It corrects the orders after a gap, and
+removes old days."""
 
 from __future__ import annotations
 
@@ -6,6 +7,7 @@ import asyncio
 import logging
 from collections.abc import Callable
 from contextlib import closing
+from datetime import timedelta
 from typing import Any, Final, TypeVar
 
 from cluster import system
@@ -13,15 +15,22 @@ from cluster.access import ORDERS_QUERY
 from cluster.errors import ClientRefused
 from cluster.reader import EventReader
 from oms.events import OrderListed
+from oms.local_time import local_date
+from oms.settlement_dates import as_number
+from posttrade import retention
 from posttrade.consumer import Unavailable
 from posttrade.follower import ConsumerRunner
 from posttrade.missed import Missed
+from posttrade.reports.selection import Store
 from posttrade.store import mending
-from posttrade.store.connect import connect
+from posttrade.store.connect import connect, read_store
 from posttrade.store.database import Database, Location
 
 _POLL_S: Final = 2.0
 _RETRY_S: Final = 30.0
+_FIRST_REMOVAL_S: Final = 30.0
+_REMOVAL_EVERY_S: Final = 600.0
+_END: Final = object()
 _ORDERS_PER_PAGE: Final = 2_000
 _OWNER, _ORDER_ID = map(OrderListed._fields.index, ("owner", "order_id"))
 _Result = TypeVar("_Result")
@@ -30,21 +39,33 @@ logger = logging.getLogger(__name__)
 
 
 class Caretaker:
-    """A Part of posttrade/server.py. It works only while the `writer` follows the nodes."""
+    """A Part of posttrade/server.py. It works only while the `writer` follows the nodes.
+
+    The days stay for `kept_days`, or with 0 for ever, and until `archived_seq` has passed them. A
+    removal that fails stops nothing else, so it is an alert and no problem of the part.
+    """
 
     name = "store_upkeep"
 
-    def __init__(self, location: Location, writer: ConsumerRunner, nodes: EventReader) -> None:
-        self.problem = ""
+    def __init__(
+        self,
+        location: Location,
+        writer: ConsumerRunner,
+        nodes: EventReader,
+        kept_days: int,
+        archived_seq: Callable[[], int],
+    ) -> None:
+        self.problem = self._alert = ""
         self._location, self._writer, self._nodes = location, writer, nodes
+        self._kept_days, self._archived_seq = kept_days, archived_seq
         self._thread = system.executor(1, self.name)
-        self._failures = 0
+        self._failures = self._removed_before = 0
 
     def facts(self) -> dict[str, Any]:
-        return {"failures": self._failures}
+        return {"failures": self._failures} | ({"alert": self._alert} if self._alert else {})
 
     async def run(self) -> None:
-        mended_at = 0
+        mended_at, due_s = 0, system.time() + _FIRST_REMOVAL_S
         while True:
             await asyncio.sleep(_RETRY_S if self.problem else _POLL_S)
             if not self._writer.is_following:
@@ -59,6 +80,47 @@ class Caretaker:
                 if str(error) != self.problem:
                     logger.error("%s waits: %s", self.name, error)
                 self.problem, self._failures = str(error), self._failures + 1
+            if self._kept_days and system.time() >= due_s:
+                try:
+                    await self._remove_old_days()
+                    self._alert = ""
+                except (Unavailable, OSError) as error:
+                    self._alert = f"the retention of the store has not finished: {error}"
+                    self._failures += 1
+                    logger.warning("%s", self._alert)
+                due_s = system.time() + _REMOVAL_EVERY_S
+
+    async def _remove_old_days(self) -> None:
+        """Once a day, and again while old days wait for the ledger or the archive."""
+        before, found = await self._call(self._reach)
+        if found is None:
+            return
+        steps = retention.removal(self._location, found.first_kept)
+        try:
+            started_s = system.monotonic()
+            while await self._call(next, steps, _END) is not _END:
+                await asyncio.sleep(max(system.monotonic() - started_s, retention.PAUSE_S))
+                started_s = system.monotonic()
+        finally:
+            self._thread.submit(steps.close)
+        self._removed_before = 0 if found.later else before
+        if found.days:
+            logger.info("the days up to %d are removed, by store.kept_days", found.days[-1])
+
+    def _reach(self) -> tuple[int, retention.Reach | None]:
+        """The first day that is not due, and None if there is nothing to do."""
+        with read_store(self._location) as database:
+            store = Store(database)
+            today = local_date(min(system.time_ns(), store.state.time_ns), store.zone)
+            before = as_number(today - timedelta(self._kept_days))
+            if before == self._removed_before:
+                return before, None
+            found = retention.reach(store, before, self._archived_seq())
+            has_work = found.first_kept and (found.days or store.last_removed_day())
+            return before, found if has_work else None
+
+    async def _call(self, work: Callable[..., _Result], *arguments: Any) -> _Result:
+        return await asyncio.wrap_future(self._thread.submit(work, *arguments))
 
     async def close(self) -> None:
         await asyncio.to_thread(self._thread.shutdown)
@@ -74,7 +136,7 @@ class Caretaker:
                 database.commit()
                 return result
 
-        return await asyncio.wrap_future(self._thread.submit(transaction))
+        return await self._call(transaction)
 
     async def _mend(self, gap: Missed) -> None:
         after, has_more = ("", 0), True

@@ -15,6 +15,8 @@ Row: TypeAlias = tuple[Any, ...]
 Parameters: TypeAlias = Sequence[int | str]
 LOADING: Final = 0
 """In place of the version, while a restore loads the store. Every release refuses it."""
+EMPTYING: Final = -1
+"""The same while a rebuild sets the rows aside."""
 
 
 class Location(NamedTuple):
@@ -104,8 +106,13 @@ class Database(ABC):
         """Prepare the daily tables for the rows of a day."""
 
     @abstractmethod
-    def drop_days(self, table: Table, before: int, *, only_empty: bool) -> None:
-        """Remove the earlier days of a daily table: all of them, or those without rows."""
+    def partitions(self, table: Table) -> list[str]:
+        """The names of the tables that hold the days of a daily table, the oldest first."""
+
+    @abstractmethod
+    def give_space_back(self, before: int) -> Iterator[None]:
+        """Return the space of deleted rows to the file system, after the days before this one were
+        removed. It makes its own transactions, and pauses between them."""
 
     @abstractmethod
     def advise_planner(self) -> None:
@@ -132,6 +139,11 @@ class Database(ABC):
             raise Unavailable(
                 f"a restore is loading {self.location}, or was interrupted: wait for it, or run "
                 "`exchange restore BACKUP --process store`"
+            )
+        if version == EMPTYING:
+            raise Unavailable(
+                f"a rebuild is setting the rows of {self.location} aside, or was interrupted: wait "
+                "for it, or run `exchange store rebuild --force`"
             )
         if not version or version > VERSION:
             raise Unavailable(

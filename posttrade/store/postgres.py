@@ -18,6 +18,7 @@ from posttrade.store.database import Database, Location, Parameters, Row
 from posttrade.store.schema import TABLES, Dialect, Table
 
 _ROWS_PER_FETCH: Final = 2_000
+_ROWS_MOVED_MAX: Final = 100_000
 _DEFAULTS: Final = {
     "application_name": "exchange",
     "connect_timeout": "10",
@@ -119,21 +120,41 @@ class Postgres(Database):
     def add_day(self, day: int) -> None:
         """Unlike CREATE TABLE ... PARTITION OF, attaching a table does not wait for readers."""
         for table in TABLES:
-            name = f"{table.name}_{day}"
-            if table.is_daily and not self.has_table(name):
-                self.execute(
-                    f"CREATE TABLE {name} (LIKE {table.name}); ALTER TABLE {table.name} "
-                    f"ATTACH PARTITION {name} FOR VALUES FROM ({day}) TO ({day + 1})"
-                )
+            if table.is_daily and not self.has_table(f"{table.name}_{day}"):
+                self._add_partition(table, day)
 
-    def drop_days(self, table: Table, before: int, *, only_empty: bool) -> None:
-        partitions = (
-            "SELECT relname FROM pg_inherits JOIN pg_class ON oid = inhrelid "
-            "WHERE inhparent = ?::regclass AND relname < ?"
+    def _add_partition(self, table: Table, day: int) -> None:
+        name = f"{table.name}_{day}"
+        self.execute(
+            f"CREATE TABLE {name} (LIKE {table.name}); ALTER TABLE {table.name} "
+            f"ATTACH PARTITION {name} FOR VALUES FROM ({day}) TO ({day + 1})"
         )
-        for (name,) in list(self.rows(partitions, (table.name, f"{table.name}_{before}"))):
-            if not only_empty or self.one(f"SELECT 1 FROM {name} LIMIT 1") is None:
-                self.execute(f"DROP TABLE {name}")
+
+    def partitions(self, table: Table) -> list[str]:
+        query = "SELECT relname FROM pg_inherits JOIN pg_class ON oid = inhrelid WHERE inhparent"
+        return sorted(name for (name,) in self.rows(f"{query} = ?::regclass", (table.name,)))
+
+    def give_space_back(self, before: int) -> Iterator[None]:
+        """A partition goes, and comes back with its remaining rows if they are few for its size.
+        Unlike TRUNCATE, DROP waits for a backup. It gives up soon, because new readers wait too."""
+        for table in (each for each in TABLES if each.is_daily):
+            self.begin()
+            names = [name for name in self.partitions(table) if name < f"{table.name}_{before}"]
+            self.commit()
+            for name in names:
+                self.begin()
+                sizes = f"SELECT count(*), pg_relation_size('{name}') FROM {name}"
+                rows, size = self.one(sizes) or (0, 0)
+                if not rows or (rows <= _ROWS_MOVED_MAX and size > (rows + 16) * 1_024):
+                    self.execute(
+                        "SET LOCAL lock_timeout = '2s'; CREATE TEMP TABLE remaining ON COMMIT DROP "
+                        f"AS SELECT * FROM {name}; DROP TABLE {name}"
+                    )
+                    if rows:
+                        self._add_partition(table, int(name.rpartition("_")[2]))
+                        self.execute(f"INSERT INTO {name} SELECT * FROM remaining")
+                self.commit()
+                yield
 
     def advise_planner(self) -> None:
         """The server collects statistics by itself."""
@@ -153,6 +174,8 @@ class Postgres(Database):
             remedy = "check the server, and store.postgres in exchange.toml"
             if isinstance(error, psycopg.errors.DiskFull):
                 remedy = "free disk space, or remove old days with `exchange store prune`"
+            elif isinstance(error, psycopg.errors.LockNotAvailable):
+                remedy = "a backup or a long query uses the table, so try again later"
             cause = " ".join(str(error).partition("\n")[0].split())  # further lines quote rows
             raise Unavailable(f"{self.location} has failed ({cause}): {remedy}") from error
 

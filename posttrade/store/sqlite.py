@@ -2,10 +2,11 @@
 
 from __future__ import annotations
 
+import shutil
 import sqlite3
 import threading
 from collections.abc import Iterable, Iterator
-from contextlib import contextmanager
+from contextlib import contextmanager, nullcontext
 from functools import reduce
 from itertools import islice
 from operator import iadd
@@ -18,10 +19,17 @@ from posttrade.store.schema import Dialect, Table
 LOCK_WAIT_S: Final = 10.0
 _ROWS_PER_FETCH: Final = 2_000
 _ROWS_PER_INSERT: Final = 100
+_INCREMENTAL: Final = 2
+"""The value of auto_vacuum with which a file can shrink in steps."""
+_PAGES_PER_STEP: Final = 2_048
+_FREE_SHARE: Final = 10
+"""A file without that value is written again when one page in this many is free."""
+_SPARE_BYTES: Final = 1 << 30
+"""Such a copy leaves room for the reserve of a node on the same disk."""
 _OPENING: Final = threading.Lock()
 """SQLite does not wait for a lock while another connection switches a new file to WAL mode."""
+_OF_A_NEW_FILE: Final = ("page_size = 8192", f"auto_vacuum = {_INCREMENTAL}")
 _WRITER_SETTINGS: Final = (
-    "page_size = 8192",
     "journal_mode = WAL",
     "synchronous = NORMAL",  # a power failure loses rows together with their position
     "cache_size = -65536",  # KiB
@@ -44,8 +52,9 @@ class Sqlite(Database):
                 address, LOCK_WAIT_S, isolation_level=None, check_same_thread=False, uri=True
             )
             try:
-                for setting in _WRITER_SETTINGS if writes else ():
-                    with _OPENING:
+                with _OPENING if writes else nullcontext():
+                    is_new = writes and not location.path.stat().st_size
+                    for setting in _OF_A_NEW_FILE * is_new + _WRITER_SETTINGS * writes:
                         self._db.execute(f"PRAGMA {setting}")
             except sqlite3.Error:
                 self._db.close()
@@ -103,9 +112,31 @@ class Sqlite(Database):
     def add_day(self, day: int) -> None:
         """One table holds all days."""
 
-    def drop_days(self, table: Table, before: int, *, only_empty: bool) -> None:
-        if not only_empty:
-            self.execute(f"DELETE FROM {table.name} WHERE day < ?", (before,))
+    def partitions(self, table: Table) -> list[str]:
+        return [table.name]
+
+    def give_space_back(self, before: int) -> Iterator[None]:
+        """The file of an earlier release cannot shrink in steps, so it is written again once."""
+        pages, free, page_bytes = map(self._pragma, ("page_count", "freelist_count", "page_size"))
+        if self._pragma("auto_vacuum") != _INCREMENTAL and free * _FREE_SHARE >= pages:
+            needed = 2 * (pages - free) * page_bytes + _SPARE_BYTES
+            if shutil.disk_usage(self.location.path).free < needed:
+                raise Unavailable(
+                    f"the old days are removed, and new rows use their space. {self.location} "
+                    f"shrinks when its disk has {needed >> 20:,} MiB free for a copy"
+                )
+            self._script(f"PRAGMA auto_vacuum = {_INCREMENTAL}; VACUUM")
+        while self._pragma("auto_vacuum") == _INCREMENTAL and self._pragma("freelist_count"):
+            self._script(f"PRAGMA incremental_vacuum({_PAGES_PER_STEP})")
+            yield
+        self._script("PRAGMA busy_timeout = 200; PRAGMA wal_checkpoint(TRUNCATE)")
+
+    def _pragma(self, name: str) -> int:
+        return sum(value for (value,) in self.rows(f"PRAGMA {name}"))
+
+    def _script(self, statements: str) -> None:
+        with self._failures():
+            self._db.executescript(statements)
 
     def advise_planner(self) -> None:
         """Fixed statistics of a large store, since ANALYZE would read all of it. With them, a query

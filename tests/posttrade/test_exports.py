@@ -5,7 +5,6 @@ import hashlib
 import json
 import re
 from collections import Counter, defaultdict
-from contextlib import closing
 from dataclasses import fields, is_dataclass
 from decimal import Decimal
 from urllib.parse import unquote, urlsplit
@@ -38,6 +37,7 @@ from oms.commands import CommandKind
 from oms.events import EventKind, TradingState
 from oms.events.table import decode
 from oms.state.identifiers import Identifiers
+from posttrade import retention
 from posttrade.exports import quality, records
 from posttrade.exports.cat import Cat
 from posttrade.exports.parties import Directory
@@ -45,8 +45,6 @@ from posttrade.exports.records import Record
 from posttrade.exports.rts24 import Rts24
 from posttrade.reports import questions
 from posttrade.reports.selection import Selection
-from posttrade.store import upkeep
-from posttrade.store.connect import connect
 from posttrade.store.database import Location
 
 DATABASES = ["sqlite", pytest.param("postgres", marks=pytest.mark.services)]
@@ -508,9 +506,6 @@ def test_an_open_order_keeps_its_attributes_when_its_day_is_removed(tmp_path):
         order = "CLIENT1", 0, "", name, "AAPL", BUY, 2, int(lasts), 1, 95_0000, None
         log.apply((CommandKind.ENTER_ORDER, *order, b"F1724=5\x01"))
     log.more("end of day", "at 2030-01-03 10:00", "trading all TRADING").store()
-    with closing(connect(log.location, writes=True)) as database:
-        database.begin()
-        upkeep.remove_days(database, 20300103)
-        database.commit()
+    list(retention.removal(log.location, 20300103))
     sql = "SELECT cl_ord_id, origination FROM order_attributes LEFT JOIN orders USING (event_seq)"
     assert select(log.location, sql) == [("GTC", 5)]

@@ -5,6 +5,7 @@ from __future__ import annotations
 
 import asyncio
 import shutil
+from pathlib import Path
 
 import pytest
 from store_lab import select
@@ -146,7 +147,7 @@ def store(request, tmp_path):
     return {"store.postgres": f'"{url}"', "store.password_file": f'"{server.password_file}"'}
 
 
-STORES = ["sqlite", pytest.param("postgres", marks=pytest.mark.services)]
+STORES = ["sqlite", pytest.param("postgres", marks=[pytest.mark.services, pytest.mark.long])]
 
 
 @pytest.mark.embedded
@@ -229,3 +230,51 @@ async def test_each_reader_passes_a_gap_with_its_rows_and_marks_the_period(tmp_p
         await exchange.jump_to(system.time_ns() + 86_400 * 10**9)
         for line in ("report trades --day 2027-03-02", "accounts statement ACC3 --day today"):
             assert "incomplete" not in await all_it_says(exchange, line), line
+
+
+@pytest.mark.embedded
+@pytest.mark.parametrize("store", STORES, indirect=True)
+async def test_a_forced_rebuild_names_its_loss_and_sets_the_rows_aside(tmp_path, store):
+    async with embedded_exchange(tmp_path, HOLDING | store) as exchange:
+        location = store_location(exchange.config)
+        await fill(exchange.config, SESSIONS, 60, 10)
+        await exchange.settle()
+        trades = select(location, "SELECT * FROM trades ORDER BY 1")
+        await delete_events(exchange)
+        loss = f"orders, {len(trades)} trades"
+        assert loss in await exchange.refusal("store", "rebuild", "--yes")
+        assert "transfers" in await exchange.refusal("clearing", "rebuild", "--yes")
+        done = await exchange.command("store", "rebuild", "--force", "--yes", as_json=True)
+        assert loss in done.stderr
+        if store:
+            prefix = done.json()["aside"].split()[-1].rstrip("*")
+            assert select(location, f"SELECT * FROM {prefix}trades ORDER BY 1") == trades
+            assert select(location, f"SELECT 1 FROM {prefix}clearing_journal")
+        else:
+            aside = location._replace(path=Path(done.json()["aside"]) / "store" / "store.db")
+            assert select(aside, "SELECT * FROM trades ORDER BY 1") == trades
+        await exchange.verb("market", "halt", "AAPL")
+        await asyncio.sleep(12)
+        assert (await exchange.verb("store", "status"))["first_event_seq"] > 1
+        assert select(location, "SELECT * FROM trades") == []
+
+
+@pytest.mark.embedded
+async def test_the_retention_runs_by_itself(tmp_path):
+    async with embedded_exchange(tmp_path, HOLDING | {"store.kept_days": "1"}) as exchange:
+        location = store_location(exchange.config)
+        await fill(exchange.config, ["CLIENT1"], 20, 10)
+        await exchange.settle()
+        for _ in range(2):
+            assert select(location, "SELECT 1 FROM days WHERE day = 20270301")
+            assert (await exchange.verb("store", "status"))["first_event_seq"] == 1
+            await exchange.verb("market", "end-day")
+            await exchange.jump_to(system.time_ns() + 86_400 * 10**9)
+            await exchange.verb("market", "open")
+            await exchange.settle()
+            await exchange.terminate("posttrade")
+            await exchange.restart("posttrade")
+            await asyncio.sleep(40)
+        assert (await exchange.verb("store", "status"))["days"] == ["2027-03-02", "2027-03-03"]
+        answer = await all_it_says(exchange, "report orders --day 2027-03-01")
+        assert "the store starts at 2027-03-02" in answer

@@ -26,6 +26,7 @@ from posttrade.ledger import reading, saving, schema
 from posttrade.ledger import writer as writer_module
 from posttrade.ledger.writer import LedgerWriter
 from posttrade.reports.questions import answer
+from posttrade.store.aside import set_ledger_aside
 from posttrade.store.connect import connect, read_store
 from posttrade.store.database import Location
 
@@ -51,7 +52,10 @@ def location(request, tmp_path):
     if request.param == "sqlite":
         return Location(tmp_path / "store.db")
     found = request.getfixturevalue("in_postgres")
-    saving.discard(found)
+    with closing(connect(found, writes=True)) as database:
+        database.begin()
+        saving.remove(database)
+        database.commit()
     return found
 
 
@@ -207,13 +211,13 @@ def test_a_second_writer_and_a_rebuild_make_the_writer_start_again(location, who
         with pytest.raises(Unavailable, match="from event 0 to 200"):
             second.write(lab.batches()[:200])
         second.close()
-        saving.discard(location)
+        set_ledger_aside(location)
         with pytest.raises(Unavailable, match="from event 200 to 0"):
             first.check()
     change(location, "UPDATE clearing_position SET version = 99")
     with pytest.raises(Unavailable, match="has version 99"):
         written(location, lab)
-    saving.discard(location)
+    set_ledger_aside(location)
     assert rows_in(written(location, lab)) == whole
 
 

@@ -21,7 +21,6 @@ from oms.settlement_dates import Calendar
 from posttrade.reconciliation import notes
 from posttrade.reconciliation.breaks import Break, Compared, describer
 from posttrade.reconciliation.comparison import Difference, Holding, Statement, compare
-from posttrade.store.upkeep import discard
 
 MONDAY, TUESDAY, WEDNESDAY = 2040_01_02, 2040_01_03, 2040_01_04
 
@@ -175,7 +174,8 @@ def test_a_break_ages_gets_an_owner_survives_a_rebuild_and_ends_with_a_corrected
     desk.lab.give("A", 1)
     found = desk.reconcile(TUESDAY, "A,CASH,5000", "H,ACME,95")
     assert (found["opened"], found["remaining"]) == (0, 1)
-    discard(desk.location, "UTC")
+    for path in desk.location.path.parent.glob(f"{desk.location.path.name}*"):
+        path.unlink()
     keys = "ours", "theirs", "since", "age", "owner", "note"
     assert desk.breaks(keys=keys) == [(100, 95, "2040-01-02", 2, "olga", "=asked them")]
     (line,) = csv.DictReader(desk.run("breaks", "--csv").splitlines())

@@ -2,7 +2,7 @@
 
 import itertools
 import sqlite3
-from contextlib import closing, nullcontext
+from contextlib import nullcontext
 from datetime import date
 
 import msgspec
@@ -24,10 +24,10 @@ from oms.accounts.fee_rates import parse_rate
 from oms.accounts.statement import KINDS, Line, Statement
 from oms.commands import CommandKind
 from oms.queries.public_facts import Hours, WeeklyHours
+from posttrade import retention
 from posttrade.reports import lists, questions, sums, tiers
 from posttrade.reports.selection import Selection
-from posttrade.store import upkeep
-from posttrade.store.connect import connect, read_store
+from posttrade.store.connect import read_store
 from posttrade.store.database import Location
 from posttrade.store.sqlite import Sqlite
 
@@ -358,10 +358,7 @@ async def test_the_pages_of_a_statement_continue_where_the_journal_starts(log, l
 async def test_a_statement_keeps_the_trading_day_that_closes_on_the_first_kept_day(unstored):
     log = unstored.store()
     (lines, _), *_ = await statements(log, uses_store=False)
-    with closing(connect(log.location, writes=True)) as database:
-        database.begin()
-        upkeep.remove_days(database, 20300103)
-        database.commit()
+    list(retention.removal(log.location, 20300103))
     asked = {"account": "ACC1", "from_ns": 0, "to_ns": NEVER_NS, "before_seq": NEVER_NS}
     _, page = log.answer("statement_page", **asked, limit=99)
     found = [Line(*line) for event in page["lines"][::-1] for line in event]

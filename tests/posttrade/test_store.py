@@ -35,6 +35,7 @@ from exchange.config.keys import ConfigError
 from oms.commands import CommandKind as Kind
 from oms.events import EventKind
 from oms.sources import Source
+from posttrade import retention
 from posttrade.consumer import Unavailable
 from posttrade.store import schema, upkeep
 from posttrade.store.connect import NoStore, connect, read_store
@@ -410,10 +411,7 @@ def test_removed_days_leave_open_orders_whole(new_store):
         span_ns=8 * DAY_NS,
     )
     location = write(new_store(), batches[:-1])
-    with closing(connect(location, writes=True)) as database:
-        database.begin()
-        upkeep.remove_days(database, 20261230)
-        database.commit()
+    list(retention.removal(location, 20261230))
     names = "SELECT cl_ord_id, count(*) FROM order_events GROUP BY 1 ORDER BY 1"
     assert select(location, names) == [("filled later", 2), ("late", 2), ("open", 1)]
     assert select(location, "SELECT day FROM trades") == [(20261230,)]

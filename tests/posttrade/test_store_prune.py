@@ -2,6 +2,7 @@
 
 import json
 from contextlib import closing
+from itertools import islice
 from pathlib import Path
 
 import pytest
@@ -13,9 +14,11 @@ from papers_lab import FAILED, MONDAY, THURSDAY, TUESDAY, WEDNESDAY, Papers, ask
 from exchange.cli import cli
 from exchange.commands import options, store
 from oms.settlement_dates import date_text
+from posttrade import retention
+from posttrade.reports.selection import Store
 from posttrade.store.connect import connect, read_store
 from posttrade.store.database import Location
-from posttrade.store.upkeep import remove_days
+from posttrade.store.schema import ORDERS
 
 DAY_NS = 86_400 * 10**9
 
@@ -30,6 +33,8 @@ def lab(request, tmp_path, monkeypatch):
         server = request.getfixturevalue("postgres_server")
         url = server.url(server.new_database(), with_password=False)
         location = Location(Path(), url, server.password_file)
+    monkeypatch.setattr(retention, "PAUSE_S", 0)
+    monkeypatch.setattr(retention, "ROWS_PER_STEP", 7)
     monkeypatch.setattr(options, "name_exchange", id)
     monkeypatch.setattr(store, "_location", lambda _: location)
     lab = Papers(location)
@@ -110,12 +115,12 @@ def test_an_allocation_after_midnight_keeps_its_trade_date(lab):
     assert (record["trade_date"], traded(lab)) == (MONDAY, [])
 
 
-def test_a_day_stays_until_its_trades_have_settled(lab):
+def test_a_trade_stays_until_it_has_settled(lab):
     lab.next_day(TUESDAY)
     lab.trade("A", "C", 5, "20.00", "BOLT"), lab.close(), lab.open(WEDNESDAY)
     kept, warnings = prune(lab, WEDNESDAY)
     assert (kept, traded(lab)) == (["2024-05-21"], [5])
-    assert "from 2024-05-21 on stay, because trades wait for their settlement run" in warnings
+    assert "2024-05-21 in BOLT stay, because trades wait for their settlement run" in warnings
     lab.settle(WEDNESDAY)
     assert "A has an unsettled trade in BOLT" in prune(lab, WEDNESDAY)[1]
     assert lab.statuses("A", status=FAILED) == [(-5, FAILED, 5, 0)]
@@ -123,8 +128,73 @@ def test_a_day_stays_until_its_trades_have_settled(lab):
     assert (prune(lab, WEDNESDAY)[0], traded(lab)) == ([], [])
 
 
-@pytest.mark.long
-@pytest.mark.parametrize("seed", range(4))
+def test_the_removal_passes_an_unsettled_trade_and_takes_the_ledger_along(lab):
+    lab.trade("A", "C", 5, "20.00", "BOLT")
+    days = [TUESDAY, WEDNESDAY, THURSDAY, 20240524, 20240527, 20240528]
+    for number, day in enumerate(days):
+        lab.next_day(day)
+        lab.trade("A", "B", 11 + number, "10.00")
+    before, failed = papers(lab, days[-1]), lab.statuses("A", status=FAILED)
+    (whole,) = lab.ask("clearing_check")
+    assert prune(lab, days[-1])[0] == ["2024-05-20"]
+    assert traded(lab) == [5, 16]
+    assert (papers(lab, days[-1]), lab.statuses("A", status=FAILED)) == (before, failed)
+    assert failed == [(-5, FAILED, 5, 0)]
+    (pruned,) = lab.ask("clearing_check")
+    assert (pruned["problems"], pruned["balances"]) == ([], whole["balances"])
+    assert pruned["transfers"] < 0.6 * whole["transfers"]
+    assert lab.ask("clearing_transfers", account="B")[0]["removed_through"] == days[-2]
+    with pytest.raises(ValueError, match="transfers up to 2024-05-27 are removed"):
+        lab.ask("custody_holdings", date=TUESDAY)
+    lab.give("A", 5, "BOLT"), lab.next_day(20240529)
+    assert (prune(lab, days[-1])[0], traded(lab)) == ([], [16])
+    assert lab.ask("clearing_check")[0]["problems"] == []
+
+
+def test_days_stay_until_the_archive_has_them(lab):
+    lab.next_day(TUESDAY), lab.next_day(WEDNESDAY)
+    write_ledger(lab.location, lab)
+    with read_store(lab.location) as database:
+        (start,) = database.one("SELECT event_seq FROM days WHERE day = ?", (TUESDAY,))
+        reaches = [retention.reach(Store(database), THURSDAY, start - n) for n in (2, 1)]
+    assert [(each.days[1:], each.later) for each in reaches] == [
+        ([], [MONDAY, TUESDAY]),
+        ([MONDAY], [TUESDAY]),
+    ]
+    assert "the archive lacks" in reaches[0].cause
+
+
+@pytest.mark.parametrize("is_of_a_release", [False, True])
+def test_the_space_goes_back_to_the_file_system(lab, monkeypatch, is_of_a_release):
+    monkeypatch.setattr(retention, "ROWS_PER_STEP", 10_000)
+    lab.next_day(TUESDAY), lab.next_day(WEDNESDAY)
+    write_ledger(lab.location, lab)
+    with closing(connect(lab.location, writes=True)) as database:
+        if is_of_a_release and not lab.location.postgres:
+            database.execute("PRAGMA auto_vacuum = 0")
+            database.execute("VACUUM")
+        database.begin()
+        (order,) = database.rows("SELECT * FROM orders ORDER BY order_id LIMIT 1")
+        rows = [(10**6 + n, *order[1:]) for n in range(30_000)]
+        stays = [*rows[-1]]
+        stays[ORDERS.columns.index("leaves_qty")] = 1
+        database.insert(ORDERS, [*rows[:-1], tuple(stays)])
+        database.commit()
+
+    def size_bytes():
+        if not lab.location.postgres:
+            return sum(path.stat().st_size for path in lab.location.path.parent.glob("store.db*"))
+        with read_store(lab.location) as database:
+            return database.size_bytes()
+
+    before = size_bytes()
+    prune(lab, WEDNESDAY)
+    assert size_bytes() < before - 3_000_000
+    with read_store(lab.location) as database:
+        assert list(database.rows("SELECT order_id FROM orders")) == [(stays[0],)]
+
+
+@pytest.mark.parametrize("seed", [0, *(pytest.param(n, marks=pytest.mark.long) for n in (1, 2, 3))])
 def test_no_removal_changes_the_next_day_of_a_random_history(tmp_path, seed):
     play, location = Play(seed), Location(tmp_path / "store.db")
     play.compare = lambda: None
@@ -135,10 +205,17 @@ def test_no_removal_changes_the_next_day_of_a_random_history(tmp_path, seed):
         period = date_text(day)
         return [ask(location, "period_statement", account=each, period=period) for each in ACCOUNTS]
 
-    with closing(connect(location, writes=True)) as database:
+    def unsettled():
+        lists = (ask(location, "confirmations", account=each)[1:] for each in ACCOUNTS)
+        return [record for records in lists for record in records if record["open_quantity"]]
+
+    with read_store(location) as database:
         days = sorted(day for (day,) in database.rows("SELECT day FROM days"))[1:]
-        for day, before in [(day, statements(day)) for day in days]:
-            database.begin()
-            remove_days(database, day)
-            database.commit()
-            assert statements(day) == before
+    open_records = unsettled()
+    for day, before in [(day, statements(day)) for day in days]:
+        with closing(retention.removal(location, day)) as interrupted:
+            list(islice(interrupted, day % 9))
+        list(retention.removal(location, day))
+        assert statements(day) == before
+        assert unsettled() == open_records
+    assert ask(location, "clearing_check")[0]["problems"] == []
