@@ -58,7 +58,7 @@ def gap_routes(
             await asyncio.gather(*(runner.skip(gap) for runner, gap in due))
         return []
 
-    async def ask(request: web.Request) -> web.Response:
+    async def ask(request: web.Request) -> web.StreamResponse:
         answer = {"list": listed, "skip": skipped}.get(request.match_info["question"])
         try:
             values = json.loads(await request.read())
@@ -66,6 +66,8 @@ def gap_routes(
             values = None
         if answer is None or not isinstance(values, dict):
             raise Refusal(400, "ask list or skip, with a JSON object as the body")
+        response = web.StreamResponse(headers={"Content-Type": "application/x-ndjson"})
+        await response.prepare(request)  # the client waits only briefly for the headers
         lines: list[Any]
         try:
             async with asyncio.timeout(PATIENCE_S):
@@ -73,7 +75,7 @@ def gap_routes(
         except (Unavailable, OSError, ClientRefused) as error:
             late = "the nodes or a part have not answered: see `exchange status`, and try again"
             lines = [{"error": str(error) or late, "is_invalid": False}]
-        text = "".join(f"{json.dumps(line)}\n" for line in lines)
-        return web.Response(text=text, content_type="application/x-ndjson")
+        await response.write_eof("".join(f"{json.dumps(line)}\n" for line in lines).encode())
+        return response
 
     return [web.post(f"{GAPS_PATH}{{question}}", ask)]

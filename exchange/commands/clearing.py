@@ -334,8 +334,8 @@ def rebuild(config: Config, force: bool, yes: bool) -> None:
     from exchange.commands.store import announce_loss
     from exchange.records.store_location import store_location
     from posttrade.consumer import Unavailable
-    from posttrade.store.aside import set_ledger_aside
     from posttrade.store.connect import read_store
+    from posttrade.store_aside import set_ledger_aside
 
     LedgerReader(config)
     location = store_location(config)

@@ -88,7 +88,7 @@ def rebuild(config: Config, force: bool, yes: bool) -> None:
     from exchange.backups.process_folders import set_aside
     from exchange.records.store_location import store_zone
     from posttrade.consumer import Unavailable
-    from posttrade.store.aside import set_store_aside
+    from posttrade.store_aside import set_store_aside
 
     location = _location(config)
     with reraised(Unavailable, Failed), reraised(OSError, Failed):

@@ -25,6 +25,7 @@ from exchange.records import archive_location
 from exchange.records.store_location import alerts_path, store_location, store_zone
 from gateway.http.tokens import Tokens, read_or_make_key
 from posttrade.business import BusinessCounter
+from posttrade.caretaker import Caretaker
 from posttrade.consumer import Consumer, EventSource, Unavailable
 from posttrade.follower import ConsumerRunner
 from posttrade.gateway_port import Certificates, GatewayPort, Refusal
@@ -34,7 +35,6 @@ from posttrade.reports.entries import NEVER_SEQ
 from posttrade.reports.routes import ReportRoutes
 from posttrade.server import Part, PostTradeServer
 from posttrade.skipping import gap_routes
-from posttrade.store.caretaker import Caretaker
 from posttrade.store.source import StoreSource
 from posttrade.store.writer import StoreWriter
 from posttrade.takeover import Takeover

@@ -16,8 +16,8 @@ from posttrade.clearing.state import Changes
 from posttrade.ledger import reading, schema
 from posttrade.ledger.schema import LedgerPosition, Page
 from posttrade.store.database import Database, Row
-from posttrade.store.schema import Dialect, Table, create_table
 from posttrade.store.lost_rows import set_aside
+from posttrade.store.schema import Dialect, Table, create_table
 
 CHECKPOINTS_KEPT: Final = 60
 _NAMES_PER_DELETE: Final = 500

@@ -26,9 +26,9 @@ from posttrade.ledger import reading, saving, schema
 from posttrade.ledger import writer as writer_module
 from posttrade.ledger.writer import LedgerWriter
 from posttrade.reports.questions import answer
-from posttrade.store.aside import set_ledger_aside
 from posttrade.store.connect import connect, read_store
 from posttrade.store.database import Location
+from posttrade.store_aside import set_ledger_aside
 
 MONDAY, TUESDAY = 2027_01_04, 2027_01_05
 
