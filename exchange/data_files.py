@@ -174,6 +174,12 @@ KINDS: Final = (
         *_SESSIONS,
     ),
     Kind(
+        "which reports FIX clients have received",
+        tuple(f"{folder}/receipts" for folder in _FIX),
+        Format.UNCHECKED,
+        *_SESSIONS,
+    ),
+    Kind(
         "FIX sequence numbers and sent messages",
         tuple(f"{folder}/*.store" for folder in _FIX),
         Format.FIX_STORE,

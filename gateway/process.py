@@ -114,6 +114,9 @@ class GatewayProcess(ABC, Generic[Settings]):
     async def _prepare(self, cluster: ClusterClient) -> None:
         """Ask the nodes for whatever the order entry needs before its first event."""
 
+    async def _on_caught_up(self) -> None:
+        """The order entry has all earlier events, and clients are accepted next."""
+
     def _refusal(self) -> asyncio.Protocol:
         """The protocol of a new connection while the gateway is cut off (gateway/cut_off.py)."""
         return _ClosedAtOnce()
@@ -217,6 +220,7 @@ class GatewayProcess(ABC, Generic[Settings]):
             logger.info("reading earlier events; clients are accepted afterwards")
         if stopped.done():
             stopped.result()  # raises a failure
+        await self._on_caught_up()
         await listener.start(settings.bind)
         self._listener = listener
         await self._on_listening(cluster)

@@ -30,6 +30,7 @@ from cluster.access import (
 )
 from cluster.clients.event_stream import EventStream, Subscriptions, past_events
 from cluster.clients.long_answers import LongAnswers, Steps
+from cluster.clients.note_board import NoteBoard
 from cluster.clients.readers import Readers, Reading, wanted_kinds
 from cluster.clients.slots import ClientSlots
 from cluster.clients.turns import SLICE_S, Turns
@@ -120,6 +121,7 @@ class ClientPort:
         self.slots: ClientSlots[ClientConnection] = ClientSlots()
         self.subscriptions = Subscriptions()
         self.readers = Readers(host, events, runtime)
+        self.notes = NoteBoard()
         self.is_reading = True
         """False under back pressure."""
         self._refusals = 0
@@ -488,6 +490,9 @@ class ClientConnection(TcpConnection):
                 return self._past_events(owners, from_event_seq, needs_all)
             case (_, "site", question):
                 return self._ask_site(question)
+            case (_, "notes", question):
+                self._check_query(request)
+                return self._port.notes.answer(question, self.names, self._host.cluster_id)
             case (_, "node", ("log",)):  # needs no role: the HTTP port shows the same facts
                 return self._port.readers.facts(), None
             case (_, "node", ("upgrade", int(rules), str(operator), str(reason))):

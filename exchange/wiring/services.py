@@ -83,14 +83,23 @@ def fix_gateway(config: Config, process: Process) -> Factory:
 
     settings_of = partial(settings.fix_gateway_settings, number=process.number)
     gateway = FaultyFixGateway if config.fix.test_exchange else FixGateway
-    return _reloadable(config, process, gateway, settings_of)
+    return _reloadable(config, process, _with_notes(config, process, gateway), settings_of)
 
 
 def drop_copy_gateway(config: Config, process: Process) -> Factory:
     """Copies of reports over FIX."""
     from gateway.fix.server import DropCopyGateway
 
-    return _reloadable(config, process, DropCopyGateway, settings.drop_copy_settings)
+    gateway = _with_notes(config, process, DropCopyGateway)
+    return _reloadable(config, process, gateway, settings.drop_copy_settings)
+
+
+def _with_notes(
+    config: Config, process: Process, gateway: Callable[..., Service]
+) -> Callable[..., Service]:
+    from exchange.wiring.notes import notes_of
+
+    return partial(gateway, notes=partial(notes_of, config, process))
 
 
 def market_data_gateway(config: Config, process: Process) -> Factory:

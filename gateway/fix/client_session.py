@@ -34,6 +34,8 @@ from gateway.fix.application.open_requests import Listings, Notes
 from gateway.fix.application.request_templates import request_templates, rules_of
 from gateway.fix.application.requests import Sender
 from gateway.fix.connection import Connection
+from gateway.fix.receipts import Receipt
+from gateway.fix.redelivery import Redelivery, first_missing
 from gateway.fix.restores import NextLogon, is_cut, next_logon_after
 from gateway.fix.session_layer.session import FixSession, Role, Traffic
 from gateway.fix.session_layer.settings import FixGatewaySettings, FixSessionSettings
@@ -41,7 +43,7 @@ from gateway.fix.session_layer.store import Numbering, SessionStore
 from native.events import NumberedEvents
 from oms.events import Event, SessionRestored
 from oms.identifiers import DEFAULT_CURRENCY
-from protocols.fix import NS_PER_SECOND, Frames, parse_utc_timestamp, possible_resend
+from protocols.fix import NS_PER_SECOND, FixMessage, Frames, parse_utc_timestamp, possible_resend
 from protocols.fix_dictionary import VERSIONS
 
 logger = logging.getLogger(__name__)
@@ -106,7 +108,8 @@ class ClientSession:
     when `opening` is answered. `held` are the events after the verdict. `was_cut`: the store of an
     earlier process ended while the client was logged on, and the client has not logged on since.
     `news_logon_seq` is the MsgSeqNum of the Logon that the News of a restore has followed, until
-    the client continues after it; else 0.
+    the client continues after it; else 0. `redelivery` is under way while a Logon waits for it, and
+    `redelivered_through` is the last MsgSeqNum that it has given on this connection.
     """
 
     def __init__(
@@ -115,9 +118,14 @@ class ClientSession:
         gateway: FixGatewaySettings,
         store: SessionStore,
         traffic: Traffic,
+        receipt: Receipt,
     ) -> None:
         self.settings = settings
         self.store = store
+        self.receipt = receipt
+        receipt.is_owed |= store.numbering.next_logon >= NextLogon.CONTINUES
+        self.redelivery: Redelivery | None = None
+        self.redelivered_through = 0
         self.was_cut = is_cut(store)
         self.news_logon_seq = 0
         if not store.unsent_from:  # killed while the client was logged on: all count as sent
@@ -252,13 +260,35 @@ class ClientSession:
 
     # ---- restarts of the numbers ----
 
-    def reset_numbers(self, event_seq: int, version: str) -> None:
+    @property
+    def is_unused(self) -> bool:
+        """Whether no client has logged on with this store."""
+        return not (self.store.received_through or self.store.resets)
+
+    def needs_redelivery(self, logon: FixMessage) -> bool:
+        """Whether a Logon restarts numbers that the exchange has broken. A client whose numbers
+        start at 1 anyway, as on a new day, needs no flag for that."""
+        if not self.receipt.is_owed or logon.get(141) == "Y":
+            return self.receipt.is_owed
+        is_first = int(logon.get(34) or 0) == self.fix.next_in == 1 and logon.get(789) is None
+        return is_first and self.store.numbering.next_logon >= NextLogon.CONTINUES
+
+    def reset_numbers(self, event_seq: int, version: str, now_ns: int) -> None:
         """A Logon restarts the numbers at 1, in this version of FIX; events up to `event_seq`
-        belong to the earlier numbers."""
+        belong to the earlier numbers. Without a redelivery the client waives their reports."""
         numbering = self.store.numbering._replace(
             version=version, reset_pending=False, is_version_open=False
         )
-        self.store.reset(event_seq, numbering)
+        if self.redelivery is None:
+            self.store.reset(event_seq, numbering)
+            self.receipt.confirm(self.store.last_event_seq)
+        else:
+            numbering = numbering._replace(
+                next_logon=min(numbering.next_logon, NextLogon.GETS_NEWS)
+            )
+            self.store.continue_in(self.redelivery.finish(now_ns), event_seq, numbering)
+            self.redelivery, self.redelivered_through = None, self.store.next_out - 1
+        self.receipt.lost = []
         self.fix.speak(version)
         self.fix.restart_numbers()
         self._describe_sender()
@@ -285,12 +315,17 @@ class ClientSession:
         self.unanswered = Unanswered()  # their numbers no longer exist
 
     def _unsent_reports(self) -> list[int]:
-        """The numbers of reports made while the client was disconnected. Only the latest are kept,
-        so the store of a client that never connects does not grow from day to day."""
-        first, last = self.store.unsent_from, self.store.next_out - 1
-        stored = self.store.read_sent(first, last) if first <= last else ()
-        reports = [message.seq for message in stored if message.event_seq]
-        limit = self._gateway.max_backlog_messages
+        """The numbers of reports made while the client was disconnected, or of all that it is owed.
+        Only the latest are kept, so the store of a client that never connects does not grow from
+        day to day."""
+        store, receipt, limit = self.store, self.receipt, self._gateway.max_backlog_messages
+        first, last = store.unsent_from, store.next_out - 1
+        if receipt.is_owed:
+            first, _ = first_missing(store, receipt, 2 * limit)
+        else:
+            receipt = Receipt(lost=receipt.lost)
+        stored = store.read_sent(first, last) if first <= last else ()
+        reports = [message.seq for message in stored if receipt.is_missing(message.event_seq)]
         if len(reports) > limit:
             text = "%s missed %d reports while disconnected; the first %d are discarded"
             logger.warning(text, self.settings.comp_id, len(reports), len(reports) - limit)
@@ -299,8 +334,8 @@ class ClientSession:
     def _renumbered(self, reports: list[int], sending_time: str) -> Iterator[tuple[int, bytes]]:
         """(event, frame) of these messages, with the numbers from 1 on."""
         if reports:
-            found = self.store.read_sent(reports[0], reports[-1])
-            wanted = (message for message in found if message.event_seq)
+            found, numbers = self.store.read_sent(reports[0], reports[-1]), set(reports)
+            wanted = (message for message in found if message.seq in numbers)
             for seq, message in enumerate(wanted, 1):
                 yield message.event_seq, possible_resend(message.frame, seq, sending_time)
 
@@ -316,6 +351,7 @@ class ClientSession:
                 has_moved=False,
             )
         )
+        self.receipt.is_owed |= wanted >= NextLogon.CONTINUES
         self.news_logon_seq = 0
         self._describe_sender()
 
@@ -330,6 +366,22 @@ class ClientSession:
         """Store and flush changed properties of the current numbers."""
         self.store.append_numbering(numbering)
         self.store.flush()
+
+    # ---- receipts ----
+
+    def ask_for_receipt(self, now_ns: int) -> None:
+        """Send a TestRequest(1) whose answer proves the receipt of all reports so far."""
+        request_id = self.receipt.ask(self.store.last_event_seq, self.fix.next_out, now_ns)
+        self.fix.ask_for_receipt(request_id, now_ns)
+
+    def take_receipt(self, other: Receipt) -> None:
+        """Take what another store of this session has recorded, unless the client is here."""
+        own = self.receipt
+        if other.version and other.event_seq >= own.event_seq and self.connection is None:
+            own.event_seq, own.version = other.event_seq, other.version
+            must_reset = self.store.numbering.next_logon == NextLogon.RESETS
+            if (must_reset or self.is_unused) and other.version != self.fix.dictionary.name:
+                self.set_version(other.version)  # its reports need not be made again
 
     # ---- connections ----
 

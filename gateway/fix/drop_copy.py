@@ -126,6 +126,8 @@ class DropCopy(OrderEntry):
             self._on_restore(session, event)
         if event[0] not in COPIED_KINDS or (seq <= session.store.last_event_seq and not is_past):
             return
+        if is_past:
+            session.receipt.doubt(seq)
         msg_type, body = copied_message(event, seq, times.transact, session.dialect, session.notes)
         self._send(session, msg_type, body, times.sending, seq)
 

@@ -27,7 +27,8 @@ from __future__ import annotations
 
 import dataclasses
 import logging
-from collections.abc import Collection
+from collections.abc import Awaitable, Collection, Mapping
+from functools import partial
 from typing import Any, Final
 from urllib.parse import quote
 
@@ -58,11 +59,22 @@ from gateway.fix.application.texts import Facts, news, reject_text
 from gateway.fix.client_session import ClientSession, TimedEvent, Times
 from gateway.fix.connection import Connection
 from gateway.fix.inbox import Inbox
-from gateway.fix.restores import MUST_RESET, NextLogon, is_acceptable, must_reset, restore_news
+from gateway.fix.receipts import Receipt, ReceiptFile
+from gateway.fix.redelivery import Redeliveries, Redelivery
+from gateway.fix.restores import (
+    FOLDER_IS_LOST,
+    MUST_RESET,
+    NextLogon,
+    is_acceptable,
+    must_reset,
+    restore_news,
+)
 from gateway.fix.session_layer.logon import logon_problem, version_of
 from gateway.fix.session_layer.retention import Retention
 from gateway.fix.session_layer.schedule import Periods
 from gateway.fix.session_layer.session import (
+    HEARTBEAT,
+    LOGON,
     LOGOUT,
     Ended,
     LimitIgnored,
@@ -85,6 +97,7 @@ from protocols.fix import (
     FixMessage,
     Frames,
     UtcTimestampCache,
+    encode_body,
     format_utc_timestamp,
 )
 from protocols.fix_validation import printable
@@ -140,6 +153,12 @@ class OrderEntry(BaseOrderEntry[FixGatewaySettings]):
         settings.data_dir.mkdir(parents=True, exist_ok=True)
         self._progress = ProgressFile(settings.data_dir / "progress", sync=settings.store_sync)
         self._started_at = self.last_event_seq = self._progress.event_seq
+        self.receipts = ReceiptFile(settings.data_dir, sync=settings.store_sync)
+        self.receipt_ns = 0
+        """A client with new reports is asked for a receipt this often; 0: never."""
+        self.is_rebuilding = False
+        """The folder was empty, and the gateway has not read the earlier events yet."""
+        self._redeliveries = Redeliveries(self.clock_ns)
         self.sessions: dict[str, ClientSession] = {}
         self._audience: dict[str, list[ClientSession]] = {}
         """Trading session -> the client sessions that receive its events."""
@@ -169,7 +188,7 @@ class OrderEntry(BaseOrderEntry[FixGatewaySettings]):
         for comp_id, client in settings.sessions.items():
             if comp_id in stores:
                 self.sessions[comp_id] = ClientSession(
-                    client, settings, stores[comp_id], self.counters
+                    client, settings, stores[comp_id], self.counters, self.receipts.of(comp_id)
                 )
             session = self.sessions[comp_id]
             session.settings = client
@@ -198,6 +217,25 @@ class OrderEntry(BaseOrderEntry[FixGatewaySettings]):
         clients connect."""
         for session in self.sessions.values():
             self._close_in_cluster(session)
+
+    # ---- receipts (receipts.py) ----
+
+    def take_receipts(self, receipts: Mapping[str, Receipt]) -> None:
+        """Take those of the other site, or of this gateway before it has lost its folder."""
+        for comp_id, other in receipts.items():
+            session = self.sessions.get(comp_id)
+            if session and (session.receipt.is_owed or (self.is_rebuilding and session.is_unused)):
+                session.take_receipt(other)
+
+    def finish_rebuilding(self) -> None:
+        """The earlier events are read. A new store of a session that has a past breaks its
+        numbers, whereas the sessions of a new exchange have none."""
+        if self.is_rebuilding:
+            for session in self.sessions.values():
+                has_past = bool(session.store.last_event_seq or session.receipt.version)
+                session.receipt.is_owed |= session.is_unused and has_past
+            self.receipts.write()
+            self.is_rebuilding = False
 
     # ---- reload (gateway/reload.py) ----
 
@@ -300,6 +338,8 @@ class OrderEntry(BaseOrderEntry[FixGatewaySettings]):
             return False
         # A message may have waited for long; its answers carry the current time.
         now_ns = self.clock_ns() if connection.is_reading_paused else received_ns
+        if message.msg_type == HEARTBEAT and message.get(43) != "Y":
+            session.receipt.take_answer(message.get(112) or "", fix.unsent_from)
         self._act(session, fix.receive(message, now_ns, received_ns), now_ns, received_ns)
         return True
 
@@ -319,6 +359,8 @@ class OrderEntry(BaseOrderEntry[FixGatewaySettings]):
             fix.receive_late(message)
             if message.msg_type == LOGOUT:  # after a restore, only the exact next number continues
                 self._flush(self.sessions[fix.peer], self.clock_ns())
+                if fix.has_sent_all:
+                    self.sessions[fix.peer].receipt.take_logout()
             connection.flush(self.clock_ns())
         if message.msg_type == LOGOUT:
             connection.close()
@@ -439,8 +481,11 @@ class OrderEntry(BaseOrderEntry[FixGatewaySettings]):
             self._act(session, session.fix.turn_away(closed), now_ns)
             return
         problem = logon_problem(logon, session.settings, self.settings, received_ns)
-        if problem is None and logon.get(141) != "Y":
+        is_redelivered = problem is None and session.needs_redelivery(logon)
+        if problem is None and logon.get(141) != "Y" and not is_redelivered:
             problem = session.version_problem(version_of(logon))
+            if session.receipt.is_owed and session.is_unused and int(logon.get(34) or 0) > 1:
+                problem = FOLDER_IS_LOST
             if not is_acceptable(logon, session.store.numbering.next_logon, session.fix.next_in):
                 problem = must_reset(session.store.numbering)
         if problem is not None:
@@ -449,7 +494,47 @@ class OrderEntry(BaseOrderEntry[FixGatewaySettings]):
         wish = logon.get(8013)
         if wish is not None:
             session.cancels_on_disconnect = wish == "Y"
-        self._open(session, is_reset=logon.get(141) == "Y", now_ns=now_ns)
+        if session.receipt.is_owed:
+            self.receipts.write()  # an accepted Logon ends the store's own demand
+        if is_redelivered:
+            self._start_redelivery(session, logon, now_ns)
+        else:
+            self._open(session, is_reset=logon.get(141) == "Y", now_ns=now_ns)
+
+    def _start_redelivery(self, session: ClientSession, logon: FixMessage, now_ns: int) -> None:
+        """Prepare the messages that follow a demanded reset, and then open the session."""
+        fix, version, most = session.fix, version_of(logon), self.settings.max_backlog_messages
+        session.set_version(version)
+        one = Redelivery(session.store, session.receipt, version, fix.encoder, self._reporter, most)
+        session.redelivery, session.opening_since_ns = one, now_ns
+        one.add((LOGON, encode_body(fix.logon_answer(logon, 2))), now_ns, is_admin=True)
+        if session.store.numbering.next_logon:
+            one.add(restore_news(session.store.numbering), now_ns)
+        wanted = one.copy_piece(now_ns)
+        if one.left:
+            ask, done = partial(self._ask_for_events, session), partial(self._on_copied, session)
+            self._redeliveries.start(one, ask, done, wanted)
+        else:
+            self._open(session, is_reset=True, now_ns=now_ns)
+
+    def _ask_for_events(self, session: ClientSession, first: int) -> Awaitable[Any]:
+        return self._queue.query("node", ("events", self._owners(session.settings), first, False))
+
+    def _on_copied(self, session: ClientSession, is_complete: bool) -> None:
+        now_ns, connection = self.clock_ns(), session.connection
+        if is_complete:
+            self._open(session, is_reset=True, now_ns=now_ns)
+        else:
+            self._act(session, session.fix.turn_away(_NOT_REACHED), now_ns)
+        self._flush(session, now_ns)
+        if connection is not None:
+            connection.drain()
+
+    def _end_redelivery(self, session: ClientSession) -> None:
+        one, session.redelivery, session.redelivered_through = session.redelivery, None, 0
+        if one is not None:
+            self._redeliveries.cancel(one)
+            one.discard()
 
     def _open(self, session: ClientSession, *, is_reset: bool, now_ns: int) -> None:
         """Ask the cluster to open the session of a valid Logon; _decide_opening() follows. With
@@ -501,35 +586,53 @@ class OrderEntry(BaseOrderEntry[FixGatewaySettings]):
         fix, logon = session.fix, session.fix.logon
         assert logon is not None, f"{session.settings.comp_id} is opening without a Logon"
         version, problem = version_of(logon), None
+        is_redelivered = session.redelivery is not None
+        is_reset = is_redelivered or logon.get(141) == "Y"
         if not is_acceptable(logon, session.store.numbering.next_logon, fix.next_in):
             problem = MUST_RESET  # a rescue has happened since the Logon was checked
-        elif logon.get(141) == "Y":
-            session.reset_numbers(opened.event_seq, version)
+        elif is_reset:
+            session.reset_numbers(opened.event_seq, version, now_ns)
         else:
             problem = session.version_problem(version)  # a report may have decided it
             if problem is None and version != session.version:
                 session.set_version(version)
         last_msg_seq_num = SessionOpened(*opened.event).last_msg_seq_num
-        ended = fix.logout(problem, now_ns) if problem else fix.accept(last_msg_seq_num, now_ns)
+        ended: Ended | None
+        if problem:
+            ended = fix.logout(problem, now_ns)
+        else:
+            ended = fix.accept(last_msg_seq_num, now_ns, is_answer_stored=is_redelivered)
         self._act(session, ended, now_ns)
-        if fix.state is SessionState.ACTIVE:
-            session.store.append_unsent(0)
-            session.was_cut = False
-            if (numbering := session.store.numbering).next_logon:
+        if fix.state is not SessionState.ACTIVE:
+            return
+        session.store.append_unsent(0)
+        session.was_cut = False
+        session.receipt.logged_on(version, 0 if is_reset else session.store.last_event_seq, now_ns)
+        if (numbering := session.store.numbering).next_logon:
+            if not is_redelivered:
                 self._send(session, *restore_news(numbering), format_utc_timestamp(now_ns))
-                if logon.get(141) == "Y":
-                    session.note_news_read()
-                else:
-                    session.news_logon_seq = int(logon.get(34) or 0)
-                    numbering = session.store.numbering._replace(next_logon=NextLogon.GETS_NEWS)
-                    session.set_numbering(numbering)
+            if is_reset and not is_redelivered:
+                session.note_news_read()
+            else:
+                session.news_logon_seq = int(logon.get(34) or 0)
+                numbering = session.store.numbering._replace(next_logon=NextLogon.GETS_NEWS)
+                session.set_numbering(numbering)
+        if is_redelivered:
+            session.ask_for_receipt(now_ns)
 
     def _on_restore(self, session: ClientSession, event: Event) -> None:
         """Take a SessionRestored. A drop copy gets one for each session that it watches."""
         restored = decode(event)
+        lost = restored.last_event_seq, restored.next_event_seq
+        if lost[0] < session.store.last_event_seq < lost[1] and lost not in session.receipt.lost:
+            session.receipt.lost.append(lost)
+            self.receipts.write()
         if restored.restored_s <= session.store.numbering.restored_s:
             return
         session.note_restore(restored)
+        if session.fix.state is SessionState.OPENING and session.receipt.is_owed:
+            # Its Logon was checked for the history before.
+            self._log_out(session, "the exchange has just been restored", self.clock_ns())
         if session.fix.state is not SessionState.ACTIVE:
             return
         numbering, now_ns = session.store.numbering, self.clock_ns()
@@ -712,11 +815,19 @@ class OrderEntry(BaseOrderEntry[FixGatewaySettings]):
         fix = session.fix
         if connection.is_reading_paused:
             fix.not_reading(now_ns)
-        if fix.backlog > self.settings.max_backlog_messages:
+        if fix.backlog > self.settings.max_backlog_messages + session.redelivered_through:
             text = f"The client reads too slowly: {fix.backlog} messages are queued for it"
             self._log_out(session, text, now_ns)
             connection.abort()
             return
+        receipt = session.receipt
+        if (
+            (receipt.is_owed or session.store.last_event_seq > receipt.event_seq)
+            and 0 < self.receipt_ns <= now_ns - receipt.asked_ns
+            and fix.state is SessionState.ACTIVE
+            and not fix.is_silent
+        ):
+            session.ask_for_receipt(now_ns)
         ended = fix.on_time(now_ns)
         timeout_ns = self.settings.logon_timeout_s * NS_PER_SECOND
         if fix.state is SessionState.OPENING and now_ns - session.opening_since_ns > timeout_ns:
@@ -784,6 +895,7 @@ class OrderEntry(BaseOrderEntry[FixGatewaySettings]):
         """Detach the connection from its session and close the session in the cluster."""
         logger.info("%s disconnected: %s", session.settings.comp_id, reason)
         self.counters.disconnects += 1
+        self._end_redelivery(session)
         session.listings = Listings()
         session.connection = None
         session.cancels_on_disconnect = session.settings.cancel_on_disconnect
@@ -812,6 +924,7 @@ class OrderEntry(BaseOrderEntry[FixGatewaySettings]):
         what_becomes_of = "are canceled" if session.cancels_on_disconnect else "stay"
         line = f"Open orders of this session {what_becomes_of}"
         self._send_news(session, text, line, now_ns)
+        session.receipt.before_logout = session.store.last_event_seq
         self._act(session, session.fix.logout(text, now_ns), now_ns)
 
     def log_out_all(self, text: str) -> None:
@@ -880,16 +993,18 @@ class OrderEntry(BaseOrderEntry[FixGatewaySettings]):
         self._admission.abort()
         for session in self.sessions.values():
             session.connection = None
+            self._end_redelivery(session)
 
     def close(self) -> None:
         """Close the stores. Everything that was sent is in them."""
         self._admission.abort()
         for session in self.sessions.values():
+            self._end_redelivery(session)
             if self.is_abandoned:
                 session.store.abandon()
             else:
                 self._flush(session, self.clock_ns())
                 session.store.close()
-        if not self.is_abandoned:
+        if not (self.is_abandoned or self.is_rebuilding):
             self._progress.write(self.last_event_seq)
         self._progress.close()

@@ -8,7 +8,8 @@ would request the client's lost orders and execute them now.
 A client that has reset its numbers in the lost part can have the expected number by chance, so
 every client gets News(B). An engine that finds the gateway's number too low logs out without
 reading it. The News is therefore repeated at each Logon, until the client resets its numbers or
-sends another message than a Logout.
+sends another message than a Logout. The reports that the client may lack follow a reset
+(redelivery.py).
 """
 
 from __future__ import annotations
@@ -30,8 +31,12 @@ MUST_RESET: Final = (
     "ResetSeqNumFlag(141)=Y, and request the status of your orders"
 )
 _MOVED: Final = (
-    "The exchange has moved to this site. Log on with ResetSeqNumFlag(141)=Y, and request the "
-    "status of your orders"
+    "The exchange has moved to this site. Log on with ResetSeqNumFlag(141)=Y; the reports that "
+    "you have missed follow"
+)
+FOLDER_IS_LOST: Final = (
+    "The gateway has lost the messages of this session. Log on with ResetSeqNumFlag(141)=Y; the "
+    "reports that you have missed follow"
 )
 
 
@@ -113,7 +118,7 @@ def restore_news(numbering: Numbering) -> Message:
     if numbering.has_moved:
         return news(
             f"The exchange has moved to this site at {when} UTC",
-            "No order or trade is lost, but the last reports may be. Request your orders' status",
+            "No order or trade is lost. Reports that you may lack follow with PossResend(97)=Y",
         )
     return news(
         f"The exchange was restored at {when} UTC",

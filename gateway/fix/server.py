@@ -3,20 +3,37 @@
 from __future__ import annotations
 
 import asyncio
+from collections.abc import Callable
+from contextlib import suppress
 from datetime import UTC
 from functools import partial
+from typing import Final
 
 from cluster import system
 from cluster.client import ClusterClient
+from cluster.codec import FROM_OLDEST_EVENT
+from cluster.notes import Notes, pack_note
+from cluster.server.failures import report_failure
 from gateway.currency import Currency
 from gateway.fix.connection import Connection
 from gateway.fix.drop_copy import DropCopy
 from gateway.fix.faults.order_entry import FaultyConnection, FaultyOrderEntry
 from gateway.fix.order_entry import OrderEntry
+from gateway.fix.receipts import decoded, encoded
 from gateway.fix.session_layer.session import SessionState
 from gateway.fix.session_layer.settings import FixGatewaySettings
 from gateway.metrics import Gauge
+from gateway.process import ClusterFactory
 from gateway.session_process import SessionGateway
+from protocols.fix import NS_PER_SECOND
+
+_RECEIPTS: Final = "receipts"
+_RECEIPT_S: Final = 60
+_RECEIPT_WITH_SITES_S: Final = 5
+"""How often a client is asked for a receipt. A disaster repeats the reports of about this time."""
+_KEEP_S: Final = 1.0
+_AFTER_START_S: Final = (0.25,) * 12 + (1.0,) * 10
+"""The gateway of the old site leaves its last receipts while that of the new site starts."""
 
 
 class FixGateway(SessionGateway[FixGatewaySettings]):
@@ -27,10 +44,25 @@ class FixGateway(SessionGateway[FixGatewaySettings]):
     keeps_packed = True
     if_events_are_gone = (
         "Its clients have missed reports. Move its folder away and start it again; the clients "
-        "then log on with ResetSeqNumFlag(141)=Y and query the status of their orders"
+        "then log on with ResetSeqNumFlag(141)=Y, get the reports that the nodes still have, and "
+        "query the status of their orders"
     )
     _order_entry_class: type[OrderEntry] = OrderEntry
     _currency_query: asyncio.Task[None] | None = None
+
+    def __init__(
+        self,
+        settings: FixGatewaySettings,
+        cluster: ClusterFactory = ClusterClient,
+        reread: Callable[[], FixGatewaySettings] | None = None,
+        notes: Callable[[], Notes] | None = None,
+    ) -> None:
+        """With `notes` the gateway asks its clients for receipts, and leaves these at the nodes."""
+        super().__init__(settings, cluster, reread)
+        self._notes = notes and notes()
+        self._receipt_tasks: list[asyncio.Task[None]] = []
+        self._taken: dict[str, int] = {}
+        """The stamp of the latest note that was read of each site."""
 
     def _open_order_entry(self, loop: asyncio.AbstractEventLoop) -> OrderEntry:
         self._fix = order_entry = self._order_entry_class(
@@ -40,6 +72,10 @@ class FixGateway(SessionGateway[FixGatewaySettings]):
             run_aside=self._threads.run_aside,
             observe_latency_s=self._metrics.observe_latency_s,
         )
+        order_entry.is_rebuilding = order_entry.from_event_seq == FROM_OLDEST_EVENT
+        if self._notes is not None:
+            every_s = _RECEIPT_WITH_SITES_S if self._notes.site else _RECEIPT_S
+            order_entry.receipt_ns = every_s * NS_PER_SECOND
         sessions = order_entry.sessions.values()
         gauges = {
             "sessions_active": Gauge(
@@ -69,6 +105,65 @@ class FixGateway(SessionGateway[FixGatewaySettings]):
     async def _prepare(self, cluster: ClusterClient) -> None:
         await super()._prepare(cluster)
         self._currency = Currency(partial(cluster.query, "node"), self.settings.market_zone or UTC)
+        await self._take_receipts()  # they name the FIX versions for the reports that come next
+
+    # ---- receipts ----
+
+    async def _on_caught_up(self) -> None:
+        await self._take_receipts()
+        self._fix.finish_rebuilding()
+        self._receipt_tasks = [asyncio.create_task(self._keep_receipts())]
+        if self._notes is not None and self._notes.site:
+            self._receipt_tasks.append(asyncio.create_task(self._take_late_receipts()))
+        for task in self._receipt_tasks:
+            task.add_done_callback(report_failure)
+
+    async def _take_receipts(self) -> None:
+        fix, notes = self._fix, self._notes
+        is_needed = fix.is_rebuilding or any(s.receipt.is_owed for s in fix.sessions.values())
+        if notes is None or not is_needed:
+            return
+        for site, found in (await notes.find(_RECEIPTS)).items():
+            if self._taken.get(site) != found.heading.stamp and (note := await notes.read(found)):
+                with suppress(ValueError):  # of a later release
+                    fix.take_receipts(decoded(note))
+                if self._listener is not None:  # until then, an event may make a session owed
+                    self._taken[site] = found.heading.stamp
+
+    async def _take_late_receipts(self) -> None:
+        for pause_s in _AFTER_START_S:
+            await asyncio.sleep(pause_s)
+            await self._take_receipts()
+
+    async def _keep_receipts(self) -> None:
+        while not self._fix.is_abandoned:
+            self._write_receipts()
+            if self._notes is not None:
+                self._notes.send()
+            await asyncio.sleep(_KEEP_S)
+
+    def _write_receipts(self) -> None:
+        receipts = self._fix.receipts
+        with suppress(OSError):  # the stores report a full disk
+            receipts.write()
+        if self._notes is not None and any(each.version for each in receipts.receipts.values()):
+            self._notes.write(_RECEIPTS, (), pack_note(encoded(receipts.receipts)))
+
+    async def close(self) -> None:
+        tasks, self._receipt_tasks = self._receipt_tasks, []
+        for task in tasks:
+            task.cancel()
+        try:
+            await super().close()
+            if tasks and not self._fix.is_abandoned:
+                self._write_receipts()
+                if self._notes is not None:
+                    await self._notes.flush(_KEEP_S)
+        finally:
+            if self._notes is not None:
+                self._notes.close()
+
+    # ---- the currency ----
 
     def _ask_for_currency(self) -> None:
         """The answer takes one round trip, and so precedes that to the client's Logon."""

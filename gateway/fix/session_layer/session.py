@@ -414,6 +414,10 @@ class FixSession:
         self._test_sent_ns = now_ns
         self._send(TEST_REQUEST, [(112, f"TEST-{format_utc_timestamp(now_ns)}")], now_ns)
 
+    def ask_for_receipt(self, request_id: str, now_ns: int) -> None:
+        """Send a TestRequest(1) whose answer is not awaited."""
+        self._send(TEST_REQUEST, [(112, request_id)], now_ns)
+
     def send_resend_request(self, first_seq: int, last_seq: int, now_ns: int) -> None:
         """Send a ResendRequest(2)."""
         self._send(RESEND_REQUEST, [(7, first_seq), (16, last_seq)], now_ns)
@@ -502,6 +506,11 @@ class FixSession:
         unsent_from = self._sent_through + 1
         return min([self._cut_resend_from or unsent_from, unsent_from, *dict(self._resends)])
 
+    @property
+    def has_sent_all(self) -> bool:
+        """After a Logout: whether it and all earlier messages have gone to the connection."""
+        return 0 < self._last_seq < self.unsent_from
+
     # ---- logging on ----
 
     def log_on(self, fields: list[tuple[int, object]], heartbeat_s: int, now_ns: int) -> None:
@@ -541,18 +550,21 @@ class FixSession:
         self.logon = logon if logon.begin_string in self._encoders else None
         return LogonReceived(logon)
 
-    def accept(self, last_msg_seq_num: int, now_ns: int) -> Ended | None:
+    def accept(
+        self, last_msg_seq_num: int, now_ns: int, *, is_answer_stored: bool = False
+    ) -> Ended | None:
         """Answer the Logon and close gaps. `last_msg_seq_num` is the peer's highest number that the
-        cluster has applied."""
+        cluster has applied. `is_answer_stored`: the store starts with the answer to a Logon that
+        restarts the numbers, and all its messages are sent."""
         logon = self.logon
         assert self.state is SessionState.OPENING, f"{self.peer} is {self.state}"
         assert logon is not None, f"{self.peer} is opening without a Logon"
         self.next_in = max(self.next_in, last_msg_seq_num + 1)
-        answer_seq = self.next_out
+        answer_seq = 1 if is_answer_stored else self.next_out
         self._resends.clear()
         self._sent_through = answer_seq - 1
         self._is_logged_on = True
-        self.is_behind = False
+        self.is_behind = is_answer_stored
         seq = int(logon.get(34) or 0)
         if seq < self.next_in and logon.get(43) != "Y":
             return self.logout(self._too_low(seq), now_ns)
@@ -563,7 +575,11 @@ class FixSession:
             return self.logout(f"{text}, the number of our next message", now_ns)
         self._heartbeat_ns = int(logon.get(108) or 0) * NS_PER_SECOND
         has_gap = self._become_active(logon, seq, now_ns)
-        self._answer_logon(logon, now_ns)
+        if is_answer_stored:
+            self._last_sent_ns = now_ns
+            self._traffic.messages_out += self.backlog
+        else:
+            self._send(LOGON, self.logon_answer(logon, self.next_in), now_ns)
         if has_gap and expected_text is None:
             self._ask_for_gap(now_ns)
         elif has_gap:  # the client sees our 789 and sends what is missing by itself
@@ -584,7 +600,8 @@ class FixSession:
             self.next_in += 1
         return has_gap
 
-    def _answer_logon(self, logon: FixMessage, now_ns: int) -> None:
+    def logon_answer(self, logon: FixMessage, next_in: int) -> list[tuple[int, object]]:
+        """The fields of the answer to a Logon, after which the peer's next number is `next_in`."""
         fields: list[tuple[int, object]] = [(98, 0), (108, logon.get(108))]
         if self.dictionary.appl_ver_id:
             fields.append((1137, self.dictionary.appl_ver_id))
@@ -593,10 +610,10 @@ class FixSession:
         if logon.get(383) is not None:
             fields.append((383, self._max_message_bytes))
         if logon.get(789) is not None:
-            fields.append((789, self.next_in))
+            fields.append((789, next_in))
         if logon.get(8013) is not None:
             fields.append((8013, logon.get(8013)))
-        self._send(LOGON, fields, now_ns)
+        return fields
 
     # ---- ending ----
 

@@ -71,6 +71,7 @@ from gateway.fix.session_layer.records import (
 )
 
 __all__ = [
+    "NextFile",
     "Numbering",
     "ProgressFile",
     "SessionStore",
@@ -219,6 +220,7 @@ class SessionStore:
                 raise StoreError(
                     f"{self.path}: the record at byte {self.size} is damaged; move the file away "
                     "to reset the session (the client must then log on with ResetSeqNumFlag(141)=Y)"
+                    ". Move `progress` away too, or the client loses the reports that wait for it"
                 )
         self.highest_answered: int = max(self.answered, default=0)
         self._closed = ClosedFiles(self.path, resets, self._first_seq, sync=self._sync)
@@ -400,6 +402,19 @@ class SessionStore:
         self._open_again()
         self._load()
 
+    def continue_in(self, file: NextFile, event_seq: int, numbering: Numbering) -> None:
+        """As reset(), with the messages of `file` as the first ones. Its size costs no time."""
+        resets, last_event_seq = self.resets + 1, max(event_seq, self.last_event_seq)
+        file.replace_store(_header(resets, last_event_seq), numbering, sync=self._sync)
+        self._pending.clear()
+        self._open_again()
+        self.resets, self.last_event_seq, self.numbering = resets, last_event_seq, numbering
+        self.next_out, self._first_seq, self.unsent_from = file.next_out, 1, 1
+        self.received_through = self.highest_answered = 0
+        self.answered = set()
+        self._offsets, self.size = file.offsets, file.size
+        self._closed = ClosedFiles(self.path, resets, 1, sync=self._sync)
+
     def _create(
         self, resets: int, last_event_seq: int, numbering: Numbering, reports: Reports = ()
     ) -> None:
@@ -445,6 +460,53 @@ class SessionStore:
             self.answered.add(_SEQ.unpack_from(payload)[1])
         else:
             raise StoreError(f"{self.path}: unknown kind {kind} of the record at byte {position}")
+
+
+class NextFile:
+    """The file in which a store will continue after a reset. It is written in pieces."""
+
+    def __init__(self, store: SessionStore) -> None:
+        self.offsets = array("Q")
+        self.size = FIRST_RECORD_AT
+        self._store_path = store.path
+        self._path = store.path.with_suffix(".next.tmp")
+        self._path.unlink(missing_ok=True)
+        flags = os.O_WRONLY | os.O_CREAT | os.O_EXCL
+        self._file = open(os.open(self._path, flags, OWNER_ONLY), "wb")  # noqa: SIM115
+        self._file.write(bytes(FIRST_RECORD_AT))
+
+    @property
+    def next_out(self) -> int:
+        return len(self.offsets) + 1
+
+    def append(self, frame: bytes, event_seq: int, *, is_admin: bool = False) -> None:
+        """Add the message `next_out`."""
+        payload = SENT.pack(KIND_SENT, self.next_out, event_seq, 0, is_admin) + frame
+        self.offsets.append(self.size)
+        self.size += self._file.write(record(payload))
+
+    def replace_store(self, header: bytes, numbering: Numbering, *, sync: bool) -> None:
+        """For SessionStore.continue_in."""
+        with self._file as file:
+            for payload in (_numbering_payload(numbering), _SEQ.pack(_KIND_UNSENT, 1)):
+                self.size += file.write(record(payload))
+            file.seek(0)
+            file.write(header)
+            file.flush()
+            if sync:
+                system.sync(file.fileno())
+        self._path.replace(self._store_path)
+        if sync:
+            folder = os.open(self._path.parent, os.O_RDONLY | os.O_DIRECTORY)
+            try:
+                system.sync(folder)
+            finally:
+                os.close(folder)
+
+    def discard(self) -> None:
+        with suppress(OSError):  # a full disk may be the reason
+            self._file.close()
+        self._path.unlink(missing_ok=True)
 
 
 def check_store(path: Path) -> int:

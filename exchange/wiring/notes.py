@@ -1,0 +1,29 @@
+"""Makes the client for the notes that a process leaves at the nodes (cluster/notes.py)."""
+
+from __future__ import annotations
+
+import dataclasses
+
+from cluster.notes import Notes
+from exchange.config import settings
+from exchange.config.file import Config
+from exchange.config.process_table import Process
+from exchange.exchange_ids import exchange_of_gateway
+
+
+def notes_of(config: Config, process: Process, site: str = "", *, is_own: bool = True) -> Notes:
+    """The notes of a process at `site`, by default that of the file. Unless they are the caller's
+    own, it uses the operator's certificate, and can only list them. Raises ConfigError."""
+    site, known = site or config.sites.here, config.cluster.id
+
+    def cluster_id() -> str:
+        """A gateway with an empty folder may learn it only from its first welcome."""
+        nonlocal known
+        known = known or exchange_of_gateway(config, process.name)
+        return known
+
+    everywhere, near = (
+        settings.node_addresses(dataclasses.replace(config, only_site=only)) for only in ("", site)
+    )
+    tls = settings.client_tls(config, process.name) if is_own else settings.client_tls(config)
+    return Notes(process.client_id, site, everywhere, near, tls, cluster_id)
