@@ -17,10 +17,11 @@ from exchange.commands.reference import date_of, from_option
 from exchange.config.csv_file import read_csv_members
 from exchange.config.file import Config, read_table
 from exchange.config.keys import LABEL, ConfigError
+from exchange.config.process_table import POST_TRADE
 from exchange.output import Table, counted, report, warn
 from oms.settlement_dates import date_text
 from posttrade.consumer import Unavailable
-from posttrade.exports.short_codes import KINDS, Entry, ShortCodes, open_short_codes
+from posttrade.exports.short_codes import FILE_NAME, KINDS, Entry, ShortCodes, open_short_codes
 
 register_option: Final = click.option(
     "--short-codes",
@@ -48,8 +49,14 @@ def opened_register(config: Config, path: Path | None, *, writes: bool) -> Itera
         )
     if path is not None and not writes and not path.exists():
         raise Failed(f"there is no register {path}: `exchange short-codes import` makes one")
-    path = path or config.data_dir / "short-codes" / "short-codes.db"
-    with reraised(Unavailable, Failed), open_short_codes(path, writes=writes) as register:
+    own = config.data_dir / FILE_NAME
+    is_shared = bool(config.sites.of_nodes) and (path or own).resolve() == own.resolve()
+    if config.sites.of_nodes and writes and not (is_shared and config.processes(POST_TRADE)):
+        warn("no post-trade process copies this register: make the same change at the other site")
+    with (
+        reraised(Unavailable, Failed),
+        open_short_codes(path or own, writes=writes, is_shared=is_shared) as register,
+    ):
         yield register
 
 
@@ -154,7 +161,8 @@ def erase(config: Config, firm: str, code: str, register: Path | None, yes: bool
     with opened_register(config, register, writes=False) as codes:
         if not firm or not code or not list(codes.entries(firm, code)):
             raise Failed(f"{firm} has no short code {code}: see `exchange short-codes list`")
-        if not yes:
-            click.confirm(f"Erase short code {code} of {firm} for all days?", abort=True, err=True)
+    if not yes:
+        click.confirm(f"Erase short code {code} of {firm} for all days?", abort=True, err=True)
+    with opened_register(config, register, writes=True) as codes:
         count = codes.erase(firm, code)
     report({"erased": count}, f"short code {code} of {firm} is erased")

@@ -151,10 +151,14 @@ def promote(
     facts = {"site": site, "epoch": result.epoch, "leader": result.leader_id}
     facts |= {"changed": result.is_new, "kept_event_seq": kept, "seconds": round(seconds, 1)}
     leads = f"in epoch {result.epoch}; node {result.leader_id} leads"
+    left = _left_behind(config, site, result.leader_id) if planned else {}
+    facts |= {"left_behind": list(left)}
     if not result.is_new:
-        report(facts, f"site {site} takes orders already, {leads}. Nothing was changed")
+        already = f"site {site} takes orders already, {leads}. Nothing was changed"
+        report(facts, already, *left.values())
     elif planned:
-        report(facts, f"site {site} takes orders {leads}. Nothing was lost ({seconds:.1f} s)")
+        lost = f"{'No order or trade' if left else 'Nothing'} was lost ({seconds:.1f} s)"
+        report(facts, f"site {site} takes orders {leads}. {lost}", *left.values())
     else:
         market = f"An auction reopens the market in {request.call_s} s"
         if halt:
@@ -164,6 +168,17 @@ def promote(
             f"site {site} takes orders {leads} ({seconds:.1f} s)",
             f"Events after {kept} are lost; `exchange lost` lists them at the other site. {market}",
         )
+
+
+def _left_behind(config: Config, site: str, leader_id: int) -> dict[str, str]:
+    """What has not followed a planned hand-over, each with a sentence."""
+    from exchange.wiring.site_copies import left_behind
+
+    remedy = "They follow when the post-trade processes of both sites run"
+    if config.addresses.posttrade is None:
+        remedy = "No post-trade process copies them: copy DATA/short-codes, if it exists"
+    left = system.run(left_behind(config, site, leader_id))
+    return {each: f"The latest {each} have not followed. {remedy}" for each in left}
 
 
 async def _perform(

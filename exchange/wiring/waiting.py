@@ -9,11 +9,12 @@ from __future__ import annotations
 import asyncio
 import logging
 from collections.abc import Callable
-from typing import Final, Protocol
+from typing import TYPE_CHECKING, Final, Protocol
 from urllib.parse import quote
 
 from cluster import process_metrics
 from cluster.server.admission.tls import client_listener
+from cluster.server.failures import report_failure
 from cluster.server.http_library import web
 from cluster.server.http_server import HttpServer
 from cluster.server.small_files import write_file
@@ -23,8 +24,11 @@ from cluster.sites.messages import Facts, Look
 from exchange.active_rules import RulesCheck
 from exchange.config import settings
 from exchange.config.file import Config
-from exchange.config.process_table import DROP_COPY, FIX, Process
+from exchange.config.process_table import DROP_COPY, FIX, POST_TRADE, Process
 from exchange.config.sites import waiting_text
+
+if TYPE_CHECKING:
+    from exchange.wiring.site_copies import SiteCopies
 
 SITE_EPOCH: Final = "site-epoch"
 """The file in which a FIX gateway notes since which epoch its site has taken orders. Any content
@@ -59,20 +63,25 @@ class AtActiveSite:
         self._newest = Facts()
         """The answer with the highest epoch."""
         self._is_active, self._has_moved = asyncio.Event(), asyncio.Event()
+        self._copies: SiteCopies | None = None
         self.service: Service | None = None
 
     async def start(self) -> None:
         self._polls = [asyncio.create_task(self._poll(node)) for node in self._nodes]
         try:
+            if self._process.kind is POST_TRADE:
+                self._start_copies()
             await self._wait()
             # The other site may have finished an upgrade meanwhile.
             await RulesCheck(self._config, self._process).ask()
             if self._process.kind in (FIX, DROP_COPY):
                 self._note_move(self._newest)
+            if self._copies is not None:
+                await self._copies.take_over()
             service = self._make()
             await service.start()
         except BaseException:
-            self._stop_polling()
+            await self.close()
             raise
         self.service = service
 
@@ -80,8 +89,13 @@ class AtActiveSite:
         assert self.service is not None, "start() comes first"
         running = asyncio.ensure_future(self.service.run())
         moving = asyncio.create_task(self._has_moved.wait())
+        restart = self._copies.must_restart if self._copies else asyncio.Event()
+        merging = asyncio.create_task(restart.wait())
         try:
-            await asyncio.wait({running, moving}, return_when=asyncio.FIRST_COMPLETED)
+            await asyncio.wait({running, moving, merging}, return_when=asyncio.FIRST_COMPLETED)
+            if merging.done() and not running.done():
+                logger.info("the other site's last copy has arrived")
+                return
             if running.done() and running.exception() is not None:
                 # The cause may be that the nodes have handed over, or have been superseded.
                 await asyncio.wait({moving}, timeout=_VERDICT_S)
@@ -92,16 +106,25 @@ class AtActiveSite:
         finally:
             running.cancel()
             moving.cancel()
+            merging.cancel()
 
     async def close(self) -> None:
-        self._stop_polling()
-        if self.service is not None:
-            await self.service.close()
-
-    def _stop_polling(self) -> None:
         for poll in self._polls:
             poll.cancel()
         self._links.close()
+        try:
+            if self.service is not None:
+                await self.service.close()
+        finally:
+            if self._copies is not None:
+                await self._copies.close()
+
+    def _start_copies(self) -> None:
+        from exchange.wiring.site_copies import SiteCopies
+
+        self._copies = SiteCopies(self._config, self._process, lambda: self._newest)
+        self._polls.append(asyncio.create_task(self._copies.run()))
+        self._polls[-1].add_done_callback(report_failure)
 
     async def _poll(self, node_id: int) -> None:
         """Only a leader of this site starts the service: a process that started earlier could

@@ -1,6 +1,6 @@
 """The file with what users have entered, the notifications that wait, and the position in the log.
 
-It is not derived from the log, and it is the only place that has mail addresses and secrets.
+It is not derived from the log. No other file of its site has mail addresses and secrets.
 """
 
 from __future__ import annotations
@@ -83,6 +83,10 @@ CREATE INDEX recent_requests_by_key ON recent_requests (key, time_ms)
 """,
 )
 
+_SEEN: Final = "CREATE TABLE IF NOT EXISTS seen (id TEXT PRIMARY KEY, event_seq INTEGER NOT NULL)"
+"""Destinations and alerts that are ahead of the position (other_site.py). An earlier release
+ignores the table, so it needs no version."""
+
 _Result = TypeVar("_Result")
 
 
@@ -118,6 +122,13 @@ class Database:
             with db:
                 db.execute("BEGIN IMMEDIATE")
                 yield db
+
+    @contextmanager
+    def reading(self) -> Iterator[sqlite3.Connection]:
+        """A transaction that holds up no other connection. Raises Unavailable."""
+        with self._opened() as db, db:
+            db.execute("BEGIN")
+            yield db
 
     async def run(
         self, work: Callable[[sqlite3.Connection], _Result], *, is_durable: bool = False
@@ -158,6 +169,7 @@ class Database:
         db.row_factory = sqlite3.Row
         db.execute("PRAGMA foreign_keys = ON")
         db.execute("PRAGMA secure_delete = ON")
+        db.execute(_SEEN)
         return db
 
     def _disconnect(self) -> None:

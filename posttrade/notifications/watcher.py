@@ -57,6 +57,7 @@ class Reactions:
         self._db, self._outbox = db, outbox
         self._subscribers = cache(self._read_subscribers)
         self._quiet_range = cache(self._read_quiet_range)
+        self._seen: dict[str, int] = dict(map(tuple, db.execute("SELECT id, event_seq FROM seen")))
         self.has_erased = False
 
     def take(self, batch: ReadBatch) -> None:
@@ -73,7 +74,7 @@ class Reactions:
                 case CorporateActionApplied(action=ActionKind.SPLIT):
                     self._split(seq, decoded)
                 case UserRevoked():
-                    self.erase(decoded.name)
+                    self._revoke(seq, decoded.name)
                 case ExchangeRestored():
                     self._restore(seq, time_ns, decoded)
                 case _ if decoded.kind in (
@@ -90,6 +91,24 @@ class Reactions:
             self.has_erased = True
             self._subscribers.cache_clear()
 
+    def _is_new(self, seq: int, key: str) -> bool:
+        """Whether a destination or an alert has not seen this event at either site."""
+        return seq > self._seen.get(key, 0)
+
+    def _revoke(self, seq: int, user: str) -> None:
+        """Rows that have seen the revocation belong to a later user of that name."""
+        db, tables = self._db, ("destinations", "alerts")
+        query = "SELECT id FROM {} WHERE user = ?".format
+        rows = [(table, key) for table in tables for (key,) in db.execute(query(table), (user,))]
+        revoked = [(table, key) for table, key in rows if self._is_new(seq, key)]
+        if revoked == rows:
+            self.erase(user)
+            return
+        for table, key in revoked:
+            db.execute(f"DELETE FROM {table} WHERE id = ?", (key,))
+        self.has_erased = True
+        self._subscribers.cache_clear()
+
     def end_alerts(self, seq: int, time_ns: int, symbol: str) -> None:
         """The instrument is no longer listed."""
         for alert in self._alerts(_ACTIVE, symbol):
@@ -100,13 +119,15 @@ class Reactions:
         if destinations := self._subscribers(event.account, topic):
             message = message_of(seq, time_ns, event)
             for destination in destinations:
-                self._outbox.add(destination, message)
+                if self._is_new(seq, destination):
+                    self._outbox.add(destination, message)
 
     def _trigger(self, seq: int, time_ns: int, symbol: str, price: int) -> None:
         for reached in ("direction = 'ABOVE' AND price <= ?", "direction = 'BELOW' AND price >= ?"):
             for alert in self._alerts(f"{_ACTIVE} AND {reached}", symbol, price):
-                message = messages.alert_triggered(seq, time_ns, alert, price)
-                self._end(alert, "TRIGGERED", price, message)
+                if self._is_new(seq, alert.id):
+                    message = messages.alert_triggered(seq, time_ns, alert, price)
+                    self._end(alert, "TRIGGERED", price, message)
         self._quiet_range.cache_clear()
 
     def _end(self, alert: Alert, status: str, trade_price: int | None, message: Message) -> None:
@@ -121,6 +142,8 @@ class Reactions:
     def _split(self, seq: int, split: CorporateActionApplied) -> None:
         db = self._db
         for alert in self._alerts(_ACTIVE, split.symbol):
+            if not self._is_new(seq, alert.id):
+                continue
             price = price_after_split(alert, split.new_shares, split.old_shares)
             db.execute(
                 "REPLACE INTO prices_before_splits VALUES (?,?,?)", (alert.id, seq, alert.price)
@@ -130,24 +153,25 @@ class Reactions:
 
     def _restore(self, seq: int, time_ns: int, restored: ExchangeRestored) -> None:
         """Undo what the lost events have done. They may have added users, too."""
-        db, kept = self._db, (restored.last_event_seq,)
-        db.execute("DELETE FROM notices WHERE event_seq > ?", kept)
-        db.execute("UPDATE destinations SET skipped = 0 WHERE first_skipped > ?", kept)
+        db, gap = self._db, (restored.last_event_seq + 1, seq - 1)
+        db.execute("DELETE FROM notices WHERE event_seq BETWEEN ? AND ?", gap)
+        db.execute("UPDATE destinations SET skipped = 0 WHERE first_skipped BETWEEN ? AND ?", gap)
         db.execute(
             "UPDATE alerts SET status = 'ACTIVE', ended_seq = NULL, ended_ns = NULL, trade_price = "
-            "NULL WHERE ended_seq > ?",
-            kept,
+            "NULL WHERE ended_seq BETWEEN ? AND ?",
+            gap,
         )
-        lost = "FROM prices_before_splits WHERE event_seq > ?"
+        lost = "FROM prices_before_splits WHERE event_seq BETWEEN ? AND ?"
         for row in db.execute(
-            f"SELECT price, alert {lost} ORDER BY event_seq DESC", kept
+            f"SELECT price, alert {lost} ORDER BY event_seq DESC", gap
         ).fetchall():
             db.execute("UPDATE alerts SET price = ? WHERE id = ?", tuple(row))
-        db.execute(f"DELETE {lost}", kept)
+        db.execute(f"DELETE {lost}", gap)
         db.execute("UPDATE state SET doubts = doubts + 1")
         message = messages.restored(seq, time_ns, restored)
         for row in db.execute(f"SELECT id FROM destinations WHERE {_CONFIRMED}").fetchall():
-            self._outbox.add(row[0], message)
+            if self._is_new(seq, row[0]):
+                self._outbox.add(row[0], message)
         self._quiet_range.cache_clear()
 
     def _read_subscribers(self, account: str, topic: Topic) -> list[str]:
@@ -221,6 +245,7 @@ class Watcher(Consumer):
                 reactions.take(batch)
             outbox.schedule()
             db.execute("UPDATE state SET shard = ?, epoch = ?, number = ?", batches[-1].position)
+            db.execute("DELETE FROM seen WHERE event_seq <= ?", (batches[-1].position.number,))
         if outbox.changed:
             self._on_queued()
         if reactions.has_erased:

@@ -1,0 +1,266 @@
+"""A change of site loses no report, no destination and no short code."""
+
+import asyncio
+import json
+from contextlib import asynccontextmanager
+from pathlib import Path
+
+import pytest
+from embedded_sites import EmbeddedNetwork, embedded_sites
+from support.resetting_client import ResettingClient
+from support.web_lab import WebLab, next_answer
+
+from cluster.server.http_library import aiohttp, web
+from exchange.http_client import is_ready
+from harness.local import wait_for
+from replicated_exchange.embedded.ports import free_port
+
+pytestmark = pytest.mark.embedded(start="now")
+
+WITH_DROP_COPY = {
+    "addresses.drop_copy": '"THIS-SITE:9002"',
+    "addresses.drop_copy_http": '"THIS-SITE:9203"',
+    "drop_copy_sessions": '[{comp_id = "RISK1", sessions = ["CLIENT1"]}]',
+    "sites.lease_s": "4",
+    "sites.reopening_call_s": "1",
+}
+
+
+async def run(site, *words):
+    done = await site.verb(*words)
+    assert done.returncode == 0, f"{done}\n{site.log_tails(12)}"
+    return done.stdout
+
+
+async def until_ready(site, *names):
+    ports = [each.http for each in site.config.local_processes() if each.name.startswith(names)]
+
+    async def are_ready():
+        return all(await asyncio.gather(*map(is_ready, ports)))
+
+    await wait_for(are_ready, f"{names} of site {site.name} are ready", 60, poll_s=0.2)
+
+
+async def hand_over(site):
+    await until_ready(site, "node")
+    return await run(site, "promote", "--planned")
+
+
+def buyer_at(site, version="FIX.4.2", **options):
+    return ResettingClient("CLIENT1", version, **options).log_on(site.config.fix_address("CLIENT1"))
+
+
+def reader_at(site):
+    return ResettingClient("RISK1", "FIX.5.0SP2").log_on(site.config.addresses.drop_copy)
+
+
+async def sell(site, name, quantity):
+    seller = await ResettingClient("CLIENT2").log_on(site.config.fix_address("CLIENT2"))
+    await seller.order(name, "2", quantity)
+    await seller.drop()
+
+
+def filled(*quantities):
+    return [("buy", "1", str(each), "Y") for each in quantities]
+
+
+async def test_fix_clients_get_what_they_have_missed_at_each_change(tmp_path, embedded_loop):
+    net = EmbeddedNetwork(embedded_loop)
+    async with embedded_sites(tmp_path, net, WITH_DROP_COPY) as places:
+        east, west = places["east"], places["west"]
+        buyer, reader = await buyer_at(east), await reader_at(east)
+        await buyer.order("buy", "1", 50)
+        await hand_over(west)  # both confirm the Logout
+        await sell(west, "first", 20)
+        buyer, reader = await buyer_at(west), await reader_at(west)
+        assert await buyer.everything() == await reader.everything() == filled(20)
+        assert buyer.exec_ids == reader.exec_ids
+        assert "moved to this site" in buyer.news[0]
+
+        # The buyer is away during a fill, and while the exchange moves there and back.
+        await buyer.drop()
+        await sell(west, "second", 1)
+        await hand_over(east)
+        await sell(east, "third", 2)
+        await hand_over(west)
+        buyer, reader = await buyer_at(west, "FIX.4.4"), await reader_at(west)
+        assert await buyer.everything() == filled(21, 23)
+        assert await reader.everything() == filled(23)
+
+        # A disaster: one fill is confirmed, one is not, and one is lost.
+        await sell(west, "fourth", 3)
+        await asyncio.sleep(7)
+        await asyncio.gather(buyer.drop(), reader.drop())
+        await sell(west, "fifth", 4)
+        await asyncio.sleep(0.5)
+        net.cut(("east", "west"))
+        await sell(west, "lost", 5)
+        await west.destroy()
+        await run(east, "promote", "--yes")
+        buyer, reader = await buyer_at(east), await reader_at(east)
+        assert await buyer.everything() == await reader.everything() == filled(30)
+        assert "was restored" in reader.news[0]
+
+
+@asynccontextmanager
+async def webhooks():
+    """Yields the URL of a receiver, the notifications that it has taken, and its failing paths."""
+    taken, failing, port = [], set(), free_port()
+
+    async def handle(request):
+        if request.path in failing:
+            return web.Response(status=500)
+        taken.append((request.path, json.loads(await request.read())))
+        return web.Response(status=204)
+
+    runner = web.ServerRunner(web.Server(handle))
+    await runner.setup()
+    await web.TCPSite(runner, "127.0.0.1", port).start()
+    try:
+        yield f"http://127.0.0.1:{port}", taken, failing
+    finally:
+        await runner.cleanup()
+
+
+class Story:
+    def __init__(self, http, url, taken):
+        self.http, self.url, self.taken, self.users = http, url, taken, {}
+
+    async def ask(self, site, method, path, body=None, user="ann"):
+        async def answered():
+            lab = WebLab(site, self.http)
+            reply = await lab.listens() and await lab.ask(self.users[user], method, path, body)
+            return reply and reply.status != 503 and reply
+
+        reply = await wait_for(answered, f"{path} is answered at {site.name}", 60, poll_s=0.2)
+        assert reply.status < 300, reply.body
+        return reply.body
+
+    async def add_hook(self, site, path):
+        hook = {"channel": "WEBHOOK", "address": self.url + path}
+        return await self.ask(site, "POST", "/v1/notifications/destinations", hook)
+
+    async def hooks(self, site):
+        found = (await self.ask(site, "GET", "/v1/notifications"))["destinations"]
+        return sorted(each["address"].removeprefix(self.url) for each in found)
+
+    async def trade(self, site, price):
+        for user, side in (("bob", "SELL"), ("ann", "BUY")):
+            order = {"symbol": "AAPL", "side": side, "quantity": 1, "price": str(price)}
+            await self.ask(site, "POST", "/v1/orders", order, user)
+
+    async def gets(self, path, *prices):
+        """The receiver has taken exactly these fills, each under one id."""
+
+        def fills():
+            bodies = [b for at, b in self.taken if (at, b["type"]) == (path, "fill.executed")]
+            return sorted({b["id"]: float(b["data"]["price"]) for b in bodies}.values())
+
+        await wait_for(lambda: len(fills()) >= len(prices), f"{path} gets {prices}", 60, poll_s=0.2)
+        assert fills() == list(prices)
+
+
+@asynccontextmanager
+async def story_of_ann(folder, net):
+    async with webhooks() as (url, taken, failing), aiohttp.ClientSession() as http:
+        changes = {
+            "addresses.web": '["THIS-SITE:8080"]',
+            "addresses.web_http": '["THIS-SITE:8091"]',
+            "notifications.webhook_hosts": f'["{url}"]',
+            "notifications.webhook_networks": '["127.0.0.1"]',
+            "notifications.first_pause_ms": "500",
+            "sites.lease_s": "4",
+            "sites.reopening_call_s": "1",
+        }
+        async with embedded_sites(folder, net, changes) as places:
+            east, story = places["east"], Story(http, url, taken)
+            await until_ready(east, "node", "gateway-web")
+            for name, account in (("ann", "ACC1"), ("bob", "ACC2")):
+                story.users[name] = await WebLab(east, http).add_user(name, account)
+            yield story, east, places["west"], failing
+
+
+async def codes(site):
+    rows = json.loads(await run(site, "short-codes", "list", "--json"))
+    return {row["code"]: row["identity"] for row in rows}
+
+
+def files_with(folder: Path, secret: str):
+    files = (path for path in folder.rglob("*") if path.is_file())
+    return {path.parent.name for path in files if secret.encode() in path.read_bytes()}
+
+
+async def test_destinations_and_short_codes_follow_in_both_directions(tmp_path, embedded_loop):
+    async with story_of_ann(tmp_path, EmbeddedNetwork(embedded_loop)) as (ann, east, west, failing):
+        hook = await ann.add_hook(east, "/a")
+        alert = {"symbol": "AAPL", "direction": "ABOVE", "price": 101.5}
+        await ann.ask(east, "POST", "/v1/notifications/alerts", alert)
+        await run(east, "short-codes", "add", "FIRM1", "77", "algorithm", "VWAP")
+        await ann.trade(east, 100)
+        await ann.gets("/a", 100)
+        failing.add("/a")
+        await ann.trade(east, 101)
+        assert "Nothing was lost" in await hand_over(west)
+        failing.clear()
+        assert await codes(west) == {"77": "VWAP"}
+        await ann.add_hook(west, "/b")
+        await ann.trade(west, 102)
+        await ann.gets("/a", 100, 101, 102)
+        assert files_with(tmp_path, hook["secret"]) == {"notifications"}
+
+        # A stream continues at the other site with its number.
+        after = ann.taken[0][1]["sequence"]
+        url, headers = WebLab(west, ann.http).url("/v1/stream"), ann.users["ann"].headers
+        async with ann.http.ws_connect(url, headers=headers) as socket:
+            await socket.send_json({"action": "subscribe", "orders": {"after": after}})
+            prices = []
+            while "102.00" not in prices:
+                text = (await next_answer(socket)).data
+                prices += [each for each in ("100.00", "101.00", "102.00") if each in text]
+            assert prices[0] == "101.00"
+
+        # West's process is down at the hand-back, and east has not heard of its last changes.
+        await east.kill("posttrade")
+        await ann.add_hook(west, "/c")
+        await ann.ask(west, "DELETE", f"/v1/notifications/destinations/{hook['destinationId']}")
+        await west.kill("posttrade")
+        await run(west, "short-codes", "add", "FIRM1", "78", "algorithm", "EARLIER")
+        await run(east, "short-codes", "add", "FIRM1", "78", "algorithm", "LATER")
+        east.spawn("posttrade")
+        said = await hand_over(east)
+        assert "Nothing was lost" not in said
+        assert "mail addresses and price alerts have not followed" in said
+        assert "short codes have not followed" in said
+        await ann.add_hook(east, "/d")
+        await ann.trade(east, 103)
+        await ann.gets("/d", 103)
+        west.spawn("posttrade")
+        await ann.gets("/c", 103)
+        await ann.gets("/b", 102, 103)
+        assert await ann.hooks(east) == ["/b", "/c", "/d"]
+        assert "not followed" not in await hand_over(east)
+        assert await codes(east) == await codes(west) == {"77": "VWAP", "78": "LATER"}
+        assert len([1 for path, _ in ann.taken if path == "/d"]) == 1
+        alerts = {
+            b["id"] for at, b in ann.taken if (at, b["type"]) == ("/a", "price_alert.triggered")
+        }
+        assert len(alerts) == 1
+
+
+@pytest.mark.long
+async def test_the_waiting_site_has_the_destinations_after_a_disaster(tmp_path, embedded_loop):
+    net = EmbeddedNetwork(embedded_loop)
+    async with story_of_ann(tmp_path, net) as (ann, east, west, failing):
+        await ann.add_hook(east, "/a")
+        failing.add("/a")
+        await ann.trade(east, 100)
+        await asyncio.sleep(3)
+        net.cut(("east", "west"))
+        await ann.trade(east, 101)
+        await east.destroy()
+        failing.clear()
+        await run(west, "promote", "--yes")
+        await asyncio.sleep(2)  # the auction
+        await ann.trade(west, 102)
+        await ann.gets("/a", 100, 102)
+        assert "exchange.restored" in [body["type"] for _, body in ann.taken]
