@@ -165,7 +165,7 @@ class Place(SeparateExchange):
 
 
 def write_site_folders(
-    folder: Path, hosts: dict[str, str], changes: dict[str, str], base_port: int = 0
+    folder: Path, hosts: dict[str, str], changes: dict[str, str], base_port: int = 0, more: str = ""
 ) -> dict[str, Config]:
     """Write an exchange.toml with TLS and roles for each site and for the witness. In `changes`,
     THIS-SITE stands for the host of each."""
@@ -183,7 +183,7 @@ def write_site_folders(
         "sites.here": '"east"',
         "allow_plaintext_on_network": "true",  # for the members, who have no certificates here
     }
-    text = write_exchange_folder(folder, base_port, common, tls=True).read_text()
+    text = write_exchange_folder(folder, base_port, common, tls=True, more=more).read_text()
     configs = {}
     for name in (*SITES, "witness"):
         here = f'here = "{name if name in SITES else ""}"'

@@ -32,7 +32,8 @@ _RECEIPT_S: Final = 60
 _RECEIPT_WITH_SITES_S: Final = 5
 """How often a client is asked for a receipt. A disaster repeats the reports of about this time."""
 _KEEP_S: Final = 1.0
-_AFTER_START_S: Final = (0.25,) * 12 + (1.0,) * 10
+_WHILE_CLOSING_S: Final = 0.05
+_AFTER_START_S: Final = (0.1,) * 20 + (1.0,) * 10
 """The gateway of the old site leaves its last receipts while that of the new site starts."""
 
 
@@ -112,7 +113,7 @@ class FixGateway(SessionGateway[FixGatewaySettings]):
     async def _on_caught_up(self) -> None:
         await self._take_receipts()
         self._fix.finish_rebuilding()
-        self._receipt_tasks = [asyncio.create_task(self._keep_receipts())]
+        self._receipt_tasks = [asyncio.create_task(self._keep_receipts(_KEEP_S))]
         if self._notes is not None and self._notes.site:
             self._receipt_tasks.append(asyncio.create_task(self._take_late_receipts()))
         for task in self._receipt_tasks:
@@ -135,12 +136,12 @@ class FixGateway(SessionGateway[FixGatewaySettings]):
             await asyncio.sleep(pause_s)
             await self._take_receipts()
 
-    async def _keep_receipts(self) -> None:
+    async def _keep_receipts(self, every_s: float) -> None:
         while not self._fix.is_abandoned:
             self._write_receipts()
             if self._notes is not None:
                 self._notes.send()
-            await asyncio.sleep(_KEEP_S)
+            await asyncio.sleep(every_s)
 
     def _write_receipts(self) -> None:
         receipts = self._fix.receipts
@@ -153,13 +154,17 @@ class FixGateway(SessionGateway[FixGatewaySettings]):
         tasks, self._receipt_tasks = self._receipt_tasks, []
         for task in tasks:
             task.cancel()
+        # Clients that have confirmed their Logout log on at the other site before this one closes.
+        last = asyncio.create_task(self._keep_receipts(_WHILE_CLOSING_S)) if tasks else None
         try:
             await super().close()
-            if tasks and not self._fix.is_abandoned:
+            if last and not self._fix.is_abandoned:
                 self._write_receipts()
                 if self._notes is not None:
                     await self._notes.flush(_KEEP_S)
         finally:
+            if last is not None:
+                last.cancel()
             if self._notes is not None:
                 self._notes.close()
 

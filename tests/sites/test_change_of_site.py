@@ -20,10 +20,10 @@ pytestmark = pytest.mark.embedded(start="now")
 WITH_DROP_COPY = {
     "addresses.drop_copy": '"THIS-SITE:9002"',
     "addresses.drop_copy_http": '"THIS-SITE:9203"',
-    "drop_copy_sessions": '[{comp_id = "RISK1", sessions = ["CLIENT1"]}]',
     "sites.lease_s": "4",
     "sites.reopening_call_s": "1",
 }
+READER = '\n[[drop_copy_sessions]]\ncomp_id = "RISK1"\nsessions = ["CLIENT1"]\n'
 
 
 async def run(site, *words):
@@ -66,12 +66,13 @@ def filled(*quantities):
 
 async def test_fix_clients_get_what_they_have_missed_at_each_change(tmp_path, embedded_loop):
     net = EmbeddedNetwork(embedded_loop)
-    async with embedded_sites(tmp_path, net, WITH_DROP_COPY) as places:
+    async with embedded_sites(tmp_path, net, WITH_DROP_COPY, READER) as places:
         east, west = places["east"], places["west"]
         buyer, reader = await buyer_at(east), await reader_at(east)
         await buyer.order("buy", "1", 50)
         await hand_over(west)  # both confirm the Logout
         await sell(west, "first", 20)
+        await asyncio.sleep(0.5)
         buyer, reader = await buyer_at(west), await reader_at(west)
         assert await buyer.everything() == await reader.everything() == filled(20)
         assert buyer.exec_ids == reader.exec_ids
