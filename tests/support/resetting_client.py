@@ -54,8 +54,9 @@ class ResettingClient:
         await self.until(lambda: any(each.get(11) == name for each in self.reports))
 
     async def until(self, fact):
-        async with asyncio.timeout(scaled(60)):
-            while not fact():  # noqa: ASYNC110
+        async with asyncio.timeout(scaled(15)):
+            while not fact():
+                assert not self._reading.done(), f"the connection has ended after {self.messages}"
                 await asyncio.sleep(0.01)
 
     async def everything(self):
