@@ -131,6 +131,8 @@ class EmbeddedLoop(asyncio.SelectorEventLoop):
             assert delay_s is not None
             receiver = _host_of_key(key)
             transport = self._inner._transports.get(key.fd)
+            if transport is not None and transport.is_closing():
+                transport = None  # a listening socket has got its descriptor
             return delay_s(self._peer_of(transport), receiver) if receiver else 0.0
 
         self.poller.delay_s = None if delay_s is None else of_socket
