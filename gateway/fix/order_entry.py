@@ -66,6 +66,7 @@ from gateway.fix.restores import (
     MUST_RESET,
     NextLogon,
     is_acceptable,
+    is_too_low,
     must_reset,
     restore_news,
 )
@@ -340,6 +341,8 @@ class OrderEntry(BaseOrderEntry[FixGatewaySettings]):
         now_ns = self.clock_ns() if connection.is_reading_paused else received_ns
         if message.msg_type == HEARTBEAT and message.get(43) != "Y":
             session.receipt.take_answer(message.get(112) or "", fix.unsent_from)
+        elif message.msg_type == LOGOUT and is_too_low(message):
+            session.receipt.is_owed = True
         self._act(session, fix.receive(message, now_ns, received_ns), now_ns, received_ns)
         return True
 
@@ -494,6 +497,8 @@ class OrderEntry(BaseOrderEntry[FixGatewaySettings]):
         wish = logon.get(8013)
         if wish is not None:
             session.cancels_on_disconnect = wish == "Y"
+        if logon.get(141) != "Y" and int(logon.get(789) or 0) > session.fix.next_out:
+            session.receipt.is_owed = True  # the store has lost its end
         if session.receipt.is_owed:
             self.receipts.write()  # an accepted Logon ends the store's own demand
         if is_redelivered:

@@ -106,6 +106,12 @@ def is_acceptable(logon: FixMessage, wanted: int, next_in: int) -> bool:
     return int(logon.get(34) or 0) == next_in and (wanted == NextLogon.CONTINUES or next_in == 1)
 
 
+def is_too_low(logout: FixMessage) -> bool:
+    """Whether a client logs out because the gateway has used a MsgSeqNum again, as after a power
+    failure without `store_sync`. The words are those that the FIX session test cases recommend."""
+    return "too low" in (logout.get(58) or "").lower()
+
+
 def restore_news(numbering: Numbering) -> Message:
     """News(B) for a client after a restore or a rescue."""
     if numbering.is_only_copy:

@@ -134,6 +134,21 @@ async def test_a_long_redelivery_is_bounded_and_lets_others_trade(tmp_path, monk
     assert not list(tmp_path.glob("*.tmp"))
 
 
+@pytest.mark.parametrize("complains_by", ["789", "Logout"])
+async def test_numbers_that_have_fallen_back_demand_a_reset_too(tmp_path, complains_by):
+    async with running(tmp_path, new_cluster()) as gateway:
+        await miss_fills(gateway.address)
+        ahead = ResettingClient("CLIENT1", answers=False)
+        ahead.next_out = 3
+        await ahead.log_on(gateway.address, *[(789, 50)] * (complains_by == "789"), resets=False)
+        if complains_by == "Logout":
+            ahead.send("5", (58, "MsgSeqNum too low, expecting 50 but received 4"))
+        await ahead.until(lambda: ahead.messages[-1].msg_type == "5")
+        await ahead.drop()
+        client = await ResettingClient("CLIENT1").log_on(gateway.address)
+        assert await client.everything() == [ACCEPTED, FILL]
+
+
 async def test_reports_of_lost_events_are_not_sent(tmp_path):
     cluster = new_cluster()
     async with running(tmp_path, cluster) as gateway:

@@ -1,0 +1,180 @@
+"""Two sites merge their notifications and their short codes, through notes at the nodes."""
+
+import json
+import sqlite3
+from contextlib import closing
+
+import pytest
+from notification_lab import Office, executed
+
+from cluster.clients.note_board import PIECE_BYTES, NoteBoard
+from cluster.reader import Position, ReadBatch
+from oms.events import EventKind, ExchangeRestored, UserRevoked
+from posttrade.exports.short_codes import Entry, open_short_codes
+from posttrade.notifications import other_site
+from posttrade.notifications.database import MIGRATIONS
+from posttrade.notifications.other_site import Copy, Epochs
+from posttrade.notifications.watcher import Watcher
+
+
+class Site(Office):
+    def __init__(self, folder, epoch):
+        super().__init__(folder)
+        with self.database.transaction() as db:
+            other_site.prepare(db)
+            other_site.set_epochs(db, Epochs(epoch, -1))
+
+    def follow(self, log):
+        """Read a log, which maps numbers to events, from the file's position on."""
+        watcher = Watcher(self.database, self.settings, lambda: None)
+        start = watcher.open() or Position()
+        events = [each for each in log.items() if each[0] > start.number]
+        watcher.write([ReadBatch(1, 10**18, events, Position(0, 1, max(log)), 0)])
+
+    def merge(self, other, *, is_later=False, oldest_event=0):
+        with other.database.reading() as db:
+            copy = Copy(b"".join(other_site.copy_of(db)))
+        with self.of() as own:
+            other_site.merge(own.db, own.outbox, copy, is_later=is_later, oldest_event=oldest_event)
+
+    def queue(self, destination):
+        query = "SELECT body FROM notices WHERE destination = ? AND NOT has_failed ORDER BY number"
+        with self.database.reading() as db:
+            return [json.loads(body)["sequence"] for (body,) in db.execute(query, (destination,))]
+
+    def destinations(self):
+        return {each["destinationId"]: each for each in self.ask("overview")["destinations"]}
+
+
+@pytest.fixture
+def sites(tmp_path):
+    east, west = Site(tmp_path / "east", 0), Site(tmp_path / "west", 1)
+    with closing(east.database), closing(west.database):
+        yield east, west
+
+
+def fills(*numbers):
+    return dict.fromkeys(numbers, executed())
+
+
+@pytest.mark.parametrize(("oldest_event", "queued"), [(0, [1, 2, 3, 4]), (3, [1, 3, 4])])
+def test_a_late_destination_gets_the_meantime_and_no_other_gets_it(sites, oldest_event, queued):
+    east, west = sites
+    late = east.webhook()
+    east.follow(fills(1))
+    west.follow(fills(1, 2))
+    new = west.webhook("https://a.test/new")
+    west.follow(fills(1, 2, 3))
+    west.merge(east, oldest_event=oldest_event)
+    west.follow(fills(1, 2, 3, 4))
+    assert (west.queue(late), west.queue(new)) == (queued, [3, 4])
+
+
+def test_the_latest_change_and_each_erasure_count_at_both_sites(sites):
+    east, west = sites
+    first, second, erased = (east.webhook(f"https://a.test/{n}") for n in range(3))
+    west.merge(east, is_later=True)
+    east.ask("change_destination", first, ["FILLS"])
+    for topics in (["FILLS"], ["PRICE_ALERTS"]):
+        east.ask("change_destination", second, topics)
+    east.ask("delete_destination", erased)
+    west.ask("change_destination", second, ["MARGIN_CALLS"])
+    west.ask("change_destination", erased, ["FILLS"])
+    for _ in range(2):
+        west.merge(east)
+        east.merge(west, is_later=True)
+    for site in sites:
+        topics = {key: each["topics"] for key, each in site.destinations().items()}
+        assert topics == {first: ["FILLS"], second: ["MARGIN_CALLS"]}
+
+
+def test_an_address_that_was_added_at_both_sites_gets_each_fill_once(sites):
+    east, west = sites
+    west.now += 1
+    earlier, later = east.webhook(), west.webhook()
+    west.merge(east)
+    west.follow(fills(1))
+    assert (west.queue(earlier), west.queue(later)) == ([], [1])
+    assert later in west.destinations()[earlier]["lastError"]
+
+
+def test_a_revocation_and_a_disaster_that_are_read_again_spare_later_rows(sites):
+    east, west = sites
+    of_revoked, of_bob = east.webhook(), east.webhook(user="bob")
+    of_account_2 = executed("ACC2")
+    east.follow({1: of_account_2, 2: of_account_2})
+    restored = dict.fromkeys(ExchangeRestored._fields, 0)
+    restored |= {"kind": EventKind.EXCHANGE_RESTORED, "owner": "", "last_event_seq": 1}
+    revoked = dict.fromkeys(UserRevoked._fields, "") | {"kind": EventKind.USER_REVOKED}
+    log = {1: of_account_2, 100: tuple(restored.values())}
+    log[101] = tuple((revoked | {"name": "ann"}).values())
+    west.follow(log)
+    with west.database.transaction() as db:
+        db.execute("INSERT INTO users VALUES ('ann', 'ACC1', 2)")
+    of_successor = west.webhook("https://a.test/new")
+    west.follow(log := log | fills(102))
+    west.merge(east)
+    west.follow(log)
+    assert [west.queue(each) for each in (of_revoked, of_bob, of_successor)] == [
+        [],
+        [1, 100],
+        [102],
+    ]
+    assert list(west.destinations()) == [of_successor]
+
+
+def test_the_release_can_still_open_the_file(sites):
+    with closing(sqlite3.connect(sites[0].path)) as db:
+        assert db.execute("PRAGMA user_version").fetchone() == (len(MIGRATIONS),) == (1,)
+
+
+def test_two_registers_give_each_code_one_meaning(tmp_path):
+    def entry(code, identity):
+        return Entry("FIRM1", code, 20300101, "algorithm", identity)
+
+    paths = [tmp_path / site / "short-codes.db" for site in ("east", "west")]
+    for path, identity in zip(paths, ("OF-ACTIVE", "OF-WAITING"), strict=True):
+        with open_short_codes(path, writes=True) as of_release:
+            of_release.add([entry("5", identity), entry("6", "ERASED"), entry("7", "ERASED")])
+    with (
+        open_short_codes(paths[0], writes=True, is_shared=True) as east,
+        open_short_codes(paths[1], writes=True, is_shared=True) as west,
+    ):
+        east.add([entry("8", "EARLIER")])
+        west.add([entry("8", "LATER")])
+        west.erase("FIRM1", "6")
+        west.erase("FIRM1", "7")
+        east.add([entry("7", "AGAIN")])
+        assert east.merge(west.copy()[1], yields=False) == [("FIRM1", "8")]
+        assert west.merge(east.copy()[1], yields=True) == [("FIRM1", "5")]
+        for register in (east, west):
+            found = {each.code: each.identity for each in register.entries()}
+            assert found == {"5": "OF-ACTIVE", "7": "AGAIN", "8": "LATER"}
+        assert east.copy()[0] == west.copy()[0]
+    assert not any(b"ERASED" in path.read_bytes() for path in tmp_path.glob("*/*"))
+
+
+def test_a_note_is_whole_bounded_and_only_for_its_owner():
+    board, own = NoteBoard(), frozenset({"client-posttrade"})
+    heading = ("codes", "east", 7, (1, 2), 2)
+
+    def ask(*request, certificate=own, exchange="x"):
+        return board.answer((exchange, "posttrade", *request), certificate, "x")
+
+    ask("put", heading, 0, b"sec")
+    assert ask("list") == []
+    ask("put", heading, 1, b"ret")
+    assert ask("list", certificate=frozenset({"client-operator"})) == [heading]
+    assert [ask("get", heading, index, b"") for index in (0, 1)] == [b"sec", b"ret"]
+    other = {"certificate": frozenset({"client-fix-1"})}
+    for request, options, sentence in [
+        (("get", heading, 0, b""), other, "need its certificate"),
+        (("put", heading, 0, b""), other, "need its certificate"),
+        (("list",), {"exchange": "y"}, "does not serve"),
+        (("get", heading, 2, b""), {}, "no such piece"),
+        (("put", heading, 1, b""), {}, "earlier pieces"),
+        (("put", heading, 0, bytes(PIECE_BYTES + 1)), {}, "no room"),
+        (("put", ("codes", "east", 7, (), 10**6), 0, b""), {}, "malformed"),
+    ]:
+        with pytest.raises(ValueError, match=sentence):
+            ask(*request, **options)
