@@ -80,6 +80,9 @@ class Survivor:
     members: tuple[int, ...]
     voters: tuple[int, ...] = ()
     """Those that its log knows to be committed; `members` are those of the first epoch."""
+    time_ns: int = 0
+    """The time of its last entry."""
+    gaps: tuple[tuple[int, int], ...] = ()
 
 
 @contextmanager
@@ -112,10 +115,28 @@ def inspect(service: type[Service], folder: Path) -> Survivor:
         raise RescueError(
             f"{first.file} at byte {first.offset}: {first.what} (`exchange verify {folder}` shows "
             "all problems). Use another survivor. If this is a snapshot and an older one is "
-            "beside it, move the damaged one away and repeat"
+            "beside it, take the damaged one out with `exchange set-aside FILE` and repeat"
         )
+    return replayed(service, folder)
+
+
+def replayed(service: type[Service], folder: Path) -> Survivor:
+    """The same with only the checks of a node's start."""
     try:
-        return _replayed(service, folder, folders)
+        return _replayed(service, folder, NodeFolders(folder, {}))
+    except (JournalError, ValueError, OSError) as error:
+        raise RescueError(f"{folder}: {error}") from error
+
+
+def log_end(folder: Path) -> tuple[int, int]:
+    """The term and the index of the last entry in a node's folder. Raises RescueError."""
+    folders = NodeFolders(folder, {})
+    try:
+        if entries := recover(_DISK, folders.wal).replay.entries:
+            return entries[-1][2], entries[-1][1]
+        snapshots = SnapshotStore(_DISK, folders.snapshots)
+        headers = map(snapshots.header, snapshots.indexes()[-1:])
+        return next(((each.term, each.log_index) for each in headers), (0, 0))
     except (JournalError, ValueError, OSError) as error:
         raise RescueError(f"{folder}: {error}") from error
 
@@ -149,15 +170,23 @@ def _replayed(service: type[Service], folder: Path, folders: NodeFolders) -> Sur
         cluster_id=replica.identity.cluster_id,
         members=replica.identity.members,
         voters=voters,
+        time_ns=replica.last_time_ns,
+        gaps=replica.gaps.rows(),
     )
 
 
 def check_target(target: Path) -> None:
     """Raise RescueError if the target folder, or a partial one, exists."""
     if target.exists():
-        raise RescueError(f"{target}: exists already; nothing is ever overwritten. Move it away")
+        raise RescueError(
+            f"{target}: exists already; nothing is ever overwritten. It may be a better survivor: "
+            f"`exchange set-aside {target.name}` shows what it has, and keeps it"
+        )
     if (partial := partial_of(target)).exists():
-        raise RescueError(f"{partial}: left by a rescue that was interrupted; remove it and repeat")
+        raise RescueError(
+            f"{partial}: left by a rescue that was interrupted, and only a partial copy. Run "
+            f"`exchange set-aside {partial.name}`, and repeat"
+        )
 
 
 def make_member(

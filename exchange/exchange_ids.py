@@ -100,7 +100,7 @@ def exchange_of_gateway(config: Config, name: str) -> str:
     if configured and noted and configured != noted:
         problem = (
             f"{folder} belongs to exchange {noted}, but this is exchange {configured}: put the "
-            "right folder there, or move this one away"
+            f"right folder there, after `exchange set-aside {name}`, which keeps this one"
         )
         raise ConfigError("cluster.id", problem, f'"{noted}"')
     return configured or noted

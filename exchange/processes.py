@@ -112,8 +112,8 @@ def check_no_unfinished_restore(config: Config) -> None:
     """Raise ConfigError if a restore was interrupted."""
     if (path := unfinished_restore(config)).exists():
         problem = (
-            f"{path} was left by an interrupted restore. Move it away, together with all node-* "
-            f"and gateway-* in {config.data_dir}, and restore again"
+            f"{path} was left by an interrupted restore. `exchange reset --for-restore` sets it "
+            "aside with the folders beside it; then restore again"
         )
         raise ConfigError("data_dir", problem, "exchange restore my-backup")
 

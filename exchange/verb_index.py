@@ -23,6 +23,7 @@ GROUPS: Final = {
     "Cluster": "doctor status top trace nodes transfer roll upgrade snapshot hash monitoring",
     "Recovery": (
         "backup backup-key verify restore rescue confirm-restore replay reset bootstrap skip-gap"
+        " set-aside"
     ),
     "Second site": "sites promote lost rejoin",
     "Run one process": "node gateway marketdata posttrade operations witness process healthcheck",
@@ -44,6 +45,7 @@ _MODULES: Final = {
     "backup-key restore reset": "backup",
     "short-codes": "short_codes",
     "skip-gap": "skip_gap",
+    "set-aside": "set_aside",
     "fair-access": "fair_access",
     "confirm-restore": "confirm_restore",
     "help completion": "about",

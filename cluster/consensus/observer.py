@@ -271,9 +271,9 @@ class Observer:
         )
         if term - (own or 0) >= TERM_STEP:
             advice = (
-                "Its term shows a restore or a rescue. If that was intended, move this observer's "
-                "folder, which has the events that were lost, to DATA/aside, and start it with an "
-                "empty one"
+                "Its term shows a restore or a rescue. If that was intended, run "
+                "`exchange set-aside` for this observer's folder, which has the events that were "
+                "lost, and start it again"
             )
         raise SafetyViolation(
             f"entry {index} is committed with term {own} here, and with term {term} on node "

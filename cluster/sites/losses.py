@@ -131,7 +131,8 @@ def read_loss(disk: Disk, folder: Path) -> tuple[Loss, Iterable[LostEvent]] | No
     except OSError as error:
         raise JournalError(f"{path}: cannot be read: {error}") from error
     damaged = JournalError(
-        f"{path}: damaged. Move it to DATA/aside, and start the node, which writes it again"
+        f"{path}: damaged. Run `exchange set-aside {path}`, and start the node, which writes it "
+        "again"
     )
     body = data[:-_CRC_BYTES]
     if not body or crc32c(body).to_bytes(_CRC_BYTES, "little") != data[-_CRC_BYTES:]:

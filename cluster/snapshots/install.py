@@ -83,7 +83,7 @@ def encode_marker(index: int, files: list[OfferedFile]) -> bytes:
 def _decode_marker(data: bytes, path: Path) -> tuple[int, list[OfferedFile]]:
     if len(data) < 4 or checked(data[4:]) != data:
         raise JournalError(
-            f"{path}: damaged; remove the folder {path.parent} and start the node again: "
+            f"{path}: damaged; run `exchange set-aside {path.parent}` and start the node again: "
             "it fetches the snapshot again"
         )
     index, files = unpack(data[4:])

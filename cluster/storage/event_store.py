@@ -113,8 +113,9 @@ class EventStore:
             )
         except OSError as error:
             raise EventStoreError(
-                f"{directory}: cannot be opened: {error}. Repair the folder or move it away: the "
-                "node then starts without these events, which other nodes still have"
+                f"{directory}: cannot be opened: {error}. Repair the folder, or run "
+                f"`exchange set-aside {directory}`: the node then starts without these events. "
+                "`exchange events range` shows whether other nodes still have them"
             ) from error
 
     @property

@@ -51,8 +51,8 @@ def find_marker(disk: Disk, directory: Path) -> Marker | None:
     except OSError as error:
         raise JournalError(f"{path}: cannot be read: {error}") from error
     damaged = JournalError(
-        f"{path}: damaged. The other nodes hold the data: while all of them are up, move the "
-        "folder away and start this node with an empty one"
+        f"{path}: damaged. If the other nodes hold the data, and while all of them are up, run "
+        f"`exchange set-aside {directory.parent}` and start this node again"
     )
     if len(data) < _HEAD.size or data[: len(_MAGIC)] != _MAGIC:
         raise damaged

@@ -145,7 +145,7 @@ def make_backup(
     if partial.exists():
         raise BackupError(
             f"{partial}: another backup is running or was interrupted. If none is running, "
-            "remove it"
+            "remove it, which loses nothing: it is an unfinished copy"
         )
     chosen, status = system.run(_choose_node(config, node_id, included)) if has_node else (0, {})
     try:
@@ -366,7 +366,7 @@ class _Copier:
             except Unusable as error:
                 raise BackupError(
                     f"{name} {error}: it is of another history. `exchange status` shows what its "
-                    "process needs. Move its folder away, or leave its part out"
+                    "process needs. Leave its part out, or run `exchange set-aside` for it"
                 ) from error
         for source, path, name, form in self._of_processes(Backup.DATABASE_CUT_BACK):
             is_current = path.name == file_name(manifest.feed_session)

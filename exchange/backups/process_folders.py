@@ -266,7 +266,10 @@ def check_processes(
         if process_of(name) in configured and running_pid(config, process_of(name)):
             raise BackupError(f"{process_of(name)}: still running. Stop it first")
         if not _is_replaced(name) and folder.exists():
-            raise BackupError(f"{folder}: already exists and is not overwritten. Move it away")
+            raise BackupError(
+                f"{folder}: already exists and is not overwritten. `exchange set-aside {name}` "
+                "shows what it has, and keeps it"
+            )
 
 
 def restore_processes(
@@ -334,8 +337,8 @@ def folders_ahead(data: Path, event_seq: int) -> Iterator[str]:
                     found.setdefault(name, f"has an unusable file, {path.name} ({error})")
     for name, finding in sorted(found.items()):
         yield (
-            f"{data / name} {finding}. Move it away. `exchange restore BACKUP --process {name}` "
-            "brings back its history."
+            f"{data / name} {finding}. Run `exchange set-aside {name}`, which keeps it. "
+            f"`exchange restore BACKUP --process {name}` brings back its history."
         )
 
 
@@ -351,15 +354,19 @@ def to_be_reset(data: Path, *, for_restore: bool = False) -> list[Path]:
     return [path for path in paths if not (for_restore and path.name == _SHORT_CODES)]
 
 
-def set_aside(data: Path, paths: Iterable[Path]) -> Path:
-    """Move entries of a data folder into a new folder below DATA/aside, and return that. Raises
-    OSError."""
+def set_aside(data: Path, paths: Iterable[Path], *, keeps_folders: bool = False) -> Path:
+    """Move entries of a data folder into a new folder below DATA/aside, and return that. With
+    `keeps_folders`, each has the same path there as below DATA. Raises OSError."""
     now = time.strftime("%Y%m%dT%H%M%SZ", time.gmtime(system.time()))
     names = (f"{now}-{number}" if number > 1 else now for number in count(1))
     folder = next(data / ASIDE / name for name in names if not (data / ASIDE / name).exists())
     _DISK.make_directory(folder)
+    changed = {folder, data}
     for path in paths:
-        _DISK.rename(path, folder / path.name)
-    for each in (folder, data):
+        target = folder / (path.relative_to(data) if keeps_folders else path.name)
+        _DISK.make_directory(target.parent)
+        _DISK.rename(path, target)
+        changed |= {path.parent, target.parent}
+    for each in sorted(changed):
         _DISK.sync_directory(each)
     return folder

@@ -70,14 +70,17 @@ def check_target(config: Config, node_ids: Iterable[int], *, with_gateways: bool
     staging = unfinished_restore(config)
     if staging.exists():
         raise BackupError(
-            f"{staging}: left by an interrupted restore. Move it away, together with all node-* "
-            f"and gateway-* in {config.data_dir}, and repeat"
+            f"{staging}: left by an interrupted restore. `exchange reset --for-restore` sets it "
+            "aside with the folders beside it; then repeat"
         )
     folders = [config.data_dir / f"node-{node_id}" for node_id in node_ids]
     folders += sorted(config.data_dir.glob(GATEWAYS)) if with_gateways else []
     for path in folders:
         if path.exists() and (not path.is_dir() or any(path.iterdir())):
-            raise BackupError(f"{path}: already exists and is not overwritten. Move it away")
+            raise BackupError(
+                f"{path}: already exists and is not overwritten. `exchange reset --for-restore` "
+                "shows what the folders have, and sets them aside"
+            )
 
 
 def restored_identity(config: Config, manifest: Manifest, *, as_copy: bool) -> Identity:

@@ -151,6 +151,7 @@ def backup_key(path: Path) -> None:
     is_flag=True,
     help="Create another exchange, with the cluster.id and feed_session of exchange.toml.",
 )
+@click.option("--force", is_flag=True, help="Restore although the witness sees the exchange run.")
 @options.yes_option
 def restore_backup(
     config: Config,
@@ -160,12 +161,13 @@ def restore_backup(
     process: tuple[str, ...],
     key: Path | None,
     as_copy: bool,
+    force: bool,
     yes: bool,
     **moment: Any,
 ) -> None:
     """Restore an exchange from a backup.
 
-    DIR is a backup. Stop every process, and move the old folders away with
+    DIR is a backup. Stop every process, and set the old folders aside with
     `exchange reset --for-restore`: nothing is overwritten. Everything after the backup is lost,
     also revocations, kill switches and lowered limits. exchange.toml sets the number of nodes,
     which may differ from the backup's. Read "Restore a backup" in docs/runbooks.md first.
@@ -207,6 +209,8 @@ def restore_backup(
         click.echo("\n".join(lines), err=wants_json())
         folder, manifest = source.folder, source.manifest
         outside = announce_takeover(config, as_copy=as_copy)
+        if not as_copy:
+            _announce_loss(config, manifest, reads_archive=wish is None, force=force)
         for path, text in manifest.lacks() if gateways else ():
             say(f"{path} {text}")
         question = f"Create {joined(names)} of exchange {identity.cluster_id} in {config.data_dir}?"
@@ -215,6 +219,23 @@ def restore_backup(
     made = {"made": names, "term": term, "exchange_id": identity.cluster_id} | source.facts
     done = f"created {joined(names)}, starting in term {term}"
     report(manifest.facts() | made | outside | undone_facts(*undone), done, *source.after)
+
+
+def _announce_loss(config: Config, manifest: Manifest, *, reads_archive: bool, force: bool) -> None:
+    from exchange.backups.later_history import lost_by_restore, told_by_witness
+    from exchange.records.archive_location import open_archive
+
+    told, is_running = told_by_witness(config, manifest.exchange_id, manifest.event_seq)
+    lost = lost_by_restore(
+        config, manifest, lambda: open_archive(config) if reads_archive else None
+    )
+    for line in (*lost, *told):
+        click.echo(line, err=wants_json())
+    if is_running and not force:
+        raise Failed(
+            "nothing was created: two histories of one exchange would run. Stop the other one, or "
+            "use --as-copy for a rehearsal. If it cannot be stopped, repeat with --force"
+        )
 
 
 def _restore_processes(
@@ -259,6 +280,7 @@ def reset(config: Config, for_restore: bool, yes: bool) -> None:
     Moves the folders of all processes on this machine, and the keys of logins, into a new folder
     below DATA/aside. Nothing is deleted. Read "Reset the exchange" in docs/runbooks.md first.
     """
+    from exchange.backups.later_history import extent_of_reset
     from exchange.backups.process_folders import set_aside, to_be_reset
     from exchange.backups.restore import running_processes
 
@@ -269,6 +291,9 @@ def reset(config: Config, for_restore: bool, yes: bool) -> None:
     if not paths:
         report({"moved": [], "to": None}, f"{config.data_dir} has no data of an exchange")
         return
+    extent = extent_of_reset(paths)
+    if not (yes and wants_json()):
+        click.echo(extent, err=wants_json())
     question = f"The exchange loses ALL orders, accounts and history. Set {joined(names)} aside?"
     confirm(yes, question, "nothing was moved")
     try:
@@ -278,4 +303,4 @@ def reset(config: Config, for_restore: bool, yes: bool) -> None:
     lines = [f"moved {joined(names)} to {folder}"]
     if unsaved := [name for name in names if name in ("history", "store", "surveillance")]:
         lines.append(f"if a backup without a ledger is restored next, move {joined(unsaved)} back")
-    report({"moved": names, "to": str(folder)}, *lines)
+    report({"moved": names, "to": str(folder), "history": extent}, *lines)

@@ -155,8 +155,11 @@ async def _take_snapshots(config: Config, nodes: list[int], check: bool) -> list
 @click.argument("folder", metavar="DIR", type=FOLDER)
 @click.option("--as", "node_id", type=int, required=True, help="The node that the copy becomes.")
 @click.option("--to", type=PATH, help="Folder to create.  [default: node-N in the data folder]")
+@click.option("--force", is_flag=True, help="Rescue although a later history is in sight.")
 @yes_option
-def rescue(config: Config, folder: Path, node_id: int, to: Path | None, yes: bool) -> None:
+def rescue(
+    config: Config, folder: Path, node_id: int, to: Path | None, force: bool, yes: bool
+) -> None:
     """Create another node from a surviving node's folder.
 
     Use it when a majority of the disks is destroyed. DIR is the folder of a surviving, stopped
@@ -165,6 +168,7 @@ def rescue(config: Config, folder: Path, node_id: int, to: Path | None, yes: boo
     permanently" in docs/runbooks.md first.
     """
     from cluster.rescue import RescueError, check_target, inspect, make_member, stopped
+    from exchange.backups.later_history import better_than, told_by_witness
     from exchange.backups.process_folders import folders_ahead, is_rescued
     from exchange.service.replicated import ExchangeService
 
@@ -182,12 +186,21 @@ def rescue(config: Config, folder: Path, node_id: int, to: Path | None, yes: boo
             click.echo(line, err=wants_json())
         for line in folders_ahead(config.data_dir, survivor.committed_event_seq):
             click.echo(line, err=wants_json())
-        outside = announce_takeover(config)
+        outside, better = announce_takeover(config), list(better_than(config, survivor))
+        told, is_running = told_by_witness(config, survivor.cluster_id, survivor.event_seq)
+        for line in (*better, *told):
+            click.echo(line, err=wants_json())
+        if (better or is_running) and not force:
+            raise Failed(
+                "nothing was created: this rescue would end that later history for good. Rescue "
+                "from the best survivor, promote the other site, or let the exchange run. To lose "
+                "those events all the same, repeat with --force"
+            )
         confirm(yes, f"Create node {node_id} from it in {target}?", "nothing was created")
         term = make_member(ExchangeService, survivor, node_id, target, is_rescued)
     made = {"gateway_event_seq": passed, "made": str(target), "as": node_id, "made_term": term}
     facts = asdict(survivor) | made | undone_facts(*_UNDONE) | outside
-    del facts["voters"]
+    del facts["voters"], facts["gaps"]
     report(facts, f"created {target}: node {node_id}, starting in term {term}")
 
 
@@ -221,9 +234,9 @@ def _advice_on_gateway(survivor: Survivor, passed: int | None) -> str:
         return f"{start}: all reports that it sent are in the log. Keep its folder."
     if passed <= survivor.event_seq:
         unsure = "The log has as many events, but the last ones may differ"
-        return f"{start}. {unsure}: move the gateway's folder away."
+        return f"{start}. {unsure}: keep its folder with `exchange set-aside`."
     lost = f"{passed - survivor.event_seq} events that may have been reported to clients are LOST"
-    return f"{start}: {lost}. Move the gateway's folder away."
+    return f"{start}: {lost}. Keep its folder with `exchange set-aside`."
 
 
 def _last_events(folder: Path) -> Iterator[int]:
@@ -243,4 +256,5 @@ def _last_events(folder: Path) -> Iterator[int]:
                 store.close()
                 yield store.last_event_seq
         except OSError as error:
-            raise Failed(f"{folder} cannot be read: {error}. Move it away and repeat") from error
+            remedy = f"Run `exchange set-aside {folder.name}`, which keeps it, and repeat"
+            raise Failed(f"{folder} cannot be read: {error}. {remedy}") from error

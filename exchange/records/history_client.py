@@ -64,7 +64,7 @@ async def download(address: Address, name: str, folder: Path) -> dict[str, Any]:
             part.unlink()
             raise HistoryError(
                 f"{name} does not have its checksum. Download it again. If that fails too, delete "
-                "it below DATA/history/files, so that it is written again"
+                "it below DATA/history/files. That loses nothing: it is written again"
             )
         part.replace(path)
     (folder / f"{name}.sha256").write_text(f"{sha256}  {name}\n")

@@ -77,8 +77,9 @@ class Journal:
             raise OSError(str(error)) from error
         except sqlite3.DatabaseError as error:
             raise OSError(
-                f"{path} cannot be read ({error}). Move it away: the gateway then reads the events "
-                "that the nodes still keep"
+                f"{path} cannot be read ({error}). After `exchange set-aside {path.parent.name}` "
+                "the gateway has only the events that the nodes still keep. "
+                f"`exchange restore BACKUP --process {path.parent.name}` brings back the rest"
             ) from error
         self._readers = Readers(path)
         self._on_loop = open_database(path)

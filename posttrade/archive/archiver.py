@@ -168,7 +168,8 @@ class Archiver:
             if noted_location == location and number not in numbers:
                 raise Unavailable(
                     f"{location} had {number} parts, and now lacks part {number}. Mount or restore "
-                    f"it. To continue without those parts, delete {self._noted}"
+                    "it. Otherwise the events of those parts that the nodes have deleted are lost. "
+                    f"To accept that, stop this process and run `exchange set-aside {self._noted}`"
                 )
 
     def _note_part(self, location: str, part: Manifest) -> None:

@@ -96,7 +96,8 @@ class Signer:
             return PrivateKey.parse(path.read_text())
         except ValueError as error:
             raise OSError(
-                f"{path} is damaged. Put a copy there, or remove it and publish the node's new key"
+                f"{path} is damaged. Put a copy there, or run `exchange set-aside {path}` and "
+                "publish the node's new key"
             ) from error
 
     def _open(self, situation: Situation, tree: Tree) -> OwnTree:

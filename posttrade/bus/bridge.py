@@ -23,7 +23,7 @@ from posttrade.takeover import LaterEvents, Takeover
 if TYPE_CHECKING:
     from posttrade.bus.broker import Broker
 
-_OTHER_TOPICS = "set another kafka.topic_prefix, or delete all five topics"
+_OTHER_TOPICS = "set another kafka.topic_prefix; these topics then keep their records"
 
 logger = logging.getLogger(__name__)
 
@@ -128,7 +128,8 @@ class Bridge(Consumer):
         except ValueError as error:
             raise Unavailable(
                 f"the last record of {prefix}.position {error}: upgrade this process, or else "
-                "delete that topic (docs/kafka.md, Lost position)"
+                "delete that topic, which loses nothing but the position (docs/kafka.md, Lost "
+                "position)"
             ) from None
         self._check_exchange(stored.exchange_id, history)
         if self._has_written and stored.bridge != self._id:

@@ -68,8 +68,9 @@ def explained(path: Path) -> Iterator[None]:
     except (sqlite3.Error, zlib.error) as error:
         if isinstance(error, zlib.error) or is_damage(error):
             raise Unavailable(
-                f"{path} is damaged ({error}). Stop the post-trade process and move the folder "
-                f"{path.parent} away: it is rebuilt from the events that are still kept"
+                f"{path} is damaged ({error}). Stop the post-trade process and run "
+                "`exchange set-aside history`. Only the days that the nodes or the archive have "
+                "are then recorded again; `exchange restore BACKUP --process history` has the rest"
             ) from error
         raise Unavailable(f"{path} cannot be used ({error}): check its disk") from error
 

@@ -182,7 +182,8 @@ class Database:
             return str(error)
         if is_damage(error):
             return (
-                f"{self._path} is damaged ({error}). Stop the post-trade process, move the folder "
-                "away, and run `exchange restore BACKUP --process notifications`"
+                f"{self._path} is damaged ({error}). Stop the post-trade process, and run "
+                "`exchange set-aside notifications` and `exchange restore BACKUP --process "
+                "notifications`. Members lose the changes since that backup"
             )
         return f"{self._path} cannot be written ({error}): check its disk and its permissions"

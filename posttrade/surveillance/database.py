@@ -52,8 +52,8 @@ CREATE TABLE gaps (
 )
 
 REBUILD: Final = (
-    "Stop the post-trade process and move the folder {folder} away. The next start raises the "
-    "alerts of all events that the nodes and the archive have"
+    "Stop the post-trade process and run `exchange set-aside {folder}`. The next start raises "
+    "only the alerts of all events that the nodes and the archive have"
 )
 
 

@@ -177,7 +177,7 @@ def gateway(data: Path, *, progress: int, reported: int) -> None:
     ("passed", "sentence"),
     [
         (STORY.next_event_seqs[COMMITTED] - 1, "Keep its folder"),
-        (STORY.next_event_seqs[ENTRIES] - 1, "may differ: move the gateway's folder"),
+        (STORY.next_event_seqs[ENTRIES] - 1, "may differ: keep its folder with"),
         (
             STORY.next_event_seqs[ENTRIES] + 6,
             "7 events that may have been reported to clients are LOST",

@@ -139,6 +139,7 @@ async def test_a_rehearsal_changes_nothing_and_a_confirmation_holds_for_one_rest
             async with rehearsal(lab, backup) as printed:
                 for words in ("--as-copy", str(lab.config.archive.folder), member.url):
                     assert words in printed
+                assert f"has {last - kept} later events" in printed
                 assert ("PostgreSQL" in printed) == ("store" in parts)
                 problems = await waiting(lab, parts)
                 found = f"has {last - kept} events after event {kept} of 2027-03-01 15:00:"
@@ -171,7 +172,16 @@ async def test_a_rehearsal_changes_nothing_and_a_confirmation_holds_for_one_rest
 
 
 @embedded
-@pytest.mark.parametrize("slip", ["at the close", "archive behind", "confirmed by mistake"])
+@pytest.mark.parametrize(
+    "slip",
+    [
+        "at the close",
+        *(
+            pytest.param(one, marks=pytest.mark.long)
+            for one in ("archive behind", "confirmed by mistake")
+        ),
+    ],
+)
 async def test_the_real_exchange_takes_its_destinations_back(tmp_path, outside, slip):
     (keys, parts), backup = outside, tmp_path / "backup"
     async with archive_lab(tmp_path / "x", keys) as lab:
@@ -213,6 +223,7 @@ async def test_the_real_exchange_takes_its_destinations_back(tmp_path, outside, 
 
 
 @embedded
+@pytest.mark.long
 async def test_after_a_rescue_only_an_operator_confirms(tmp_path):
     async with archive_lab(tmp_path / "x", ARCHIVE, tls=True) as lab:
         data = lab.config.data_dir

@@ -258,3 +258,25 @@ async def test_a_hand_over_needs_the_witness_and_a_reset_includes_it(tmp_path, n
             await place.spawn_all()
             await asyncio.sleep(2)
         await until_ready(east, west)
+
+
+@pytest.mark.long
+async def test_a_restore_or_a_rescue_needs_force_while_the_other_site_runs(tmp_path, net):
+    async with sites(tmp_path, net) as (east, west, _):
+        backup, data = str(tmp_path / "backup"), east.config.data_dir
+        await run(east, "backup", backup)
+        await east.destroy()
+        await run(west, "promote", "--yes")
+        await act(west)
+        rescue = "rescue", str(data / "node-1"), "--as", "2", "--to", str(tmp_path / "new"), "--yes"
+        assert "Node 4 answers, and has" in await run(east, *rescue, code=1)
+        net.cut(SITES_APART)
+        assert "STILL RUNS: site west" in await run(east, *rescue, code=1)
+        await run(east, "reset", "--yes")
+        restore = "restore", backup, "--node", "1", "--yes"
+        assert "STILL RUNS: site west" in await run(east, *restore, code=1)
+        assert not (data / "node-1").exists()
+        await run(east, *restore, "--force")
+        await run(east, "reset", "--yes")
+        await west.destroy()
+        assert "The witness knows event" in await run(east, *restore)

@@ -130,6 +130,14 @@ class Numbering(NamedTuple):
     has_moved: bool = False
 
 
+def _start_again(path: Path) -> str:
+    return (
+        f"`exchange set-aside {path} {path.with_name('progress')}` resets the session. The client "
+        "then cannot request its earlier messages, and must log on with ResetSeqNumFlag(141)=Y. "
+        "Without the second file it would also lose the reports that wait for it"
+    )
+
+
 class SessionStore:
     """The durable state of one session. Appended records go to the file with flush().
 
@@ -193,7 +201,7 @@ class SessionStore:
         """Take the whole state from the file."""
         header = os.pread(self._file, FIRST_RECORD_AT, 0)
         if len(header) < FIRST_RECORD_AT or not header.startswith(_MAGIC):
-            raise StoreError(f"{self.path} is not a FIX session store; move it away")
+            raise StoreError(f"{self.path} is not a FIX session store; {_start_again(self.path)}")
         _, version, _, resets, event_seq_at_reset = _HEADER.unpack_from(header)
         if not _FIRST_VERSION <= version <= FORMAT_VERSION:
             raise StoreError(
@@ -201,7 +209,7 @@ class SessionStore:
                 f" to {FORMAT_VERSION}; run the program that wrote it"
             )
         if _U32.unpack_from(header, _HEADER.size)[0] != crc32c(header[: _HEADER.size]):
-            raise StoreError(f"{self.path}: the header is damaged; move the file away")
+            raise StoreError(f"{self.path}: the header is damaged; {_start_again(self.path)}")
         self.resets: int = resets
         self.last_event_seq: int = event_seq_at_reset
         self.next_out = self._first_seq = 1
@@ -218,9 +226,8 @@ class SessionStore:
             has_rest = self.size < len(data)
             if has_rest and not is_torn(data, self.size):
                 raise StoreError(
-                    f"{self.path}: the record at byte {self.size} is damaged; move the file away "
-                    "to reset the session (the client must then log on with ResetSeqNumFlag(141)=Y)"
-                    ". Move `progress` away too, or the client loses the reports that wait for it"
+                    f"{self.path}: the record at byte {self.size} is damaged; "
+                    f"{_start_again(self.path)}"
                 )
         self.highest_answered: int = max(self.answered, default=0)
         self._closed = ClosedFiles(self.path, resets, self._first_seq, sync=self._sync)
@@ -561,7 +568,10 @@ class ProgressFile:
             write_file(path, _PROGRESS_HEADER.pack(_PROGRESS_MAGIC, _PROGRESS_VERSION, 0, 0))
         data = path.read_bytes()
         if len(data) < _PROGRESS_HEADER.size or not data.startswith(_PROGRESS_MAGIC):
-            raise StoreError(f"{path} is not a progress file; remove it to read the day again")
+            raise StoreError(
+                f"{path} is not a progress file; after `exchange set-aside {path}` the gateway "
+                "reads the day again"
+            )
         version = _PROGRESS_HEADER.unpack_from(data)[1]
         if version != _PROGRESS_VERSION:
             raise StoreError(
