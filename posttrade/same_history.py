@@ -17,6 +17,10 @@ from posttrade.consumer import Unavailable
 
 _COMPARED_EVENTS: Final = 200
 """A reader does not get every event, so the check looks at several."""
+UNLESS_RESET: Final = (
+    "Without a reset the NODES may be the wrong ones: see docs/runbooks.md, The voters have "
+    "another history. After one, `exchange store rebuild --force` sets all its rows aside"
+)
 AFTER_A_JUMP: Final = 10**13
 """Event numbers above this one come from the jump of a restore (cluster/gaps.py)."""
 
@@ -44,8 +48,7 @@ def of_a_copy(destination: object) -> Unavailable:
 def foreign_store(store: object, cause: str = "") -> Unavailable:
     return Unavailable(
         f"{store} has events that this exchange never had, as after `exchange reset`"
-        f"{cause and f' ({cause})'}. Copy what you need of it, and run `exchange store rebuild "
-        "--force`"
+        f"{cause and f' ({cause})'}. {UNLESS_RESET}"
     )
 
 

@@ -31,7 +31,8 @@ def saved_position(database: Database) -> LedgerPosition | None:
     if row[0] != schema.VERSION:
         raise Unavailable(
             f"the ledger in {database.location} has version {row[0]}, and this program knows "
-            f"{schema.VERSION}: update the program, or run `exchange clearing rebuild --force`"
+            f"{schema.VERSION}: update the program. `exchange clearing rebuild --force` would "
+            "set it aside, and lose all that the nodes and the archive cannot give again"
         )
     return LedgerPosition(*row)
 

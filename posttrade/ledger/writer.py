@@ -21,6 +21,7 @@ from posttrade.consumer import SkippingConsumer, Unavailable
 from posttrade.ledger import gaps, reading, saving
 from posttrade.ledger.schema import PAGE_TRANSFERS, LedgerPosition
 from posttrade.missed import Missed
+from posttrade.same_history import UNLESS_RESET
 from posttrade.store import lost_rows, upkeep
 from posttrade.store.connect import connect, read_store
 from posttrade.store.database import Database, Location, StoreState
@@ -277,8 +278,7 @@ class LedgerWriter(SkippingConsumer):
         else:
             raise Unavailable(
                 f"the ledger in {self._location} has events that this exchange never had, as "
-                f"after `exchange reset` ({sentence}). Copy what you need of it, and run "
-                "`exchange store rebuild --force`"
+                f"after `exchange reset` ({sentence}). {UNLESS_RESET}"
             )
         if takeover and (is_of_copy or self._location.postgres):
             name = f"the ledger in {self._location}"

@@ -165,7 +165,11 @@ class Sqlite(Database):
             code = getattr(error, "sqlite_errorcode", 0) & 0xFF
             remedy = "check the file's permissions and its disk"
             if code in _DAMAGED:
-                remedy = "run `exchange store rebuild --force`"
+                remedy = (
+                    "`exchange restore BACKUP --process store` brings back a copy. Without one, "
+                    "`exchange store rebuild --force` sets the file aside, and loses all that the "
+                    "nodes and the archive cannot give again"
+                )
             elif code == sqlite3.SQLITE_FULL:
                 remedy = "free disk space, or remove old days with `exchange store prune`"
             elif code == sqlite3.SQLITE_BUSY:

@@ -44,6 +44,8 @@ def messages(path):
 
 def is_harmful(text):
     text = " ".join(text.split())
+    if "rebuild --force`" in text and "aside" not in text:
+        return True
     return bool(_BY_HAND.search(text)) and not _SAYS_WHAT_IS_LOST.search(text)
 
 
@@ -54,6 +56,7 @@ def is_harmful(text):
         "Move this observer's folder away, and start it with an empty one",
         "damaged; remove the folder {} and start the node again",
         "set another kafka.topic_prefix, or delete all five topics",
+        "update the program, or run `exchange store rebuild --force`",
         "To continue without those parts, delete {}",
         "Otherwise move `DATA/node-2`\n   away",
     ],
