@@ -15,7 +15,7 @@ from exchange.config.keys import toml_text
 from exchange.config.process_table import NODE
 from exchange.config.text import default_text
 from exchange.monitoring.files import File, Setup, files, watched
-from exchange.new_folder import RETENTIONS, new_config
+from exchange.new_folder import RETENTIONS, WITH_ARCHIVE, new_config
 
 PATH: Final = Path(__file__).with_name("exchange.toml")
 MONITORING: Final = PATH.with_name("monitoring")
@@ -31,6 +31,8 @@ _HEADER: Final = """\
 """
 _VALUES: Final[dict[str, Any]] = {
     **RETENTIONS,
+    **WITH_ARCHIVE,
+    "archive.folder": "/archive",
     "data_dir": "/data",
     "allow_plaintext_on_network": True,
     "tls.authority": "tls/ca.pem",

@@ -44,8 +44,11 @@ _FIX_PASSWORD_LENGTH: Final = 20
 RETENTIONS: Final[dict[str, object]] = {
     "fix.kept_days": 30,
     "marketdata.intraday_candle_days": 400,
+    "store.holds_events": True,
 }
-"""Written into a new file. Without such a key, a file keeps all that its release kept."""
+"""Written into a new file. Without such a key, a file keeps what its release kept."""
+WITH_ARCHIVE: Final[dict[str, object]] = {"archive.folder": "archive", "store.kept_days": 400}
+"""What `exchange init` adds. The store may forget old days, because the archive has them."""
 
 
 def new_config(*, with_pages: bool, with_prices: bool = False) -> Config:

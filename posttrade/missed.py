@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import sqlite3
 from collections.abc import Iterable, Sequence
 from datetime import UTC, datetime, tzinfo
 from typing import Final, NamedTuple
@@ -39,3 +40,19 @@ def touching(
 ) -> list[Missed]:
     """Those rows with the fields of Missed that touch a period."""
     return [each for each in map(Missed._make, rows) if each.touches(from_ns, to_ns)]
+
+
+def prepare_marks(db: sqlite3.Connection) -> None:
+    """Give a file the table `gaps`. It needs no new version, so the previous release can still open
+    the file."""
+    db.execute(
+        "CREATE TABLE IF NOT EXISTS gaps (event_seq INTEGER PRIMARY KEY, "
+        "first_event_seq INTEGER NOT NULL, from_ns INTEGER NOT NULL, to_ns INTEGER NOT NULL)"
+    )
+
+
+def marks_in(db: sqlite3.Connection, from_ns: int, to_ns: int) -> list[Missed]:
+    """The marks in such a file that touch a period."""
+    if db.execute("SELECT 1 FROM sqlite_master WHERE name = 'gaps'").fetchone() is None:
+        return []
+    return touching(db.execute("SELECT * FROM gaps ORDER BY event_seq"), from_ns, to_ns)

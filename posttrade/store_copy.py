@@ -20,7 +20,7 @@ from posttrade.ledger import schema as ledger
 from posttrade.store import upkeep
 from posttrade.store.connect import NoStore, connect
 from posttrade.store.database import LOADING, Database, Location, Row, StoreState
-from posttrade.store.schema import MIGRATIONS, STORE, TABLES, VERSION, Table
+from posttrade.store.schema import GAPS, MIGRATIONS, STORE, TABLES, VERSION, Table, create_table
 from posttrade.store.views import views
 
 _ROWS_PER_COMMIT: Final = 100_000
@@ -65,6 +65,7 @@ def save(location: Location, path: Path) -> None:
 def _creation(target: Database, state: StoreState, has_ledger: bool) -> Iterator[str]:
     for migration in MIGRATIONS[: state.version]:
         yield from migration(target.dialect)
+    yield from create_table(GAPS, target.dialect)
     if state.version == VERSION:  # else the writer creates them when it updates the schema
         yield from (f"CREATE VIEW {name} AS {sql}" for name, sql in views(target.dialect).items())
     if has_ledger:

@@ -387,6 +387,11 @@ class _Copier:
         if behind := {name: at for name, at in self._resumes.items() if 0 < at < first - 1}:
             manifest = dataclasses.replace(manifest, behind=behind)
             self.damaged += [f"{at} {text}" for at, text in manifest.lacks() if at in behind]
+        if first > 1 and STORE_FILE in self._files and not config.archive.is_configured:
+            self.notes.append(
+                f"the store is the only copy of the orders and trades before event {first}, "
+                "because no archive is configured: keep this backup on another disk"
+            )
         (scratch / FILE_NAME).write_bytes(manifest.encode())
         self._container.move(scratch / FILE_NAME, FILE_NAME)
         return manifest

@@ -354,12 +354,36 @@ def to_be_reset(data: Path, *, for_restore: bool = False) -> list[Path]:
     return [path for path in paths if not (for_restore and path.name == _SHORT_CODES)]
 
 
+def has_own_folder(config: Config) -> bool:
+    """Whether the archive is beside exchange.toml. Another machine may write any other one."""
+    folder, source = config.archive.folder, config.source
+    return bool(folder and source and folder.resolve().parent == source.resolve().parent)
+
+
+def own_archive(config: Config) -> Path | None:
+    """Such an archive, unless it is empty."""
+    folder = config.archive.folder
+    return folder if folder and has_own_folder(config) and any(folder.glob("*/*")) else None
+
+
+def set_archive_aside(folder: Path) -> Path:
+    """Rename an archive, and return it. It stays outside the data folder. Raises OSError."""
+    target = _unused(folder.parent, f"{folder.name}-")
+    _DISK.rename(folder, target)
+    _DISK.sync_directory(folder.parent)
+    return target
+
+
+def _unused(parent: Path, prefix: str = "") -> Path:
+    now = prefix + time.strftime("%Y%m%dT%H%M%SZ", time.gmtime(system.time()))
+    names = (f"{now}-{number}" if number > 1 else now for number in count(1))
+    return next(parent / name for name in names if not (parent / name).exists())
+
+
 def set_aside(data: Path, paths: Iterable[Path], *, keeps_folders: bool = False) -> Path:
     """Move entries of a data folder into a new folder below DATA/aside, and return that. With
     `keeps_folders`, each has the same path there as below DATA. Raises OSError."""
-    now = time.strftime("%Y%m%dT%H%M%SZ", time.gmtime(system.time()))
-    names = (f"{now}-{number}" if number > 1 else now for number in count(1))
-    folder = next(data / ASIDE / name for name in names if not (data / ASIDE / name).exists())
+    folder = _unused(data / ASIDE)
     _DISK.make_directory(folder)
     changed = {folder, data}
     for path in paths:

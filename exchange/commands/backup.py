@@ -278,29 +278,43 @@ def reset(config: Config, for_restore: bool, yes: bool) -> None:
     """Set all data aside, so the exchange starts empty.
 
     Moves the folders of all processes on this machine, and the keys of logins, into a new folder
-    below DATA/aside. Nothing is deleted. Read "Reset the exchange" in docs/runbooks.md first.
+    below DATA/aside. An archive beside exchange.toml gets a new name. Nothing is deleted. Read
+    "Reset the exchange" in docs/runbooks.md first.
     """
     from exchange.backups.later_history import extent_of_reset
-    from exchange.backups.process_folders import set_aside, to_be_reset
+    from exchange.backups.process_folders import (
+        has_own_folder,
+        own_archive,
+        set_archive_aside,
+        set_aside,
+        to_be_reset,
+    )
     from exchange.backups.restore import running_processes
 
     if running := running_processes(config):
         raise Failed(f"{joined(running)}: still running. Stop every process first")
     paths = to_be_reset(config.data_dir, for_restore=for_restore)
     names = [path.name for path in paths]
-    if not paths:
+    archive = None if for_restore else own_archive(config)
+    if not (paths or archive):
         report({"moved": [], "to": None}, f"{config.data_dir} has no data of an exchange")
         return
     extent = extent_of_reset(paths)
     if not (yes and wants_json()):
         click.echo(extent, err=wants_json())
-    question = f"The exchange loses ALL orders, accounts and history. Set {joined(names)} aside?"
+    what = joined([*names, *[f"the archive {archive}"] * bool(archive)])
+    question = f"The exchange loses ALL orders, accounts and history. Set {what} aside?"
     confirm(yes, question, "nothing was moved")
     try:
-        folder = set_aside(config.data_dir, paths)
+        folder = str(set_aside(config.data_dir, paths)) if paths else None
+        renamed = str(set_archive_aside(archive)) if archive else None
     except OSError as error:
         raise Failed(f"the reset is not complete: {error}. Repeat it before any start") from error
-    lines = [f"moved {joined(names)} to {folder}"]
+    lines = [f"moved {joined(names)} to {folder}"] * bool(paths)
+    if renamed:
+        lines.append(f"the old archive is now {renamed}, and the next start creates a new one")
+    elif config.archive.is_configured and not (for_restore or has_own_folder(config)):
+        lines.append("the archive keeps the old history: name a new place in [archive]")
     if unsaved := [name for name in names if name in ("history", "store", "surveillance")]:
         lines.append(f"if a backup without a ledger is restored next, move {joined(unsaved)} back")
-    report({"moved": names, "to": str(folder), "history": extent}, *lines)
+    report({"moved": names, "to": folder, "history": extent, "archive": renamed}, *lines)

@@ -31,7 +31,7 @@ from exchange.config.file import Config, load
 from exchange.config.keys import ConfigError
 from exchange.http_client import aliases_in, leader_of, node_statuses, without_aliases
 from exchange.output import Table, joined, report, time_text
-from exchange.records.posttrade_status import post_trade_lines, post_trade_status
+from exchange.records.posttrade_status import only_copy, post_trade_lines, post_trade_status
 from exchange.traders_status import read_status, status_line
 from oms.price import format_price
 
@@ -84,6 +84,8 @@ def status(config: Config) -> int:
             lines.append(f"post-trade: runs only at site {newest['active_site']}")
         elif answering:
             lines += post_trade_lines(facts["posttrade"])
+            oldest = min(node.get("first_event_seq", 0) for node in answering)
+            lines += only_copy(facts["posttrade"], oldest)
     if (traders := read_status(config)) is not None:
         facts["traders"] = traders
         lines.append(status_line(traders))

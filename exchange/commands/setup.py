@@ -20,7 +20,7 @@ from exchange.config.keys import keys_of, toml_text
 from exchange.config.members import InstrumentSection
 from exchange.config.settings import AUTHORITY, certificate_names, trading_days
 from exchange.config.warnings import exchange_warnings, port_warnings, warnings
-from exchange.new_folder import PASSWORDS, write_exchange_folder
+from exchange.new_folder import PASSWORDS, WITH_ARCHIVE, write_exchange_folder
 from exchange.output import (
     LONGEST_LIST,
     Table,
@@ -62,6 +62,11 @@ from protocols.fix import NS_PER_SECOND
     "[[instruments]], such as symbol and reference_price, or usual headings (docs/files.md).",
 )
 @options.column_option
+@click.option(
+    "--archive/--no-archive",
+    default=True,
+    help="Keep every day in DIR/archive, and 400 days in the store.  [default: --archive]",
+)
 @report_option
 def init(
     folder: Path,
@@ -70,11 +75,13 @@ def init(
     operator: str | None,
     symbols: Path | None,
     columns: tuple[str, ...],
+    archive: bool,
 ) -> None:
     """Create DIR with exchange.toml and a data folder."""
     if columns and symbols is None:
         raise click.UsageError("--column describes the file of --symbols: give that, too")
     changes = {"instrument_columns": toml_text(columns)} if columns else {}
+    changes |= {key: toml_text(value) for key, value in WITH_ARCHIVE.items() if archive}
     if tls:
         from exchange.operators import check_name, login_name
 

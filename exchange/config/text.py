@@ -74,7 +74,9 @@ _ALWAYS: Final = {
 }
 """The keys of all further members. A default for one of them would cause a warning."""
 _RETENTIONS: Final = {
-    "kept_days": "for which sent messages can be resent; 0: no limit",
+    "kept_days": "older records are removed; 0: no limit",
+    "holds_events": "the nodes delete no event that the store or the ledger lacks",
+    "folder": "every day, for replays and rebuilds; best on another disk",
     "fix_market_data": "books and trades over FIX",
     "posttrade": "the store of orders and trades",
     "settled_cash": "only settled cash can be withdrawn",

@@ -31,10 +31,30 @@ def warnings(config: Config, processes: Collection[str] = ()) -> list[str]:
 def exchange_warnings(config: Config) -> list[str]:
     """Warnings about instruments, names and the calendar."""
     found = [*config.file_warnings, *_reference_data_warnings(config), *_time_zone_warnings(config)]
+    found += _record_warnings(config)
     days = trading_days(config)
     if days is not None and days.schedule_at(system.time_ns()) is None:
         found.append(
             "[trading_day] has no trading day within a year: see its weekdays and holidays"
+        )
+    return found
+
+
+def _record_warnings(config: Config) -> list[str]:
+    """Warn where the store can miss events, or removes the only copy of a day."""
+    store, found = config.store, []
+    if not config.has_store:
+        return []
+    if not store.holds_events:
+        unbounded = " Without store.kept_days, the store keeps all its rows and grows for ever."
+        found.append(
+            "the nodes delete events beyond cluster.day_files_bytes, even if store and ledger lack "
+            f"them: set store.holds_events = true.{'' if store.kept_days else unbounded}"
+        )
+    if store.kept_days and not config.archive.is_configured:
+        found.append(
+            f"store.kept_days = {store.kept_days} removes orders and trades that no archive has: "
+            "set archive.folder or archive.s3"
         )
     return found
 

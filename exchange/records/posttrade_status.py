@@ -47,3 +47,18 @@ def _lag(part: dict[str, Any]) -> str:
         return f"waits after event {part['event_seq']}"
     drafted = f" ({part['drafted']:,} in no part yet)" if part.get("drafted") else ""
     return f"{counted(part['behind'], 'event')} behind{drafted}"
+
+
+def only_copy(status: dict[str, Any], oldest_event_seq: int) -> list[str]:
+    """A warning if the store has events that neither the nodes nor the archive have."""
+    first, archived = (
+        status["parts"].get(name, {}).get("first_event_seq", 0) for name in ("store", "archive")
+    )
+    oldest = min(oldest_event_seq, archived or oldest_event_seq)
+    if not 0 < first < oldest:
+        return []
+    remedy = "" if "archive" in status["parts"] else ", and configure an archive"
+    return [
+        f"WARNING: the store is the only copy of the orders and trades before event {oldest}: "
+        f"back it up with `exchange backup`{remedy}"
+    ]

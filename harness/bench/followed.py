@@ -45,7 +45,7 @@ async def places(exchange: LocalExchange, node_id: int) -> dict[str, Place]:
             found[process.name] = Place(status["sequence"], last_message)
         for name, part in status.get("parts", {}).items():
             if "event_seq" in part:
-                found[name] = Place(part["event_seq"], last_event)
+                found[name] = Place(part["event_seq"] + part.get("drafted", 0), last_event)
     return found
 
 

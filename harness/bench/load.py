@@ -15,6 +15,7 @@ from typing import Final
 from exchange.config.file import Config
 from exchange.config.keys import toml_text
 from exchange.config.members import DEFAULT_SYMBOLS
+from exchange.new_folder import WITH_ARCHIVE
 from harness.bench.audit import Audit
 from harness.bench.driver import Driver
 from harness.bench.drop_copy import LAST_REPORT, READER, DropCopy
@@ -125,6 +126,8 @@ class Market:
         for key in () if self.entry == BOTH else (self.entry, f"{self.entry}_http"):
             addresses = [f"127.0.0.1:{port}" for port in _PORTS[key][: self.gateways]]
             changes[f"addresses.{key}"] = toml_text(addresses)
+        if self.whole:
+            changes |= {key: toml_text(value) for key, value in WITH_ARCHIVE.items()}
         if self.checkpoint_s is not None:
             changes["audit.checkpoint_s"] = str(self.checkpoint_s)
         if self.trace_one_in is not None:

@@ -94,6 +94,7 @@ class Archiver:
         self._drafts, self._noted = settings.folder / "draft", settings.folder / "last-part.json"
         self._thread = system.executor(1, self.name)
         self._last: Manifest | None = None
+        self._first_event = 0
         self._last_own: Manifest | None = None
         """The same, unless a restored copy of this exchange has added parts."""
         self._behind = self._drafted = self._failures = self._flush_through = 0
@@ -107,6 +108,7 @@ class Archiver:
             "behind": self._behind,
             "drafted": self._drafted,
             "failures": self._failures,
+            "first_event_seq": self._first_event,
             "parts": last.number if last else 0,
         }
 
@@ -155,6 +157,7 @@ class Archiver:
         self._check_nothing_is_gone(archive.location, numbers)
         archive.storage.prepare()
         self._last = last = archive.part(numbers[-1]) if numbers else None
+        self._first_event = archive.part(numbers[0]).first_event if numbers else 0
         if last is not None:
             add_checksums(self._drafts, last, archive.storage)
             self._note_part(archive.location, last)
@@ -173,6 +176,7 @@ class Archiver:
                 )
 
     def _note_part(self, location: str, part: Manifest) -> None:
+        self._first_event = self._first_event or part.first_event
         write_file(self._noted, json.dumps([location, part.number]).encode())
 
     def _upload(self, archive: Archive) -> None:

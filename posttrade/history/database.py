@@ -22,7 +22,7 @@ from cluster.storage.database import insert_rows, is_damage, open_to_read, versi
 from posttrade.consumer import Unavailable
 from posttrade.history.recorder import Recorded
 from posttrade.history.rows import CROSS_TYPES, WIDTHS, Bust, Day, Series, Trade
-from posttrade.missed import Missed, touching
+from posttrade.missed import Missed, marks_in
 from protocols.binaryfile import frame
 
 FILE_NAME: Final = "days.db"
@@ -49,11 +49,6 @@ CREATE INDEX busts_by_time ON busts (time_ns);
 CREATE INDEX busts_by_symbol ON busts (symbol, time_ns);
 CREATE TABLE checkpoints (
     number INTEGER PRIMARY KEY, shard INTEGER, epoch INTEGER, is_daily INTEGER, state BLOB
-);
-""",
-    """
-CREATE TABLE gaps (
-    event_seq INTEGER PRIMARY KEY, first_event_seq INTEGER, from_ns INTEGER, to_ns INTEGER
 );
 """,
 )
@@ -154,9 +149,7 @@ class Database:
 
     def gaps(self, first_ns: int = 0, last_ns: int = LAST_NS - 1) -> list[Missed]:
         """The periods without records that touch these times, both included."""
-        if version_of(self.connection, MIGRATIONS) < 2:
-            return []
-        return touching(self._execute("SELECT * FROM gaps ORDER BY 1"), first_ns, last_ns + 1)
+        return marks_in(self.connection, first_ns, last_ns + 1)
 
     def used_bytes(self) -> int:
         pages, free, size = (

@@ -22,7 +22,7 @@ from posttrade.consumer import SkippingConsumer, Unavailable
 from posttrade.history.database import FILE_NAME, MIGRATIONS, Database, explained
 from posttrade.history.files import Files
 from posttrade.history.recorder import KINDS, Recorder
-from posttrade.missed import Missed
+from posttrade.missed import Missed, prepare_marks
 
 CHECKPOINT_S: Final = 10.0
 CHECKPOINT_SHARE: Final = 0.02
@@ -62,6 +62,7 @@ class HistoryWriter(SkippingConsumer):
         with explained(self._path):
             self._database = database = Database(open_database(self._path, MIGRATIONS))
             database.connection.execute(f"PRAGMA journal_size_limit = {64 << 20}")
+            prepare_marks(database.connection)
             self._position, state = database.checkpoint() or (Position(), b"")
             recorder, self._saved = self._new_recorder(state), self._position
             with database.connection:

@@ -90,7 +90,7 @@ def average_price(value: int, shares: int) -> int | None:
 def orders(store: Store, selection: Selection) -> Iterator[Row]:
     """The orders that were entered in the period, in their latest state."""
     for day in store.days(selection.from_ns, selection.to_ns):
-        where = _with_status(selection, day)
+        where = _with_status(store, selection, day)
         sql = f"SELECT {_OF_ORDERS}, gateway, source_address, user_name FROM orders WHERE {where}"
         for row in store.rows(f"{sql} ORDER BY event_seq", where.parameters):
             yield *_order(row[:-3]), *(text or None for text in row[-3:])
@@ -105,7 +105,7 @@ def latest_orders(
     last_day = store.number("SELECT max(day) FROM days WHERE event_seq < ?", before)
     for day in reversed(store.days(selection.from_ns, selection.to_ns)):
         if most and day <= last_day:
-            where = _with_status(selection, day).add("event_seq < ?", before)
+            where = _with_status(store, selection, day).add("event_seq < ?", before)
             sql = f"SELECT event_seq, {_OF_ORDERS} FROM orders WHERE {where}"
             for row in store.rows(
                 f"{sql} ORDER BY event_seq DESC LIMIT {most:d}", where.parameters
@@ -114,8 +114,8 @@ def latest_orders(
                 yield dict(zip(names, (row[0], *_order(row[1:])), strict=True))
 
 
-def _with_status(selection: Selection, day: int) -> Where:
-    where = of_orders(selection, day)
+def _with_status(store: Store, selection: Selection, day: int) -> Where:
+    where = of_orders(store, selection, day)
     if selection.status:
         where.add(among("ord_status", ORDER_STATUSES[selection.status]))
     return where

@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 from collections.abc import Collection
+from functools import cached_property
 from typing import Final, NamedTuple
 from zoneinfo import ZoneInfo
 
@@ -102,7 +103,12 @@ class Store:
     def gaps(self, from_ns: int = 0, to_ns: int = NEVER_NS) -> list[Missed]:
         """The skipped events that may lie in a period, the oldest first."""
         sql = f"SELECT {', '.join(Missed._fields)} FROM gaps ORDER BY event_seq"
-        return touching(self.rows(sql), from_ns, to_ns)
+        return touching(self.rows(sql) if self.database.has_table("gaps") else (), from_ns, to_ns)
+
+    @cached_property
+    def first_gap_seq(self) -> int:
+        """The last event of the first gap, or a number beyond all events."""
+        return min((gap.event_seq for gap in self.gaps()), default=NEVER_NS)
 
     def in_days(self, gaps: list[Missed], first_day: int, last_day: int) -> list[Missed]:
         """Those gaps that touch these days."""
@@ -157,12 +163,12 @@ def of_executions(selection: Selection, day: int) -> Where:
     return of_sides(selection, day).equal(cl_ord_id=selection.name)
 
 
-def of_orders(selection: Selection, day: int) -> Where:
+def of_orders(store: Store, selection: Selection, day: int) -> Where:
     """`name` is any name that the order has had."""
     where = of_sides(selection, day)
     if not (selection.order_id or selection.name):
         # The others were entered before the store's first event.
-        where.add("(is_whole = 1 OR event_seq >= (SELECT min(event_seq) FROM gaps))")
+        where.add("(is_whole = 1 OR event_seq >= ?)", store.first_gap_seq)
     if selection.name:
         # The index of the later names has only the events of this kind.
         where.add(

@@ -188,7 +188,7 @@ def fill_rate(
     width = 1 + len(groups.names)
 
     def parts(day: int) -> Iterator[_Part]:
-        where = of_orders(selection, day)
+        where = of_orders(store, selection, day)
         if selection.status:
             where.add(among("ord_status", ORDER_STATUSES[selection.status]))
         for row in store.rows(groups.sql(sums, f"orders WHERE {where}"), where.parameters):

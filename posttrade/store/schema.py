@@ -190,6 +190,7 @@ ALLOCATIONS: Final = _table(
     "event_seq",
 )
 GAPS: Final = _table("gaps", "event_seq first_event_seq from_ns to_ns is_mended", "event_seq")
+"""No version requires it, so the previous release can still open a store that has it."""
 UNKNOWN_STATUS: Final = -1
 """The `ord_status` of an order that has ended in a gap."""
 
@@ -257,17 +258,12 @@ def _allocations_of_version_5(dialect: Dialect) -> Iterator[str]:
     return create_table(ALLOCATIONS, dialect)
 
 
-def _gaps_of_version_6(dialect: Dialect) -> Iterator[str]:
-    return create_table(GAPS, dialect)
-
-
 MIGRATIONS: Final[tuple[Callable[[Dialect], Iterator[str]], ...]] = (
     _first_tables,
     _tables_of_version_2,
     _tables_of_version_3,
     _venues_of_version_4,
     _allocations_of_version_5,
-    _gaps_of_version_6,
 )
 """Entry N gives the statements that make version N + 1 of version N. The writer runs the missing
 ones in one transaction, and then creates the views again. The statements of a released entry never

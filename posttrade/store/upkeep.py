@@ -14,6 +14,9 @@ def prepare(database: Database, time_zone: str) -> StoreState:
     """Create the store in an empty database, or bring its schema up to date."""
     state = database.state()
     version = state.version if state else 0
+    if not database.has_table(tables.GAPS.name):
+        for statement in tables.create_table(tables.GAPS, database.dialect):
+            database.execute(statement)
     if version < VERSION:
         for name in views(database.dialect) if state else ():
             database.execute(f"DROP VIEW IF EXISTS {name}")
@@ -26,9 +29,10 @@ def prepare(database: Database, time_zone: str) -> StoreState:
     if state is None or version < VERSION:
         state = state or StoreState(VERSION, database.location.exchange_id, time_zone)
         save_state(database, state := state._replace(version=VERSION))
-    if sorted(database.rows("SELECT * FROM codes")) != sorted(code_rows()):
+    codes = code_rows(has_gaps=database.one("SELECT 1 FROM gaps LIMIT 1") is not None)
+    if sorted(database.rows("SELECT * FROM codes")) != sorted(codes):
         database.execute("DELETE FROM codes")
-        database.insert(tables.CODES, code_rows())
+        database.insert(tables.CODES, codes)
     return state
 
 

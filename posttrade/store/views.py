@@ -56,9 +56,10 @@ _MOVEMENTS: Final = f"""
     UNION ALL SELECT event_seq, day, time_ns, account, symbol, quantity, amount FROM bookings"""
 
 
-def code_rows() -> list[Row]:
+def code_rows(*, has_gaps: bool = False) -> list[Row]:
     """The rows of the table `codes`."""
-    return [(field, int(one), one.name.lower()) for field, kind in _CODES.items() for one in kind]
+    rows = [(field, int(one), one.name.lower()) for field, kind in _CODES.items() for one in kind]
+    return [*rows, *[("ord_status", tables.UNKNOWN_STATUS, "unknown")] * has_gaps]
 
 
 def views(dialect: Dialect) -> dict[str, str]:
@@ -78,10 +79,7 @@ def _columns(table: Table, dialect: Dialect) -> Iterator[str]:
             yield f"{_timestamp(name, dialect)} AS {name.removesuffix('_ns')}"
         elif name in _CODES or name in ("reason", "aggressor_side"):
             field = _REASONS[table] if name == "reason" else repr(name.removeprefix("aggressor_"))
-            word = f"(SELECT name FROM codes WHERE field = {field} AND code = {name})"
-            if name == "ord_status":
-                word = f"CASE {name} WHEN {tables.UNKNOWN_STATUS} THEN 'unknown' ELSE {word} END"
-            yield f"{word} AS {name}"
+            yield f"(SELECT name FROM codes WHERE field = {field} AND code = {name}) AS {name}"
         else:
             yield name
 

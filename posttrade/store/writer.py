@@ -7,6 +7,7 @@ import logging
 from collections.abc import Mapping, Sequence
 from dataclasses import asdict
 from datetime import UTC, tzinfo
+from typing import Any
 from zoneinfo import ZoneInfo
 
 from cluster.gaps import Gaps
@@ -118,6 +119,9 @@ class StoreWriter(SkippingConsumer):
         database.insert(tables.GAPS, [(*missed, 0)])
         upkeep.save_state(database, state._replace(epoch=0, event_seq=missed.event_seq, carry=""))
         database.commit()
+
+    def facts(self) -> dict[str, Any]:
+        return {"first_event_seq": self._state.first_event_seq}
 
     def check(self) -> None:
         self._begin()[0].commit()

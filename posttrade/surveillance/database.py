@@ -43,12 +43,6 @@ CREATE TABLE checkpoints (
     time_ns INTEGER NOT NULL, memory BLOB NOT NULL
 )
 """,
-    """
-CREATE TABLE gaps (
-    event_seq INTEGER PRIMARY KEY, first_event_seq INTEGER NOT NULL,
-    from_ns INTEGER NOT NULL, to_ns INTEGER NOT NULL
-)
-""",
 )
 
 REBUILD: Final = (

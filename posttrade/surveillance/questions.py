@@ -15,7 +15,7 @@ from cluster import system
 from cluster.storage.database import open_to_read, version_of
 from oms.operators.surveillance import CLOSE
 from posttrade.consumer import Unavailable
-from posttrade.missed import touching
+from posttrade.missed import marks_in
 from posttrade.surveillance.database import MIGRATIONS, explained
 from posttrade.surveillance.notes import Settings
 from posttrade.surveillance.parameters import RULES
@@ -113,8 +113,7 @@ def _list(db: sqlite3.Connection, values: Mapping[str, Any]) -> dict[str, Any]:
     ).fetchall()
     alerts = [_summary(row) for row in rows[:limit]]
     following = f"{alerts[-1]['event_seq']}.{alerts[-1]['id']}" if len(rows) > limit else ""
-    marks = db.execute("SELECT * FROM gaps") if version_of(db, MIGRATIONS) > 1 else ()
-    gaps = touching(marks, values.get("from_ns", 0), values.get("to_ns") or _LARGEST)
+    gaps = marks_in(db, values.get("from_ns", 0), values.get("to_ns") or _LARGEST)
     counts = {"total": total, "open": count_open(db), "next": following}
     return counts | {"alerts": alerts, "gaps": [each._asdict() for each in gaps]}
 

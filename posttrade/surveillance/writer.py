@@ -19,7 +19,7 @@ from cluster.reader import Position, ReadBatch
 from cluster.storage.database import open_database
 from oms.state.snapshot import without_collector
 from posttrade.consumer import SkippingConsumer, Unavailable
-from posttrade.missed import Missed
+from posttrade.missed import Missed, prepare_marks
 from posttrade.surveillance import checkpoints, questions
 from posttrade.surveillance.database import MIGRATIONS, REBUILD, add_alerts, explained
 from posttrade.surveillance.memory import Memory
@@ -61,6 +61,7 @@ class AlertWriter(SkippingConsumer):
         with explained(self._path):
             db = self._db = open_database(self._path, MIGRATIONS)
             db.execute(f"PRAGMA journal_size_limit = {64 << 20}")
+            prepare_marks(db)
             progress = db.execute("SELECT exchange_id, last_seq, last_ns FROM progress").fetchone()
             self._exchange_id = progress[0]
             self.last_event = (progress[1], progress[2]) if progress[1] else None

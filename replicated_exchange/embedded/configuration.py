@@ -65,6 +65,7 @@ def write_configuration(
         feed_session = system.token_hex(5).upper()
         own = {"cluster.id": new_cluster_id(), "marketdata.feed_session": feed_session}
         _update(document, {"addresses": sample["addresses"], **own, **_SHARED_LOOP})
+        _update(document, {"store.holds_events": True})
         _update(document, (_VIRTUAL_TIME if is_virtual else {}) | ({} if source else RETENTIONS))
         if instruments is not None:
             document["instruments"] = _members("instruments", instruments)

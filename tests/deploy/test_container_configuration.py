@@ -6,9 +6,11 @@ import tomllib
 from dataclasses import replace
 from pathlib import Path
 
+from click.testing import CliRunner
+
 from deploy.configuration import PATH, container_text
+from exchange.cli import cli
 from exchange.config.file import load
-from exchange.new_folder import write_exchange_folder
 
 
 def test_the_file_has_what_its_generator_writes() -> None:
@@ -17,14 +19,14 @@ def test_the_file_has_what_its_generator_writes() -> None:
 
 
 def test_only_places_and_ids_differ_from_a_new_folder(tmp_path: Path) -> None:
-    containers, new = (
-        load(PATH),
-        load(write_exchange_folder(tmp_path, with_pages=True, with_prices=True)),
-    )
+    assert CliRunner().invoke(cli, ["init", str(tmp_path)]).exit_code == 0
+    containers, new = load(PATH), load(tmp_path / "exchange.toml")
+    assert containers.archive.folder == Path("/archive")
     places = ("data_dir", "source", "addresses", "tls", "allow_plaintext_on_network")
     assert new == replace(
         containers,
         **{name: getattr(new, name) for name in places},
+        archive=replace(containers.archive, folder=new.archive.folder),
         cluster=replace(containers.cluster, id=new.cluster.id),
         marketdata=replace(containers.marketdata, feed_session=new.marketdata.feed_session),
     )

@@ -48,5 +48,6 @@ def test_all_processes_of_a_new_exchange_run_and_each_reader_is_reported(tmp_pat
     assert set(facts["cpu_s"]) == of_init | {"clients", "node-children"}
     assert set(facts["followed"]) == {
         "store", "clearing", "surveillance", "history", "marketdata", "gateway-market-data",
+        "archive",
     }  # fmt: skip
     assert facts["sweeps"] > 0
