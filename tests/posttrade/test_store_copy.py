@@ -83,17 +83,30 @@ def test_a_store_of_the_last_release_is_copied_before_its_writer_is_updated(new_
 
 @pytest.mark.long
 @in_postgres
-def test_the_days_of_seven_years_do_not_exhaust_the_locks(new_store, tmp_path):
+def test_the_locks_of_a_copy_do_not_grow_with_the_days(new_store, tmp_path, monkeypatch):
+    """A server has about 6,400 locks, which the partitions of seven years would exceed."""
     file = with_a_ledger(Location(tmp_path / "years.db", exchange_id="ours"))
     (first,) = select(file, "SELECT * FROM order_events LIMIT 1")
-    days = [int(f"{date(2019, 1, 1) + timedelta(n):%Y%m%d}") for n in range(1_800)]
+    days = [int(f"{date(2019, 1, 1) + timedelta(n):%Y%m%d}") for n in range(80)]
     with closing(connect(file, writes=True)) as database:
         rows = ((10**6 + number, day, *first[2:]) for number, day in enumerate(days))
         database.insert(schema.ORDER_EVENTS, rows)
-    store_copy.load(file.path, location := new_store())
-    store_copy.save(location, tmp_path / "copy.db")
-    assert rows_in(copy := Location(tmp_path / "copy.db")) == rows_in(file)
-    assert state_of(copy).event_seq
+    location, held, insert = new_store(), [], store_copy._insert
+    of_partitions = (
+        "SELECT count(*) FROM pg_locks JOIN pg_class ON oid = relation "
+        "WHERE relname LIKE 'order_events_2%'"
+    )
+    with closing(connect(location, writes=False)) as observer:
+
+        def insert_and_count(*arguments):
+            insert(*arguments)
+            held.append(observer.one(of_partitions)[0])
+
+        monkeypatch.setattr(store_copy, "_insert", insert_and_count)
+        store_copy.load(file.path, location)
+        store_copy.save(location, tmp_path / "copy.db")
+    assert 0 < max(held) < 10
+    assert rows_in(Location(tmp_path / "copy.db")) == rows_in(file)
 
 
 @pytest.mark.parametrize(
