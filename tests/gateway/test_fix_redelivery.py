@@ -16,6 +16,7 @@ from gateway.fix import redelivery
 from gateway.fix.receipts import Receipt, ReceiptFile
 from gateway.fix.restores import mark_as_moved
 from gateway.fix.server import FixGateway
+from gateway.fix.session_layer.schedule import SessionSchedule
 from gateway.fix.session_layer.store import SessionStore
 from oms.events import EventKind, SessionRestored
 
@@ -113,6 +114,22 @@ async def test_a_client_that_starts_at_1_without_the_flag_gets_them_too(tmp_path
         assert client.messages[0].get(141) is None
 
 
+@pytest.mark.parametrize("resets", [True, False])
+async def test_a_new_day_keeps_what_is_owed_and_adds_nothing_that_has_a_receipt(tmp_path, resets):
+    cluster, exec_id = await moved_after_fills(tmp_path)
+    file = ReceiptFile(tmp_path, sync=False)
+    file.of("CLIENT1").confirm(int(exec_id))
+    file.write()
+    for _ in range(3):
+        async with running(tmp_path, cluster, schedule=SessionSchedule(reset_daily=True)):
+            pass
+        await asyncio.sleep(86_400)
+    async with running(tmp_path, cluster, schedule=SessionSchedule(reset_daily=True)) as gateway:
+        assert gateway._fix.sessions["CLIENT1"].store.resets == 4
+        client = await ResettingClient("CLIENT1").log_on(gateway.address, resets=resets)
+        assert await client.everything() == [FILL]
+
+
 async def test_a_long_redelivery_is_bounded_and_lets_others_trade(tmp_path, monkeypatch):
     monkeypatch.setattr(redelivery, "_PIECE", 1)
     cluster, _ = await moved_after_fills(tmp_path, 40)
@@ -197,6 +214,7 @@ async def test_a_damaged_file_of_receipts_only_causes_repetitions(tmp_path, capl
     assert "receipts is not used" in caplog.text
 
 
+@pytest.mark.long_variants
 @pytest.mark.parametrize("is_restored", [False, True], ids=["empty", "restore --process"])
 async def test_a_gateway_that_has_lost_its_folder_repeats_only_what_has_no_receipt(
     tmp_path, is_restored
@@ -229,3 +247,25 @@ async def test_a_gateway_that_has_lost_its_folder_repeats_only_what_has_no_recei
         assert await buyer.everything() == [FILL]
         copies = [("sell", "0", "0", "Y"), ("sell", "2", "20", "Y"), FILL]
         assert sorted(await reader.everything()) == sorted(copies)
+
+
+async def test_after_a_restore_the_kept_reports_follow_and_the_lost_ones_do_not(tmp_path):
+    async with embedded_exchange(tmp_path / "x") as exchange:
+        address = exchange.config.fix_address("CLIENT1")
+        buyer = await ResettingClient("CLIENT1").log_on(address, (8013, "N"))
+        await buyer.order("buy", "1", 50)
+        await asyncio.sleep(63)
+        await buyer.drop()
+        seller = await ResettingClient("CLIENT2").log_on(address, (8013, "Y"))
+        await seller.order("kept", "2", 20)
+        await seller.order("resting", "2", 1, "105")
+        await exchange.output("backup", tmp_path / "backup")
+        await seller.order("lost", "2", 5)
+        await exchange.stop()
+        exchange.config.data_dir.rename(tmp_path / "lost")
+        await exchange.output("restore", tmp_path / "backup", "--yes")
+        await exchange.start()
+        buyer, seller = [await ResettingClient(f"CLIENT{n}").log_on(address) for n in (1, 2)]
+        assert await buyer.everything() == [FILL]
+        statuses = [report[:2] for report in await seller.everything()]
+        assert statuses == [("kept", "0"), ("kept", "2"), ("resting", "0"), ("resting", "4")]

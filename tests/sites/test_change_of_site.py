@@ -7,12 +7,15 @@ from pathlib import Path
 
 import pytest
 from embedded_sites import EmbeddedNetwork, embedded_sites
+from support.ouch_trader import OuchTrader
 from support.resetting_client import ResettingClient
 from support.web_lab import WebLab, next_answer
 
 from cluster.server.http_library import aiohttp, web
 from exchange.http_client import is_ready
 from harness.local import wait_for
+from protocols.ouch50 import decode_outbound
+from protocols.ouch50_messages import EnterOrder
 from replicated_exchange.embedded.ports import free_port
 
 pytestmark = pytest.mark.embedded(start="now")
@@ -64,7 +67,9 @@ def filled(*quantities):
     return [("buy", "1", str(each), "Y") for each in quantities]
 
 
-async def test_fix_clients_get_what_they_have_missed_at_each_change(tmp_path, embedded_loop):
+@pytest.mark.long_variants
+@pytest.mark.parametrize("is_whole", [False, True], ids=["one change", "four changes"])
+async def test_fix_clients_get_what_they_have_missed(tmp_path, embedded_loop, is_whole):
     net = EmbeddedNetwork(embedded_loop)
     async with embedded_sites(tmp_path, net, WITH_DROP_COPY, READER) as places:
         east, west = places["east"], places["west"]
@@ -77,6 +82,8 @@ async def test_fix_clients_get_what_they_have_missed_at_each_change(tmp_path, em
         assert await buyer.everything() == await reader.everything() == filled(20)
         assert buyer.exec_ids == reader.exec_ids
         assert "moved to this site" in buyer.news[0]
+        if not is_whole:
+            return
 
         # The buyer is away during a fill, and while the exchange moves there and back.
         await buyer.drop()
@@ -101,6 +108,30 @@ async def test_fix_clients_get_what_they_have_missed_at_each_change(tmp_path, em
         buyer, reader = await buyer_at(east), await reader_at(east)
         assert await buyer.everything() == await reader.everything() == filled(30)
         assert "was restored" in reader.news[0]
+
+
+@pytest.mark.long
+async def test_an_ouch_client_continues_with_its_numbers_and_misses_nothing(
+    tmp_path, embedded_loop
+):
+    async with embedded_sites(tmp_path, EmbeddedNetwork(embedded_loop), {}) as places:
+        east, west = places["east"], places["west"]
+        addresses = [*east.config.addresses.ouch, *west.config.addresses.ouch]
+        buyer = OuchTrader(addresses, east.config.ouch_users[0].username, "B")
+        await buyer.client.start()
+        buyer.client.send(EnterOrder(1, "B", 50, "AAPL", 100_0000, "0", "Y", "P", "N", "N", "a"))
+        await wait_for(lambda: buyer.accepted[1], "the order rests", 30)
+        await buyer.client.stop()
+        await sell(east, "before", 20)
+        await hand_over(west)
+        await sell(west, "after", 5)
+        again = OuchTrader(addresses, buyer.client.username, "B")
+        again.client.session, again.client.next_number = buyer.client.session, 3
+        again.messages = buyer.messages
+        await again.client.start()
+        await wait_for(lambda: len(again.messages) == 4, "both fills have come", 30)
+        await again.client.stop()
+        assert [decode_outbound(each).quantity for each in again.messages[1:]] == [50, 20, 5]
 
 
 @asynccontextmanager
@@ -191,7 +222,9 @@ def files_with(folder: Path, secret: str):
     return {path.parent.name for path in files if secret.encode() in path.read_bytes()}
 
 
-async def test_destinations_and_short_codes_follow_in_both_directions(tmp_path, embedded_loop):
+@pytest.mark.long_variants
+@pytest.mark.parametrize("is_whole", [False, True], ids=["there", "and back"])
+async def test_destinations_and_short_codes_follow(tmp_path, embedded_loop, is_whole):
     async with story_of_ann(tmp_path, EmbeddedNetwork(embedded_loop)) as (ann, east, west, failing):
         hook = await ann.add_hook(east, "/a")
         alert = {"symbol": "AAPL", "direction": "ABOVE", "price": 101.5}
@@ -208,6 +241,8 @@ async def test_destinations_and_short_codes_follow_in_both_directions(tmp_path, 
         await ann.trade(west, 102)
         await ann.gets("/a", 100, 101, 102)
         assert files_with(tmp_path, hook["secret"]) == {"notifications"}
+        if not is_whole:
+            return
 
         # A stream continues at the other site with its number.
         after = ann.taken[0][1]["sequence"]
