@@ -51,7 +51,10 @@ class ArchivedMoments:
         }
         self.parts = [part for part in parts if part.number not in changed]
         if not self.parts:
-            raise BackupError(f"{self._place} has no readable part. Is it the right place?")
+            raise BackupError(
+                f"{self._place} has no readable part. Mount it, or name the archive with "
+                "--archive: `exchange reset` without --for-restore renames one beside exchange.toml"
+            )
         if others := {part.exchange_id for part in self.parts} - {exchange_id}:
             raise BackupError(
                 f"{self._place} is the archive of exchange {min(others)}, and the backup is of "

@@ -427,7 +427,7 @@ async def test_the_archive_continues_the_backup_into_long_work_and_over_an_upgra
     sweep = [each["event_seq"] for each in expected["events"] if first <= each["log_index"] <= last]
 
     def recovered(*moment: object) -> Any:
-        output_of("reset", "--yes")
+        output_of("reset", "--for-restore", "--yes")
         facts = json_of("restore", "backup.age", "--key=backup.key", *moment, "--yes")
         replayed = json_of("replay", "archive", "--at", facts["event_seq"])
         assert facts["state_hash"] == replayed["state_hash"]
