@@ -360,7 +360,7 @@ async def test_a_recovery_leaves_out_what_a_rescue_has_lost(tmp_path):
         await lab.stop()
         for node in 2, 3:
             shutil.rmtree(data / f"node-{node}")
-            await lab.verb("rescue", data / "node-1", "--as", node, "--yes")
+            await lab.verb("rescue", data / "node-1", "--as", node, "--yes", "--force")
         await lab.start()
         await lab.trade(6)
         await lab.verb("confirm-restore", "--yes")
