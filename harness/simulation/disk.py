@@ -201,6 +201,13 @@ class SimulatedDisk:
             other.set_content(name, file.seen)
         return other
 
+    def image(self) -> SimulatedDisk:
+        """A copy that no program can tell from the original, as a virtual machine's snapshot is."""
+        other = self.copy()
+        for name, file in self.names.items():
+            other.names[name].birthmark = file.birthmark
+        return other
+
     def filled_before(self, name: str) -> int:
         """How far a file had been filled before the last sync that added something."""
         return self.names[name].ends[0]

@@ -21,6 +21,7 @@ from cluster.consensus import member as consensus
 from cluster.consensus.disk_gate import DiskGate
 from cluster.consensus.election import Elections
 from cluster.consensus.epochs import Epochs
+from cluster.consensus.founding import Founding
 from cluster.consensus.guard import Delivery, VoteCount
 from cluster.consensus.log_feed import LogFeed
 from cluster.consensus.observer import Observer
@@ -30,6 +31,7 @@ from cluster.leadership import Leadership
 from cluster.replica import Replica
 from cluster.sites import member as site_member
 from cluster.sites import promotion, safety, second_disks
+from cluster.sites.activity import ActiveSite
 from cluster.sites.fence import Grantor, Lease
 from cluster.sites.member import SiteMember
 from cluster.sites.safety_keeper import SafetyKeeper
@@ -768,6 +770,49 @@ SITES = (
         SiteMember,
         "_promote",
         edited(" or journal.last_index < question.last_index", ""),
+    ),
+    _of_sites(
+        "S7",
+        "a site whose disks were put back gives numbers again",
+        SiteMember,
+        "_lacks_events",
+        always(""),
+    ),
+    _of_sites(
+        "S8",
+        "nodes on folders from before a hand-over elect a leader, and can never follow",
+        SiteMember,
+        "may_stand",
+        always(True),
+    ),
+    _of_sites(
+        "F1 to F3",
+        "voters with empty or old folders start a history of their own",
+        Founding,
+        "obstacle",
+        always(""),
+        also=((SiteMember, "_lacks_events", always("")),),
+    ),
+    _of_sites(
+        "sites: the witness stores hand-overs",
+        "the site that has handed over gets a lease on its old folders",
+        Witness,
+        "_grant",
+        edited("self.active.learn(question)"),
+    ),
+    _of_sites(
+        "sites: an old witness listens",
+        "a witness whose folder was put back gives the old site a lease",
+        ActiveSite,
+        "__init__",
+        edited("self._listens_until_s = until_s"),
+    ),
+    _of_sites(
+        "sites: a later history needs force",
+        "a plain promotion of the replaced site undoes the trades of the other one",
+        promotion,
+        "_later_history",
+        always(""),
     ),
     _of_sites(
         "sites: the fence",

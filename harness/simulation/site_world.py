@@ -76,6 +76,12 @@ class SiteNode(Member):
         self._report("nodes superseded", f" stops: {error}")
         self._end()
 
+    def restart_on(self, disk: SimulatedDisk | None) -> None:
+        """Lose the own disk, and start on this one or on an empty one."""
+        self.wipe()
+        self.disk = disk or self.disk
+        self.start()
+
     def rejoin(self, loss: Loss) -> None:
         """As `exchange rejoin` does it."""
         self.wipe()
@@ -117,9 +123,9 @@ class SimulatedWitness:
         self.disk.lose_power()
         self._world.after(for_s, self.start)
 
-    def lose_disk(self) -> None:
+    def lose_disk(self, older: SimulatedDisk | None = None) -> None:
         self.process = None
-        self.disk = SimulatedDisk(random.Random(self._world.rng.random()))
+        self.disk = older or SimulatedDisk(random.Random(self._world.rng.random()))
         self.start()
 
 
@@ -227,7 +233,9 @@ class SiteChecks(Watch):
 
     def __init__(self, world: World) -> None:
         self._world = world
-        self._newest_promotion = 0
+        self._newest_site_epoch = 0
+        self._destroyed: dict[int, Event] = {}
+        """Those that may have been only on disks which were all lost, so that no list has them."""
         self._events: dict[int, Event] = {}
         """All that any node has applied, by number."""
         self._promised: set[int] = set()
@@ -238,15 +246,20 @@ class SiteChecks(Watch):
         """Whether an operator is giving up the wait for the second site."""
 
     def stamped(self, member: Member, time_ns: int) -> None:
-        """Once a promoted site has taken an order, no node of an older history takes one."""
+        """Once a site has taken an order, no node takes one for a site that it has replaced."""
         assert member.core is not None
-        promotions = member.core.members.current.promotions
-        epoch = promotions[-1].epoch if promotions else 0
-        if epoch < self._newest_promotion:
+        epoch = member.core.members.current.site_epoch
+        if epoch < self._newest_site_epoch:
             raise Violation(
-                f"node {member.node_id} takes orders after the promotion {self._newest_promotion}"
+                f"node {member.node_id} takes orders after the change of the site in epoch "
+                f"{self._newest_site_epoch}"
             )
-        self._newest_promotion = epoch
+        self._newest_site_epoch = epoch
+
+    def disks_are_lost(self, survivors: list[SiteNode]) -> None:
+        """The active site loses its disks. Only events that a survivor lacks may go with them."""
+        safe = min(node.core.replica.next_event_seq if node.core else 0 for node in survivors)
+        self._destroyed |= {seq: event for seq, event in self._events.items() if seq >= safe}
 
     def applied(self, member: Member, batch: AppliedBatch) -> None:
         """No number has a second meaning."""
@@ -272,15 +285,16 @@ class SiteChecks(Watch):
             for batch in cores[0].events.read_from(1)
             for event_seq, event in enumerate(batch.events, batch.first_event_seq)
         }
+        lost = self._destroyed | self.listed
         if both := kept.keys() & self.listed.keys():
             raise Violation(f"event {min(both)} is listed as lost, and was kept")
         for event_seq, event in self._events.items():
-            if kept.get(event_seq, self.listed.get(event_seq)) != event:
+            if kept.get(event_seq, lost.get(event_seq)) != event:
                 raise Violation(f"event {event_seq} is lost, and no list has it")
         if broken := self._promised - kept.keys():
             raise Violation(f"event {min(broken)} is lost, although the leader had to wait")
         self._world.statistics["events lost with a site"] += len(self.listed)
-        _check_orders(kept, self.listed, gateways)
+        _check_orders(kept, lost, gateways)
         _check_calls(kept)
 
 

@@ -1,12 +1,13 @@
 """A run with two sites: hand-overs and disasters follow each other, among faults of single nodes.
 
 The operator is the real procedure of `exchange promote`. It is interrupted, repeated, and run twice
-at once. The question of `exchange sites set` changes the settings meanwhile.
+at once. The question of `exchange sites set` changes the settings meanwhile. Sites also return with
+their disks empty or put back, and the wrong one is promoted.
 """
 
 from __future__ import annotations
 
-from collections.abc import Callable, Generator, Iterator
+from collections.abc import Callable, Generator, Iterator, Sequence
 from dataclasses import replace
 from functools import partial
 from itertools import permutations, product
@@ -20,6 +21,7 @@ from cluster.sites.fence import WITNESS
 from cluster.sites.link import Answer
 from cluster.sites.losses import is_complete, most_complete
 from cluster.sites.messages import SetSafety
+from harness.simulation.disk import SimulatedDisk
 from harness.simulation.gateway import Gateway
 from harness.simulation.network import Fabric, Faults
 from harness.simulation.options import SESSIONS, Options
@@ -110,7 +112,7 @@ class SiteRun:
         self._operators = 0
         self._old: list[SiteNode] = []
         self._new: list[SiteNode] = []
-        self._forces = False
+        self._forces = self._has_lost_disks = False
         self._afterwards: Callable[[], Script]
         self._at_return: Callable[[], Script]
         self._healed_s = 0.0
@@ -138,7 +140,11 @@ class SiteRun:
             yield from self._set(self._safety)
             self._has_faults = not self._is_plain and rng.random() < 0.7
             yield rng.uniform(0.3, 0.6)
-            yield from self._hand_over() if plot is None else self._disaster(plot)
+            self._old, self._new = self._at(self._active), rng.sample(self._at(self._other), 3)
+            if plot is None:
+                yield from self._hand_over()
+            else:
+                yield from plot.strike(self) if plot.is_planned else self._disaster(plot)
             self._active, self._other = self._other, self._active
         self._has_faults, self._healed_s = False, self.world.now_s
         yield from self._until(self._is_whole, "both sites have the log")
@@ -220,11 +226,11 @@ class SiteRun:
 
     # --- the operator ---
 
-    def _request(self, *, forces: bool = False) -> promotion.Request:
+    def _request(self, site: str = "", *, forces: bool = False) -> promotion.Request:
         safety = self._safety_at(self._other)
         has_witness = (safety or self._safety).witness is not None
         return promotion.Request(
-            CLUSTER_ID, self._other, SITES, has_witness, 1, forces=forces, safety=safety
+            CLUSTER_ID, site or self._other, SITES, has_witness, 1, forces=forces, safety=safety
         )
 
     def _safety_at(self, site: str) -> Safety | None:
@@ -283,8 +289,8 @@ class SiteRun:
 
         proceed(None, steps_max)
 
-    def _promote(self, operator: int, forces: bool, steps_max: int) -> None:
-        note, request = partial(self.world.note, "operator: %s"), self._request(forces=forces)
+    def _promote(self, operator: int, forces: bool, steps_max: int, site: str = "") -> None:
+        note, request = partial(self.world.note, "operator: %s"), self._request(site, forces=forces)
         steps = promotion.promote(request, lambda _: None, note, self._rng.randrange)
         self._operate(operator, steps, steps_max, request.safety)
 
@@ -312,8 +318,7 @@ class SiteRun:
 
     def _disaster(self, plot: Plot) -> Script:
         rng, world = self._rng, self.world
-        self._old, self._new = self._at(self._active), rng.sample(self._at(self._other), 3)
-        self._forces = False
+        self._forces = self._has_lost_disks = False
         self._afterwards = self._at_return = lambda: iter(())
         world.note("disaster at %s: %s", self._active, plot.name)
         world.count(f"disaster: {plot.name}")
@@ -339,9 +344,10 @@ class SiteRun:
         yield from self._at_return()
         self._fabric.heal()
         self._switch_on()
-        yield from self._until(lambda: all(node.loss for node in self._old), "the old site stops")
+        if not self._has_lost_disks:
+            yield from self._until(lambda: all(n.loss for n in self._old), "the old site stops")
         self._questions.late_s, self._questions.ignores_fabric = {}, False
-        self._rejoin(self._old, needs_majority=True)
+        self._rejoin(self._old, needs_majority=not self._has_lost_disks)
 
     # --- disasters ---
 
@@ -428,14 +434,15 @@ class SiteRun:
         self.world.after(self._rng.uniform(0.4, 0.6), link_returns)
         self.world.after(1.8 * LEASE_S, self._fabric.heal)
 
-    def _witness_fails_afterwards(self, *, loses_disk: bool) -> Script:
+    def _witness_fails_afterwards(self, *, loses_disk: bool, puts_back: bool = False) -> Script:
         """The old site reaches it first when it is back."""
+        older = self._witness.disk.image() if puts_back else None
 
         def afterwards() -> Script:
             yield from self._until(lambda: self._witness.process, "the witness is up")
             yield from self._until(lambda: self._leads(self._other), "the new site leads")
             self._cut_witness(self._new)
-            self._witness.lose_disk() if loses_disk else self._witness.lose_power(0.001)
+            self._witness.lose_disk(older) if loses_disk else self._witness.lose_power(0.001)
             yield 0.5
             self._questions.cut.clear()
 
@@ -519,6 +526,83 @@ class SiteRun:
         self._forces = True
         yield 0.0
 
+    # --- operators' slips ---
+
+    def _keep_disks(self, *, in_place: bool) -> Generator[float, None, list[SimulatedDisk]]:
+        """Return copies of the active site's disks, once the witness has stored a later event."""
+        self._has_faults = False
+        yield 0.1  # a change of the settings may be under way
+        yield from self._set(self._safety)
+        yield from self._until(self._is_whole, "both sites have the log")
+        disks = [node.disk.image() if in_place else node.disk.copy() for node in self._old]
+        newest = max(node.core.replica.next_event_seq for node in self._old if node.core)
+
+        def is_known() -> bool:
+            witness = self._witness.process
+            return witness is not None and witness.active.now.event_seq > newest
+
+        yield from self._until(is_known, "the witness knows a later event")
+        yield 0.3 * LEASE_S
+        return disks
+
+    def _replace_disks(self, disks: Sequence[SimulatedDisk | None]) -> Script:
+        """The nodes start at once, as under a service manager, and get time to do harm."""
+        self.world.count("sites whose disks were replaced")
+        for node in self._old:
+            node.crash(power_loss=True)
+        for node, disk in zip(self._old, disks, strict=True):
+            node.restart_on(disk)
+        yield 2 * LEASE_S
+
+    def _lose_disks(self, disks: Sequence[SimulatedDisk | None]) -> Script:
+        """The second site lacks the last entries, and the link may stay down."""
+        self._has_faults, self._has_lost_disks = False, True
+        yield from self._cut_sites(0.05)
+        self._checks.disks_are_lost(self._new)
+        if self._rng.random() < 0.5:
+            self.world.after(0.01, self._fabric.heal)
+        yield from self._replace_disks(disks)
+
+    def _emptied(self, *, reaches_witness: bool = True) -> Script:
+        if not reaches_witness:
+            self._cut_witness(self._old)
+        yield from self._lose_disks([None, None, None])
+
+    def _most_emptied(self) -> Script:
+        """The disk that remains lacks acknowledged entries."""
+        disks = yield from self._keep_disks(in_place=True)
+        self._cut_witness(self._old)
+        yield from self._lose_disks([disks[0], None, None])
+
+    def _put_back(self, *, in_place: bool) -> Script:
+        yield from self._lose_disks((yield from self._keep_disks(in_place=in_place)))
+
+    def _replaced_after_hand_over(self, *, is_empty: bool) -> Script:
+        """The old site starts before the link works, and both sites reach the witness."""
+        disks = yield from self._keep_disks(in_place=True)
+        yield from self._hand_over()
+        yield from self._cut_sites()
+        yield from self._replace_disks([None if is_empty else disk for disk in disks])
+        if self._safety.wait_for_disk is not WaitForDisk.ALWAYS:
+            yield from self._until(lambda: self._leads(self._other), "the new site keeps leading")
+        self._fabric.heal()
+
+    def _wrong_site_is_promoted(self) -> Script:
+        """The old site returns without the link, and an operator promotes it without --force."""
+
+        def afterwards() -> Script:
+            yield from self._until(lambda: self._witness.process, "the witness is up")
+            self._switch_on()
+            self._questions.cut.clear()
+            self._cut([OPERATOR], self._new)
+            self._promote(OPERATOR, False, _STEPS_MAX, self._active)
+            yield from self._until(lambda: not self._operators, "the command ends")
+            if self._leads(self._active):
+                raise Violation(f"a plain promotion has undone the trades of site {self._other}")
+
+        yield from self._power()
+        self._afterwards = afterwards
+
     def _rejoin(self, nodes: list[SiteNode], *, needs_majority: bool) -> None:
         """List the losses as `exchange lost` does, for the old site from only two of its nodes."""
         found = {node: loss for node in nodes if (loss := node.loss) is not None}
@@ -542,13 +626,15 @@ class Plot(NamedTuple):
     strike: Callable[[SiteRun], Script]
     mode: WaitForDisk = WaitForDisk.NEVER
     has_witness: bool = True
+    is_planned: bool = False
+    """Whether `strike` hands over, so that no promotion follows."""
 
 
 _ALWAYS: Final = WaitForDisk.ALWAYS
 _WITHOUT_WITNESS: Final = Plot(
     "power, no witness", SiteRun._power_and_slow_return, has_witness=False
 )
-PLOTS: Final = (
+DISASTERS: Final = (
     Plot("power", SiteRun._power),
     Plot("power, orders wait", SiteRun._power, _ALWAYS),
     _WITHOUT_WITNESS,
@@ -568,5 +654,22 @@ PLOTS: Final = (
     Plot("the lease has grown", partial(SiteRun._lease_grows, is_stored=True)),
     Plot("the settings are forced", SiteRun._forced_without_witness, _ALWAYS),
     Plot("none, but forced", SiteRun._nothing, WaitForDisk.WHILE_CONNECTED),
+    Plot(
+        "the witness is put back",
+        partial(SiteRun._witness_fails_afterwards, loses_disk=True, puts_back=True),
+    ),
+    Plot("the wrong site is promoted", SiteRun._wrong_site_is_promoted),
 )
+LOST_DISKS: Final = (
+    Plot("all disks are emptied", SiteRun._emptied),
+    Plot("emptied, without the witness", partial(SiteRun._emptied, reaches_witness=False)),
+    Plot("most disks are emptied", SiteRun._most_emptied),
+    Plot("all disks are put back", partial(SiteRun._put_back, in_place=True)),
+    Plot("all disks are old copies", partial(SiteRun._put_back, in_place=False)),
+    *(
+        Plot(name, partial(SiteRun._replaced_after_hand_over, is_empty=is_empty), is_planned=True)
+        for name, is_empty in (("emptied after a hand-over", True), ("put back after one", False))
+    ),
+)
+PLOTS: Final = (*DISASTERS, *LOST_DISKS)
 """The seeds take them in turn. In the first turn a run has nothing else."""

@@ -5,7 +5,7 @@ import pytest
 from harness.simulation.campaign import run_campaign
 from harness.simulation.mutations import SITES, Mutation, notice
 from harness.simulation.run import run_seed
-from harness.simulation.sites import PLOTS, site_seeds
+from harness.simulation.sites import DISASTERS, LOST_DISKS, PLOTS, site_seeds
 
 SEEDS = site_seeds(10 * len(PLOTS))
 PLOT_THAT_NOTICES = {
@@ -14,6 +14,12 @@ PLOT_THAT_NOTICES = {
     "S3": "the longest log is away",
     "S4": "power, orders wait",
     "S5": "the longest log loses power",
+    "S7": "all disks are put back",
+    "S8": "put back after one",
+    "F1 to F3": "all disks are emptied",
+    "sites: the witness stores hand-overs": "put back after one",
+    "sites: an old witness listens": "the witness is put back",
+    "sites: a later history needs force": "the wrong site is promoted",
     "sites: the fence": "the witness loses its disk",
     "sites: the fence is stored": "the witness loses power",
     "sites: an epoch is given once": "two operators",
@@ -40,12 +46,19 @@ def seeds_of(name: str) -> range:
     return SEEDS[[plot.name for plot in PLOTS].index(name) :: len(PLOTS)]
 
 
-@pytest.mark.parametrize("name", [plot.name for plot in PLOTS])
+@pytest.mark.parametrize("name", [plot.name for plot in DISASTERS])
 def test_each_disaster_ends_with_one_history_and_an_exact_list(name: str):
     outcome = run_seed(seeds_of(name)[0])
     assert outcome.violation is None, "\n".join(outcome.trace[-60:])
     assert outcome.statistics["promotions"] == 1
     assert outcome.statistics["nodes superseded"] >= 3
+
+
+@pytest.mark.parametrize("name", [plot.name for plot in LOST_DISKS])
+def test_no_number_gets_a_second_meaning_when_a_site_loses_its_disks(name: str):
+    outcome = run_seed(seeds_of(name)[0])
+    assert outcome.violation is None, "\n".join(outcome.trace[-60:])
+    assert outcome.statistics["sites whose disks were replaced"] == 1
 
 
 def test_a_hand_over_among_faults():
