@@ -827,6 +827,7 @@ SITES = (
         Grantor,
         "_write",
         edited("write_fence(", "fence.epoch or write_fence("),
+        also=((ActiveSite, "__init__", edited("FILE.read(disk, directory)", "None")),),
     ),
     _of_sites(
         "sites: an epoch is given once",
@@ -876,6 +877,7 @@ SITES = (
         SiteMember,
         "__init__",
         edited("_until_s = 0.0", "_until_s = 0.0 if settings.witness else math.inf"),
+        also=((SiteMember, "_note_lease", edited("{*asked} - self._answers.keys() or ", "")),),
     ),
     _of_sites(
         "sites: the longest log",
@@ -904,6 +906,7 @@ SITES = (
         site_member,
         "depends_on_other_site",
         always(False),
+        also=((SiteMember, "_later_sites", always([])),),
     ),
     _of_sites(
         "sites: a longer lease counts later",
