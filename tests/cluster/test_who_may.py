@@ -254,6 +254,7 @@ MAY_ASK: Final = {
     "transfer": {"operator"},
     "snapshot": {"operator"},
     "check": {"operator"},
+    "bootstrap": {"operator"},
 }
 MAY_HEAR: Final = {
     # whose events: who gets them
