@@ -65,7 +65,7 @@ def short_codes() -> None:
     """Keep the identities behind the members' short codes.
 
     Orders name clients, traders and algorithms by codes. The identities are personal data: they
-    stay in a file of this machine, and only `exchange export rts24` reads them.
+    stay in a file of this machine and of a second site. Only `exchange export rts24` reads them.
     """
 
 

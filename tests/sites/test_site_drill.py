@@ -367,6 +367,7 @@ def test_the_old_site_rejoins_and_both_hand_over(
                 await run(east, "rejoin", "--yes")
                 await east.spawn_all()
                 await until_it_follows(east)
+                await asyncio.sleep(1)  # the leader hears of that with the nodes' next reports
                 if isinstance(east, Place):
                     await run(east, "roll", "--wait-for", "gateway-fix")  # it may keep waiting
                 async with trading_at(east) as third:
