@@ -84,6 +84,7 @@ class Holds:
                 "event_seq": each.event_seq,
                 "backlog_bytes": files.bytes_from(each.event_seq),
                 "silent_s": round(now_s - each.heard_s, 1),
+                "has_lost": each.event_seq < each.lost_through,
                 "warning": each.warning,
             }
             for each in self._readers

@@ -31,7 +31,12 @@ from exchange.config.file import Config, load
 from exchange.config.keys import ConfigError
 from exchange.http_client import aliases_in, leader_of, node_statuses, without_aliases
 from exchange.output import Table, joined, report, time_text
-from exchange.records.posttrade_status import only_copy, post_trade_lines, post_trade_status
+from exchange.records.posttrade_status import (
+    hold_warnings,
+    only_copy,
+    post_trade_lines,
+    post_trade_status,
+)
 from exchange.traders_status import read_status, status_line
 from oms.price import format_price
 
@@ -72,6 +77,7 @@ def status(config: Config) -> int:
         waits = filter(None, (each.get("waits_for") for each in answering))
         sentences = dict.fromkeys([*waits, *node.get("warnings", ())])
         lines += [f"WARNING: {sentence}" for sentence in sentences]
+    lines += hold_warnings(answering)
     lines += [
         f"WARNING: {node['signer_warning']}" for node in answering if "signer_warning" in node
     ]

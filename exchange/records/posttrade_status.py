@@ -62,3 +62,15 @@ def only_copy(status: dict[str, Any], oldest_event_seq: int) -> list[str]:
         f"WARNING: the store is the only copy of the orders and trades before event {oldest}: "
         f"back it up with `exchange backup`{remedy}"
     ]
+
+
+def hold_warnings(nodes: Sequence[dict[str, Any]]) -> list[str]:
+    """The warnings of further nodes about readers, unless the first node has the like. Their disks
+    or their links may differ."""
+    found: dict[tuple[str, bool], str] = {}
+    for node in nodes:
+        for part, hold in node.get("holds", {}).items():
+            if hold["warning"]:
+                sentence = f"WARNING: node {node['node_id']}: {hold['warning']}"
+                found.setdefault((part, hold["has_lost"]), "" if node is nodes[0] else sentence)
+    return [*filter(None, found.values())]

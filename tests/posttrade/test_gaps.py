@@ -4,6 +4,7 @@ gone all the same."""
 from __future__ import annotations
 
 import asyncio
+import gzip
 import shutil
 from pathlib import Path
 
@@ -22,7 +23,9 @@ from exchange.records.store_location import store_location
 from harness.bench.reader import fill
 from harness.local import WITH_POST_TRADE, WITH_WEB
 from harness.old_events import delete_events, small_event_files
+from oms.commands import CommandKind, Settle
 from posttrade.holding import REPORT_EVERY_S
+from protocols.binaryfile import unframe
 
 HOLDING = WITH_POST_TRADE | {"store.holds_events": "true", "risk.enabled": "true"}
 SESSIONS = ["CLIENT1", "CLIENT2", "CLIENT3"]
@@ -80,9 +83,10 @@ async def test_the_nodes_delete_again_before_a_disk_stops_orders(tmp_path):
     with small_event_files():
         async with embedded_exchange(tmp_path, HOLDING) as exchange:
             stored = await stopped_during_trades(exchange)
-            for space in (node._space for node in exchange.nodes()):
-                space._measure = lambda space=space: (2 * space.reserve.bytes, 0)
-            await asyncio.sleep(15)
+            for node in sorted(exchange.nodes(), key=lambda each: each.core.is_ready):
+                node._space._measure = lambda space=node._space: (2 * space.reserve.bytes, 0)
+                await asyncio.sleep(6)
+                assert "so the node has deleted" in (await exchange.command("status")).stdout
             assert await oldest_event(exchange) > stored + 1
             status = (await exchange.command("status")).stdout
             assert "nearly full, so the node has deleted the events" in status
@@ -278,3 +282,40 @@ async def test_the_retention_runs_by_itself(tmp_path):
         assert (await exchange.verb("store", "status"))["days"] == ["2027-03-02", "2027-03-03"]
         answer = await all_it_says(exchange, "report orders --day 2027-03-01")
         assert "the store starts at 2027-03-02" in answer
+
+
+@pytest.mark.long
+@pytest.mark.embedded
+async def test_a_run_in_a_gap_releases_nothing_and_the_day_has_a_valid_file(tmp_path):
+    notifications = {"notifications.webhook_hosts": '["hooks.example.com"]'}
+    async with (
+        embedded_exchange(tmp_path / "x", WITH_ALL | notifications) as exchange,
+        aiohttp.ClientSession() as http,
+    ):
+        members = Members(exchange, http)
+        await members.order("ACC3", "BUY", 7, "90.00")
+        await exchange.settle()
+        await exchange.terminate("posttrade")
+        await members.trade("ACC1", "ACC2", 100)  # ACC2 has no shares
+        await exchange.verb("market", "end-day")
+        settle = Settle(CommandKind.SETTLE, 0)
+        await admin.submit_operator_command(node_addresses(exchange.config), settle, operator="ann")
+        await exchange.verb("market", "open")
+        await lose_the_events(exchange)
+        done = await exchange.command("skip-gap", "--yes")
+        assert "Run `exchange notifications skip`" in done.stderr
+        await exchange.verb("notifications", "skip", "--yes")
+        await asyncio.sleep(15)
+        withdrawal = "accounts", "withdraw", "ACC2", "1009000.00"
+        assert "settled" in await exchange.refusal(*withdrawal)
+        assert "the ledger lacks events" in await exchange.output("status")
+
+        await exchange.verb("market", "end-day")
+        await exchange.verb("market", "open")
+        await members.trade("ACC2", "ACC1", 4)
+        await exchange.settle()
+        line = f"history download 2027-03-01 --only itch --to {tmp_path}"
+        assert "incomplete" in await all_it_says(exchange, line)
+        (path,) = tmp_path.glob("2027-03-01*.gz")
+        kinds = bytes(message[0] for message in unframe(gzip.decompress(path.read_bytes())))
+        assert bytes(kind for kind in kinds if kind in b"ADE") == b"ADAE"
