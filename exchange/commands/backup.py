@@ -258,11 +258,12 @@ def _restore_processes(
         say("FIX clients that were connected since the backup must log on with 141=Y")
     for warning in warnings_of(names):
         say(warning)
+    is_repair = bool(running_processes(config))
+    outside = {} if is_repair else announce_takeover(config, as_copy=as_copy)
     question = f"Create {joined(names)} in {config.data_dir}, as of event {manifest.event_seq}?"
     confirm(yes, question, "nothing was created")
-    is_repair = bool(running_processes(config))
     restore_processes(config, folder, manifest, exchange_id, names, is_repair=is_repair)
-    made = {"made": names, "exchange_id": exchange_id}
+    made = {"made": names, "exchange_id": exchange_id} | outside
     report(manifest.facts() | made, f"created {joined(names)}, as of event {manifest.event_seq}")
 
 
