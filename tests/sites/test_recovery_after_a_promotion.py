@@ -39,6 +39,9 @@ async def test_a_recovery_leaves_out_what_a_promotion_has_lost(tmp_path, embedde
         original = (await west.verb("events", "read")).stdout
 
     copy = new_embedded_exchange(tmp_path / "copy", {"marketdata.feed_session": '"COPY"'})
+    archived = await copy.verb("audit", "list", "--all", "--archive", archive)
+    marks = [(one["reason"], bool(one["notes"])) for one in archived if one["reason"].isalpha()]
+    assert marks == [("kept", False), ("lost", True), ("later", False)]  # nobody has confirmed it
     words = "--archive", archive, "--time", "latest", "--as-copy", "--yes"
     facts = await copy.verb("restore", tmp_path / "backup", *words)
     assert facts["state_hash"] == (await copy.verb("replay", archive))["state_hash"]
