@@ -86,7 +86,8 @@ def better_than(config: Config, survivor: Survivor) -> Iterator[str]:
             yield f"Node {node} answers, and leads the exchange."
     running = {f"node-{node}" for node in nodes}
     beside = {*config.data_dir.glob("node-*"), *survivor.folder.resolve().parent.glob("node-*")}
-    others = {each.resolve() for each in beside if each.name not in running}
+    in_use = (each for each in beside if each.name.removeprefix("node-").isdigit())
+    others = {each.resolve() for each in in_use if each.name not in running}
     for log in logs_by_length(sorted(others - {survivor.folder.resolve()}), beyond=end):
         if log.cluster_id == ours and log.event_seq > survivor.event_seq:
             yield _beyond(str(log.folder), log, survivor.event_seq)

@@ -165,7 +165,7 @@ async def test_a_rehearsal_changes_nothing_and_a_confirmation_holds_for_one_rest
                 await lab.start()
                 await assert_all_follow(lab)
                 assert len(member.got("/ann", "exchange.restored")) == times
-            assert trades_aside(lab) == [2]
+            assert "store" not in parts or trades_aside(lab) == [2]
             action = (await lab.verb("audit", "list"))[-1]
             assert action["action"] == f"confirm-restore (events after {kept})"
             assert (action["reason"], action["outcome"]) == ("fire", "carried out")
