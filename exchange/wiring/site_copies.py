@@ -329,6 +329,8 @@ async def left_behind(config: Config, site: str, leader_id: int) -> list[str]:
 
     deadline_s = system.monotonic() + _FOLLOW_S
     try:
+        if not await notes.find(SHORT_CODES):  # neither process runs
+            return left
         while True:
             left = [subject for subject in left if not await has_followed(subject)]
             if not left or system.monotonic() > deadline_s:
