@@ -665,10 +665,16 @@ class SiteMember:
         if not self._is_voter or self._core.is_ready:
             return ""
         if found := later_site(self._position(), self._fences):
-            return (
-                f"{found}. These nodes take no orders. Start the other site and restore the link: "
-                "they then follow it, or stop and list what they have lost"
+            remedy = (
+                "Start the other site and restore the link: they then follow it, or stop and list "
+                "what they have lost"
             )
+            if unrecorded_loss(self._core.raft.journal, self._core.term) is Loss.RESTORE:
+                remedy = (
+                    "They are restored from a backup. If that is to replace the exchange, run "
+                    "`exchange reset` at the witness and at the other site, and restart these nodes"
+                )
+            return f"{found}. These nodes take no orders. {remedy}"
         if self._core.raft.is_leader and self._has_lease() and (found := self._lacks_events()):
             return (
                 f"{found}. The voters' disks may have been put back, so they take no orders. Bring "
