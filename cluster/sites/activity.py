@@ -90,7 +90,8 @@ class ActiveSite:
             self._write(Activity(*epochs, site, is_settled=is_promotion))
             logger.warning("site %s takes the orders from epoch %d on", site, epochs[1])
         if report.epoch == self.now.promotion_epoch and report.event_seq > self.now.event_seq:
-            self.now = replace(self.now, event_seq=report.event_seq, event_ns=report.event_ns)
+            last = {"event_seq": report.event_seq, "event_ns": report.event_ns}
+            self.now = replace(self.now, **last, site=self.now.site or report.active_site)
             self._write_if_due()
         self._holders = {
             holder: (epoch, until_s)
