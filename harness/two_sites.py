@@ -165,10 +165,16 @@ class Place(SeparateExchange):
 
 
 def write_site_folders(
-    folder: Path, hosts: dict[str, str], changes: dict[str, str], base_port: int = 0, more: str = ""
+    folder: Path,
+    hosts: dict[str, str],
+    changes: dict[str, str],
+    base_port: int = 0,
+    more: str = "",
+    *,
+    tls: bool = True,
 ) -> dict[str, Config]:
-    """Write an exchange.toml with TLS and roles for each site and for the witness. In `changes`,
-    THIS-SITE stands for the host of each."""
+    """Write an exchange.toml for each site and for the witness, with TLS and roles by default. In
+    `changes`, THIS-SITE stands for the host of each."""
     at_nodes = [hosts[site] for site in SITES for _ in range(3)]
     common = COMMON_CHANGES | WITH_POST_TRADE | changes
     for key, port in (("node_raft", 7000), ("node_client", 7100), ("node_http", 7200)):
@@ -183,12 +189,13 @@ def write_site_folders(
         "sites.here": '"east"',
         "allow_plaintext_on_network": "true",  # for the members, who have no certificates here
     }
-    text = write_exchange_folder(folder, base_port, common, tls=True, more=more).read_text()
+    text = write_exchange_folder(folder, base_port, common, tls=tls, more=more).read_text()
     configs = {}
     for name in (*SITES, "witness"):
         here = f'here = "{name if name in SITES else ""}"'
         (folder / name).mkdir()
-        (folder / name / "tls").symlink_to(folder / "tls")
+        if tls:
+            (folder / name / "tls").symlink_to(folder / "tls")
         path = folder / name / FILE_NAME
         path.write_text(text.replace("THIS-SITE", hosts[name]).replace('here = "east"', here))
         path.chmod(0o600)

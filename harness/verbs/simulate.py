@@ -35,6 +35,7 @@ def register(cli: click.Group) -> None:
     @click.option(
         "--whole", is_flag=True, help="Simulate all services with their clients and operators."
     )
+    @click.option("--slips", is_flag=True, help="With --whole: operators make mistakes.")
     @click.option(
         "--rounds", type=click.IntRange(1), help="With --whole: rounds of a seed.  [default: 2]"
     )
@@ -46,6 +47,7 @@ def register(cli: click.Group) -> None:
         mutations: bool,
         seconds: float | None,
         whole: bool,
+        slips: bool,
         rounds: int | None,
         as_json: bool,
     ) -> int:
@@ -58,15 +60,22 @@ def register(cli: click.Group) -> None:
         protocol while links and services fail, and every list, stream, book and record must agree
         with the nodes. --mutations then puts mistakes into gateways and readers.
 
+        With --whole --slips, operators empty disks, put back old folders, and promote or restore
+        at the wrong place. --mutations then takes out the guards against that.
+
         A seed repeats exactly. Exit 1 when a seed finds a violation (or, with --mutations, when a
         missing rule goes unnoticed).
         """
         if rounds and (mutations or not whole):
             raise click.UsageError("--rounds needs --whole, and does not go with --mutations")
+        if slips and not whole:
+            raise click.UsageError("--slips needs --whole")
         if whole and seconds:
             raise click.UsageError("--whole has no time limit: limit it with --seeds instead")
         if whole:
-            return _simulate_whole(range(seed, seed + seeds), rounds, jobs, mutations, as_json)
+            return _simulate_whole(
+                range(seed, seed + seeds), rounds, jobs, mutations, slips, as_json
+            )
         from harness.simulation.campaign import run_campaign, run_mutations
 
         if mutations:
@@ -81,14 +90,14 @@ def register(cli: click.Group) -> None:
 
 
 def _simulate_whole(
-    seeds: range, rounds: int | None, jobs: int, mutations: bool, as_json: bool
+    seeds: range, rounds: int | None, jobs: int, mutations: bool, slips: bool, as_json: bool
 ) -> int:
     from harness.whole.campaign import run_campaign, run_mutations
     from harness.whole.run import ROUNDS
 
     if mutations:
-        return _show_mutations(run_mutations(seeds, jobs, say), as_json)
-    facts = run_campaign(seeds, rounds or ROUNDS, jobs, say)
+        return _show_mutations(run_mutations(seeds, jobs, say, slips=slips), as_json)
+    facts = run_campaign(seeds, rounds or ROUNDS, jobs, say, slips=slips)
     if as_json:
         print_json(facts)
     else:

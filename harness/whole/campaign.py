@@ -9,6 +9,7 @@ from functools import partial
 from typing import Any, TypeVar
 
 from harness.whole.run import ROUNDS, Outcome, run_seed
+from harness.whole.slips import run as with_slips
 
 Say = Callable[[str], None]
 T = TypeVar("T")
@@ -22,16 +23,17 @@ def _each(work: Callable[[int], T], numbers: range, jobs: int) -> Iterator[T]:
         yield from pool.imap(work, numbers)
 
 
-def run_campaign(seeds: range, rounds: int, jobs: int, say: Say) -> dict[str, Any]:
+def run_campaign(seeds: range, rounds: int, jobs: int, say: Say, *, slips: bool) -> dict[str, Any]:
     """Return what `exchange simulate --whole --json` prints. `say` gets a line for each seed."""
     counts: Counter[str] = Counter()
     runs, violations = [], []
-    for outcome in _each(partial(run_seed, rounds=rounds), seeds, jobs):
+    play = with_slips.run_seed if slips else run_seed
+    for outcome in _each(partial(play, rounds=rounds), seeds, jobs):
         counts.update(outcome.counts)
         runs.append({"seed": outcome.seed, "cpu_s": round(outcome.cpu_s, 1), **outcome.digests})
         if outcome.failure:
             violations.append({"seed": outcome.seed, "violation": outcome.failure})
-            say(describe(outcome, rounds))
+            say(describe(outcome, rounds, slips=slips))
         else:
             say(f"seed {outcome.seed} has passed in {outcome.cpu_s:.1f} s of CPU time")
     return {
@@ -43,13 +45,16 @@ def run_campaign(seeds: range, rounds: int, jobs: int, say: Say) -> dict[str, An
     }
 
 
-def run_mutations(seeds: range, jobs: int, say: Say) -> list[dict[str, Any]]:
+def run_mutations(seeds: range, jobs: int, say: Say, *, slips: bool) -> list[dict[str, Any]]:
     """Return one row for each mistake, with the keys of harness.simulation.campaign."""
-    from harness.whole.mutations import MISTAKES, find  # noqa: PLC0415  it loads both simulations
+    from harness.whole import mutations  # noqa: PLC0415  it loads both simulations
+    from harness.whole.slips import mutations as of_slips  # noqa: PLC0415
 
     rows = []
-    found = _each(partial(find, seeds=seeds), range(len(MISTAKES)), jobs)
-    for mistake, (seed, tried, failure) in zip(MISTAKES, found, strict=True):
+    mistakes = of_slips.MISTAKES if slips else mutations.MISTAKES
+    find = of_slips.find if slips else mutations.find
+    found = _each(partial(find, seeds=seeds), range(len(mistakes)), jobs)
+    for mistake, (seed, tried, failure) in zip(mistakes, found, strict=True):
         noticed = f"NOT noticed in {tried} seeds" if seed is None else f"seed {seed}"
         say(f"{mistake.rule}: {noticed}")
         rows.append(
@@ -65,9 +70,9 @@ def run_mutations(seeds: range, jobs: int, say: Say) -> list[dict[str, Any]]:
     return rows
 
 
-def describe(outcome: Outcome, rounds: int = ROUNDS) -> str:
+def describe(outcome: Outcome, rounds: int = ROUNDS, *, slips: bool = False) -> str:
     """The last actions of a seed that has failed, its failure, and the command that repeats it."""
-    command = f"exchange simulate --whole --seed {outcome.seed} --seeds 1"
+    command = f"exchange simulate --whole{' --slips' * slips} --seed {outcome.seed} --seeds 1"
     command += f" --rounds {rounds}" * (rounds != ROUNDS)
     log = [f"    {line}" for line in outcome.log]
     head = f"seed {outcome.seed} has failed after these actions:"

@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+from collections.abc import Callable, Iterable
 from typing import Final
 
 from cluster.storage.database import Writer
@@ -11,7 +12,7 @@ from gateway.ouch import outbound
 from gateway.web import journal_tables
 from gateway.web.v1.stream import Stream
 from harness.simulation.mutations import Mutation, edited, without
-from harness.whole.run import run_seed
+from harness.whole.run import Outcome, run_seed
 from marketdata.gap_filler import GapFiller
 from oms.events import EventKind
 from posttrade.clearing import trades
@@ -114,9 +115,16 @@ def find(number: int, seeds: range) -> tuple[int | None, int, str]:
     """Try seeds with one of the MISTAKES. Returns the seed that finds it or None, how many were
     tried, and the failure."""
     mistake = MISTAKES[number]
-    order = dict.fromkeys((FOUND_AT.get(mistake.rule, seeds.start), *seeds))
+    return search(mistake, (FOUND_AT.get(mistake.rule, seeds.start), *seeds), run_seed)
+
+
+def search(
+    mistake: Mutation, seeds: Iterable[int], play: Callable[[int], Outcome]
+) -> tuple[int | None, int, str]:
+    """As `find`, for any simulation of the whole."""
+    order = dict.fromkeys(seeds)
     with without(mistake):
         for tried, seed in enumerate(order, 1):
-            if (failure := run_seed(seed).failure) and mistake.noticed_by in failure:
+            if (failure := play(seed).failure) and mistake.noticed_by in failure:
                 return seed, tried, failure
     return None, len(order), ""

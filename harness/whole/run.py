@@ -10,7 +10,7 @@ import logging
 import tempfile
 import time
 import traceback
-from collections.abc import Iterable, Sequence
+from collections.abc import Callable, Coroutine, Iterable, Sequence
 from contextlib import AbstractAsyncContextManager, AsyncExitStack
 from datetime import UTC, datetime
 from functools import partial
@@ -77,13 +77,18 @@ def new_config(draw: Draw, folder: Path, more: dict[str, Any] | None = None) -> 
 
 def run_seed(seed: int, rounds: int = ROUNDS) -> Outcome:
     """Play a seed on a loop of its own."""
+    return on_own_loop(seed, partial(_outcome, rounds=rounds))
+
+
+def on_own_loop(seed: int, play: Callable[[Draw, Path], Coroutine[Any, Any, Outcome]]) -> Outcome:
+    """Give `play` virtual time and an empty folder, and add its CPU time to the outcome."""
     draw, begun_s = Draw(seed), time.process_time()
     loop = EmbeddedLoop(_MONDAY_NS + draw.chance("weekday").randrange(5) * _DAY_NS, seed)
     with tempfile.TemporaryDirectory(prefix="exchange-whole-") as folder:
         logging.getLogger("asyncio").addFilter(_is_error)
         gc.disable()  # when it runs depends on earlier seeds of this process
         try:
-            outcome = loop.run(_outcome(draw, Path(folder), rounds))
+            outcome = loop.run(play(draw, Path(folder)))
         finally:
             loop.finish()
             gc.enable()
@@ -105,14 +110,15 @@ async def _outcome(draw: Draw, folder: Path, rounds: int) -> Outcome:
         for count_of in tally:
             world.counts.update(count_of(world))
     except Exception as error:
-        failure = _described(error)
+        failure = described(error, WrongViews)
     return Outcome(draw.seed, failure, [*world.log], dict(sorted(world.counts.items())), digests, 0)
 
 
-def _described(error: BaseException) -> str:
+def described(error: BaseException, expected: type[Exception]) -> str:
+    """The text of a failure, with a traceback unless it is of the expected kind."""
     if isinstance(error, BaseExceptionGroup):
-        return _described(error.exceptions[0])
-    if isinstance(error, WrongViews):
+        return described(error.exceptions[0], expected)
+    if isinstance(error, expected):
         return str(error)
     return (
         f"{type(error).__name__}: {error}\n{''.join(traceback.format_exception(error, limit=-4))}"
@@ -143,10 +149,10 @@ async def _play(world: World, rounds: int) -> dict[str, str]:
                         world.symbols += world.resting
                         world.resting.clear()
     digests = {
-        "events": _digest(world.events),
-        "state": _digest((await world.exchange.state_hashes()).values()),
-        "store": _digest(contents(store_location(world.config))),
-        "reports": _digest(rows.items()),
+        "events": digest(world.events),
+        "state": digest((await world.exchange.state_hashes()).values()),
+        "store": digest(contents(store_location(world.config))),
+        "reports": digest(rows.items()),
     }
     for ending in after_rounds:
         await ending(world)
@@ -183,5 +189,6 @@ def _label(action: Action) -> str:
     return f"{'fault' if action in fault else 'operation'}: {action.__name__.replace('_', ' ')}"
 
 
-def _digest(rows: Iterable[Any]) -> str:
+def digest(rows: Iterable[Any]) -> str:
+    """Equal in two runs of a seed."""
     return hashlib.sha256(ascii([*rows]).encode()).hexdigest()[:16]

@@ -1,0 +1,1 @@
+"""The simulation of the whole with operators who make mistakes."""
