@@ -24,6 +24,7 @@ async def _restore(room: Room, chance: Random, backup: Path) -> None:
         await room.type(site, line, interrupt=chance)
         await room.must(site, "reset --for-restore --yes")
     await room.must(site, line)
+    room.is_restored = True
     if chance.random() < 0.3:
         await room.type(site, line)
 
@@ -73,6 +74,7 @@ async def restore_twice(room: Room, chance: Random) -> None:
         await room.type(site, "reset --for-restore --yes", interrupt=chance)
         await room.must(site, "reset --for-restore --yes")
         await room.must(site, f"restore {backup} --yes")
+        room.is_restored = True
         await room.repair()
 
 

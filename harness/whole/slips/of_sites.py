@@ -196,6 +196,7 @@ async def restore_both_sites(room: Room, chance: Random) -> None:
             await room.must(place, "reset --for-restore --yes")
     room.turn_began = 0
     await room.must(first, f"restore {backup} --node 1 --node 2 --node 3 --yes")
+    room.is_restored = True
     for place in room.places.values():
         room.switch_on(place)
     if forgotten is not None:

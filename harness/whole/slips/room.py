@@ -46,6 +46,8 @@ class Room:
         self.backups: list[Path] = []
         self._files = {each: each.file.read_text() for each in self.places.values()}
         self._numbers = count(1)
+        self.is_restored = False
+        """Whether the operators have meant a restore that they have not yet confirmed."""
         self.turn_began = 0
         """An event from the start of the active site's turn, if the witness can know of that."""
 
@@ -226,6 +228,9 @@ class Room:
         await self.until(self._is_repaired, "all services run, and all nodes follow")
         await self.until_it_trades(self.active)
         self.promises.may_take_over.clear()
+        if self.is_restored:
+            await self.must(self.active, "confirm-restore --yes")
+            self.is_restored = False
 
     async def _is_repaired(self) -> bool:
         for place in self.places.values():

@@ -36,6 +36,7 @@ _SETTINGS: Final = {
     "cluster.heartbeat_ms": "150",
     "cluster.segment_bytes": str(1 << 16),
     "cluster.suspect_after_ms": "450",
+    "store.holds_events": "true",
     "trading_day.call_after_outage_s": "0",
 }
 _OF_TWO_SITES: Final = {
