@@ -292,6 +292,10 @@ simulate: $(VENV)/.runtime  ## the cluster under simulated faults (SEEDS=2000, S
 simulate-whole: $(VENV)/.runtime  ## all services under simulated faults: 100 seeds (SEED=1)
 	$(BIN)/exchange simulate --whole --seed $(SEED) --seeds 100 $(ARGS)
 
+.PHONY: simulate-slips
+simulate-slips: $(VENV)/.runtime  ## operators who empty disks, or promote and restore wrongly: 100 seeds (SEED=1)
+	$(BIN)/exchange simulate --whole --slips --seed $(SEED) --seeds 100 $(ARGS)
+
 mutation: $(VENV)/.runtime  ## each safety rule taken out: is it noticed? (minutes)
 	$(BIN)/exchange simulate --mutations --seeds 10000
 
