@@ -29,7 +29,6 @@ class Member:
         self._sent_s: dict[str, float] = {}
         """The orders of the present connection that have no answer yet."""
         self.exec_ids: set[int] = set()
-        self.rests = False
 
     def _new_client(self, *, reset_numbers: bool) -> FixClient:
         address = self._place.config.fix_address(self.comp_id)
@@ -54,8 +53,7 @@ class Member:
                 self._place = place
                 await self._log_on()
                 while self._client.is_logged_on:
-                    if not self.rests:
-                        self._send(next(sides))
+                    self._send(next(sides))
                     await asyncio.sleep(_PAUSE_S)
                 await self._client.stop(0)
                 self._sent_s.clear()

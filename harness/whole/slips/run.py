@@ -22,12 +22,15 @@ from harness.whole.slips.members import Member
 from harness.whole.slips.places import HOSTS
 from harness.whole.slips.promises import Broken
 from harness.whole.slips.room import LEASE_S, Room
+from oms.events import EventKind
+from oms.events.table import decode
 from posttrade.store.connect import NoStore, read_store
 from replicated_exchange.clients.fix_client import FixClient, new_order_single
 from replicated_exchange.embedded.ports import free_base_port
 
 Story: TypeAlias = Callable[[Room, Random], Awaitable[None]]
 
+_REPORTED: Final = (EventKind.ORDER_ACCEPTED, EventKind.ORDER_EXECUTED)
 _SETTINGS: Final = {
     **WITH_POST_TRADE,
     "audit.checkpoint_s": "0",
@@ -103,6 +106,7 @@ async def _play(room: Room, draw: Draw, stories: Sequence[Story]) -> None:
     for place in room.places.values():
         place.switch_on()
     members = [Member(f"CLIENT{n}", [site], room.promises) for n, site in enumerate(room.sites, 3)]
+    members.append(mover := Member("CLIENT5", room.sites, room.promises))
     async with asyncio.TaskGroup() as group:
         tasks = [group.create_task(room.watch())]
         fails = await _make_a_fail(room)
@@ -113,7 +117,7 @@ async def _play(room: Room, draw: Draw, stories: Sequence[Story]) -> None:
             room.note(name)
             await story(room, draw.chance(f"story {number}"))
             await room.repair()
-            await _check(room, fails)
+            await _check(room, fails, mover)
             room.counts[f"story: {name}"] += 1
         for task in tasks:
             task.cancel()
@@ -140,13 +144,23 @@ async def _fails(room: Room) -> Any:
     return (await room.must(room.active, "clearing fails"))["fails"]
 
 
-async def _check(room: Room, fails: Any) -> None:
-    """The history has lost only what was announced, and the records have exactly the rest."""
+async def _check(room: Room, fails: Any, mover: Member) -> None:
+    """The history has lost only what was announced, and the records have exactly the rest. The
+    `mover` has followed the active site, and has all reports."""
     site, promises = room.active, room.promises
     leader = await site.leading_node()
     gaps, last = leader.core.replica.gaps, leader.events.next_event_seq - 1
     acknowledged, kept = {*promises.acknowledged}, promises.kept(gaps, last)
     room.counts["orders lost as announced"] = len(acknowledged - kept)
+
+    promises.read(leader)
+    reports = {
+        number
+        for number, (_, values) in promises.events.items()
+        if values[0] in _REPORTED and decode(values).owner == mover.comp_id
+        if gaps.around(number) is None
+    }
+    await room.until(lambda: reports <= mover.exec_ids, f"{mover.comp_id} has all its reports")
 
     def store_is_right() -> bool:
         with contextlib.suppress(NoStore), read_store(store_location(site.config)) as store:
