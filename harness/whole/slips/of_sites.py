@@ -180,8 +180,9 @@ async def restore_at_the_waiting_site(room: Room, chance: Random) -> None:
     room.promises.may_take_over.clear()  # only a promotion ends the other site's turn
     room.switch_on(site)
     await asyncio.sleep(_WRONG_S)
+    room.cut()
     await room.switch_off(site, gently=True)
-    await room.must(site, "reset --yes")
+    await room.must(site, "reset --for-restore --yes")
 
 
 async def restore_both_sites(room: Room, chance: Random) -> None:

@@ -1,0 +1,83 @@
+"""Guards against operators' mistakes, taken out one at a time: a seed must notice each."""
+
+from __future__ import annotations
+
+from typing import Final
+
+from cluster.consensus.founding import Founding
+from cluster.retention.holds import Holds
+from cluster.sites import promotion, safety_keeper
+from cluster.sites.member import SiteMember
+from cluster.sites.witness import Witness
+from exchange.backups import make
+from harness.simulation.mutations import Mutation, always, edited
+from harness.whole.mutations import search
+from harness.whole.slips.run import run_seed
+from posttrade.takeover import Takeover
+
+MISTAKES: Final = (
+    Mutation(
+        "founding asks who knows a log",
+        "voters with empty disks found a new exchange",
+        Founding,
+        "obstacle",
+        always(""),
+        also=((SiteMember, "_lacks_events", always("")),),
+        noticed_by="a second meaning",
+    ),
+    Mutation(
+        "the witness stores hand-overs",
+        "the site that has handed over trades again",
+        Witness,
+        "_grant",
+        edited("self.active.learn(question)"),
+    ),
+    Mutation(
+        "a later history needs --force",
+        "a plain promotion of the replaced site undoes the trades of the other one",
+        promotion,
+        "_later_history",
+        always(""),
+        noticed_by="without --force",
+    ),
+    Mutation(
+        "the log has the safety settings",
+        "an older exchange.toml switches the witness off",
+        safety_keeper,
+        "values_of",
+        edited("core.members.current.safety or (_configured(core),)", "(_configured(core),)"),
+        noticed_by="two sites take orders",
+    ),
+    Mutation(
+        "a backup has store and ledger",
+        "debts and order history vanish in a restore",
+        make._Copier,
+        "_of_processes",
+        edited("Format.STORE and is_file_unused:", "Format.STORE:"),
+        noticed_by="the store",
+    ),
+    Mutation(
+        "the records hold events back",
+        "the nodes delete what a stopped store lacks",
+        Holds,
+        "_tick",
+        edited("if has_room:", "if False:"),
+        noticed_by="the store",
+    ),
+    Mutation(
+        "a restore must be confirmed",
+        "a rehearsal takes real trades out of the archive",
+        Takeover,
+        "require",
+        edited("if later.gap in self._confirmed:", "if True:"),
+        noticed_by="archive",
+    ),
+)
+FOUND_AT: Final = dict(zip((each.rule for each in MISTAKES), (1, 7, 4, 5, 3, 6, 9), strict=True))
+"""The seed that is tried first. A change of the product or of a story may move it."""
+
+
+def find(number: int, seeds: range) -> tuple[int | None, int, str]:
+    """As in harness/whole/mutations.py."""
+    mistake = MISTAKES[number]
+    return search(mistake, (FOUND_AT[mistake.rule], *seeds), run_seed)
