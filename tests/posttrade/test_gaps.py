@@ -215,6 +215,8 @@ async def test_each_reader_passes_a_gap_with_its_rows_and_marks_the_period(tmp_p
         checked = await exchange.verb("clearing", "check")
         assert checked["open_gap"] == 0
         assert (checked["is_ok"], checked["accounts_compared"]) == (True, 9)
+        assert (await members.ask("ACC1", "GET", "/v1/confirmations")).body["hasGap"]
+        assert (await members.ask("ACC1", "GET", "/v1/days")).body["gaps"]
         statement = await exchange.verb("accounts", "statement", "ACC3")
         assert statement["positions"] == {"AAPL": 15}
         for line in (

@@ -65,10 +65,11 @@ class TradeConfirmation(Struct, omit_defaults=True):
     venue: str = ""
 
 
-class ConfirmationList(Struct):
+class ConfirmationList(Struct, omit_defaults=True):
     """The newest first. The statuses include all events up to `sequence`. `isCleared` is false on
     an exchange that counts no cash and positions. `timeZone` is that of the days of confirmations
-    and statements."""
+    and statements. `removedThrough` is present if the period has days whose settled records are
+    removed, and `hasGap` if the exchange lacks some records of the period."""
 
     account: str
     isCleared: bool
@@ -76,6 +77,8 @@ class ConfirmationList(Struct):
     timeZone: str
     confirmations: list[TradeConfirmation]
     nextCursor: str | None
+    removedThrough: date | None = None
+    hasGap: bool = False
 
 
 class StatementFileQuery(Struct, forbid_unknown_fields=True):
@@ -90,6 +93,8 @@ class _Page(Struct):
     time_zone: str
     records: list[dict[str, Any]]
     has_more: bool
+    removed_through: int = 0
+    gaps: tuple[Any, ...] = ()
 
 
 class _File(Struct):
@@ -144,7 +149,8 @@ class ConfirmationHandlers:
         records = [*map(_confirmation, page.records)]
         cursor = records[-1].confirmationId if page.has_more else None
         head = call.identity.user.account, page.is_cleared, page.settled_seq, page.time_zone
-        return ConfirmationList(*head, records, cursor)
+        removed = _date(page.removed_through) if page.removed_through else None
+        return ConfirmationList(*head, records, cursor, removed, bool(page.gaps))
 
     async def statement(self, call: Call) -> web.Response:
         """GET /v1/statement/{period}."""

@@ -49,12 +49,14 @@ class MarketDay(Struct):
 
 class MarketDayList(Struct):
     """The newest day first. `next` is the `to` of the next page. `note` explains missing
-    formats."""
+    formats. `gaps` is present if these dates have periods without records, each with `from` and
+    `to`."""
 
     timeZone: str
     days: list[MarketDay]
     next: str | None
     note: str | None
+    gaps: tuple[dict[str, str | None], ...] = ()
 
 
 class DayHandlers:
