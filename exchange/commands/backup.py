@@ -292,7 +292,7 @@ def reset(config: Config, for_restore: bool, yes: bool) -> None:
     )
     from exchange.backups.restore import running_processes
 
-    if running := running_processes(config):
+    if running := _without_active_site(config, running_processes(config)):
         raise Failed(f"{joined(running)}: still running. Stop every process first")
     paths = to_be_reset(config.data_dir, for_restore=for_restore)
     names = [path.name for path in paths]
@@ -319,3 +319,15 @@ def reset(config: Config, for_restore: bool, yes: bool) -> None:
     if unsaved := [name for name in names if name in ("history", "store", "surveillance")]:
         lines.append(f"if a backup without a ledger is restored next, move {joined(unsaved)} back")
     report({"moved": names, "to": folder, "history": extent, "archive": renamed}, *lines)
+
+
+def _without_active_site(config: Config, running: list[str]) -> list[str]:
+    """The waiting site may be reset while the other one takes orders: it copies the log again."""
+    from exchange.backups.holdings import answering_nodes
+
+    here = config.sites.here
+    others = {node for node, site in config.node_sites.items() if here and site != here}
+    nodes = answering_nodes(config, config.cluster.id) if others and running else {}
+    if not any(status["role"] == "leader" for node, status in nodes.items() if node in others):
+        return running
+    return [name for name in running if name not in {f"node-{node}" for node in others}]
