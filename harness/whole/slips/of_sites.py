@@ -93,7 +93,7 @@ async def put_back_a_site_that_was_active(room: Room, chance: Random) -> None:
     old = room.active
     image = room.take_image(old)
     await _change_sites(room, chance)
-    await room.put_back(old, image)
+    await room.put_back(old, image, in_place=chance.random() < 0.7)
     if chance.random() < 0.7:
         room.cut((old, room.active))
     room.switch_on(old)
@@ -107,7 +107,7 @@ async def put_back_the_active_site(room: Room, chance: Random) -> None:
     site = room.active
     image = room.take_image(site)
     await asyncio.sleep(chance.uniform(2.5, 4))
-    await room.put_back(site, image)
+    await room.put_back(site, image, in_place=chance.random() < 0.5)
     if chance.random() < 0.5:
         room.cut((site, room.waiting))
     room.switch_on(site)
@@ -202,9 +202,11 @@ async def restore_both_sites(room: Room, chance: Random) -> None:
         room.switch_on(place)
     if forgotten is not None:
         await asyncio.sleep(_WRONG_S)
-        await room.switch_off(forgotten, gently=True)
+        for place in room.places.values():
+            await room.switch_off(place, gently=True)
         await room.must(forgotten, "reset --for-restore --yes")
-        room.switch_on(forgotten)
+        for place in room.places.values():
+            room.switch_on(place)
     await room.until_it_trades(first)
 
 

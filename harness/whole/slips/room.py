@@ -16,6 +16,8 @@ from typing import Any, Final
 
 from cluster import system
 from cluster.node import Node
+from cluster.storage.disk import RealDisk
+from cluster.storage.marker import find_marker, write_marker
 from exchange.config.file import Config
 from harness.local import LocalExchangeError, wait_for
 from harness.whole.slips.places import SMALL_BYTES, WITNESS, Links, Place
@@ -180,10 +182,14 @@ class Room:
         left_out = shutil.ignore_patterns("*.sock", "*-shm", "run", "log")
         return shutil.copytree(place.config.data_dir, self.new_path("image"), ignore=left_out)
 
-    async def put_back(self, place: Place, image: Path) -> None:
+    async def put_back(self, place: Place, image: Path, *, in_place: bool = False) -> None:
+        """`in_place` is below the file system, so that no node can see that its files are copies."""
         await self.destroy(place)
-        self.note(f"  put the image of {place.name} back")
+        self.note(f"  put the image of {place.name} back{' in place' * in_place}")
         shutil.copytree(image, place.config.data_dir, dirs_exist_ok=True)
+        for folder in sorted(place.config.data_dir.glob("node-*/wal")) if in_place else ():
+            if (marker := find_marker(RealDisk(), folder)) is not None:
+                write_marker(RealDisk(), folder, marker.node_id, marker.identity)
 
     def _folders(self) -> list[Path]:
         folders = [each.config.data_dir for each in self.sites]
