@@ -14,6 +14,11 @@ import sys
 import time
 import urllib.request
 from pathlib import Path
+from typing import TYPE_CHECKING
+
+if TYPE_CHECKING:
+    from exchange.config.file import Config
+    from exchange.config.process_table import Process
 
 TIMEOUT_S = 2.0
 
@@ -37,19 +42,28 @@ def own_urls() -> tuple[Path, list[str]]:
     """The folder of the pid files, and the /healthz URL of every process of ./exchange.toml that
     runs here. Raises ValueError if there is none, or ConfigError."""
     from exchange.config.file import load
-    from exchange.config.settings import has_https
     from exchange.processes import running_pid
 
     config = load(None)
     running = [each for each in config.processes() if running_pid(config, each.name) is not None]
     if not running:
         raise ValueError(f"no process is running here; checked {config.data_dir / 'run'}")
-    found = []
-    for process in running:
-        host, port = config.bind(process.kind.http, process.number)
-        scheme = "https" if has_https(config, process) else "http"
-        found.append(f"{scheme}://{'127.0.0.1' if host == '0.0.0.0' else host}:{port}/healthz")
-    return config.data_dir / "run", found
+    return config.data_dir / "run", [url_of(config, process) for process in running]
+
+
+def url_of(config: Config, process: Process) -> str:
+    """The /healthz URL of a process, on its own machine."""
+    from exchange.config.settings import has_https
+
+    host, port = config.bind(process.kind.http, process.number)
+    scheme = "https" if has_https(config, process) else "http"
+    return f"{scheme}://{'127.0.0.1' if host == '0.0.0.0' else host}:{port}/healthz"
+
+
+def write_notes(notes: Path, pid_folder: Path, urls: list[str]) -> None:
+    """The file of check_own(). A container may have no writable /tmp, which is no error."""
+    with contextlib.suppress(OSError):
+        notes.write_text("".join(f"{line}\n" for line in (pid_folder, *urls)))
 
 
 def check_all(urls: list[str]) -> str:
@@ -64,12 +78,12 @@ def check_own(notes: Path) -> str:
     with contextlib.suppress(OSError, ValueError):
         folder, *urls = notes.read_text().splitlines()
         noted_ns = notes.stat().st_mtime_ns
-        if urls and all(pid.stat().st_mtime_ns < noted_ns for pid in Path(folder).glob("*.pid")):
+        if urls and all(pid.stat().st_mtime_ns <= noted_ns for pid in Path(folder).glob("*.pid")):
             return check_all(urls)
     begun_s = time.time()
     pid_folder, urls = own_urls()
-    with contextlib.suppress(OSError):  # a container may have no writable /tmp
-        notes.write_text("".join(f"{line}\n" for line in (pid_folder, *urls)))
+    write_notes(notes, pid_folder, urls)
+    with contextlib.suppress(OSError):
         os.utime(notes, (begun_s, begun_s))  # a process may have started meanwhile
     return check_all(urls)
 

@@ -132,6 +132,10 @@ def _run_until_stopped(
     processes.check_no_unfinished_restore(config)
 
     with processes.pid_file(config, name):
+        if supervised_by is None and (notes := os.environ.get("EXCHANGE_HEALTH_NOTES")):
+            from exchange.healthcheck import url_of, write_notes  # see deploy/entrypoint
+
+            write_notes(Path(notes), config.data_dir / "run", [url_of(config, process)])
         try:
             logger.info("%s starts, pid %d, config %s", name, os.getpid(), source)
             for warning in warnings:
