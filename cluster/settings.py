@@ -72,7 +72,7 @@ class ReplicationSettings:
     the memory of a majority)."""
     heartbeat_ms: Annotated[int, Meta(ge=1, le=1_000)] = 10
     """Interval of the leader's heartbeats to the followers. After a second without a log entry it
-    is 30 % of suspect_after_ms, or 50 ms if that is less, but never below this value."""
+    is 33 % of suspect_after_ms, or 50 ms if that is less, but never below this value."""
     suspect_after_ms: Annotated[int, Meta(ge=10, le=10_000)] = 100
     """Followers start an election when the leader has been silent for this long; up to eight times
     as long while the leader is often silent, as on an overloaded machine."""

@@ -55,7 +55,7 @@ _STANDBY_LAG_MAX: Final = 100
 """Entries that a new standby may lack. It publishes once it has applied them."""
 _IDLE_AFTER_S: Final = 1.0
 """A member beats less often once its log has not changed for this long."""
-_IDLE_HEARTBEAT: Final = 0.3
+_IDLE_HEARTBEAT: Final = 0.33
 """An idle leader's interval, as a share of the followers' timeout: they still hear three."""
 _IDLE_PERIOD_S_MAX: Final = 0.05
 

@@ -5,6 +5,7 @@ from __future__ import annotations
 from collections.abc import Iterator, Mapping
 from typing import Any, Final
 
+from exchange.config.process_table import WITNESS
 from exchange.config.sites import waiting_text
 from exchange.doctor.check import Check, Fault, of_faults, skipped
 from exchange.doctor.machine import Machine
@@ -21,14 +22,14 @@ def processes(machine: Machine, reasons: Mapping[str, str], active_site: str | N
     sites = machine.config.sites
     twins = [each.name for each in machine.config.processes() if each.client_id]
     waits = active_site not in (None, sites.here)
-    # The witness's file may have the addresses of either site.
-    expected = waiting_text(sites) if sites.here else "waits until"
-    waiting = [name for name in twins if waits and reasons.get(name, "").startswith(expected)]
+    if sites.of_nodes and (not sites.here or [*machine.pids] == [WITNESS.name]):
+        return skipped("peers.processes", "the witness need not reach the gateways of a site")
+    waiting = [name for name in twins if waits and reasons.get(name) == waiting_text(sites)]
     faults = []
     if missing := [name for name in reasons if name not in waiting]:
         state = "neither ready nor waiting" if waits else "not ready"
         faults.append(Fault(f"{state}: {joined(missing)}", _START))
-    if waits and sites.here and (serving := [name for name in twins if name not in reasons]):
+    if waits and (serving := [name for name in twins if name not in reasons]):
         remedy = "Correct sites.here or [addresses] in the file of each, and restart it."
         faults.append(
             Fault(f"ready, although site {active_site} is active: {joined(serving)}", remedy)

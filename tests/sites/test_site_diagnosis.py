@@ -42,7 +42,7 @@ async def test_both_sites_are_checked_and_watched(tmp_path):
     net = EmbeddedNetwork(asyncio.get_running_loop())
     async with embedded_sites(tmp_path, net, {"sites.lease_s": "2"}) as places:
         east, west = places["east"], places["west"]
-        await until_doctor_passes(west, east)
+        await until_doctor_passes(west, east, places["witness"])
 
         assert "--other-site" in (await east.verb("monitoring")).stderr
         own = await east.verb("monitoring", "--other-site", str(east.config.source))
