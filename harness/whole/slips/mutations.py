@@ -70,10 +70,10 @@ MISTAKES: Final = (
         Takeover,
         "require",
         edited("if later.gap in self._confirmed:", "if True:"),
-        noticed_by="archive",
+        noticed_by="a rehearsal",
     ),
 )
-FOUND_AT: Final = dict(zip((each.rule for each in MISTAKES), (1, 7, 4, 5, 3, 6, 9), strict=True))
+FOUND_AT: Final = dict(zip((each.rule for each in MISTAKES), (1, 1, 4, 5, 3, 6, 9), strict=True))
 """The seed that is tried first. A change of the product or of a story may move it."""
 
 

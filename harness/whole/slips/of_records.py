@@ -10,6 +10,7 @@ from typing import Final
 from exchange.config.file import FILE_NAME, load
 from harness.whole.slips.of_sites import empty_one_disk
 from harness.whole.slips.places import Place
+from harness.whole.slips.promises import Broken
 from harness.whole.slips.room import Room
 
 _TRADING_S: Final = 2.0
@@ -35,18 +36,27 @@ async def _flush(room: Room, site: Place) -> None:
 
 
 async def _snapshot(room: Room) -> None:
-    """Afterwards the nodes need their events no longer."""
+    """It also writes the latest events to their files."""
     for node in room.active.config.node_ids:
         await room.must(room.active, f"snapshot --node {node}")
 
 
 async def lose_all_disks(room: Room, chance: Random) -> None:
     """Only a backup remains, and the archive if there is one."""
-    await _snapshot(room)
+    site = room.active
+    today = (await site.leading_node()).events.next_event_seq
+
+    async def has_deleted() -> bool:
+        await asyncio.sleep(_TRADING_S)
+        await _snapshot(room)
+        await _flush(room, site)
+        return all(node.events.first_event_seq > today for node in site.nodes())
+
+    await room.until(has_deleted, "the nodes have deleted the events of yesterday")
     backup = await room.back_up()
     await asyncio.sleep(_TRADING_S)
-    await _flush(room, room.active)
-    await room.destroy(room.active)
+    await _flush(room, site)
+    await room.destroy(site)
     await _restore(room, chance, backup)
 
 
@@ -89,13 +99,15 @@ async def rehearse_a_restore(room: Room, chance: Random) -> None:
     (folder / FILE_NAME).write_text(site.file.read_text())
     (folder / "data").mkdir(0o700)
     rehearsal = Place("rehearsal", load(folder / FILE_NAME), room.links)
-    announced = {*room.promises.announced}
+    announced, archived = {*room.promises.announced}, await room.must(site, "archive list")
     await room.must(rehearsal, f"restore {backup} --yes")
     room.promises.announced = announced  # it has said nothing about the real exchange
     room.switch_on(rehearsal, *rehearsal.node_names, "posttrade")
     await asyncio.sleep(_TRADING_S)
     await room.type(rehearsal, "archive flush --timeout 3")
     await room.switch_off(rehearsal, gently=chance.random() < 0.5)
+    if await room.must(site, "archive list") != archived:
+        raise Broken("a loss was not announced: a rehearsal has changed the real archive")
 
 
 async def leave_the_records_stopped(room: Room, chance: Random) -> None:

@@ -153,12 +153,13 @@ async def promote_a_site_beside_the_active_one(room: Room, chance: Random) -> No
 
 
 async def start_an_old_configuration(room: Room, chance: Random) -> None:
-    """The active site's file has no witness, or a much longer lease."""
+    """The active site's file has no witness, and perhaps a much longer lease."""
     site = room.active
     await room.switch_off(site, gently=True)
-    key, line = chance.choice((("witness(_http)?", ""), ("lease_s", "lease_s = 60")))
-    room.note(f"  the file of {site.name} has {line or 'no witness'}")
-    site.file.write_text(re.sub(rf"(?m)^{key} = .*$", line, site.file.read_text()))
+    lease = f"lease_s = {chance.choice((LEASE_S, 60))}"
+    room.note(f"  the file of {site.name} has no witness, and {lease}")
+    text = re.sub(r"(?m)^witness(_http)? = .*$", "", site.file.read_text())
+    site.file.write_text(re.sub(r"(?m)^lease_s = .*$", lease, text))
     room.switch_on(site)
     await room.until_it_trades(site)
     room.cut((site, room.waiting), *[(site, room.witness)] * (chance.random() < 0.5))

@@ -183,7 +183,7 @@ class Room:
         return shutil.copytree(place.config.data_dir, self.new_path("image"), ignore=left_out)
 
     async def put_back(self, place: Place, image: Path, *, in_place: bool = False) -> None:
-        """`in_place` is below the file system, so that no node can see that its files are copies."""
+        """`in_place` is below the file system, so no node can see that its files are copies."""
         await self.destroy(place)
         self.note(f"  put the image of {place.name} back{' in place' * in_place}")
         shutil.copytree(image, place.config.data_dir, dirs_exist_ok=True)
