@@ -47,7 +47,11 @@ RETENTIONS: Final[dict[str, object]] = {
     "store.holds_events": True,
 }
 """Written into a new file. Without such a key, a file keeps what its release kept."""
-WITH_ARCHIVE: Final[dict[str, object]] = {"archive.folder": "archive", "store.kept_days": 400}
+WITH_ARCHIVE: Final[dict[str, object]] = {
+    "archive.folder": "archive",
+    "archive.part_after_s": 900,
+    "store.kept_days": 400,
+}
 """What `exchange init` adds. The store may forget old days, because the archive has them."""
 
 

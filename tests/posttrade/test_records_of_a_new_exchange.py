@@ -53,6 +53,16 @@ async def test_a_reset_starts_a_new_archive_and_keeps_the_old_one(tmp_path):
 
 
 @pytest.mark.embedded
+async def test_an_idle_exchange_archives_no_empty_parts(tmp_path):
+    changes = {"archive.folder": '"archive"', "archive.part_after_s": "1"}
+    async with embedded_exchange(tmp_path, CALM | WITH_POST_TRADE | changes) as exchange:
+        await asyncio.sleep(5)
+        assert (days := (await exchange.verb("archive", "list"))["days"])
+        await asyncio.sleep(70)
+        assert (await exchange.verb("archive", "list"))["days"] == days
+
+
+@pytest.mark.embedded
 async def test_status_and_backup_say_when_the_store_is_the_only_copy(tmp_path):
     async with embedded_exchange(tmp_path / "x", WITH_POST_TRADE) as exchange:
         await exchange.settle()
