@@ -28,6 +28,8 @@ HOLD_QUERY: Final = "hold"
 """A reader's report of its position, or its request after a gap. It is for the same roles."""
 ORDERS_QUERY: Final = "open_orders"
 """The service's list of open orders, which a store needs after a gap. It is for the same roles."""
+WITHHELD_QUERY: Final = "withheld"
+"""What the service withholds for fails, which a ledger needs after a gap. For the same roles."""
 TREE_QUERY: Final = "tree"
 """The queries for checkpoints and proofs. They are for the same roles."""
 EDGE_QUERY: Final = "tree_edge"
@@ -288,7 +290,7 @@ def check_query(
         check_introduction(name, grants.get(name, _NOTHING), [str(request[1])], service.access)
     if asked in _FOR_ROLES or asked in service.queries:
         return
-    is_for_recorder = asked in (ARCHIVE_QUERY, HOLD_QUERY, ORDERS_QUERY, TREE_QUERY)
+    is_for_recorder = asked in (ARCHIVE_QUERY, HOLD_QUERY, ORDERS_QUERY, WITHHELD_QUERY, TREE_QUERY)
     if is_for_recorder and any(_records_all(grants.get(name, _NOTHING)) for name in names):
         return
     role = grant_of(grants, certificate, TOOL_PREFIX).role

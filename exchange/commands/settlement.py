@@ -139,8 +139,10 @@ def accept_gap(config: Config, yes: bool) -> None:
 
     The balances that the ledger has found after its gap then count as settled, and the nodes
     release the money and the shares that they withhold for earlier fails and loans. The command
-    lists these first. Read "The ledger lacks events" in docs/runbooks.md.
+    lists these first. Where changes take two operators, it waits for the second. Read "The ledger
+    lacks events" in docs/runbooks.md.
     """
+    from oms.operators.clearing import GAP_WAITS_SINCE
     from posttrade.ledger.fail_statements import releases, withheld
     from posttrade.ledger.gaps import acceptance
 
@@ -151,6 +153,12 @@ def accept_gap(config: Config, yes: bool) -> None:
     if not (gap := ledger.get("open_gap")):
         report({"gap": 0, "released": []}, "the ledger has no gap that needs to be accepted")
         return
+    is_old = ask(config, "status").get("active_rules", 0) < GAP_WAITS_SINCE
+    if is_old and ask(config, "proposals")["approvals"] > 1:
+        raise Failed(
+            "this takes two operators, which the active rules cannot ensure: run `exchange upgrade "
+            "--finish` first. Nothing was changed"
+        )
     with options.reraised(ClientRefused, Failed), options.reraised(ValueError, Failed):
         theirs = system.run(withheld(reader.nodes(patience_s=3).ask))
     if theirs is not None and not ledger["is_started"]:

@@ -13,6 +13,11 @@ from oms.price import format_exactly, money_text
 from oms.settlement_dates import WEEKDAYS, date_text
 from oms.state.exchange_state import ExchangeState
 
+ACCEPTS_GAP: Final = '{"version": 1, "type": "accept_gap", '
+"""The start of the note with which operators accept that the ledger lacks events."""
+GAP_WAITS_SINCE: Final = 6
+"""From this version of the rules on, that note waits for a second operator."""
+
 
 def _yes_or_no(value: bool) -> str:
     return "yes" if value else "no"
@@ -125,6 +130,14 @@ def _note_text(subject: str, _: Any, account: str, asset: str, amount: int, *__:
     return f"clearing correct {account} {asset or 'cash'}: {moved} ({subject!r})"
 
 
+def _is_plain_note(state: ExchangeState, command: Command) -> bool:
+    """The acceptance of a gap releases money. No release has given one, so it needs no rule, but
+    the nodes of a release, which may run beside this one, take it for a plain note."""
+    note = NoteClearing(*command)
+    releases = note.text[0].startswith(ACCEPTS_GAP) and state.rules.version >= GAP_WAITS_SINCE
+    return not (note.amount or releases)
+
+
 def is_correction_of(waiting: Command, balances: Iterable[tuple[str, str]]) -> bool:
     """Whether a proposal closes a break in one of these pairs of account and asset; cash is "".
     A booking to that balance may have removed the difference."""
@@ -219,7 +232,7 @@ COMMANDS: Final = (
         kind=CommandKind.NOTE_CLEARING,
         handler=handlers.note_clearing,
         text=_note_text,
-        alone=lambda state, command: not command[5],
+        alone=_is_plain_note,
         senders=Sender.VERBS | Sender.PAGE,
         check=handlers.check_note,
         overtakes=_overtakes_corrections,

@@ -66,7 +66,6 @@ QUERIES: Final[dict[str, Callable[..., Any]]] = {
     "currency": currency_on,
     "configuration": replicated_configuration,
     "children": routing.children_page,
-    "withheld": withheld_page,
 }
 """The queries of gateways and readers. Each takes the state, and then the client's arguments."""
 
@@ -93,6 +92,7 @@ OPERATOR_QUERIES: Final[dict[str, Callable[..., Any]]] = {
     "fair_access": access_facts,
     "routing": routing.routing_facts,
     "clearing": clearing_facts,
+    "withheld": withheld_page,
     "kyc": kyc_page,
     "kyc_of": kyc_facts,
     "competition": competition_facts,

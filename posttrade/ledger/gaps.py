@@ -11,6 +11,7 @@ import json
 from collections.abc import Iterable
 from typing import Final
 
+from oms.operators.clearing import ACCEPTS_GAP
 from posttrade.clearing.state import SKIPPED, Given
 from posttrade.ledger import reading
 from posttrade.store.database import Database
@@ -18,7 +19,6 @@ from posttrade.store.database import Database
 LATE_START: Final = "LateStart"
 ACCEPTED: Final = "AcceptGap"
 _NAMES: Final = (LATE_START, SKIPPED, ACCEPTED)
-_NOTE: Final = {"version": 1, "type": "accept_gap"}
 
 
 def open_gap(database: Database) -> int:
@@ -37,14 +37,13 @@ def gap_after(gap: int, inputs: Iterable[Given]) -> int:
 
 def acceptance(gap: int) -> str:
     """The text of the NoteClearing that accepts the gaps up to this one."""
-    return json.dumps(_NOTE | {"gap": gap})
+    return f'{ACCEPTS_GAP}"gap": {gap}}}'
 
 
 def accepts(text: str, gap: int) -> bool:
     """Whether a note accepts a gap. An earlier note does not cover a later gap."""
     try:
-        note = json.loads(text)
-        return bool(_NOTE.items() <= note.items() and note["gap"] >= gap)
+        return text.startswith(ACCEPTS_GAP) and bool(json.loads(text)["gap"] >= gap)
     except (ValueError, KeyError, TypeError, AttributeError, RecursionError):
         return False
 

@@ -242,6 +242,7 @@ MAY_ASK: Final = {
     "kyc": {"operator", "page"},
     "kyc_of": {"operator", "page"},
     "open_orders": {"operator", "page", "recorder"},
+    "withheld": {"operator", "page", "recorder"},
     "known_orders": {"operator", "page"},
     "selected_sessions": {"operator", "page"},
     "busts": {"operator", "page"},

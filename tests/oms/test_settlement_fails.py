@@ -12,6 +12,7 @@ from oms.commands import CHANNEL_BITS, SetClearingRules
 from oms.commands import CommandKind as Kind
 from oms.events import BookingReason, RejectReason, TradingState
 from oms.trading.entry_status import entry_status
+from posttrade.ledger.gaps import acceptance
 
 LOCATE = "SHARES_NOT_LOCATED"
 
@@ -164,6 +165,7 @@ def test_money_moves_after_a_second_operator_and_once_for_its_reference(move):
         (SetClearingRules(Kind.SET_CLEARING_RULES, settled_cash=True), True),
         ((Kind.SET_CLEARING_MEMBER, "A", None, None, True), False),
         ((Kind.NOTE_CLEARING, "bank", ("ann looks into it",), "", "", 0, ""), True),
+        ((Kind.NOTE_CLEARING, "a gap", (acceptance(7),), "", "", 0, ""), False),
     ],
 )
 def test_one_operator_may_only_tighten_the_rules_or_make_a_note(command, is_alone):

@@ -22,6 +22,7 @@ from exchange.records.posttrade_status import post_trade_status
 from exchange.records.store_location import store_location
 from harness.local import WITH_POST_TRADE, WITH_WEB
 from harness.old_events import delete_events
+from oms.version import RULES_VERSION
 from posttrade.consumer import Unavailable
 from posttrade.ledger.schema import OF_HISTORY, TRANSFERS
 from posttrade.store.connect import read_store
@@ -206,6 +207,26 @@ async def test_a_ledger_without_its_start_releases_nothing_until_that_is_accepte
         await lose_the_ledger(venue)
         await venue.settle_a_day()
         assert await venue.late_sellers() == [("ACC5", 30)]
+
+
+@pytest.mark.long
+async def test_a_gap_is_accepted_by_two_operators_where_changes_take_two(tmp_path, monkeypatch):
+    async with a_venue(tmp_path) as venue:
+        await venue.fail_and_lend()
+        await delete_events(venue.exchange)
+        await lose_the_ledger(venue)
+        await venue.settle_a_day()
+        await venue.verb("approvals", "require", "2")
+        with monkeypatch.context() as under_older_rules:
+            under_older_rules.setattr("oms.operators.clearing.GAP_WAITS_SINCE", RULES_VERSION + 1)
+            assert "upgrade --finish" in await venue.typed("clearing", "accept-gap", code=1)
+        assert "second operator" in await venue.typed("clearing", "accept-gap", "--yes")
+        await asyncio.sleep(2)
+        assert await venue.late_sellers() == [("ACC2", 40)]
+        monkeypatch.setattr("getpass.getuser", lambda: "bob")
+        await venue.verb("approvals", "approve", "1")
+        await asyncio.sleep(2)
+        assert await venue.late_sellers() == []
 
 
 @pytest.mark.long
