@@ -33,14 +33,15 @@ def report_of_archive(archiver: Archiver) -> Report:
 
 
 class HoldReporter:
-    """A Part of posttrade/server.py. `nodes` has those of all sites. A node that is away keeps its
-    events until it has heard the next report."""
+    """A Part of posttrade/server.py. `nodes` are those that hold events for these readers. A node
+    that is away keeps its events until it has heard the next report."""
 
-    name = "holds"
     problem = ""
 
-    def __init__(self, nodes: ArchiveClient, reports: Sequence[Report]) -> None:
-        self._nodes, self._reports = nodes, reports
+    def __init__(
+        self, nodes: ArchiveClient, reports: Sequence[Report], name: str = "holds"
+    ) -> None:
+        self._nodes, self._reports, self.name = nodes, reports, name
 
     def facts(self) -> dict[str, Any]:
         return {}

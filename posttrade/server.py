@@ -38,6 +38,45 @@ class Part(Protocol):
     async def close(self) -> None: ...
 
 
+class Parts:
+    """Runs parts, and gives their /status and their metrics."""
+
+    def __init__(self, parts: Sequence[Part], takeover: Takeover | None = None) -> None:
+        self._parts, self._takeover = parts, takeover
+        self._tasks: list[asyncio.Task[None]] = []
+
+    def start(self) -> list[asyncio.Task[None]]:
+        """The caller handles the failures of these tasks."""
+        self._tasks = [asyncio.create_task(each.run(), name=each.name) for each in self._parts]
+        return self._tasks
+
+    async def close(self) -> None:
+        for task in self._tasks:
+            task.cancel()
+        await asyncio.gather(*self._tasks, return_exceptions=True)
+        await asyncio.gather(*(part.close() for part in self._parts))
+
+    def status(self) -> dict[str, Any]:
+        parts = {each.name: each.facts() | {"problem": each.problem} for each in self._parts}
+        for facts in parts.values():
+            if self._takeover and (later := self._takeover.behind(facts["problem"])):
+                facts["later_events"] = later._asdict() | {"text": later.describe()}
+        return {"parts": parts}
+
+    def collect(self) -> Iterator[Metric]:
+        """For prometheus_client."""
+        families: dict[str, GaugeMetricFamily | CounterMetricFamily] = {}
+        for part in self._parts:
+            for key, value in (part.facts() | {"waits": bool(part.problem)}).items():
+                if isinstance(value, int | float):
+                    if key not in families:
+                        counts = key == "failures" or key.endswith("_total")
+                        kind = CounterMetricFamily if counts else GaugeMetricFamily
+                        families[key] = kind(f"exchange_posttrade_{key}", key, labels=["part"])
+                    families[key].add_metric([part.name], value)
+        return iter(families.values())
+
+
 class PostTradeServer:
     """The service of exchange/wiring/services.py. `routes` are further pages of its port, and
     `collectors` have further metrics."""
@@ -52,10 +91,10 @@ class PostTradeServer:
         collectors: Sequence[Collector] = (),
         takeover: Takeover | None = None,
     ) -> None:
-        self._gateway_port, self._takeover = gateway_port, takeover
+        self._gateway_port, self._running = gateway_port, Parts(parts, takeover)
         self._bind, self.parts = bind, parts
         self._registry = CollectorRegistry()
-        for collector in (self, *collectors):
+        for collector in (self._running, *collectors):
             self._registry.register(collector)
         application = web.Application(middlewares=[answer_refusals])
         application.add_routes(
@@ -68,7 +107,6 @@ class PostTradeServer:
             ]
         )
         self._http = HttpServer(application, http_names)
-        self._tasks: list[asyncio.Task[None]] = []
 
     async def start(self) -> None:
         """Listen. Raises OSError if the port is taken."""
@@ -83,31 +121,14 @@ class PostTradeServer:
         handle_failures(
             loop, lambda error: None if failure.done() else failure.set_exception(error)
         )
-        for part in self.parts:
-            self._tasks.append(asyncio.create_task(part.run(), name=part.name))
-            self._tasks[-1].add_done_callback(report_failure)
+        for task in self._running.start():
+            task.add_done_callback(report_failure)
         await failure
 
     async def close(self) -> None:
         if self._gateway_port is not None:
             await self._gateway_port.close()
-        for task in self._tasks:
-            task.cancel()
-        await asyncio.gather(*self._tasks, return_exceptions=True)
-        await asyncio.gather(self._http.close(), *(part.close() for part in self.parts))
-
-    def collect(self) -> Iterator[Metric]:
-        """For prometheus_client."""
-        families: dict[str, GaugeMetricFamily | CounterMetricFamily] = {}
-        for part in self.parts:
-            for key, value in (part.facts() | {"waits": bool(part.problem)}).items():
-                if isinstance(value, int | float):
-                    if key not in families:
-                        counts = key == "failures" or key.endswith("_total")
-                        kind = CounterMetricFamily if counts else GaugeMetricFamily
-                        families[key] = kind(f"exchange_posttrade_{key}", key, labels=["part"])
-                    families[key].add_metric([part.name], value)
-        return iter(families.values())
+        await asyncio.gather(self._running.close(), self._http.close())
 
     async def _health(self, request: web.Request) -> web.Response:
         return web.Response(text="ok\n")
@@ -117,11 +138,7 @@ class PostTradeServer:
         return web.Response(status=503 if problems else 200, text=problems or "ready\n")
 
     async def _status(self, request: web.Request) -> web.Response:
-        parts = {each.name: each.facts() | {"problem": each.problem} for each in self.parts}
-        for facts in parts.values():
-            if self._takeover and (later := self._takeover.behind(facts["problem"])):
-                facts["later_events"] = later._asdict() | {"text": later.describe()}
-        return web.json_response({"parts": parts})
+        return web.json_response(self._running.status())
 
     async def _metrics(self, request: web.Request) -> web.Response:
         page = generate_latest(self._registry) + process_metrics.page()

@@ -103,6 +103,10 @@ class ArchiveClient(EventReader):
         last one that it has reported."""
         return max(await self._ask_all("flush", last), default=0)
 
+    async def archived(self) -> int:
+        """Return the last event that the archive has reported to any node."""
+        return await self.flush(0)
+
     async def mark(self, node_id: int) -> None:
         """Let a node take a snapshot."""
         await self._ask(node_id, "mark")

@@ -84,10 +84,12 @@ def status(config: Config) -> int:
     if config.addresses.posttrade is not None:
         newest: Any = max(answering, key=lambda node: node.get("event_seq", 0), default={})
         events = newest.get("event_seq", 0), newest.get("event_gaps", ())
-        facts["posttrade"] = system.run(post_trade_status(config.addresses.posttrade, *events))
-        here = config.sites.here
-        if here and newest.get("active_site", here) != here:
-            lines.append(f"post-trade: runs only at site {newest['active_site']}")
+        here, address = config.sites.here, config.addresses.posttrade
+        is_waiting = bool(here) and newest.get("active_site", here) != here
+        facts["posttrade"] = system.run(post_trade_status(address, *events, waits=is_waiting))
+        if is_waiting:
+            lines.append(f"post-trade: serves at site {newest['active_site']}, and follows here")
+            lines += post_trade_lines(facts["posttrade"])
         elif answering:
             lines += post_trade_lines(facts["posttrade"])
             oldest = min(node.get("first_event_seq", 0) for node in answering)

@@ -140,6 +140,7 @@ def promote(
         say(f"site {site} has the log up to {last}")
         confirm(yes, f"Promote site {site}? All later events are LOST", "nothing was changed")
 
+    gaps = _warn_of_records(config) if site == sites.here else []
     steps = promotion.hand_over(request, say)
     if not planned:
         steps = promotion.promote(request, ask_operator, say, system.chance().randrange)
@@ -152,7 +153,7 @@ def promote(
     facts |= {"changed": result.is_new, "kept_event_seq": kept, "seconds": round(seconds, 1)}
     leads = f"in epoch {result.epoch}; node {result.leader_id} leads"
     left = _left_behind(config, site, result.leader_id) if planned else {}
-    facts |= {"left_behind": list(left)}
+    facts |= {"left_behind": list(left), "incomplete_records": gaps}
     if not result.is_new:
         already = f"site {site} takes orders already, {leads}. Nothing was changed"
         report(facts, already, *left.values())
@@ -168,6 +169,26 @@ def promote(
             f"site {site} takes orders {leads} ({seconds:.1f} s)",
             f"Events after {kept} are lost; `exchange lost` lists them at the other site. {market}",
         )
+
+
+def _warn_of_records(config: Config) -> list[str]:
+    """Name and return the parts whose records at this site are incomplete. That stops no
+    promotion, because trading does not depend on them."""
+    from exchange.backups.process_folders import has_own_folder
+    from exchange.records.posttrade_status import post_trade_status
+
+    if config.addresses.posttrade is None:
+        return []
+    parts = system.run(post_trade_status(config.addresses.posttrade, 0, waits=True))["parts"]
+    found = {name: part["problem"] or part.get("alert") for name, part in parts.items()}
+    for name in (names := [name for name in found if found[name]]):
+        say(f"WARNING: the part {name} of this site's records is incomplete: {found[name]}")
+    if parts and has_own_folder(config):
+        say(
+            f"WARNING: the archive {config.archive.folder} will lack most of the time in which the "
+            "other site has traded. Keep the archive of that site, too"
+        )
+    return names
 
 
 def _left_behind(config: Config, site: str, leader_id: int) -> dict[str, str]:

@@ -21,11 +21,12 @@ from exchange.doctor.clock import ERROR_S_MAX, SET_THE_CLOCK
 from exchange.doctor.machine import Machine
 from exchange.exchange_ids import configured_exchange
 from exchange.http_client import build_of, leader_of, readiness
+from exchange.records.posttrade_status import post_trade_status
 from exchange.wiring.running import build_labels
 
 TIMEOUT_S: Final = 3.0
 _NAMES: Final = ("nodes", "processes", "quorum", "observers", "identity", "clocks", "versions")
-_NAMES_OF_SITES: Final = ("sites", "settings")
+_NAMES_OF_SITES: Final = ("sites", "settings", "records")
 
 Statuses = dict[int, dict[str, Any]]
 
@@ -40,6 +41,8 @@ class Seen(NamedTuple):
     """The reason that each of these processes gives."""
     builds: dict[str, dict[str, str]]
     """The labels of exchange_build_info by process."""
+    standby: dict[str, Any] | None = None
+    """The status of the post-trade process, if this site waits."""
 
 
 def checks(machine: Machine) -> Iterator[Check]:
@@ -74,7 +77,17 @@ async def _look(machine: Machine) -> Seen:
         {node: str(answer) for node, answer in answers.items() if node not in statuses},
         {each.name: why for each, why in zip(others, reasons, strict=True) if why},
         {each.name: one for each, one in zip(config.processes(), builds, strict=True) if one},
+        await _standby(machine, statuses),
     )
+
+
+async def _standby(machine: Machine, statuses: Statuses) -> dict[str, Any] | None:
+    here, address = machine.config.sites.here, machine.config.addresses.posttrade
+    newest: Any = max(statuses.values(), key=lambda one: one.get("event_seq", 0), default={})
+    if address is None or not here or newest.get("active_site", here) == here:
+        return None
+    events = newest.get("event_seq", 0), newest.get("event_gaps", ())
+    return await post_trade_status(address, *events, waits=True)
 
 
 def _tls(machine: Machine) -> ssl.SSLContext | None:
@@ -104,6 +117,7 @@ def judge(machine: Machine, seen: Seen) -> Iterator[Check]:
         yield of_faults("peers.clocks", _clocks(seen.statuses), "the nodes agree within 1 ms")
     yield _versions(seen)
     yield from sites.checks(machine, seen.statuses)
+    yield sites.records(seen.standby)
 
 
 def _nodes(seen: Seen) -> Iterator[Fault]:

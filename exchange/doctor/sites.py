@@ -10,8 +10,10 @@ from exchange.config.sites import waiting_text
 from exchange.doctor.check import Check, Fault, of_faults, skipped
 from exchange.doctor.machine import Machine
 from exchange.output import joined
+from exchange.records.posttrade_status import post_trade_lines
 
 _START: Final = "Start each, read data/log/NAME.log on its machine, and allow its HTTP port."
+_WARNING: Final = "WARNING: "
 
 Statuses = Mapping[int, Mapping[str, Any]]
 
@@ -56,6 +58,21 @@ def checks(machine: Machine, statuses: Statuses) -> Iterator[Check]:
         yield of_faults("peers.settings", _settings(machine, of_sites), agreed)
     else:
         yield skipped("peers.settings", "the release of the nodes does not report them")
+
+
+def records(standby: dict[str, Any] | None) -> Check:
+    """`standby` is the status of the post-trade process of a waiting site."""
+    name = "peers.records"
+    if standby is None:
+        return skipped(name, "this file has no post-trade process that waits for its site")
+    lines = post_trade_lines(standby)
+    remedy = (
+        "Mend that before a promotion: see 'Records at the waiting site' in docs/second-site.md."
+    )
+    faults = [
+        Fault(each.removeprefix(_WARNING), remedy) for each in lines if each.startswith(_WARNING)
+    ]
+    return of_faults(name, faults, lines[0] if lines else "this site keeps no records of its own")
 
 
 def _sites(machine: Machine, statuses: Statuses) -> Iterator[Fault]:

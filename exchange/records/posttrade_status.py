@@ -10,21 +10,28 @@ from cluster.settings import Address
 from exchange.http_client import CONNECT_ERRORS, get_json
 from exchange.output import counted
 
+STANDBY_PATH = "/standby"
+"""In place of /status, while the process waits for its site."""
 _TIMEOUT_S = 1.0
 
 
 async def post_trade_status(
-    address: Address, last_event_seq: int, gaps: Sequence[Sequence[int]] = ()
+    address: Address,
+    last_event_seq: int,
+    gaps: Sequence[Sequence[int]] = (),
+    *,
+    waits: bool = False,
 ) -> dict[str, Any]:
     """The /status of the process. A part that waits reads no events and so does not know its lag,
-    which is then taken from `last_event_seq`, the last event of the nodes, and their `gaps`."""
+    which is then taken from `last_event_seq`, the last event of the nodes, and their `gaps`.
+    The same holds for each part at a site that `waits`, whose nodes may be behind."""
     try:
-        parts = (await get_json(address, "/status", _TIMEOUT_S))["parts"]
+        parts = (await get_json(address, STANDBY_PATH if waits else "/status", _TIMEOUT_S))["parts"]
     except (*CONNECT_ERRORS, ValueError, KeyError):
         return {"reachable": False, "http": str(address), "parts": {}}
     for part in parts.values():
-        if part["problem"] and "event_seq" in part:
-            part["behind"] = Gaps(gaps).count(part["event_seq"], last_event_seq)
+        if (waits or part["problem"]) and "event_seq" in part:
+            part["behind"] = max(Gaps(gaps).count(part["event_seq"], last_event_seq), 0)
     return {"reachable": True, "http": str(address), "parts": parts}
 
 

@@ -20,20 +20,24 @@ from posttrade.history.recorder import Recorder
 from posttrade.history.service import HistoryService
 from posttrade.history.writer import HistoryWriter
 
+_FOLDER = "history"
 _PATIENCE_S = 2.0
+
+
+def history_writer(config: Config) -> HistoryWriter:
+    def new_recorder(state: bytes) -> Recorder:
+        return Recorder(config.trading_day.time_zone, ItchFeed(), new_orders(), state)
+
+    keys = config.history
+    return HistoryWriter(config.data_dir / _FOLDER, new_recorder, keys.kept_days, keys.max_bytes)
 
 
 def history_parts(
     config: Config, process: Process, follow: Callable[[Consumer], ConsumerRunner]
 ) -> tuple[ConsumerRunner, HistoryService]:
     """The part that records, and the one that makes and serves the files."""
-    folder, zone = config.data_dir / "history", config.trading_day.time_zone
-
-    def new_recorder(state: bytes) -> Recorder:
-        return Recorder(zone, ItchFeed(), new_orders(), state)
-
-    keys = config.history
-    follower = follow(HistoryWriter(folder, new_recorder, keys.kept_days, keys.max_bytes))
+    folder, zone = config.data_dir / _FOLDER, config.trading_day.time_zone
+    follower = follow(history_writer(config))
     reader = EventReader(
         process.client_id,
         settings.node_addresses(config),

@@ -42,6 +42,7 @@ from posttrade.takeover import Takeover
 if TYPE_CHECKING:
     from posttrade.archive.archiver import Supplement
     from posttrade.ledger.writer import LedgerWriter
+    from posttrade.surveillance.writer import AlertWriter
 
 
 def post_trade(config: Config, process: Process) -> Callable[[], PostTradeServer]:
@@ -55,11 +56,11 @@ def _server(config: Config, process: Process) -> PostTradeServer:
     counters: list[BusinessCounter] = []
     runners: list[ConsumerRunner] = []
     reports: list[Report] = []
-    takeover = _takeover(config, process)
+    takeover = takeover_of(config, process)
     if config.store.enabled:
         from posttrade.ledger.fail_statements import StatingFollower  # noqa: PLC0415
 
-        ledger, connect = _ledger_writer(config, takeover), partial(_client, config, process)
+        ledger, connect = ledger_writer(config, takeover), partial(_client, config, process)
         store = store_writer(config, takeover)
         extent = _reader(config, process, store).extent
         counters.append(business := BusinessCounter(_of_store(config, process, store), extent))
@@ -68,7 +69,11 @@ def _server(config: Config, process: Process) -> PostTradeServer:
         ask = _reader(config, process, ledger).ask
         parts.append(StatingFollower(of_ledger, ledger, connect, ask))
         runners.append(of_ledger)
-        reports += map(report_of, (of_store, of_ledger) if config.holding_readers else ())
+        holds = [report_of(each) for each in (of_store, of_ledger) if config.holding_readers]
+        if config.store.postgres:
+            reports += holds
+        elif holds:  # the other site has a store of its own, for which its nodes hold the events
+            parts.append(HoldReporter(archive_location.archive_client(config, process), holds))
         parts.append(_caretaker(config, process, of_store, parts))
         for_web += ReportRoutes(
             store_location(config), lambda: takeover.behind(of_store.problem)
@@ -103,7 +108,7 @@ def _server(config: Config, process: Process) -> PostTradeServer:
             reports.append(report_of_archive(archiver))
     if reports:
         of_all_sites = archive_location.archive_client(replace(config, only_site=""), process)
-        parts.append(HoldReporter(of_all_sites, reports))
+        parts.append(HoldReporter(of_all_sites, reports, "shared_holds"))
     runners += (each for each in parts if isinstance(each, ConsumerRunner))
     for_web += gap_routes(
         runners, partial(_next_kept, config, process), partial(_restate, config, process)
@@ -113,7 +118,7 @@ def _server(config: Config, process: Process) -> PostTradeServer:
     return PostTradeServer(bind, names, parts, for_operators, port, counters, takeover)
 
 
-def _takeover(config: Config, process: Process) -> Takeover:
+def takeover_of(config: Config, process: Process) -> Takeover:
     nodes = EventReader(
         process.client_id,
         settings.node_addresses(config),
@@ -162,10 +167,14 @@ async def _restate(config: Config, process: Process) -> None:
             raise Unavailable(f"nothing was skipped: the balances are needed ({error})") from error
 
 
-def _surveillance(config: Config, process: Process) -> ConsumerRunner:
+def alert_writer(config: Config) -> AlertWriter:
     from posttrade.surveillance.writer import AlertWriter  # noqa: PLC0415
 
-    writer = AlertWriter(alerts_path(config), {each.account: each.firm for each in config.accounts})
+    return AlertWriter(alerts_path(config), {each.account: each.firm for each in config.accounts})
+
+
+def _surveillance(config: Config, process: Process) -> ConsumerRunner:
+    writer = alert_writer(config)
     events, nodes = event_source(config, process, writer), _reader(config, process, writer)
     return ConsumerRunner(writer, StoreSource(events, nodes, writer))
 
@@ -255,7 +264,7 @@ def store_writer(config: Config, takeover: Takeover | None = None) -> StoreWrite
     return StoreWriter(store_location(config), store_zone(config), firms, takeover)
 
 
-def _ledger_writer(config: Config, takeover: Takeover) -> LedgerWriter:
+def ledger_writer(config: Config, takeover: Takeover) -> LedgerWriter:
     from posttrade.clearing.state import Member  # noqa: PLC0415
     from posttrade.ledger.writer import LedgerWriter  # noqa: PLC0415
 

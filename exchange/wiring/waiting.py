@@ -1,18 +1,23 @@
 """Gateways, market data and the other clients of the nodes run only at the site that takes orders.
 
 Both sites have these processes under the same names. At the other site they wait with their public
-ports closed, so a member who tries both addresses reaches the right one.
+ports closed, so a member who tries both addresses reaches the right one. The post-trade process
+keeps its own records up to date meanwhile (standby.py).
 """
 
 from __future__ import annotations
 
 import asyncio
+import contextlib
+import dataclasses
 import logging
 from collections.abc import Callable
 from typing import TYPE_CHECKING, Final, Protocol
 from urllib.parse import quote
 
 from cluster import process_metrics
+from cluster.errors import ClientRefused, NoQuorum, Unreachable
+from cluster.reader import EventReader
 from cluster.server.admission.tls import client_listener
 from cluster.server.failures import report_failure
 from cluster.server.http_library import web
@@ -26,15 +31,18 @@ from exchange.config import settings
 from exchange.config.file import Config
 from exchange.config.process_table import DROP_COPY, FIX, POST_TRADE, Process
 from exchange.config.sites import waiting_text
+from exchange.records.posttrade_status import STANDBY_PATH
 
 if TYPE_CHECKING:
     from exchange.wiring.site_copies import SiteCopies
+    from exchange.wiring.standby import Standby
 
 SITE_EPOCH: Final = "site-epoch"
 """The file in which a FIX gateway notes since which epoch its site has taken orders. Any content
 that differs from the present epoch has the same effect, so it needs no checksum."""
 _POLL_S: Final = 0.25
 _VERDICT_S: Final = 1.0
+_PATIENCE_S: Final = 10.0
 _WAITS: Final = b"""\
 # HELP exchange_process_waits The process waits until its site takes the orders
 # TYPE exchange_process_waits gauge
@@ -64,6 +72,7 @@ class AtActiveSite:
         """The answer with the highest epoch."""
         self._is_active, self._has_moved = asyncio.Event(), asyncio.Event()
         self._copies: SiteCopies | None = None
+        self._standby: Standby | None = None
         self.service: Service | None = None
 
     async def start(self) -> None:
@@ -75,7 +84,7 @@ class AtActiveSite:
             # The other site may have finished an upgrade meanwhile.
             await RulesCheck(self._config, self._process).ask()
             if self._process.kind in (FIX, DROP_COPY):
-                self._note_move(self._newest)
+                await self._note_move(self._newest)
             if self._copies is not None:
                 await self._copies.take_over()
             service = self._make()
@@ -148,8 +157,12 @@ class AtActiveSite:
         logger.info("%s %s", process.name, sentence)
 
         async def page(request: web.Request) -> web.Response:
+            standby = self._standby
             if request.path == "/metrics":
-                return web.Response(body=_WAITS + process_metrics.page(), content_type="text/plain")
+                body = _WAITS + (standby.metrics() if standby else b"") + process_metrics.page()
+                return web.Response(body=body, content_type="text/plain")
+            if request.path == STANDBY_PATH and standby is not None:
+                return web.json_response(standby.status())
             status = 200 if request.path == "/healthz" else 503
             return web.Response(status=status, text=f"{sentence}\n")
 
@@ -164,15 +177,36 @@ class AtActiveSite:
         )
         try:
             await listener.start(config.bind(process.kind.http, process.number))
+            if process.kind is POST_TRADE:
+                await self._keep_records()
             await self._is_active.wait()
         finally:
             listener.close()
             await http.close()
 
-    def _note_move(self, facts: Facts) -> None:
+    async def _keep_records(self) -> None:
+        """From when the other site is known to be active, until this one is. The files are closed
+        before the service opens them, so it continues behind their positions."""
+        from exchange.wiring.standby import Standby
+
+        while self._newest.active_site in ("", self._config.sites.here):
+            with contextlib.suppress(TimeoutError):
+                await asyncio.wait_for(self._is_active.wait(), _POLL_S)
+                return
+        standby = self._standby = Standby(self._config, self._process)
+        tasks = [asyncio.create_task(each) for each in (standby.run(), self._is_active.wait())]
+        try:
+            done, _ = await asyncio.wait(tasks, return_when=asyncio.FIRST_COMPLETED)
+            done.pop().result()
+        finally:
+            for task in tasks:
+                task.cancel()
+            await standby.close()
+
+    async def _note_move(self, facts: Facts) -> None:
         """Make FIX clients restart their numbers if they may have been at the other site since this
         gateway has served them. Raises OSError."""
-        from gateway.fix.restores import mark_as_moved
+        from gateway.fix.restores import forget_deleted_position, mark_as_moved
 
         folder = self._config.data_dir / self._process.name
         noted, present = folder / SITE_EPOCH, b"%d\n" % facts.site_epoch
@@ -183,4 +217,17 @@ class AtActiveSite:
         paths = {folder / f"{quote(name, safe='')}.store" for name in names}
         for path in paths.union(folder.glob("*.store")):
             mark_as_moved(path, is_planned=facts.site_epoch != facts.promotion_epoch)
+        forget_deleted_position(folder, await self._oldest_event())
         write_file(noted, present)
+
+    async def _oldest_event(self) -> int:
+        """Of the nodes of this site; 0 if they have lost their leader."""
+        config, process = self._config, self._process
+        nodes = settings.node_addresses(dataclasses.replace(config, only_site=config.sites.here))
+        tls = settings.client_tls(config, process.name)
+        reader = EventReader(
+            process.client_id, nodes, tls=tls, cluster_id=config.cluster.id, patience_s=_PATIENCE_S
+        )
+        with contextlib.suppress(ClientRefused, NoQuorum, Unreachable):
+            return (await reader.extent()).first
+        return 0

@@ -86,7 +86,7 @@ from gateway.fix.session_layer.session import (
 )
 from gateway.fix.session_layer.session import Event as SessionEvent
 from gateway.fix.session_layer.settings import FixGatewaySettings, FixSessionSettings
-from gateway.fix.session_layer.store import ProgressFile, SessionStore, StoreError
+from gateway.fix.session_layer.store import PROGRESS_FILE, ProgressFile, SessionStore, StoreError
 from gateway.order_entry import BaseOrderEntry, PastEvent
 from gateway.outage import expire_stale
 from native.events import NumberedEvents
@@ -152,7 +152,7 @@ class OrderEntry(BaseOrderEntry[FixGatewaySettings]):
         self._report_templates: dict[tuple[str, bool], native.core.Templates] = {}
         """By FIX version, and by whether the session has notes."""
         settings.data_dir.mkdir(parents=True, exist_ok=True)
-        self._progress = ProgressFile(settings.data_dir / "progress", sync=settings.store_sync)
+        self._progress = ProgressFile(settings.data_dir / PROGRESS_FILE, sync=settings.store_sync)
         self._started_at = self.last_event_seq = self._progress.event_seq
         self.receipts = ReceiptFile(settings.data_dir, sync=settings.store_sync)
         self.receipt_ns = 0

@@ -22,7 +22,7 @@ from typing import Final
 from cluster import system
 from cluster.gaps import ORIGIN_NS
 from gateway.fix.application.texts import Message, news
-from gateway.fix.session_layer.store import Numbering, SessionStore
+from gateway.fix.session_layer.store import PROGRESS_FILE, Numbering, ProgressFile, SessionStore
 from oms.events import SessionRestored
 from protocols.fix import NS_PER_SECOND, FixMessage, format_utc_timestamp
 
@@ -82,6 +82,14 @@ def mark_as_moved(path: Path, *, is_planned: bool) -> None:
             moved_s = max(now_s, numbering.restored_s + 1)
             numbering = numbering._replace(restored_s=moved_s, has_moved=True)
         store.append_numbering(numbering)
+
+
+def forget_deleted_position(folder: Path, oldest_event_seq: int) -> None:
+    """Let a gateway whose site has waited for longer than the nodes keep events continue with the
+    oldest one. The other site has reported those between. Raises OSError."""
+    with closing(ProgressFile(folder / PROGRESS_FILE, sync=True)) as progress:
+        if 0 < progress.event_seq < oldest_event_seq - 1:
+            progress.write(0)
 
 
 def must_reset(numbering: Numbering) -> str:

@@ -13,6 +13,7 @@ from itertools import groupby
 from operator import itemgetter
 from typing import Any, Final, NamedTuple, TypeAlias
 
+from cluster.access import WITHHELD_QUERY
 from cluster.client import ClusterClient, ConnectionState, EventBatch
 from cluster.errors import ClientRefused, NoQuorum, Unreachable
 from oms.accounts.limits import clamped
@@ -56,7 +57,7 @@ Ask: TypeAlias = Callable[..., Awaitable[tuple[Any, Any]]]
 async def withheld(ask: Ask) -> list[Row] | None:
     """The rows that the nodes have; None if they follow no settlement. Raises as `ask` does."""
     rows: list[Row] = []
-    while page := (await ask("withheld", rows[-1][0] if rows else ""))[1]:
+    while page := (await ask(WITHHELD_QUERY, rows[-1][0] if rows else ""))[1]:
         rows += map(tuple, page)
     return None if page is None else rows
 
@@ -116,10 +117,11 @@ class StatingFollower:
         self,
         follower: ConsumerRunner,
         ledger: LedgerWriter,
-        connect: Callable[..., ClusterClient],
+        connect: Callable[..., ClusterClient] | None,
         ask: Ask,
     ) -> None:
-        """`connect` takes `on_batch` and `on_state`, and returns a client without events."""
+        """`connect` takes `on_batch` and `on_state`, and returns a client without events. At the
+        waiting site it is None, and nothing is stated."""
         self.name, self.close, self._ask = follower.name, follower.close, ask
         self._follower, self._ledger, self._connect = follower, ledger, connect
         self._stated: tuple[tuple[int, int], list[Row]] | None = (0, 0), []
@@ -180,6 +182,8 @@ class StatingFollower:
 
     async def _submit(self, commands: Iterable[StateFails]) -> None:
         """Each command gets a log entry of its own."""
+        if self._connect is None:
+            return
         news, answered = asyncio.Event(), 0
 
         def on_batch(batch: EventBatch) -> None:

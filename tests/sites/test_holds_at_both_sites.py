@@ -1,4 +1,4 @@
-"""The nodes of the waiting site hear how far store, ledger and archive of the active one are."""
+"""The nodes of the waiting site hear how far their own store and ledger, and the archive, are."""
 
 import asyncio
 
@@ -11,7 +11,7 @@ from posttrade.holding import REPORT_EVERY_S
 
 @pytest.mark.long
 @pytest.mark.embedded(start="now")
-async def test_the_waiting_site_follows_the_reports_of_the_active_one(tmp_path, embedded_loop):
+async def test_the_waiting_site_hears_each_holder(tmp_path, embedded_loop):
     changes = {"archive.folder": f'"{tmp_path / "archive"}"', "audit.checkpoint_s": "0"}
     async with embedded_sites(tmp_path, EmbeddedNetwork(embedded_loop), changes) as places:
         east, west = places["east"], places["west"]

@@ -81,6 +81,7 @@ __all__ = [
 ]
 
 FORMAT_VERSION = 4
+PROGRESS_FILE = "progress"
 FILE_BYTES = 16 << 20
 """A file is closed at this size, which therefore bounds what a start reads of a session."""
 _FIRST_VERSION = 2

@@ -1,0 +1,147 @@
+"""The post-trade process at the waiting site keeps the records of its own data folder up to date.
+
+It submits no command, and writes nothing outside that folder. The nodes of its site get its
+position, and hold the next events for it. A part never starts in the middle of the log, so a gap
+shows before a promotion, while a backup of the active site can still close it.
+"""
+
+from __future__ import annotations
+
+import asyncio
+from collections.abc import AsyncGenerator
+from contextlib import aclosing, closing
+from dataclasses import replace
+from typing import Any, Final
+
+from prometheus_client import CollectorRegistry, generate_latest
+
+from cluster.codec import Refusal
+from cluster.errors import ClientRefused
+from cluster.reader import Position, ReadBatch
+from cluster.sites.reader import SiteReader
+from exchange.active_rules import RulesCheck
+from exchange.config import settings
+from exchange.config.file import Config
+from exchange.config.process_table import Process
+from exchange.exchange_ids import configured_exchange
+from exchange.records import archive_location
+from exchange.records.store_location import store_location
+from exchange.wiring import posttrade_parts
+from exchange.wiring.history_parts import history_writer
+from posttrade.caretaker import Caretaker
+from posttrade.consumer import Consumer, EventSource, Unavailable
+from posttrade.follower import ConsumerRunner
+from posttrade.holding import HoldReporter, report_of
+from posttrade.ledger.fail_statements import StatingFollower
+from posttrade.reports.entries import NEVER_SEQ
+from posttrade.server import Part, Parts
+from posttrade.store.source import StoreSource
+
+_ROUND_S: Final = 20.0
+_GAP: Final = (
+    "the nodes of both sites have deleted its next events, so these records would have a gap after "
+    "a promotion. Make a new backup at the active site. Then stop the post-trade process here, run "
+    "`exchange restore BACKUP --process posttrade`, and start it again. Trading continues meanwhile"
+)
+
+
+class _WithoutGap:
+    """An EventSource that gives an empty consumer event 1, or nothing."""
+
+    def __init__(self, source: EventSource) -> None:
+        self._source = source
+
+    async def batches(self, after: Position | None = None) -> AsyncGenerator[ReadBatch, None]:
+        try:
+            async with aclosing(self._source.batches(after or Position())) as batches:
+                async for batch in batches:
+                    yield batch
+        except ClientRefused as refused:
+            if refused.code is Refusal.NOT_KEPT:
+                raise Unavailable(_GAP) from refused
+            raise
+
+
+class Standby:
+    """`config` has the nodes of both sites."""
+
+    def __init__(self, config: Config, process: Process) -> None:
+        self._config, self._process = config, process
+        self._own = replace(config, only_site=config.sites.here)
+        self._archived_seq = 0 if config.archive.is_configured else NEVER_SEQ
+        parts = self._of_store() if config.store.enabled and not config.store.postgres else []
+        if config.surveillance.enabled:
+            alerts = posttrade_parts.alert_writer(config)
+            source = StoreSource(self._events(alerts), self._reader(alerts), alerts)
+            parts.append(ConsumerRunner(alerts, source))
+        if config.history.enabled:
+            history = history_writer(config)
+            parts.append(ConsumerRunner(history, self._events(history)))
+        self._parts, self._registry = Parts(parts), CollectorRegistry()
+        self._registry.register(self._parts)
+        self._watching: asyncio.Task[None] | None = None
+
+    def status(self) -> dict[str, Any]:
+        return self._parts.status()
+
+    def metrics(self) -> bytes:
+        return generate_latest(self._registry)
+
+    async def run(self) -> None:
+        """Work until canceled. Raises OldProgram, and the exception of a part."""
+        self._watching = asyncio.create_task(self._watch())
+        await asyncio.gather(self._watching, *self._parts.start())
+
+    async def close(self) -> None:
+        """Wait for the writes that are under way, and close the files."""
+        if self._watching is not None:
+            self._watching.cancel()
+        await self._parts.close()
+
+    async def _watch(self) -> None:
+        """The retention of the store waits for the archive, and the other site may finish an
+        upgrade."""
+        config, process = self._config, self._process
+        with closing(archive_location.archive_client(self._own, process)) as nodes:
+            while True:
+                await asyncio.sleep(_ROUND_S)
+                await RulesCheck(config, process).ask()
+                if config.archive.is_configured:
+                    self._archived_seq = await nodes.archived()
+
+    def _of_store(self) -> list[Part]:
+        config, process = self._config, self._process
+        takeover = posttrade_parts.takeover_of(config, process)
+        store = posttrade_parts.store_writer(config, takeover)
+        ledger = posttrade_parts.ledger_writer(config, takeover)
+        of_store, of_ledger = (
+            ConsumerRunner(each, StoreSource(self._events(each), self._reader(each), each))
+            for each in (store, ledger)
+        )
+        nodes, days = self._reader(store), config.store.kept_days
+        parts: list[Part] = [
+            of_store,
+            StatingFollower(of_ledger, ledger, None, nodes.ask),
+            Caretaker(store_location(config), of_store, nodes, days, lambda: self._archived_seq),
+        ]
+        if config.holding_readers:
+            own_nodes = archive_location.archive_client(self._own, process)
+            parts.append(HoldReporter(own_nodes, [report_of(of_store), report_of(of_ledger)]))
+        return parts
+
+    def _events(self, consumer: Consumer) -> EventSource:
+        wanted = consumer.categories, consumer.kinds
+        return _WithoutGap(
+            archive_location.event_source(self._config, self._reader(consumer), *wanted)
+        )
+
+    def _reader(self, consumer: Consumer) -> SiteReader:
+        return SiteReader(
+            self._process.client_id,
+            settings.node_addresses(self._config),
+            settings.node_addresses(self._own),
+            categories=consumer.categories,
+            kinds=consumer.kinds,
+            tls=settings.client_tls(self._config, self._process.name),
+            cluster_id=configured_exchange(self._config),
+        )
