@@ -22,6 +22,7 @@ from exchange.config.file import Config
 from harness.local import LocalExchangeError, wait_for
 from harness.whole.slips.places import SMALL_BYTES, WITNESS, Links, Place
 from harness.whole.slips.promises import Broken, Promises
+from posttrade.holding import REPORT_EVERY_S
 from replicated_exchange.embedded.commands import Outcome
 from replicated_exchange.embedded.loop import EmbeddedLoop
 
@@ -91,7 +92,8 @@ class Room:
         """Type a command, which may fail. With `interrupt`, press Ctrl-C at some point."""
         words, promises = shlex.split(line), self.promises
         self.note(f"  {place.name}$ exchange {line}")
-        is_new = words[0] in ("promote", "restore") and place.name not in promises.may_take_over
+        is_new = words[0] in ("promote", "restore") and "--process" not in words
+        is_new &= place.name not in promises.may_take_over
         if is_new:
             promises.may_take_over.add(place.name)
         command = await place.start_command(*words, as_json=True)
@@ -237,6 +239,38 @@ class Room:
         if self.is_restored:
             await self.must(self.active, "confirm-restore --yes")
             self.is_restored = False
+
+    async def grow_old(self) -> None:
+        """Trade until all nodes have deleted the first events, with the day of the fail."""
+        last = max(node.events.next_event_seq for node in self.nodes())
+
+        async def is_old() -> bool:
+            await asyncio.sleep(REPORT_EVERY_S / 2)
+            for node in self.active.config.node_ids:
+                await self.must(self.active, f"snapshot --node {node}")
+            if self.archive:
+                await self.must(self.active, "archive flush")
+            return all(node.events.first_event_seq > last for node in self.nodes())
+
+        await self.until(is_old, "all nodes have deleted their first events")
+
+    async def mend_records(self) -> None:
+        """Wait until the records of the waiting site follow, and do what `exchange status` says."""
+        site = self.waiting
+        await self.until(lambda: self._records_follow(site), f"the records of {site.name} follow")
+
+    async def _records_follow(self, site: Place) -> bool:
+        last = max(node.events.next_event_seq for node in site.nodes()) - 1
+        await asyncio.sleep(2)
+        parts = (await self.must(site, "status"))["posttrade"]["parts"].values()
+        if any("--process posttrade" in part["problem"] for part in parts):
+            backup = await self.back_up()
+            await self.switch_off(site, "posttrade", gently=True)
+            await self.must(site, f"restore {backup} --process posttrade --yes")
+            self.switch_on(site)
+            self.counts["records restored at the waiting site"] += 1
+            return False
+        return bool(parts) and all(part.get("event_seq", last) >= last for part in parts)
 
     async def _is_repaired(self) -> bool:
         for place in self.places.values():

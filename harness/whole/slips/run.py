@@ -70,6 +70,11 @@ def _has_one_site(seed: int) -> bool:
     return seed % GROUP == 0
 
 
+def _is_old(seed: int) -> bool:
+    """Whether the nodes of two sites have deleted their first events, as in every fourth group."""
+    return not _has_one_site(seed) and (seed - 1) // GROUP % 4 == 3
+
+
 def run_seed(seed: int, rounds: int = ROUNDS) -> Outcome:
     """Play a seed on a loop of its own. Each round is one story."""
     return on_own_loop(seed, lambda draw, folder: _outcome(draw, folder, stories_of(seed, rounds)))
@@ -88,7 +93,8 @@ def _configs(draw: Draw, folder: Path, stories: Sequence[Story]) -> dict[str, Co
 
 async def _outcome(draw: Draw, folder: Path, stories: Sequence[Story]) -> Outcome:
     room, failure = Room(folder, _configs(draw, folder, stories)), ""
-    room.sites[0].keeps_few_events = _has_one_site(draw.seed)
+    for site in room.sites:
+        site.keeps_few_events = _has_one_site(draw.seed) or _is_old(draw.seed)
     try:
         await _play(room, draw, stories)
     except Exception as error:
@@ -112,11 +118,15 @@ async def _play(room: Room, draw: Draw, stories: Sequence[Story]) -> None:
         fails = await _make_a_fail(room)
         tasks += [group.create_task(each.trade()) for each in members]
         await room.repair()
+        if _is_old(draw.seed):
+            await room.grow_old()
         for number, story in enumerate(stories):
             name = story.__name__.replace("_", " ")
             room.note(name)
             await story(room, draw.chance(f"story {number}"))
             await room.repair()
+            if _is_old(draw.seed):
+                await room.mend_records()
             await _check(room, fails, mover)
             room.counts[f"story: {name}"] += 1
         for task in tasks:
