@@ -8,7 +8,8 @@ from __future__ import annotations
 
 import logging
 import os
-from contextlib import suppress
+import sqlite3
+from contextlib import closing, suppress
 from dataclasses import replace
 from pathlib import Path
 from typing import Final
@@ -21,6 +22,7 @@ from cluster.server.small_files import write_file
 from cluster.server.tls import TlsError, client_context, node_name
 from cluster.settings import TlsSettings
 from cluster.snapshots.install import checked
+from cluster.storage.database import open_to_read
 from cluster.storage.day_files import HEADER_BYTES
 from cluster.storage.disk import RealDisk
 from cluster.storage.marker import find_marker
@@ -28,6 +30,7 @@ from cluster.storage.segment import JournalError
 from exchange.config.file import Config
 from exchange.config.keys import ConfigError
 from exchange.config.settings import any_client_tls, node_addresses, tls_problem
+from exchange.data_files import ASIDE, STORE_FILE
 
 FILE_NAME: Final = "exchange-id"
 _VERSION: Final = 1
@@ -77,6 +80,8 @@ def local_log(config: Config, node_id: int) -> str:
     with suppress(ValueError):
         learned = read_learned(data)
         found[data / NODES_FILE] = None if learned is None else learned.cluster_id
+    if _exchange_with_log(data / f"node-{node_id}") is None:  # else the node founds nothing
+        found |= _exchanges_of_records(config)
     known = [
         path for path, its in found.items() if its is not None and (not own or its in ("", own))
     ]
@@ -89,7 +94,32 @@ def local_log(config: Config, node_id: int) -> str:
             f"node, copy {NODES_FILE} from the folder of a present node or from another machine "
             f"into {data}, and start again"
         )
-    return f"{data} has {', '.join(each.name for each in known)} of its earlier log. {remedy}"
+    names = (each.name if each.parent == data else str(each) for each in known)
+    return f"the machine of {data} has {', '.join(names)} of its earlier log. {remedy}"
+
+
+def has_own_archive(config: Config) -> bool:
+    """Whether the archive is beside exchange.toml. Another machine may write any other one."""
+    folder, source = config.archive.folder, config.source
+    return bool(folder and source and folder.resolve().parent == source.resolve().parent)
+
+
+def _exchanges_of_records(config: Config) -> dict[Path, str]:
+    """The exchange of the store in the data folder, and of an archive in a folder, if they have
+    events. An archive that `exchange reset` has left in place does not count."""
+    from posttrade.archive.manifest import MANIFESTS, Damaged, decode_manifest  # noqa: PLC0415
+
+    found, store, archive = {}, config.data_dir / STORE_FILE, config.archive.folder
+    with suppress(sqlite3.Error, OSError):
+        if store.exists():
+            with closing(open_to_read(store)) as database:
+                for (its,) in database.execute("SELECT exchange_id FROM store WHERE event_seq > 0"):
+                    found[store.parent] = its
+    with suppress(Damaged, OSError):
+        was_reset = not has_own_archive(config) and any((config.data_dir / ASIDE).glob("*/node-*"))
+        if archive and not was_reset and (parts := sorted(archive.glob(f"{MANIFESTS}*.json"))):
+            found[archive] = decode_manifest(parts[-1].read_bytes(), parts[-1].name).exchange_id
+    return found
 
 
 def exchange_of_gateway(config: Config, name: str) -> str:

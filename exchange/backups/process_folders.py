@@ -36,7 +36,7 @@ from exchange.data_files import (
     process_of,
 )
 from exchange.exchange_ids import FILE_NAME as ID_NAME
-from exchange.exchange_ids import note_exchange
+from exchange.exchange_ids import has_own_archive, note_exchange
 from exchange.output import joined, say
 from exchange.personal_data import RECORDS as PERSONAL_DATA
 from exchange.processes import running_pid
@@ -354,16 +354,10 @@ def to_be_reset(data: Path, *, for_restore: bool = False) -> list[Path]:
     return [path for path in paths if not (for_restore and path.name == _SHORT_CODES)]
 
 
-def has_own_folder(config: Config) -> bool:
-    """Whether the archive is beside exchange.toml. Another machine may write any other one."""
-    folder, source = config.archive.folder, config.source
-    return bool(folder and source and folder.resolve().parent == source.resolve().parent)
-
-
 def own_archive(config: Config) -> Path | None:
-    """Such an archive, unless it is empty."""
+    """The archive beside exchange.toml, unless it is empty."""
     folder = config.archive.folder
-    return folder if folder and has_own_folder(config) and any(folder.glob("*/*")) else None
+    return folder if folder and has_own_archive(config) and any(folder.glob("*/*")) else None
 
 
 def set_archive_aside(folder: Path) -> Path:

@@ -89,7 +89,8 @@ def backup(
             "a key is named, but --encrypt is missing: nothing would be encrypted"
         )
     keys = keys_in(key)
-    os.nice(_NICENESS)  # matching goes first
+    if system.owns_process():
+        os.nice(_NICENESS)  # matching goes first
     begun_s = system.monotonic()
     with reraised(BackupError, Failed):
         made = make_backup(config, target, node, has_node=not no_node, included=include, keys=keys)
@@ -284,13 +285,13 @@ def reset(config: Config, for_restore: bool, yes: bool) -> None:
     """
     from exchange.backups.later_history import extent_of_reset
     from exchange.backups.process_folders import (
-        has_own_folder,
         own_archive,
         set_archive_aside,
         set_aside,
         to_be_reset,
     )
     from exchange.backups.restore import running_processes
+    from exchange.exchange_ids import has_own_archive
 
     if running := _without_active_site(config, running_processes(config)):
         raise Failed(f"{joined(running)}: still running. Stop every process first")
@@ -314,7 +315,7 @@ def reset(config: Config, for_restore: bool, yes: bool) -> None:
     lines = [f"moved {joined(names)} to {folder}"] * bool(paths)
     if renamed:
         lines.append(f"the old archive is now {renamed}, and the next start creates a new one")
-    elif config.archive.is_configured and not (for_restore or has_own_folder(config)):
+    elif config.archive.is_configured and not (for_restore or has_own_archive(config)):
         lines.append("the archive keeps the old history: name a new place in [archive]")
     if unsaved := [name for name in names if name in ("history", "store", "surveillance")]:
         lines.append(f"if a backup without a ledger is restored next, move {joined(unsaved)} back")

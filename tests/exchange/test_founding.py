@@ -7,7 +7,7 @@ import pytest
 from support.embedded import new_embedded_exchange, started
 
 from exchange.config.file import load
-from harness.local import WITH_OBSERVER
+from harness.local import WITH_OBSERVER, WITH_POST_TRADE
 
 pytestmark = pytest.mark.embedded
 VOTERS = ("node-1", "node-2", "node-3")
@@ -105,3 +105,21 @@ async def test_replaced_nodes_found_nothing_beside_the_present_ones(tmp_path):
         status = await why_no_leader(exchange, *VOTERS)
         assert "has node-4, node-5, node-6 of its earlier log" in status
         assert "copy nodes.json from the folder of a present node" in status
+
+
+@pytest.mark.parametrize("remaining", ["store", "archive"])
+async def test_records_that_have_outlived_the_nodes_prevent_a_new_exchange(tmp_path, remaining):
+    changes = WITH_POST_TRADE | {"archive.folder": '"archive"'}
+    async with started(new_embedded_exchange(tmp_path, changes)) as exchange:
+        await exchange.verb("archive", "flush")
+        await exchange.stop()
+        if remaining == "store":
+            await exchange.verb("reset", "--for-restore", "--yes")
+        else:
+            shutil.rmtree(exchange.config.data_dir)
+            exchange.config.data_dir.mkdir(0o700)
+        assert f"{remaining} of its earlier log" in await why_no_leader(exchange, *VOTERS)
+
+        await exchange.stop()
+        await exchange.verb("reset", "--yes")
+        await exchange.start_only(*VOTERS)

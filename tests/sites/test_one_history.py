@@ -280,3 +280,13 @@ async def test_a_restore_or_a_rescue_needs_force_while_the_other_site_runs(tmp_p
         await run(east, "reset", "--yes")
         await west.destroy()
         assert "The witness knows event" in await run(east, *restore)
+
+
+async def test_only_the_waiting_site_can_be_reset_while_the_other_one_runs(tmp_path, net):
+    async with sites(tmp_path, net) as (east, west, _):
+        await west.destroy()
+        assert "moved node-4" in await run(west, "reset", "--yes")
+        await west.spawn_all()
+        await until_ready(west)
+        await east.destroy()
+        assert "node-4, node-5, node-6: still running" in await run(east, "reset", "--yes", code=1)

@@ -57,18 +57,26 @@ async def lose_all_disks(room: Room, chance: Random) -> None:
     await asyncio.sleep(_TRADING_S)
     await _flush(room, site)
     await room.destroy(site)
+    if room.archive:
+        await _start_too_early(room)
     await _restore(room, chance, backup)
 
 
+async def _start_too_early(room: Room) -> None:
+    """A service manager starts everything before the restore."""
+    room.switch_on(room.active)
+    await asyncio.sleep(_TRADING_S)
+    await room.switch_off(room.active, gently=True)
+    await room.must(room.active, "reset --for-restore --yes")
+
+
 async def empty_the_disks_of_all_nodes(room: Room, chance: Random) -> None:
-    """A service manager starts them beside the folders of the gateways."""
+    """They start beside the folders of the gateways."""
     site, backup = room.active, await room.back_up()
     await asyncio.sleep(_TRADING_S)
     await room.destroy(site, *site.node_names)
-    room.switch_on(site)
-    await asyncio.sleep(_TRADING_S)
-    await room.switch_off(site, gently=True)
-    await room.must(site, "reset --for-restore --yes")
+    for _ in range(2):  # the second time, only the store remains
+        await _start_too_early(room)
     await _restore(room, chance, backup)
 
 
