@@ -109,13 +109,15 @@ async def test_replaced_nodes_found_nothing_beside_the_present_ones(tmp_path):
 
 @pytest.mark.parametrize("remaining", ["store", "archive"])
 async def test_records_that_have_outlived_the_nodes_prevent_a_new_exchange(tmp_path, remaining):
-    changes = WITH_POST_TRADE | {"archive.folder": '"archive"'}
+    changes = WITH_POST_TRADE | ({"archive.folder": '"archive"'} if remaining == "archive" else {})
     async with started(new_embedded_exchange(tmp_path, changes)) as exchange:
-        await exchange.verb("archive", "flush")
-        await exchange.stop()
         if remaining == "store":
+            await exchange.settle()
+            await exchange.stop()
             await exchange.verb("reset", "--for-restore", "--yes")
         else:
+            await exchange.verb("archive", "flush")
+            await exchange.stop()
             shutil.rmtree(exchange.config.data_dir)
             exchange.config.data_dir.mkdir(0o700)
         assert f"{remaining} of its earlier log" in await why_no_leader(exchange, *VOTERS)
