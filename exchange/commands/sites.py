@@ -174,7 +174,7 @@ def promote(
 def _warn_of_records(config: Config) -> list[str]:
     """Name and return the parts whose records at this site are incomplete. That stops no
     promotion, because trading does not depend on them."""
-    from exchange.backups.process_folders import has_own_folder
+    from exchange.exchange_ids import has_own_archive
     from exchange.records.posttrade_status import post_trade_status
 
     if config.addresses.posttrade is None:
@@ -183,7 +183,7 @@ def _warn_of_records(config: Config) -> list[str]:
     found = {name: part["problem"] or part.get("alert") for name, part in parts.items()}
     for name in (names := [name for name in found if found[name]]):
         say(f"WARNING: the part {name} of this site's records is incomplete: {found[name]}")
-    if parts and has_own_folder(config):
+    if parts and has_own_archive(config):
         say(
             f"WARNING: the archive {config.archive.folder} will lack most of the time in which the "
             "other site has traded. Keep the archive of that site, too"

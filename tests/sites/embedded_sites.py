@@ -4,15 +4,15 @@ Each place has a loopback address of its own. A cut link holds its bytes until i
 """
 
 import asyncio
-import math
 from contextlib import asynccontextmanager
 
 from support.embedded import EmbeddedExchange
 
-from harness.two_sites import ONE_WAY_S, write_site_folders
+from harness.two_sites import write_site_folders
+from harness.whole.slips.places import HOSTS, Links
 from replicated_exchange.embedded.ports import free_base_port
 
-HOSTS = {"east": "127.0.0.2", "west": "127.0.0.3", "witness": "127.0.0.4"}
+EmbeddedNetwork = Links
 AT_BOTH_SITES = {
     "cluster.heartbeat_ms": "100",
     "cluster.suspect_after_ms": "400",
@@ -25,24 +25,6 @@ AT_BOTH_SITES = {
     "addresses.posttrade": '"THIS-SITE:8095"',
 }
 """Calm heartbeats, and the ports that both sites open."""
-
-
-class EmbeddedNetwork:
-    def __init__(self, loop):
-        self._loop, self._cut = loop, []
-        self.place_of = {}
-        """By host. The test's own clients have no place, and reach all at once."""
-        loop.delay_delivery(self._delay_s)
-
-    def _delay_s(self, sender, receiver):
-        link = {self.place_of.get(sender), self.place_of.get(receiver)}
-        if link in self._cut:
-            return math.inf
-        return ONE_WAY_S if len(link) == 2 and None not in link else 0.0
-
-    def cut(self, *links):
-        self._cut = [set(link) for link in links]
-        self._loop.poller.forget_delays()
 
 
 class EmbeddedPlace(EmbeddedExchange):

@@ -39,9 +39,9 @@ class Member:
     def _received(self, message: FixMessage, _: int) -> None:
         if message.msg_type != "8" or message.get(150) not in ("0", "F"):
             return
-        name, exec_id = message.get(11), int(message.get(17))
+        name, exec_id = str(message.get(11)), int(str(message.get(17)))
         self.exec_ids.add(exec_id)
-        self._promises.reported(name, exec_id, int(message.get(37)))
+        self._promises.reported(name, exec_id, int(str(message.get(37))))
         if (sent_s := self._sent_s.pop(name, None)) is not None:
             self._promises.taken(self._place.name, name, sent_s)
 
