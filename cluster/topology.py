@@ -15,6 +15,7 @@ LAG_S_MAX: Final = 5.0
 """An observer or a site that lacks older entries counts as behind."""
 _OF_OBSERVER: Final = ("connected", "lag_entries", "lag_s")
 _DIFFERS: Final = "has_other_entries"
+_LACKS: Final = "lacked_events"
 
 Facts = dict[str, Any]
 
@@ -45,6 +46,14 @@ def topology(
         }
         for node in sorted(best.get("observer_ids", observer_ids))
     ]
+    # The lag is measured against the voters. If those wait for a later log, the witness knows more.
+    known = (best.get("witness") or {}).get("event_seq", 0)
+    last = {each.get("node_id"): each.get("event_seq", 0) for each in statuses}
+    for each in observers:
+        if (lacked := known - last.get(each["node_id"], known)) > 0:
+            each[_LACKS] = lacked
+        elif known > best.get("event_seq", 0) and each["node_id"] not in last:
+            each |= {"lag_entries": None, "lag_s": None}
     return {
         "epoch": best.get("epoch"),
         "active_rules": best.get("active_rules"),
@@ -73,6 +82,9 @@ def _site(
     site["connected"] = sum(bool(each["connected"]) for each in own)
     for key in ("lag_entries", "lag_s"):
         site[key] = min((each[key] for each in own if each[key] is not None), default=None)
+    lacking = [each[_LACKS] for each in own if _LACKS in each]
+    if lacking and all(_LACKS in each or each["lag_entries"] is None for each in own):
+        site[_LACKS] = min(lacking)
     return site | ({_DIFFERS: True} if any(_DIFFERS in each for each in own) else {})
 
 
@@ -118,6 +130,8 @@ def _lag_text(part: Facts) -> str:
 
 
 def _disk_text(part: Facts) -> str:
+    if lacked := part.get(_LACKS):
+        return f"its disk lacks {lacked:,} of the events that the witness knows"
     if _DIFFERS in part:
         return "its disk has entries that the voters lack"
     if (entries := part["lag_entries"]) is None:
@@ -153,4 +167,4 @@ def problems(facts: Facts) -> Iterator[tuple[str, str]]:
 def _trouble(part: Facts) -> str:
     if _is_cut_off(part):
         return "not connected"
-    return "behind" if (part["lag_s"] or 0) > LAG_S_MAX else ""
+    return "behind" if _LACKS in part or (part["lag_s"] or 0) > LAG_S_MAX else ""

@@ -18,6 +18,7 @@ import msgspec
 from crc32c import crc32c
 
 from cluster.codec import MAX_FRAME_BYTES, CodecError, FrameReader, batch_payload, frame, unpack
+from cluster.identity import listed
 from cluster.interface import AppliedBatch
 from cluster.membership import Promotion
 from cluster.snapshots.node_storage import NodeStorage
@@ -25,7 +26,7 @@ from cluster.storage.disk import Disk
 from cluster.storage.segment import TEMPORARY_SUFFIX, JournalError
 
 FILE_NAME: Final = "lost-events"
-_VERSION: Final = 1
+_VERSION: Final = 2
 _CRC_BYTES: Final = 4
 _EVENTS_PER_WRITE: Final = 4_096
 
@@ -44,6 +45,11 @@ class Loss(NamedTuple):
     """Later events were on this disk, and may never have been reported to anybody."""
     first_stored_event_seq: int
     """Earlier events were deleted, and are missing from the list."""
+    last_event_seq: int = 0
+    known_event_seq: int = 0
+    """The last event of this history that the witness or another node had reported to it."""
+    is_intact: bool = True
+    """False for a voter whose folder was emptied or replaced, and had not caught up since."""
 
     def sentence(self) -> str:
         return (
@@ -68,6 +74,8 @@ def record_loss(
     *,
     applied_index: int,
     commit_index: int,
+    known_event_seq: int,
+    is_intact: bool,
 ) -> Loss:
     """Write the file. This applies the rest of the journal to the replica, committed or not, so the
     node must not use the replica afterwards. Raises JournalError, EventStoreError."""
@@ -85,9 +93,8 @@ def record_loss(
                 committed_event_seq = replica.next_event_seq - 1
     position = journal.last_term, journal.last_index
     first = events.first_event_seq
-    loss = Loss(
-        node_id, replica.identity.cluster_id, by, voters, *position, committed_event_seq, first
-    )
+    extent = committed_event_seq, first, replica.next_event_seq - 1, known_event_seq
+    loss = Loss(node_id, replica.identity.cluster_id, by, voters, *position, *extent, is_intact)
     stored = events.read_from(max(by.kept_event_seq + 1, first))
     shown = frozenset().union(*replica.service.event_categories.values())
     rows = (
@@ -157,3 +164,16 @@ def is_complete(losses: Sequence[Loss]) -> bool:
     """Whether these records are those of a majority of the old voters."""
     voters = most_complete(losses).voters
     return 2 * len({each.node_id for each in losses}.intersection(voters)) > len(voters)
+
+
+def lost_with_disks(losses: Sequence[Loss]) -> str:
+    """Describe lost events that the old voters themselves no longer have; "" without a sign."""
+    best = most_complete(losses)
+    last = max(best.by.kept_event_seq, *(each.last_event_seq for each in losses))
+    if (known := max(each.known_event_seq for each in losses)) > last:
+        return f"the exchange had reached event {known}, and these folders end with event {last}"
+    intact = [each for each in losses if each.is_intact]
+    if is_complete(losses) and not (intact and is_complete(intact)):
+        replaced = listed(tuple(each.node_id for each in losses if not each.is_intact))
+        return f"the folders of nodes {replaced} were emptied or replaced before the promotion"
+    return ""

@@ -117,6 +117,8 @@ class SiteMember:
         """An entry up to which the log has the present membership."""
         self._fences: dict[int, Facts] = {}
         """The last facts from each target, which count although it has become silent."""
+        self._known_event_seq = 0
+        """The last event of this history that any target has reported."""
         self._lease = Lease()
         self._lease_until_s = 0.0
         self._permitted_term = self._revoked_term = 0
@@ -430,6 +432,8 @@ class SiteMember:
             if target == WITNESS:
                 self._heard_witness_s = self._time()
             self._fences[target] = answer
+            if (found := activity_of(answer)).promotion_epoch == self._promotion_epoch:
+                self._known_event_seq = max(self._known_event_seq, found.event_seq)
             counts = address is None or not depends_on_other_site(safety.values)
             if epoch == self._site_epoch and counts:
                 self._lease.granted(target, asked_s, min(answer.granted_s, safety.lease_s))
@@ -500,14 +504,17 @@ class SiteMember:
 
     def _stop(self, by: Promotion) -> None:
         core, raft = self._core, self._core.raft
+        voters = core.members.current.voter_ids
         self.close()
         loss = record_loss(
             self._storage,
             core.node_id,
             by,
-            core.members.current.voter_ids,
+            voters,
             applied_index=raft.applied_index,
             commit_index=raft.commit_index,
+            known_event_seq=self._known_event_seq,
+            is_intact=raft.elections.may_vote or core.node_id not in voters,
         )
         raise Superseded(loss.sentence())
 
@@ -698,6 +705,8 @@ class SiteMember:
             found = answer.activity if isinstance(answer, Facts) else None
             if found and found.site_epoch > self._site_epoch and found.site != self.active_site:
                 facts["witness"]["later_site"] = found.site
+            if found and self._core.waits_for and found.promotion_epoch == self._promotion_epoch:
+                facts["witness"]["event_seq"] = found.event_seq
             if self._is_voter:
                 facts["lease_s"] = round(max(self._lease_until_s - now_s, 0.0), 1)
         return facts

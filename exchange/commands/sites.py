@@ -7,6 +7,7 @@ import json
 import sys
 from collections import Counter
 from collections.abc import Collection, Generator, Iterable, Mapping, Sequence
+from itertools import groupby
 from pathlib import Path
 from typing import Any, Final
 
@@ -14,6 +15,7 @@ import click
 
 from cluster import system
 from cluster.directory import FILE_NAME as NODES_FILE
+from cluster.gaps import Gaps
 from cluster.identity import listed
 from cluster.membership import Promotion
 from cluster.settings import Address, WaitForDisk
@@ -21,7 +23,14 @@ from cluster.sites import promotion
 from cluster.sites.fence import WITNESS, Fence, write_fence
 from cluster.sites.later_history import utc_text
 from cluster.sites.link import Links, name_of
-from cluster.sites.losses import Loss, LostEvent, is_complete, most_complete, read_loss
+from cluster.sites.losses import (
+    Loss,
+    LostEvent,
+    is_complete,
+    lost_with_disks,
+    most_complete,
+    read_loss,
+)
 from cluster.sites.messages import Facts, Look, Question
 from cluster.storage.disk import RealDisk
 from cluster.storage.segment import JournalError
@@ -47,11 +56,13 @@ from exchange.config.settings import any_client_tls, client_tls, node_addresses
 from exchange.config.sites import check_here
 from exchange.output import counted, joined, report, say
 from exchange.processes import running_pid
+from gateway.operations.described import described, outcome_text
 from matching.types import Side
 from oms.events import EventKind
 from oms.events.schema import as_json as json_of
 from oms.events.table import decode
 from oms.price import format_price
+from posttrade.archive.actions import Actions
 
 _DISK: Final = RealDisk()
 _ASK_S: Final = 4.0
@@ -59,6 +70,10 @@ _ASK_S: Final = 4.0
 _CHANGE_S: Final = 30.0
 """A node that starts the new history first applies the rest of its log."""
 _PROGRESS_S: Final = 3.0
+_LIST_AGAIN: Final = (
+    "If that site takes orders, run `exchange set-aside` for these files and start the old nodes, "
+    "which write them again"
+)
 _SHOWN: Final = {
     EventKind.ORDER_ACCEPTED: "order",
     EventKind.ORDER_REPLACED: "replace",
@@ -272,9 +287,43 @@ def lost(config: Config, folders: Sequence[Path], as_json: bool) -> None:
     best = most_complete(losses)
     events = next(rows for loss, rows in found.values() if loss is best)
     certain = max(loss.committed_event_seq for loss in losses)
-    (_print_json if as_json else _print_text)(best, events, certain)
-    if problem := _why_incomplete(losses):
+    problems = [_why_incomplete(losses)]
+    if beyond := lost_with_disks(losses):
+        problems.append(f"the list may lack events that were lost with disks: {beyond}")
+    if (kept := _kept_now(config, best)) < best.by.kept_event_seq:
+        problems.append(f"{_shortened(best.by, kept)}. {_LIST_AGAIN}")
+    problem = "; ".join(filter(None, problems))
+    if as_json:
+        _print_json(events, certain)
+    else:
+        _print_text(best.by, list(events), certain, is_whole=not problem)
+    if problem:
         raise Failed(problem)
+
+
+def _kept_now(config: Config, loss: Loss) -> int:
+    """The last event of the old history in the present log of the promoted site, which a restore or
+    the loss of disks may have shortened since the file was written. If no node of that site
+    answers, the file counts."""
+    from exchange.backups.holdings import answering_nodes
+
+    by = loss.by
+    return max(
+        (
+            Gaps(each.get("event_gaps", ())).at_or_before(min(each["event_seq"], by.kept_event_seq))
+            for each in answering_nodes(config).values()
+            if each.get("site") == by.site and each.get("cluster_id") in (loss.cluster_id, "", None)
+        ),
+        default=by.kept_event_seq,
+    )
+
+
+def _shortened(by: Promotion, kept: int) -> str:
+    return (
+        f"the nodes of site {by.site} that answer now have this history only up to event {kept}, "
+        f"so they also lack events {kept + 1} to {by.kept_event_seq}, which the files lost-events "
+        "do not list"
+    )
 
 
 def _why_incomplete(losses: Sequence[Loss]) -> str:
@@ -305,36 +354,46 @@ def _require_complete_list(data: Path, losses: Sequence[Loss]) -> None:
         )
 
 
-def _print_json(loss: Loss, events: Iterable[LostEvent], certain: int) -> None:
+def _print_json(events: Iterable[LostEvent], certain: int) -> None:
     for each in events:
         row: dict[str, Any] = each._asdict() | {"event": json_of(each.event)}
         row["committed"] = each.event_seq <= certain
         sys.stdout.write(json.dumps(row, separators=(",", ":")) + "\n")
 
 
-def _print_text(loss: Loss, events: Iterable[LostEvent], certain: int) -> None:
-    by, counts, times_ns = loss.by, Counter[int](), list[int]()
+def _print_text(by: Promotion, events: list[LostEvent], certain: int, *, is_whole: bool) -> None:
     click.echo(f"site {by.site} was promoted in epoch {by.epoch}, after event {by.kept_event_seq}")
+    commands = _commands(events)
     for each in events:
-        counts[each.event[0]] += 1
-        times_ns[1:] = [each.time_ns]
         if each.event[0] in _SHOWN:
+            text = commands.get(each.event_seq) or _describe(each.event)
             doubt = "" if each.event_seq <= certain else "  (may never have been reported)"
-            click.echo(
-                f"{each.event_seq}  {utc_text(each.time_ns)}  {_describe(each.event)}{doubt}"
-            )
-    if not counts:
-        click.echo("nothing was lost")
+            click.echo(f"{each.event_seq}  {utc_text(each.time_ns)}  {text}{doubt}")
+    if not events:
+        click.echo("nothing was lost" if is_whole else "the list is empty, but INCOMPLETE")
         return
+    counts = Counter(each.event[0] for each in events)
     shown = ", ".join(counted(counts[kind], name) for kind, name in _SHOWN.items())
-    span_s = (times_ns[-1] - times_ns[0]) / 1e9
-    click.echo(f"lost: {counted(counts.total(), 'event')} of {span_s:.3f} s, among them {shown}")
+    total = f"{'' if is_whole else 'at least '}{counted(len(events), 'event')}"
+    span_s = (events[-1].time_ns - events[0].time_ns) / 1e9
+    click.echo(f"lost: {total} of {span_s:.3f} s, among them {shown}")
+
+
+def _commands(events: Iterable[LostEvent]) -> dict[int, str]:
+    """The operators' commands by their event numbers, as `exchange audit list` shows them."""
+    actions, texts = Actions(), {}
+    for (_, time_ns), entry in groupby(events, lambda each: (each.log_index, each.time_ns)):
+        actions.add(time_ns, [(each.event_seq, each.event) for each in entry])
+    for event_seq, action in actions.found:
+        row = described(action)
+        reason_text = row["reason"] and f"reason {row['reason']!r}"
+        parts = filter(None, [row["action"], outcome_text(row), reason_text])
+        texts[event_seq] = f"operator {action.operator!r}: {'; '.join(parts)}"
+    return texts
 
 
 def _describe(values: tuple[Any, ...]) -> str:
     event = decode(values)
-    if values[0] == EventKind.OPERATOR_ACTED:
-        return f"operator {event.operator!r}: {json_of(values)['command']}"
     what = EventKind(values[0]).name.removeprefix("ORDER_").lower()
     side = Side(event.side).name.lower().replace("_", " ")
     order = f"{event.owner} {event.cl_ord_id!r} {what}: {side}"
@@ -370,6 +429,22 @@ def _check_promoted_site(by: Promotion, nodes: Collection[Facts], *, forces: boo
             f"the nodes of site {by.site} that answer no longer have the log of its promotion, so "
             "the folders here may be the only copy of the exchange. Nothing was changed. See "
             "docs/second-site.md, The promoted site is lost too; --force sets them aside anyway"
+        )
+
+
+def _announce_lacked(config: Config, loss: Loss, count: int, *, forces: bool) -> None:
+    """Say what only these folders have. `count` events are in the list."""
+    by, kept = loss.by, _kept_now(config, loss)
+    if kept == by.kept_event_seq:
+        bound = "at least " if loss.first_stored_event_seq > kept + 1 else ""
+        say(f"the folders have {bound}{counted(count, 'event')} that site {by.site} lacks")
+        return
+    last = max(loss.last_event_seq, loss.committed_event_seq, by.kept_event_seq)
+    say(f"the folders have events {kept + 1} to {last}, which site {by.site} lacks")
+    if not forces:
+        raise Failed(
+            f"{_shortened(by, kept)}. Nothing was changed. {_LIST_AGAIN}. --force sets the folders "
+            "aside without that list"
         )
 
 
@@ -423,10 +498,10 @@ def rejoin(config: Config, force: bool, yes: bool) -> None:
     if found:
         best = most_complete(losses)
         _check_promoted_site(best.by, nodes, forces=force)
+        count = sum(1 for loss, rows in found.values() if loss is best for _ in rows)
+        _announce_lacked(config, best, count, forces=force)
         if is_replaced and not force:
             _require_complete_list(data, losses)
-        count = sum(1 for loss, rows in found.values() if loss is best for _ in rows)
-        say(f"the folders have {counted(count, 'event')} that site {best.by.site} lacks")
     confirm(yes, f"Move {joined(names)} to {data / 'aside'}?", "nothing was changed")
     with reraised(OSError, Failed), reraised(JournalError, Failed):
         others = data.glob(NODES_FILE) if is_replaced else ()

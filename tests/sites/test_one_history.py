@@ -290,3 +290,63 @@ async def test_only_the_waiting_site_can_be_reset_while_the_other_one_runs(tmp_p
         await until_ready(west)
         await east.destroy()
         assert "node-4, node-5, node-6: still running" in await run(east, "reset", "--yes", code=1)
+
+
+@pytest.mark.parametrize("promoted", [pytest.param("west", marks=pytest.mark.long), "east"])
+async def test_events_that_were_lost_with_the_voters_disks_are_not_denied(tmp_path, net, promoted):
+    async with sites(tmp_path, net) as (east, west, _):
+        await run(west, "promote", "--planned")
+        await act(west)
+        kept = await last_event(east)
+        await east.destroy()
+        await act(west)
+        known = await last_event(west)
+        await restart(west, shutil.rmtree, 0)
+        await east.spawn_all()
+        await asyncio.sleep(4)
+        status = await run(west, "status", code=4)
+        assert "every committed entry" not in status
+        assert f"waits; its disk lacks {known - kept} of the events that the witness" in status
+        new, old = (east, west) if promoted == "east" else (west, east)
+        await run(new, "promote", "--yes", "--force")
+        assert await all_are_superseded(old)
+        listed = await run(old, "lost", code=1)
+        assert f"had reached event {known}, and these folders end with event {kept}" in listed
+        assert "nothing was lost" not in listed
+
+
+async def test_lost_and_rejoin_compare_with_the_present_log_of_the_promoted_site(tmp_path, net):
+    async with sites(tmp_path, net) as (east, west, _):
+        backup = str(tmp_path / "backup")
+        restored = json.loads((await east.verb("backup", backup, "--json")).stdout)["event_seq"]
+        await run(east, "market", "halt", "MSFT", "--reason", "news")
+        await act(east)
+        kept = await last_event(east)
+        await east.destroy()
+        await run(west, "promote", "--yes")
+        await east.spawn_all()
+        assert await all_are_superseded(east)
+        assert "nothing was lost" in await run(east, "lost")
+
+        await west.destroy()
+        await run(west, "reset", "--for-restore", "--yes")
+        await run(west, "restore", backup, "--yes", "--force")
+        await west.spawn_all()
+        await asyncio.sleep(2)
+        await run(west, "promote", "--yes", "--force")
+        lacked = f"events {restored + 1} to {kept}"
+        listed = await run(east, "lost", code=1)
+        assert lacked in listed
+        assert "nothing was lost" not in listed
+        assert lacked in await run(east, "rejoin", "--yes", code=1)
+
+        for path in east.config.data_dir.glob("node-*/lost-events"):
+            await run(east, "set-aside", str(path), "--yes")
+        await east.spawn_all()
+        assert await all_are_superseded(east)
+        listed = await run(east, "lost")
+        audit = json.loads((await west.verb("audit", "list", "--json")).stdout)
+        halt = next(row for row in audit if "halt" in row["action"].lower())
+        shown = f"{halt['action'].replace('AAPL', 'MSFT')}; {halt['outcome']}; reason 'news'"
+        assert shown in listed
+        assert f"have {kept - restored} events that" in await run(east, "rejoin", "--yes")
