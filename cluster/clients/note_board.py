@@ -3,7 +3,8 @@
 A successor has the same client ID: the process after the loss of its folder, or its twin at the
 other site. Notes stay in memory and reach neither the log nor a disk, so they may hold secrets, and
 their writers repeat them (cluster/notes.py). With TLS, only the certificate of that client ID
-writes and reads them. Every role may list them, which shows only the numbers of their labels.
+writes and reads them. Every role may list them, which shows only the numbers of their labels,
+and read those of the subject DIGESTS.
 """
 
 from __future__ import annotations
@@ -13,6 +14,8 @@ from typing import Any, Final, NamedTuple
 from cluster.access import Denied, Names, names_in
 
 SINK: Final = "notes"
+DIGESTS: Final = "digests of the configuration"
+"""The subject of notes that hold no secret."""
 PIECE_BYTES: Final = 256 << 10
 PIECES_MAX: Final = 128
 _NOTES_MAX: Final = 256
@@ -51,9 +54,10 @@ class NoteBoard:
             case (_, str(owner), "list"):
                 return [tuple(note.heading) for key, note in self._whole.items() if key[0] == owner]
             case (_, str(owner), "get" | "put" as action, heading, int(index), bytes(piece)):
-                if certificate is not None and owner not in names_in(certificate):
-                    raise Denied(f"the notes of {owner[:_TEXT_MAX]} need its certificate")
                 heading = heading_of(heading)
+                is_open = action == "get" and heading.subject == DIGESTS
+                if not (is_open or certificate is None or owner in names_in(certificate)):
+                    raise Denied(f"the notes of {owner[:_TEXT_MAX]} need its certificate")
                 if not 0 <= index < heading.piece_count or len(owner) > _TEXT_MAX:
                     raise ValueError("the note has no such piece")
                 key = owner, heading.subject, heading.site

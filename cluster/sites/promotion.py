@@ -144,8 +144,11 @@ def promote(
     return (yield from _await_leader(request, own, say, is_new=True))
 
 
-def hand_over(request: Request, say: Callable[[str], None]) -> Generator[Step, Answers, Result]:
-    """The steps of a planned promotion, which is a change of the voters. Raises NotPromoted."""
+def hand_over(
+    request: Request, say: Callable[[str], None], confirm: Callable[[], None] = lambda: None
+) -> Generator[Step, Answers, Result]:
+    """The steps of a planned promotion, which is a change of the voters. Raises NotPromoted.
+    `confirm` is called before anything changes, and may raise."""
     site, look = request.site, Look(request.cluster_id)
     own = [node for node, name in request.sites.items() if name == site]
     seen = yield dict.fromkeys(request.sites, look)
@@ -158,6 +161,7 @@ def hand_over(request: Request, say: Callable[[str], None]) -> Generator[Step, A
             "no node takes orders, so none can hand over. Nothing was changed. If the other site "
             "is lost, leave out --planned"
         )
+    confirm()
     leader = max(leaders, key=lambda node: everyone[node].term)
     done = yield {leader: HandOver(request.cluster_id, site, request.operator, request.reason)}
     if problem := _problems(done, [leader]):

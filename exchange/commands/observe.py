@@ -94,6 +94,12 @@ def status(config: Config) -> int:
             lines += post_trade_lines(facts["posttrade"])
             oldest = min(node.get("first_event_seq", 0) for node in answering)
             lines += only_copy(facts["posttrade"], oldest)
+    if config.sites.of_nodes and answering:
+        from exchange.site_files import compare_sites
+
+        files = system.run(compare_sites(config))
+        facts["differing_keys"] = None if files.unknown else files.keys
+        lines += files.warnings()
     if (traders := read_status(config)) is not None:
         facts["traders"] = traders
         lines.append(status_line(traders))

@@ -56,6 +56,7 @@ from exchange.config.settings import any_client_tls, client_tls, node_addresses
 from exchange.config.sites import check_here
 from exchange.output import counted, joined, report, say
 from exchange.processes import running_pid
+from exchange.site_files import compare_sites
 from gateway.operations.described import described, outcome_text
 from matching.types import Side
 from oms.events import EventKind
@@ -118,7 +119,8 @@ def promote(
 
     Without --planned this is for a disaster: what the site has not received is lost, and an auction
     reopens the market. The command first says what the witness and the other site know of that
-    loss. It is safe to repeat it. See docs/second-site.md.
+    loss. With --planned it asks only if the files of the sites differ. It is safe to repeat it.
+    See docs/second-site.md.
     """
     sites = config.sites
     site = site or _own_site(config)
@@ -156,7 +158,17 @@ def promote(
         confirm(yes, f"Promote site {site}? All later events are LOST", "nothing was changed")
 
     gaps = _warn_of_records(config) if site == sites.here else []
-    steps = promotion.hand_over(request, say)
+    files = system.run(compare_sites(config))
+    for line in files.warnings():
+        say(line)
+    if files.unknown:
+        say(f"the files of the sites were not compared: {files.unknown}")
+
+    def ask_about_files() -> None:
+        question = f"Members and records depend on these keys. Hand over to site {site} anyway?"
+        confirm(yes or not files.keys, question, "nothing was changed")
+
+    steps = promotion.hand_over(request, say, ask_about_files)
     if not planned:
         steps = promotion.promote(request, ask_operator, say, system.chance().randrange)
     begun_s = system.monotonic()
@@ -168,12 +180,13 @@ def promote(
     facts |= {"changed": result.is_new, "kept_event_seq": kept, "seconds": round(seconds, 1)}
     leads = f"in epoch {result.epoch}; node {result.leader_id} leads"
     left = _left_behind(config, site, result.leader_id) if planned else {}
-    facts |= {"left_behind": list(left), "incomplete_records": gaps}
+    facts |= {"left_behind": list(left), "incomplete_records": gaps, "differing_keys": files.keys}
     if not result.is_new:
         already = f"site {site} takes orders already, {leads}. Nothing was changed"
         report(facts, already, *left.values())
     elif planned:
-        lost = f"{'No order or trade' if left else 'Nothing'} was lost ({seconds:.1f} s)"
+        what = "No order or trade" if left or files.keys else "Nothing"
+        lost = f"{what} was lost ({seconds:.1f} s)"
         report(facts, f"site {site} takes orders {leads}. {lost}", *left.values())
     else:
         market = f"An auction reopens the market in {request.call_s} s"

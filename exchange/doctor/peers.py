@@ -22,11 +22,12 @@ from exchange.doctor.machine import Machine
 from exchange.exchange_ids import configured_exchange
 from exchange.http_client import build_of, leader_of, readiness
 from exchange.records.posttrade_status import post_trade_status
+from exchange.site_files import Comparison, compare_sites
 from exchange.wiring.running import build_labels
 
 TIMEOUT_S: Final = 3.0
 _NAMES: Final = ("nodes", "processes", "quorum", "observers", "identity", "clocks", "versions")
-_NAMES_OF_SITES: Final = ("sites", "settings", "records")
+_NAMES_OF_SITES: Final = ("sites", "settings", "records", "files")
 
 Statuses = dict[int, dict[str, Any]]
 
@@ -43,6 +44,7 @@ class Seen(NamedTuple):
     """The labels of exchange_build_info by process."""
     standby: dict[str, Any] | None = None
     """The status of the post-trade process, if this site waits."""
+    files: Comparison = Comparison(unknown="no node answers")
 
 
 def checks(machine: Machine) -> Iterator[Check]:
@@ -78,6 +80,7 @@ async def _look(machine: Machine) -> Seen:
         {each.name: why for each, why in zip(others, reasons, strict=True) if why},
         {each.name: one for each, one in zip(config.processes(), builds, strict=True) if one},
         await _standby(machine, statuses),
+        await compare_sites(config),
     )
 
 
@@ -118,6 +121,7 @@ def judge(machine: Machine, seen: Seen) -> Iterator[Check]:
     yield _versions(seen)
     yield from sites.checks(machine, seen.statuses)
     yield sites.records(seen.standby)
+    yield sites.files(seen.files)
 
 
 def _nodes(seen: Seen) -> Iterator[Fault]:

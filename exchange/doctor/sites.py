@@ -11,6 +11,7 @@ from exchange.doctor.check import Check, Fault, of_faults, skipped
 from exchange.doctor.machine import Machine
 from exchange.output import joined
 from exchange.records.posttrade_status import post_trade_lines
+from exchange.site_files import REMEDY, Comparison
 
 _START: Final = "Start each, read data/log/NAME.log on its machine, and allow its HTTP port."
 _WARNING: Final = "WARNING: "
@@ -73,6 +74,16 @@ def records(standby: dict[str, Any] | None) -> Check:
         Fault(each.removeprefix(_WARNING), remedy) for each in lines if each.startswith(_WARNING)
     ]
     return of_faults(name, faults, lines[0] if lines else "this site keeps no records of its own")
+
+
+def files(compared: Comparison) -> Check:
+    """Whether the two sites would treat members and records alike."""
+    if compared.unknown:
+        return skipped("peers.files", compared.unknown)
+    faults = [Fault(compared.text, f"{REMEDY}.")] if compared.keys else []
+    return of_faults(
+        "peers.files", faults, "both sites have the same clients, parts and destinations"
+    )
 
 
 def _sites(machine: Machine, statuses: Statuses) -> Iterator[Fault]:

@@ -93,14 +93,21 @@ def factory_of(config: Config, process: Process) -> Factory:
     """Load the service that the process table names. Raises ConfigError."""
     waits = bool(config.sites.of_nodes and process.client_id)
     only_site = config.sites.here if waits and process.kind is not OPERATIONS else ""
-    own = dataclasses.replace(config, only_site=only_site)
-    make: Factory = resolve_name(process.kind.service)(own, process)
-    if waits:
-        from exchange.wiring.waiting import AtActiveSite
 
-        check_here(config.sites)
-        make = partial(AtActiveSite, config, process, make)
-    return make
+    def factory_for(now: Config) -> Factory:
+        own = dataclasses.replace(now, only_site=only_site)
+        factory: Factory = resolve_name(process.kind.service)(own, process)
+        return factory
+
+    make = factory_for(config)
+    if not waits:
+        return make
+    from exchange.wiring.waiting import AtActiveSite
+
+    check_here(config.sites)
+    return partial(
+        AtActiveSite, config, process, lambda now: (make if now is config else factory_for(now))()
+    )
 
 
 def build_labels() -> dict[str, str]:

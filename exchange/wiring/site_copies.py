@@ -8,6 +8,8 @@ starts to wait offers a final copy until the other one has merged that. The file
 while the service is stopped, so a final copy that comes late restarts the service.
 
 Short codes: both sites offer their register all the time, and merge that of the other.
+
+Each also notes the digests of its configuration (exchange/site_files.py).
 """
 
 from __future__ import annotations
@@ -20,6 +22,7 @@ from collections.abc import Awaitable, Callable
 from typing import Final, NamedTuple
 
 from cluster import system
+from cluster.clients.note_board import DIGESTS
 from cluster.errors import ClientRefused, NoQuorum, Unreachable
 from cluster.notes import Found, Notes, pack_note
 from cluster.reader import EventReader
@@ -28,6 +31,7 @@ from cluster.sites.messages import Facts, Look
 from exchange.config import settings
 from exchange.config.file import Config
 from exchange.config.process_table import POST_TRADE, Process
+from exchange.site_files import FileNote
 from exchange.wiring.notes import notes_of
 from posttrade.consumer import Unavailable
 from posttrade.exports import short_codes
@@ -238,6 +242,7 @@ class SiteCopies:
     def __init__(self, config: Config, process: Process, facts: Callable[[], Facts]) -> None:
         self._notes, self._facts = notes_of(config, process), facts
         self._codes = _ShortCodes(config, self._notes)
+        self._file = FileNote(config, self._notes)
         self._notifications = None
         if config.notifications.is_enabled:
             self._notifications = _Notifications(config, process, self._notes)
@@ -293,6 +298,7 @@ class SiteCopies:
                     if await self._guarded(NOTIFICATIONS, work) is False:
                         self.must_restart.set()
                 await self._guarded(SHORT_CODES, self._codes.exchange(facts))
+                await self._guarded(DIGESTS, self._file.write())
                 self._notes.send()
 
     async def _guarded(self, subject: str, work: Awaitable[bool | None]) -> bool | None:

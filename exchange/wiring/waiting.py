@@ -28,8 +28,11 @@ from cluster.sites.link import Links
 from cluster.sites.messages import Facts, Look
 from exchange.active_rules import RulesCheck
 from exchange.config import settings
+from exchange.config.exposure import check_exposure
 from exchange.config.file import Config
+from exchange.config.keys import ConfigError
 from exchange.config.process_table import DROP_COPY, FIX, POST_TRADE, Process
+from exchange.config.shared_keys import with_present_clients
 from exchange.config.sites import waiting_text
 from exchange.records.posttrade_status import STANDBY_PATH
 
@@ -63,7 +66,7 @@ class Service(Protocol):
 class AtActiveSite:
     """Runs a service while its site takes orders. `run` returns when that ends."""
 
-    def __init__(self, config: Config, process: Process, make: Callable[[], Service]) -> None:
+    def __init__(self, config: Config, process: Process, make: Callable[[Config], Service]) -> None:
         self._config, self._process, self._make = config, process, make
         self._nodes = settings.node_addresses(config)
         self._links = Links(self._nodes.__getitem__, settings.client_tls(config, process.name))
@@ -83,11 +86,13 @@ class AtActiveSite:
             await self._wait()
             # The other site may have finished an upgrade meanwhile.
             await RulesCheck(self._config, self._process).ask()
+            if self._process.kind.clients:
+                await asyncio.to_thread(self._read_clients)
             if self._process.kind in (FIX, DROP_COPY):
                 await self._note_move(self._newest)
             if self._copies is not None:
                 await self._copies.take_over()
-            service = self._make()
+            service = self._make(self._config)
             await service.start()
         except BaseException:
             await self.close()
@@ -127,6 +132,16 @@ class AtActiveSite:
         finally:
             if self._copies is not None:
                 await self._copies.close()
+
+    def _read_clients(self) -> None:
+        """A gateway that waits cannot be reloaded, so it takes the clients of its file now."""
+        try:
+            now = with_present_clients(self._config)
+            if now != self._config:
+                check_exposure(now, {self._process.name})
+                self._config = now
+        except ConfigError as error:
+            logger.error("the gateway keeps the clients with which it was started: %s", error)
 
     def _start_copies(self) -> None:
         from exchange.wiring.site_copies import SiteCopies

@@ -44,7 +44,7 @@ def leader(config, monkeypatch) -> dict[str, Any]:
     return found
 
 
-def no_service() -> Any:
+def no_service(_) -> Any:
     raise AssertionError("the service was made")
 
 

@@ -1,0 +1,113 @@
+"""Compares the exchange.toml of two sites.
+
+The post-trade process of each site leaves the digests of its configuration at the nodes of both
+(cluster/notes.py). So a command needs no access to the other site, and can compare after its loss.
+"""
+
+from __future__ import annotations
+
+import asyncio
+import contextlib
+import dataclasses
+import json
+from typing import Final, NamedTuple
+
+from cluster.clients.note_board import DIGESTS
+from cluster.notes import Notes, pack_note
+from exchange.config.file import FILE_NAME, Config
+from exchange.config.keys import ConfigError, several
+from exchange.config.settings import any_client_tls, node_addresses
+from exchange.config.shared_keys import Digests, differing_keys, digests_of, with_present_clients
+from exchange.exchange_ids import has_own_archive
+
+REMEDY: Final = "Correct the file that is wrong, and restart the processes of its site"
+_NAMED_MAX: Final = 20
+_PATIENCE_S: Final = 3.0
+
+
+class Comparison(NamedTuple):
+    """`keys` differ between the sites. `unknown` says why nothing could be compared."""
+
+    keys: tuple[str, ...] = ()
+    text: str = ""
+    unknown: str = ""
+
+    def warnings(self) -> list[str]:
+        return [f"WARNING: {self.text}. {REMEDY}"] if self.keys else []
+
+
+def _digests(config: Config) -> Digests:
+    return digests_of(config, has_own_archive=has_own_archive(config))
+
+
+class FileNote:
+    """Keeps the note of a post-trade process up to date."""
+
+    def __init__(self, config: Config, notes: Notes) -> None:
+        self._config, self._notes = config, notes
+        self._read_at: tuple[int, ...] | None = None
+
+    async def write(self) -> None:
+        """Call it periodically. Raises ValueError."""
+        if (mark := self._mark()) != self._read_at:
+            self._read_at = mark
+            self._notes.write(DIGESTS, (), await asyncio.to_thread(self._packed))
+
+    def _mark(self) -> tuple[int, ...]:
+        """The lists in CSV files usually lie beside exchange.toml."""
+        if (source := self._config.source) is None:
+            return ()
+        with contextlib.suppress(OSError):
+            files = (path.stat() for path in (source, *sorted(source.parent.glob("*.csv"))))
+            return tuple(n for each in files for n in (each.st_mtime_ns, each.st_size))
+        return ()
+
+    def _packed(self) -> bytes:
+        with contextlib.suppress(ConfigError):  # the gateways keep their clients, too
+            self._config = with_present_clients(self._config)
+        return pack_note(json.dumps(_digests(self._config)).encode())
+
+
+async def compare_sites(config: Config) -> Comparison:
+    """Compare the other site with this file, and with the processes that run at its site."""
+    here, names = config.sites.here, list(dict.fromkeys(config.sites.of_nodes))
+    if not names:
+        return Comparison(unknown="the exchange has one site")
+    try:
+        noted = await _read_notes(config)
+    except ConfigError as error:
+        return Comparison(unknown=str(error))
+    if missing := [name for name in names if name != here and name not in noted]:
+        return Comparison(
+            unknown=f"no post-trade process of site {missing[0]} has reported its {FILE_NAME}"
+        )
+    own, other = sorted(names, key=lambda name: name != here)
+    running = differing_keys(noted[own], noted[other]) if own in noted else []
+    written = differing_keys(_digests(config), noted[other]) if here else running
+    sentences = []
+    if written:
+        keys = several(written, most=_NAMED_MAX)
+        sentences.append(f"the {FILE_NAME} of sites {own} and {other} differ in {keys}")
+    if outdated := sorted({*running} - {*written}):
+        sentences.append(
+            f"the processes of site {own} were started with a file that differs from that of site "
+            f"{other} in {several(outdated, most=_NAMED_MAX)}"
+        )
+    return Comparison((*written, *outdated), "; ".join(sentences))
+
+
+async def _read_notes(config: Config) -> dict[str, Digests]:
+    """By site, from the nodes of this one."""
+    here, exchange_id = config.sites.here, config.cluster.id
+    nodes = node_addresses(dataclasses.replace(config, only_site=here))
+    owner, tls = config.posttrade.client_id, any_client_tls(config)
+    noted = {}
+    with (
+        contextlib.closing(Notes(owner, here, nodes, nodes, tls, lambda: exchange_id)) as notes,
+        contextlib.suppress(TimeoutError),
+    ):
+        async with asyncio.timeout(_PATIENCE_S):
+            for site, found in (await notes.find(DIGESTS)).items():
+                with contextlib.suppress(ValueError, TypeError):
+                    noted[site] = dict(json.loads(await notes.read(found) or b""))
+    return noted
