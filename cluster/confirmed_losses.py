@@ -13,6 +13,7 @@ from typing import Final, NamedTuple
 from cluster.codec import REASON_LENGTH
 from cluster.gaps import Gap
 from cluster.membership import Membership
+from cluster.new_history import is_restored
 from cluster.replica import Action
 from cluster.service import Command
 
@@ -23,7 +24,8 @@ class Losses(NamedTuple):
     """A node's answer to the query ("losses",). It names no person and no reason."""
 
     promoted_after: list[int]
-    """The last event that each promotion has kept."""
+    """The last event that each promotion has kept. The promotion of a log that was just restored
+    is left out: its loss is that of the restore."""
     confirmed: list[tuple[Gap, Command]]
     """The gap that each confirmation names, and the command that has carried it."""
 
@@ -43,4 +45,5 @@ def losses_of(membership: Membership | None, actions: Iterable[Action]) -> Losse
     promotions = membership.promotions if membership else ()
     named = ((confirmation_in(each.reason), each.command) for each in actions)
     confirmed = [(found[0], command) for found, command in named if found]
-    return Losses([each.kept_event_seq for each in promotions], confirmed)
+    kept = [each.kept_event_seq for each in promotions if not is_restored(each.kept_term)]
+    return Losses(kept, confirmed)

@@ -45,6 +45,11 @@ def term_of_restored_entry(least: int) -> int:
     return -(-least // SECOND) * SECOND
 
 
+def is_restored(entry_term: int) -> bool:
+    """Whether this is the term of a backup's log entry."""
+    return entry_term > 0 and entry_term % SECOND == 0
+
+
 def term_after_restore(entry_term: int, now_s: int) -> int:
     """A random term in which a restored node starts."""
     return max(entry_term, now_s * SECOND) + 1 + system.chance().randrange(_HALF - _ELECTIONS)
@@ -69,7 +74,7 @@ def unrecorded_loss(journal: Journal, term: int) -> Loss | None:
 
 def loss_between(last_term: int, term: int) -> Loss | None:
     """Return the loss that a node of `term` proves, whose last batch is of `last_term`."""
-    if last_term and last_term % SECOND == 0:
+    if is_restored(last_term):
         return Loss.RESTORE
     if term - last_term >= TERM_STEP and term % SECOND >= _HALF:
         return Loss.RESCUE

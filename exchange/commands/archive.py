@@ -299,9 +299,10 @@ def flush(config: Config, timeout: int | None) -> None:
 
 async def _flush(config: Config, timeout_s: int | None) -> int:
     from exchange.records.archive_location import archive_client
-    from exchange.records.posttrade_status import post_trade_status
+    from exchange.records.posttrade_status import post_trade_status, why_it_waits
 
-    watched = None if timeout_s else config.addresses.posttrade
+    # The process of the active site writes the archive, and this file lacks its address.
+    watched = None if timeout_s or await why_it_waits(config) else config.addresses.posttrade
     timeout_s, answered_s = timeout_s or _FLUSH_S, system.monotonic()
     nodes, deadline_s = archive_client(config), answered_s + timeout_s
     progress_s = answered_s + _QUIET_S

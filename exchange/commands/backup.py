@@ -16,6 +16,7 @@ from exchange.commands import options
 from exchange.commands.options import PATH, Failed, check_nodes, cli, confirm, reraised
 from exchange.commands.recovery import recovery_options, source_of, wish_of
 from exchange.config.file import Config
+from exchange.config.process_table import NODE
 from exchange.output import first_lines, joined, report, say, wants_json
 
 if TYPE_CHECKING:
@@ -131,7 +132,7 @@ def backup_key(path: Path) -> None:
     "--node",
     type=int,
     multiple=True,
-    help="Restore only this node; repeatable.  [default: all nodes]",
+    help="Restore only this node; repeatable.  [default: all nodes of this site]",
 )
 @click.option(
     "--gateways/--no-gateways",
@@ -183,7 +184,9 @@ def restore_backup(
 
     running, config = config, config.as_written()  # the file names the restored nodes
     check_nodes(config, "--node", *node)
-    nodes = sorted(set(node)) or list(config.node_ids)
+    nodes = sorted(set(node)) or [
+        one.number for one in config.local_processes() if one.kind is NODE
+    ]
     if process and (node or not gateways):
         raise click.UsageError("--process excludes --node and --no-gateways: run two commands")
     wish = wish_of(moment, has_nodes=not process)
@@ -219,7 +222,25 @@ def restore_backup(
         term = restore(config, folder, manifest, identity, nodes, gateway_names)
     made = {"made": names, "term": term, "exchange_id": identity.cluster_id} | source.facts
     done = f"created {joined(names)}, starting in term {term}"
-    report(manifest.facts() | made | outside | undone_facts(*undone), done, *source.after)
+    report(
+        manifest.facts() | made | outside | undone_facts(*undone),
+        done,
+        *source.after,
+        *_steps_of_sites(config),
+    )
+
+
+def _steps_of_sites(config: Config) -> list[str]:
+    """The site of node 1 is active in a restored log wherever it is restored. Otherwise a restore
+    at each site would make both active."""
+    here, first = config.sites.here, config.node_sites.get(1)
+    if here in ("", first):
+        return []
+    return [
+        f"Site {first} is the active one in a restored log. To trade at site {here}, reset site "
+        f"{first} and the witness, start the witness and these nodes, and run "
+        "`exchange promote --halt` here"
+    ]
 
 
 def _announce_loss(config: Config, manifest: Manifest, *, reads_archive: bool, force: bool) -> None:

@@ -36,6 +36,7 @@ def confirm_restore(config: Config, yes: bool) -> None:
     shows what each destination would lose, and lets all of them continue. Run it only on the real
     exchange, never in a rehearsal. See docs/restores.md.
     """
+    _check_site(config)
     with reraised(ClientRefused, Failed):
         latest = [*system.run(event_reader(config, None).gaps())][-1:]
         parts, unknown = _parts_at_rest(config, latest[0].resumed if latest else 1)
@@ -67,6 +68,21 @@ def confirm_restore(config: Config, yes: bool) -> None:
     continuing = [name for name in waiting if name not in left]
     text = f"confirmed; continuing: {joined(continuing)}" if continuing else "confirmed"
     report(facts | {"still_waiting": left}, text)
+
+
+def _check_site(config: Config) -> None:
+    """Only the post-trade process of the active site writes to the destinations."""
+    from exchange.backups.holdings import answering_nodes
+
+    here = config.sites.here
+    nodes = answering_nodes(config, config.cluster.id).values() if here else ()
+    newest: Any = max(nodes, key=lambda each: each.get("epoch", 0), default={})
+    if (active := newest.get("active_site", here)) != here:
+        raise Failed(
+            f"site {active} is the active one, and only its post-trade process writes to the "
+            f"destinations: run this command there. To trade at site {here}, first run "
+            "`exchange promote` here. Nothing was confirmed"
+        )
 
 
 def _parts(config: Config) -> Parts | None:

@@ -36,6 +36,7 @@ from exchange.config.keys import ConfigError
 from exchange.config.settings import line_settings
 from exchange.output import Table, report, say, warn
 from exchange.records.history_client import HistoryError, download, list_days
+from exchange.records.posttrade_status import why_it_waits
 from marketdata import replay as replays
 from marketdata.settings import LineSettings
 
@@ -69,7 +70,7 @@ def _run(config: Config, work: Coroutine[None, None, _Result]) -> _Result:
     try:
         return system.run(work)
     except HistoryError as error:
-        raise Failed(str(error)) from error
+        raise Failed(system.run(why_it_waits(config)) or str(error)) from error
     except (aiohttp.ClientError, TimeoutError) as error:
         sentence = (
             f"the post-trade process at {config.addresses.posttrade} does not answer: start it "

@@ -9,7 +9,7 @@ from functools import cached_property
 from pathlib import Path
 
 from exchange.config.file import Config
-from exchange.config.process_table import NODE, Process
+from exchange.config.process_table import NODE, WITNESS, Process
 from exchange.config.tuning import read_ranges
 from exchange.processes import running_pid
 
@@ -89,7 +89,17 @@ class Machine:
 
     @cached_property
     def processes(self) -> list[Process]:
-        """The processes of this machine, whether they run or not."""
+        """The processes of this machine, whether they run or not. The other site and the witness
+        have files of their own, even if they share this machine."""
+        if self.chosen or not self.config.sites.of_nodes:
+            return self.addressed
+        site = self.config.local_processes() if self.config.sites.here else []
+        own = [each for each in self.addressed if each in site or each.name in self.pids]
+        return own or [each for each in self.addressed if each.kind is WITNESS]
+
+    @cached_property
+    def addressed(self) -> list[Process]:
+        """The chosen processes, or else those that run here or have an address of this machine."""
         everywhere = self.config.processes()
         if self.chosen:
             return [each for each in everywhere if each.name in self.chosen]

@@ -50,7 +50,7 @@ class Seen(NamedTuple):
 def checks(machine: Machine) -> Iterator[Check]:
     """All checks of the group."""
     config = machine.config
-    is_alone = len(machine.processes) == len(config.processes())
+    is_alone = len(machine.addressed) == len(config.processes())
     if is_alone and not machine.pids and not any(config.data_dir.glob("node-*")):
         for name in _NAMES + _NAMES_OF_SITES:
             yield skipped(f"peers.{name}", "the exchange has never run")

@@ -7,7 +7,9 @@ from typing import Any
 
 from cluster.gaps import Gaps
 from cluster.settings import Address
-from exchange.http_client import CONNECT_ERRORS, get_json
+from exchange.config.file import Config
+from exchange.config.sites import waiting_text
+from exchange.http_client import CONNECT_ERRORS, get_json, readiness
 from exchange.output import counted
 
 STANDBY_PATH = "/standby"
@@ -33,6 +35,17 @@ async def post_trade_status(
         if (waits or part["problem"]) and "event_seq" in part:
             part["behind"] = max(Gaps(gaps).count(part["event_seq"], last_event_seq), 0)
     return {"reachable": True, "http": str(address), "parts": parts}
+
+
+async def why_it_waits(config: Config) -> str:
+    """A refusal for commands that need the serving process; "" unless it waits for its site."""
+    address, sentence = config.addresses.posttrade, waiting_text(config.sites)
+    if not (address and config.sites.here) or await readiness(address, _TIMEOUT_S) != sentence:
+        return ""
+    return (
+        f"the post-trade process {sentence}. Run this command at the active site, which "
+        "`exchange status` names, or first run `exchange promote` here"
+    )
 
 
 def post_trade_lines(status: dict[str, Any]) -> list[str]:

@@ -9,6 +9,8 @@ from contextlib import asynccontextmanager
 import pytest
 from embedded_sites import EmbeddedNetwork, embedded_sites
 
+from cluster import admin
+from exchange.config.settings import client_tls, node_addresses
 from exchange.http_client import get_json, is_ready, node_statuses
 from harness.local import wait_for
 
@@ -350,3 +352,26 @@ async def test_lost_and_rejoin_compare_with_the_present_log_of_the_promoted_site
         shown = f"{halt['action'].replace('AAPL', 'MSFT')}; {halt['outcome']}; reason 'news'"
         assert shown in listed
         assert f"have {kept - restored} events that" in await run(east, "rejoin", "--yes")
+
+
+async def test_a_restore_at_the_second_site_names_the_promotion_that_it_needs(tmp_path, net):
+    async with sites(tmp_path, net) as (east, west, witness):
+        backup = str(tmp_path / "backup")
+        await run(west, "backup", backup)
+        await act(east)
+        assert "run this command there" in await run(west, "confirm-restore", "--yes", code=1)
+        await asyncio.gather(east.destroy(), west.destroy(), witness.destroy())
+        for place in (east, west, witness):
+            await run(place, "reset", "--for-restore", "--yes")
+        assert "`exchange promote --halt` here" in await run(west, "restore", backup, "--yes")
+        assert sorted(path.name for path in west.config.data_dir.glob("node-*")) == west.names
+        await witness.spawn_all()
+        await west.spawn_all()
+        await asyncio.sleep(2)
+        await run(west, "promote", "--halt", "--yes")
+        answers = await admin.ask_each(
+            node_addresses(west.config), "losses", 1.0, client_tls(west.config)
+        )
+        assert not answers[4][0], "the destinations must wait for confirm-restore"
+        await east.spawn_all()
+        await until_ready(east, west)

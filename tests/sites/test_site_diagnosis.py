@@ -6,6 +6,7 @@ import pytest
 from embedded_sites import EmbeddedNetwork, embedded_sites
 
 from cluster.settings import Address
+from exchange.doctor.machine import Machine
 from exchange.http_client import get_text
 from harness.local import wait_for
 
@@ -40,9 +41,14 @@ async def states(groups):
 
 async def test_both_sites_are_checked_and_watched(tmp_path):
     net = EmbeddedNetwork(asyncio.get_running_loop())
-    async with embedded_sites(tmp_path, net, {"sites.lease_s": "2"}) as places:
+    changes = {"sites.lease_s": "2", "history.enabled": "true"}
+    async with embedded_sites(tmp_path, net, changes) as places:
         east, west = places["east"], places["west"]
         await until_doctor_passes(west, east, places["witness"])
+
+        for name, place in places.items():  # all of them are on loopback
+            assert [each.name for each in Machine(place.config).processes] == place.names, name
+        assert "Run this command at the active site" in (await west.verb("history", "list")).stderr
 
         assert "--other-site" in (await east.verb("monitoring")).stderr
         own = await east.verb("monitoring", "--other-site", str(east.config.source))
