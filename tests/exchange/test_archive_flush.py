@@ -12,7 +12,7 @@ async def test_only_a_flush_with_a_timeout_waits_for_a_silent_process(monkeypatc
     nodes = Mock(
         holdings=AsyncMock(return_value=[Mock(last=9)]), flush=AsyncMock(side_effect=[4, 4, 9])
     )
-    silent = AsyncMock(return_value={"reachable": False})
+    silent = AsyncMock(return_value={"reachable": False, "parts": {}})
     monkeypatch.setattr("exchange.records.archive_location.archive_client", lambda _: nodes)
     monkeypatch.setattr("exchange.records.posttrade_status.post_trade_status", silent)
     monkeypatch.setattr(archive, "_SILENCE_S", 0)

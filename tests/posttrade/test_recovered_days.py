@@ -9,7 +9,7 @@ from collections import Counter
 from contextlib import closing
 
 import pytest
-from settlement_lab import PATIENCE_S, SELLERS, an_exchange, closes_out, gives_shares
+from settled_days import PATIENCE_S, SELLERS, an_exchange, closes_out, gives_shares
 from support.embedded import EmbeddedExchange, new_embedded_exchange
 
 from cluster import system

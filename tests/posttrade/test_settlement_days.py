@@ -7,7 +7,7 @@ import os
 import time
 
 import pytest
-from settlement_lab import TRADES, an_exchange, closes_out, gives_shares
+from settled_days import TRADES, an_exchange, closes_out, gives_shares
 from support.embedded import (
     new_embedded_exchange,
 )
