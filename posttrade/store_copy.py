@@ -6,6 +6,7 @@ locks for the days of several years.
 
 from __future__ import annotations
 
+import json
 from collections.abc import Iterable, Iterator
 from contextlib import closing
 from dataclasses import replace
@@ -19,8 +20,9 @@ from posttrade.ledger import reading, saving
 from posttrade.ledger import schema as ledger
 from posttrade.store import upkeep
 from posttrade.store.connect import NoStore, connect
-from posttrade.store.database import LOADING, Database, Location, Row, StoreState
+from posttrade.store.database import LOADING, WAS_EMPTY, Database, Location, Row, StoreState
 from posttrade.store.schema import GAPS, MIGRATIONS, STORE, TABLES, VERSION, Table, create_table
+from posttrade.store.values import compact_json
 from posttrade.store.views import views
 
 _ROWS_PER_COMMIT: Final = 100_000
@@ -101,6 +103,10 @@ def load(path: Path, location: Location) -> None:
         saving.prepare(source)
         source.commit()
         target.begin()
+        carried = json.loads(state.carry or "{}")
+        carried.pop(WAS_EMPTY, None)
+        marks = {} if last_event(target) or _is_loading(target) else {WAS_EMPTY: True}
+        state = state._replace(carry=compact_json(carried | marks))
         if not _is_loading(target):
             upkeep.prepare(target, state.time_zone)
             saving.prepare(target)

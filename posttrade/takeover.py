@@ -1,8 +1,9 @@
-"""A destination that has events which the nodes lack stays as it is until an operator confirms.
+"""A destination follows another history only after an operator has confirmed it.
 
 There are two such cases, and no process can know which of the two histories is the real one:
 
-* This exchange was restored or rescued, and the destination has events of the lost part.
+* This exchange was restored or rescued, and the destination has not followed it yet. Even if it has
+  no lost event, the original may still run, or have events that it has not written there.
 * A restored copy of this exchange has continued in the destination, as in a rehearsal.
 
 Each case is named by the gap of its restore, so a confirmation holds for no other restore. A
@@ -11,6 +12,7 @@ promotion needs none: it has fenced the old site, which can never continue its h
 
 from __future__ import annotations
 
+from collections import Counter
 from collections.abc import Coroutine, Iterable
 from contextlib import aclosing, suppress
 from datetime import UTC, datetime
@@ -26,6 +28,8 @@ from posttrade.same_history import is_foreign
 
 _LOOKED_AT: Final = 200
 """A reader does not get every event, so the search for a time looks at several."""
+_SETTLES_S: Final = 15.0
+"""A destination counts as being written for so long after a change. Parts look every 5 s."""
 
 _Answer = TypeVar("_Answer")
 
@@ -37,14 +41,25 @@ class LaterEvents(NamedTuple):
     gap: Gap
     after: int
     events: int
-    """0: the destination cannot be asked, and `detail` says what it would be told."""
+    """0: it has none, or it cannot be asked and `detail` says what it would be told."""
     last_time_ns: int = 0
     detail: str = ""
     is_of_copy: bool = False
     after_time_ns: int = 0
+    is_advancing: bool = False
+    """Another program has just written there."""
+    is_back: bool = False
+    """The events were removed after a confirmation, and another program has written them again."""
+    unchanged_s: float = 0.0
+    """For so long the destination has been seen like this."""
 
     def describe(self) -> str:
         after = f"event {self.after}{_at(' of ', self.after_time_ns)}"
+        if not (self.events or self.detail):
+            return (
+                f"{self.destination} ends with {after}, and would continue with the history of "
+                "this restore or rescue"
+            )
         if not self.events:
             return f"{self.destination} would be told that {self.detail} after {after} are void"
         events = f"{self.events:,} event{'s' * (self.events != 1)}"
@@ -58,10 +73,14 @@ class LaterEvents(NamedTuple):
         otherwise = "If this is a rehearsal, stop it, and restore with --as-copy"
         if self.is_of_copy:
             otherwise = "If that copy is the real one, stop these nodes: they have an old history"
-        return (
-            f"{self.describe()}. Nothing is written there. If this is the real exchange, run "
-            f"`exchange confirm-restore`. {otherwise}"
-        )
+        state = "Nothing is written there. If this is the real exchange, run"
+        if self.is_advancing or self.is_back:
+            again = " again since the confirmation" * self.is_back
+            state = (
+                f"ANOTHER EXCHANGE has written there{again}, and this one waits. If this is the "
+                "real exchange, stop the other one, and then run"
+            )
+        return f"{self.describe()}. {state} `exchange confirm-restore`. {otherwise}"
 
 
 class Takeover:
@@ -71,22 +90,72 @@ class Takeover:
     def __init__(self, nodes: EventReader) -> None:
         self._nodes = nodes
         self._confirmed: set[Gap] = set()
+        self._confirmations: Counter[Gap] = Counter()
         self._found: dict[str, LaterEvents] = {}
+        self._seen: dict[tuple[str, Gap], tuple[tuple[int, int, int], float, bool]] = {}
+        """The end of each waiting destination, since when, and whether it was seen to change."""
+        self._undone: dict[tuple[str, Gap], tuple[int, int]] = {}
+        """The event to which a destination was cut back, and the confirmations until then."""
+        self._free: set[str] = set()
 
     def behind(self, problem: str) -> LaterEvents | None:
         """The events for which a part with this problem waits. This does not block."""
         return next((one for one in [*self._found.values()] if one.sentence() == problem), None)
 
-    def require(self, later: LaterEvents) -> None:
-        """Return if the destination may lose these events."""
+    def exempt(self, destination: str) -> None:
+        """No other exchange uses this destination, so only the loss of events needs a
+        confirmation. This does not block."""
+        self._free.add(destination)
+
+    def admit(self, destination: str, last: int, name: str = "") -> None:
+        """Return if a destination that ends with event `last` may get further events.
+        `name` is for the operator, if the destination has several writers."""
+        if not last:
+            self.exempt(destination)
+        if destination not in self._free and (gap := self.restore_after(last)):
+            self.require(LaterEvents(name or destination, gap, last, 0))
+
+    def restore_after(self, last: int) -> Gap | None:
+        """The latest restore or rescue that follows event `last`."""
+        if not (later := [gap for gap in self.gaps() if gap.resumed > last]):
+            return None
         promoted_after = _run(self._learn())
-        if later.gap in self._confirmed:
+        return next((gap for gap in reversed(later) if gap.kept not in promoted_after), None)
+
+    def gaps(self) -> list[Gap]:
+        """Those of the nodes, oldest first."""
+        return list(_run(self._nodes.gaps()))
+
+    def require(self, later: LaterEvents, last: int = 0) -> None:
+        """Return if the destination may lose these events. A caller of `note_undone` names the
+        destination's `last` event."""
+        promoted_after, key = _run(self._learn()), (later.destination, later.gap)
+        is_back = self._is_back(later, last)
+        is_promotion = not later.is_of_copy and later.gap.kept in promoted_after
+        if is_promotion or (later.gap in self._confirmed and not is_back):
+            self._seen.pop(key, None)
             return
-        if not later.is_of_copy and later.gap.kept in promoted_after:
-            return
-        later = later._replace(after_time_ns=_run(self._time_of(later.after)))
-        self._found[later.destination] = later
+        end, now_s = (later.after, later.events, later.last_time_ns), system.monotonic()
+        if (seen := self._seen.get(key)) is None or seen[0] != end:
+            seen = self._seen[key] = end, now_s, seen is not None
+        later = self._found[later.destination] = later._replace(
+            after_time_ns=_run(self._time_of(later.after)),
+            is_advancing=seen[2] and now_s - seen[1] < _SETTLES_S,
+            is_back=is_back,
+            unchanged_s=now_s - seen[1],
+        )
         raise Unavailable(later.sentence())
+
+    def note_undone(self, later: LaterEvents, kept: int) -> None:
+        """The destination now ends with event `kept`. That has used up the confirmation."""
+        self._undone[later.destination, later.gap] = kept, self._confirmations[later.gap]
+
+    def _is_back(self, later: LaterEvents, last: int) -> bool:
+        if (undone := self._undone.get(key := (later.destination, later.gap))) is None:
+            return False
+        (kept, used), given = undone, self._confirmations[later.gap]
+        self._undone[key] = kept, min(used, given)  # the nodes list only the latest actions
+        return last > kept and given <= used
 
     def copy_among(self, gaps: Iterable[Gap], last: int, last_time_ns: int) -> Gap | None:
         """The gap at which a restored copy has left the history of the nodes. `gaps` are those of a
@@ -108,7 +177,8 @@ class Takeover:
             _, (promoted_after, confirmed) = await self._nodes.ask("losses")
         except ValueError as error:
             raise Unavailable(f"the nodes list no confirmations ({error}): upgrade them") from None
-        self._confirmed |= {Gap(*gap) for gap, command in confirmed if command == CONFIRMING}
+        self._confirmations = Counter(Gap(*gap) for gap, by in confirmed if by == CONFIRMING)
+        self._confirmed.update(self._confirmations)
         return list(promoted_after)
 
     async def _time_of(self, event_seq: int) -> int:

@@ -20,7 +20,8 @@ from pathlib import Path
 from typing import Any, Final, NamedTuple
 
 from cluster.codec import CodecError, pack, unpack
-from cluster.gaps import Gaps
+from cluster.confirmed_losses import losses_of
+from cluster.gaps import Gap, Gaps
 from cluster.interface import AppliedBatch
 from cluster.new_history import SECOND
 from cluster.replica import Replica
@@ -42,6 +43,7 @@ from marketdata.feed import ItchFeed
 from marketdata.message_store import MessageStore
 from marketdata.publisher import SINK_NAME
 from oms.credentials import EVENT_KINDS, Swap, event_without_secrets, stand_in
+from oms.operators.confirmations import CONFIRMING
 from oms.state.exchange_state import ExchangeState
 from oms.state.snapshot import without_secrets
 from posttrade.archive import manifest as archived
@@ -66,6 +68,8 @@ class Recovered(NamedTuple):
     day_files_bytes: int
     """The size of their files, or of those of their feed messages if that is greater."""
     has_long_work: bool
+    crossed: dict[Gap, str]
+    """Each restore, rescue or promotion on the way: "confirmed", "unconfirmed" or "promotion"."""
 
 
 @contextmanager
@@ -116,6 +120,7 @@ class _Replay:
         self._messages.begin_at(manifest.feed_message + 1)
         self._commands = CommandStore(self._node / EVENTS, manifest.log_index, _DISK)
         self._continues_commands = True
+        self._losses: dict[Gap, str] = {}
 
     def close(self) -> None:
         for store in (self._events.day_files, self._messages.day_files, self._commands.files):
@@ -187,6 +192,7 @@ class _Replay:
                         break
         if stored.next_event_seq <= span.last_event:
             raise self._mismatch(part, stored.next_event_seq)
+        self._note_losses()
 
     def _start_at_snapshot(self, part: archived.Manifest) -> None:
         """The files of commands start again there, because they must have every entry."""
@@ -260,7 +266,23 @@ class _Replay:
             self._compared,
             size,
             service.continuation() is not None,
+            self._crossed(replica),
         )
+
+    def _crossed(self, replica: Replica) -> dict[Gap, str]:
+        self._note_losses()
+        return {
+            gap: self._losses.get(gap, "unconfirmed")
+            for gap in replica.gaps
+            if gap.resumed > self._manifest.event_seq
+        }
+
+    def _note_losses(self) -> None:
+        """A state lists only the latest actions, and a restore forgets the promotions."""
+        replica = self._replica
+        promoted_after, confirmed = losses_of(replica.membership, replica.actions)
+        self._losses |= {gap: "confirmed" for gap, by in confirmed if tuple(by) == CONFIRMING}
+        self._losses |= {gap: "promotion" for gap in replica.gaps if gap.kept in promoted_after}
 
     def _later_backup(self, replica: Replica) -> Manifest:
         """All of it follows from the backup and the moment, so it is the same on each machine."""

@@ -20,6 +20,8 @@ from oms.operators.confirmations import CONFIRMING
 
 _LOOK_EVERY_S: Final = 0.2
 _PATIENCE_S: Final = 20.0
+_WATCHED_S: Final = 2.0
+"""For so long a destination must have stood still."""
 _OUTSIDE: Final = ("store", "clearing", "kafka", "archive", "notifications")
 """The parts of the post-trade process that may write outside the data folder."""
 
@@ -31,10 +33,10 @@ Parts = dict[str, dict[str, Any]]
 def confirm_restore(config: Config, yes: bool) -> None:
     """Confirm the loss of later events after a restore or a rescue.
 
-    PostgreSQL, Kafka and the archive may have events that this exchange lacks, and webhooks and
-    mail may have reported them. The post-trade process then writes nothing there. This command
-    shows what each destination would lose, and lets all of them continue. Run it only on the real
-    exchange, never in a rehearsal. See docs/restores.md.
+    Until then the post-trade process writes nothing to PostgreSQL, Kafka, the archive, webhooks
+    and mail. This command shows what each destination would lose, and lets all of them continue.
+    It refuses while another exchange writes there. Run it only on the real exchange, never in a
+    rehearsal. See docs/restores.md.
     """
     _check_site(config)
     with reraised(ClientRefused, Failed):
@@ -45,12 +47,20 @@ def confirm_restore(config: Config, yes: bool) -> None:
         cause = parts[name]["problem"] or "it has not reached its destination yet"
         warn(f"it is not known what {name} would lose, and a confirmation covers it too: {cause}")
     gaps = {Gap(*each["gap"]) for each in waiting.values()}.union(latest if unknown else ())
+    if any(not each["is_of_copy"] for each in waiting.values()):
+        gaps.update(latest)  # a part that has lost its later events would wait for this one next
     facts = {"confirmed": sorted(gaps), "destinations": waiting, "unknown": unknown}
     if not gaps:
         report(facts | {"still_waiting": []}, "no destination waits for a confirmation")
         return
     for name, each in waiting.items():
         click.echo(f"{name}: {each['text']}", err=wants_json())
+    if advancing := [name for name, each in waiting.items() if each.get("is_advancing")]:
+        raise Failed(
+            f"nothing was confirmed: another exchange still writes to the destination of "
+            f"{joined(advancing)}. If this is a rehearsal, stop it, and restore with --as-copy. "
+            "Otherwise stop the other exchange, and repeat this command after 20 s"
+        )
     click.echo(
         "The store keeps the rows of these events in tables aside_*, and the archive keeps its "
         "parts. Consumers of Kafka, webhooks and mail are told that the events are void, which "
@@ -63,11 +73,12 @@ def confirm_restore(config: Config, yes: bool) -> None:
         click.get_current_context().meta["reason"] = confirming_reason(gap, own_reason)
         act_or_fail(config, CONFIRMING)
     left = _still_waiting(config)
-    if left:
-        say(f"{joined(left)} still waited after {_PATIENCE_S:.0f} s: see `exchange status`")
     continuing = [name for name in waiting if name not in left]
     text = f"confirmed; continuing: {joined(continuing)}" if continuing else "confirmed"
     report(facts | {"still_waiting": left}, text)
+    if left:
+        say(f"{joined(left)} still waited after {_PATIENCE_S:.0f} s: see `exchange status`")
+        raise click.exceptions.Exit(1)
 
 
 def _check_site(config: Config) -> None:
@@ -108,7 +119,11 @@ def _parts_at_rest(config: Config, resumed: int) -> tuple[Parts, list[str]]:
                 if not ("later_events" in part or part.get("drafted"))
                 and not resumed <= part["event_seq"] <= end
             ]
-            if is_late or all(parts[name]["problem"] for name in unknown):
+            found = [part["later_events"] for part in parts.values() if "later_events" in part]
+            is_watched = any(each.get("is_advancing") for each in found) or all(
+                each.get("unchanged_s", _WATCHED_S) >= _WATCHED_S for each in found
+            )
+            if is_late or (is_watched and all(parts[name]["problem"] for name in unknown)):
                 return parts, unknown
         if is_late:
             raise Failed(

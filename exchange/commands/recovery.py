@@ -10,6 +10,7 @@ from typing import TYPE_CHECKING, Any, Final, NamedTuple
 
 import click
 
+from cluster.gaps import ORIGIN_NS, PER_MS, Gap
 from exchange.commands.options import PATH
 from exchange.config.file import Config
 from exchange.output import counted, listed, say, time_text, warn
@@ -180,6 +181,18 @@ def _exact_time(time_ns: int, zone: tzinfo) -> str:
     return whole.replace(microsecond=time_ns // 1000 % 10**6).isoformat(timespec="microseconds")
 
 
+def _crossing(gap: Gap, state: str, zone: tzinfo) -> str:
+    what = "a promotion" if state == "promotion" else "a restore or rescue"
+    when = time_text(ORIGIN_NS + gap.resumed // PER_MS * 10**6, zone)
+    text = f"CROSSED: {what} of {when}, which continued behind event {gap.kept}."
+    if state == "unconfirmed":
+        return (
+            f"{text} It was NOT confirmed up to this moment. If it was a rehearsal, its commands "
+            f"would become real: use --at {gap.kept} or a time before it."
+        )
+    return f"{text} An operator confirmed it." if state == "confirmed" else text
+
+
 def _described(config: Config, result: Recovered, moments: ArchivedMoments) -> Source:
     from exchange.backups.lost_secrets import lost_secrets
     from exchange.commands.archive import zone_of
@@ -203,6 +216,7 @@ def _described(config: Config, result: Recovered, moments: ArchivedMoments) -> S
     if changes.returning_events:
         some = counted(changes.returning_events, "event")
         before.append(f"BACK: {some} that an earlier restore or rescue had lost.")
+    before += (_crossing(gap, state, zone) for gap, state in result.crossed.items())
     if result.has_long_work:
         before.append(
             "Long work is under way at this moment, such as an auction or a mass cancel. The nodes "
@@ -227,6 +241,7 @@ def _described(config: Config, result: Recovered, moments: ArchivedMoments) -> S
         "replayed_events": result.events,
         "lost_events": changes.lost_events,
         "returning_events": changes.returning_events,
+        "crossed_restores": [gap._asdict() | {"state": how} for gap, how in result.crossed.items()],
         "has_long_work": result.has_long_work,
         "lost_secrets": [each._asdict() for each in secrets],
     }

@@ -14,7 +14,7 @@ from exchange.config.archive import BUCKET_URL, ArchiveSection, check_bucket_key
 from exchange.config.file import Config
 from exchange.config.keys import ConfigError
 from exchange.config.process_table import POST_TRADE, Process
-from exchange.exchange_ids import configured_exchange
+from exchange.exchange_ids import configured_exchange, has_own_archive
 from oms.events.table import Category, kinds_of
 from posttrade.consumer import EventSource, Unavailable
 
@@ -152,7 +152,7 @@ def archiver(
     from posttrade.archive.archiver import Archiver, ArchiverSettings
 
     own = config.archive
-    limits = own.part_bytes, own.part_after_s, own.retention_days
+    limits = own.part_bytes, own.part_after_s, own.retention_days, has_own_archive(config)
     archiving = ArchiverSettings(_work_folder(config), config.trading_day.time_zone, *limits)
     nodes = archive_client(config, process)
     return Archiver(archiving, _opener(config), nodes, supplements, takeover)

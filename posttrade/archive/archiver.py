@@ -70,6 +70,8 @@ class ArchiverSettings(NamedTuple):
     part_bytes: int
     part_after_s: int
     retention_days: int
+    is_own: bool = False
+    """The archive is beside exchange.toml, so no other exchange writes it."""
 
 
 class Archiver:
@@ -197,10 +199,11 @@ class Archiver:
     async def _archive_part(self, archive: Archive) -> None:
         leader, holdings = await self._nodes.holdings()
         after = await self._continuation(archive, leader, holdings)
+        await self._admit(archive, leader, after)
         holding = _best(holdings, after + 1)
         oldest = min((index for one in holdings for index in one.kept.snapshots), default=0)
         until_index = 0 if self._nodes_with_next_commands(holdings) else oldest
-        _, zone, part_bytes, part_after_s, _ = self._settings
+        _, zone, part_bytes, part_after_s, *_ = self._settings
         draft = await self._call(Draft, self._drafts, zone, part_bytes, part_after_s, until_index)
         self._drafted = 0
         try:
@@ -214,6 +217,12 @@ class Archiver:
         if draft.ends_day or draft.day != _today(zone):
             with suppress(NodeFailure):  # the next day then starts with fewer commands of this one
                 await self._nodes.mark(holding.node_id)
+
+    async def _admit(self, archive: Archive, leader: LogFacts, after: int) -> None:
+        is_due = not after or any(resumed > after for _, resumed in leader.gaps)
+        if self._takeover and is_due and not self._settings.is_own:
+            name = f"the archive {archive.location}"
+            await self._call(self._takeover.admit, name, after)
 
     async def _continuation(
         self, archive: Archive, leader: LogFacts, holdings: Sequence[Holding]
@@ -238,8 +247,10 @@ class Archiver:
                 raise NodeFailure("the leader is not ready")
         raise Unavailable(
             f"{archive.location} holds another history: its event {last.last_event} of exchange "
-            f"{last.exchange_id} has not happened here. After a reset, give the exchange a new "
-            "archive in [archive]; the old one stays as it is"
+            f"{last.exchange_id} has not happened here. If you have not run `exchange reset`, "
+            "these nodes have LOST that history: stop the exchange, and recover it with `exchange "
+            "restore BACKUP --time latest`. After a reset, give the exchange a new archive in "
+            "[archive]; the old one stays as it is"
         )
 
     async def _copy_in(self, last: Manifest, leader: LogFacts) -> Gap | None:

@@ -47,7 +47,9 @@ class Bridge(Consumer):
         self._takeover = takeover
         self._settings, self._nodes, self._timeout_s = settings, nodes, timeout_s
         self._id = system.token_hex(8)
+        self._topics = f"Kafka ({settings.topic_prefix}.*)"
         self._has_written = False
+        self._admitted_epoch: int | None = None
         self._broker: Broker | None = None
         self._bookmark = Bookmark("")
 
@@ -62,11 +64,13 @@ class Bridge(Consumer):
             logger.info("kafka has created %s", ", ".join(created))
         # A bridge that cannot continue must not fence one that can, so it looks twice.
         if earlier := self._stored(broker, history, is_settled=False):
-            self._continuation(earlier, history)
+            self._admit(self._continuation(earlier, history)[0])
+        self._admitted_epoch = None
         broker.take_over()
         stored = self._stored(broker, history, is_settled=True)
         if stored is None:
             self._check_without_position(broker, history)
+            self._admit(Bookmark(history.exchange_id))
         elif created:
             logger.warning(
                 "kafka does not publish the deleted records of %s again", ", ".join(created)
@@ -86,6 +90,10 @@ class Bridge(Consumer):
         return bookmark.position
 
     def write(self, batches: Sequence[ReadBatch]) -> None:
+        epoch = batches[-1].position.epoch
+        if epoch != self._admitted_epoch:
+            self._admit(self._bookmark)
+            self._admitted_epoch = epoch  # each restore starts an epoch
         records = self._recorder.records(batches)
         dead = [record for record in records if record.topic is Topic.DEAD_LETTERS]
         if dead:  # they cannot be taken back, and an operator may have repaired their cause
@@ -201,12 +209,16 @@ class Bridge(Consumer):
         gap = self._takeover.copy_among((one.gap for one in bookmark.restores), *bookmark.witness)
         return next((one for one in bookmark.restores if one.gap == gap), None)
 
+    def _admit(self, bookmark: Bookmark) -> None:
+        if self._takeover:
+            last = bookmark.position.number if bookmark.position else 0
+            self._takeover.admit(self._topics, last)
+
     def _require_confirmation(self, bookmark: Bookmark, gap: Gap, *, is_of_copy: bool) -> None:
         if self._takeover and (position := bookmark.position):
             events = Gaps(one.gap for one in bookmark.restores).count(gap.kept, position.number)
             time_ns = bookmark.witness[1] if bookmark.witness else 0
-            topics = f"Kafka ({self._settings.topic_prefix}.*)"
-            later = LaterEvents(topics, gap, gap.kept, events, time_ns, is_of_copy=is_of_copy)
+            later = LaterEvents(self._topics, gap, gap.kept, events, time_ns, is_of_copy=is_of_copy)
             self._takeover.require(later)
 
     def _other_history(self, event_seq: int) -> str:

@@ -24,7 +24,7 @@ from posttrade.missed import Missed
 from posttrade.same_history import UNLESS_RESET
 from posttrade.store import lost_rows, upkeep
 from posttrade.store.connect import connect, read_store
-from posttrade.store.database import Database, Location, StoreState
+from posttrade.store.database import WAS_EMPTY, Database, Location, StoreState
 from posttrade.takeover import LaterEvents, Takeover
 
 TRANSFERS_PER_COMMIT: Final = 1 << 16
@@ -65,7 +65,8 @@ class LedgerWriter(SkippingConsumer):
         members: Sequence[Member] = (),
         takeover: Takeover | None = None,
     ) -> None:
-        self._takeover = takeover
+        self._takeover, self._name = takeover, f"the ledger in {location}"
+        self._admitted_epoch: int | None = None
         self.gaps = Gaps()
         self.lacks_start = False
         self.last_event: tuple[int, int] | None = None
@@ -86,12 +87,14 @@ class LedgerWriter(SkippingConsumer):
         """Whether the nodes have continued behind the position, so the ledger has their history."""
 
     def open(self) -> Position | None:
-        self._is_followed = False
+        self._is_followed, self._admitted_epoch = False, None
         database = self._database = connect(self._location, writes=True)
         database.begin()
         self._store = upkeep.prepare(database, str(self._zone))
         saving.prepare(database)
         database.commit()
+        if self._takeover and WAS_EMPTY in json.loads(self._store.carry or "{}"):
+            self._takeover.exempt(str(self._location))
         zone = self._store.time_zone
         self._zone = UTC if zone == str(UTC) else ZoneInfo(zone)
         with self._failures():
@@ -118,6 +121,12 @@ class LedgerWriter(SkippingConsumer):
         self._store.check_exchange(self._location._replace(exchange_id=exchange_id))
 
     def write(self, batches: Sequence[ReadBatch]) -> None:
+        epoch = batches[-1].position.epoch
+        if self._takeover and self._location.postgres and epoch != self._admitted_epoch:
+            # An empty ledger beside a store with rows is no empty destination.
+            last_stored = self._position.event_seq or self._store.event_seq
+            self._takeover.admit(str(self._location), last_stored, self._name)
+            self._admitted_epoch = epoch  # each restore starts an epoch
         house, take, self._is_followed = self._house, self._house.take, True
         if self.lacks_start and not self._position.event_seq:
             for member in self._members:
@@ -280,13 +289,15 @@ class LedgerWriter(SkippingConsumer):
                 f"the ledger in {self._location} has events that this exchange never had, as "
                 f"after `exchange reset` ({sentence}). {UNLESS_RESET}"
             )
+        amount = passed.count(latest, after.number), time_ns
+        later = LaterEvents(self._name, gap, latest, *amount, is_of_copy=is_of_copy)
         if takeover and (is_of_copy or self._location.postgres):
-            name = f"the ledger in {self._location}"
-            amount = passed.count(latest, after.number), time_ns
-            takeover.require(LaterEvents(name, gap, latest, *amount, is_of_copy=is_of_copy))
+            takeover.require(later, after.number)
         database = self._begin()
         kept = saving.cut_back(database, latest)
         database.commit()
+        if takeover:
+            takeover.note_undone(later, kept)
         logger.warning(
             "a restore or a rescue has lost event %d: the ledger continues behind event %d",
             *(after.number, kept),

@@ -13,6 +13,8 @@ from posttrade.store.schema import STORE, VERSION, Dialect, Table
 
 Row: TypeAlias = tuple[Any, ...]
 Parameters: TypeAlias = Sequence[int | str]
+WAS_EMPTY: Final = "was_empty"
+"""In `carry` until the first write: a restore has loaded the store into an empty database."""
 LOADING: Final = 0
 """In place of the version, while a restore loads the store. Every release refuses it."""
 EMPTYING: Final = -1

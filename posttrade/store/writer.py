@@ -7,9 +7,10 @@ import logging
 from collections.abc import Mapping, Sequence
 from dataclasses import asdict
 from datetime import UTC, tzinfo
-from typing import Any
+from typing import Any, Final
 from zoneinfo import ZoneInfo
 
+from cluster import system
 from cluster.gaps import Gaps
 from cluster.reader import Position, ReadBatch
 from posttrade.consumer import SkippingConsumer, Unavailable
@@ -18,10 +19,12 @@ from posttrade.same_history import foreign_store
 from posttrade.store import lost_rows, upkeep
 from posttrade.store import schema as tables
 from posttrade.store.connect import connect
-from posttrade.store.database import Database, Location, Row, StoreState
+from posttrade.store.database import WAS_EMPTY, Database, Location, Row, StoreState
 from posttrade.store.mapping import KINDS, ORDER_CHANGES, Carry, Mapper, Memory
 from posttrade.store.values import compact_json
 from posttrade.takeover import LaterEvents, Takeover
+
+_ALERT_S: Final = 3_600.0
 
 logger = logging.getLogger(__name__)
 
@@ -54,6 +57,9 @@ class StoreWriter(SkippingConsumer):
         self._state = StoreState(0, "", "")
         self._mapper = Mapper(zone, Memory(), {})
         self._days: set[int] = set()
+        self._admitted_epoch: int | None = None
+        self._alert = "", 0.0
+        """A sentence for `exchange status`, and the time until which it is shown."""
 
     def open(self) -> Position | None:
         database = self._database = connect(self._location, writes=True)
@@ -62,6 +68,9 @@ class StoreWriter(SkippingConsumer):
         carried = json.loads(state.carry or "{}")
         self.last_event = tuple(carried.pop("last_event", None) or ()) or None
         carried.pop("is_foreign", None)
+        if carried.pop(WAS_EMPTY, False) and self._takeover:
+            self._takeover.exempt(str(self._location))
+        self._admitted_epoch = None
         memory = memory_in(database, Carry(**carried))
         database.commit()
         zone = UTC if state.time_zone == str(UTC) else ZoneInfo(state.time_zone)
@@ -81,6 +90,10 @@ class StoreWriter(SkippingConsumer):
         self._exchange_id = exchange_id
 
     def write(self, batches: Sequence[ReadBatch]) -> None:
+        shard, epoch, event_seq = batches[-1].position
+        if self._takeover and self._location.postgres and epoch != self._admitted_epoch:
+            self._takeover.admit(str(self._location), self._state.event_seq)
+            self._admitted_epoch = epoch  # each restore starts an epoch
         changes = self._mapper.changes_of(batches)
         database, state = self._begin()
         changes.rows[tables.EPOCHS] = _new_epochs(state, batches)
@@ -101,7 +114,6 @@ class StoreWriter(SkippingConsumer):
             first_seq = oldest if self.lacks_start else 1
             state = state._replace(first_event_seq=first_seq, first_time_ns=first.time_ns)
         self.last_event = changes.last_event or self.last_event
-        shard, epoch, event_seq = batches[-1].position
         self._state = state._replace(
             exchange_id=state.exchange_id or self._exchange_id,
             shard=shard,
@@ -121,7 +133,9 @@ class StoreWriter(SkippingConsumer):
         database.commit()
 
     def facts(self) -> dict[str, Any]:
-        return {"first_event_seq": self._state.first_event_seq}
+        alert, until_s = self._alert
+        alerts = {"alert": alert} if alert and system.monotonic() < until_s else {}
+        return {"first_event_seq": self._state.first_event_seq, **alerts}
 
     def check(self) -> None:
         self._begin()[0].commit()
@@ -133,6 +147,13 @@ class StoreWriter(SkippingConsumer):
         database.begin()
         state = database.state()
         if state is None or (state.epoch, state.event_seq) != (ours.epoch, ours.event_seq):
+            if self._location.postgres and state and 0 < state.event_seq < ours.event_seq:
+                alert = (
+                    f"another program has cut {self._location} back from event {ours.event_seq} to "
+                    f"{state.event_seq}. If a restored copy of this exchange uses that database, "
+                    "as in a rehearsal, stop it"
+                )
+                self._alert = alert, system.monotonic() + _ALERT_S
             raise Unavailable(
                 f"another program has moved {self._location} from event {ours.event_seq} to "
                 f"{state.event_seq if state else 0}, and this process continues there. Unless "
@@ -162,13 +183,16 @@ class StoreWriter(SkippingConsumer):
             upkeep.save_state(database, state._replace(carry=compact_json(marked)))
             database.commit()
             raise foreign_store(self._location, sentence)
+        amount = passed.count(kept, after.number), state.time_ns
+        later = LaterEvents(str(self._location), gap, kept, *amount, is_of_copy=is_of_copy)
         if takeover and (is_of_copy or self._location.postgres):
-            amount = passed.count(kept, after.number), state.time_ns
-            later = LaterEvents(str(self._location), gap, kept, *amount, is_of_copy=is_of_copy)
-            takeover.require(later._replace(detail=self._trades_and_busts(kept, after.number)))
+            detail = self._trades_and_busts(kept, after.number)
+            takeover.require(later._replace(detail=detail), after.number)
         database, state = self._begin()
         aside = upkeep.cut_back(database, state, kept)
         database.commit()
+        if takeover:
+            takeover.note_undone(later, kept)
         logger.warning(
             "%s has discarded its events after %d up to %d, which a restore or a rescue has lost. "
             "Their rows are in the tables %s*",

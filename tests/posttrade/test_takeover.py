@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import asyncio
 import json
+import re
 import shutil
 from contextlib import asynccontextmanager
 
@@ -14,8 +15,9 @@ from support.store_check import assert_equals_events
 
 from cluster import admin
 from cluster.confirmed_losses import confirming_reason
-from cluster.gaps import Gap
+from cluster.gaps import Gap, Gaps
 from cluster.replica import Action
+from exchange.config.file import load
 from exchange.config.settings import client_tls, node_addresses
 from exchange.records.store_location import store_location
 from gateway.operations.described import described
@@ -27,9 +29,11 @@ from oms.operators.confirmations import CONFIRMING
 from oms.state_machine import ExchangeStateMachine
 from oms.version import RULES
 from posttrade.archive.history import history
+from posttrade.consumer import Unavailable
 from posttrade.notifications.database import Database
 from posttrade.notifications.settings import FILE_NAME
 from posttrade.store.connect import read_store
+from posttrade.takeover import LaterEvents, Takeover
 
 embedded = pytest.mark.embedded
 ARCHIVE = {"archive.folder": '"archive"'}
@@ -198,8 +202,7 @@ async def test_the_real_exchange_takes_its_destinations_back(tmp_path, outside, 
         await asyncio.sleep(2)
         await lab.stop()
         async with rehearsal(lab, backup):
-            if slip == "confirmed by mistake":
-                await lab.verb("confirm-restore", "--yes")
+            await lab.verb("confirm-restore", "--yes")  # a lone own archive needs none at the close
             await lab.trade(9)
             await waiting(lab, ())
             if slip != "archive behind":
@@ -220,6 +223,121 @@ async def test_the_real_exchange_takes_its_destinations_back(tmp_path, outside, 
             one for part, _ in history(lab.archive.parts()) for one in lab.archive.messages(part)
         )
         assert list(messages) == list(scan(lab.config.data_dir / "node-1" / "itch"))
+
+
+@embedded
+async def test_a_rehearsal_writes_nothing_where_there_are_no_later_events(tmp_path, outside):
+    (keys, parts), backup = outside, tmp_path / "backup"
+    keys = keys | {"archive.folder": json.dumps(str(tmp_path / "shared"))}
+    async with archive_lab(tmp_path / "x", keys) as lab:
+        await lab.start()
+        await lab.trade(3)
+        await lab.flush()
+        await asyncio.sleep(2)
+        await lab.verb("backup", backup)
+        events = await lab.events(categories=RECORDED)
+        await lab.stop()
+        files = stored(lab)
+        async with rehearsal(lab, backup):
+            await lab.trade(6)
+            assert (await lab.attempt("archive", "flush", "--timeout", 3))[0] == 1
+            for problem in (await waiting(lab, parts)).values():
+                assert "would continue with the history of this restore" in problem
+        assert stored(lab) == files
+        if "store" in parts:
+            assert_equals_events(store_location(lab.config), events)
+        await lab.start()
+        await lab.trade(3)
+        await assert_all_follow(lab)
+
+        await restore_in_place(lab, backup)
+        assert (await lab.verb("confirm-restore", "--yes"))["destinations"].keys() == parts
+        await assert_all_follow(lab)
+        await lab.stop()
+        await lab.verb("reset", "--for-restore", "--yes")
+        printed = await lab.local.output("restore", backup, "--time", "latest", "--yes")
+        assert re.search("CROSSED: a restore or rescue of 2027-.* An operator confirmed", printed)
+
+
+@embedded
+async def test_a_recovery_names_a_restore_that_nobody_has_confirmed(tmp_path):
+    async with archive_lab(tmp_path / "x", ARCHIVE) as lab:
+        await lab.start()
+        await lab.trade(3)
+        await lab.flush()
+        kept = (await lab.verb("backup", tmp_path / "backup"))["event_seq"]
+        await restore_in_place(lab, tmp_path / "backup")
+        await lab.trade(3)
+        await lab.flush()
+        await lab.stop()
+        await lab.verb("reset", "--for-restore", "--yes")
+        printed = await lab.local.output(
+            "restore", tmp_path / "backup", "--time", "latest", "--yes"
+        )
+        assert re.search(f"CROSSED: .* NOT confirmed .* --at {kept} ", printed)
+
+
+@embedded
+@pytest.mark.services
+async def test_a_rehearsal_does_not_fight_the_running_exchange(tmp_path, postgres_server):
+    url = postgres_server.url(postgres_server.new_database(), with_password=False)
+    keys = {"store.postgres": url, "store.password_file": postgres_server.password_file}
+    keys = {key: json.dumps(str(value)) for key, value in keys.items()}
+    backup, parts = tmp_path / "backup", {"store", "clearing"}
+    async with archive_lab(tmp_path / "x", keys) as real, archive_lab(tmp_path / "y", keys) as copy:
+        await real.start()
+        await real.trade(3)
+        await real.verb("backup", backup)
+        await real.trade(3)
+        await asyncio.sleep(2)
+        text = copy.config.source.read_text().replace(
+            copy.config.cluster.id, real.config.cluster.id
+        )
+        copy.config.source.write_text(text)
+        copy.local.config = load(copy.config.source)
+        await copy.verb("restore", backup, "--yes")
+        await copy.start()
+        await waiting(copy, parts)
+        await real.trade(3)
+        await asyncio.sleep(7)
+        code, refusal = await copy.attempt("confirm-restore", "--yes")
+        assert (code, "another exchange still writes" in refusal) == (1, True)
+        assert trades_aside(real) == []
+
+        await asyncio.sleep(20)
+        await copy.attempt("confirm-restore", "--yes")  # the real exchange is idle
+        for _ in range(6):
+            await real.trade(3)
+            await asyncio.sleep(5)
+        assert len(trades_aside(real)) == 1
+        assert "another program has cut" in await real.local.output("status")
+
+
+async def test_a_confirmation_removes_the_events_of_a_destination_once():
+    gap, confirmed = Gap(7, 99), []
+
+    class Nodes:
+        async def ask(self, _):
+            return None, ([], confirmed)
+
+        async def gaps(self):
+            return Gaps([gap])
+
+        async def extent(self):
+            return 1, None
+
+        async def batches(self, *_):
+            for batch in ():
+                yield batch
+
+    takeover, later = Takeover(Nodes()), LaterEvents("the store", gap, 7, 3)
+    for _ in range(2):
+        confirmed.append((gap, CONFIRMING))
+        takeover.require(later, 10)
+        takeover.note_undone(later, 7)
+        takeover.require(later, 7)  # a rescue may have lost that event, too
+        with pytest.raises(Unavailable, match="ANOTHER EXCHANGE has written there again"):
+            takeover.require(later, 8)
 
 
 @embedded

@@ -69,7 +69,7 @@ MISTAKES: Final = (
         "a rehearsal takes real trades out of the archive",
         Takeover,
         "require",
-        edited("if later.gap in self._confirmed:", "if True:"),
+        edited("later.gap in self._confirmed and not is_back", "True"),
         noticed_by="a rehearsal",
     ),
 )

@@ -98,9 +98,11 @@ async def restore_twice(room: Room, chance: Random) -> None:
 
 async def rehearse_a_restore(room: Room, chance: Random) -> None:
     """On a weekend, into another folder, with the real exchange.toml and without --as-copy."""
+    await _flush(room, room.active)
     site, backup = room.active, await room.back_up()
     await asyncio.sleep(_TRADING_S)
-    await _flush(room, site)
+    if chance.random() < 0.5:  # else the archive lags, and may have nothing that the backup lacks
+        await _flush(room, site)
     await room.switch_off(site, gently=True)
     (folder := room.new_path("rehearsal")).mkdir()
     (folder / FILE_NAME).touch(0o600)
