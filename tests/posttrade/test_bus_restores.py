@@ -62,14 +62,19 @@ async def test_a_restore_is_announced_and_a_reset_is_refused(tmp_path, kafka_ser
         assert lines == traded(batches)
         assert lines
 
-        # A rehearsal finds no later events, and publishes its own. The real exchange voids them.
+        # A rehearsal waits even without later events. The real exchange voids a confirmed one.
         await day.operate("backup", tmp_path / "close")
+        await day.caught_up("kafka")
         await day.stop()
         data = day.config.data_dir
         real = data.rename(tmp_path / "real")
         await day.operate("restore", tmp_path / "close", "--yes")
+        before = len(committed(kafka_server.address, prefix))
         await day.start()
         await day.trade(50)
+        await day.until("kafka", lambda status: "later_events" in status, "waits")
+        assert len(committed(kafka_server.address, prefix)) == before
+        await day.operate("confirm-restore", "--yes")
         await day.caught_up("kafka")
         await day.stop()
         data.rename(tmp_path / "rehearsed")
