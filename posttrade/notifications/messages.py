@@ -7,10 +7,12 @@ from __future__ import annotations
 
 import json
 from enum import StrEnum
+from collections.abc import Iterable
 from typing import Any, Final, NamedTuple
 
 from cluster.server.plain_text import plain
 from matching.types import Side
+from cluster.gaps import Gap
 from oms.accounts.call_texts import call_text
 from oms.accounts.calls import CallReason
 from oms.events import (
@@ -162,13 +164,25 @@ def alert_ended(seq: int, time_ns: int, alert: Alert) -> Message:
     return Message(Type.ALERT_ENDED, f"end_{alert.id}", seq, time_ns, text, data)
 
 
-def restored(seq: int, time_ns: int, event: ExchangeRestored) -> Message:
+def restored(seq: int, time_ns: int, event: ExchangeRestored, gaps: Iterable[Gap] = ()) -> Message:
+    """`gaps` are those of the exchange. A restore can bring back what an earlier one had lost, so
+    each message lists all that is void."""
     last = event.last_event_seq
+    void = [*(gap for gap in gaps if gap.resumed <= last), Gap(last, seq)]
     text = (
         f"The exchange was restored to an earlier state. Notifications with a sequence above {last}"
-        f" and below {seq} are void. Check your orders and positions."
+        f" and below {seq} are void. Those up to {last} count"
+        f"{_exceptions(void[:-1])}, even if an earlier notice has declared them void. Check your "
+        "orders and positions."
     )
-    return Message(Type.RESTORED, str(seq), seq, time_ns, text, {"lastKeptSequence": last})
+    ranges = [{"above": kept, "below": resumed} for kept, resumed in void]
+    data = {"lastKeptSequence": last, "voidRanges": ranges}
+    return Message(Type.RESTORED, str(seq), seq, time_ns, text, data)
+
+
+def _exceptions(gaps: list[Gap]) -> str:
+    ranges = " or ".join(f"between {kept} and {resumed}" for kept, resumed in gaps)
+    return ranges and f", except {ranges}"
 
 
 def overflow(time_ns: int, count: int, first_seq: int, last_seq: int) -> Message:

@@ -53,8 +53,8 @@ def price_after_split(alert: Alert, new_shares: int, old_shares: int) -> int:
 class Reactions:
     """The effects of events, within one transaction."""
 
-    def __init__(self, db: sqlite3.Connection, outbox: Outbox) -> None:
-        self._db, self._outbox = db, outbox
+    def __init__(self, db: sqlite3.Connection, outbox: Outbox, gaps: Sequence[Gap] = ()) -> None:
+        self._db, self._outbox, self._gaps = db, outbox, gaps
         self._subscribers = cache(self._read_subscribers)
         self._quiet_range = cache(self._read_quiet_range)
         self._seen: dict[str, int] = dict(map(tuple, db.execute("SELECT id, event_seq FROM seen")))
@@ -168,7 +168,7 @@ class Reactions:
             db.execute("UPDATE alerts SET price = ? WHERE id = ?", tuple(row))
         db.execute(f"DELETE {lost}", gap)
         db.execute("UPDATE state SET doubts = doubts + 1")
-        message = messages.restored(seq, time_ns, restored)
+        message = messages.restored(seq, time_ns, restored, self._gaps)
         for row in db.execute(f"SELECT id FROM destinations WHERE {_CONFIRMED}").fetchall():
             if self._is_new(seq, row[0]):
                 self._outbox.add(row[0], message)
@@ -218,11 +218,14 @@ class Watcher(Consumer):
         takeover: Takeover | None = None,
     ) -> None:
         self._takeover = takeover
+        self._opened_at: Position | None = None
+        """Until the first write."""
         self._database, self._settings, self._on_queued = database, settings, on_queued
 
     def open(self) -> Position | None:
         with self._database.transaction() as db:
-            return position_of(db)
+            self._opened_at = position_of(db)
+        return self._opened_at
 
     def _require_confirmation(self, takeover: Takeover, gap: Gap) -> None:
         """A receiver cannot be asked what it has, and the file of a backup does not know it."""
@@ -235,12 +238,18 @@ class Watcher(Consumer):
         takeover.require(LaterEvents(receivers, gap, gap.kept, 0, detail="all notifications"))
 
     def write(self, batches: Sequence[ReadBatch]) -> None:
+        takeover, gaps = self._takeover, []
+        # The events between a backup and a later moment were notified already, by the original.
+        if takeover and self._opened_at and (gap := takeover.restore_after(self._opened_at.number)):
+            self._require_confirmation(takeover, gap)
+        self._opened_at = None
         for seq, event in (batch.events[0] for batch in batches if batch.events):
-            if self._takeover and event[0] == EventKind.EXCHANGE_RESTORED:
-                self._require_confirmation(self._takeover, Gap(decode(event).last_event_seq, seq))
+            if takeover and event[0] == EventKind.EXCHANGE_RESTORED:
+                self._require_confirmation(takeover, Gap(decode(event).last_event_seq, seq))
+                gaps = takeover.gaps()
         with self._database.transaction() as db:
             outbox = Outbox(db, self._settings, now_ms())
-            reactions = Reactions(db, outbox)
+            reactions = Reactions(db, outbox, gaps)
             for batch in batches:
                 reactions.take(batch)
             outbox.schedule()

@@ -313,6 +313,43 @@ async def test_a_rehearsal_does_not_fight_the_running_exchange(tmp_path, postgre
         assert "another program has cut" in await real.local.output("status")
 
 
+@embedded
+async def test_a_receiver_learns_that_a_void_fill_counts_again(tmp_path):
+    async with Receiver().running() as member:
+        keys = ARCHIVE | {"notifications.webhook_hosts": f'["{member.url}"]'}
+        keys |= {"notifications.webhook_networks": '["127.0.0.1"]'}
+        async with archive_lab(tmp_path / "x", keys) as lab:
+            await lab.start()
+            await lab.verb("users", "add", "ann", "--account", "ACC1")
+            await asyncio.sleep(2)
+            add_webhook(lab, f"{member.url}/ann")
+            early = (await lab.verb("backup", tmp_path / "A"))["event_seq"]
+            await lab.trade(3)
+            late = await lab.flush()
+
+            async def void_after(backup, *moment):
+                await lab.stop()
+                await lab.verb("reset", "--for-restore", "--yes")
+                await lab.verb("restore", tmp_path / backup, *moment, "--yes")
+                fills = len(member.got("/ann", "fill.executed"))
+                await lab.start()
+                await asyncio.sleep(5)
+                assert len(member.got("/ann", "fill.executed")) == fills
+                await lab.verb("confirm-restore", "--yes")
+                await lab.flush()
+                await asyncio.sleep(5)
+                notice = member.got("/ann", "exchange.restored")[-1]
+                assert notice["data"]["voidRanges"][-1]["below"] == notice["sequence"]
+                return [each["above"] for each in notice["data"]["voidRanges"]]
+
+            await asyncio.sleep(5)
+            assert early < member.got("/ann", "fill.executed")[0]["sequence"] <= late
+            assert await void_after("A") == [early]
+            assert await void_after("A", "--at", late) == [late]
+            last = (await lab.verb("backup", tmp_path / "B"))["event_seq"]
+            assert await void_after("B") == [late, last]
+
+
 async def test_a_confirmation_removes_the_events_of_a_destination_once():
     gap, confirmed = Gap(7, 99), []
 
