@@ -350,7 +350,7 @@ class _Copier:
         store = _postgres_to_copy(config, included, has_node=bool(node_id))
         if store is not None and STORE_FILE not in self._left_out:
             postgres = store.postgres
-            if (position := self._add_postgres(store)) is not None:
+            if (position := self._add_postgres(store, node_id, event_seq)) is not None:
                 journals[STORE_FILE] = Format.STORE, position
         manifest = Manifest(
             version("replicated-exchange"),
@@ -457,12 +457,20 @@ class _Copier:
         self._move_database(copy, name, form)
         return position
 
-    def _add_postgres(self, store: Location) -> int | None:
-        """Add the store, and return its position; None if there is none or it cannot be read."""
+    def _add_postgres(self, store: Location, node_id: int, event_seq: int) -> int | None:
+        """Add the store, and return its position; None if there is none, if it cannot be read, or
+        if it has events that the node lacks. The node had `event_seq` when the backup started."""
         copy = self._container.scratch / Path(STORE_FILE).name
         try:
             store_copy.save(store, copy)
             position = open_file(copy, Format.STORE)
+            is_later = node_id and position > event_seq
+            if is_later and position > system.run(_last_event(self._config, node_id)):
+                raise Unavailable(
+                    f"{store} has event {position}, which these nodes lack, as after a rehearsal "
+                    "or a reset. Do what `exchange status` says about the store, and then make "
+                    "another backup"
+                )
         except (Unavailable, Unusable) as error:
             copy.unlink(missing_ok=True)
             if not isinstance(error, NoStore):
@@ -539,6 +547,15 @@ def _wait_for_checkpoint(path: Path, form: Format, first_event_seq: int) -> None
 
 def _utc(seconds: float) -> str:
     return time.strftime("%Y-%m-%dT%H:%M:%SZ", time.gmtime(seconds))
+
+
+async def _last_event(config: Config, node_id: int) -> int:
+    """The node's last event, once it has everything that was acknowledged so far."""
+    addresses, tls = node_addresses(config), client_tls(config)
+    if (await admin.state_hash(addresses, tls=tls))[node_id] is None:
+        raise BackupError(f"node {node_id} has not caught up: `exchange status` shows its lag")
+    status = await admin.status(addresses[node_id], _LATE_ANSWER_S, node_id=node_id, tls=tls)
+    return int(status["event_seq"])
 
 
 async def _take_snapshot(config: Config, node_id: int) -> int:

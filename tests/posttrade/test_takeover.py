@@ -17,6 +17,7 @@ from cluster import admin
 from cluster.confirmed_losses import confirming_reason
 from cluster.gaps import Gap, Gaps
 from cluster.replica import Action
+from exchange.backups.manifest import read_manifest
 from exchange.config.file import load
 from exchange.config.settings import client_tls, node_addresses
 from exchange.records.store_location import store_location
@@ -215,6 +216,10 @@ async def test_the_real_exchange_takes_its_destinations_back(tmp_path, outside, 
         for problem in (await waiting(lab, parts)).values():
             assert "from a restored copy of this exchange" in problem
             assert "reset" not in problem
+        if "store" in parts:
+            made = await lab.local.command("backup", tmp_path / "without")
+            assert (made.returncode, "these nodes lack" in made.stdout + made.stderr) == (1, True)
+            assert list(read_manifest(tmp_path / "without").left_out) == ["store/store.db"]
         assert (await lab.verb("confirm-restore", "--yes"))["still_waiting"] == []
         await assert_all_follow(lab)
         assert "store" not in parts or trades_aside(lab)[-1] == 3
