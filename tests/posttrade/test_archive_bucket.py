@@ -3,10 +3,12 @@
 from __future__ import annotations
 
 import time
+from dataclasses import replace
 
 import pytest
 from archive_lab import NODES, archive_lab
 
+from exchange.exchange_ids import local_log
 from harness.local import new_local_exchange, wait_for
 from posttrade.archive.bucket import Bucket, BucketSettings
 from posttrade.archive.storage import Conflict
@@ -108,5 +110,8 @@ async def test_a_locked_bucket_keeps_every_day(s3_server, secret_file, tmp_path)
         assert (facts["event_seq"], facts["state_hash"]) == state
         words = "--archive", f"s3://{name}/ours", "--time", "latest", "--yes"
         await lab.verb("reset", "--yes")
+        on_new_disk = replace(lab.config, data_dir=tmp_path / "new")
+        assert f"are in s3://{name}/ours" in local_log(on_new_disk, 1)
+        assert local_log(lab.config, 1) == ""
         facts = await lab.verb("restore", tmp_path / "backup", *words)
         assert (facts["event_seq"], facts["state_hash"]) == state

@@ -355,6 +355,24 @@ async def test_a_receiver_learns_that_a_void_fill_counts_again(tmp_path):
             assert await void_after("B") == [late, last]
 
 
+@embedded
+@pytest.mark.services
+@pytest.mark.parametrize("new_store", ["postgres"], indirect=True)
+async def test_a_store_in_postgres_prevents_a_new_exchange(tmp_path, outside):
+    keys = {key: value for key, value in outside[0].items() if key not in ARCHIVE}
+    async with archive_lab(tmp_path, keys) as lab:
+        await lab.start()
+        await lab.trade(3)
+        await asyncio.sleep(2)
+        await lab.stop()
+        shutil.rmtree(lab.config.data_dir)
+        lab.config.data_dir.mkdir(0o700)
+        await asyncio.gather(*map(lab.local.restart, NODES))
+        await asyncio.sleep(10)
+        status = await lab.local.command("status")
+        assert "no exchange is founded, because events of its earlier log are in" in status.stdout
+
+
 async def test_a_confirmation_removes_the_events_of_a_destination_once():
     gap, confirmed = Gap(7, 99), []
 

@@ -1,0 +1,39 @@
+"""The exchange whose events the configured database and archive have."""
+
+from __future__ import annotations
+
+from contextlib import closing, suppress
+from dataclasses import replace
+
+from exchange.config.file import Config
+from exchange.config.keys import ConfigError
+from exchange.data_files import STORE_FILE
+from exchange.records.archive_location import open_archive
+from posttrade.consumer import Unavailable
+from posttrade.store.connect import connect
+from posttrade.store.database import Location
+
+
+def owners(config: Config) -> dict[str, str]:
+    """The exchange id of the store in PostgreSQL and of an archive in a bucket, by their names.
+    One that is empty or cannot be read is left out."""
+    found, store = {}, config.store
+    if store.enabled and store.postgres:
+        location = Location(config.data_dir / STORE_FILE, store.postgres, store.password_file)
+        with suppress(Unavailable), closing(connect(location, writes=False)) as database:
+            database.begin()
+            query = "SELECT exchange_id FROM store WHERE event_seq > 0"
+            if database.has_table("store") and (row := database.one(query)):
+                found[str(location)] = row[0]
+    if config.archive.s3 and (owner := archive_owner(config)):
+        found[config.archive.s3] = owner
+    return found
+
+
+def archive_owner(config: Config) -> str:
+    """The exchange id of the archive; "" if there is none, or it is empty or cannot be read."""
+    without_key = replace(config, archive=replace(config.archive, key=None))  # manifests are plain
+    with suppress(Unavailable, OSError, ConfigError):
+        if (archive := open_archive(without_key)) and (numbers := archive.numbers()):
+            return archive.part(numbers[-1]).exchange_id
+    return ""
