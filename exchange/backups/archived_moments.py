@@ -8,8 +8,10 @@ the event that it follows.
 from __future__ import annotations
 
 from contextlib import closing, suppress
+from datetime import UTC
 from itertools import pairwise
 from typing import NamedTuple
+from zoneinfo import ZoneInfo
 
 from cluster.gaps import Gaps
 from exchange.backups.manifest import BackupError
@@ -60,6 +62,8 @@ class ArchivedMoments:
                 f"{self._place} is the archive of exchange {min(others)}, and the backup is of "
                 f"exchange {exchange_id}. Name the archive of the backup's exchange"
             )
+        name = self.parts[-1].time_zone
+        self.zone = UTC if name == "UTC" else ZoneInfo(name)
         expected = range(min(numbers), max(*numbers, *summed, 0) + 1)
         self.unreadable = sorted({*expected} - {part.number for part in self.parts})
         """The parts whose manifests are missing or changed."""
@@ -88,7 +92,8 @@ class ArchivedMoments:
         if time_ns > end.last_time_ns:
             raise BackupError(
                 f"{text} is after the end of {self._place}, whose last event is of "
-                f"{time_text(end.last_time_ns)}. Name an earlier time, or use --time latest"
+                f"{time_text(end.last_time_ns, self.zone)}. Name an earlier time, or use "
+                "--time latest"
             )
         if not (started := [part for part in self.parts if part.first_time_ns <= time_ns]):
             raise BackupError(f"{text} is before the start of {self._place}. Name a later time")
@@ -129,9 +134,9 @@ class ArchivedMoments:
                 if is_after_gap and wanted < after < part.first_event:
                     raise BackupError(
                         f"the backup is not on the way to this moment: a restore or a rescue has "
-                        f"returned to event {wanted} at {time_text(part.first_time_ns)}, and the "
-                        f"backup has event {after}. Use a backup from before event {wanted + 1} or "
-                        "from after that time, or name a moment before that time"
+                        f"returned to event {wanted} at {time_text(part.first_time_ns, self.zone)}, "
+                        f"and the backup has event {after}. Use a backup from before event "
+                        f"{wanted + 1} or from after that time, or name a moment before that time"
                     )
         if wanted > after:
             raise BackupError(

@@ -5,6 +5,7 @@ from __future__ import annotations
 import asyncio
 from collections.abc import Callable, Iterable, Iterator
 from contextlib import closing, suppress
+from datetime import tzinfo
 from pathlib import Path
 from typing import Final
 
@@ -46,18 +47,18 @@ def lost_by_restore(
     config: Config, manifest: Manifest, open_archive: Callable[[], Archive | None]
 ) -> Iterator[str]:
     """A sentence for each place that has events after the backup."""
+    zone = config.trading_day.time_zone
     folders = sorted(config.data_dir.glob(f"{ASIDE}/*/node-*/wal"))
     latest = [each.parent for each in folders if each.parents[1] == folders[-1].parents[1]]
     for log in logs_by_length([*latest, *config.data_dir.glob("node-*")]):
         if log.cluster_id == manifest.exchange_id and log.event_seq > manifest.event_seq:
-            yield _beyond(str(log.folder), log, manifest.event_seq) + " That folder stays as it is."
+            yield f"{_beyond(log, manifest.event_seq, zone)} That folder stays as it is."
         break
     with suppress(Unavailable, OSError, ConfigError):  # a restore must work without it
-        yield from _in_archive(open_archive(), manifest)
+        yield from _in_archive(open_archive(), manifest, zone)
 
 
-def _in_archive(archive: Archive | None, manifest: Manifest) -> Iterator[str]:
-
+def _in_archive(archive: Archive | None, manifest: Manifest, zone: tzinfo) -> Iterator[str]:
     if archive is None or not (parts := archive.parts()):
         return
     spans, kept = history(parts), manifest.event_seq
@@ -65,13 +66,14 @@ def _in_archive(archive: Archive | None, manifest: Manifest) -> Iterator[str]:
     if events and parts[-1].exchange_id == manifest.exchange_id:
         yield (
             f"The archive {archive.location} has {counted(events, 'later event')}, up to "
-            f"{time_text(parts[-1].last_time_ns)}. `--time latest` restores them too."
+            f"{time_text(parts[-1].last_time_ns, zone)}. `--time latest` restores them too."
         )
 
 
-def _beyond(place: str, log: Survivor, kept: int) -> str:
+def _beyond(log: Survivor, kept: int, zone: tzinfo) -> str:
     events = counted(Gaps(log.gaps).count(kept, log.event_seq), "later event")
-    return f"{place} has {events}, up to event {log.event_seq} of {time_text(log.time_ns)}."
+    when = time_text(log.time_ns, zone)
+    return f"{log.folder} has {events}, up to event {log.event_seq} of {when}."
 
 
 def better_than(config: Config, survivor: Survivor) -> Iterator[str]:
@@ -90,7 +92,7 @@ def better_than(config: Config, survivor: Survivor) -> Iterator[str]:
     others = {each.resolve() for each in in_use if each.name not in running}
     for log in logs_by_length(sorted(others - {survivor.folder.resolve()}), beyond=end):
         if log.cluster_id == ours and log.event_seq > survivor.event_seq:
-            yield _beyond(str(log.folder), log, survivor.event_seq)
+            yield _beyond(log, survivor.event_seq, config.trading_day.time_zone)
             break
 
 
@@ -101,7 +103,8 @@ def told_by_witness(config: Config, exchange_id: str, event_seq: int) -> tuple[l
     found, is_running = system.run(_listen(config, exchange_id))
     lines = []
     if found.event_seq > event_seq:
-        lines.append(f"The witness knows event {found.event_seq} of {time_text(found.event_ns)}.")
+        when = time_text(found.event_ns, config.trading_day.time_zone)
+        lines.append(f"The witness knows event {found.event_seq} of {when}.")
     if is_running:
         lines.append(f"The exchange STILL RUNS: site {found.site} renews its lease at the witness.")
     return lines, is_running

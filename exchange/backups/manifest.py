@@ -17,6 +17,7 @@ import hashlib
 import json
 from collections.abc import Container, Iterator
 from dataclasses import dataclass
+from datetime import datetime, tzinfo
 from pathlib import Path
 from typing import Any, Final
 
@@ -122,8 +123,8 @@ class Manifest:
         del facts["files"]
         return facts | {"gateways": self.gateways, "processes": self.processes, "size": self.size}
 
-    def describe(self) -> str:
-        """A one-sentence description."""
+    def describe(self, zone: tzinfo | None = None) -> str:
+        """A one-sentence description, with the times as stored or in a zone."""
         if self.is_part:
             names = ", ".join(self.processes)
             return (
@@ -131,13 +132,20 @@ class Manifest:
             )
         return (
             f"backup of exchange {self.exchange_id}, nodes "
-            f"{', '.join(map(str, self.members))}, made at {self.made_at}: up to event "
-            f"{self.event_seq} of {self.event_time}, state {self.state_hash}"
+            f"{', '.join(map(str, self.members))}, made at {in_zone(self.made_at, zone)}: up to "
+            f"event {self.event_seq} of {in_zone(self.event_time, zone)}, state {self.state_hash}"
         )
 
     def encode(self) -> bytes:
         """The bytes of manifest.json."""
         return _encode({"format": FORMAT_VERSION, **dataclasses.asdict(self)})
+
+
+def in_zone(stored: str, zone: tzinfo | None) -> str:
+    """A time of a manifest in the zone in which `--time` reads one without an offset."""
+    return (
+        datetime.fromisoformat(stored).astimezone(zone).isoformat() if zone and stored else stored
+    )
 
 
 def _encode(facts: dict[str, Any]) -> bytes:

@@ -109,7 +109,7 @@ def _notice_of_replacing(config: Config, name: str) -> str:
                 content = f"has events up to {post_trade.span_of(path, kind.format).last}"
             except sqlite3.Error as error:
                 content = f"cannot be read ({error})"
-            return f"{path} {content}. It is set aside, and replaced by the backup's"
+            return f"{path} {content}. A restore would set it aside, and use the backup's"
     return ""
 
 

@@ -202,14 +202,15 @@ def restore_backup(
         if process:
             _restore_processes(running, folder, manifest, sorted(set(process)), as_copy, yes)
             return
-        gateway_names = restored_folders(config, manifest, as_copy=as_copy) if gateways else []
-        names = [*(f"node-{each}" for each in nodes), *gateway_names]
         identity = restored_identity(config, manifest, as_copy=as_copy)
         check_target(running, nodes, with_gateways=gateways)
         check_files(folder, manifest)
+        gateway_names = restored_folders(config, manifest, as_copy=as_copy) if gateways else []
+        names = [*(f"node-{each}" for each in nodes), *gateway_names]
         source = stack.enter_context(source_of(config, folder, manifest, wish, key, nodes))
         undone = source.since, "Restore a backup", names
-        lines = f"{backup}: {manifest.describe()}.", *source.before, undone_warning(*undone)
+        described = manifest.describe(config.trading_day.time_zone)
+        lines = f"{backup}: {described}.", *source.before, undone_warning(*undone)
         click.echo("\n".join(lines), err=wants_json())
         folder, manifest = source.folder, source.manifest
         outside = announce_takeover(config, as_copy=as_copy)

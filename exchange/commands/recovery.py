@@ -154,24 +154,24 @@ def _archive_key(config: Config, wish: Wish, key: Path | None) -> Path | None:
 
 def _moment(moments: ArchivedMoments, wish: Wish, backup: Manifest) -> Span:
     """Only `latest` can be before the backup, which then is the latest moment itself."""
-    from exchange.backups.manifest import BackupError
-    from exchange.commands.archive import moment_ns, zone_of
+    from exchange.backups.manifest import BackupError, in_zone
+    from exchange.commands.archive import moment_ns
 
     if wish.time == _LATEST:
         return moments.latest()
+    zone = moments.zone
     if wish.time is None:
         assert wish.at is not None
         name = f"event {wish.at}"
         moment = moments.at_event(wish.at)
     else:
-        zone = zone_of(moments.parts[-1])
         time_ns = moment_ns(wish.time, zone)
         name = time_text(time_ns, zone)
         moment = moments.at_time(time_ns, name)
     if moment.last_event < backup.event_seq:
         raise BackupError(
             f"{name} is before the backup, which ends with event {backup.event_seq} of "
-            f"{backup.event_time}. Use an earlier backup"
+            f"{in_zone(backup.event_time, zone)}. Use an earlier backup"
         )
     return moment
 
@@ -195,9 +195,8 @@ def _crossing(gap: Gap, state: str, zone: tzinfo) -> str:
 
 def _described(config: Config, result: Recovered, moments: ArchivedMoments) -> Source:
     from exchange.backups.lost_secrets import lost_secrets
-    from exchange.commands.archive import zone_of
 
-    manifest, place, zone = result.manifest, moments.archive.location, zone_of(moments.parts[-1])
+    manifest, place, zone = result.manifest, moments.archive.location, moments.zone
     changes = moments.changes(result.gaps, manifest.event_seq)
     secrets, when = lost_secrets(result.state, result.time_ns), _exact_time(result.time_ns, zone)
     before = [f"{place} adds nothing: the moment is the backup's."]

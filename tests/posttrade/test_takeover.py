@@ -373,6 +373,28 @@ async def test_a_store_in_postgres_prevents_a_new_exchange(tmp_path, outside):
         assert "no exchange is founded, because events of its earlier log are in" in status.stdout
 
 
+@embedded
+async def test_a_restore_has_one_time_zone_and_refuses_a_copy_the_real_archive(tmp_path):
+    backup, keys = tmp_path / "backup", {"archive.folder": json.dumps(str(tmp_path / "shared"))}
+    async with archive_lab(tmp_path / "x", keys) as lab:
+        await lab.start()
+        await lab.verb("backup", backup)
+        await lab.trade(3)
+        await lab.flush()
+        await lab.stop()
+        refused = await lab.local.command("restore", backup, "--yes")
+        assert (refused.returncode, "store.db" in refused.stdout + refused.stderr) == (1, False)
+        await lab.verb("reset", "--for-restore", "--yes")
+        for moment in ("2027-03-01T09:00", "2027-03-09T09:00", "latest", ""):
+            words = ("--time", moment) if moment else ()
+            asked = await lab.local.command("restore", backup, *words, stdin="n\n")
+            offsets = re.findall(r"T[0-9:.]{8,}(Z|[-+][0-9:]{5})", asked.stdout + asked.stderr)
+            assert set(offsets) == {"-05:00"}
+    async with archive_lab(tmp_path / "y", keys | {"marketdata.feed_session": '"COPY"'}) as copy:
+        _, refusal = await copy.attempt("restore", backup, "--as-copy", "--yes")
+        assert "is the archive of the real exchange" in refusal
+
+
 async def test_a_confirmation_removes_the_events_of_a_destination_once():
     gap, confirmed = Gap(7, 99), []
 
