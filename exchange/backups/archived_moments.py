@@ -132,11 +132,12 @@ class ArchivedMoments:
                 is_after_gap = (part.after_event, part.first_event) in part.gaps
                 wanted = part.after_event if is_after_gap else part.first_event - 1
                 if is_after_gap and wanted < after < part.first_event:
+                    when = time_text(part.first_time_ns, self.zone)
                     raise BackupError(
                         f"the backup is not on the way to this moment: a restore or a rescue has "
-                        f"returned to event {wanted} at {time_text(part.first_time_ns, self.zone)}, "
-                        f"and the backup has event {after}. Use a backup from before event "
-                        f"{wanted + 1} or from after that time, or name a moment before that time"
+                        f"returned to event {wanted} at {when}, and the backup has event {after}. "
+                        f"Use a backup from before event {wanted + 1} or from after that time, or "
+                        "name a moment before that time"
                     )
         if wanted > after:
             raise BackupError(

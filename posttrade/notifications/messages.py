@@ -6,13 +6,13 @@ Names and formats of fields are those of /v1.
 from __future__ import annotations
 
 import json
-from enum import StrEnum
 from collections.abc import Iterable
+from enum import StrEnum
 from typing import Any, Final, NamedTuple
 
+from cluster.gaps import Gap
 from cluster.server.plain_text import plain
 from matching.types import Side
-from cluster.gaps import Gap
 from oms.accounts.call_texts import call_text
 from oms.accounts.calls import CallReason
 from oms.events import (

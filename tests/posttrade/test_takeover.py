@@ -217,7 +217,7 @@ async def test_the_real_exchange_takes_its_destinations_back(tmp_path, outside, 
             assert "from a restored copy of this exchange" in problem
             assert "reset" not in problem
         if "store" in parts:
-            made = await lab.local.command("backup", tmp_path / "without")
+            made = await lab.local.command("backup", str(tmp_path / "without"))
             assert (made.returncode, "these nodes lack" in made.stdout + made.stderr) == (1, True)
             assert list(read_manifest(tmp_path / "without").left_out) == ["store/store.db"]
         assert (await lab.verb("confirm-restore", "--yes"))["still_waiting"] == []
@@ -382,12 +382,12 @@ async def test_a_restore_has_one_time_zone_and_refuses_a_copy_the_real_archive(t
         await lab.trade(3)
         await lab.flush()
         await lab.stop()
-        refused = await lab.local.command("restore", backup, "--yes")
+        refused = await lab.local.command("restore", str(backup), "--yes")
         assert (refused.returncode, "store.db" in refused.stdout + refused.stderr) == (1, False)
         await lab.verb("reset", "--for-restore", "--yes")
         for moment in ("2027-03-01T09:00", "2027-03-09T09:00", "latest", ""):
             words = ("--time", moment) if moment else ()
-            asked = await lab.local.command("restore", backup, *words, stdin="n\n")
+            asked = await lab.local.command("restore", str(backup), *words, stdin="n\n")
             offsets = re.findall(r"T[0-9:.]{8,}(Z|[-+][0-9:]{5})", asked.stdout + asked.stderr)
             assert set(offsets) == {"-05:00"}
     async with archive_lab(tmp_path / "y", keys | {"marketdata.feed_session": '"COPY"'}) as copy:
