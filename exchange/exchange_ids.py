@@ -80,13 +80,13 @@ def local_log(config: Config, node_id: int) -> str:
     with suppress(ValueError):
         learned = read_learned(data)
         found[data / NODES_FILE] = None if learned is None else learned.cluster_id
-    if is_empty := _exchange_with_log(data / f"node-{node_id}") is None:  # else it founds nothing
+    if has_no_log(config, node_id):  # else the node founds nothing
         found |= _exchanges_of_records(config)
     known = [
         path for path, its in found.items() if its is not None and (not own or its in ("", own))
     ]
     if not known:
-        return _log_at_servers(config) if is_empty else ""
+        return ""
     remedy = "Bring back the nodes' folders, or restore a backup"
     if any(each.match("node-*") for each in known):
         remedy = (
@@ -116,32 +116,19 @@ def _exchanges_of_records(config: Config) -> dict[Path, str]:
                 for (its,) in database.execute("SELECT exchange_id FROM store WHERE event_seq > 0"):
                     found[store.parent] = its
     with suppress(Damaged, OSError):
-        was_reset = not has_own_archive(config) and _was_reset(config)
-        if archive and not was_reset and (parts := sorted(archive.glob(f"{MANIFESTS}*.json"))):
+        is_left = not has_own_archive(config) and was_reset(config)
+        if archive and not is_left and (parts := sorted(archive.glob(f"{MANIFESTS}*.json"))):
             found[archive] = decode_manifest(parts[-1].read_bytes(), parts[-1].name).exchange_id
     return found
 
 
-def _was_reset(config: Config) -> bool:
+def has_no_log(config: Config, node_id: int) -> bool:
+    return _exchange_with_log(config.data_dir / f"node-{node_id}") is None
+
+
+def was_reset(config: Config) -> bool:
+    """Whether `exchange reset` has set a node's folder aside on this machine."""
     return any((config.data_dir / ASIDE).glob("*/node-*"))
-
-
-def _log_at_servers(config: Config) -> str:
-    """As `local_log`, for PostgreSQL and a bucket. A server that this machine cannot ask does not
-    count, because only the post-trade process needs access to it."""
-    if not (config.store.postgres or config.archive.s3) or _was_reset(config):
-        return ""
-    from exchange.records.outside_records import owners  # noqa: PLC0415
-
-    own = config.cluster.id
-    known = [place for place, its in owners(config).items() if not own or its in ("", own)]
-    if not known:
-        return ""
-    return (
-        f"events of its earlier log are in {' and '.join(known)}. Bring back the nodes' folders, "
-        "or restore a backup, with `--time latest` if there is an archive. A new exchange needs an "
-        "empty database and an empty archive"
-    )
 
 
 def exchange_of_gateway(config: Config, name: str) -> str:

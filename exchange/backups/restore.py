@@ -46,7 +46,6 @@ from exchange.backups.process_folders import clear_the_way, not_created, stage, 
 from exchange.config.file import Config
 from exchange.config.settings import any_client_tls, node_addresses, node_settings
 from exchange.processes import running_pid, unfinished_restore
-from exchange.records.outside_records import archive_owner
 from exchange.service.replicated import ExchangeService
 from marketdata.publisher import SINK_NAME
 from protocols import moldudp64
@@ -105,12 +104,6 @@ def restored_identity(config: Config, manifest: Manifest, *, as_copy: bool) -> I
         raise BackupError(
             "--as-copy: give the copy its own marketdata.feed_session in exchange.toml, so that "
             f"its feed cannot be mistaken for {session}"
-        )
-    if archive_owner(config) == manifest.exchange_id:
-        raise BackupError(
-            f"--as-copy: {config.archive.s3 or config.archive.folder} is the archive of the real "
-            "exchange. Give the copy an empty place in [archive]. To recover from the real "
-            "archive, name it with --archive"
         )
     return Identity(configured, config.voter_ids)
 

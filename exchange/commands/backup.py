@@ -181,6 +181,7 @@ def restore_backup(
     from exchange.backups.manifest import BackupError, read_manifest
     from exchange.backups.process_folders import restored_folders, warn_without_ledger
     from exchange.backups.restore import check_files, check_target, restore, restored_identity
+    from exchange.records.outside_records import archive_owner
 
     running, config = config, config.as_written()  # the file names the restored nodes
     check_nodes(config, "--node", *node)
@@ -203,6 +204,12 @@ def restore_backup(
             _restore_processes(running, folder, manifest, sorted(set(process)), as_copy, yes)
             return
         identity = restored_identity(config, manifest, as_copy=as_copy)
+        if as_copy and archive_owner(config) == manifest.exchange_id:
+            raise BackupError(
+                f"--as-copy: {config.archive.s3 or config.archive.folder} is the archive of the "
+                "real exchange. Give the copy an empty place in [archive]. To recover from the "
+                "real archive, name it with --archive"
+            )
         check_target(running, nodes, with_gateways=gateways)
         check_files(folder, manifest)
         gateway_names = restored_folders(config, manifest, as_copy=as_copy) if gateways else []

@@ -8,13 +8,30 @@ from dataclasses import replace
 from exchange.config.file import Config
 from exchange.config.keys import ConfigError
 from exchange.data_files import STORE_FILE
+from exchange.exchange_ids import has_no_log, was_reset
 from exchange.records.archive_location import open_archive
 from posttrade.consumer import Unavailable
 from posttrade.store.connect import connect
 from posttrade.store.database import Location
 
 
-def owners(config: Config) -> dict[str, str]:
+def log_at_servers(config: Config, node_id: int) -> str:
+    """As `local_log` of exchange_ids.py, for PostgreSQL and a bucket. A server that this machine
+    cannot ask does not count, because only the post-trade process needs access to it."""
+    if was_reset(config) or not has_no_log(config, node_id):
+        return ""
+    own = config.cluster.id
+    known = [place for place, its in _owners(config).items() if not own or its in ("", own)]
+    if not known:
+        return ""
+    return (
+        f"events of its earlier log are in {' and '.join(known)}. Bring back the nodes' folders, "
+        "or restore a backup, with `--time latest` if there is an archive. A new exchange needs an "
+        "empty database and an empty archive"
+    )
+
+
+def _owners(config: Config) -> dict[str, str]:
     """The exchange id of the store in PostgreSQL and of an archive in a bucket, by their names.
     One that is empty or cannot be read is left out."""
     found, store = {}, config.store

@@ -68,6 +68,10 @@ def node(config: Config, process: Process) -> Factory:
     def make() -> Node:
         # A node that starts again on a snapshot may have learned of other nodes meanwhile.
         learned, known = with_learned(config).learned, local_log(config, process.number)
+        if not known and (config.store.postgres or config.archive.s3):
+            from exchange.records.outside_records import log_at_servers
+
+            known = log_at_servers(config, process.number)
         now = dataclasses.replace(own, learned=learned, local_log=known)
         itch = ItchPublisher(feed)
         one_in, sinks = config.trace.one_in, {SINK_NAME: itch}

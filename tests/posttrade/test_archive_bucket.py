@@ -8,7 +8,7 @@ from dataclasses import replace
 import pytest
 from archive_lab import NODES, archive_lab
 
-from exchange.exchange_ids import local_log
+from exchange.records.outside_records import log_at_servers
 from harness.local import new_local_exchange, wait_for
 from posttrade.archive.bucket import Bucket, BucketSettings
 from posttrade.archive.storage import Conflict
@@ -111,7 +111,7 @@ async def test_a_locked_bucket_keeps_every_day(s3_server, secret_file, tmp_path)
         words = "--archive", f"s3://{name}/ours", "--time", "latest", "--yes"
         await lab.verb("reset", "--yes")
         on_new_disk = replace(lab.config, data_dir=tmp_path / "new")
-        assert f"are in s3://{name}/ours" in local_log(on_new_disk, 1)
-        assert local_log(lab.config, 1) == ""
+        assert f"are in s3://{name}/ours" in log_at_servers(on_new_disk, 1)
+        assert log_at_servers(lab.config, 1) == ""
         facts = await lab.verb("restore", tmp_path / "backup", *words)
         assert (facts["event_seq"], facts["state_hash"]) == state
