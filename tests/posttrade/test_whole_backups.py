@@ -345,7 +345,10 @@ async def test_a_restore_replaces_only_a_database_that_is_behind(tmp_path, new_s
         (aside,) = venue.data.glob("aside/*/store/store.db")
         assert trades_in(Location(aside)) == [100]
         await venue.typed(*words)
-        await venue.start()
+        await venue.start(PROCESSES[3:4])
+        await venue.exchange.restart("posttrade")
+        waiting = (await venue.verb("confirm-restore", "--yes"))["destinations"]
+        assert waiting.keys() == {"store", "clearing"}  # the database was not empty
         assert await venue.views() == original
 
 
