@@ -354,6 +354,7 @@ async def test_lost_and_rejoin_compare_with_the_present_log_of_the_promoted_site
         assert f"have {kept - restored} events that" in await run(east, "rejoin", "--yes")
 
 
+@pytest.mark.long
 async def test_a_restore_at_the_second_site_names_the_promotion_that_it_needs(tmp_path, net):
     async with sites(tmp_path, net) as (east, west, witness):
         backup = str(tmp_path / "backup")
