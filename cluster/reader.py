@@ -46,6 +46,8 @@ from cluster.tcp import TcpConnection
 SILENCE_S: Final = 2.0
 """A node that does not answer for this long is given up."""
 _PAUSE_S: Final = 0.1
+_PAUSE_S_MAX: Final = 1.0
+"""Each round connects to every node, so the pause grows while none serves."""
 _STAY_S: Final = 2.0
 """How long a reader stays at the leader, or at a node that is behind, before it chooses again."""
 _UNREAD_FRAMES_MAX: Final = 4
@@ -350,7 +352,7 @@ class Search:
                 f"no node leads or follows a leader; nodes that answer: {nodes}{details}"
             )
         self._next_round()
-        await asyncio.sleep(_PAUSE_S)
+        await asyncio.sleep(min(max(_PAUSE_S, waited_s / 4), _PAUSE_S_MAX))
 
     def _next_round(self) -> None:
         self.answering.clear()
