@@ -109,6 +109,8 @@ class Member:
         """When each order was acknowledged."""
         self.reports: dict[int, str] = {}
         """The order of each ExecID of the log."""
+        self.repeated: dict[int, str] = {}
+        """The same for the reports that follow a reset, with PossResend."""
         self.traded_s: list[float] = []
         self.news: list[str] = []
         address = site.config.fix_address("CLIENT1")
@@ -117,6 +119,8 @@ class Member:
     def _received(self, message: FixMessage, _: int) -> None:
         if message.msg_type == "B":
             self.news.append(message.get(148))
+        elif message.msg_type == "8" and message.get(97) == "Y":
+            self.repeated[int(message.get(17))] = message.get(11)
         elif message.msg_type == "8" and message.get(150) in ("0", "F"):
             self.reports[int(message.get(17))] = message.get(11)
             if message.get(150) == "0":
@@ -213,6 +217,8 @@ def check_list(member: Member, kept: dict[int, dict], lost: dict[int, dict]) -> 
     both = kept | lost
     for event_seq, order in member.reports.items():
         assert both[event_seq]["event"]["cl_ord_id"] == order
+    for event_seq, order in member.repeated.items():
+        assert kept[event_seq]["event"]["cl_ord_id"] == order
     (restored,) = (row for row in kept.values() if row["event"]["type"] == "ExchangeRestored")
     last = restored["event"]["last_event_seq"]
     assert list(lost) == list(range(last + 1, last + 1 + len(lost)))
@@ -247,6 +253,7 @@ def test_a_site_is_lost(tmp_path: Path, net: Network, wait_for_disk: str, trial:
                 lost = await stop_old_site(east)
             kept = by_number(await run(west, "events", "read"))
             orders = check_list(before, kept, lost)
+            assert not check_list(after, kept, {})
             times_ns = [row["time_ns"] for row in lost.values()] or [0]
             span_s, resumed_s = (max(times_ns) - min(times_ns)) / 1e9, after.traded_s[0] - lost_s
             report(
