@@ -3,6 +3,7 @@ of the post-trade process."""
 
 from __future__ import annotations
 
+import json
 import sqlite3
 from contextlib import closing
 from datetime import date, timedelta
@@ -20,7 +21,8 @@ from posttrade.history import database as history
 from posttrade.ledger import schema as ledger
 from posttrade.store import schema
 from posttrade.store.connect import connect
-from posttrade.store.database import Location
+from posttrade.store.database import WAS_EMPTY, Location
+from posttrade.store.values import compact_json
 from posttrade.surveillance import database as surveillance
 
 in_postgres = pytest.mark.parametrize(
@@ -30,6 +32,12 @@ in_postgres = pytest.mark.parametrize(
 
 def rows_in(location, tables=schema.TABLES):
     return {each.name: sorted(select(location, f"SELECT * FROM {each.name}")) for each in tables}
+
+
+def as_loaded(rows):
+    """A load notes that the database was empty, so that its writers need no confirmation."""
+    ((*state, carry),) = rows["store"]
+    return rows | {"store": [(*state, compact_json(json.loads(carry or "{}") | {WAS_EMPTY: True}))]}
 
 
 def change(location, *statements):
@@ -78,7 +86,7 @@ def test_a_store_of_the_last_release_is_copied_before_its_writer_is_updated(new_
     store_copy.save(location, tmp_path / "copy.db")
     assert open_file(tmp_path / "copy.db", Format.STORE) > 100
     store_copy.load(tmp_path / "copy.db", empty := new_store())
-    assert rows_in(empty, tables) == expected
+    assert rows_in(empty, tables) == as_loaded(expected)
 
 
 @pytest.mark.long
@@ -106,7 +114,7 @@ def test_the_locks_of_a_copy_do_not_grow_with_the_days(new_store, tmp_path, monk
         store_copy.load(file.path, location)
         store_copy.save(location, tmp_path / "copy.db")
     assert 0 < max(held) < 10
-    assert rows_in(Location(tmp_path / "copy.db")) == rows_in(file)
+    assert rows_in(Location(tmp_path / "copy.db")) == as_loaded(rows_in(file))
 
 
 @pytest.mark.parametrize(
