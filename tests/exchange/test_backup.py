@@ -9,8 +9,10 @@ import subprocess
 import sys
 import time
 from dataclasses import dataclass
+from datetime import datetime
 from pathlib import Path
 from typing import Any
+from zoneinfo import ZoneInfo
 
 import pytest
 from click.testing import CliRunner
@@ -405,7 +407,8 @@ def test_it_says_what_is_lost_and_asks(production: Production, target: Path) -> 
     line = ["restore", str(production.backup), "--config", str(target)]
     declined = CliRunner().invoke(cli, line, input="n\n")
     manifest = production.manifest
-    assert f"up to event {manifest.event_seq} of {manifest.event_time}" in declined.output
+    local = datetime.fromisoformat(manifest.event_time).astimezone(ZoneInfo("America/New_York"))
+    assert f"up to event {manifest.event_seq} of {local.isoformat()}" in declined.output
     assert "LOST, even if acknowledged" in declined.output
     assert str(declined.exception) == "nothing was created"
     assert made_in(target) == []

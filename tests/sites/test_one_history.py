@@ -134,8 +134,8 @@ async def test_empty_voters_that_reach_nobody_or_only_the_witness_found_nothing(
 
 async def test_after_a_hand_over_new_disks_at_the_old_site_get_no_lease(tmp_path, net):
     async with sites(tmp_path, net) as (east, west, witness):
-        done = json.loads(await run(west, "promote", "--planned", "--json"))
-        assert done["seconds"] < 0.5
+        done = await west.verb("promote", "--planned", "--json")
+        assert json.loads(done.stdout)["seconds"] < 0.5
         net.cut(SITES_APART)
         await restart(east, shutil.rmtree)
         await act(west)

@@ -61,6 +61,7 @@ async def keys_at(site):
     return (await site.verb("status", "--json")).json()["differing_keys"]
 
 
+@pytest.mark.long
 @pytest.mark.embedded(start="now")
 async def test_a_stale_file_is_named_before_a_hand_over_and_after_a_disaster(tmp_path):
     net = EmbeddedNetwork(asyncio.get_running_loop())
