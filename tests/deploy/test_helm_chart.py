@@ -18,7 +18,7 @@ from deploy.configuration import MONITORING
 from exchange.config.file import load
 from exchange.config.process_table import LISTENERS, PROCESSES, WITNESS
 from exchange.config.settings import certificate_names
-from exchange.monitoring.files import RULES, targets
+from exchange.monitoring.files import RULES, targets, watched
 from exchange.new_folder import write_exchange_folder
 
 pytestmark = pytest.mark.services
@@ -95,7 +95,8 @@ def test_the_alerts_see_only_this_exchange_and_count_missing_pods(
 
     encoded = re.search(r"exchange\.toml: (\S+)", done.stdout)[1]
     (tmp_path / "exchange.toml").write_bytes(base64.b64decode(encoded))
-    wanted = [each["labels"] for each in targets(load(tmp_path / "exchange.toml"), "venue")]
+    processes = watched(load(tmp_path / "exchange.toml"))
+    wanted = [each["labels"] for each in targets(processes, "venue")]
 
     def case(missing: set[str], firing: str, other: str = "1") -> dict:
         series = [

@@ -31,7 +31,7 @@ from cluster.build import run_module
 from cluster.settings import Address
 from exchange.config.file import load
 from exchange.healthcheck import check as fetch
-from exchange.monitoring.files import targets
+from exchange.monitoring.files import targets, watched
 from exchange.new_folder import write_exchange_folder
 from harness.capture import FeedCapture
 from harness.deadlines import scaled
@@ -424,7 +424,8 @@ def test_the_pod_monitor_gives_each_process_its_labels(venue: Venue) -> None:
     found = venue.until(discovered, "Prometheus finds pods")
     own = venue.plane.folder / "of-pods.toml"
     own.write_bytes(b64decode(venue.secrets()["venue-configuration"]["exchange.toml"]))
-    wanted = [each["labels"] | {"job": "exchange"} for each in targets(load(own), "venue")]
+    present = watched(load(own))
+    wanted = [each["labels"] | {"job": "exchange"} for each in targets(present, "venue")]
     assert {each["process"]: {key: each[key] for key in wanted[0]} for each in found} == {
         each["process"]: each for each in wanted
     }
