@@ -99,8 +99,9 @@ class Containers:
         return set(run("docker", "exec", self.container(service), "ls", folder).split())
 
     def may_write(self, service: str, folder: str) -> bool:
-        """Whether the service's user can make a file there."""
-        line = ("docker", "exec", self.container(service), "mktemp", "-p", folder)
+        """Whether the service's user can make a file there. No file remains."""
+        script = 'path=$(mktemp -p "$0") && rm "$path"'
+        line = ("docker", "exec", self.container(service), "sh", "-c", script, folder)
         return subprocess.run(line, capture_output=True, check=False).returncode == 0
 
     def stop(self, *services: str) -> None:
