@@ -24,6 +24,7 @@ from oms.events.busts import *
 from oms.events.clearing import *
 from oms.events.codes import *
 from oms.events.corporate_actions import *
+from oms.events.dates import *
 from oms.events.disks import *
 from oms.events.fair_access import *
 from oms.events.faults import *

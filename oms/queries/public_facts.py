@@ -10,6 +10,7 @@ from typing import TYPE_CHECKING, Any, Final, NamedTuple
 
 from oms.accounts.limits import Scope
 from oms.accounts.statuses import Party
+from oms.calendar import TradeDateFacts
 from oms.events import TradingState
 
 if TYPE_CHECKING:  # only a node needs the state, which takes long to load
@@ -104,6 +105,11 @@ def hours(weekly: WeeklyHours | None, state: ExchangeState) -> Hours:
         close_ns=day.begins_ns[-1] if day.is_scheduled else 0,
         weekly=weekly,
     )
+
+
+def trade_date_facts(state: ExchangeState) -> TradeDateFacts:
+    dates = state.dates
+    return TradeDateFacts(dates.date, dates.ends_ns, dates.changes)
 
 
 def _listed(state: ExchangeState, symbols: tuple[str, ...]) -> list[str]:

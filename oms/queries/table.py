@@ -38,6 +38,7 @@ from oms.queries.public_facts import (
     listings_page,
     named_listings,
     stock_locates,
+    trade_date_facts,
 )
 from oms.queries.standing import active_users, live_instruments, session_accounts, web_gateways
 from oms.state.replicated_configuration import replicated_configuration
@@ -48,6 +49,7 @@ from oms.trading.marks import mark_facts
 QUERIES: Final[dict[str, Callable[..., Any]]] = {
     "market": market_status,
     "hours": partial(hours, None),
+    "calendar": trade_date_facts,
     "listings": listings_page,
     "named_listings": named_listings,
     "indices": index_levels,

@@ -35,6 +35,7 @@ from oms.state.closes import Closes
 from oms.state.compact import CompactSession
 from oms.state.compact_books import CompactBook, CompactOrderSet, CompactPool
 from oms.state.competition import Competition
+from oms.state.dates import Dates
 from oms.state.debts import Debts
 from oms.state.expiries import Expiries
 from oms.state.fair_access import FairAccess
@@ -102,6 +103,7 @@ class ExchangeState:
     random_state: int = 0  # of the generator that varies iceberg display sizes
     expiries: Expiries = field(default_factory=Expiries)
     trading_day: TradingDay = field(default_factory=TradingDay)
+    dates: Dates = field(default_factory=Dates)
     days_before: int = 0  # the number of days before the one that started last
     system_hours_ended: bool = False  # a day has ended and the next has not started
     market_hours_started: bool = False

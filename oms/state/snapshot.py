@@ -54,6 +54,7 @@ from oms.state.cancels import Cancels
 from oms.state.clearing import Clearing
 from oms.state.closes import Closes
 from oms.state.competition import Competition
+from oms.state.dates import Dates
 from oms.state.debts import Debts
 from oms.state.exchange_state import ExchangeState
 from oms.state.fair_access import FairAccess
@@ -135,6 +136,7 @@ SECTIONS: Final[dict[str, Callable[[Iterable[Part]], Any]]] = {
     "identifiers": Identifiers,
     "indices": Indices,
     "short_disks": ShortDisks,
+    "dates": Dates,
     "audit_trees": AuditTrees,
     "closes": Closes,
     "restores": Restores,

@@ -149,6 +149,7 @@ OF_THE_MARKET: Final = {
     EventKind.INSTRUMENT_DAY_ENDED,
     EventKind.PRICE_BAND_SET,
     EventKind.CIRCUIT_BREAKERS_SET,
+    EventKind.TRADE_DATE_STARTED,
     EventKind.CIRCUIT_BREAKER_TRIPPED,
     EventKind.TRADE_BUSTED,
     EventKind.BUST_REFUSED,

@@ -96,6 +96,7 @@ def test_a_client_is_told_of_everything_but_what_the_gateway_or_another_protocol
         "SESSION_REMOVED",
         "SESSION_RESTORED",
         "EXCHANGE_RESTORED",
+        "TRADE_DATE_STARTED",
         "ACCOUNT_MOVED",
         "FIRM_REQUEST_ANSWERED",
         "NUMBER_REJECTED",

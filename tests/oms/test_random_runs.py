@@ -394,6 +394,7 @@ def test_runs_meet_every_event_and_every_reason():
     never |= {"SHORT_DISKS_SET", "rejected DISK_NEARLY_FULL"}  # short_disks.txt has them
     never |= {"EXCHANGE_RESTORED", "SESSION_RESTORED"}  # test_renumbering.py has them
     never |= {"TASK_PROGRESSED"}  # test_operator_tasks.py has it
+    never |= {"TRADE_DATE_STARTED"}  # test_midnight.py has it
     # test_fees.py has these.
     never |= {"FEE_RATES_SET", "FEE_TIERS_SET", "FEES_REPORTED", "canceled FEES_RAISED"}
     # test_kyc_states.py has these.
