@@ -88,6 +88,8 @@ class Rules:
         """A bust also reverses what corporate actions have made of the trade."""
         self.busts_correct_the_close = since_5
         """A bust after the close corrects its prices, and the base of the next day's result."""
+        self.busts_follow_allocations = since_6
+        """A bust takes its trade out of the allocation of the order, also on the next day."""
         self.checks_corporate_actions = since_5
         """An action is refused with its cause, divides the cost, and books each holder's change.
         The state records it, so that old prices can be adjusted."""

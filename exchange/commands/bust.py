@@ -44,7 +44,7 @@ def bust(config: Config, trades: tuple[range, ...]) -> None:
     (Q), for all its trades. Both sides get a report, their orders do not regain the quantity, and
     the day's statistics exclude the trade. Trades of today and the previous trading day can be
     busted, each once. Both accounts get the cash, shares and cost that they would have had without
-    the trade, also after corporate actions.
+    the trade, also after corporate actions. So do the accounts to which it was allocated.
     """
     is_one = len(trades) == 1 and len(trades[0]) == 1
     events, unknown = _bust_all(config, trades, is_one)
@@ -65,11 +65,13 @@ def bust(config: Config, trades: tuple[range, ...]) -> None:
     facts = {"busted": rows, "refused": [number for number, _ in refused]}
     lines = ["busted {match_number}: {quantity} {symbol} at {price}".format(**row) for row in rows]
     adjusted, calls = _adjustments(events), breaches(config, events)
+    allocated = _allocated(events)
     report(
         (rows[0] if is_one and len(rows) == 1 else facts)
-        | {"adjusted": adjusted, "in_breach": calls},
+        | {"allocated": allocated, "adjusted": adjusted, "in_breach": calls},
         *first_lines(lines),
-        *first_lines(list(map(_adjustment_text, adjusted))),
+        *first_lines([_moved_text(row, "allocations") for row in allocated]),
+        *first_lines([_moved_text(row, "corporate actions") for row in adjusted]),
         *causes,
         *breach_lines(calls),
     )
@@ -115,11 +117,23 @@ def _adjustments(events: list[Any]) -> list[dict[str, Any]]:
     ]
 
 
-def _adjustment_text(row: dict[str, Any]) -> str:
+def _allocated(events: list[Any]) -> list[dict[str, Any]]:
+    """The cash and shares, as they were traded, that the corrections of allocations have moved."""
+    rows: dict[tuple[str, str], dict[str, Any]] = {}
+    for each in events:
+        if each.kind == EventKind.ACCOUNT_BOOKED and each.reason == BookingReason.ALLOCATION:
+            empty = {"account": each.account, "symbol": each.symbol, "quantity": 0, "amount": 0}
+            row = rows.setdefault((each.account, each.symbol), empty)
+            row["quantity"] += each.quantity
+            row["amount"] += each.amount
+    return [row for row in rows.values() if row["quantity"] or row["amount"]]
+
+
+def _moved_text(row: dict[str, Any], cause: str) -> str:
     quantity, amount = row["quantity"], row["amount"]
     shares = [f"{quantity:+,} share{'s' * (abs(quantity) != 1)}"] if quantity else []
     moved = " and ".join(shares + [f"{format_exactly(amount)} in cash"] * bool(amount))
-    return f"{row['account']}: {moved} for corporate actions of {row['symbol']}"
+    return f"{row['account']}: {moved} for {cause} of {row['symbol']}"
 
 
 @dataclass

@@ -5,6 +5,8 @@ A position therefore keeps its latest changes as rows of four little-endian 64-b
 the compiled core also writes:
 
     match number (0 for a transfer), shares, value, cost before     shares and value are signed
+
+The row of an allocation has minus the last match number before it, and is kept like that trade.
 """
 
 from __future__ import annotations
@@ -68,7 +70,7 @@ def trades_after(history: bytearray, match_number: int) -> list[tuple[int, int]]
 
 def forget_changes(history: bytearray, last_match_number: int) -> None:
     """Drop the rows before the first trade that has a higher number. O(rows dropped)."""
-    while history and int.from_bytes(history[:8], "little") <= last_match_number:
+    while history and abs(int.from_bytes(history[:8], "little", signed=True)) <= last_match_number:
         del history[:_ROW_BYTES]
 
 
@@ -93,6 +95,18 @@ class Holding:
         if len(others) == len(rows):
             held, cost = held - quantity, _cost_without(held, cost, quantity, value)
         self._replay(held, cost, others)
+
+    def replace_change(self, number: int, old: tuple[int, int], new: tuple[int, int]) -> None:
+        """Give a change other shares and another value. The result is exact if the history still
+        has its row."""
+        held, cost, rows = self._start()
+        places = [at for at, row in enumerate(rows) if row[:3] == (number, *old)]
+        if places:
+            rows[places[-1] : places[-1] + 1] = [(number, *new, 0)] if new[0] else []
+        else:
+            held, cost = held - old[0], _cost_without(held, cost, *old)
+            held, cost = held + new[0], cost_after(held, cost, *new) if new[0] else cost
+        self._replay(held, cost, rows)
 
     def _start(self) -> tuple[int, int, list[tuple[int, ...]]]:
         rows = _rows(self.history)

@@ -443,10 +443,12 @@ class Position:
         if account.tracks_margin:
             self.update_margin()
 
-    def note_transfer(self, quantity: int, cost: int) -> None:
+    def note_transfer(self, quantity: int, cost: int, row_number: int = 0) -> None:
         """Add to the history that these shares are about to move without a trade."""
+        if row_number and self.history is None:
+            self.history = bytearray()
         if self.history is not None:
-            note_change(self.history, 0, quantity, cost, self.cost)
+            note_change(self.history, row_number, quantity, cost, self.cost)
 
     def transfer(self, quantity: int, cost: int) -> None:
         """Transfer shares in at this cost, or out if negative. Cash and the day's result are

@@ -142,7 +142,9 @@ class SharesAllocated(NamedTuple):
     are rows of (account, quantity, amount), which are added to that account's position and cash,
     and taken from those of `account`. A reversal has the opposite signs. An AccountBooked with the
     reason ALLOCATION follows for each account. `quantity` and `value` are those of all trades of
-    the orders, and give the average price."""
+    the orders, and give the average price. After a bust, the exchange reverses the allocation and
+    books what is left of it. Both events then have the `match_number` of a busted trade, and count
+    shares as they were traded."""
 
     kind: int
     owner: str
@@ -155,6 +157,7 @@ class SharesAllocated(NamedTuple):
     shares: tuple[tuple[str, int, int], ...]
     quantity: int = 0
     value: int = 0
+    match_number: int = 0
 
 
 class AllocationRefusal(IntEnum):

@@ -12,7 +12,7 @@ from oms.accounts.ledger import Ledger, Position
 from oms.accounts.limits import AccountType, Scope, Status
 from oms.accounts.statuses import Party
 from oms.commands import AllocateShares, Command
-from oms.events import BookingReason, Event, EventKind, RejectReason
+from oms.events import Event, EventKind, RejectReason
 from oms.events.clearing import AllocationRefusal as Why
 from oms.handlers.account_orders import with_names
 from oms.handlers.bookings import note_problem
@@ -25,21 +25,18 @@ from oms.state.exchange_state import ExchangeState
 from oms.state.order_state import Order
 from oms.state.sessions import Session
 from oms.trading.account_checks import available_cash, only_closes, refusal_of_more
-from oms.trading.account_descriptions import report_positions
-from oms.trading.bookings import book_like_a_trade
+from oms.trading.allocations import Rows, at_average_price, book_allocation, changes
 from oms.trading.dates import current_date
 from oms.trading.fails import refusal_by_fail
 from oms.trading.margin_checks import refusal_of_margin
 from oms.trading.payouts import are_payouts_blocked
-from oms.trading.settled_cash import note_allocation
 
 MOST_ROWS: Final = 100
 """Most orders, and most accounts, in one allocation."""
 MOST_OF_A_DAY: Final = 2_000
 """Most allocations of one account on a trading day."""
 _ROW_UNITS: Final = 40
-
-_Rows = tuple[tuple[str, int, int], ...]
+_HISTORY_PER_UNIT: Final = 64  # bytes
 
 
 class _RefusedError(Exception):
@@ -87,7 +84,7 @@ def _allocate(
     if asked.replaces and (text := _refusal_of_reversal(clearing.allocations.get(name, {}), asked)):
         raise _RefusedError(Why.UNKNOWN_ALLOCATION, text)
     if earlier is not None and not asked.shares:
-        new = earlier._replace(digest=digest, order_ids=(), shares=())
+        new = earlier._replace(digest=digest, order_ids=(), shares=(), left=None)
     else:
         new = _new_allocation(state, session, asked, digest)
     if earlier is not None and earlier.symbol != new.symbol:
@@ -96,7 +93,7 @@ def _allocate(
     _check_instrument(state, new.symbol)
     steps = [] if earlier is None else [(asked.replaces, earlier, -1)]
     steps.append((asked.alloc_id, new, 1))
-    _check_accounts(state, ledger, name, new, [_moved(name, *step[1:]) for step in steps])
+    _check_accounts(state, ledger, name, new, [changes(name, *step[1:]) for step in steps])
 
     if earlier is not None:
         clearing.keep_allocation(name, asked.replaces, earlier._replace(ended_by=asked.alloc_id))
@@ -104,7 +101,10 @@ def _allocate(
             del clearing.allocated_orders[order_id]
     clearing.keep_allocation(name, asked.alloc_id, new)
     charge(state, _ROW_UNITS * sum(len(step[1].shares) for step in steps))
-    return new, [event for step in steps for event in _book(state, ledger, name, *step)]
+    if earlier is not None and earlier.last_match_number:  # the reversal replays their histories
+        held = (ledger.accounts[row[0]].positions.get(new.symbol) for row in earlier.standing)
+        charge(state, sum(len(each.history or b"") for each in held if each) // _HISTORY_PER_UNIT)
+    return new, [event for step in steps for event in book_allocation(state, name, *step)]
 
 
 def _refusal_of_reversal(allocations: dict[str, Allocation], asked: AllocateShares) -> str:
@@ -196,11 +196,14 @@ def _new_allocation(
     avg_price = (2 * value + total) // (2 * total)
     if asked.avg_price and abs(asked.avg_price - avg_price) > asked.tolerance:
         raise _RefusedError(Why.WRONG_PRICE, f"the average price is {format_price(avg_price)}")
-    values = [value * quantity // total for _, quantity in asked.shares]
-    values[-1] += value - sum(values)
-    rows = tuple((name, n, each) for (name, n), each in zip(asked.shares, values, strict=True))
+    rows = at_average_price(asked.shares, value)
     side = SELL if any(each.side == SELL for each in orders) else int(first.side)
-    return Allocation(digest, order_ids, first.symbol, side, avg_price, rows)
+    new = Allocation(digest, order_ids, first.symbol, side, avg_price, rows)
+    if not state.rules.busts_follow_allocations:
+        return new
+    return new._replace(
+        last_match_number=state.match_numbers.last, last_close=state.closes.last_number
+    )
 
 
 def _check_shares(
@@ -223,26 +226,15 @@ def _check_shares(
             raise _RefusedError(Why.WRONG_QUANTITY, text)
 
 
-def _moved(source: str, allocation: Allocation, sign: int) -> _Rows:
-    """Rows of (account, shares, cash) that the other accounts get, or give back for sign -1."""
-    sign *= 1 if allocation.side == BUY else -1
-    others = (row for row in allocation.shares if row[0] != source)
-    return tuple((name, sign * quantity, -sign * value) for name, quantity, value in others)
-
-
-def _with_source(source: str, rows: _Rows) -> _Rows:
-    return (source, -sum(row[1] for row in rows), -sum(row[2] for row in rows)), *rows
-
-
 def _check_accounts(
-    state: ExchangeState, ledger: Ledger, source: str, new: Allocation, steps: list[_Rows]
+    state: ExchangeState, ledger: Ledger, source: str, new: Allocation, steps: list[Rows]
 ) -> None:
     """Each account must pass the checks of an order for its net change. Only a sale that is marked
     short may make another account short. The source returns to the position of its other trades."""
     is_short_sale = new.side not in (BUY, SELL)
-    shares: Counter[str] = Counter()
+    shares: Counter[str] = Counter({source: 0})
     cash: Counter[str] = Counter()
-    for name, quantity, amount in (row for rows in steps for row in _with_source(source, rows)):
+    for name, quantity, amount in (row for rows in steps for row in rows):
         shares[name] += quantity
         cash[name] += amount
     for name in shares:
@@ -299,30 +291,3 @@ def _lacks_shares(position: Position, quantity: int) -> str:
     if account.account_type == AccountType.MARGIN:
         rule = "only a sale that is marked short can make it short"
     return f"{facts}, and would give {quantity:,}: {rule}"
-
-
-def _book(
-    state: ExchangeState,
-    ledger: Ledger,
-    source: str,
-    alloc_id: str,
-    allocation: Allocation,
-    sign: int,
-) -> list[Event]:
-    rows, symbol = _moved(source, allocation, sign), allocation.symbol
-    if not rows:
-        return []
-    facts = alloc_id, source, allocation.order_ids, symbol, state.days_before + 1, sign < 0, rows
-    totals = sum(row[1] for row in allocation.shares), sum(row[2] for row in allocation.shares)
-    events: list[Event] = [(int(EventKind.SHARES_ALLOCATED), "", *facts, *totals)]
-    positions, note = [], alloc_id
-    if sign < 0:
-        note += f" reversed by {state.clearing.allocations[source][alloc_id].ended_by}"
-    for name, quantity, amount in _with_source(source, rows):
-        positions.append(position := ledger.accounts[name].position_in(ledger.securities[symbol]))
-        reason = BookingReason.ALLOCATION
-        events += book_like_a_trade(state, position, reason, quantity, amount, note=note)
-        if quantity < 0 and position.security.is_hard_to_borrow:
-            position.use_locate(-quantity)
-        note_allocation(state, name, symbol, quantity, amount)
-    return events + report_positions(state, positions)

@@ -22,6 +22,7 @@ from oms.state.trading_state import HIGHEST_VALUE, Listing
 from oms.trading import reports
 from oms.trading.account_descriptions import report_positions
 from oms.trading.action_checks import price_after
+from oms.trading.allocations import follow_busts
 from oms.trading.bust_reversal import refusal_of_reversal, reverse_trade
 from oms.trading.day_prices import Counted, DayPrices, count_further
 from oms.trading.linked_orders import exits_of
@@ -49,7 +50,7 @@ def bust_trade(state: ExchangeState, command: Command) -> list[Event]:
         return [(_BUST_REFUSED, "", match_number, int(BustRefusal.UNKNOWN_TRADE))]
     if refusal := refusal_of_reversal(state, sides):
         return [(_BUST_REFUSED, "", match_number, int(refusal))]
-    events = _bust(state, sides, reason)
+    events = _bust(state, sides, reason) + follow_busts(state, sides)
     listing = state.listings[sides[0].symbol]
     _take_off_statistics(state, listing, sides[0])
     (counted,) = _surveyed(state) or _count(state, [_nothing_of(listing.symbol)])
@@ -79,6 +80,7 @@ def bust_trades(state: ExchangeState, command: Command) -> list[Event]:
         listing = state.listings[sides[0].symbol]
         if match_number > last_uncounted and listing.day.trade_count > 0:
             _take_off_statistics(state, listing, sides[0])
+    events += follow_busts(state, busted)
     told = _told(state, prices)
     counted = _surveyed(state) or _count(state, told)
     are_all_void = all(number in state.trades.busted for number in trades)

@@ -65,6 +65,17 @@ class Allocation(NamedTuple):
     avg_price: int
     shares: tuple[tuple[str, int, int], ...]
     ended_by: str = ""  # the id of the allocation that has replaced or canceled it
+    last_match_number: int = 0  # of the exchange when it was made; 0 under rules 5
+    last_close: int = 0  # the last match number before the latest close at that time
+    left: tuple[tuple[str, int, int], ...] | None = None  # what busts have made of `shares`
+
+    @property
+    def standing(self) -> tuple[tuple[str, int, int], ...]:
+        return self.shares if self.left is None else self.left
+
+    def values(self) -> tuple[Any, ...]:
+        """The fields for a snapshot. Under rules 5 it lacks the last three."""
+        return self[:-3] if self[-3:] == (0, 0, None) else tuple(self)
 
 
 _FLAT: Final = ("penalty_rates", "announced", "ended_day", "day_before", "references")
@@ -112,6 +123,9 @@ class Clearing:
         self.references: dict[bytes, bytes] = {}  # digests: of the reference, and of the command
         self.allocations: dict[str, dict[str, Allocation]] = {}  # of the day, by account and id
         self.allocated_orders: dict[int, str] = {}  # an index of those that stand
+        self.earlier_allocations: dict[str, dict[str, Allocation]] = {}
+        """Those of the previous day, whose trades can still be busted."""
+        self.earlier_orders: dict[int, str] = {}
         for name, *values in rows:
             self._restore(name, as_tuples(values))
 
@@ -131,6 +145,8 @@ class Clearing:
                 self.fails.setdefault(values[0], {})[values[1]] = Fail(*values[2:])
             case "allocations":
                 self.keep_allocation(values[0], values[1], Allocation(*values[2:]))
+            case "earlier_allocations":
+                self.keep_allocation(values[0], values[1], Allocation(*values[2:]), False)
             case _ if name in _FLAT:
                 getattr(self, name)[values[0]] = values[1]
             case _:
@@ -152,9 +168,11 @@ class Clearing:
         for name in _NESTED:
             for key, inner in getattr(self, name).items():
                 yield from ((name, key, *row) for row in inner.items())
-        for name in ("fails", "allocations"):
+        for account, fails in self.fails.items():
+            yield from (("fails", account, key, *each) for key, each in fails.items())
+        for name in ("allocations", "earlier_allocations"):
             for account, inner in getattr(self, name).items():
-                yield from ((name, account, key, *each) for key, each in inner.items())
+                yield from ((name, account, key, *each.values()) for key, each in inner.items())
 
     def cycle(self, symbol: str, trade_date: int) -> int:
         """The settlement days after which a trade settles."""
@@ -189,10 +207,21 @@ class Clearing:
             unconfirmed_seq=UNNUMBERED,
         )
 
-    def keep_allocation(self, account: str, alloc_id: str, allocation: Allocation) -> None:
-        self.allocations.setdefault(account, {})[alloc_id] = allocation
+    def allocations_of(
+        self, is_of_today: bool
+    ) -> tuple[dict[str, dict[str, Allocation]], dict[int, str]]:
+        """The allocations of this or of the previous day, and their index by order."""
+        if is_of_today:
+            return self.allocations, self.allocated_orders
+        return self.earlier_allocations, self.earlier_orders
+
+    def keep_allocation(
+        self, account: str, alloc_id: str, allocation: Allocation, is_of_today: bool = True
+    ) -> None:
+        allocations, by_order = self.allocations_of(is_of_today)
+        allocations.setdefault(account, {})[alloc_id] = allocation
         if not allocation.ended_by:
-            self.allocated_orders.update(dict.fromkeys(allocation.order_ids, alloc_id))
+            by_order.update(dict.fromkeys(allocation.order_ids, alloc_id))
 
     def remember(self, reference: bytes, digest: bytes) -> None:
         self.references[reference] = digest

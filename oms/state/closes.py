@@ -56,6 +56,11 @@ class Closes:
             yield from ((_SHARES, symbol, name, str(n)) for name, n in sorted(held.items()) if n)
         yield from ((_ENDED, symbol) for symbol in self.ended)
 
+    @property
+    def last_number(self) -> int:
+        """The last match number before the latest close, or 0."""
+        return self.recent[-1].last_match_number if self.recent else 0
+
     def includes(self, match_number: int) -> bool:
         """Whether a trade was made before the latest close."""
         return bool(self.recent) and match_number <= self.recent[-1].last_match_number

@@ -81,14 +81,25 @@ def book_like_a_trade(
     amount: int,
     *,
     note: str,
+    reference: int = 0,
+    row_number: int = 0,
 ) -> list[Event]:
-    """Add shares and cash, with the cost and the result of the day that a trade would give."""
+    """Add shares and cash, with the cost and the result of the day that a trade would give. With a
+    `row_number`, a bust can find the change in the history of the position."""
     cost = cost_after(position.quantity, position.cost, quantity, -amount) - position.cost
-    position.note_transfer(quantity, -amount)
+    position.note_transfer(quantity, -amount, row_number)
     moved = amount, position.security, quantity, cost
     realized = cost + amount
+    account = position.account
     return book(
-        state, position.account, reason, *moved, realized=realized, is_result=True, note=note
+        state,
+        account,
+        reason,
+        *moved,
+        realized=realized,
+        is_result=True,
+        reference=reference,
+        note=note,
     )
 
 

@@ -9,6 +9,7 @@ with the difference. An action that gives other shares carries a difference to t
 from __future__ import annotations
 
 from collections import Counter
+from collections.abc import Callable
 
 from matching.types import BUY
 from oms.accounts.cost import Holding, cost_after
@@ -17,6 +18,7 @@ from oms.accounts.ledger import AccountState, Ledger, Position
 from oms.commands import ExecutedSide
 from oms.events import BookingReason, BustRefusal, Event
 from oms.settlement_dates import dividend_note
+from oms.state.clearing import Allocation
 from oms.state.exchange_state import ExchangeState
 from oms.state.recent_actions import AppliedAction
 from oms.trading.bookings import book
@@ -38,19 +40,38 @@ def refusal_of_reversal(state: ExchangeState, sides: list[ExecutedSide]) -> Bust
     for action in recent.since(trade.match_number):
         if action.terms.symbol in reached:
             reached.add(action.terms.into)
-    buyers = [side.account for side in sides if side.side == BUY]
+    buyers = [name for side in sides if side.side == BUY for name in _holders(state, side)]
     exercises = (recent.exercised.get((name, symbol), 0) for name in buyers for symbol in reached)
     return BustRefusal.RIGHTS_EXERCISED if max(exercises, default=0) >= trade.match_number else None
 
 
-class _Revision:
-    """Follows the difference that one side of a trade makes, from the trade until now."""
+def allocation_of(state: ExchangeState, side: ExecutedSide) -> tuple[str, Allocation] | None:
+    """The id and the record of the allocation that a bust of this side must follow."""
+    is_of_today = side.match_number > state.trades.last_numbers[1]
+    allocations, by_order = state.clearing.allocations_of(is_of_today)
+    alloc_id = by_order.get(side.order_id, "")
+    found = allocations.get(side.account, {}).get(alloc_id)
+    if found is None or found.symbol != side.symbol or not state.rules.busts_follow_allocations:
+        return None
+    return alloc_id, found
 
-    def __init__(self, side: ExecutedSide, quantity: int, value: int, ended: list[str]) -> None:
+
+def _holders(state: ExchangeState, side: ExecutedSide) -> list[str]:
+    """The accounts that have the shares of one side of a trade."""
+    found = allocation_of(state, side)
+    return [side.account] if found is None else [name for name, _, _ in found[1].standing]
+
+
+class _Revision:
+    """Follows the difference that an edit of a position's past makes, from then until now."""
+
+    def __init__(
+        self, position: Position, edit: Callable[[Holding], None], ended: list[str]
+    ) -> None:
         self._ended = ended  # Closes.ended
-        self._account = side.account
-        self._trade: tuple[int, int, int] | None = side.match_number, quantity, value
-        self.differences = {side.symbol: (0, 0)}
+        self._account = position.account.name
+        self._edit: Callable[[Holding], None] | None = edit
+        self.differences = {position.security.symbol: (0, 0)}
         """By symbol: the difference in shares and in cost at the start of the next period."""
         self.cash: Counter[str] = Counter()
         self.unpaid: Counter[AppliedAction] = Counter()  # dividends, which are not in `cash`
@@ -61,11 +82,11 @@ class _Revision:
 
     def revise(self, symbol: str, holding: Holding) -> None:
         """Revise the next period of a position that the trade has reached."""
-        if self._trade is None:
+        if self._edit is None:
             holding.start_with(*self.differences[symbol])
         else:
-            holding.remove_trade(*self._trade)
-            self._trade = None
+            self._edit(holding)
+            self._edit = None
 
     def pass_action(self, action: AppliedAction) -> None:
         symbols = action.terms.symbol, action.terms.into
@@ -107,6 +128,87 @@ class _Revision:
         return [(got.kept_quantity, got.kept_cost), (other.quantity + got.new_quantity, cost)]
 
 
+class Reversal:
+    """Changes the past of one position, and books what follows from it.
+
+    `edit` revises the period of the change, which precedes all corporate actions after trade
+    `number`. It adds `cash` to the account. The caller then books the shares as they were traded,
+    and the cash, and calls `adjust` for the rest.
+    """
+
+    def __init__(
+        self,
+        state: ExchangeState,
+        position: Position,
+        number: int,
+        edit: Callable[[Holding], None],
+        cash: int,
+        is_in_close: bool,
+    ) -> None:
+        assert state.ledger is not None, "nobody counts"
+        self._state, self._securities = state, state.ledger.securities
+        self._account = account = position.account
+        self._revision = revision = _Revision(position, edit, state.closes.ended)
+        for action in state.recent_actions.since(number):
+            revision.pass_action(action)
+        self.revised: dict[Position, Holding] = {}
+        for symbol in revision.differences:
+            each = account.position_in(self._securities[symbol])
+            self.revised[each] = Holding(each.quantity, each.cost, each.history or bytearray())
+            revision.revise(symbol, self.revised[each])
+        if is_in_close:
+            held = self.revised.items()
+            moved = Counter({now.security.symbol: new.quantity - now.quantity for now, new in held})
+            moved[""] = cash + revision.cash.total() + revision.unpaid.total()
+            moved.subtract(revision.since_close)
+            _take_out_of_close(state, account, moved)
+        else:
+            account.equity_before += revision.gain
+
+    def adjust(self, match_number: int) -> list[Event]:
+        """Bring the account to its revised cash, shares and cost, and return the bookings."""
+        state, account, revision = self._state, self._account, self._revision
+        account.review()
+        events: list[Event] = []
+        for position, holding in self.revised.items():
+            symbol, more_cost = position.security.symbol, holding.cost - position.cost
+            events += book(
+                state,
+                account,
+                BookingReason.BUST_ADJUSTMENT,
+                revision.cash[symbol],
+                position.security,
+                holding.quantity - position.quantity,
+                more_cost,
+                realized=more_cost - revision.paid[symbol],
+                is_result=True,
+                reference=match_number,
+            )
+            position.history = holding.history
+        for action, amount in revision.unpaid.items():
+            note_entitlement(state, account.name, action, amount)
+            events += book(
+                state,
+                account,
+                BookingReason.BUST_ADJUSTMENT,
+                amount,
+                self._securities[action.terms.symbol],
+                realized=amount,
+                is_result=True,
+                reference=match_number,
+                note=dividend_note(action.payment_date),
+            )
+        return events
+
+
+def shares_of_today(state: ExchangeState, symbol: str, number: int, quantity: int) -> int:
+    """What the splits after trade `number` have made of so many shares, rounded down."""
+    for action in state.recent_actions.since(number):
+        if action.terms.symbol == symbol:
+            quantity = action.terms.in_new_shares(quantity)
+    return quantity
+
+
 def reverse_trade(
     state: ExchangeState, ledger: Ledger, side: ExecutedSide, is_of_today: bool
 ) -> tuple[list[Event], list[Position]]:
@@ -116,63 +218,18 @@ def reverse_trade(
     number, value = side.match_number, side.last_qty * side.last_price
     sign = 1 if side.side == BUY else -1
     quantity = security.shares_now(side.last_qty, number)
-    revision = _Revision(side, sign * quantity, sign * value, state.closes.ended)
-    for action in state.recent_actions.since(number):
-        revision.pass_action(action)
-        if action.terms.symbol == side.symbol:
-            quantity = action.terms.in_new_shares(quantity)
-    revised: dict[Position, Holding] = {}
-    for symbol in revision.differences:
-        position = account.position_in(ledger.securities[symbol])
-        revised[position] = Holding(
-            position.quantity, position.cost, position.history or bytearray()
-        )
-        revision.revise(symbol, revised[position])
-
-    if state.closes.includes(number):
-        moved = Counter(
-            {each.security.symbol: revised[each].quantity - each.quantity for each in revised}
-        )
-        moved[""] = sign * value + side.fee + revision.cash.total() + revision.unpaid.total()
-        moved.subtract(revision.since_close)
-        _take_out_of_close(state, account, moved)
-    else:
-        account.equity_before += revision.gain
     traded = account.position_in(security)
-    traded.uncount(sign > 0, quantity, value, is_of_today)
+
+    def edit(holding: Holding) -> None:
+        holding.remove_trade(number, sign * quantity, sign * value)
+
+    cash, is_in_close = sign * value + side.fee, state.closes.includes(number)
+    reversal = Reversal(state, traded, number, edit, cash, is_in_close)
+    shares = shares_of_today(state, side.symbol, number, quantity)
+    traded.uncount(sign > 0, shares, value, is_of_today)
     traded.book(-sign * side.last_qty, -sign * value)
     note_bust(state, account.name, side.symbol, sign * value, is_of_today=is_of_today)
-    account.review()
-    events: list[Event] = []
-    for position, holding in revised.items():
-        symbol, more_cost = position.security.symbol, holding.cost - position.cost
-        events += book(
-            state,
-            account,
-            BookingReason.BUST_ADJUSTMENT,
-            revision.cash[symbol],
-            position.security,
-            holding.quantity - position.quantity,
-            more_cost,
-            realized=more_cost - revision.paid[symbol],
-            is_result=True,
-            reference=number,
-        )
-        position.history = holding.history
-    for action, amount in revision.unpaid.items():
-        note_entitlement(state, account.name, action, amount)
-        events += book(
-            state,
-            account,
-            BookingReason.BUST_ADJUSTMENT,
-            amount,
-            ledger.securities[action.terms.symbol],
-            realized=amount,
-            is_result=True,
-            reference=number,
-            note=dividend_note(action.payment_date),
-        )
-    return events, list(revised)
+    return reversal.adjust(number), list(reversal.revised)
 
 
 def _take_out_of_close(state: ExchangeState, account: AccountState, moved: Counter[str]) -> None:

@@ -167,6 +167,8 @@ def begin_day(state: ExchangeState) -> None:
     """The orders so far can no longer be allocated."""
     clearing = state.clearing
     if state.ledger is not None and state.rules.follows_settlement:
+        if state.rules.busts_follow_allocations:
+            clearing.earlier_allocations, clearing.earlier_orders = clearing.allocations_of(True)
         clearing.allocations, clearing.allocated_orders = {}, {}
         last = state.last_order_reference_number
         clearing.progress = clearing.progress._replace(last_order_id=last)

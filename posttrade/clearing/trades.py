@@ -61,34 +61,46 @@ def _novate(state: State, sides: tuple[Side, Side]) -> None:
 
 
 def _bust(state: State, sides: tuple[Side, Side]) -> None:
-    """Mirror the trade in its own batch, or in the corrections if that is netted already.
+    """Mirror the trade in its own batch, or in the corrections if that is netted already."""
+    ledger, (match_number, _, symbol, _, _, _) = state.ledger, sides[0]
+    book, move = ledger.book, ledger.move
+    batch = batch_of_bust(state, match_number, symbol)
+    if batch.day != CORRECTIONS:
+        state.batches.put(batch._replace(trades=batch.trades - 1))
+    for side in sides:
+        account = side.account
+        take_back(state, Code.BUST, account, batch, match_number, side.quantity)
+        money = book(Kind.DUE, CASH, symbol, batch.day)
+        move(Code.BUST, account, book(Kind.CCP, CASH), money, side.quantity * side.price)
+        move(Code.FEE, account, book(Kind.FEES, CASH), book(Kind.HELD, CASH), side.fee)
+
+
+def batch_of_bust(state: State, match_number: int, symbol: str) -> Batch:
+    """The batch of a trade, or that of the corrections if it is netted already."""
+    day = _day_of(state, match_number)
+    if day == CORRECTIONS or (batch := state.batches.get(day, symbol)) is None:
+        state.batches.put(batch := Batch(CORRECTIONS, symbol, 0, 0))
+    return batch
+
+
+def take_back(
+    state: State, code: Code, account: str, batch: Batch, match_number: int, quantity: int
+) -> None:
+    """Take shares, counted as at the time of a trade, off what an account receives in a batch.
 
     The exchange takes back the shares as they were traded, and books what corporate actions have
     made of them separately. Both meet in the CONVERSION books, and the obligation changes by the
     shares of today.
     """
-    ledger, (match_number, _, symbol, quantity, _, _) = state.ledger, sides[0]
-    book, move = ledger.book, ledger.move
-    day = _day_of(state, match_number)
-    if day != CORRECTIONS and (batch := state.batches.get(day, symbol)):
-        state.batches.put(batch._replace(trades=batch.trades - 1))
-    else:
-        day = CORRECTIONS
-        state.batches.put(Batch(day, symbol, 0, 0))
-    traded = {symbol: abs(quantity)}
-    today = _after_actions(state, match_number, traded)
-    for side in sides:
-        account, sign = side.account, 1 if side.quantity > 0 else -1
-        taken_from = book(Kind.DUE, symbol, symbol, day)
-        if today != traded:
-            taken_from = book(Kind.CONVERSION, symbol)
-            for asset, shares in sorted(today.items()):
-                due = book(Kind.DUE, asset, symbol, day)
-                move(Code.BUST, account, due, book(Kind.CONVERSION, asset), sign * shares)
-        move(Code.BUST, account, taken_from, book(Kind.CCP, symbol), side.quantity)
-        money = book(Kind.DUE, CASH, symbol, day)
-        move(Code.BUST, account, book(Kind.CCP, CASH), money, side.quantity * side.price)
-        move(Code.FEE, account, book(Kind.FEES, CASH), book(Kind.HELD, CASH), side.fee)
+    book, move, (day, symbol, *_) = state.ledger.book, state.ledger.move, batch
+    traded, sign = {symbol: abs(quantity)}, 1 if quantity > 0 else -1
+    taken_from = book(Kind.DUE, symbol, symbol, day)
+    if (today := _after_actions(state, match_number, traded)) != traded:
+        taken_from = book(Kind.CONVERSION, symbol)
+        for asset, shares in sorted(today.items()):
+            due = book(Kind.DUE, asset, symbol, day)
+            move(code, account, due, book(Kind.CONVERSION, asset), sign * shares)
+    move(code, account, taken_from, book(Kind.CCP, symbol), quantity)
 
 
 def _day_of(state: State, match_number: int) -> int:

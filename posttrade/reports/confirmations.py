@@ -14,7 +14,7 @@ from posttrade.clearing.state import CORRECTIONS, Netted
 from posttrade.clearing.views import date_of_corrections
 from posttrade.confirmations.lots import BatchKey, Change, Happening, Step, follow
 from posttrade.ledger import reading
-from posttrade.reports.entries import BUST, TRADE, Entries, Entry
+from posttrade.reports.entries import ALLOCATION, BUST, TRADE, Entries, Entry
 from posttrade.reports.selection import Store
 
 _OF_OPEN_SHARES: Final = (Code.NETTING, Code.DELIVERY, Code.CONVERSION)
@@ -152,7 +152,7 @@ class Confirmations:
             (each.event_seq, each.quantity)
             for each in self._entries.read(seqs, netted.symbol, step=-1, has_trades=is_day)
             if self._place(each, self._entries.trading_day(each)) == (batch, netted)
-            and not (is_day and self._busts.get(each.match_number, math.inf) < netted.event_seq)
+            and not (is_day and self._is_void(each, netted.event_seq))
         ]
         net, newer, found = sum(quantity for _, quantity in members), 0, {}
         left_open = math.ceil(steps[0].part * abs(net))
@@ -161,6 +161,10 @@ class Confirmations:
                 found[event_seq] = newer
                 newer += abs(quantity)
         return abs(net), found
+
+    def _is_void(self, entry: Entry, before: int) -> bool:
+        """Whether it is a bust before this event, or the trade of one."""
+        return entry.kind != ALLOCATION and self._busts.get(entry.match_number, math.inf) < before
 
     def _read_histories(self, run_seq: int) -> dict[BatchKey, list[Step]]:
         sql = "SELECT symbol, quantity FROM clearing_failed WHERE account = ? AND event_seq = ?"

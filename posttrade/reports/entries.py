@@ -29,7 +29,7 @@ _NAMES: Final = "match_number, order_id, cl_ord_id"
 _SOURCES: Final = {
     "executions": f"'{TRADE}', symbol, {_SHARES}, -price * {_SHARES}, fee, {_NAMES}",
     "busts": f"'{BUST}', symbol, -{_SHARES}, price * {_SHARES}, -fee, {_NAMES}",
-    "bookings": f"'{ALLOCATION}', symbol, quantity, amount, 0, 0, 0, note",
+    "bookings": f"'{ALLOCATION}', symbol, quantity, amount, 0, reference, 0, note",
 }
 
 
@@ -142,7 +142,7 @@ class Entries:
         """The ledger's number of the day of a trade, of a busted trade, or of an allocation."""
         if entry.venue:
             return bisect_left(self._ends, entry.event_seq)
-        if entry.kind != ALLOCATION:
+        if entry.match_number:  # an allocation has one if it follows a bust
             return bisect_left(self._last_matches, entry.match_number)
         days = range(1, len(self._ended) + 1)
         return bisect_left(days, entry.event_seq, key=self.first_seq)

@@ -139,9 +139,10 @@ def test_after_a_bust_a_replace_gives_the_accounts_what_is_left(market):
     orders = bought(market, (10, 10), (20, 10))
     market.allocate("M", "J1", orders, {"B": 30})
     market.do(Kind.BUST_TRADE, orders[0].match_number, "")
-    assert market.has("M") == (1_100, -10)
-    assert not market.allocate("M", "J2", orders, {"B": 20}, replaces="J1").refusal
     assert (market.has("M"), market.has("B")) == ((1_000, 0), (800, 20))
+    market.restart()
+    assert not market.allocate("M", "J2", orders, {"A": 5, "B": 15}, replaces="J1").refusal
+    assert [market.has(name) for name in "MAB"] == [(1_000, 0), (950, 105), (850, 15)]
 
 
 @pytest.mark.parametrize(("shares", "word"), [({"A": 30}, "replaced"), ({}, "canceled")])

@@ -184,10 +184,10 @@ class Lab:
         if self.machine.state.trades.find(match_number):
             events = self.do(CommandKind.BUST_TRADE, match_number, "")
         else:
-            events = self.do(CommandKind.BUST_TRADES, self._sides_of(match_number), (), "")
+            events = self.do(CommandKind.BUST_TRADES, self.sides_of(match_number), (), "")
         return any(each.kind == EventKind.TRADE_BUSTED for each in events)
 
-    def _sides_of(self, match_number: int) -> tuple:
+    def sides_of(self, match_number: int) -> tuple:
         executed = EventKind.ORDER_EXECUTED
         fills = {n: decode(each) for n, each in enumerate(self.log, 1) if each[0] == executed}
         latest, sides = {each.order_id: each for each in fills.values()}, []

@@ -48,6 +48,11 @@ def becomes(action) -> dict:
     }[action.action]
 
 
+def convert(shares: Counter, action) -> None:
+    quantity = shares.pop(action.symbol, 0)
+    shares.update({each: floor(quantity * ratio) for each, ratio in becomes(action).items()})
+
+
 class Model:
     def __init__(self) -> None:
         # Each of these has a Counter of accounts for each asset.
@@ -59,6 +64,7 @@ class Model:
         self.dividends = []
         self.day, self.dates, self.prices = 1, {}, {}
         self.trades = {}  # day, and the shares that the trade has become
+        self.actions_after = {}  # by trade
         self.since, self.charged, self.bought_in = {}, {}, set()
         self.on_margin, self.credit, self.announced, self.paying = set(), Counter(), {}, {}
         self.holidays, self.cycles, self.rates = set(), [], {"": 100}
@@ -107,9 +113,16 @@ class Model:
     def on_SharesAllocated(self, event) -> None:
         due = self.due[event.day if (event.day, event.symbol) in self.due else 0, event.symbol]
         for name, quantity, amount in event.shares:
-            for asset, moved in ((event.symbol, quantity), (MONEY, amount)):
-                due[asset][name] += moved
-                due[asset][event.account] -= moved
+            shares = Counter({event.symbol: abs(quantity)})
+            for action in self.actions_after.get(event.match_number, ()):
+                convert(shares, action)
+            for account, sign in ((name, 1), (event.account, -1)):
+                due[MONEY][account] += sign * amount
+                self.settled[event.symbol][account] += sign * quantity
+                for symbol, today in shares.items():
+                    moved = sign * today * (1 if quantity > 0 else -1)
+                    due[symbol][account] += moved
+                    self.settled[symbol][account] -= moved
 
     def on_AccountBooked(self, event) -> None:
         if event.reason in (19, 20, 21):  # of a buy-in, a penalty or an allocation
@@ -153,9 +166,9 @@ class Model:
         if event.action in (SPLIT, MERGER, EXPIRY):
             self.record(lambda terms: terms.symbol == symbol)
         self.reprice(event, ratios)
-        for _, shares in self.trades.values():
-            quantity = shares.pop(symbol, 0)
-            shares.update({each: floor(quantity * ratio) for each, ratio in ratios.items()})
+        for number, (_, shares) in self.trades.items():
+            convert(shares, event)
+            self.actions_after.setdefault(number, []).append(event)
         failing = dict(self.open[symbol])
         signs = {each: Counter(self.open[each]) for each in ratios}
         for sums in (self.open, self.loans, *self.due.values()):

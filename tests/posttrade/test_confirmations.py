@@ -172,6 +172,28 @@ def test_an_allocation_has_its_average_price_however_the_amounts_are_rounded(lab
         assert (record["price"], record["amount"]) == (10_006667, amount)
 
 
+def test_the_records_of_a_busted_allocation_have_the_date_of_the_trade(lab):
+    lab.give("A", 100), lab.must(SetCycle("", MONDAY, 2)), lab.open(MONDAY)
+    lab.order("A", "ACME", SELL, 10, money("10.00"))
+    lab.order("A", "ACME", SELL, 20, money("10.30"))
+    lab.order("B", "ACME", BUY, 30, money("10.30"))
+    assert lab.allocate("B", 3, (("C", 15), ("B", 15)), "J1") == ""
+    lab.next_day(TUESDAY)
+    lab.trade("A", "B", 1, "10.00")
+    assert lab.bust(1)
+    lab.next_day(WEDNESDAY)
+    _, *records = lab.ask("confirmations", account="C")
+    assert [(each["name"], each["quantity"], each["price"]) for each in records[::-1]] == [
+        ("J1", 15, 10_200000),
+        ("J1 reversed by the bust of trade 1", -15, 10_200000),
+        ("J1 after the bust of trade 1", 10, 10_300000),
+    ]
+    dates = {(each["trade_date"], each["settlement_date"], each["status"]) for each in records}
+    assert dates == {(MONDAY, WEDNESDAY, SETTLED)}
+    for account in "BC":
+        assert_adds_up(*lab.ask("period_statement", account=account, period="2024-05"))
+
+
 def test_a_buy_in_follows_the_runs_that_were_ahead_of_the_calendar(failing):
     failing.settle(WEDNESDAY), failing.settle(THURSDAY)
     failing.must(BuyIn("A", "ACME", 40, money("10.50")))
