@@ -25,7 +25,6 @@ from oms.commands import (
     ReopenMarket,
     SetShortDisks,
     Settle,
-    StateOpening,
 )
 from oms.events import EventKind, RoleGranted
 from oms.events.table import Category, kinds_of
@@ -41,7 +40,7 @@ from oms.state.snapshot import UnknownVersion, hashed_parts, without_secrets
 from oms.state_machine import ExchangeStateMachine
 from oms.submissions import OPERATOR_COMMANDS, SUBMITTED_COMMANDS
 from oms.trading.dates import due_run
-from oms.trading.records import opening_is_due
+from oms.trading.records import opening_commands, opening_is_due
 from oms.trading.renumbering import renumber
 from oms.version import OLDEST_RULES_VERSION, RULES, RULES_VERSION, SHARED_RULES_VERSION
 
@@ -152,7 +151,7 @@ class ExchangeService(Service):
 
     def due_commands(self, now_ns: int) -> Sequence[Command]:
         if opening_is_due(self.state):
-            return (StateOpening(CommandKind.STATE_OPENING, only_if_due=True),)
+            return opening_commands(self.state, only_if_due=True)
         is_idle = not (self.state.tasks.open or self.state.work.waiting)
         if is_idle and (date := due_run(self.state, now_ns)):
             return (Settle(CommandKind.SETTLE, date),)
@@ -181,7 +180,7 @@ class ExchangeService(Service):
         return (GatewayLost(CommandKind.GATEWAY_LOST, client_id),)
 
     def restating_commands(self) -> Sequence[Command]:
-        return (StateOpening(CommandKind.STATE_OPENING, only_if_due=False),)
+        return opening_commands(self.state, only_if_due=False)
 
     def short_disks(self) -> tuple[int, ...]:
         return self.state.short_disks.nodes

@@ -60,7 +60,7 @@ def _book(
         return []
     day = state.days_before + (not busted or busted > state.trades.last_numbers[1])
     facts = alloc_id, source, allocation.order_ids, symbol, day, sign < 0, rows[1:]
-    totals = (sum(row[at] for row in allocation.standing) for at in (1, 2))
+    totals = sum(row[1] for row in allocation.standing), sum(row[2] for row in allocation.standing)
     cause = (busted,) if busted else ()
     events: list[Event] = [(int(EventKind.SHARES_ALLOCATED), "", *facts, *totals, *cause)]
     for name, quantity, amount in rows:

@@ -9,7 +9,7 @@ from typing import Any, Final
 
 from oms.accounts.ledger import AccountState
 from oms.accounts.limits import clamped
-from oms.commands import Command
+from oms.commands import Command, CommandKind, LocateShares, StateOpening
 from oms.events import Event, EventKind, Occasion
 from oms.settlement_dates import DEFAULT_CYCLE, DEFAULT_PENALTY_PPM, SATURDAY_AND_SUNDAY
 from oms.state.clearing import Clearing
@@ -52,6 +52,23 @@ def _in_events(state: ExchangeState, kind: EventKind, rows: Sequence[Any]) -> li
 def opening_is_due(state: ExchangeState) -> bool:
     """Whether the leader must submit StateOpening."""
     return state.is_loaded and not state.bookings.is_opened
+
+
+def opening_commands(state: ExchangeState, only_if_due: bool) -> list[Command]:
+    """StateOpening, and before an older exchange's first one, the rest of each locate.
+
+    Rules 4 do not count the short sales of a day: a short position uses up the locate. The leader
+    carries that over with ordinary commands, because the entries of rules 5 that follow those of
+    rules 4 in a released log must keep their events. O(positions).
+    """
+    commands: list[Command] = []
+    if state.ledger is not None and opening_is_due(state):
+        for each in state.ledger.positions():
+            if each.located and (used := -each.quantity - each.sold_short) > 0:
+                whose = each.account.name, each.security.symbol
+                rest = max(each.located - used, 0)
+                commands.append(LocateShares(CommandKind.LOCATE_SHARES, *whose, rest))
+    return [*commands, StateOpening(CommandKind.STATE_OPENING, only_if_due)]
 
 
 def state_opening(state: ExchangeState, command: Command) -> list[Event]:

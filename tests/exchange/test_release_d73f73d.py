@@ -215,6 +215,8 @@ class Opened:
         assert too_long["58"] == self.expected["fix"]["CLIENT2"]["messages"]["14"]["58"]
         halted = await members["CLIENT4"].enter("later", "AAPL", 1, 1, "95.00")
         assert (halted["150"], "ACC4" in halted["58"]) == ("8", True), halted
+        unlocated = await members["CLIENT3"].enter("later", "GOOG", 5, 41, "101.00")
+        assert (unlocated["150"], "located" in unlocated["58"]) == ("8", True), unlocated
 
     async def check_trading(self, members: dict[str, FixMember]) -> None:
         """Stored orders trade in their priority: the hidden bid, the bid, then the pegged bid."""
@@ -266,6 +268,10 @@ def read_folder(tmp_path: Path) -> tuple[Path, Any]:
     portfolio = expected["pages"]["web"]["/v1/portfolio"]
     assert portfolio["buyingPower"] == "98906.9375"
     portfolio["buyingPower"] = "395627.75"
+    # The release counted the short position of 60 as used. The upgrade takes it off the locate.
+    (short, *_) = expected["verbs"]["accounts show ACC3"]["positions"]
+    assert (short["quantity"], short["located"]) == (-60, 100)
+    short["located"] = 40
     return folder, expected
 
 
