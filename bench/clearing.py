@@ -78,7 +78,7 @@ class Market:
         for name, cash, shares in zip(self._names, self._cash, self._shares, strict=True):
             rows = tuple((*row, 0, PRICE) for row in zip(self._symbols, shares, strict=True))
             yield int(EventKind.BALANCES_STATED), "", *when, name, cash, 0, rows
-        yield int(EventKind.STATEMENT_ENDED), "", *when, 1, len(self._names)
+        yield int(EventKind.STATEMENT_ENDED), "", *when, 1, len(self._names), True, ()
 
 
 class Feed:

@@ -110,6 +110,9 @@ class Rules:
         """Revaluations, also the day's last, continue in later entries."""
         self.follows_settlement = since_5
         """The state keeps the settlement dates of the last days, and the day's first order."""
+        self.states_margin_calls = since_6
+        """A statement of all balances names the accounts below their margin. From the first such
+        statement on, the ledger of clearing pays creditors only what debtors have covered."""
 
         # Numbered orders
         self.numbered_orders_end_with_the_day = since_4

@@ -60,7 +60,8 @@ class BalancesReported(BalancesStated):
 class StatementEnded(NamedTuple):
     """The balances of all `accounts` are stated for this Occasion; their number is 0 while cash and
     positions are not counted. `date` is the trading date as YYYYMMDD. `day` counts the trading days
-    from 1 on, because an exchange without a schedule may have several on one date."""
+    from 1 on, because an exchange without a schedule may have several on one date. From rules 6
+    on it `names_calls`: `called` are then up to 5,000 accounts that are below their margin."""
 
     kind: int
     owner: str
@@ -68,6 +69,8 @@ class StatementEnded(NamedTuple):
     date: int
     day: int
     accounts: int
+    names_calls: bool = False
+    called: tuple[str, ...] = ()
 
 
 class AccountsDefined(NamedTuple):

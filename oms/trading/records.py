@@ -7,6 +7,7 @@ from collections.abc import Iterable, Iterator, Sequence
 from itertools import islice
 from typing import Any, Final
 
+from oms.accounts.calls import CallReason
 from oms.accounts.ledger import AccountState
 from oms.accounts.limits import clamped
 from oms.commands import Command, CommandKind, LocateShares, StateOpening
@@ -23,6 +24,8 @@ ROWS_PER_EVENT = 200
 """Accounts, sessions or positions in one event: about 10 kB."""
 _ACCOUNT_UNITS: Final = 6
 """The work for one account, without that for its positions and sessions, which take 2 each."""
+_CALLS_NAMED: Final = 5_000
+"""For a reader that has missed their start. Each call has an event of its own, too."""
 _RULE_UNITS: Final = 4
 _FEW_RULES: Final = 8
 """So many rules of clearing fit into any piece."""
@@ -147,7 +150,13 @@ def _state_some(state: ExchangeState, occasion: Occasion, cursor: Cursor, room: 
             return events, (date, done, first + most)
         settled_cash.end_day(state, date)
     facts = int(occasion), date, state.days_before + 1, 0 if ledger is None else done
-    return [*events, (int(EventKind.STATEMENT_ENDED), "", *facts)], None
+    called = (True, _below_their_margin(state)) if state.rules.states_margin_calls else ()
+    return [*events, (int(EventKind.STATEMENT_ENDED), "", *facts, *called)], None
+
+
+def _below_their_margin(state: ExchangeState) -> tuple[str, ...]:
+    calls = () if state.ledger is None else islice(state.ledger.calls.open.items(), _CALLS_NAMED)
+    return tuple(name for name, call in calls if call.reason == CallReason.MARGIN)
 
 
 def _position_rows(account: AccountState) -> list[tuple[str, int, int, int]]:

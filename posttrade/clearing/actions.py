@@ -39,9 +39,11 @@ def take_action(state: State, event_seq: int, event: CorporateActionApplied) -> 
     _change_prices(state, terms, event.price_before, event.price_after)
     finish_conversions(ledger, symbol)
     dividends.note_action(state, event_seq, terms)
+    obligations = ledger.books(Kind.DUE, Kind.OPEN, Kind.LOAN, shares=symbol)
+    if state.keeps_claims and state.paying.get(symbol) is None:
+        _add_cash(ledger, obligations, terms, state.price(into) if into else event.price_after)
     if terms.action == ActionKind.DIVIDEND:
         return
-    obligations = ledger.books(Kind.DUE, Kind.OPEN, Kind.LOAN, shares=symbol)
     positions: Counter[str] = Counter()
     for book in (*obligations, *ledger.books(Kind.HELD, Kind.BORROWED, shares=symbol)):
         positions.update(book.balances)
@@ -55,9 +57,23 @@ def take_action(state: State, event_seq: int, event: CorporateActionApplied) -> 
         if book.key.kind == Kind.OPEN:
             _carry_fails(state, terms, [account for account, _ in rows])
     if terms.action == ActionKind.MERGER:
-        old, new = (ledger.book(Kind.OPEN, CASH, each) for each in (symbol, into))
-        for account, amount in old.rows():
-            ledger.move(Code.CONVERSION, account, old, new, amount)
+        for kind in (Kind.OPEN, Kind.CLAIM, Kind.COLLATERAL):
+            old, new = (ledger.book(kind, CASH, each) for each in (symbol, into))
+            ledger.move_all(int(Code.CONVERSION), old, new, old.rows())
+
+
+def _add_cash(ledger: Ledger, obligations: list[Book], terms: ActionTerms, price: int) -> None:
+    """The cash for shares that are due, open or lent, and for their fractions at `price`, settles
+    like the money of a trade. Each account's booking then settles only the rest."""
+    new, old, cash = terms.distribution
+    source = ledger.book(Kind.CONVERSION, CASH)
+    for book in obligations:
+        rows, kind = book.rows(), Kind.DUE if book.kind == Kind.DUE else Kind.OPEN
+        money = ledger.book(kind, CASH, book.symbol or terms.symbol, book.serial)
+        pairs = zip(rows, converted(rows, new, old), strict=True)
+        fractions = [(name, before * new - after * old) for (name, before), (_, after) in pairs]
+        for amounts in (converted(rows, cash, CASH_PER_UNIT), converted(fractions, price, old)):
+            ledger.move_all(int(Code.CONVERSION), source, money, amounts)
 
 
 def _convert(
@@ -114,8 +130,8 @@ def _change_prices(state: State, terms: ActionTerms, before: int, after: int) ->
 
 
 def finish_conversions(ledger: Ledger, symbol: str = "") -> None:
-    """Move what a bust has left in the CONVERSION books to the held shares. It is the difference
-    between rounding one trade and rounding the whole position."""
+    """Move what is left in the CONVERSION books to `held`: after a bust, the difference between
+    rounding one trade and the whole position, and the cash of accounts that had no booking."""
     for book in ledger.books(Kind.CONVERSION, shares=symbol):
         for account, quantity in book.rows():
             ledger.move_held(Code.CONVERSION, account, book, quantity)

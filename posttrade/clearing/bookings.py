@@ -6,6 +6,8 @@ from sys import intern
 from typing import Final
 
 from oms.events import AccountBooked, BalancesStated, BookingReason
+from posttrade.clearing.claims import waiting
+from posttrade.clearing.debts import collect_from
 from posttrade.clearing.dividends import claims_for
 from posttrade.clearing.ledger import CASH, Code, Kind
 from posttrade.clearing.state import Difference, Price, State, Stated
@@ -21,6 +23,11 @@ _WITH_THE_BANK: Final = frozenset(
 )
 _OF_AN_INPUT: Final = (BookingReason.BUY_IN, BookingReason.PENALTY, BookingReason.ALLOCATION)
 """The event before these has booked them."""
+_OF_AN_ACTION: Final = frozenset(
+    BookingReason[name] for name in ("DIVIDEND", "MERGER", "SPIN_OFF", "EXPIRY", "CASH_IN_LIEU")
+)
+"""The action has placed the part of this cash that is not for settled shares."""
+_FROM_AN_ACCOUNT: Final = BookingReason.BUST_ADJUSTMENT, BookingReason.RIGHTS_ASSIGNMENT
 
 
 def take_booking(state: State, booked: AccountBooked) -> None:
@@ -34,15 +41,20 @@ def take_booking(state: State, booked: AccountBooked) -> None:
         state.members.put(state.member(account)._replace(is_opened=True))
     payer = Kind.BANK if reason in _WITH_THE_BANK else Kind.ISSUER
     source = ledger.book(Kind.FEES if reason == BookingReason.FEE else payer, CASH)
-    claims = claims_for(state, booked)
-    ledger.move(code, account, source, claims or ledger.book(Kind.HELD, CASH), booked.amount)
-    if not booked.quantity:
-        return
-    issuer = ledger.book(Kind.ISSUER, symbol)
-    if reason in _CONVERTING:
-        ledger.move(code, account, issuer, ledger.book(Kind.CONVERSION, symbol), booked.quantity)
-    else:
-        ledger.move_held(code, account, issuer, booked.quantity)
+    claims, cash = claims_for(state, booked), ledger.book(Kind.HELD, CASH)
+    if state.keeps_claims and reason in _FROM_AN_ACCOUNT:
+        claims = claims or waiting(state, symbol)
+    ledger.move(code, account, source, claims or cash, booked.amount)
+    if reason in _OF_AN_ACTION:
+        placed = ledger.book(Kind.CONVERSION, CASH)
+        ledger.move(code, account, placed, cash, placed.of(account))
+    if booked.quantity and reason in _CONVERTING:
+        books = ledger.book(Kind.ISSUER, symbol), ledger.book(Kind.CONVERSION, symbol)
+        ledger.move(code, account, *books, booked.quantity)
+    elif booked.quantity:
+        ledger.move_held(code, account, ledger.book(Kind.ISSUER, symbol), booked.quantity)
+    if reason in _WITH_THE_BANK:
+        collect_from(state, account)
 
 
 def take_balances(state: State, event_seq: int, event: BalancesStated) -> None:

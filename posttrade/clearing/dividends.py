@@ -11,6 +11,7 @@ from oms.accounts.cost import share
 from oms.accounts.entitlements import CASH_PER_UNIT, ActionKind, ActionTerms
 from oms.events import AccountBooked, BookingReason
 from oms.settlement_dates import dividend_note
+from posttrade.clearing.claims import post
 from posttrade.clearing.ledger import CASH, Book, Code, Kind
 from posttrade.clearing.state import Dividend, Paying, State
 
@@ -57,9 +58,9 @@ def record(state: State, dividend: Dividend) -> None:
 
 def pay(state: State, dividend: Dividend) -> None:
     claims, of_record = _books(state, dividend)
-    for code, book in ((Code.DIVIDEND_PAID, of_record), (Code.CLAIM_PAID, claims)):
-        for account, amount in book.rows():
-            state.ledger.move_held(code, account, book, amount)
+    for account, amount in of_record.rows():
+        state.ledger.move_held(Code.DIVIDEND_PAID, account, of_record, amount)
+    post(state, Code.CLAIM_PAID, claims, dividend.symbol, claims.rows())
     state.dividends.drop(dividend.event_seq)
     if state.paying.get(dividend.symbol) == (dividend.symbol, dividend.event_seq):
         state.paying.drop(dividend.symbol)

@@ -1,4 +1,4 @@
-"""Fails: their age, penalties, buy-ins, loans, and the restriction of short sales."""
+"""Fails: their age, penalties, buy-ins, sell-outs, and the restriction of short sales."""
 
 from __future__ import annotations
 
@@ -106,10 +106,3 @@ def buy_in(state: State, account: str, symbol: str, quantity: int, price: int) -
         state.fails.put(fail._replace(is_bought_in=True))
         mark(state, symbol)
         deliver(state, symbol, only_seller=account)
-
-
-def lend(state: State, lender: str, borrower: str, symbol: str, quantity: int) -> None:
-    """Move held shares to another account without a change of either position."""
-    loans = state.ledger.book(Kind.LOAN, symbol)
-    state.ledger.move_held(Code.LOAN, lender, loans, -quantity)
-    state.ledger.move_held(Code.LOAN, borrower, loans, quantity)

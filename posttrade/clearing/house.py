@@ -7,22 +7,27 @@ from collections.abc import Callable, Iterable, Iterator, Mapping
 from dataclasses import asdict
 from typing import Final
 
+from oms.accounts.calls import CallReason
 from oms.events import Event, EventKind, Occasion
 from oms.events.table import decode
 from posttrade.clearing import (
     actions,
     allocations,
     bookings,
+    claims,
+    debts,
     fails,
     inputs,
+    loans,
     settlement,
     trades,
     venues,
 )
-from posttrade.clearing.ledger import CASH, Code, Kind
+from posttrade.clearing.ledger import CASH, Kind
 from posttrade.clearing.state import (
     SKIPPED,
     Announcement,
+    Called,
     Changes,
     ClosedDay,
     Comparison,
@@ -35,6 +40,7 @@ from posttrade.clearing.state import (
 )
 
 _SIDES: Final = (int(EventKind.ORDER_EXECUTED), int(EventKind.EXECUTION_BUSTED))
+_CALLS: Final = (int(EventKind.ACCOUNT_CALLED), int(EventKind.CALL_ENDED))
 _INPUTS: Final[dict[int, Callable[..., inputs.Input]]] = {
     EventKind.SETTLEMENT_ORDERED: inputs.Settle,
     EventKind.SETTLEMENT_CYCLE_SET: inputs.SetCycle,
@@ -55,6 +61,7 @@ KINDS: Final = frozenset(map(int, _INPUTS)) | frozenset(
         *("ORDER_EXECUTED", "EXECUTION_BUSTED", "ACCOUNT_BOOKED", "CORPORATE_ACTION_APPLIED"),
         *("BALANCES_STATED", "STATEMENT_ENDED", "ACCOUNTS_DEFINED"),
         *("INSTRUMENT_ADDED", "INSTRUMENT_DAY_ENDED", "SHARES_ALLOCATED", "ORDER_EXECUTED_AWAY"),
+        *("ACCOUNT_CALLED", "CALL_ENDED"),
     )
 )
 """The kinds of the events that clearing needs, of all sessions."""
@@ -118,7 +125,9 @@ class ClearingHouse:
     def take(self, event_seq: int, event: Event, time_ns: int = 0) -> None:
         """Book an event of the exchange. Raises ValueError if events are missing."""
         kind, state = event[0], self.state
-        if kind not in KINDS or not self._begin(event_seq, time_ns):
+        if kind not in KINDS or (kind in _CALLS and (event[1] or not state.keeps_claims)):
+            return
+        if not self._begin(event_seq, time_ns):
             return
         if kind in _SIDES:
             if state.is_started:
@@ -135,6 +144,11 @@ class ClearingHouse:
                 state.is_started |= named.number == 1
                 if state.is_started:
                     bookings.take_booking(state, named)
+            case EventKind.ACCOUNT_CALLED if named.reason == CallReason.MARGIN:
+                state.called.put(Called(named.account))
+            case EventKind.ACCOUNT_CALLED | EventKind.CALL_ENDED:
+                state.called.drop(named.account)
+                debts.collect_from(state, named.account)
             case EventKind.BALANCES_STATED:
                 state.is_started = True
                 bookings.take_balances(state, event_seq, named)
@@ -143,6 +157,9 @@ class ClearingHouse:
             case EventKind.STATEMENT_ENDED:
                 counts = named.accounts, len(state.differences)
                 state.records["comparisons"].append(Comparison(event_seq, named.date, *counts))
+                state.keeps_claims |= named.names_calls
+                for account in named.called:
+                    state.called.put(Called(account))
                 if named.occasion == Occasion.CLOSING:
                     trades.end_day(state, named.date, named.day)
             case EventKind.ORDER_EXECUTED_AWAY if state.is_started:
@@ -168,6 +185,8 @@ class ClearingHouse:
         state.first_side = None
         for symbol, _ in state.stated:
             state.stated.drop(symbol)
+        for (account,) in state.called:  # the next statement names those that still are
+            state.called.drop(account)
         for member in state.members:
             state.members.put(member._replace(is_opened=False))
         mark = Given(event_seq, state.ledger.time_ns, SKIPPED, json.dumps(facts), "")
@@ -203,17 +222,20 @@ class ClearingHouse:
                 state.penalty_rates.put(PenaltyRate(symbol, ppm))
             case inputs.SetCredit(account, amount):
                 state.members.put(state.member(account)._replace(credit=amount))
+                debts.collect_from(state, account)
             case inputs.SetMarketMaker(account, is_maker):
                 state.members.put(state.member(account)._replace(is_market_maker=is_maker))
             case inputs.AnnounceDividend(symbol, record_date, payment_date):
                 state.announcements.put(Announcement(symbol, record_date, payment_date))
             case inputs.Lend(lender, borrower, symbol, quantity):
-                fails.lend(state, lender, borrower, symbol, quantity)
+                loans.lend(state, lender, borrower, symbol, quantity)
             case inputs.BuyIn(account, symbol, quantity, price):
                 fails.buy_in(state, account, symbol, quantity, price)
+                debts.note_debtors(state)
             case inputs.CollectPenalty(account, amount):
-                accrued = ledger.book(Kind.PENALTY, CASH)
-                ledger.move_held(Code.PENALTY_COLLECTED, account, accrued, amount)
+                claims.collect_penalty(state, account, amount)
+                if ledger.book(Kind.CLAIM, CASH).of(account) < 0:
+                    debts.note_debtors(state, [account])
 
     def _close_days(self, added: Iterable[int], removed: Iterable[int]) -> None:
         for date in removed:

@@ -29,6 +29,8 @@ class Kind(IntEnum):
     DIVIDEND_CLAIM = 7  # a dividend before its record date; afterwards, that of undelivered shares
     DIVIDEND_OF_RECORD = 8
     PENALTY = 9  # accrued. The replicated state does not count it before it is collected
+    CLAIM = 10  # money that waits for its debtors; below 0: not yet paid
+    COLLATERAL = 11  # the cash that secures borrowed shares
     BANK = 20
     ISSUER = 21
     CCP = 22
@@ -56,11 +58,15 @@ class Code(IntEnum):
     BUY_IN = 16
     ALLOCATION = 17
     WITH_VENUE = 18
+    CLAIM = 19
+    RECALL = 20
+    COLLATERAL = 21
+    SELL_OUT = 22
     BOOKING = 100
 
 
 class BookKey(NamedTuple):
-    """DUE and OPEN books name the traded instrument, and those of a dividend the one that pays it.
+    """DUE and OPEN books name the traded instrument, and other books of cash their cause.
     `serial` is the trading day of a DUE book, or the event number of a dividend."""
 
     kind: int

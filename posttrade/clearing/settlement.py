@@ -9,7 +9,7 @@ from __future__ import annotations
 from collections.abc import Iterator
 from typing import Final
 
-from posttrade.clearing import dividends, venues
+from posttrade.clearing import claims, debts, dividends, loans, venues
 from posttrade.clearing.actions import finish_conversions
 from posttrade.clearing.deliveries import deliver, mark
 from posttrade.clearing.fails import carry_over
@@ -21,6 +21,7 @@ MOST_PASSES: Final = 20
 
 
 def start(state: State, event_seq: int, date: int) -> None:
+    claims.admit_waiting(state)
     finish_conversions(state.ledger)
     state.runs.put(Run(event_seq, date))
     state.last_run = event_seq
@@ -40,7 +41,10 @@ def steps(state: State) -> Iterator[None]:
         else:
             run = run._replace(stage=run.stage + 1, symbol="")
         if run.stage == Stage.DONE:
+            state.ledger.link(run.date)
+            claims.settle(state, claims.OF_PENALTIES)
             venues.hand_over(state, run.date)
+            debts.note_debtors(state)
         state.runs.put(run)
 
 
@@ -90,8 +94,9 @@ def _net(state: State, run: Run) -> Iterator[Run]:
 
 
 def _open_symbols(state: State, run: Run) -> Iterator[str]:
-    """The instruments behind the cursor that have open shares or money, each with a new link."""
-    symbols = {book.key.symbol for book in state.ledger.books(Kind.OPEN)}
+    """The instruments behind the cursor that have open items, each with a new link."""
+    further = (Kind.CLAIM, Kind.LOAN, Kind.COLLATERAL) if state.keeps_claims else ()
+    symbols = {book.subject for book in state.ledger.books(Kind.OPEN, *further)}
     for symbol in sorted(symbols):
         if symbol > run.symbol:
             state.ledger.link(run.date)
@@ -104,6 +109,7 @@ def _open_shares(state: State, symbol: str) -> dict[str, int]:
 
 def _mark(state: State, run: Run) -> Iterator[Run]:
     for symbol in _open_symbols(state, run):
+        loans.recall(state, symbol)
         mark(state, symbol)
         count = len(_open_shares(state, symbol))
         run = run._replace(symbol=symbol, obligations=run.obligations + count)
@@ -113,8 +119,9 @@ def _mark(state: State, run: Run) -> Iterator[Run]:
 def _deliver(state: State, run: Run) -> Iterator[Run]:
     """One pass. The proceeds of an instrument pay for the others in this pass or in the next."""
     for symbol in _open_symbols(state, run):
+        before = state.ledger.count
         quantity = deliver(state, symbol)
-        has_moved = run.has_moved or quantity > 0
+        has_moved = run.has_moved or state.ledger.count > before
         run = run._replace(symbol=symbol, has_moved=has_moved, delivered=run.delivered + quantity)
         yield run
 

@@ -7,12 +7,17 @@ from collections.abc import Iterable, Mapping
 from enum import IntEnum
 from typing import Any, Final, NamedTuple
 
+from oms.accounts.limits import AccountType
 from oms.settlement_dates import SATURDAY_AND_SUNDAY, Calendar
 from posttrade.clearing.ledger import Balance, Ledger, TransferRow
-from posttrade.clearing.rows import Layout, Table, TableChanges
+from posttrade.clearing.rows import Key, Layout, Table, TableChanges
 
-VERSION: Final = 1
+VERSION: Final = 2
 """Of the rows and of the rules that have made them."""
+WITHOUT_CLAIMS: Final = 1
+"""The version that pays creditors whatever their debtors have. A ledger keeps it until the first
+statement of balances under rules 6, so that the events of a release give the same rows."""
+_MARGIN: Final = int(AccountType.MARGIN)
 DEFAULT_CYCLE: Final = 1
 DEFAULT_PENALTY_PPM: Final = 100
 """One basis point a day."""
@@ -53,6 +58,19 @@ class Member(NamedTuple):
     is_opened: bool = False
     credit: int = 0
     is_market_maker: bool = False
+
+
+class Called(NamedTuple):
+    """A margin account whose equity is below its margin."""
+
+    account: str
+
+
+class Debtor(NamedTuple):
+    """An account has owed more than it can pay without a break since the run of this date."""
+
+    account: str
+    since: int
 
 
 class Price(NamedTuple):
@@ -269,6 +287,8 @@ LAYOUTS: Final = {
     "runs": Layout(Run, 1),
     "stated": Layout(Stated, 1),
     "differences": Layout(Difference, 2),
+    "called": Layout(Called, 1),
+    "debtors": Layout(Debtor, 1),
 }
 """The tables of the state, besides the balances."""
 RECORDS: Final = {
@@ -306,12 +326,14 @@ class State:
             return self._tables[name]
 
         saved = [tuple(row) for row in given.get("progress", ())]
-        if saved and saved[0][0] != VERSION:
+        if saved and not WITHOUT_CLAIMS <= saved[0][0] <= VERSION:
             raise ValueError(
                 f"the rows of clearing have version {saved[0][0]}, and this program reads version "
                 f"{VERSION}: update the program, or compute the ledger again from the events"
             )
-        progress = Progress(*saved[0]) if saved else Progress(VERSION, 0, 0, 0, False, 1, 0, 0)
+        progress = Progress(*(saved[0] if saved else (WITHOUT_CLAIMS, 0, 0, 0, False, 1, 0, 0)))
+        self.keeps_claims = progress.version > WITHOUT_CLAIMS
+        self._saved_version = progress.version
         self.ledger = Ledger(map(Balance._make, given.get("balances", ())))
         self.ledger.begin(progress.event_seq, progress.time_ns)
         self.ledger.count = progress.transfers
@@ -340,6 +362,8 @@ class State:
         self.runs: Table[Run] = table("runs")
         self.stated: Table[Stated] = table("stated")
         self.differences: Table[Difference] = table("differences")
+        self.called: Table[Called] = table("called")
+        self.debtors: Table[Debtor] = table("debtors")
         self.differing: dict[str, list[str]] = {}
         """The assets of `differences` by account."""
         for each in self.differences:
@@ -357,6 +381,11 @@ class State:
 
     def member(self, account: str) -> Member:
         return self.members.get(account) or Member(account)
+
+    def may_borrow(self, account: str) -> bool:
+        """Whether the account borrows the cash and the shares that it lacks: its margin covers
+        them."""
+        return self.member(account).account_type == _MARGIN and self.called.get(account) is None
 
     def price(self, symbol: str) -> int:
         """The last close, adjusted for corporate actions; 0 for an unknown instrument."""
@@ -383,7 +412,10 @@ class State:
         tables = {name: table.take_changes() for name, table in self._tables.items()}
         position = self.ledger.event_seq, self.ledger.time_ns, self.ledger.count
         facts = self.is_started, self.day, self.last_match, self.last_run
-        tables["progress"] = TableChanges([(VERSION, *position, *facts)], [])
+        version = VERSION if self.keeps_claims else WITHOUT_CLAIMS
+        outdated: list[Key] = [(self._saved_version,)] if version != self._saved_version else []
+        self._saved_version = version
+        tables["progress"] = TableChanges([(version, *position, *facts)], outdated)
         old, new = self._saved_side, self.first_side
         is_gone = old is not None and (new is None or new.match_number != old.match_number)
         tables["sides"] = TableChanges([new] if new else [], [old[:1]] if old and is_gone else [])

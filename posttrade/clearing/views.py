@@ -61,7 +61,7 @@ def settled_balances(state: State) -> dict[tuple[str, str], int]:
 
 def unsettled_balances(state: State) -> dict[tuple[str, str], int]:
     """The difference between the balances as traded and `settled_balances`."""
-    kinds = Kind.DUE, Kind.OPEN, Kind.LOAN, Kind.CONVERSION
+    kinds = Kind.DUE, Kind.OPEN, Kind.LOAN, Kind.CONVERSION, Kind.CLAIM, Kind.COLLATERAL
     sums: Counter[tuple[str, str]] = Counter()
     for book in state.ledger.books(*kinds, Kind.DIVIDEND_CLAIM, Kind.DIVIDEND_OF_RECORD):
         for name, amount in book.balances.items():
@@ -87,7 +87,7 @@ def broken_invariants(state: State) -> list[str]:
         totals[asset] += (total := sum(amounts))
         if kind in _BALANCED and total:
             found.append(f"{name} sums to {asset_text(asset, total)}, not to 0")
-        if kind == Kind.HELD and asset and min(amounts) < 0:
+        if (kind == Kind.COLLATERAL or (kind == Kind.HELD and asset)) and min(amounts) < 0:
             found.append(f"{name} has a balance of {min(amounts)}")
         if kind == Kind.BORROWED and max(amounts) > 0:
             found.append(f"{name} has a balance of {max(amounts)}")

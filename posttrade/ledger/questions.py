@@ -127,7 +127,7 @@ def fails(
 ) -> Iterator[dict[str, Any]]:
     """The fields of fails.OpenFail, and the `age` in settlement days at the last run. The oldest
     come first."""
-    state = reading.read_state(database, [Kind.OPEN, Kind.HELD], condition=_WITH_FAILS)
+    state = reading.read_state(database, [Kind.OPEN, Kind.HELD, Kind.CLAIM], condition=_WITH_FAILS)
     _check_names(state, account, symbol)
     chosen = (each for each in open_fails(state) if account in ("", each.account))
     found = [each for each in chosen if symbol in ("", each.symbol)]
@@ -195,7 +195,7 @@ def objection(
     """inputs.objection_to for the input with this class name and these fields."""
     given = inputs.input_of(name, fields)
     has_books = isinstance(given, inputs.BuyIn | inputs.Lend | inputs.CollectPenalty)
-    kinds = [Kind.HELD, Kind.DUE, Kind.OPEN, Kind.PENALTY] if has_books else []
+    kinds = [Kind.HELD, Kind.DUE, Kind.OPEN, Kind.PENALTY, Kind.CLAIM] if has_books else []
     account = fields.get("account") or fields.get("lender", "")
     yield inputs.objection_to(reading.read_state(database, kinds, account), given, force)
 

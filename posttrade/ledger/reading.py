@@ -70,7 +70,9 @@ def last_removed_day(database: Database) -> int:
 
 def state_rows(database: Database) -> dict[str, list[Any]]:
     """The tables of the state, without the balances."""
-    return {name: list(rows_of(database, name)) for name in LAYOUTS}
+    absent = [table for table in schema.ADDED if not database.has_table(table.name)]
+    names = (name for name, table in schema.OF_STATE.items() if table not in absent)
+    return {name: list(rows_of(database, name)) for name in names}
 
 
 def read_state(

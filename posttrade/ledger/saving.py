@@ -30,9 +30,13 @@ def prepare(database: Database) -> None:
         for statement in schema.creation(database.dialect):
             database.execute(statement)
         save_position(database, LedgerPosition())
-    elif not database.has_table(schema.REMOVED.name):
-        for statement in create_table(schema.REMOVED, database.dialect):
+        return
+    missing = [table for table in schema.ADDED if not database.has_table(table.name)]
+    for table in missing:
+        for statement in create_table(table, database.dialect):
             database.execute(statement)
+    for statement in schema.renewal(database.dialect) if missing else ():
+        database.execute(statement)
 
 
 def save_position(database: Database, position: LedgerPosition) -> None:
@@ -152,7 +156,7 @@ def cut_back(database: Database, latest: int) -> int:
     )
     for table in (schema.PAGES, schema.CHECKPOINTS, *schema.OF_HISTORY.values()):
         database.execute(f"DELETE FROM {table.name} WHERE event_seq > ?", (kept,))
-    replaced = {schema.OF_STATE[name]: rows for name, rows in tables.items()}
+    replaced = {table: tables.get(name, []) for name, table in schema.OF_STATE.items()}
     for table, rows in (replaced | {schema.BALANCES: balances}).items():
         database.execute(f"DELETE FROM {table.name}")
         database.insert(table, rows)

@@ -79,7 +79,7 @@ PAGES: Final = _table("pages", Page, 1, "day", "event_seq")
 TRANSFERS: Final = _table("journal", Transfer, "page account event_seq number", before="page")
 BALANCES: Final = _table("saved_balances", Balance, 5)
 REMOVED: Final = _table("removed_sums", Balance, 5)
-"""The sums of the transfers that the retention has removed. An earlier release lacks the table."""
+"""The sums of the transfers that the retention has removed."""
 CHECKPOINTS: Final = _table("checkpoints", Checkpoint, 1)
 OF_STATE: Final = {name: _table(name, *layout) for name, layout in LAYOUTS.items()}
 OF_HISTORY: Final = {
@@ -90,6 +90,8 @@ TABLES: Final = (
     *OF_STATE.values(),
     *OF_HISTORY.values(),
 )
+ADDED: Final = REMOVED, OF_STATE["called"], OF_STATE["debtors"]
+"""The tables that the ledger of an earlier release lacks."""
 
 KIND_NAMES: Final = {int(kind): kind.name.lower() for kind in Kind}
 CODE_NAMES: Final = {int(code): code.name.lower() for code in Code if code is not Code.BOOKING} | {
@@ -152,6 +154,15 @@ def creation(dialect: Dialect) -> Iterator[str]:
         yield from create_table(table, dialect)
     for name, query in _views(dialect).items():
         yield f"CREATE VIEW {name} AS {query}"
+
+
+def renewal(dialect: Dialect) -> Iterator[str]:
+    """The statements that teach the views of an earlier release the names of this one."""
+    for name, query in _views(dialect).items():
+        if dialect is Dialect.POSTGRES:
+            yield f"CREATE OR REPLACE VIEW {name} AS {query}"
+        else:
+            yield from (f"DROP VIEW IF EXISTS {name}", f"CREATE VIEW {name} AS {query}")
 
 
 def removal(dialect: Dialect) -> Iterator[str]:

@@ -38,6 +38,8 @@ _UNSETTLED: Final[dict[int, str]] = {
     Kind.CONVERSION: "corporate_action",
     Kind.DIVIDEND_CLAIM: "dividend",
     Kind.DIVIDEND_OF_RECORD: "dividend",
+    Kind.CLAIM: "claim",
+    Kind.COLLATERAL: "collateral",
 }
 _OF_SETTLED_CASH: Final = [code for code in CODE_NAMES if code not in (Code.TRADE, Code.NETTING)]
 _REASONS: Final[dict[int, str]] = {

@@ -157,7 +157,7 @@ def test_closing_balances_come_in_parts_with_the_date_of_the_schedule(books, mon
         (17_000_0000, 1, (("AAPL", 10, 1_000_0000, 100_0000),)),
         (17_000_0000, 0, (("MSFT", 20, 2_000_0000, 100_0000),)),
     ]
-    assert events[-1] == (EventKind.STATEMENT_ENDED, "", Occasion.CLOSING, 20300131, 2, 5)
+    assert events[-1] == (EventKind.STATEMENT_ENDED, "", Occasion.CLOSING, 20300131, 2, 5, True, ())
     assert UNEXPLAINED not in {line.reason for line in books.lines("A")}
 
 

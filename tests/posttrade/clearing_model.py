@@ -4,6 +4,7 @@ shares no code with the package."""
 from __future__ import annotations
 
 from collections import Counter, defaultdict
+from copy import copy, deepcopy
 from datetime import datetime, timedelta
 from fractions import Fraction
 from math import floor
@@ -61,7 +62,10 @@ class Model:
         )
         self.due = defaultdict(lambda: defaultdict(Counter))  # by day and traded instrument
         self.penalties, self.fees, self.outside = Counter(), 0, Counter()
-        self.dividends = []
+        self.dividends, self.called = [], set()
+        # These have a Counter of accounts for each instrument, and for "" that of no instrument.
+        self.owed, self.collateral, self.waiting = (defaultdict(Counter) for _ in range(3))
+        self.debtors, self.last_run = {}, 0
         self.day, self.dates, self.prices = 1, {}, {}
         self.trades = {}  # day, and the shares that the trade has become
         self.actions_after = {}  # by trade
@@ -82,6 +86,17 @@ class Model:
     def on_AccountsDefined(self, event) -> None:
         for name, _, kind, *_ in event.accounts:
             (self.on_margin.add if kind == 2 else self.on_margin.discard)(name)
+
+    def on_AccountCalled(self, event) -> None:
+        if event.reason != 1:
+            self.on_CallEnded(event)
+        elif not event.owner:
+            self.called.add(event.account)
+
+    def on_CallEnded(self, event) -> None:
+        if not event.owner:
+            self.called.discard(event.account)
+            self.let_pay(event.account)
 
     def on_InstrumentAdded(self, event) -> None:
         self.prices.setdefault(event.symbol, event.reference_price)
@@ -125,6 +140,11 @@ class Model:
                     self.settled[symbol][account] -= moved
 
     def on_AccountBooked(self, event) -> None:
+        self.book(event)
+        if event.reason in (2, 3, 6, 7, 22):  # a payment
+            self.let_pay(event.account)
+
+    def book(self, event) -> None:
         if event.reason in (19, 20, 21):  # of a buy-in, a penalty or an allocation
             return
         dividend = self.paying.get(event.symbol) if event.reason == 9 else None
@@ -132,7 +152,10 @@ class Model:
             wanted = event.symbol, int(event.note[-10:].replace("-", ""))
             unpaid = {(d["terms"].symbol, d["terms"].payment_date): d for d in self.dividends}
             dividend = unpaid[wanted]
-        (dividend["all"] if dividend else self.settled[MONEY])[event.account] += event.amount
+        cash = self.waiting[event.symbol] if event.reason in (14, 18) else self.settled[MONEY]
+        (dividend["all"] if dividend else cash)[event.account] += event.amount
+        if event.reason in (9, 10, 11, 12, 16):
+            cash[event.account] += self.waiting[""].pop(event.account, 0)
         self.settled[event.symbol][event.account] += event.quantity
         self.outside[MONEY] -= event.amount
         self.outside[event.symbol] -= event.quantity
@@ -173,6 +196,9 @@ class Model:
         signs = {each: Counter(self.open[each]) for each in ratios}
         for sums in (self.open, self.loans, *self.due.values()):
             old = sums.pop(symbol, Counter())
+            if symbol not in self.paying and any(old.values()):
+                is_due = sums is not self.open and sums is not self.loans
+                self.add_cash(event, old, sums[MONEY] if is_due else self.open_money[symbol])
             self.settled[symbol].update(old)
             for each, ratio in ratios.items():
                 new = whole_shares({name: quantity * ratio for name, quantity in old.items()})
@@ -189,7 +215,21 @@ class Model:
             if not self.open[symbol][name]:
                 self.forget(symbol, name)
         if event.action == MERGER:
-            self.open_money[into].update(self.open_money.pop(symbol, {}))
+            for sums in (self.open_money, self.owed, self.collateral):
+                sums[into].update(sums.pop(symbol, {}))
+
+    def add_cash(self, event, shares: dict, money: Counter) -> None:
+        if event.action == RIGHTS:
+            return
+        ratio = Fraction(event.new_shares, event.old_shares)
+        price = self.prices[event.into] if event.into else event.price_after
+        new = whole_shares({name: quantity * ratio for name, quantity in shares.items()})
+        for exact in (
+            {name: Fraction(quantity * event.cash, 10_000) for name, quantity in shares.items()},
+            {name: (quantity * ratio - new[name]) * price for name, quantity in shares.items()},
+        ):
+            money.update(whole_shares(exact))
+            self.waiting[""].subtract(whole_shares(exact))
 
     def reprice(self, event, ratios) -> None:
         stays = event.symbol in ratios
@@ -214,7 +254,9 @@ class Model:
         self.rates[given.symbol] = given.ppm
 
     def on_SetCredit(self, given) -> None:
-        self.credit[given.account] = given.amount
+        if self.credit[given.account] != given.amount:
+            self.credit[given.account] = given.amount
+            self.let_pay(given.account)
 
     def on_AnnounceDividend(self, given) -> None:
         self.announced[given.symbol] = given
@@ -223,12 +265,16 @@ class Model:
         moved = {given.lender: given.quantity, given.borrower: -given.quantity}
         self.loans[given.symbol].update(moved)
         self.settled[given.symbol].subtract(moved)
+        self.secure(given.symbol)
 
-    def on_CollectPenalty(self, given) -> None:
+    def on_PenaltyCollected(self, given) -> None:
         self.penalties[given.account] -= given.amount
-        self.settled[MONEY][given.account] += given.amount
+        self.owed[""][given.account] += given.amount
+        self.pay_claims("")
+        if self.owed[""][given.account] < 0:
+            self.find_debtors([given.account])
 
-    def on_BuyIn(self, given) -> None:
+    def on_SharesBoughtIn(self, given) -> None:
         name, symbol = given.account, given.symbol
         for asset, amount in ((symbol, given.quantity), (MONEY, -given.quantity * given.price)):
             self.settled[asset][name] += amount
@@ -237,12 +283,18 @@ class Model:
             self.bought_in.add((symbol, name))
             self.mark(symbol)
             self.deliver(symbol, [name])
+        self.find_debtors()
 
     def on_Settle(self, given) -> None:
-        date = given.date
+        date = self.last_run = given.date
+        for symbol in list(self.waiting):
+            (self.owed[symbol] if symbol else self.settled[MONEY]).update(self.waiting.pop(symbol))
         self.record(lambda terms: terms.record_date < date)
         for dividend in [each for each in self.dividends if each["terms"].payment_date <= date]:
-            self.settled[MONEY].update(dividend["all"])
+            self.settled[MONEY].update(dividend["of record"])
+            self.owed[dividend["terms"].symbol].update(dividend["all"])
+            self.owed[dividend["terms"].symbol].subtract(dividend["of record"])
+            self.pay_claims(dividend["terms"].symbol)
             self.dividends = [each for each in self.dividends if each is not dividend]
             self.paying = {key: each for key, each in self.paying.items() if each is not dividend}
         for day, traded in sorted(self.due):
@@ -255,15 +307,96 @@ class Model:
                         self.open[symbol][name] += quantity
                         if before * (before + quantity) <= 0:
                             self.forget(symbol, name)
-        symbols = sorted({*self.open, *self.open_money} & set(self.prices))
+        symbols = sorted(self.prices)
         for symbol in symbols:
+            self.recall(symbol)
             self.mark(symbol)
         for _ in range(20):
-            if not sum(self.deliver(symbol, list(self.open[symbol])) for symbol in symbols):
+            before = self.balances()
+            for symbol in symbols:
+                self.deliver(symbol, list(self.open[symbol]))
+            if self.balances() == before:
                 break
         for symbol in symbols:
             self.charge(symbol, date)
         self.record(lambda terms: terms.record_date <= date)
+        self.pay_claims("")
+        self.find_debtors()
+
+    # ---- claims, loans and debts ----
+
+    def borrows(self, name: str) -> bool:
+        return name in self.on_margin - self.called
+
+    def pay_claims(self, symbol: str) -> None:
+        owed, cash = self.owed[symbol], self.settled[MONEY]
+        for name, amount in owed.items():
+            means = -amount if self.borrows(name) else cash[name] + self.credit[name]
+            paid = max(min(-amount, means), 0)
+            owed[name], cash[name] = amount + paid, cash[name] - paid
+        unpaid = (-owed).total()
+        if not symbol:
+            unpaid += max(-self.penalties.total(), 0)
+        for name, amount in owed.items():
+            paid = max(amount - unpaid, 0)
+            owed[name], cash[name] = amount - paid, cash[name] + paid
+
+    def to_secure(self, symbol: str, name: str) -> int:
+        back = self.settled[symbol][name] - min(self.settled[symbol][name], 0)
+        gone = -self.loans[symbol][name] - back - max(self.open[symbol][name], 0)
+        needed = 0 if self.borrows(name) else max(gone, 0) * self.prices[symbol]
+        return needed - self.collateral[symbol][name]
+
+    def secure(self, symbol: str) -> None:
+        for name in {*self.loans[symbol], *self.collateral[symbol]}:
+            amount = min(self.to_secure(symbol, name), max(self.settled[MONEY][name], 0))
+            self.collateral[symbol][name] += amount
+            self.settled[MONEY][name] -= amount
+
+    def recall(self, symbol: str) -> None:
+        loans, shares = self.loans[symbol], self.open[symbol]
+        before = Counter(shares)
+        for lender in sorted(+loans):
+            for borrower in sorted(-loans):
+                lacking = -shares[lender] - self.able(symbol, lender) if shares[lender] < 0 else 0
+                quantity = min(lacking, loans[lender], -loans[borrower])
+                loans.update({lender: -quantity, borrower: quantity})
+                shares.update({lender: quantity, borrower: -quantity})
+        for name in shares:
+            if shares[name] * before[name] <= 0:
+                self.forget(symbol, name)
+
+    def debt(self, name: str, expected: int = 0) -> int:
+        means = self.settled[MONEY][name] + self.credit[name]
+        means = max(means, 0 if name in self.on_margin else min(means + expected, 0))
+        means += min(self.owed[""][name], 0)
+        for symbol, price in self.prices.items():
+            lacking = max(-self.open[symbol][name] - max(self.settled[symbol][name], 0), 0)
+            value = self.open_money[symbol][name] - lacking * price - self.to_secure(symbol, name)
+            claim = self.owed[symbol][name]
+            means += value + (claim if claim < 0 else min(claim, max(-value, 0)))
+        return 0 if self.borrows(name) else max(-means, 0)
+
+    def find_debtors(self, names=None) -> None:
+        for name in list(names or self.settled[MONEY]) if self.last_run else ():
+            expected = sum(due[MONEY][name] for due in self.due.values())
+            if self.debt(name, max(expected, 0)):
+                self.debtors.setdefault(name, self.last_run)
+            elif not self.debt(name):
+                self.debtors.pop(name, None)
+
+    def let_pay(self, name: str) -> None:
+        if name not in self.debtors:
+            return
+        for symbol in sorted(each for each in self.loans if self.loans[each][name] < 0):
+            self.secure(symbol)
+        for symbol in sorted(each for each in self.owed if self.owed[each][name] < 0):
+            self.pay_claims(symbol)
+        self.find_debtors([name])
+
+    def debts(self) -> dict:
+        found = {name: (self.debt(name), since) for name, since in self.debtors.items()}
+        return {name: each for name, each in found.items() if each[0]}
 
     # ---- the parts of a run ----
 
@@ -282,17 +415,35 @@ class Model:
 
     def mark(self, symbol: str) -> None:
         marked = {name: -each * self.prices[symbol] for name, each in self.open[symbol].items()}
-        self.settled[MONEY].update(self.open_money[symbol])
-        self.settled[MONEY].subtract(marked)
+        self.secure(symbol)
+        self.owed[symbol].update(self.open_money[symbol])
+        self.owed[symbol].subtract(marked)
         self.open_money[symbol] = Counter(marked)
+        self.pay_claims(symbol)
 
-    def able(self, symbol: str, name: str) -> int:
+    def able(self, symbol: str, name: str, claim: int = 0) -> int:
         quantity = self.open[symbol][name]
-        means = (self.settled[MONEY][name] + self.credit[name]) // self.prices[symbol]
+        means = (self.settled[MONEY][name] + self.credit[name] + claim) // self.prices[symbol]
         most = means if quantity > 0 else self.settled[symbol][name]
-        return abs(quantity) if name in self.on_margin else max(min(abs(quantity), most), 0)
+        return abs(quantity) if self.borrows(name) else max(min(abs(quantity), most), 0)
 
-    def deliver(self, symbol: str, sellers: list) -> int:
+    def deliver(self, symbol: str, sellers: list) -> None:
+        """Try it on a copy in which all claims are paid, and see whether the debtors bear it."""
+        self.pay_claims(symbol)
+        if debtors := -self.owed[symbol]:
+            trial = copy(self)
+            for table in ("settled", "open", "open_money", "since", "charged", "bought_in"):
+                setattr(trial, table, deepcopy(getattr(self, table)))
+            trial.settled[MONEY].update(self.owed[symbol])
+            trial.match(symbol, sellers)
+            before, after = self.settled[MONEY], trial.settled[MONEY]
+            if all(after[name] >= min(before[name], -self.credit[name]) for name in debtors):
+                before.update(self.owed.pop(symbol))
+        self.match(symbol, sellers)
+        self.secure(symbol)
+        self.pay_claims(symbol)
+
+    def match(self, symbol: str, sellers: list) -> None:
         """Match the first seller with the first buyer, until one of the queues is empty."""
         quantities = self.open[symbol]
 
@@ -305,9 +456,8 @@ class Model:
 
         sellers = queue(name for name in sellers if quantities[name] < 0)
         buyers = queue(name for name in quantities if quantities[name] > 0)
-        total = 0
         while sellers and buyers:
-            total += (quantity := min(self.able(symbol, each[0]) for each in (sellers, buyers)))
+            quantity = min(self.able(symbol, each[0]) for each in (sellers, buyers))
             for names, shares in ((sellers, -quantity), (buyers, quantity)):
                 name, value = names[0], shares * self.prices[symbol]
                 quantities[name] -= shares
@@ -318,7 +468,6 @@ class Model:
                     self.forget(symbol, name)
                 if not self.able(symbol, name):
                     names.pop(0)
-        return total
 
     def charge(self, symbol: str, date: int) -> None:
         rate = Fraction(self.rates.get(symbol, self.rates[""]), 10**6)
@@ -330,7 +479,7 @@ class Model:
                 last, days = self.charged.get((symbol, name)), 0
                 while last is not None and last < date:
                     days += self.settles_on(last := next_day(last))
-                lacking = abs(failing[name]) - self.able(symbol, name)
+                lacking = abs(failing[name]) - self.able(symbol, name, self.owed[symbol][name])
                 penalty = floor(lacking * self.prices[symbol] * rate) * (days if last else 1)
                 self.charged[symbol, name] = date
                 self.penalties[name] -= penalty
@@ -358,6 +507,9 @@ class Model:
         for (day, symbol), due in self.due.items():
             for asset, amounts in due.items():
                 add(("due", asset, symbol, day), amounts)
+        for book in ("owed", "collateral", "waiting"):
+            for symbol, amounts in getattr(self, book).items():
+                add((book, MONEY, symbol, 0), amounts)
         add(("penalty", MONEY, "", 0), self.penalties)
         for each in self.dividends:
             symbol, of_record = each["terms"].symbol, each["of record"] or {}

@@ -14,7 +14,7 @@ from oms.accounts.entitlements import ActionKind
 from oms.commands import CommandKind
 from oms.events import Liquidity, TradingState
 from oms.settlement_dates import as_date, plus_days
-from posttrade.clearing import fails, inputs, views
+from posttrade.clearing import debts, fails, inputs, views
 from posttrade.clearing.ledger import Kind
 
 DAYS = 12
@@ -33,6 +33,8 @@ MODEL_BOOKS = {
     **dict.fromkeys((Kind.HELD, Kind.BORROWED, Kind.CONVERSION), "settled"),
     **dict.fromkeys((Kind.BANK, Kind.ISSUER), "outside"),
     **{kind: kind.name.lower() for kind in (Kind.DUE, Kind.OPEN, Kind.LOAN, Kind.PENALTY)},
+    Kind.CLAIM: "owed",
+    Kind.COLLATERAL: "collateral",
     Kind.FEES: "fees",
     Kind.DIVIDEND_CLAIM: "claim",
     Kind.DIVIDEND_OF_RECORD: "of record",
@@ -91,8 +93,13 @@ class Play:
         self.lab.check()
         ours: Counter = Counter()
         for kind, asset, symbol, serial, account, amount in self.lab.house.state.ledger.balances():
-            ours[MODEL_BOOKS[kind], asset, symbol, serial * (kind == Kind.DUE), account] += amount
+            name = "waiting" if kind == Kind.CONVERSION and not asset else MODEL_BOOKS[kind]
+            ours[name, asset, symbol, serial * (kind == Kind.DUE), account] += amount
         assert {key: amount for key, amount in ours.items() if amount} == self.model.balances()
+        found = debts.open_debts(self.lab.house.state)
+        if not any(book.asset for book in self.lab.house.state.ledger.books(Kind.CONVERSION)):
+            # The model counts as settled the fractions that a bust leaves until the next run.
+            assert {each.account: each[1:3] for each in found} == self.model.debts()
 
     def trade(self) -> None:
         symbol, quantity = self.symbol(), self.random.randint(1, 150)

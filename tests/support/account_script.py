@@ -328,7 +328,7 @@ ACCOUNT_DESCRIPTIONS = {
         + "".join(f", {quantity} {symbol}" for symbol, quantity, *_ in rows)
     ),
     EventKind.BALANCES_REPORTED: lambda owner, *_: f"{owner} is told its opening balances",
-    EventKind.STATEMENT_ENDED: lambda _, occasion, date, day, accounts: (
+    EventKind.STATEMENT_ENDED: lambda _, occasion, date, day, accounts, *__: (
         f"{Occasion(occasion).name} of {date}, day {day}: {accounts} accounts are stated"
     ),
     EventKind.ACCOUNTS_DEFINED: lambda _, rows: "; ".join(

@@ -1,0 +1,82 @@
+"""Money that accounts owe each other without a delivery. It becomes settled cash only as far as its
+debtors have paid.
+
+The claims of one instrument share a book, and so do those of penalties. Netting hides whose debtor
+has failed, so each creditor waits for as much as is unpaid in its book. A group of accounts can
+therefore never receive what one of them still owes.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Sequence
+from typing import Final
+
+from posttrade.clearing.ledger import CASH, Book, Code, Kind
+from posttrade.clearing.state import State
+
+OF_PENALTIES: Final = ""
+"""In place of a symbol."""
+
+
+def covers(state: State, cash: Book, account: str, amount: int) -> bool:
+    """Whether an account can bear a change of its settled `cash`."""
+    if amount >= 0 or cash.of(account) + amount >= 0:
+        return True
+    return state.may_borrow(account) or cash.of(account) + state.member(account).credit >= -amount
+
+
+def post(
+    state: State, code: int, source: Book, symbol: str, rows: Sequence[tuple[str, int]]
+) -> None:
+    """Move rows of (account, amount), which accounts pay each other, out of `source`."""
+    ledger = state.ledger
+    cash, claims = ledger.book(Kind.HELD, CASH), ledger.book(Kind.CLAIM, CASH, symbol)
+    is_covered = not state.keeps_claims or (
+        not claims.balances and all(covers(state, cash, *row) for row in rows)
+    )
+    ledger.move_all(int(code), source, cash if is_covered else claims, rows)
+    settle(state, symbol)
+
+
+def settle(state: State, symbol: str) -> None:
+    """Collect what the debtors of a book can pay, and pay its creditors."""
+    ledger = state.ledger
+    claims = ledger.book(Kind.CLAIM, CASH, symbol)
+    if not claims.balances:
+        return
+    cash, rows = ledger.book(Kind.HELD, CASH), claims.rows()
+    code = Code.PENALTY_COLLECTED if symbol == OF_PENALTIES else Code.CLAIM
+    unpaid = _uncollected(state) if symbol == OF_PENALTIES else 0
+    for account, amount in rows:
+        if amount < 0:
+            means = max(cash.of(account) + state.member(account).credit, 0)
+            paid = -amount if covers(state, cash, account, amount) else means
+            ledger.move(code, account, cash, claims, paid)
+            unpaid += -amount - paid
+    ledger.move_all(int(code), claims, cash, [(name, n - unpaid) for name, n in rows if n > unpaid])
+
+
+def _uncollected(state: State) -> int:
+    """The penalties that were collected for their creditors, and not yet from their debtors."""
+    accrued = state.ledger.book(Kind.PENALTY, CASH).balances.values()
+    return max(min(-sum(accrued), -sum(amount for amount in accrued if amount < 0)), 0)
+
+
+def collect_penalty(state: State, account: str, amount: int) -> None:
+    ledger = state.ledger
+    target = ledger.book(Kind.CLAIM if state.keeps_claims else Kind.HELD, CASH)
+    ledger.move(Code.PENALTY_COLLECTED, account, ledger.book(Kind.PENALTY, CASH), target, amount)
+    settle(state, OF_PENALTIES)
+
+
+def waiting(state: State, symbol: str) -> Book:
+    """The book for a booking whose other side is a later one. The next run makes claims of both."""
+    return state.ledger.book(Kind.CONVERSION, CASH, symbol)
+
+
+def admit_waiting(state: State) -> None:
+    ledger = state.ledger
+    for book in ledger.books(Kind.CONVERSION):
+        if book.asset == CASH and book.symbol:
+            claims = ledger.book(Kind.CLAIM, CASH, book.symbol)
+            ledger.move_all(int(Code.CONVERSION), book, claims, book.rows())
