@@ -172,6 +172,8 @@ class Leadership:
         commands = commands or self.service.due_commands(now_ns)
         if commands and not self.sequencer.is_full:
             self.submit_own(*commands)
+        elif self.service.urgent_command(now_ns) is not None:
+            self._propose_next()
 
     def _propose_turn(self) -> None:
         self._propose_scheduled = False
@@ -183,6 +185,9 @@ class Leadership:
         if self.raft.has_stopped or (self._stop is not None and self._propose_stop(self._stop)):
             return
         now_ns, head = self.raft.clock.now_ns(), None
+        if (urgent := self.service.urgent_command(now_ns)) is not None:
+            self._propose_urgent(urgent, now_ns)
+            return
         has_others = self.sequencer.pending_bytes > 0
         if self.service.has_timer() and not self.is_renumbering:
             is_behind = self.raft.applied_index < self.raft.journal.last_index
@@ -199,6 +204,20 @@ class Leadership:
         self.raft.propose(payload)
         if self.sequencer.has_room_again:
             self.clients.resume_reading()
+
+    def _propose_urgent(self, command: Command, now_ns: int) -> None:
+        """The command follows from the state, so the leader applies all entries first. Only the
+        jump of the numbers after a restore goes ahead of it."""
+        if self.raft.applied_index < self.raft.journal.last_index:
+            self._runtime.call_soon(self._propose_next)
+            return
+        self.sequencer.rules_version = self._upgrades.proposed(self.raft.term)
+        self._in_flight, self._proposed_s = True, system.monotonic()
+        if self.is_renumbering:
+            self.raft.propose(self.sequencer.take_own(now_ns))
+        else:
+            frame = ClientFrame("", 0, 0, pack_commands([command]))
+            self.raft.propose(self.sequencer.batch_of(frame, now_ns))
 
     # --- the end of an epoch ---
 
@@ -270,7 +289,9 @@ class Leadership:
         self.sequencer.measured(self.replica.last_costs, cpu_ns - begun_cpu_ns)
         self.recent_cpu.append((batch.time_ns, cpu_ns))
         # Behind what clients have sent meanwhile.
-        if (more := self.service.continuation()) is not None and not self.sequencer.is_full:
+        if self.service.urgent_command(batch.time_ns) is not None:
+            self._runtime.call_soon(self._propose_next)
+        elif (more := self.service.continuation()) is not None and not self.sequencer.is_full:
             self.submit_own(more)
         self._timer.arm()
         self.timings["egress"].add(system.monotonic() - applied_s)
@@ -294,7 +315,8 @@ class Leadership:
             if name not in self.replica.grants:
                 self.submit_own((GRANT, name, *grant))
         if service.is_new() and self.settings.first_commands:
-            self.submit_own(*self.settings.first_commands)
+            now_ns = self.raft.clock.now_ns()
+            self.submit_own(*service.first_commands(self.settings.first_commands, now_ns))
         if (more := service.continuation()) is not None:
             self.submit_own(more)
         self._ticks.start()

@@ -381,6 +381,7 @@ class Node:
             "first_event_seq": self.events.first_event_seq,
             **observer_facts(core),
             "short_disks": list(core.service.short_disks()),
+            **core.service.status(),
             "clients": self._port.clients,
             "batches": core.sequencer.batches,
             "clock_error_ms": clock.error_ms,

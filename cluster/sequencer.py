@@ -170,6 +170,16 @@ class Sequencer:
         self.batches += 1
         return encode_batch(now_ns, [head, *frames] if head else frames, self.rules_version)
 
+    def take_own(self, now_ns: int) -> bytes:
+        """Return the payload of an entry with only the first waiting frame of the leader."""
+        leader = self._waiting[_LEADER]
+        waiting = leader.frames.popleft()
+        if not leader.frames:
+            del self._waiting[_LEADER]
+        frame, size = waiting.take(waiting.count)
+        self.pending_bytes -= size
+        return self.batch_of(frame, now_ns)
+
     def batch_of(self, frame: ClientFrame, now_ns: int) -> bytes:
         """Return the payload of an entry with only this frame, which overtakes the queue."""
         self.is_quick = False

@@ -212,6 +212,10 @@ class Service(ABC):
         """Return (name, help, type, value) of the service's own metrics."""
         return ()
 
+    def status(self) -> Mapping[str, Any]:
+        """Return a few plain values for the status of the node."""
+        return {}
+
     def follow_rules(self, version: int) -> None:
         """Apply the following commands by the rules of this supported version."""
         assert version == self.rules_version, f"rules {version} require an override of follow_rules"
@@ -249,6 +253,16 @@ class Service(ABC):
     def is_new(self) -> bool:
         """Whether the first commands of a new cluster are still missing (NodeSettings)."""
         return False
+
+    def first_commands(self, configured: Sequence[Command], now_ns: int) -> Sequence[Command]:
+        """Return the first commands of a cluster that starts now, given those of NodeSettings."""
+        return configured
+
+    def urgent_command(self, now_ns: int) -> Command | None:
+        """Return a command that must precede all others from this time on. It gets an entry of its
+        own, and the queue waits until the service returns None. Asked per entry, also while the
+        previous entry is not applied; so a command may not make it due for an earlier time."""
+        return None
 
     def due_commands(self, now_ns: int) -> Sequence[Command]:
         """Return the commands that are due. They may be lost with a leader, or be applied twice."""

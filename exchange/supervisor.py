@@ -12,11 +12,11 @@ import sys
 import time
 from typing import Any
 
-from cluster.admin import Unreachable
+from cluster.admin import Unreachable, ask_follower
 from cluster.build import run_module
 from cluster.server.tls import is_node_name
 from cluster.sites import losses
-from exchange.config.differences import DIFFERS, differences
+from exchange.config.differences import DIFFERS, differences, zone_warning
 from exchange.config.file import Config, is_loopback, with_learned
 from exchange.config.process_table import NODE, PROCESSES, Process
 from exchange.config.settings import client_tls, has_https, node_addresses
@@ -28,6 +28,7 @@ from exchange.roll import control
 from exchange.traders_status import NAME as TRADERS
 from exchange.tuning import environment_of
 from gateway.control import Refused
+from oms.calendar import TradeDateFacts, ZoneChange
 
 _LOST_EVENTS_S = 30.0
 _PROGRESS_S = 10.0
@@ -344,6 +345,10 @@ class Supervisor:
             held = await configuration(addresses, tls=tls)
             for sentence in [] if held is None else differences(self._config, held):
                 print(f"{DIFFERS}: {sentence}", file=sys.stderr, flush=True)
+            changes = TradeDateFacts(*await ask_follower(addresses, "calendar", tls=tls)).changes
+            zone = ZoneChange(*changes[-1]).zone if changes else ""
+            if held is not None and (sentence := zone_warning(self._config, zone)):
+                print(f"warning: {sentence}", file=sys.stderr, flush=True)
 
     def _announce(self, leader: int, not_ready: list[str], seconds: float) -> None:
         addresses = self._config.addresses

@@ -30,7 +30,7 @@ from oms.state.work import JobKind
 from oms.trading.cancels import continue_cancels
 from oms.trading.delays import delayed_with
 from oms.trading.kill_switch import watch_limits
-from oms.trading.work import continue_jobs, finish_instrument, room_left, spend
+from oms.trading.work import continue_jobs, finish_instrument, room_left, spend, take_turn
 
 _EVENT_UNITS: Final = 3
 """The cost of each event of a large command, whether the compiled core or Python has made it."""
@@ -295,6 +295,8 @@ class Dispatcher:
     def _continue_work(self, state: ExchangeState, command: Command) -> list[Event]:
         """The mass cancels, the jobs and the commands that wait each take their share."""
         (_,) = command
+        if state.work.has(JobKind.CHANGE_DATE):  # other work could trade on the old date
+            return take_turn(state, JobKind.CHANGE_DATE, "", work.UNITS_TOGETHER)
         events = continue_cancels(state, is_owed=True)
         if state.rules.drains_lines:
             state.waiting.owed = work.UNITS_TOGETHER

@@ -22,6 +22,7 @@ from oms.handlers import (
     audit,
     disks,
     market,
+    midnight,
     sessions,
 )
 from oms.members import MEMBER_COMMANDS
@@ -46,6 +47,7 @@ _AT_ONCE, _AHEAD, _AFTER_WAITING = range(3)
 HANDLERS: Final[dict[int, Handler]] = {
     CommandKind.LOAD_REFERENCE_DATA: market.load_reference_data,
     CommandKind.SCHEDULE_TRADING_DAY: market.schedule_trading_day,
+    CommandKind.START_TRADE_DATE: midnight.start_trade_date,
     CommandKind.CLOCK_TICK: market.clock_tick,
     CommandKind.REOPEN_MARKET: market.reopen_market,
     CommandKind.STATE_OPENING: state_opening,

@@ -26,6 +26,7 @@ _OF_THE_LEADER: Final = (
     CommandKind.CONTINUE_WORK,
     CommandKind.RELEASE_ORDERS,
     CommandKind.SCHEDULE_TRADING_DAY,
+    CommandKind.START_TRADE_DATE,
     CommandKind.STATE_OPENING,
 )
 _OF_THE_CLUSTER: Final = (CommandKind.GRANT_ROLE,)

@@ -9,7 +9,7 @@ from typing import Any, Final
 
 import click
 
-from cluster import admin
+from cluster import admin, system
 from exchange.commands.nodes import act_or_fail, ask, on_nodes
 from exchange.commands.options import (
     Failed,
@@ -52,8 +52,10 @@ from oms.events import (
 )
 from oms.operators.market import state_change
 from oms.price import format_price
+from oms.settlement_dates import date_text
 
 _SECOND_NS: Final = 1_000_000_000
+_POLL_S: Final = 0.05
 _CANCEL_TIMEOUT_S: Final = 60.0
 """Long enough to cancel hundreds of thousands of orders."""
 
@@ -260,6 +262,30 @@ def end_day(config: Config) -> None:
     report({"closed": closed, "expired": expired}, sentence)
 
 
+@acting_verb(market, "time-zone", "exchange market time-zone")
+def time_zone(config: Config) -> None:
+    """Count trade dates in the time zone of the file.
+
+    From now on the trade date changes at midnight in trading_day.time_zone. An exchange of an
+    earlier release then also closes its books and settles by itself. Earlier trades and records
+    keep their dates, and open orders stay.
+    """
+    zone = str(config.trading_day.time_zone)
+    act_or_fail(config, commands.SetTimeZone(CommandKind.SET_TIME_ZONE, zone))
+    deadline_s = system.monotonic() + _CANCEL_TIMEOUT_S
+    while (facts := ask(config, "market"))["is_changing_date"] and system.monotonic() < deadline_s:
+        system.sleep(_POLL_S)
+    if facts["time_zone"] != zone:
+        advice = "the leader's log says why. Update the package tzdata if it does not know the zone"
+        raise Failed(f"the exchange has not moved to {zone}: {advice}")
+    date, ends = date_text(facts["trade_date"]), facts["date_ends_ns"]
+    until = time_text(ends, config.trading_day.time_zone)
+    report(
+        {"time_zone": zone, "trade_date": date, "ends": until},
+        f"trade dates are those of {zone}; it is {date} until {until}",
+    )
+
+
 @acting_verb(market, "emergency-close", "exchange market emergency-close --yes")
 @_symbol_argument
 @yes_option
@@ -339,6 +365,8 @@ def status(config: Config, symbols: tuple[str, ...]) -> None:
     date = str(facts["date"])
     described = {
         "trading_day": f"{date[:4]}-{date[4:6]}-{date[6:]}" if facts["date"] else None,
+        "trade_date": date_text(facts["trade_date"]) if facts.get("trade_date") else None,
+        "time_zone": facts.get("time_zone") or None,
         "phase": facts["phase"] and facts["phase"].lower(),
         "is_over": facts["is_over"],
         "next_phase": coming,

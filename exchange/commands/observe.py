@@ -27,6 +27,7 @@ from exchange.commands.options import (
     reraised,
     verb,
 )
+from exchange.config.differences import zone_warning
 from exchange.config.file import Config, load
 from exchange.config.keys import ConfigError
 from exchange.http_client import aliases_in, leader_of, node_statuses, without_aliases
@@ -77,6 +78,8 @@ def status(config: Config) -> int:
         waits = filter(None, (each.get("waits_for") for each in answering))
         sentences = dict.fromkeys([*waits, *node.get("warnings", ())])
         lines += [f"WARNING: {sentence}" for sentence in sentences]
+        if sentence := zone_warning(config, node.get("time_zone")):
+            lines.append(f"WARNING: {sentence}")
     lines += hold_warnings(answering)
     lines += [
         f"WARNING: {node['signer_warning']}" for node in answering if "signer_warning" in node

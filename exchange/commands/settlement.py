@@ -19,6 +19,7 @@ from exchange.config.file import Config
 from exchange.config.keys import Kind
 from exchange.output import Table, counted, report, say, warn
 from oms import commands
+from oms.calendar import Calendar
 from oms.commands import CommandKind
 from oms.events import EventKind, SettlementOrdered
 from oms.handlers.bookings import note_problem
@@ -78,10 +79,13 @@ def _ask_ledger_first(config: Config, given: Input, force: bool) -> LedgerReader
     return None if objection is None else reader
 
 
-def doubt_about_run(date: int, rules: Mapping[str, Any]) -> str:
-    """Why a run of this date needs --force, or "". `rules` are the nodes' facts of clearing."""
+def doubt_about_run(date: int, rules: Mapping[str, Any], today: int = 0) -> str:
+    """Why a run of this date needs --force, or "". `rules` are the nodes' facts of clearing, whose
+    date stands still between two trading days."""
     following = min((each for each in rules["due_dates"] if each > rules["last_run"]), default=0)
     latest = max(rules["today"], rules["next_run"], following)
+    if not rules.get("may_run_ahead", not rules["has_schedule"]):  # older nodes do not say it
+        latest = max(rules["today"], rules["last_run"], today)
     if date <= latest or not rules["next_run"]:  # the nodes refuse a run before the first close
         return ""
     return (
@@ -93,14 +97,15 @@ def doubt_about_run(date: int, rules: Mapping[str, Any]) -> str:
 @acting_verb(clearing, "settle", "exchange clearing settle 2027-01-05")
 @click.argument("date", required=False, callback=read_as(DATE))
 @click.option("--no-wait", is_flag=True, help="Do not wait for the result of the run.")
-@click.option("--force", is_flag=True, help="Accept a future date beyond the one that is due next.")
+@click.option("--force", is_flag=True, help="Accept a date that has not come.")
 def settle(config: Config, date: int | None, no_wait: bool, force: bool) -> None:
     """Settle everything that is due on DATE or earlier.
 
     Without DATE it is the date that is due next. Until another trading day ends, that stays the
     same date, and a repeated run moves only what has become possible since.
     """
-    if date and not force and (doubt := doubt_about_run(date, ask(config, "clearing"))):
+    today = Calendar(config.trading_day.time_zone).date_of(system.time_ns())
+    if date and not force and (doubt := doubt_about_run(date, ask(config, "clearing"), today)):
         raise Failed(doubt)
     events = act_or_fail(config, commands.Settle(CommandKind.SETTLE, date or 0))
     ordered = next(each for each in events if each[0] == EventKind.SETTLEMENT_ORDERED)

@@ -65,8 +65,8 @@ def _show(facts: dict[str, Any]) -> None:
     close_outs = _rows(facts, "close_outs", "account symbol lacking close_out_date is_restricted")
     coming = [date_text(each) for each in facts["holidays"] if each >= facts["today"]]
     automatic = _word(facts["automatic"])
-    if facts["automatic"] and not facts["has_schedule"]:
-        automatic = "only with a schedule"
+    if facts["automatic"] and not (facts["has_schedule"] or facts.get("has_time_zone")):
+        automatic = "only after `exchange market time-zone`"
     general = {
         "cycle": f"T+{facts['cycle']}",
         "weekend": ", ".join(WEEKDAYS[day].title() for day in facts["weekend"]) or "none",

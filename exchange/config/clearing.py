@@ -124,7 +124,7 @@ class ClearingSection:
     settled_cash: bool = False
     """Whether only settled cash can be withdrawn. `exchange init` turns it on."""
     automatic: bool = True
-    """Whether an exchange with a schedule and a store settles each date by itself."""
+    """Whether an exchange with a store settles each date by itself."""
     restrict_fails: bool = True
     """Whether an account that does not close out a fail needs a locate for further short sales."""
     cycle: Annotated[int, CYCLE] = DEFAULT_CYCLE

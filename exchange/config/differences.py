@@ -65,6 +65,26 @@ def differences(config: Config, held: ReplicatedConfiguration) -> list[str]:
     return [*found, *_of_protection(config, held), *kyc_differences(config, held)]
 
 
+def zone_warning(config: Config, zone: str | None) -> str:
+    """A sentence if the replicated zone is missing ("") or is not that of the file. None stands for
+    a node that does not say."""
+    ours, command = str(config.trading_day.time_zone), "`exchange market time-zone`"
+    if zone is None or zone == ours:
+        return ""
+    if zone:
+        return (
+            f"trading_day.time_zone is {ours} in {FILE_NAME}, but the exchange counts its trade "
+            f"dates in {zone}: correct the file, or move the exchange with {command}"
+        )
+    effect = "a trade outside the schedule may get a wrong date"
+    if not config.trading_day.enabled:
+        effect = "all trades of a trading day get the UTC date of its start, and operators settle"
+    return (
+        f"the exchange has no time zone yet, so {effect}: once the upgrade is finished, {command} "
+        f"moves it to {ours}"
+    )
+
+
 def kyc_differences(config: Config, held: ReplicatedConfiguration) -> list[str]:
     """A sentence for each rule of [kyc] that the exchange has otherwise."""
     keys = "required", "webhook_secret_file"

@@ -48,6 +48,7 @@ from oms.commands import (
     LoadReferenceData,
     SetAccessRules,
     SetApprovals,
+    SetTimeZone,
     SetTradingState,
     StateOpening,
 )
@@ -193,6 +194,7 @@ def node_settings(config: Config, node_id: int) -> NodeSettings:
 
 def _first_commands(config: Config) -> Iterator[Command]:
     """The commands with which a new cluster starts its log."""
+    yield SetTimeZone(CommandKind.SET_TIME_ZONE, str(config.trading_day.time_zone))
     yield LoadReferenceData(CommandKind.LOAD_REFERENCE_DATA, *reference_data(config))
     if config.risk.enabled:
         yield ledger_command(config.risk, config.accounts)

@@ -12,6 +12,7 @@ import native
 from cluster import admin, system
 from cluster.access import OPERATOR
 from cluster.topology import LAG_S_MAX, problems, topology
+from exchange.config.differences import zone_warning
 from exchange.config.keys import ConfigError
 from exchange.config.process_table import NODE
 from exchange.config.settings import client_tls, has_https, node_addresses
@@ -26,7 +27,16 @@ from exchange.site_files import Comparison, compare_sites
 from exchange.wiring.running import build_labels
 
 TIMEOUT_S: Final = 3.0
-_NAMES: Final = ("nodes", "processes", "quorum", "observers", "identity", "clocks", "versions")
+_NAMES: Final = (
+    "nodes",
+    "processes",
+    "quorum",
+    "observers",
+    "identity",
+    "clocks",
+    "versions",
+    "calendar",
+)
 _NAMES_OF_SITES: Final = ("sites", "settings", "records", "files")
 
 Statuses = dict[int, dict[str, Any]]
@@ -119,6 +129,7 @@ def judge(machine: Machine, seen: Seen) -> Iterator[Check]:
         yield of_faults("peers.identity", _identity(machine, seen.statuses), agreed)
         yield of_faults("peers.clocks", _clocks(seen.statuses), "the nodes agree within 1 ms")
     yield _versions(seen)
+    yield _calendar(machine, seen.statuses.get(leader or 0, {}))
     yield from sites.checks(machine, seen.statuses)
     yield sites.records(seen.standby)
     yield sites.files(seen.files)
@@ -186,6 +197,16 @@ def _clocks(statuses: Statuses) -> Iterator[Fault]:
         if ahead_ms * behind_ms < 0 and apart_ms > 1000 * ERROR_S_MAX:
             text = f"the clocks of nodes {node} and {peer} differ by {apart_ms:,.1f} ms"
             yield Fault(text, SET_THE_CLOCK)
+
+
+def _calendar(machine: Machine, leader: dict[str, Any]) -> Check:
+    name, zone = "peers.calendar", leader.get("time_zone")
+    if zone is None:
+        return skipped(name, "no leader reports its time zone")
+    found, _, remedy = zone_warning(machine.config, zone).rpartition(": ")
+    if not found:
+        return Check(name, True, f"trade dates are those of {zone}")
+    return Check(name, False, found, f"{remedy[0].upper()}{remedy[1:]}.")
 
 
 def _versions(seen: Seen) -> Check:

@@ -8,6 +8,7 @@ from typing import Any, Final
 from cluster.service import (
     Command,
     Event,
+    NewCommand,
     NewerSnapshot,
     Operated,
     Operation,
@@ -15,11 +16,13 @@ from cluster.service import (
     Secrets,
     Service,
 )
+from exchange.service.dates import date_in, next_date
 from exchange.service.user_access import UserAccess
 from oms import credentials
 from oms.commands import (
     ClockTick,
     CommandKind,
+    ContinueWork,
     GatewayLost,
     ReleaseOrders,
     ReopenMarket,
@@ -37,6 +40,7 @@ from oms.queries.margin import call_metrics
 from oms.queries.table import OPERATOR_QUERIES, QUERIES
 from oms.state.exchange_state import ExchangeState
 from oms.state.snapshot import UnknownVersion, hashed_parts, without_secrets
+from oms.state.work import JobKind
 from oms.state_machine import ExchangeStateMachine
 from oms.submissions import OPERATOR_COMMANDS, SUBMITTED_COMMANDS
 from oms.trading.dates import due_run
@@ -50,6 +54,7 @@ suspected."""
 _MANY_ACCOUNTS: Final = 500
 """The same for a corporate action on as many holders."""
 _CLOCK_TICK: Final = ClockTick(CommandKind.CLOCK_TICK)
+_CHANGE_DATE: Final = int(JobKind.CHANGE_DATE), ""
 
 
 class ExchangeService(Service):
@@ -59,6 +64,10 @@ class ExchangeService(Service):
     oldest_rules_version = OLDEST_RULES_VERSION
     shared_rules_version = SHARED_RULES_VERSION
     empty_rules_version = 5  # the first under which releases share a cluster
+    new_commands = {
+        int(CommandKind.START_TRADE_DATE): NewCommand(6),
+        int(CommandKind.SET_TIME_ZONE): NewCommand(6),
+    }
     commands = SUBMITTED_COMMANDS
     operator_commands = OPERATOR_COMMANDS
     queries = QUERIES
@@ -109,6 +118,11 @@ class ExchangeService(Service):
     def metrics(self) -> Sequence[tuple[str, str, str, int]]:
         return [*call_metrics(self.state), *routing.routing_metrics(self.state)]
 
+    def status(self) -> Mapping[str, Any]:
+        """The zone is "" on an exchange that has none yet, and None before the first entry."""
+        dates = self.state.dates
+        return {"time_zone": dates.zone if self.state.is_loaded else None, "trade_date": dates.date}
+
     def follow_rules(self, version: int) -> None:
         self.state.rules = RULES[version]
 
@@ -148,6 +162,19 @@ class ExchangeService(Service):
 
     def is_new(self) -> bool:
         return not self.state.is_loaded
+
+    def first_commands(self, configured: Sequence[Command], now_ns: int) -> Sequence[Command]:
+        """The first date starts before anything else happens."""
+        kind = CommandKind.SET_TIME_ZONE
+        return [date_in(each[1], now_ns) if each[0] == kind else each for each in configured]
+
+    def urgent_command(self, now_ns: int) -> Command | None:
+        state = self.state
+        if _CHANGE_DATE in state.work.waiting:
+            return ContinueWork(CommandKind.CONTINUE_WORK)
+        if 0 < state.dates.ends_ns <= now_ns or state.dates.wanted_zone:
+            return next_date(state, now_ns)
+        return None
 
     def due_commands(self, now_ns: int) -> Sequence[Command]:
         if opening_is_due(self.state):

@@ -30,7 +30,7 @@ from cluster.storage.segment import JournalError
 from exchange import DISTRIBUTION, log, processes, tuning
 from exchange.active_rules import OldProgram, RulesCheck
 from exchange.config import settings
-from exchange.config.differences import DIFFERS, differences
+from exchange.config.differences import DIFFERS, differences, zone_warning
 from exchange.config.exposure import check_exposure
 from exchange.config.file import FILE_NAME, Config
 from exchange.config.keys import ConfigError
@@ -292,5 +292,7 @@ async def _log_differences(config: Config, process: Process, service: Any) -> No
         # With thousands of instruments this takes longer than a node may block its loop.
         for sentence in await asyncio.to_thread(differences, config, held):
             logger.warning("%s: %s", DIFFERS, sentence)
+        if process.kind is NODE and (sentence := zone_warning(config, service.state.dates.zone)):
+            logger.warning("%s", sentence)
     except Exception:  # a node stops on an unhandled error in its loop
         logger.exception("%s cannot be compared with the exchange", FILE_NAME)

@@ -24,6 +24,7 @@ from oms.commands.busts import *
 from oms.commands.clearing import *
 from oms.commands.competition import *
 from oms.commands.corporate_actions import *
+from oms.commands.dates import *
 from oms.commands.disks import *
 from oms.commands.fair_access import *
 from oms.commands.faults import *

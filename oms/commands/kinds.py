@@ -148,6 +148,8 @@ class CommandKind(IntEnum):
     REPORT_VENUE = 212
     FILL_CHILD = 213
     END_CHILD = 214
+    START_TRADE_DATE = 160
+    SET_TIME_ZONE = 161
 
 
 CONFIGURATION_COMMANDS: Final = frozenset(

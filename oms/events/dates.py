@@ -12,7 +12,8 @@ class TradeDateStarted(NamedTuple):
 
     It is the first event of a new exchange. It follows each midnight and each change of the zone,
     behind the closing balances of the previous date and before any trade of the new one. Dates on
-    which the exchange did not run have no event.
+    which the exchange did not run have no event. `continues_day` means that the books of a running
+    trading day were closed for it: the statistics of the instruments start again, and orders stay.
     """
 
     kind: int
@@ -20,3 +21,4 @@ class TradeDateStarted(NamedTuple):
     date: int
     ends_ns: int
     changes: tuple[tuple[int, int, str], ...]
+    continues_day: bool = False

@@ -265,7 +265,7 @@ def _bust_order(state: ExchangeState, side: ExecutedSide, is_of_today: bool) -> 
     """Remove the trade from an order and report it. The total of a live order falls by the busted
     shares, which are not reopened."""
     end: tuple[int, ...] = (side.last_qty, side.last_price, side.match_number, side.event_seq)
-    if not is_of_today:
+    if not (is_of_today or state.dates.continues_day):  # the days of the session count
         end = (*end, 1)
     order = state.sessions[side.owner].known_order(side.order_id)
     if order is None:

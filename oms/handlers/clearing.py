@@ -70,7 +70,7 @@ def _identity(state: ExchangeState, command: Command) -> tuple[bytes, bytes]:
     Without one, the content and the trading day identify the command."""
     kind, *fields, reference = command
     content = digest_of(int(kind), *fields)
-    return digest_of(reference or (content.hex(), state.days_before)), content
+    return digest_of(reference or (content.hex(), state.books_before)), content
 
 
 def _check_new(state: ExchangeState, command: Command) -> None:

@@ -99,7 +99,7 @@ def apply_action(state: ExchangeState, command: Command) -> list[Event]:
             return older_actions.convert_shares(state, command)
     terms, holders = check_action(state, command)
     listing, prices = state.listings[terms.symbol], holders.prices
-    moment = state.days_before, state.match_numbers.last, listing.day.trade_count
+    moment = state.books_before, state.match_numbers.last, listing.day.trade_count
     action = AppliedAction(terms, prices, *moment)
     state.recent_actions.applied.append(action)
     _record_adjustments(state, terms, prices)

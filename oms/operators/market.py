@@ -9,7 +9,7 @@ from typing import Any, Final
 from oms.commands import Command, CommandKind, ResumeTrading, SetTradingState
 from oms.events import TradingState
 from oms.events.codes import DELISTING_REASON, EMERGENCY_REASON, HALT_REASON
-from oms.handlers import market
+from oms.handlers import market, midnight
 from oms.handlers.accounts import RefusedError
 from oms.operators.declaration import OperatorCommand, Sender
 from oms.operators.outcomes import held_text
@@ -166,6 +166,15 @@ COMMANDS: Final = (
         handler=market.end_day,
         text=lambda: "market end-day",
         alone=False,
+        is_idempotent=True,
+    ),
+    OperatorCommand(
+        kind=CommandKind.SET_TIME_ZONE,
+        handler=midnight.set_time_zone,
+        text=lambda zone: f"market time-zone {zone}",
+        alone=False,
+        check=midnight.check_time_zone,
+        overtakes=lambda command, waiting: bool(waiting[0] == command[0]),
         is_idempotent=True,
     ),
     OperatorCommand(

@@ -31,7 +31,9 @@ from oms.trading.market_changes import market_is_changing
 from oms.trading.work import Piece, queue_job, room_of_a_command, spend, step_of
 
 _SWEEPS: Final = (JobKind.REVALUE, JobKind.CLOSE_ACCOUNTS)
-_MARKET_CHANGES: Final = (JobKind.FOLLOW_OPERATORS, JobKind.END_DAY, JobKind.START_DAY)
+_MARKET_CHANGES: Final = (
+    *(JobKind.FOLLOW_OPERATORS, JobKind.END_DAY, JobKind.START_DAY, JobKind.CHANGE_DATE),
+)
 _START_UNITS: Final = 1_000
 """The cost of carrying a command out, which may have many rows."""
 _PROBLEM_KEPT: Final = 300

@@ -8,7 +8,7 @@ from typing import Any, Final
 
 from oms.settlement_dates import DEFAULT_PENALTY_PPM
 from oms.state.exchange_state import ExchangeState
-from oms.trading.dates import current_date, next_run_date
+from oms.trading.dates import current_date, may_run_ahead, next_run_date
 from oms.trading.fails import is_restricted
 
 ROWS_LISTED: Final = 2_000
@@ -52,6 +52,8 @@ def clearing_facts(state: ExchangeState) -> dict[str, Any]:
     return {
         **clearing.switches._asdict(),
         "has_schedule": state.trading_day.date > 0,
+        "has_time_zone": state.dates.date > 0,
+        "may_run_ahead": may_run_ahead(state),
         "today": today,
         "cycle": clearing.cycle("", today),
         "holidays": sorted(clearing.calendar.holidays),

@@ -10,6 +10,7 @@ from oms.state.exchange_state import ExchangeState
 from oms.state.steps import Steps, Stepwise, mapped
 from oms.state.trading_day import TradingDay
 from oms.state.trading_state import AUCTIONS, Listing
+from oms.state.work import JobKind
 from oms.trading.auction_orders import at_once
 from oms.trading.auctions import read_indication
 from oms.trading.stages import is_small
@@ -21,6 +22,7 @@ def market_status(state: ExchangeState) -> Steps[dict[str, Any]]:
 
     * `time_ns`: the time of the last command.
     * `date`: YYYYMMDD, or 0 if there has never been a schedule.
+    * `trade_date`, `date_ends_ns`, `time_zone`: 0, 0 and "" without a replicated zone.
     * `phase`: None while no day is running.
     * `is_over`: the last day has ended and no other has started.
     * `next_phase`: (start in ns, state), or None.
@@ -37,6 +39,10 @@ def market_status(state: ExchangeState) -> Steps[dict[str, Any]]:
     return {
         "time_ns": state.last_time_ns,
         "date": day.date,
+        "trade_date": state.dates.date,
+        "date_ends_ns": state.dates.ends_ns,
+        "time_zone": state.dates.zone,
+        "is_changing_date": bool(state.dates.wanted_zone) or state.work.has(JobKind.CHANGE_DATE),
         "phase": None if day.phase is None else TradingState(day.phase).name,
         "is_over": state.system_hours_ended,
         "next_phase": next_phase and (next_phase[0], TradingState(next_phase[1]).name),

@@ -186,7 +186,7 @@ class ExchangeState:
 
     def add_listing(self, instrument: Instrument) -> Listing:
         self.listings[instrument.symbol] = listing = Listing(instrument, self._new_containers)
-        listing.busy_jobs = int(self.work.has(JobKind.START_DAY))
+        listing.busy_jobs = sum(map(self.work.has, (JobKind.START_DAY, JobKind.CHANGE_DATE)))
         self.spellings["instrument"].add(instrument.symbol)
         listing.leaving = self.leaving.everywhere
         listing.is_plain = not listing.leaving
@@ -235,6 +235,12 @@ class ExchangeState:
             self.random_state = (mixed * _MULTIPLIER + _INCREMENT) % 2**64
             shown_qty += ((self.random_state >> 33) % (2 * lots + 1) - lots) * lot_size
         return min(shown_qty, order.leaves_qty)
+
+    @property
+    def books_before(self) -> int:
+        """How often the books were started again: with each trading day, and at each midnight
+        within one. Accounts and clearing count their days by it, and sessions by `days_before`."""
+        return self.days_before + self.dates.midnights
 
     @property
     def market_hours_ns(self) -> Sequence[int]:

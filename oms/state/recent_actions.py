@@ -17,7 +17,7 @@ class AppliedAction:
 
     terms: ActionTerms
     prices: ActionPrices
-    day: int  # ExchangeState.days_before
+    day: int  # ExchangeState.books_before
     last_match_number: int
     trades_before: int  # in the instrument's statistics of the day
     payment_date: int = 0  # of a dividend, until a settlement run has paid it

@@ -47,6 +47,7 @@ class JobKind(IntEnum):
     REOPEN = 34
     END_DAY = 35
     START_DAY = 36
+    CHANGE_DATE = 37
     INTERRUPT = 39
     OPERATE = 40
     APPLY_ACTION = 41
@@ -77,15 +78,16 @@ OF_AN_INSTRUMENT: Final = frozenset(
         JobKind.SETTLE,
         JobKind.CHANGE_INSTRUMENT,
         JobKind.START_DAY,
+        JobKind.CHANGE_DATE,
     }
 )
 """The jobs whose subject is a symbol, and which keep that instrument busy until they are done.
 Nothing else changes its orders meanwhile, so the pieces have the result of one command. The subject
-of START_DAY is "", which stands for all instruments."""
+of START_DAY and CHANGE_DATE is "", which stands for all instruments."""
 
 OF_THE_MARKET: Final = (
     *(JobKind.FOLLOW_SCHEDULE, JobKind.FOLLOW_OPERATORS, JobKind.TICK, JobKind.REOPEN),
-    *(JobKind.END_DAY, JobKind.START_DAY, JobKind.INTERRUPT),
+    *(JobKind.END_DAY, JobKind.START_DAY, JobKind.CHANGE_DATE, JobKind.INTERRUPT),
 )
 """The jobs that perform the stages of the market as a whole (oms.trading.stages)."""
 

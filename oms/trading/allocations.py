@@ -58,7 +58,7 @@ def _book(
     rows, symbol = changes(source, allocation, sign), allocation.symbol
     if not rows:
         return []
-    day = state.days_before + (not busted or busted > state.trades.last_numbers[1])
+    day = state.books_before + (not busted or busted > state.trades.last_numbers[1])
     facts = alloc_id, source, allocation.order_ids, symbol, day, sign < 0, rows[1:]
     totals = sum(row[1] for row in allocation.standing), sum(row[2] for row in allocation.standing)
     cause = (busted,) if busted else ()

@@ -130,7 +130,7 @@ def _refusal_until_settled(
 
 
 def _how_to_settle(state: ExchangeState) -> str:
-    if state.clearing.switches.automatic and state.trading_day.date:
+    if state.clearing.switches.automatic and (state.trading_day.date or state.dates.date):
         return "Wait for the settlement date"
     return "After the close, settle them with `exchange clearing settle`"
 

@@ -13,8 +13,10 @@ _DAY_NS: Final = 86_400 * 10**9
 
 
 def trading_date(state: ExchangeState, now_ns: int) -> int:
-    """The date of the schedule. A day that operators have opened has the date in UTC on which its
-    market hours started."""
+    """The trade date. An exchange without a replicated zone has the date of its schedule, and for a
+    day that operators have opened the date in UTC on which its market hours started."""
+    if state.dates.date:
+        return state.dates.date
     day = state.trading_day
     is_scheduled = day.begun and min(state.market_hours_since_ns, now_ns) <= day.begins_ns[-1]
     if is_scheduled and is_date(day.date):  # a command may have any number as its date
@@ -30,16 +32,39 @@ def current_date(state: ExchangeState) -> int:
     return trading_date(state, state.last_time_ns)
 
 
+def reached_date(state: ExchangeState) -> int:
+    """The latest date that trades or closing balances may have, or 0."""
+    has_date = state.dates.date or state.market_hours_started or state.trading_day.is_running
+    running = trading_date(state, state.last_time_ns) if has_date else 0
+    return max(running, state.bookings.closing_date)
+
+
+def may_run_ahead(state: ExchangeState) -> bool:
+    """Whether the next run may have a date that has not come. Operators who end days by hand can
+    have several on one date, and each of them stands for a settlement day."""
+    was_ended = state.system_hours_ended or not state.dates.continues_day
+    return was_ended and not state.trading_day.date
+
+
+def _settlement_day_until(state: ExchangeState, date: int) -> int:
+    while not state.clearing.calendar.settles_on(date):
+        date = plus_days(date, -1)
+    return date
+
+
 def next_run_date(state: ExchangeState) -> int:
-    """The date of a run that names none: the latest that has come. Without a schedule dates do not
-    advance with the days, so each day that has ended leads to the next date on which trades or
-    fails are due. A repeated command gets the same date."""
+    """The date of a run that names none: the latest that has come. With `may_run_ahead`, each day
+    that has ended leads to the next date on which trades or fails are due. A repeated command gets
+    the same date."""
     clearing, today = state.clearing, trading_date(state, state.last_time_ns)
     progress, after = clearing.progress, clearing.calendar.after
     if not progress.ended_date:
         return today
     date = max((each for each in clearing.due_dates if each <= today), default=0)
-    if not (date or state.trading_day.date) and progress.has_new_day:
+    if state.dates.date and not may_run_ahead(state):
+        date = _settlement_day_until(state, max(date, progress.ended_date))
+        return min(after(max(date, progress.run_date), 0), _latest_run(state))
+    if not date and may_run_ahead(state) and progress.has_new_day:
         following = after(progress.run_date, 1) if progress.run_date else 0
         date = min(clearing.due_dates, default=following)
     return min(after(max(date, progress.run_date, progress.ended_date), 0), _latest_run(state))
@@ -75,11 +100,16 @@ def refusal_of_run(state: ExchangeState, date: int) -> str:
 
 
 def due_run(state: ExchangeState, now_ns: int) -> int:
-    """The date that the leader must settle now, or 0. A date is settled after its close. One
-    without trading is settled at the time of day of the last close."""
+    """The date that the leader must settle now, or 0. With a schedule, a date is settled after
+    its close, and one without trading at the time of day of the last close. Any other date is
+    settled at its end."""
     clearing, day = state.clearing, state.trading_day
     progress = clearing.progress
-    if not (clearing.switches.automatic and is_date(day.date) and progress.ended_date):
+    if not (clearing.switches.automatic and progress.ended_date):
+        return 0
+    if state.dates.date:
+        return _due_by_the_calendar(state, now_ns)
+    if not is_date(day.date):
         return 0
     days = max(now_ns - progress.ended_ns, 0) // _DAY_NS
     if not (days or progress.has_new_day):
@@ -91,3 +121,21 @@ def due_run(state: ExchangeState, now_ns: int) -> int:
         date = plus_days(date, -1)
     is_new = date > progress.run_date or (date == progress.run_date and progress.has_new_day)
     return date if is_new and not refusal_of_run(state, date) else 0
+
+
+def _due_by_the_calendar(state: ExchangeState, now_ns: int) -> int:
+    clearing, day, today = state.clearing, state.trading_day, state.dates.date
+    progress = clearing.progress
+    if now_ns >= state.dates.ends_ns:
+        return 0  # the next date starts first
+    has_closed = state.system_hours_ended and day.is_scheduled and day.date > today
+    days = max(now_ns - progress.ended_ns, 0) // _DAY_NS
+    is_over = has_closed and plus_days(progress.ended_date, days) >= today
+    last = today if is_over else plus_days(today, -1)
+    date = _settlement_day_until(state, min(last, _latest_run(state)))
+    has_trades = any(each <= date for each in clearing.due_dates)
+    if date > progress.run_date:
+        return date if has_trades or date >= progress.ended_date else 0
+    is_closed_again = progress.has_new_day and date == progress.ended_date == progress.run_date
+    # After an operator's run of a later date, no run can go back.
+    return clearing.calendar.after(progress.run_date, 0) if has_trades or is_closed_again else 0

@@ -8,6 +8,7 @@ from oms.events import Event, EventKind, SystemEventCode
 from oms.state.exchange_state import ExchangeState
 from oms.state.work import Cursor, JobKind
 from oms.trading import reports
+from oms.trading.dates import trading_date
 from oms.trading.indices import record_index_closes
 from oms.trading.past_prices import record_close
 from oms.trading.records import state_closing
@@ -18,12 +19,22 @@ from oms.trading.work import Piece, start_job, step_of, take_turn
 _ENDING_JOBS: Final = (JobKind.END_DAY, JobKind.CLOSE_ACCOUNTS, JobKind.STATE_CLOSING)
 _INSTRUMENT_UNITS: Final = 8
 _SESSION_UNITS: Final = 3
+_AT_MIDNIGHT: Final = (1,)
+"""The cursor of a CLOSE_ACCOUNTS after which the trading day goes on."""
 
 
 def day_is_ending(state: ExchangeState) -> bool:
     """Whether the end of a day is under way, from the close to the last closing balance."""
     has_job = any(state.work.has(kind) for kind in _ENDING_JOBS)
     return has_job or any(cancel.ends_day for cancel in state.cancels.waiting.heads())
+
+
+def is_closing_books(state: ExchangeState) -> bool:
+    """Whether the job END_DAY has begun its final statistics, after which nothing trades."""
+    stages = state.work.waiting.get((JobKind.END_DAY, ""))
+    if not stages or stages[0] == stage(StageKind.END_MARKET_HOURS, 0):
+        return False
+    return stages[0][0] in (StageKind.END_MARKET_HOURS, StageKind.END_SESSIONS)
 
 
 def end_trading_day(state: ExchangeState) -> list[Event]:
@@ -33,20 +44,43 @@ def end_trading_day(state: ExchangeState) -> list[Event]:
 @stage_of(StageKind.END_MARKET_HOURS)
 def _end_market_hours(turn: StageRun, done: int) -> Stages:
     state = turn.state
+    if state.work.has(JobKind.CHANGE_DATE):
+        return turn.wait()
     if state.market_hours_started:
-        for listing in batch_of(turn, state.listings.values(), done, _INSTRUMENT_UNITS):
-            done += 1
-            listing.set_previous_close(listing.last_price or listing.previous_close)
-            day = *listing.day.values(), listing.last_price
-            ended = reports.instrument_event(EventKind.INSTRUMENT_DAY_ENDED, listing, *day)
-            turn.events.append(ended)
+        done = close_instruments(turn, done)
         if done < len(state.listings):
             return (stage(StageKind.END_MARKET_HOURS, done),)
         state.market_hours_started = False
-        record_index_closes(state)
         turn.events.append(reports.system_event(SystemEventCode.END_OF_MARKET_HOURS))
     turn.events += _close_accounts(state)
     return ()
+
+
+def close_instruments(turn: StageRun, done: int, *, keeps_bands: bool = False) -> int:
+    """State the statistics and the close of the next instruments, and after the last one those of
+    the indices. Return how many are done."""
+    state = turn.state
+    for listing in batch_of(turn, state.listings.values(), done, _INSTRUMENT_UNITS):
+        done += 1
+        close = listing.last_price or listing.previous_close
+        if keeps_bands:
+            listing.previous_close = close
+        else:
+            listing.set_previous_close(close)
+        day = *listing.day.values(), listing.last_price
+        ended = reports.instrument_event(EventKind.INSTRUMENT_DAY_ENDED, listing, *day)
+        turn.events.append(ended)
+    if done == len(state.listings):
+        record_index_closes(state)
+    return done
+
+
+def close_books_at_midnight(state: ExchangeState) -> list[Event]:
+    """Start to close the accounts and to state their balances, while the trading day goes on."""
+    state.bookings.closing_date = trading_date(state, state.last_time_ns)
+    if state.ledger is None:
+        return _books_closed(state, _AT_MIDNIGHT)
+    return start_job(state, JobKind.CLOSE_ACCOUNTS, "", _AT_MIDNIGHT)
 
 
 def _close_accounts(state: ExchangeState) -> list[Event]:
@@ -59,7 +93,7 @@ def _close_accounts(state: ExchangeState) -> list[Event]:
             security.set_mark(state.listings[symbol].mark_price, state.last_time_ns)
         for account in state.ledger.roster:
             account.end_day()
-    return _end_system_hours(state)
+    return _books_closed(state, ())
 
 
 @step_of(JobKind.CLOSE_ACCOUNTS)
@@ -68,18 +102,22 @@ def _close_some(state: ExchangeState, subject: str, cursor: Cursor, room: int) -
     assert state.ledger is not None, "nobody counts"
     for job in ((JobKind.APPLY_ACTION, state.tasks.adjusted), (JobKind.RESTATE, "")):
         if state.work.has(*job):  # the sweep of an operator's command ends first
-            return take_turn(state, *job, room), ()
+            return take_turn(state, *job, room), cursor
     if close_some_accounts(state, state.ledger, room):
-        return _end_system_hours(state), None
-    return [], ()
+        return _books_closed(state, cursor), None
+    return [], cursor
 
 
-def _end_system_hours(state: ExchangeState) -> list[Event]:
-    state.system_hours_ended = True
+def _books_closed(state: ExchangeState, cursor: Cursor) -> list[Event]:
     if state.rules.busts_correct_the_close:
         record_close(state)
     for firm in () if state.ledger is None else state.ledger.firms.values():
         firm.end_day()
+    if cursor == _AT_MIDNIGHT:
+        return state_closing(state)
+    state.system_hours_ended = True
+    if state.dates.date:  # a midnight may have passed since the day began to end
+        state.bookings.closing_date = state.dates.date
     return submit(state, JobKind.END_DAY, (stage(StageKind.END_SESSIONS, 0),))
 
 

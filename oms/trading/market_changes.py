@@ -93,14 +93,19 @@ def _must_wait(
 
 
 def _start_market_hours(turn: StageRun) -> None:
+    turn.state.market_hours_started = True
+    turn.events.append(reports.system_event(SystemEventCode.START_OF_MARKET_HOURS))
+    start_statistics(turn)
+
+
+def start_statistics(turn: StageRun) -> None:
+    """Start the statistics of the instruments, and the day of the circuit breakers."""
     state = turn.state
-    state.market_hours_started = True
     for listing in state.listings.values():
         listing.day = DayStatistics()
         listing.price_before, listing.kept_before = listing.last_price, listing.kept_price
         listing.split = (1, 1)
     turn.spend(len(state.listings))
-    turn.events.append(reports.system_event(SystemEventCode.START_OF_MARKET_HOURS))
     turn.events += start_market_hours(state)
 
 

@@ -149,7 +149,7 @@ def _state_some(state: ExchangeState, occasion: Occasion, cursor: Cursor, room: 
         if len(rules) == most:
             return events, (date, done, first + most)
         settled_cash.end_day(state, date)
-    facts = int(occasion), date, state.days_before + 1, 0 if ledger is None else done
+    facts = int(occasion), date, state.books_before + 1, 0 if ledger is None else done
     called = (True, _below_their_margin(state)) if state.rules.states_margin_calls else ()
     return [*events, (int(EventKind.STATEMENT_ENDED), "", *facts, *called)], None
 

@@ -121,6 +121,14 @@ class StageKind(IntEnum):
     RESET_SESSIONS = 92
     START_ACCOUNTS = 93
     COUNT_RESTRICTIONS = 94
+    COUNT_RESTRICTION = 95
+    # The change of the trade date
+    FINISH_BOOKKEEPING = 110
+    END_DATE = 111
+    CLOSE_DATE = 112
+    START_DATE = 113
+    SETTLE_DATE = 114
+    CONTINUE_DAY = 115
 
 
 _PERFORM: Final[dict[int, Callable[..., Stages]]] = {}

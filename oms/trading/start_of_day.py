@@ -57,26 +57,32 @@ def _reset_sessions(turn: StageRun, done: int) -> Stages:
 
 @stage_of(StageKind.BEGIN_DAY)
 def _begin_day(turn: StageRun) -> Stages:
-    """Trades older than the previous day can no longer be busted. TradingDayStarted of all sessions
-    stands in one entry with the start of system hours: the gateways derive the day of each event
-    from them. So it precedes the announcements if these are divided."""
+    """TradingDayStarted of all sessions stands in one entry with the start of system hours: the
+    gateways derive the day of each event from them. So it precedes the announcements if these are
+    divided."""
     state = turn.state
     codes = SystemEventCode.END_OF_MESSAGES, SystemEventCode.START_OF_MESSAGES
     turn.events += _system_events(*codes)
-    if state.rules.busts_reach_the_previous_day:
-        state.trades.begin_day(state.match_numbers.last)
-    else:
-        state.trades.forget()
     state.days_before += 1
-    state.system_hours_ended = False
-    settled_cash.begin_day(state)
-    if state.rules.keeps_position_history:
-        state.recent_actions.start_day(state.days_before, state.trades.last_numbers[0])
+    state.system_hours_ended = state.dates.continues_day = False
+    begin_books(state)
     if turn.is_whole:
         turn.events += _announcements(state)
     turn.events += [(int(EventKind.TRADING_DAY_STARTED), name) for name in state.sessions]
     turn.spend(len(state.sessions))
     return () if turn.is_whole else (stage(StageKind.ANNOUNCE_DAY, 0),)
+
+
+def begin_books(state: ExchangeState) -> None:
+    """Start the books of a day, or of a date within it. Trades from before the previous start can
+    no longer be busted. The stage START_ACCOUNTS must follow."""
+    if state.rules.busts_reach_the_previous_day:
+        state.trades.begin_day(state.match_numbers.last)
+    else:
+        state.trades.forget()
+    settled_cash.begin_day(state)
+    if state.rules.keeps_position_history:
+        state.recent_actions.start_day(state.books_before, state.trades.last_numbers[0])
 
 
 def _announcements(state: ExchangeState) -> Iterator[Event]:
@@ -136,10 +142,20 @@ def _count_restrictions(turn: StageRun, done: int) -> Stages:
     for listing in next_of(turn, state.listings.values(), done):
         done += 1
         turn.spend(_RESTRICTION_UNITS if listing.short_sale_days else 1)
-        if listing.short_sale_days:
+        if listing.short_sale_days and state.dates.continues_day:  # it may be in a sweep
+            turn.submit_for(listing, (stage(StageKind.COUNT_RESTRICTION),))
+        elif listing.short_sale_days:
             turn.events += restrict_short_sales(state, listing, listing.short_sale_days - 1)
     if done < len(state.listings):
         return (stage(StageKind.COUNT_RESTRICTIONS, done),)
     turn.events += start_fee_day(state)
     # The phase that waits for the day gets a fresh turn, ahead of the commands that wait.
-    return (stage(StageKind.GIVE_WAY),) * 2 if turn.is_job else ()
+    gives_way = turn.is_job and not state.dates.continues_day
+    return (stage(StageKind.GIVE_WAY),) * 2 if gives_way else ()
+
+
+@stage_of(StageKind.COUNT_RESTRICTION)
+def _count_restriction(turn: StageRun) -> Stages:
+    if days := turn.listing.short_sale_days:
+        turn.events += restrict_short_sales(turn.state, turn.listing, days - 1)
+    return ()

@@ -181,6 +181,7 @@ def test_only_what_nodes_say_themselves_cannot_be_submitted():
         CommandKind.LOAD_REFERENCE_DATA,
         CommandKind.GATEWAY_LOST,
         CommandKind.SET_SHORT_DISKS,
+        CommandKind.START_TRADE_DATE,
         CommandKind.REOPEN_MARKET,
         CommandKind.START_AUDIT_TREE,
         CommandKind.CONTINUE_WORK,

@@ -63,6 +63,7 @@ TEXTS: dict[int, tuple[tuple[Any, ...], str]] = {
     CommandKind.NOTE_PERSONAL_DATA: (("A", 2), "kyc store A --replace"),
     CommandKind.END_DAY: ((), "market end-day"),
     CommandKind.POSTPONE_PHASES: ((20260102, 1, False), "market postpone-close"),
+    CommandKind.SET_TIME_ZONE: (("Asia/Tokyo",), "market time-zone Asia/Tokyo"),
     CommandKind.RESUME_TRADING: (("", ""), "market resume"),
     CommandKind.ADD_REFERENCE_DATA: ((1, 0, 0), "apply"),
     CommandKind.SPLIT_SHARES: (("AAPL", 4, 1), "market split AAPL 4 1"),
