@@ -56,7 +56,8 @@ class TradingDaySection:
     """true: the exchange follows this schedule. false: trading opens at the start, and operators
     control it (`exchange market --help`)."""
     time_zone: tzinfo = ZoneInfo("America/New_York")
-    """Time zone of all times in this section."""
+    """Time zone of the trade dates, and of all times in this section. After a change,
+    `exchange market time-zone` applies it to the trade dates."""
     weekdays: Annotated[tuple[int, ...], _WEEKDAY_NAMES] = (0, 1, 2, 3, 4)
     """Days of the week with trading."""
     holidays: Annotated[tuple[date, ...], _DATES] = ()
