@@ -74,6 +74,8 @@ class Rules:
         once, as it does after a restore, and not only when it trades or rests."""
         self.only_market_trades_move_marks = since_5
         """Trades within a firm, and small ones, do not move the price at which positions count."""
+        self.credit_rises_in_steps = since_6
+        """The values that give credit follow a favourable close by one limited step a date."""
         self.closing_passes_limits = since_5
         """An order that only closes a position passes the limits of the day."""
         self.sales_use_up_locates = since_5

@@ -7,12 +7,15 @@ orders hold shares and value at the price at which they were accepted.
     account.equity        cash plus positions at their marks
     account.need          initial margin of the worst positions that open orders can produce
     account.maintenance   margin that the present positions must keep
-    account.haircut       the part of the equity that stems from marks better than the last close
+    account.haircut       the part of the equity that stems from marks better than the credit values
 
 A mark is the price at which positions count: Listing.mark_price as of the latest revaluation
 (oms/trading/revaluation.py). One order therefore does not change the sums of all accounts. While a
 revaluation is under way, `position.mark` is older than `security.mark` in the accounts that it has
 not reached.
+
+The credit values of an instrument are `security.long_value` and `security.short_value`. Each is the
+closing price, unless that has moved in the holder's favour by more than a step a day.
 """
 
 from __future__ import annotations
@@ -39,7 +42,7 @@ from oms.accounts.limits import (
 from oms.accounts.margin import ONE_RATE, MarginRules, Rates
 from oms.accounts.quote_guard import QuoteGuard
 from oms.accounts.sums import EVERY_ACCOUNT, DaySums
-from oms.price import BASIS_POINTS
+from oms.price import BASIS_POINTS, HIGHEST_PRICE
 
 DEFAULT_RATE_BPS: Final = 2_500
 """The default margin of an instrument: 25 % of its value (FINRA rule 4210)."""
@@ -68,6 +71,7 @@ class Before(NamedTuple):
     rates: Rates
     sector: str
     sweep: Sweep
+    credit_values: tuple[int, int]
 
 
 @dataclass(slots=True, eq=False)
@@ -91,7 +95,9 @@ class Security:
     has_ended: bool = False  # ExchangeState.ended
     rules: MarginRules = ONE_RATE  # Ledger.margin_rules
     rates: Rates = field(init=False)
-    close: int = field(init=False)  # the mark at the end of the previous day
+    close: int = field(init=False)  # the closing price, or a mark that an operator has set since
+    long_limit: int = HIGHEST_PRICE  # these two: how far the step of the last date reaches
+    short_limit: int = 0
     before: Before | None = None
 
     def __post_init__(self) -> None:
@@ -110,6 +116,35 @@ class Security:
         if before is not None and account.number >= before.sweep.next_account:
             return before[:4]
         return self.mark, self.close, self.rates, self.sector
+
+    @property
+    def long_value(self) -> int:
+        """The most at which a held share gives credit."""
+        return min(self.close, self.long_limit)
+
+    @property
+    def short_value(self) -> int:
+        """The least at which an owed share takes credit."""
+        return max(self.close, self.short_limit)
+
+    def credit_values_for(self, account: AccountState) -> tuple[int, int]:
+        """The long and the short value with which an account counts."""
+        before = self.before
+        if before is not None and account.number >= before.sweep.next_account:
+            return before.credit_values
+        return self.long_value, self.short_value
+
+    def as_before(self, sweep: Sweep) -> Before:
+        """The present values, for the accounts that this sweep has yet to reach."""
+        values = self.long_value, self.short_value
+        return Before(self.mark, self.close, self.rates, self.sector, sweep, values)
+
+    def allow_step(self, step_bps: int) -> None:
+        """Let the closes of a new date raise the long value and lower the short value by so much.
+        The step is rounded away from the old value, so that the lowest prices move too."""
+        long, short = self.long_value, self.short_value
+        self.long_limit = min(-(-long * (BASIS_POINTS + step_bps) // BASIS_POINTS), HIGHEST_PRICE)
+        self.short_limit = max(short * (BASIS_POINTS - step_bps) // BASIS_POINTS, 0)
 
     def update_positions(self) -> None:
         """Give all positions the rates and the sector with which they count. O(positions)."""
@@ -237,9 +272,10 @@ class AccountState(DaySums):
         """The position in an instrument, created if necessary."""
         position = self.positions.get(security.symbol)
         if position is None:
-            mark, close, rates, sector = security.values_for(self)
+            mark, _, rates, sector = security.values_for(self)
+            long, short = security.credit_values_for(self)
             position = Position(self, security, rates, sector)
-            position.mark, position.low, position.high = mark, min(mark, close), max(mark, close)
+            position.mark, position.low, position.high = mark, min(mark, long), max(mark, short)
             self.positions[security.symbol] = security.positions[self.name] = position
         return position
 
@@ -329,8 +365,8 @@ class Position:
     sold_short: int = 0  # today, while the instrument was hard to borrow
     traded_qty: int = 0  # today
     mark: int = 0  # the price at which it counts in the equity
-    low: int = 0  # the lower of mark and previous close, at which held shares give credit
-    high: int = 0  # the higher one, at which owed shares take credit
+    low: int = 0  # the lower of mark and long value, at which held shares give credit
+    high: int = 0  # the higher of mark and short value, at which owed shares take credit
     need: int = 0  # from here to `sell_loss`: 0 unless the account tracks margin
     maintenance: int = 0
     haircut: int = 0
@@ -478,10 +514,13 @@ class Position:
 
     def revalue(self) -> None:
         """Count the position at the latest prices of its instrument. O(prices of open orders)."""
-        account, mark, close = self.account, self.security.mark, self.security.close
+        account, security = self.account, self.security
+        mark, close = security.mark, security.close
         account.equity += self.quantity * (mark - self.mark)
         self.mark = mark
-        self.low, self.high = (mark, close) if mark < close else (close, mark)
+        low, high = (mark, close) if mark < close else (close, mark)
+        self.low = low if low < security.long_limit else security.long_limit
+        self.high = high if high > security.short_limit else security.short_limit
         if account.has_loss_limit:
             account.touched.append(account)
         if prices := self.worst_prices:
@@ -507,10 +546,15 @@ class Position:
     @property
     def close(self) -> int:
         """The previous close that belongs to `mark`."""
-        return self.low + self.high - self.mark
+        return self.security.values_for(self.account)[1]
+
+    @property
+    def credit_value(self) -> int:
+        """The credit value of its side, whatever the mark is."""
+        return self.security.credit_values_for(self.account)[self.quantity < 0]
 
     def unconfirmed_gain(self) -> int:
-        """The part of the value at the mark that the previous close does not confirm."""
+        """The part of the value at the mark that the credit value does not confirm."""
         return self.quantity * (self.mark - (self.low if self.quantity > 0 else self.high))
 
     def only_closes(self, is_buy: bool, more: int = 0) -> bool:
@@ -629,6 +673,7 @@ class Ledger:
     calls: Calls = field(default_factory=Calls)
     roster: list[AccountState] = field(default_factory=list)  # in the order of definition
     sweep: Sweep | None = None
+    stepped_date: int = 0  # the last date whose close has allowed the credit values a step
     changing: list[Security] = field(default_factory=list)
     """The instruments for which the current command has called `keep_terms`."""
 
@@ -727,8 +772,7 @@ class Ledger:
             self.sweep = Sweep(0, closes=False)
         if security.before is None:
             assert self.sweep is not None
-            terms = security.mark, security.close, security.rates, security.sector
-            security.before = Before(*terms, self.sweep)
+            security.before = security.as_before(self.sweep)
             self.changing.append(security)
 
     def change_terms(self, security: Security, sector: str) -> None:
@@ -740,15 +784,23 @@ class Ledger:
             security.rates, security.sector = rates, sector
 
     def start_sweep(
-        self, prices: Iterable[tuple[Security, int, int]], now_ns: int, closes: bool
+        self,
+        prices: Iterable[tuple[Security, int, int]],
+        now_ns: int,
+        closes: bool,
+        step_bps: int | None = None,
     ) -> None:
-        """Give instruments a new mark and previous close, which their positions do not have yet."""
+        """Give instruments a new mark and previous close, which their positions do not have yet.
+        The first close of a date has `step_bps`."""
         self.sweep = sweep = Sweep(now_ns, closes)
         for security, mark, close in prices:
-            if (mark, close) != (security.mark, security.close):
-                terms = security.mark, security.close, security.rates, security.sector
-                security.before = Before(*terms, sweep)
+            before = security.as_before(sweep)
+            if step_bps is not None:
+                security.allow_step(step_bps)
             security.mark, security.close, security.marked_ns = mark, close, now_ns
+            values = security.long_value, security.short_value
+            if (mark, close, values) != (before.mark, before.close, before.credit_values):
+                security.before = before
 
     def end_sweep(self) -> None:
         """End a revaluation, and have the losses of firms read, which have waited for it."""

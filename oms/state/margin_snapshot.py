@@ -8,6 +8,7 @@ from typing import Any
 from oms.accounts.calls import Call
 from oms.accounts.ledger import Before, Ledger, Sweep
 from oms.accounts.margin import ONE_RATE, MarginRules, Rates
+from oms.price import HIGHEST_PRICE
 
 
 def margin_values(ledger: Ledger) -> tuple[Any, ...]:
@@ -47,7 +48,8 @@ def restore_margin(ledger: Ledger, values: Sequence[Sequence[Any]]) -> None:
         if before:
             assert ledger.sweep is not None, f"{symbol} has old marks without a revaluation"
             old_mark, old_close, *rates, sector = before
-            security.before = Before(old_mark, old_close, Rates(*rates), sector, ledger.sweep)
+            terms = old_mark, old_close, Rates(*rates), sector
+            security.before = Before(*terms, ledger.sweep, (old_close, old_close))
     ledger.margin_rules = MarginRules(*rules)
     for security in ledger.securities.values():
         security.rules = ledger.margin_rules
@@ -60,3 +62,24 @@ def restore_margin(ledger: Ledger, values: Sequence[Sequence[Any]]) -> None:
     for name in (*calls.open, *calls.unconfirmed):
         ledger.accounts[name].is_in_doubt = True
     calls.issued, calls.liquidation_orders, calls.visited_ns = counters or (0, 0, 0)
+
+
+def credit_steps(ledger: Ledger) -> tuple[Any, ...]:
+    """The arguments of `restore_credit_steps`; () while the credit values are the closes."""
+    rows = tuple(
+        (symbol, each.long_limit, each.short_limit, each.before and each.before.credit_values)
+        for symbol, each in ledger.securities.items()
+        if (each.long_limit, each.short_limit) != (HIGHEST_PRICE, 0)
+        or (each.before and each.before.credit_values != (each.before.close,) * 2)
+    )
+    return (ledger.stepped_date, rows) if ledger.stepped_date or rows else ()
+
+
+def restore_credit_steps(ledger: Ledger, date: int, rows: Sequence[Sequence[Any]]) -> None:
+    """Call this after `restore_margin`."""
+    ledger.stepped_date = date
+    for symbol, long_limit, short_limit, old in rows:
+        security = ledger.securities[symbol]
+        security.long_limit, security.short_limit = long_limit, short_limit
+        if security.before is not None:
+            security.before = security.before._replace(credit_values=tuple(old))

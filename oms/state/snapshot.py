@@ -64,7 +64,12 @@ from oms.state.identifiers import Identifiers
 from oms.state.indices import Indices
 from oms.state.kyc import Kyc
 from oms.state.linked_orders import OrderLists
-from oms.state.margin_snapshot import margin_values, restore_margin
+from oms.state.margin_snapshot import (
+    credit_steps,
+    margin_values,
+    restore_credit_steps,
+    restore_margin,
+)
 from oms.state.mark_rules import MarkRules
 from oms.state.order_parts import OrderLoader, indexes, order_parts
 from oms.state.parts import Part, batches, take
@@ -597,6 +602,8 @@ def _ledger_values(ledger: Ledger, rules: Rules) -> tuple[Any, ...]:
         for each in {"fees": fee_values(ledger), "margin": margin_values(ledger)}.items()
         if each[1]
     )
+    if steps := credit_steps(ledger):
+        later += (("credit_steps", steps),)
     return ledger.revalue_ns, tuple(securities), tuple(accounts), firms, limits, frozen, *later
 
 
@@ -631,6 +638,7 @@ def _restore_ledger(
         _restore_day_sums(ledger.firms[name], sums)
     ledger.frozen = {(name, symbol): (end_ns, status) for name, symbol, end_ns, status in frozen}
     restore_margin(ledger, named.get("margin", ()))
+    restore_credit_steps(ledger, *named.get("credit_steps", (0, ())))
     if "fees" in named:
         restore_fees(ledger, *named["fees"])
     return ledger

@@ -15,11 +15,13 @@ from oms.accounts.entitlements import ActionKind, ActionTerms, entitlement
 from oms.accounts.ledger import AccountState, Ledger, Position, Security
 from oms.accounts.limits import HIGHEST_VALUE, clamped
 from oms.events import BookingReason, CancelReason, Event
+from oms.price import HIGHEST_PRICE
 from oms.state.exchange_state import ExchangeState
 from oms.state.recent_actions import AppliedAction
 from oms.state.work import Cursor, JobKind
 from oms.trading import settled_cash
 from oms.trading.account_descriptions import report_positions
+from oms.trading.action_checks import price_after
 from oms.trading.bookings import book
 from oms.trading.cancels import cancel_for_everybody
 from oms.trading.price_changes import end_instrument
@@ -69,6 +71,11 @@ def _change_securities(state: ExchangeState, ledger: Ledger, action: AppliedActi
             ledger.keep_terms(each)
             each.mark, each.marked_ns = price, state.last_time_ns
     security.close = after if security.close == before else security.close * after // before
+    # A payout comes off the limits in full. In proportion, a false mark would make it a gain.
+    changed = partial(price_after, state.listings[terms.symbol], terms, into_price)
+    if security.long_limit < HIGHEST_PRICE:
+        security.long_limit = changed(security.long_limit)
+    security.short_limit = changed(security.short_limit)
     if terms.action == ActionKind.SPLIT and security.volume:  # 0 is unknown
         security.volume = max(terms.in_new_shares(security.volume), 1)
     if terms.ends_instrument:

@@ -40,9 +40,9 @@ def buying_power(ledger: Ledger, account: AccountState, rules: Rules) -> int:
 
 
 def worth_at_the_close(account: AccountState) -> int:
-    """Cash plus today's positions at the marks of the previous close. O(positions)."""
+    """Cash plus today's positions at their credit values. O(positions)."""
     held = account.positions.values()
-    return account.cash + sum(each.quantity * each.close for each in held)
+    return account.cash + sum(each.quantity * each.credit_value for each in held)
 
 
 def _cautious_equity(account: AccountState) -> int:

@@ -8,6 +8,7 @@ never mixes old and new marks.
 from __future__ import annotations
 
 from collections.abc import Iterable
+from datetime import UTC
 from itertools import chain, islice
 from operator import attrgetter
 from typing import Final
@@ -15,6 +16,8 @@ from typing import Final
 from oms.accounts.ledger import AccountState, Ledger, Position, Security
 from oms.accounts.limits import AccountType
 from oms.events import Event
+from oms.local_time import local_date
+from oms.settlement_dates import as_number
 from oms.state.exchange_state import ExchangeState
 from oms.state.work import Cursor, JobKind
 from oms.trading.work import Piece, room_left, spend, start_job, step_of
@@ -116,11 +119,20 @@ def close_some_accounts(state: ExchangeState, ledger: Ledger, room: int) -> bool
             (each, state.listings[name].mark_price) for name, each in ledger.securities.items()
         )
         prices = ((security, price, price) for security, price in closing)
-        ledger.start_sweep(prices, state.last_time_ns, closes=True)
+        ledger.start_sweep(prices, state.last_time_ns, closes=True, step_bps=_step(state, ledger))
         state.closes.shares = {}
     assert ledger.sweep is not None
     closes = ledger.sweep.closes
     return _sweep_some(state, ledger, room) and closes
+
+
+def _step(state: ExchangeState, ledger: Ledger) -> int | None:
+    """The step of the credit values, if this is the first close of its date."""
+    date = state.dates.date or as_number(local_date(state.last_time_ns, UTC))
+    if not state.rules.credit_rises_in_steps or date == ledger.stepped_date:
+        return None
+    ledger.stepped_date = date
+    return state.mark_rules.credit_step_bps
 
 
 def _sweep_some(state: ExchangeState, ledger: Ledger, room: int) -> bool:

@@ -66,11 +66,15 @@ class Broker(Firms):
         return self.market_moves(price, symbol) + self.tick()
 
     def closes_at(self, *prices: str) -> None:
-        """The price moves by these steps, each within the band, and the next day starts."""
+        """The price moves by these steps, each within the band, and stays until it gives credit."""
         for price in prices:
             self.order("M1", SELL, 5_000, price)
             self.order("Y1", BUY, 5_000, price)
         self.next_day()
+        security = self.state.ledger.securities["AAPL"]
+        while security.long_value != security.short_value:
+            self.now_ns += 86_400 * SECOND_NS
+            self.next_day()
 
     def wait(self, seconds: int) -> list:
         self.now_ns += seconds * SECOND_NS

@@ -202,6 +202,11 @@ class NaiveActions:
         if action["kind"] in (MERGER, EXPIRY):
             self.ended.add(symbol)
         self.closes[symbol] = self.closes[symbol] * action["after"] // action["before"]
+        if symbol in self.reach:
+            after = (
+                self.after_action(self.instruments[symbol], action, p) for p in self.reach[symbol]
+            )
+            self.reach[symbol] = tuple(after)
         self.instruments[symbol].update(mark=action["after"], marked_at=self.now)
         if action["into"]:
             self.instruments[action["into"]].update(mark=action["other"], marked_at=self.now)

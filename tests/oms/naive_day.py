@@ -201,6 +201,8 @@ class NaiveDay:
             events.append((22, "", 4))
         if self.loaded and not self.night:
             self.night = True
+            if self.revalue is not None:
+                self.step_values()
             self.take_marks(0)
             self.note_equities()
             self.note_evening()

@@ -25,9 +25,25 @@ class NaiveMargin:
         self.calls: dict = {}  # (reason, since), by account
         self.doubts: dict = {}  # since when a mark has left too little equity, by account
         self.closes: dict = {}  # the marks of the day before, by symbol
+        self.reach: dict = {}  # the best values for held and owed shares on the last date
+        self.stepped_on = None
+
+    def credit_values(self, symbol):
+        close = self.closes[symbol]
+        long, short = self.reach.get(symbol, (close, close))
+        return min(long, close), max(short, close)
+
+    def step_values(self):
+        """Before the closes change: 10 % on each date."""
+        if self.stepped_on != (today := self.now // (86_400 * 10**9)):
+            self.stepped_on = today
+            for symbol in self.closes:
+                long, short = self.credit_values(symbol)
+                self.reach[symbol] = rounded_up(long, 11_000), short * 9 // 10
 
     def low_and_high(self, symbol):
-        return sorted((self.instruments[symbol]["mark"], self.closes[symbol]))
+        mark, (long, short) = self.instruments[symbol]["mark"], self.credit_values(symbol)
+        return min(mark, long), max(mark, short)
 
     def cautious_equity(self, account):
         return self.cash(account) + sum(
@@ -36,8 +52,10 @@ class NaiveMargin:
         )
 
     def worth_at_the_close(self, account):
-        held = (self.shares(account, symbol) * close for symbol, close in self.closes.items())
-        return self.cash(account) + sum(held)
+        return self.cash(account) + sum(
+            min(self.shares(account, symbol) * price for price in self.credit_values(symbol))
+            for symbol in self.closes
+        )
 
     def credit(self, account):
         return min(self.cautious_equity(account), self.equities[account])

@@ -183,7 +183,7 @@ def test_an_account_without_credit_can_close_but_not_reverse_its_position():
 
 
 @pytest.mark.parametrize("us", [False, True])
-def test_a_price_that_rose_today_gives_no_credit_until_the_close(us):
+def test_a_price_that_rose_today_gives_no_credit_until_closes_confirm_it(us):
     broker = Broker("10000.00", us=us)
     shares = 190 if us else 390
     broker.trade("A1", "X1", shares)
@@ -193,6 +193,8 @@ def test_a_price_that_rose_today_gives_no_credit_until_the_close(us):
     assert "after the close" in refusal(broker.say("withdraw 1.00 from A"))
     broker.most(BUY, 0, symbol="MSFT")
     broker.next_day()
+    assert not broker.withdraws("1.00"), "one close confirms only one step"
+    broker.closes_at()
     assert broker.withdraws("20000.00")
 
 

@@ -1,0 +1,93 @@
+"""The values at which positions give credit follow a favourable close by one step a date."""
+
+from __future__ import annotations
+
+import pytest
+from holds_lab import BUY, SHORT, Holds, money
+
+from oms.accounts.limits import AccountType
+from oms.commands import CommandKind as Kind
+from oms.events import EventKind
+
+DAY_NS = 86_400 * 10**9
+
+
+def values(lab) -> tuple[float, float]:
+    security = lab.state.ledger.securities["AAPL"]
+    return security.long_value / 10_000, security.short_value / 10_000
+
+
+def next_date(lab) -> None:
+    lab.close()
+    lab.now_ns += DAY_NS
+    lab.open()
+
+
+def is_paid(lab, amount: float) -> bool:
+    return lab.do(Kind.ADJUST_CASH, "A", -money(amount))[0].kind != EventKind.COMMAND_REFUSED
+
+
+@pytest.mark.parametrize(("side", "false_price"), [(BUY, 790), (SHORT, 13)])
+def test_a_false_close_gives_one_step_of_credit(side, false_price):
+    """A has 10,000.00, and 100 shares long or short that gain 10.00 each by the step."""
+    lab = Holds(AccountType.MARGIN, 10_000)
+    lab.trade(*(("A", "X") if side == BUY else ("X", "A")), 100, 100, SHORT)
+    lab.walk(false_price)
+    next_date(lab)
+    assert lab.account.equity == money(10_000 + 100 * abs(false_price - 100))
+    assert lab.account.equity - lab.account.haircut == money(11_000)
+    assert not is_paid(lab, 11_000.01)
+
+
+def test_the_values_fall_at_once_and_rise_by_a_step_on_each_date():
+    lab, seen = Holds(), []
+    for price in (150, 150, 125, 60, 60, 100):
+        lab.walk(price)
+        next_date(lab)
+        seen.append(values(lab))
+    assert seen == [(110, 150), (121, 150), (125, 135), (60, 121.5), (60, 109.35), (66, 100)]
+
+
+def test_many_closes_on_one_date_give_one_step():
+    lab, seen = Holds(), []
+    for price in (105, 150, 150, 150):
+        lab.walk(price)
+        lab.next_day()
+        seen.append(values(lab)[0])
+    assert seen == [105, 110, 110, 110]
+
+
+def test_a_purchase_at_a_false_price_costs_credit_at_once():
+    """A share needs 25 % of 200.00, and the 90.00 above its long value."""
+    lab = Holds(AccountType.MARGIN, 14_000)
+    lab.walk(200)
+    next_date(lab)
+    assert lab.order("A", BUY, 101, 200) == "BUYING_POWER"
+    assert lab.order("A", BUY, 100, 200) == ""
+
+
+@pytest.mark.parametrize(
+    ("action", "expected"),
+    [
+        ((Kind.SPLIT_SHARES, "AAPL", 2, 1), (55, 100)),
+        ((Kind.CONVERT_SHARES, "AAPL", "", 0, 1, money(20), True), (90, 180)),
+    ],
+)
+def test_an_action_gives_no_credit_for_a_false_close(action, expected):
+    lab = Holds(AccountType.MARGIN, 10_000)
+    lab.trade("A", "X", 100, 100)
+    lab.walk(200)
+    lab.close()
+    lab.do(*action)
+    assert values(lab) == expected
+    assert lab.account.equity - lab.account.haircut == money(11_000)
+
+
+def test_a_bust_of_the_closing_trade_corrects_the_values():
+    lab = Holds()
+    lab.trade("X", "Y", 100, 104)
+    wrong = lab.trade("X", "Y", 100, 114)
+    lab.close()
+    assert values(lab) == (110, 114)
+    lab.do(Kind.BUST_TRADE, wrong, "")
+    assert values(lab) == (104, 104)
