@@ -6,7 +6,9 @@ import sys
 from collections import Counter
 from collections.abc import Callable, Iterable, Mapping, Sequence
 from datetime import datetime
+from decimal import Decimal
 from functools import partial
+from itertools import starmap
 from pathlib import Path
 from typing import Any, Final
 
@@ -57,7 +59,7 @@ TABLE_ROWS: Final = 100
 _TRIES: Final = 10
 """Each waits a second for a store that is behind."""
 _SHOWN: Final = ("source", "account", "asset", "ours", "theirs", "difference", "reason", "age")
-_IN_FILES: Final = (*_SHOWN, "since", "owner", "note", "closed_on", "closed_by")
+_IN_FILES: Final = (*_SHOWN, "since", "owner", "note", "closed_on", "closed_by", "fraction")
 _WrongFile: Final = partial(ExitWith, EXIT_USAGE)
 _accounts_option = click.option(
     "--accounts", type=FILE, help="CSV with the columns account and their_account."
@@ -97,10 +99,8 @@ class _Books:
         if writes and not (is_current and has_notes):
             raise Failed("the store is behind the exchange, so nothing was changed: try again")
         self.symbols, self.accounts = state["symbols"], state["accounts"]
-        self._first_day, self._today = state["first_day"], state["today"]
-        self.breaks = Breaks(
-            map(Break._make, state["breaks"]), map(Compared._make, state["latest"])
-        )
+        self._first_day, self.today = state["first_day"], state["today"]
+        self.breaks = Breaks(starmap(Break, state["breaks"]), map(Compared._make, state["latest"]))
         self.describe = describer(Calendar(*map(frozenset, state["calendar"])), state["today"])
 
     def source_named(self, name: str) -> str:
@@ -121,8 +121,8 @@ class _Books:
 
     def holdings(self, date: int, names: Mapping[str, str] | None) -> dict[Key, Holding]:
         """The balances at the end of a date, under the other party's `names` if it has any."""
-        if not self._first_day <= date <= self._today:
-            known = f"from {date_text(self._first_day)} to {date_text(self._today)}"
+        if not self._first_day <= date <= self.today:
+            known = f"from {date_text(self._first_day)} to {date_text(self.today)}"
             raise _WrongFile(
                 f"the statement is of {date_text(date)}, and the ledger runs {known}: "
                 "check the file and its date"
@@ -163,10 +163,20 @@ class _Books:
     help="The date of the statement.  [default: that in the file]",
 )
 @_text_option("--owner", "The owner of new breaks.  [default: you]")
+@_text_option("--account", "The one account of the file. No other one is compared.", "ACCOUNT")
 @_accounts_option
 @click.option("--assets", type=FILE, help="CSV with the columns symbol and their_asset.")
 @click.option("--only-listed", is_flag=True, help="Compare only the accounts that the file has.")
 @column_option
+@click.option(
+    "--table",
+    "numbers",
+    type=click.IntRange(1),
+    multiple=True,
+    metavar="N",
+    help="Read only this table of the file. It may be repeated.",
+)
+@click.option("--add-lines", is_flag=True, help="Add lines of one asset that look like their sum.")
 @click.option("--dry-run", is_flag=True, help="Compare, and record nothing.")
 def reconcile(
     config: Config,
@@ -174,29 +184,40 @@ def reconcile(
     source: str,
     date: datetime | None,
     owner: str,
+    account: str,
     accounts: Path | None,
     assets: Path | None,
     only_listed: bool,
     columns: Sequence[str],
+    numbers: Sequence[int],
+    add_lines: bool,
     dry_run: bool,
 ) -> None:
     """Compare the ledger with a custodian's or a bank's statement.
 
-    FILE is CSV with the columns date, account, asset and quantity, or their usual headings. Each
-    difference becomes a break, and breaks that the file no longer shows are closed. The exit code
-    is 1 while the source has an open break. A file with a wrong line changes nothing.
+    FILE is CSV with the columns date, account, asset and quantity, a broker's download of
+    positions, or a bank's movements with a running balance. Each difference becomes a break, and
+    breaks that the file no longer shows are closed. The exit code is 1 while the source has an open
+    break. A file with a wrong or an ambiguous line changes nothing.
     """
     books = _Books(config, writes=not dry_run)
     names = books.their_names(accounts)
+    if account and account not in (names or books.accounts):
+        where = "the list of --accounts" if names else "the ledger"
+        raise _WrongFile(f"{where} has no account {account!r}: check --account")
     with reraised(ConfigError, _WrongFile):
         statement = read_statement(
             file,
             books.symbols,
             accounts=names.values() if names else books.accounts,
+            account=(names or {}).get(account, account),
             on_date=as_number(date) if date else 0,
+            today=books.today,
             names=read_asset_names(assets, books.symbols, warn) if assets else None,
             isins_on=books.isins_on,
             columns=columns,
+            tables=numbers,
+            adds_lines=add_lines,
             warn=warn,
         )
     source = books.source_named(source or ("custodian" if statement.has_shares else "bank"))
@@ -209,8 +230,8 @@ def reconcile(
         books.breaks = Breaks()
     ours = books.holdings(statement.date, names)
     closable = None
-    if only_listed:
-        in_file = {account for account, _ in statement.balances}
+    if only_listed or account:
+        in_file = {name for name, _ in statement.balances}
         ours = {key: holding for key, holding in ours.items() if key[0] in in_file}
         closable = in_file & {each.account for each in books.breaks.open() if each.source == source}
     matched, differences, booked_later = compare(statement, ours)
@@ -355,6 +376,11 @@ def correct(
         raise click.UsageError("say with --note why the ledger is wrong")
     books = _Books(config)
     found = books.open_break(source, account, asset)
+    if found.fraction:
+        raise Failed(
+            f"the statement has a fraction of {found.asset}, which no account can hold, so nothing "
+            f"was booked: have {found.source} sell or correct it, and reconcile its next statement"
+        )
     if found.reason == "unsettled":
         raise Failed(
             "the statement has this balance as traded, and settlement will remove the difference: "
@@ -416,6 +442,12 @@ def _asset_name(asset: str) -> str:
     return asset or "cash"
 
 
+def _amount_text(row: Mapping[str, Any], name: str) -> str:
+    if row.get("fraction") and name != "ours":
+        return f"{row[name] + Decimal(row['fraction']):,f}"
+    return asset_text(row["asset"], row[name])
+
+
 def _table(rows: Sequence[Mapping[str, Any]], total: int, title: str = "open breaks") -> Table:
     if total > len(rows) and not wants_json():
         say(
@@ -423,7 +455,7 @@ def _table(rows: Sequence[Mapping[str, Any]], total: int, title: str = "open bre
         )
     cells = (
         {**row, "asset": _asset_name(row["asset"])}
-        | {name: asset_text(row["asset"], row[name]) for name in _SHOWN[3:6]}
+        | {name: _amount_text(row, name) for name in _SHOWN[3:6]}
         for row in rows
     )
     is_closed = any(row["closed_on"] for row in rows)
@@ -435,4 +467,4 @@ def _in_a_file(row: Mapping[str, Any]) -> list[Any]:
     """Shares get the unit of cash, so that one column holds both."""
     unit = 1 if row["asset"] == CASH else 10_000
     cells = {**row, "asset": _asset_name(row["asset"])} | {n: row[n] * unit for n in _SHOWN[3:6]}
-    return [cells[name] for name in _IN_FILES]
+    return [cells.get(name, "") for name in _IN_FILES]

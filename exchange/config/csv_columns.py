@@ -23,11 +23,12 @@ _USUAL: Final = {
         "reference_price": "price last last_price last_sale close closing_price close_price "
         "previous_close prev_close ref_price",
         "tick_size": "price_increment",
-        "account": "accounts account_id account_no account_number account_name acct",
+        "account": "accounts account_id account_no account_number account_name acct "
+        "account_# clientaccountid accountid",
         "firm": "firm_id firm_name",
         "type": "account_type",
         "cash": "balance cash_balance opening_balance opening_cash starting_cash",
-        "quantity": "qty shares position units",
+        "quantity": "qty shares position units qty_(quantity) qty_#",
         # Beside one of the others, a broker's column Price is the price of the market.
         "price": "price average_price avg_price average_cost avg_cost cost_per_share unit_cost "
         "purchase_price",
@@ -39,13 +40,24 @@ _USUAL: Final = {
         "average_volume": "avg_volume average_daily_volume adv",
         "hard_to_borrow": "htb",
         "date": "as_of as_of_date statement_date business_date balance_date position_date "
-        "report_date value_date",
+        "report_date value_date reportdate todate cob_date",
         "asset": "symbol ticker ticker_symbol instrument security_id",
         "settled_quantity": "settled settled_qty settled_shares settled_position settled_units",
         "balance": "closing_balance ending_balance ledger_balance cash_balance settled_balance "
-        "amount holding holdings",
+        "holding holdings running_balance running_bal endingcash ending_cash",
+        "settled_cash": "endingsettledcash ending_settled_cash",
+        "posting_date": "post_date posted_date booking_date",
+        "movement": "amount transaction_amount",
+        "debit": "debits debit_amount withdrawal withdrawals money_out paid_out",
+        "credit": "credits credit_amount deposit deposits money_in paid_in",
+        "market_value": "mkt_val_(market_value) mkt_val mkt_value current_value total_value "
+        "positionvalue value value_$",
+        "description": "investment_name security_description security_name",
+        "level": "levelofdetail level_of_detail datadiscriminator",
+        "tax_lot": "lot lot_id lot_no lot_number date_acquired acquired acquisition_date "
+        "purchase_date open_date opendatetime",
         "their_asset": "isin cusip sedol",
-        "currency": "ccy currency_code",
+        "currency": "ccy currency_code currencyprimary",
         "sign": "d/c c/d dr/cr cr/dr debit/credit credit/debit dc drcr cdtdbtind "
         "debit_credit credit_debit d/c_indicator dr/cr_indicator debit/credit_indicator "
         "credit/debit_indicator debit_credit_indicator credit_debit_indicator debit/credit_mark",
@@ -54,7 +66,7 @@ _USUAL: Final = {
         "team": "teams team_name name group",
     }.items()
 }
-_ONLY_SHOWN: Final = ("name",)
+_ONLY_SHOWN: Final = ("name", "description", "market_value", "tax_lot", "debit", "credit")
 """Of several columns for such a key the first is read, and a misspelled one is skipped."""
 _OF_OTHERS: Final = (
     *("round_lot_size", "round_lot", "index", "volume", "average", "account_value"),
@@ -118,9 +130,10 @@ def places_of_keys(
     known: Collection[str],
     chosen: Mapping[str, str],
     option: str,
+    guarded: Collection[str] | None = None,
 ) -> dict[str, int]:
     """The place of each key that the file has. `option` is the format in which the user can choose
-    a column. Raises HeaderError."""
+    a column. `guarded` limits the keys whose misspellings are refused. Raises HeaderError."""
     names = [spelled(cell) for cell in header]
     for heading in chosen:
         if heading not in names:
@@ -136,7 +149,8 @@ def places_of_keys(
                     f"choose one, as with {option.format(f'{key}={header[other]}')}"
                 )
     taken = {place for places in found.values() for place in places}
-    missing = [key for key in known if key not in found and key not in _ONLY_SHOWN]
+    guarded = known if guarded is None else guarded
+    missing = [key for key in guarded if key not in found and key not in _ONLY_SHOWN]
     explained = {*chosen, *(usual for key in found for usual in _USUAL.get(key, ()))}
     for place, name in enumerate(names):
         if place not in taken and name not in explained and (near := _near_key(name, missing)):

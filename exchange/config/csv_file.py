@@ -14,7 +14,7 @@ import re
 from collections.abc import Callable, Iterator, Mapping, Sequence
 from decimal import Decimal
 from enum import Enum
-from itertools import islice, takewhile
+from itertools import islice
 from pathlib import Path
 from typing import Any, Final, NamedTuple, TypeAlias
 
@@ -37,7 +37,7 @@ from exchange.config.keys import (
     matching,
     several,
 )
-from exchange.config.text_file import UNREADABLE, read_text_file
+from exchange.config.text_file import read_text_file
 
 Member: TypeAlias = tuple[str, Any]
 """The place of a line, and its table as exchange.toml would have it."""
@@ -45,19 +45,18 @@ Warn: TypeAlias = Callable[[str], None]
 
 COLUMN_OPTION: Final = '--column "{}"'
 
-_DELIMITERS: Final = (",", ";", "\t", "|")
+DELIMITERS: Final = (",", ";", "\t", "|")
 _HEADER_WITHIN: Final = 20
 """Lines of a title, at most."""
-_COLUMNS_MAX: Final = 1_000
+COLUMNS_MAX: Final = 1_000
 _COLUMNS_NAMED: Final = 20
 _FENCE: Final = "```"
 """Around a table that was copied from a chat or a wiki."""
 _RULE: Final = re.compile(":?-{3,}:?")
 """A cell of the line below the header of such a table."""
-_SENTENCE: Final = re.compile(r"#|.*: |\S+ \S+ \S")
+SENTENCE: Final = re.compile(r"#|.*: |\S+ \S+ \S")
 _AS_TEXT: Final = re.compile(r'="([^"]*)"')
 """The formula with which an export keeps a spreadsheet from dropping leading zeros."""
-_PAGE: Final = re.compile(r"\bpage:? ?\d+( ?(of|/) ?\d+)?|\(?\bcontinued\b\)?", re.IGNORECASE)
 _TEST_ISSUE: Final = "test_issue"
 _THOUSANDS: Final = re.compile(r"[^0-9]{0,4}[0-9]{1,3},[0-9]{3}(\.[0-9]+)?")
 _TOTALS: Final = ("total", "totals", "grand total", "sum", "summe", "gesamt")
@@ -70,27 +69,16 @@ AVERAGE_PRICE: Final = Kind(
     matching(r"[0-9]{1,9}(\.[0-9]{1,20})?", Decimal), "a price of 0 or more", "187.253125", str
 )
 """A price that no order has, so that it may be 0 and have any decimals."""
-BALANCE: Final = Kind(
-    matching(r"-?[0-9]{1,14}(\.[0-9]{1,12})?", Decimal), "a number of up to 14 digits", "-1250.50"
-)
-"""Cash or shares in the records of another party."""
 
 
-class _Row(NamedTuple):
+class Row(NamedTuple):
+    """The cells of a line, without the blanks around them."""
+
     line: int
     cells: list[str]
 
     def cell(self, place: int) -> str:
         return self.cells[place] if place < len(self.cells) else ""
-
-
-class Sheet(NamedTuple):
-    """`titles` are the lines above the header. `unread` has, by heading, the cell of each member in
-    the columns that are neither read nor left out by the user."""
-
-    members: list[Member]
-    titles: list[str]
-    unread: dict[str, list[str]]
 
 
 def read_csv_members(
@@ -105,32 +93,15 @@ def read_csv_members(
     """The members of a file. `section` declares their keys, and `identity` is the one that every
     line has. `columns` are the user's choices, each KEY=HEADING, and `option` is the format in
     which the user makes one. `example` describes a right file. Raises ConfigError."""
-    return read_sheet(path, section, identity, columns, warn, option, example=example).members
-
-
-def read_sheet(
-    path: Path,
-    section: type[Any],
-    identity: str,
-    columns: Sequence[str],
-    warn: Warn,
-    option: str = COLUMN_OPTION,
-    *,
-    example: str = "",
-    is_report: bool = False,
-) -> Sheet:
-    """The members of read_csv_members, and the text around them.
-    A report comes from another party's program: it may have several pages, any encoding in the
-    cells that are not read, and lines of sums, which the caller must recognize."""
     known = keys_of(section)
     example = example or f'a first line "{",".join(list(known)[:3])}", then one for each entry'
-    text = read_text_file(path, example, is_lenient=is_report)
+    text = read_text_file(path, example)
     where = str(path)
     try:
         chosen = chosen_columns(columns, known)
         found = _header_of(text, known, identity, chosen)
         if found is None:
-            delimiter, header = ",", _Row(0, [identity])
+            delimiter, header = ",", Row(0, [identity])
             rows = [] if chosen else _bare_list(text, known, identity)
             if not rows:
                 raise HeaderError(
@@ -141,12 +112,10 @@ def read_sheet(
         else:
             delimiter, header = found
             rows = [
-                row for row in _rows(text, delimiter) if row.line > header.line and _has_data(row)
+                row for row in rows_in(text, delimiter) if row.line > header.line and has_data(row)
             ]
             if len(header.cells) == 1 and header.line > 1:  # it may be a name in a bare list
                 warn(f"{path.name}: line {header.line} is the header, and those above are skipped")
-        above = list(takewhile(lambda row: row.line < header.line, _rows(text, delimiter)))
-        rows, pages = _without_page_heads(rows, [*above, header]) if is_report else (rows, [])
         where = f"{path.name}, line {header.line}"
         places = places_of_keys(header.cells, [row.cells for row in rows], known, chosen, option)
     except csv.Error as error:
@@ -157,36 +126,26 @@ def read_sheet(
     rows, tests = _without_test_issues(header, rows, chosen, places[identity])
     skipped = {place for place in range(len(header.cells)) if place not in places.values()}
     for row in rows:
-        if fault := _row_problem(header.cells, row.cells, skipped, delimiter):
+        if fault := row_problem(header.cells, row.cells, skipped, delimiter):
             raise ConfigError(f"{path.name}, line {row.line}", fault, example)
-        for name, at in places.items() if is_report else ():
-            if UNREADABLE in row.cell(at):
-                problem = f"{row.cell(at)!r} is not UTF-8; save the file as UTF-8 in your editor"
-                raise ConfigError(f"{path.name}, line {row.line}.{name}", problem, example)
     if not rows:
         raise ConfigError(str(path), "has a header but no rows", example)
     members = _members(path.name, rows, places, known, delimiter, warn)
-    if not is_report:
-        _check_for_total(members, identity)
+    _check_for_total(members, identity)
     if again := [row.line for row in rows if row.cells == header.cells]:
         warn(f"{path.name}: line {again[0]} equals the header and counts as a row; remove a copy")
-    for sentence in (*_column_notes(header.cells, places, rows), *pages, *tests, *left_out):
+    for sentence in (*column_notes(header.cells, places, rows), *tests, *left_out):
         warn(f"{path.name}: {sentence}")
-    unread = {
-        header.cells[at]: [row.cell(at) for row in rows]
-        for at in sorted(skipped)
-        if spelled(header.cells[at]) not in chosen
-    }
-    return Sheet(members, [" ".join(filter(None, row.cells)) for row in above], unread)
+    return members
 
 
 # --- header and rows ------------------------------------------------------------------------------
 
 
-def _rows(text: str, delimiter: str) -> Iterator[_Row]:
+def rows_in(text: str, delimiter: str) -> Iterator[Row]:
     reader = csv.reader(io.StringIO(text, newline=""), delimiter=delimiter, strict=True)
     for cells in reader:
-        yield _Row(reader.line_num, [_plain(cell) for cell in cells])
+        yield Row(reader.line_num, [_plain(cell) for cell in cells])
 
 
 def _plain(cell: str) -> str:
@@ -194,32 +153,17 @@ def _plain(cell: str) -> str:
     return found[1].strip() if (found := _AS_TEXT.fullmatch(cell)) else cell
 
 
-def _without_page_heads(rows: list[_Row], head: list[_Row]) -> tuple[list[_Row], list[str]]:
-    """Each page may repeat the titles and the header, and have a number."""
-
-    def words(row: _Row) -> str:
-        return _PAGE.sub("", " ".join(row.cells)).strip("- ")
-
-    repeated = {"", *map(words, head)}
-    kept: list[_Row] = []
-    heads: list[_Row] = []
-    for row in rows:
-        (heads if words(row) in repeated else kept).append(row)
-    lines = several([f"line {row.line}" for row in heads])
-    return kept, [f"skipped page headers and page numbers: {lines}"] if heads else []
-
-
 def _header_of(
     text: str, known: Mapping[str, Key], identity: str, chosen: Mapping[str, str]
-) -> tuple[str, _Row] | None:
+) -> tuple[str, Row] | None:
     """The delimiter with which a line has the most known columns, and the first such line. Lines
     above it are titles, which may have a usual heading by chance: the key itself goes first."""
     best, most = None, (False, 0)
-    for delimiter in _DELIMITERS:
+    for delimiter in DELIMITERS:
         # A quote may only make sense with another delimiter, or not at all: later lines tell.
         with contextlib.suppress(csv.Error):
-            for row in islice(_rows(text, delimiter), _HEADER_WITHIN):
-                found = candidates(row.cells[:_COLUMNS_MAX], known, chosen)
+            for row in islice(rows_in(text, delimiter), _HEADER_WITHIN):
+                found = candidates(row.cells[:COLUMNS_MAX], known, chosen)
                 if identity not in found:
                     continue
                 score = spelled(row.cells[found[identity][0]]) == identity, len(found)
@@ -227,23 +171,23 @@ def _header_of(
                     best, most = (delimiter, row), score
                 if score[0]:
                     break
-    if best is not None and len(best[1].cells) > _COLUMNS_MAX:
-        raise HeaderError(f"has more than {_COLUMNS_MAX:,} columns: remove those that are not read")
+    if best is not None and len(best[1].cells) > COLUMNS_MAX:
+        raise HeaderError(f"has more than {COLUMNS_MAX:,} columns: remove those that are not read")
     return best
 
 
-def _has_data(row: _Row) -> bool:
+def has_data(row: Row) -> bool:
     filled = [cell for cell in row.cells if cell]
     is_rule = len(filled) > 1 and all(map(_RULE.fullmatch, filled))
     return bool(filled) and not row.cells[0].startswith(_FENCE) and not is_rule
 
 
-def _bare_list(text: str, known: Mapping[str, Key], identity: str) -> list[_Row]:
+def _bare_list(text: str, known: Mapping[str, Key], identity: str) -> list[Row]:
     """The names of a file without a header: one on each line, or symbols on a single line. Returns
     none for a file that may be anything else."""
-    rows = [row for row in _rows(text, ",") if _has_data(row)]
+    rows = [row for row in rows_in(text, ",") if has_data(row)]
     if len(rows) == 1 and identity == "symbol" and (line := ",".join(rows[0].cells)).isupper():
-        rows = [_Row(rows[0].line, [name]) for name in re.split(r"[\s,;|]+", line) if name]
+        rows = [Row(rows[0].line, [name]) for name in re.split(r"[\s,;|]+", line) if name]
     if not rows or any(any(row.cells[1:]) or re.search("[;\t|]", row.cells[0]) for row in rows):
         return []
     first, *others = (row.cells[0] for row in rows[:2])
@@ -261,10 +205,10 @@ def _is_valid(key: Key, cell: str) -> bool:
     return True
 
 
-def _without_footer(rows: list[_Row], key: Key, place: int) -> tuple[list[_Row], list[str]]:
+def _without_footer(rows: list[Row], key: Key, place: int) -> tuple[list[Row], list[str]]:
     """A footer is a sentence in the first cell of the last lines. A misspelled name is none."""
     end = len(rows)
-    while end and not any((cells := rows[end - 1].cells)[1:]) and _SENTENCE.match(cells[0]):
+    while end and not any((cells := rows[end - 1].cells)[1:]) and SENTENCE.match(cells[0]):
         if place == 0 and _is_valid(key, cells[0]):
             break
         end -= 1
@@ -275,22 +219,22 @@ def _without_footer(rows: list[_Row], key: Key, place: int) -> tuple[list[_Row],
 
 
 def _without_test_issues(
-    header: _Row, rows: list[_Row], chosen: Mapping[str, str], place: int
-) -> tuple[list[_Row], list[str]]:
+    header: Row, rows: list[Row], chosen: Mapping[str, str], place: int
+) -> tuple[list[Row], list[str]]:
     """Nasdaq's lists mark the symbols that exist only for tests."""
     names = [spelled(cell) for cell in header.cells]
     if _TEST_ISSUE not in names or _TEST_ISSUE in chosen:
         return rows, []
     mark = names.index(_TEST_ISSUE)
-    real: list[_Row] = []
-    tests: list[_Row] = []
+    real: list[Row] = []
+    tests: list[Row] = []
     for row in rows:
         (tests if _FLAGS.get(row.cell(mark).casefold()) else real).append(row)
     symbols = several([row.cell(place) for row in tests])
     return real, [f"skipped the test issues {symbols}"] if tests else []
 
 
-def _row_problem(header: list[str], cells: list[str], skipped: set[int], delimiter: str) -> str:
+def row_problem(header: list[str], cells: list[str], skipped: set[int], delimiter: str) -> str:
     if any(cells[len(header) :]):
         hint = ". A value with a comma needs quotes" if delimiter == "," else ""
         return f"has {len(cells)} values, and the header {len(header)} columns{hint}"
@@ -306,7 +250,7 @@ def _row_problem(header: list[str], cells: list[str], skipped: set[int], delimit
     return ""
 
 
-def _column_notes(header: list[str], places: Mapping[str, int], rows: list[_Row]) -> list[str]:
+def column_notes(header: list[str], places: Mapping[str, int], rows: list[Row]) -> list[str]:
     """One sentence for the columns that are read under another name, and those that are not."""
     renamed = [
         f"{header[at]!r} as {key}" for key, at in places.items() if spelled(header[at]) != key
@@ -331,8 +275,6 @@ def _unit_of(name: str, key: Key) -> Unit | None:
         return Unit.PRICE
     if key.kind is AMOUNT:
         return Unit.AMOUNT
-    if key.kind is BALANCE:
-        return Unit.BALANCE
     if type(key.default) is not int:
         return None
     return Unit.BPS if name.endswith("_bps") else Unit.WHOLE
@@ -340,7 +282,7 @@ def _unit_of(name: str, key: Key) -> Unit | None:
 
 def _members(
     file_name: str,
-    rows: list[_Row],
+    rows: list[Row],
     places: Mapping[str, int],
     known: Mapping[str, Key],
     delimiter: str,
@@ -367,9 +309,7 @@ def _members(
     for table, name, number in numbers:
         if (text := notation.plain(number)) is not None:
             whole, _, decimals = text.partition(".")
-            if number.unit is Unit.BALANCE:
-                table[name] = text
-            elif number.unit is not Unit.PRICE and not decimals.strip("0"):
+            if number.unit is not Unit.PRICE and not decimals.strip("0"):
                 table[name] = int(whole)
             elif number.unit in (Unit.PRICE, Unit.AMOUNT):
                 # The decimal mark is settled, so the key need not doubt a third decimal.

@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 import re
-from collections import Counter
+from collections import defaultdict
 from collections.abc import Callable, Collection, Iterable, Iterator, Mapping, Sequence
 from dataclasses import astuple, dataclass, fields
 from datetime import date
@@ -12,66 +12,26 @@ from pathlib import Path
 from typing import Annotated, Any, Final
 
 from exchange.config.csv_dates import IN_A_TEXT, readings_of
-from exchange.config.csv_file import (
-    BALANCE,
-    COLUMN_OPTION,
-    Member,
-    Sheet,
-    Warn,
-    read_csv_members,
-    read_sheet,
-)
-from exchange.config.csv_numbers import CURRENCY_CODES
+from exchange.config.csv_file import COLUMN_OPTION, Warn, read_csv_members
 from exchange.config.file import read_table
-from exchange.config.keys import LABEL, ConfigError, Kind, matching, several
+from exchange.config.keys import LABEL, ConfigError, several
+from exchange.records.custodian_lines import Line, Names, read_lines
+from exchange.records.custodian_tables import ASSETS, EXAMPLE, QUANTITIES, Table, read_tables
+from exchange.records.running_balances import Movement, calendars_of, closing_line
 from oms.settlement_dates import as_date, as_number
 from posttrade.clearing.ledger import CASH
-from posttrade.reconciliation.comparison import Statement
+from posttrade.reconciliation.comparison import Key, Statement
 
-_EXAMPLE: Final = "2027-01-05,ACC1,AAPL,100"
-_FILE_EXAMPLE: Final = f'a first line "date,account,asset,quantity", then "{_EXAMPLE}"'
-_ASSETS: Final = ("asset", "isin", "cusip")
-_QUANTITIES: Final = ("settled_quantity", "quantity")
 _UNIT: Final = 10_000
 _HIGHEST: Final = 10**18
-_SIGNS: Final = {
-    **dict.fromkeys(("c", "cr", "crdt", "credit", "l", "long", "+"), 1),
-    **dict.fromkeys(("d", "dr", "db", "dbit", "debit", "s", "shor", "short", "-"), -1),
-}
-_SIGN: Final = Kind(
-    matching(f"(?i){'|'.join(map(re.escape, _SIGNS))}", lambda text: _SIGNS[text.casefold()]),
-    "credit, debit, long or short, or one of C, D, CR, DR, L and S",
-    "CR",
-)
-_CASH: Final = re.compile(r"(?:([A-Z]{3}) )?\$?CASH(?:[ _:-]\(?([A-Z]{3})\)?)?")
-_SUM: Final = r"(?:(?:grand |sub[- ]?|account )?totals?|sum|summe|gesamt)"
-_TOTAL: Final = re.compile(rf"{_SUM}\b:?(?: for| of)?(?: account)? ?(.*?):?|(.*) {_SUM}:?")
-"""In small letters. The group that matches has the name of what is summed."""
 _DATE_IN_TITLE: Final = re.compile(
-    r"(?:\b(?:(as[ -](?:of|at))|(print|printed|generated|created|run))\b\D{0,12}?)?"
+    r"(?:\b(?:(as[ -](?:of|at))|(print|printed|generated|created|run|downloaded))\b\D{0,12}?)?"
     f"({IN_A_TEXT})"
 )
-
-
-@dataclass(frozen=True, slots=True)
-class BalanceRow:
-    """A line of a statement."""
-
-    date: Annotated[str, LABEL] = ""
-    account: Annotated[str, LABEL] = ""
-    asset: Annotated[str, LABEL] = ""
-    """A symbol, or CASH or a currency."""
-    isin: Annotated[str, LABEL] = ""
-    cusip: Annotated[str, LABEL] = ""
-    quantity: Annotated[Decimal | None, BALANCE] = None
-    """Shares, or cash in currency."""
-    settled_quantity: Annotated[Decimal | None, BALANCE] = None
-    balance: Annotated[Decimal | None, BALANCE] = None
-    """Cash. In a file without quantities also shares."""
-    currency: Annotated[str, LABEL] = ""
-    sign: Annotated[int | None, _SIGN] = None
-    side: Annotated[int | None, _SIGN] = None
-    """A file may have one column for the sign of cash, and another for that of shares."""
+_TIME_IN_TITLE: Final = re.compile(r"\d\d?:\d\d(:\d\d)? ?([ap]m)?( [a-z]{2,3},)?")
+_SUMS: Final = ("summary", "total", "position")
+"""In the column `level`."""
+_NO_SINGLE_LOT: Final = ("", "various", "multiple", "total", "summary")
 
 
 @dataclass(frozen=True, slots=True)
@@ -128,177 +88,175 @@ def read_statement(
     symbols: Collection[str],
     *,
     accounts: Iterable[str] = (),
+    account: str = "",
     on_date: int = 0,
+    today: int = 0,
     names: Mapping[str, str] | None = None,
     isins_on: Callable[[int], Mapping[str, str]] = lambda date: {},
     columns: Sequence[str] = (),
+    tables: Collection[int] = (),
+    adds_lines: bool = False,
     warn: Warn = lambda sentence: None,
 ) -> Statement:
     """Read a whole file, or raise ConfigError for its first wrong line.
 
     `symbols` are the exchange's instruments; one of them may be called CASH or USD. A name that
-    differs from one of `accounts` only by case is that account. `on_date` is the date that the
-    operator has named: it selects the lines of a file with several dates.
-    `names` gives the symbol for what the file calls an asset. It goes before `isins_on`, which
-    gives the symbol of each ISIN that the exchange knows on a date.
+    differs from one of `accounts` only by case is that account. `account` is the one that the whole
+    file is about. `on_date` is the date that the operator has named: it selects the lines of a file
+    with several dates. `names` gives the symbol for what the file calls an asset. It goes before
+    `isins_on`, which gives the symbol of each ISIN that the exchange knows on a date. `adds_lines`
+    says that no line is the sum of others.
     """
-    sheet = read_sheet(
-        path, BalanceRow, "account", columns, warn, example=_FILE_EXAMPLE, is_report=True
-    )
-    _check_for_unread_signs(path, sheet)
-    symbols, exact = frozenset(symbols), {name: name for name in accounts}
-    known = {name.casefold(): name for name in exact}
-    filled = {key for _, table in sheet.members for key in table}
-    has_assets = not filled.isdisjoint(_ASSETS)
-    shares_key = next((key for key in _QUANTITIES if key in filled), "balance")
-    if not has_assets and shares_key != "balance":
-        problem = (
-            "has quantities, but names no asset: choose the column with --column asset=HEADING, "
-            "or with --column balance=HEADING if they are cash"
-        )
-        raise ConfigError(str(path), problem, _EXAMPLE)
-    rows = {
-        place: read_table(place, BalanceRow, table)
-        for place, table in _without_totals(sheet, has_assets, known, symbols, warn)
-    }
-    if not rows or shares_key not in filled:
-        problem = (
-            "has no quantity and no closing balance of an account: check its lines, or "
-            "choose the column with --column balance=HEADING"
-        )
-        raise ConfigError(str(path), problem, _EXAMPLE)
-    day, rows = _of_one_date(path, rows, on_date, warn)
-    if other := _other_date_in(sheet.titles, as_date(day)):
+    found, delimiter = read_tables(path, columns, tables, warn)
+    known = Names(accounts, symbols, names or {})
+    lines = read_lines(path, found, delimiter, known, warn)
+    _name_accounts(path, found, lines, known, account, warn)
+    titles = [title for table in found for title in table.titles]
+    wanted = as_date(on_date) if on_date else None
+    day, lines = _of_one_date(path, lines, wanted, as_date(today) if today else date.max, warn)
+    if (texts := _dates_in(titles)) and not any(day in readings_of(text) for text in texts):
         warn(
-            f"{path.name}: the title has the date {other}, but the balances are compared with "
-            f"those of {as_date(day)}: check the date"
+            f"{path.name}: the title has the date {texts[-1]}, but the balances are compared with "
+            f"those of {day}: check the date"
         )
-    names = {**isins_on(day), **(names or {})}
-    balances: Counter[tuple[str, str]] = Counter()
-    currencies: dict[str, str] = {}
-    repeated = []
-    for place, row in rows.items():
-        if not row.account:
-            raise ConfigError(place, "has no account: fill it in on each line", _EXAMPLE)
-        if has_assets and not (row.asset or row.isin or row.cusip or row.currency):
-            raise ConfigError(place, "has no asset: write a symbol, or CASH", _EXAMPLE)
-        asset, currency = _asset_of(row, symbols, names)
-        if currency and currencies.setdefault(currency, place) and len(currencies) > 1:
-            first = " in ".join(next(iter(currencies.items())))
-            problem = f"has cash in {currency}, after {first}. An exchange has one currency"
-            raise ConfigError(place, f"{problem}: remove the lines of the other", _EXAMPLE)
-        key = exact.get(row.account) or known.get(row.account.casefold(), row.account), asset
-        if key in balances and shares_key == "balance":
-            problem = (
-                f"is a second balance of {key[0]} in {asset or 'cash'}, and running balances must "
-                "not be added: keep one line with the closing balance"
-            )
-            raise ConfigError(place, problem, _EXAMPLE)
-        if key in balances:
-            repeated.append(place.rpartition(", ")[2])
-        balances[key] += _amount_of(place, row, asset, shares_key)
-        if abs(balances[key]) > _HIGHEST:
-            raise ConfigError(place, "makes a balance that no account can hold", _EXAMPLE)
-    if repeated:
-        warn(
-            f"{path.name}: {several(repeated)}: added to an earlier line of that account and asset"
-        )
-    for currency in currencies.keys() - {"USD"}:
-        warn(f"{path.name} has cash in {currency}, which is compared with the ledger unconverted")
-    if not has_assets:
+    known.assets = {**isins_on(as_number(day)), **known.assets}
+    balances: dict[Key, int | Decimal] = {}
+    for key, group in _by_account_and_asset(path, lines, known, warn).items():
+        total = _sum_of(key, group, adds_lines, warn) * (_UNIT if key[1] == CASH else 1)
+        if abs(total) > _HIGHEST:
+            raise ConfigError(group[-1].place, "makes a balance that no account can hold", EXAMPLE)
+        if key[1] == CASH and total != round(total):
+            warn(f"{group[0].place}: the cash is rounded to four decimals")
+        balances[key] = round(total) if key[1] == CASH or total == int(total) else total
+    if not any(table.has(*ASSETS) for table in found):
         warn(f"{path.name} has no column 'asset', so all its balances are cash")
-    return Statement(day, dict(balances))
+    return Statement(as_number(day), balances)
 
 
-def _check_for_unread_signs(path: Path, sheet: Sheet) -> None:
-    """Without its sign, a debit would agree with a credit. The words alone do not prove a sign:
-    Short is also the holding period of a tax lot."""
-    for heading, cells in sheet.unread.items():
-        words = {cell.casefold() for cell in cells} - {""}
-        negative = sorted(word for word in words if _SIGNS.get(word) == -1)
-        has_only_signs = words <= _SIGNS.keys() and words != {"-"}
-        if negative and (has_only_signs or not words.isdisjoint(("dbit", "debit", "short"))):
-            read, skip = (COLUMN_OPTION.format(f"{key}={heading}") for key in ("sign", "skip"))
+# --- accounts -------------------------------------------------------------------------------------
+
+
+def _name_accounts(
+    path: Path, tables: list[Table], lines: list[Line], known: Names, account: str, warn: Warn
+) -> None:
+    """Give each line its account: that of its column, of the operator, or of its table's title."""
+    for line in lines:
+        if line.table.has("account") and not line.account:
+            raise ConfigError(line.place, "has no account: fill it in on each line", EXAMPLE)
+        line.account = known.account(line.account)
+    unnamed = [table for table in tables if not table.has("account")]
+    of_title = {table.number: known.accounts_in(table.titles) for table in unnamed}
+    if account:
+        in_file = {line.account for line in lines} - {""}
+        others = in_file if len(in_file) > 1 else in_file & known.accounts
+        others = others.union(*(names for names in of_title.values() if account not in names))
+        if others - {account}:
             problem = (
-                f"the column {heading!r} has {negative[-1]!r}, which may be the sign of a balance: "
-                f"read it with {read}, or leave it out with {skip}"
+                f"names {several(sorted(others))}, and --account is for a file of {account} alone: "
+                "leave it out, and translate the file's names with --accounts"
             )
-            raise ConfigError(str(path), problem, _EXAMPLE)
+            raise ConfigError(str(path), problem, EXAMPLE)
+        if len(alike := [t for t in unnamed if t.header.cells == unnamed[0].header.cells]) > 1:
+            problem = (
+                f"{alike[0]} and {alike[1]} may be of two accounts: choose one with --table, or "
+                "leave --account out and list a name from each title in --accounts"
+            )
+            raise ConfigError(str(path), problem, EXAMPLE)
+    for table in () if account else unnamed:
+        if len(names := of_title[table.number]) != 1:
+            problem = (
+                "no column names the account, and no title names exactly one: name it with "
+                f"--account NAME, or its column with {COLUMN_OPTION.format('account=HEADING')}"
+            )
+            raise ConfigError(f"{path.name}, line {table.header.line}", problem, EXAMPLE)
+        warn(f"{path.name}: the title of {table} names its account, {min(names)}")
+    for line in lines:
+        line.account = account or line.account or min(of_title[line.table.number])
 
 
-def _other_date_in(titles: Sequence[str], day: date) -> str:
-    """The date that the titles give the balances, unless it may be `day`. One behind "as of" goes
-    first, and that of the printing does not count."""
+# --- dates ----------------------------------------------------------------------------------------
+
+
+def _dates_in(titles: Sequence[str], *, is_strict: bool = False) -> list[str]:
+    """The dates that the titles may give the balances. Those behind "as of" go first, and that of
+    the printing does not count. With `is_strict`, others count only as those of a period."""
+    text = _TIME_IN_TITLE.sub("", "\n".join(titles).casefold())
     found = [
-        (as_of, text)
-        for as_of, printed, text in _DATE_IN_TITLE.findall("\n".join(titles).casefold())
-        if not printed and readings_of(text)
+        (as_of, cell)
+        for as_of, printed, cell in _DATE_IN_TITLE.findall(text)
+        if not printed and readings_of(cell)
     ]
-    texts: list[str] = [text for as_of, text in found if as_of] or [text for _, text in found]
-    return texts[-1] if texts and not any(day in readings_of(text) for text in texts) else ""
-
-
-def _summed(text: str) -> str | None:
-    """The name in the label of a sum, such as "acc4" for "ACC4 Total". None for other texts."""
-    found = _TOTAL.fullmatch(text.casefold().strip("* "))
-    return (found[1] or found[2] or "").strip("- ") if found else None
-
-
-def _without_totals(
-    sheet: Sheet, has_assets: bool, accounts: Collection[str], symbols: Collection[str], warn: Warn
-) -> list[Member]:
-    """In a line that has an account and an asset, the label of a sum is only that word, perhaps
-    with a known name: "Total Return Fund" is an account. `accounts` are in small letters."""
-    of_file = (table.get("account", "") for _, table in sheet.members)
-    names = {"", *accounts, *map(str.casefold, (*symbols, *of_file))}
-    kept = []
-    for index, (place, table) in enumerate(sheet.members):
-        account = table.get("account", "")
-        labels = [table.get("date", ""), "" if account.casefold() in accounts else account]
-        assets = [table[key] for key in _ASSETS if key in table]
-        is_whole = account and (assets or not has_assets)
-        # One word in capitals may be a symbol.
-        labels += (each for each in assets if not (is_whole and each.isupper() and each.isalpha()))
-        summed = {_summed(label) for label in labels} - {None}
-        if not is_whole:
-            summed |= names & {_summed(cells[index]) for cells in sheet.unread.values()}
-        if summed and (not is_whole or summed & names):
-            warn(f"{place}: skipped a line of sums")
-        else:
-            kept.append((place, table))
-    return kept
+    if stated := [cell for as_of, cell in found if as_of]:
+        return stated
+    if is_strict:
+        periods = [title for title in titles if title.casefold().startswith("period")]
+        return _dates_in(periods)[-1:]
+    return [cell for _, cell in found]
 
 
 def _of_one_date(
-    path: Path, rows: dict[str, BalanceRow], on_date: int, warn: Warn
-) -> tuple[int, dict[str, BalanceRow]]:
-    wanted = as_date(on_date) if on_date else None
-    if not any(row.date for row in rows.values()):
-        if wanted is None:
-            raise ConfigError(str(path), "has no dates: name the date of the statement", _EXAMPLE)
-        return on_date, rows
+    path: Path, lines: list[Line], wanted: date | None, today: date, warn: Warn
+) -> tuple[date, list[Line]]:
+    """The date of the statement, and the lines that have its balances."""
+    dated = {line.table.number for line in lines if line.date}
+    moved = [line for line in lines if line.table.has_movements]
+    stated = [line for line in lines if not line.table.has_movements]
+    kept = [line for line in stated if line.table.number not in dated]
+    if stated := [line for line in stated if line.table.number in dated]:
+        wanted, stated = _stated_on(path, stated, wanted, warn)
+    if wanted is None:
+        titles = [title for line in lines[:1] for title in line.table.titles]
+        texts = _dates_in(titles, is_strict=True)[-1:]
+        if len(days := {day for text in texts for day in readings_of(text)}) == 1:
+            wanted = min(days)
+            warn(f"{path.name}: the title gives the date, {wanted}")
+    lists: defaultdict[tuple[int, str, str], dict[Movement, Line]] = defaultdict(dict)
+    for line in moved:
+        cell = line.date if line.table.number in dated else str(wanted or today)
+        movement = Movement(line.place, cell, line.moved, line.numbers.get("balance"))
+        lists[line.table.number, line.account, line.currency][movement] = line
+    movements = [each for of_list in lists.values() for each in of_list]
+    calendars = calendars_of(movements, wanted, today)
+    if wanted is None and dated:
+        if len(last := {max(dates.values()) for dates in calendars}) > 1:
+            problem = f"may end on {min(last)} or on {max(last)}: name the date with --date"
+            raise ConfigError(str(path), problem, str(min(last)))
+        wanted = min(last)
+    if wanted is None:
+        problem = "has no dates: name the date of the statement with --date"
+        raise ConfigError(str(path), problem, EXAMPLE)
+    for of_list in lists.values():
+        closing = closing_line(list(of_list), calendars, wanted)
+        warn(f"{closing.place} has the last running balance up to {wanted}, {closing.balance}")
+        kept.append(of_list[closing])
+    return wanted, stated + kept
+
+
+def _stated_on(
+    path: Path, lines: list[Line], wanted: date | None, warn: Warn
+) -> tuple[date, list[Line]]:
     readings: dict[str, set[date]] = {}
     places: dict[str, str] = {}
-    for place, row in rows.items():
-        if row.date not in readings:
-            readings[row.date], places[row.date] = readings_of(row.date), f"{place}.date"
-            if not readings[row.date]:
-                raise ConfigError(places[row.date], f"{row.date!r} is no date", "2027-01-05")
+    for line in lines:
+        if line.date not in readings:
+            readings[line.date], places[line.date] = readings_of(line.date), f"{line.place}.date"
+            if not readings[line.date]:
+                raise ConfigError(places[line.date], f"{line.date!r} is no date", "2027-01-05")
     if wanted is None:
         wanted = _only_date(readings, places)
     cells = [cell for cell, dates in readings.items() if wanted in dates]
     if not cells:
         problem = f"has no line of {wanted}, only of {several(list(readings))}: check the date"
-        raise ConfigError(str(path), problem, _EXAMPLE)
+        raise ConfigError(str(path), problem, EXAMPLE)
     doubtful = [cell for cell in cells if len(readings[cell]) > 1]
     if len({tuple(map(int, re.findall("[0-9]+", cell)[:2])) for cell in doubtful}) > 1:
         problem = f"both {doubtful[0]!r} and {doubtful[-1]!r} may be {wanted}: write YYYY-MM-DD"
         raise ConfigError(places[doubtful[-1]], problem, str(wanted))
     chosen = set(cells)
-    kept = {place: row for place, row in rows.items() if row.date in chosen}
-    if len(kept) < len(rows):
-        warn(f"{path.name}: skipped the lines of other dates ({len(rows) - len(kept):,})")
-    return as_number(wanted), kept
+    kept = [line for line in lines if line.date in chosen]
+    if len(kept) < len(lines):
+        warn(f"{path.name}: skipped the lines of other dates ({len(lines) - len(kept):,})")
+    return wanted, kept
 
 
 def _only_date(readings: Mapping[str, set[date]], places: Mapping[str, str]) -> date:
@@ -315,43 +273,80 @@ def _only_date(readings: Mapping[str, set[date]], places: Mapping[str, str]) -> 
     return next(iter(common))
 
 
-def _asset_of(
-    row: BalanceRow, symbols: Collection[str], names: Mapping[str, str]
-) -> tuple[str, str]:
-    """The asset, and the currency of cash if the line has one."""
-    given = [each for each in (row.asset, row.isin, row.cusip) if each] or [""]
-    spellings = (*given, *map(str.upper, given))
-    name = next((names[each] for each in spellings if each in names), given[0])
-    for spelling in (name, name.upper()):
-        if spelling in symbols:
-            return spelling, ""
-    if name.upper() in CURRENCY_CODES:
-        return CASH, name.upper()
-    if found := _CASH.fullmatch(name.upper() or "CASH"):
-        return CASH, found[1] or found[2] or row.currency.upper()
-    return name, ""
+# --- balances -------------------------------------------------------------------------------------
 
 
-def _amount_of(place: str, row: BalanceRow, asset: str, shares_key: str) -> int:
-    """Beside a quantity of shares, the column `balance` has their value."""
-    key = "balance" if asset == CASH and row.balance is not None else shares_key
-    number: Decimal | None = getattr(row, key)
-    if (quantity := getattr(row, shares_key)) and quantity != number:
+def _by_account_and_asset(
+    path: Path, lines: list[Line], known: Names, warn: Warn
+) -> dict[Key, list[Line]]:
+    """Cash in the base currency repeats the other lines of cash, and counts only without them."""
+    groups: defaultdict[Key, list[Line]] = defaultdict(list)
+    currencies: dict[str, str] = {}
+    named = [(line, *known.asset_of(line)) for line in lines]
+    in_use = {currency for line, asset, currency in named if currency and line.amount(asset)}
+    in_use = in_use or {min((each[2] for each in named if each[2]), default="")}
+    for line, asset, currency in sorted(named, key=lambda each: each[0].is_in_base_currency):
+        if currency and currency not in in_use:
+            continue  # an empty balance in another currency
+        if line.is_in_base_currency and (line.account, asset) in groups:
+            continue
+        if currency:
+            currencies.setdefault(currency, line.place)
+        if len(currencies) > 1:
+            first = " in ".join(next(iter(currencies.items())))
+            problem = f"has cash in {currency}, after {first}. An exchange has one currency"
+            raise ConfigError(line.place, f"{problem}: remove the lines of the other", EXAMPLE)
+        groups[line.account, asset].append(line)
+    for currency in currencies.keys() - {"USD"}:
+        warn(f"{path.name} has cash in {currency}, which is compared with the ledger unconverted")
+    return groups
+
+
+def _sum_of(key: Key, lines: list[Line], adds_lines: bool, warn: Warn) -> Decimal:
+    """The balance that the lines of one account and asset state."""
+    what = f"{key[0]} in {key[1] or 'cash'}"
+    amounts = {line: line.amount(key[1]) for line in lines}
+    first, *others = lines = [line for line in lines if amounts[line] or _is_level(line)] or lines
+    if other := next((line for line in others if line.table is not first.table), None):
         problem = (
-            f"has the quantity {quantity} and the balance {number}, and either may be the cash"
+            f"has a balance of {what}, and so has {first.table}: choose the tables that count "
+            f"with --table {first.table.number} or --table {other.table.number}"
         )
-        raise ConfigError(place, f"{problem}: leave one out with --column skip=HEADING", _EXAMPLE)
-    place = f"{place}.{key}"
-    if number is None:
-        raise ConfigError(place, "is missing: each line needs a quantity or a balance", "100")
-    if row.sign and row.side and row.sign != row.side:
-        problem = "has two signs that differ: leave one out with --column skip=HEADING"
-        raise ConfigError(place, problem, "100")
-    sign = row.sign or row.side
-    if sign == 1 and number < 0:
-        raise ConfigError(place, f"{number} is marked as a credit or as long", "100")
-    units = (-abs(number) if sign == -1 else number) * (_UNIT if asset == CASH else 1)
-    if units != int(units):
-        problem = "has more than four decimals" if asset == CASH else f"is a fraction of {asset}"
-        raise ConfigError(place, f"{number} {problem}, which no account can hold", "100")
-    return int(units)
+        raise ConfigError(other.place, problem, EXAMPLE)
+    parts = [line for line in amounts if not line.is_sweep]
+    if len(parts) > 1 and not first.table.has(*QUANTITIES):
+        problem = (
+            f"is a second balance of {what}, and running balances must not be added: keep one line "
+            "with the closing balance"
+        )
+        raise ConfigError(parts[1].place, problem, EXAMPLE)
+    lots = [line for line in lines if _is_lot(line)]
+    sums = [line for line in lines if not _is_lot(line)]
+    of_lots, of_sums = (sum((amounts[line] for line in each), Decimal(0)) for each in (lots, sums))
+    is_marked = any(map(_is_level, sums))
+    if lots and sums and (is_marked or (of_lots == of_sums and not adds_lines)):
+        if of_lots != of_sums:
+            problem = f"has {of_sums} for {what}, and its lots {of_lots}: remove the wrong lines"
+            raise ConfigError(sums[0].place, problem, EXAMPLE)
+        lines, lots = sums, []
+    total = sum((amounts[line] for line in lines), Decimal(0))
+    if len(lines) > 1 and total:
+        are_lots = len({(each.tax_lot or each.place) for each in lots}) == len(lines)
+        doubtful = next((line for line in lines if 2 * amounts[line] == total), None)
+        if doubtful is not None and not (adds_lines or are_lots):
+            problem = (
+                f"has as much of {what} as the other lines together, so it may be their sum or a "
+                "copy: remove it, or say with --add-lines that each line is a lot of its own"
+            )
+            raise ConfigError(doubtful.place, problem, EXAMPLE)
+        later = several([line.place.rpartition(", ")[2] for line in lines[1:]])
+        warn(f"{lines[0].place}: {later}: added to this line of {what}")
+    return total
+
+
+def _is_level(line: Line) -> bool:
+    return line.level in _SUMS
+
+
+def _is_lot(line: Line) -> bool:
+    return not _is_level(line) and (line.level == "lot" or line.tax_lot not in _NO_SINGLE_LOT)

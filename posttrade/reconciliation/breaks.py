@@ -44,6 +44,7 @@ class Break(NamedTuple):
     closed_on: int = 0
     closed_by: str = ""
     seen_on: int = 0
+    fraction: str = ""  # as in Difference
 
 
 class Outcome(NamedTuple):
@@ -98,14 +99,14 @@ class Breaks:
             for key, each in self._open[source].items()
             if (statement.has_cash if each.asset == CASH else statement.has_shares)
         }
-        for account, asset, ours, theirs, cause in differences:
+        for account, asset, ours, theirs, cause, fraction in differences:
             key = account, asset
             if earlier := absent.pop(key, None) or self._reopened(source, key, date):
                 now = earlier._replace(ours=ours, theirs=theirs, reason=cause, seen_on=date)
-                outcome.remaining.append(self._put(now))
+                outcome.remaining.append(self._put(now._replace(fraction=fraction)))
             else:
                 new = Break(source, *key, ours, theirs, cause, date, statement.owner, seen_on=date)
-                outcome.opened.append(self._put(new))
+                outcome.opened.append(self._put(new._replace(fraction=fraction)))
         for each in absent.values():
             if listed is None or each.account in listed:
                 closed = each._replace(closed_on=date, closed_by="statement")
@@ -127,7 +128,7 @@ class Breaks:
         if (each := self._open[source].get(key)) is None:
             return
         each = each._replace(owner=owner or each.owner, note=note or each.note)
-        if each.ours + booked == each.theirs:
+        if each.ours + booked == each.theirs and not each.fraction:
             self._put(each._replace(closed_on=max(date, each.since), closed_by="transfer"))
         else:
             self._put(each._replace(ours=each.ours + booked))

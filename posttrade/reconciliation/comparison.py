@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 from collections.abc import Collection, Iterable, Mapping
+from decimal import Decimal
 from enum import StrEnum
 from typing import Final, NamedTuple, TypeAlias
 
@@ -17,6 +18,7 @@ CENT: Final = 100
 class Cause(StrEnum):
     """The likely cause of a difference. The first one that applies counts."""
 
+    FRACTION = "fraction"  # of a share, which no account can hold
     UNSETTLED = "unsettled"  # the statement has the balance as traded
     SIGN = "sign"
     OTHER_ACCOUNT = "other_account"  # another account has the opposite difference
@@ -27,10 +29,10 @@ class Cause(StrEnum):
 
 class Statement(NamedTuple):
     """The balances that another party reports for the end of a date. It covers all cash if it has a
-    balance of cash, and all shares if it has one of shares."""
+    balance of cash, and all shares if it has one of shares. Only shares may be a Decimal."""
 
     date: int
-    balances: Mapping[Key, int]
+    balances: Mapping[Key, int | Decimal]
 
     @property
     def has_cash(self) -> bool:
@@ -51,11 +53,14 @@ class Holding(NamedTuple):
 
 
 class Difference(NamedTuple):
+    """`theirs` has the whole shares, and `fraction` the rest with its sign, such as "0.25"."""
+
     account: str
     asset: str
     ours: int
     theirs: int
     cause: str
+    fraction: str = ""
 
 
 class Comparison(NamedTuple):
@@ -90,9 +95,13 @@ def compare(statement: Statement, ours: Mapping[Key, Holding]) -> Comparison:
     theirs = statement.balances
     covers = {True: statement.has_cash, False: statement.has_shares}
     keys = theirs.keys() | {key for key in ours if ours[key].settled and covers[key[1] == CASH]}
-    found, booked_later = [], []
+    found, fractions, booked_later = [], [], []
     for key in sorted(keys):
-        holding, other = ours.get(key, Holding()), theirs.get(key, 0)
+        holding, other = ours.get(key, Holding()), int(theirs.get(key, 0))
+        if rest := Decimal(theirs.get(key, 0) - other):
+            cause = str(Cause.FRACTION), f"{rest.normalize():f}"
+            fractions.append(Difference(*key, holding.settled, other, *cause))
+            continue
         if _agree(key[1], holding.settled, other):
             continue
         later = (*holding.booked_later, sum(holding.booked_later))
@@ -105,7 +114,8 @@ def compare(statement: Statement, ours: Mapping[Key, Holding]) -> Comparison:
         Difference(*key, holding.settled, other, str(_cause(key[1], holding, other, gaps)))
         for key, holding, other in found
     ]
-    return Comparison(len(keys) - len(found), differences, booked_later)
+    differences = sorted(differences + fractions)
+    return Comparison(len(keys) - len(differences), differences, booked_later)
 
 
 def _agree(asset: str, ours: int, theirs: int) -> bool:

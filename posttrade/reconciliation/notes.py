@@ -22,6 +22,7 @@ PART_CHARACTERS: Final = 30_000
 class _Part(NamedTuple):
     differences: list[Difference]
     listed: list[str]
+    fractions: list[list[str]]
 
 
 def _text(kind: str, **values: Any) -> str:
@@ -36,7 +37,10 @@ def statement_texts(
     statement: Compared, differences: Sequence[Difference], listed: Sequence[str] | None = None
 ) -> list[str]:
     """`listed` is that of Breaks.take_statement."""
-    lists: dict[str, Sequence[Any]] = {"differences": differences}
+    lists: dict[str, Sequence[Any]] = {"differences": [each[:5] for each in differences]}
+    # They have a list of their own, because the previous release reads only rows of five values.
+    if fractions := [(*each[:2], each.fraction) for each in differences if each.fraction]:
+        lists["fractions"] = fractions
     if listed is not None:
         lists["listed"] = listed
     parts: list[dict[str, list[Any]]] = [{name: [] for name in lists}]
@@ -87,12 +91,15 @@ def _take_part(
     found: Breaks, unfinished: dict[str, dict[int, _Part]], note: dict[str, Any]
 ) -> None:
     statement = Compared._make(_typed(note["statement"], str, int, bool, bool, int, str, str))
-    rows = [Difference._make(_typed(row, str, str, int, int, str)) for row in note["differences"]]
+    rows = [Difference(*_typed(row, str, str, int, int, str)) for row in note["differences"]]
+    fractions = [_typed(row, str, str, str) for row in note.get("fractions", ())]
     parts = unfinished.setdefault(note["digest"], {})
-    parts[note["part"]] = _Part(rows, note.get("listed", []))
+    parts[note["part"]] = _Part(rows, note.get("listed", []), fractions)
     if note["part"] == note["parts"] == len(parts) and is_date(statement.date):
         del unfinished[note["digest"]]
         rows = [row for number in sorted(parts) for row in parts[number].differences]
+        rests = {(row[0], row[1]): row[2] for part in parts.values() for row in part.fractions}
+        rows = [row._replace(fraction=rests.get(row[:2], "")) for row in rows]
         listed = {account for part in parts.values() for account in part.listed}
         found.take_statement(statement, rows, listed if "listed" in note else None)
 

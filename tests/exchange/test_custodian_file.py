@@ -81,8 +81,6 @@ def test_a_date_that_may_be_two_needs_the_operator(file):
     [
         ("2027-01-15,ACC2,MSFT,n/a", "'n/a' is not a number"),
         ("2027-01-15,ACC2,MSFT,", "is missing"),
-        ("2027-01-15,ACC2,MSFT,0.5", "a fraction of MSFT"),
-        ("2027-01-15,ACC2,USD,0.00001", "more than four decimals"),
         ("2027-01-15,ACC2,MSFT,1,200", "has 5 values"),
         ("2027-01-15,,MSFT,1", "has no account"),
         ("2027-01-15,ACC2,,1", "has no asset"),
@@ -116,7 +114,7 @@ def test_lists_of_the_names_of_another_party(file):
 @pytest.mark.parametrize(
     "text",
     [
-        "Account,Description,Amount,Balance\nACC1,Opening,,1000.00\nACC1,Charge,-60.30,939.70\n",
+        "Account,Description,Balance\nACC1,Opening,1000.00\nACC1,Charge,939.70\n",
         "Account,Symbol,Closing Balance\nACC1,AAPL,100\nacc1,AAPL,60\n",
     ],
 )

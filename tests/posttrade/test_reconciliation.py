@@ -50,8 +50,8 @@ def test_a_statement_covers_only_its_kinds_of_assets():
     ours = {("A", ""): Holding(500), ("A", "X"): Holding(7), ("B", "X"): Holding(3)}
     assert compare(Statement(MONDAY, {("A", ""): 500}), ours)[:2] == (1, [])
     assert compare(Statement(MONDAY, {("A", "X"): 10}), ours).differences == [
-        ("A", "X", 7, 10, "other_account"),
-        ("B", "X", 3, 0, "other_account"),
+        ("A", "X", 7, 10, "other_account", ""),
+        ("B", "X", 3, 0, "other_account", ""),
     ]
 
 
@@ -326,6 +326,31 @@ def test_the_breaks_of_accounts_that_are_not_listed_stay_open(desk, monkeypatch)
         assert (found["closed"], found["remaining"]) == counts
         assert len(desk.breaks()) == found["remaining"]
     assert desk.breaks() == [("H", "ACME", -10, "amount")]
+
+
+def test_a_fraction_of_a_share_is_a_break_that_no_transfer_closes(desk, monkeypatch):
+    monkeypatch.setattr(notes, "PART_CHARACTERS", 1)
+    desk.reconcile(MONDAY, "A,CASH,5000.00", "A,VOO,-0.25", "H,ACME,100.5")
+    keys = "asset", "theirs", "fraction", "reason"
+    assert desk.breaks(keys=keys) == [
+        ("VOO", 0, "-0.25", "fraction"),
+        ("ACME", 100, "0.5", "fraction"),
+    ]
+    assert desk.run("breaks").split()[-7:-2] == ["ACME", "100", "100.5", "0.5", "fraction"]
+    with pytest.raises(ExitWith, match="a fraction of ACME, which no account can hold"):
+        desk.run("correct", "H", "ACME", "--note", "reinvested")
+    desk.reconcile(MONDAY, "H,ACME,101")
+    assert desk.breaks(keys=keys) == [("ACME", 101, "", "amount")]
+
+
+def test_the_download_of_one_account_is_compared_with_that_account(desk):
+    (path := desk.folder / "s.csv").write_text(
+        "Positions as of 2040-01-02\nSymbol,Quantity,Value\nACME,100,$1000.00\nCash,--,$0.00\n"
+    )
+    found = json.loads(desk.run("reconcile", path, "--json", "--account", "H"))
+    assert (found["date"], found["matched"], found["breaks"]) == ("2040-01-02", 2, [])
+    with pytest.raises(ExitWith, match="the ledger has no account 'Z'"):
+        desk.run("reconcile", path, "--account", "Z")
 
 
 def test_a_dry_run_calls_no_break_open(desk):

@@ -208,14 +208,20 @@ function Fails({ query, mayAct, kind = "whole tall" }) {
     heads=${["Symbol", "Account", "~Side", "Shares#", "Lacking#", "~Mark#", "~Age#", "~Close out by", ...(mayAct ? ["#"] : [])]} />`;
 }
 
+/** A statement may have a fraction of a share. @param {any} each @param {any} whole */
+function withFraction(each, whole) {
+  if (!each.fraction) return amountText(each.asset, whole);
+  return (Number(whole) + Number(each.fraction)).toLocaleString("en-US", { maximumFractionDigits: 9 });
+}
+
 /** @param {TabProps} props */
 function Breaks({ query }) {
   const answer = useAnswer(`/v1/clearing/breaks${queryText(query)}`, 0);
   const { breaks, sources = [] } = answer.value ?? {};
   /** @param {any} each */
   const cells = (each) => [
-    each.source, each.account, html`<strong>${each.asset || "cash"}</strong>`, amountText(each.asset, each.ours), amountText(each.asset, each.theirs),
-    html`<span class="down">${amountText(each.asset, each.difference)}</span>`, words(each.reason), countText(each.age), each.owner,
+    each.source, each.account, html`<strong>${each.asset || "cash"}</strong>`, amountText(each.asset, each.ours), withFraction(each, each.theirs),
+    html`<span class="down">${withFraction(each, each.difference)}</span>`, words(each.reason), countText(each.age), each.owner,
     html`<span class="note" title=${each.note}>${each.note}</span>`,
   ];
   return html`
