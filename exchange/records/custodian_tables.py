@@ -144,8 +144,8 @@ def _check_choices(
 ) -> None:
     if not tables:
         raise HeaderError(
-            "has no header with rows below it. Add a header, or name the columns, as with "
-            f"{COLUMN_OPTION.format('quantity=HEADING')}"
+            "has no quantity and no closing balance below a header. Add a header, or name the "
+            f"columns, as with {COLUMN_OPTION.format('quantity=HEADING')}"
         )
     headings = dict.fromkeys(cell for each in tables for cell in each.header.cells if cell)
     for heading in sorted(chosen.keys() - set(map(spelled, headings))):
