@@ -24,6 +24,7 @@ from exchange.config.text import default_text
 from marketdata.settings import ITCH, LOOPBACK
 
 SYMBOLS: Final = "symbols.csv"
+_PAYMENT_LIMIT: Final = 10_000_000
 _CASH: Final = 1_000_000
 """Of each sample account."""
 _SUBSCRIBERS: Final = tuple(MarketDataSessionSection(comp_id=f"MD{n}") for n in (1, 2, 3))
@@ -85,7 +86,7 @@ def new_config(*, with_pages: bool, with_prices: bool = False) -> Config:
         market_data_sessions=_SUBSCRIBERS if with_pages else (),
         # Order dates and trading days must agree.
         fix=replace(config.fix, time_zone=config.trading_day.time_zone),
-        risk=with_us_margin(replace(config.risk, enabled=True)),
+        risk=with_us_margin(replace(config.risk, enabled=True, payment_limit=_PAYMENT_LIMIT)),
         clearing=replace(config.clearing, settled_cash=with_pages),  # the ledger comes with them
         surveillance=replace(config.surveillance, enabled=with_pages),
         # Only trades between two firms move the prices at which positions count.

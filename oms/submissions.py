@@ -50,6 +50,7 @@ _NAME: TypeAlias = Annotated[str, _LONGEST]
 _EARLIER: Final = tuple[tuple[_NAME, int, int, int, _NAME, _NAME], ...]
 _ORDER_ID: Final = ("order_id", Annotated[str, _LONGEST], "")
 _MEMO: Final = ("memo", Annotated[bytes, _LONGEST], b"")
+_REFERENCE: Final = ("reference", _NAME, "")
 _MAY_END_WITH: Final[dict[int, tuple[tuple[str, Any, Any], ...]]] = {
     CommandKind.ENTER_ORDER: (("terms", _TERMS | None, None), _MEMO),
     CommandKind.REPLACE_ORDER: (("terms", _TERMS | None, None), _ORDER_ID),
@@ -62,6 +63,9 @@ _MAY_END_WITH: Final[dict[int, tuple[tuple[str, Any, Any], ...]]] = {
     CommandKind.REPLACE_BY_LATE_ORDER: (("terms", _TERMS | None, None), _ORDER_ID),
     CommandKind.ENTER_NUMBERED_ORDER: (("terms", _TERMS, ()),),
     CommandKind.ADD_REFERENCE_DATA: (("funds", _FUNDS, ()),),
+    CommandKind.ADJUST_CASH: (_REFERENCE, ("force", bool, False)),
+    CommandKind.TRANSFER_ASSETS: (_REFERENCE, ("force", bool, False)),
+    CommandKind.ADJUST_POSITIONS: (_REFERENCE, ("part", int, 0), ("whole", _NAME, "")),
     CommandKind.BUST_TRADES: (("earlier", _EARLIER, ()),),
     CommandKind.ADD_USER: (("firm", Annotated[str, _LONGEST], ""),),
     CommandKind.REPLACE_NUMBERED_ORDER: (("terms", _CHANGE, ()),),

@@ -62,6 +62,9 @@ class Rules:
         """Each movement of cash or shares that is not a trade has an event, and so have reference
         data and closing balances. Shares that open sales hold cannot be taken out, and the type of
         an account must fit its balances."""
+        self.guards_payments = since_6
+        """The state keeps recent payments and the sums over all accounts, which have a bound. A
+        correction has its note, and can be reversed."""
 
         # Holds and limits
         self.purchases_stay_within_holds = since_5

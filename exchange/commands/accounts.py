@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 from collections.abc import Container, Sequence
-from functools import partial
+from itertools import count
 from pathlib import Path
 from typing import Any, Final, TypeAlias
 
@@ -21,16 +21,17 @@ from exchange.commands.nodes import (
     proposals_in,
 )
 from exchange.commands.options import COUNT, FILE, Failed, acting_verb, cli, config_verb
+from exchange.commands.payments import pay, payment_options, reference_option, repetition_in
 from exchange.config.csv_file import read_csv_members
 from exchange.config.file import Config, read_table
 from exchange.config.keys import ConfigError, keys_of
 from exchange.config.members import LARGEST_QUANTITY, AccountSection
 from exchange.config.risk import PositionRow
-from exchange.output import Table, counted, report, warn
+from exchange.output import Table, counted, report, say, warn
 from oms import commands
 from oms.accounts.limits import AccountType, Scope
-from oms.commands import CommandKind
-from oms.events import CashAdjusted, EventKind
+from oms.commands import Command, CommandKind
+from oms.events import CashAdjusted, Event, EventKind
 from oms.handlers.accounts import HIGHEST_TRANSFER, NOT_COUNTED, no_such
 from oms.price import (
     HIGHEST_AMOUNT,
@@ -41,6 +42,7 @@ from oms.price import (
     format_exactly,
     parse_amount,
 )
+from oms.trading.payments import digest_of
 
 Position: TypeAlias = tuple[str, str, int, int]
 """Account, symbol, quantity, cost."""
@@ -197,20 +199,23 @@ def locate(config: Config, account: str, symbol: str, shares: int) -> None:
 @acting_verb(accounts, "import-positions", "exchange accounts import-positions positions.csv")
 @click.argument("file", type=FILE)
 @options.column_option
+@reference_option
 @options.yes_option
-def import_positions(config: Config, file: Path, columns: tuple[str, ...], yes: bool) -> None:
+def import_positions(
+    config: Config, file: Path, columns: tuple[str, ...], reference: str, yes: bool
+) -> None:
     """Book shares that accounts bring from elsewhere.
 
     FILE is CSV as spreadsheets save it, with the columns account, symbol, quantity and price
-    (what a share has cost on average). Cash stays as it is. If the exchange has booked one of
-    the rows before, the command asks whether to book the shares a second time.
+    (what a share has cost on average). Cash stays as it is. Without --reference, the command
+    asks before it books a row a second time.
     """
     check_counted(config)
     rows = known_positions(config, file, columns)
-    if not yes:
+    if not (yes or reference):
         _ask_about_repeats(config, file, rows)
-    book_positions(config, rows)
-    report({"positions": len(rows)}, f"{counted(len(rows), 'position', 'is', 'are')} booked")
+    booked = book_positions(config, rows, reference)
+    report({"positions": booked}, f"{counted(booked, 'position', 'is', 'are')} booked")
 
 
 def _ask_about_repeats(config: Config, file: Path, rows: list[Position]) -> None:
@@ -237,16 +242,35 @@ def _add_payment(name: str, sign: int, help_text: str) -> None:
     @acting_verb(accounts, name, f"exchange accounts {name} ACC1 250000.00", help_text)
     @click.argument("account")
     @click.argument("amount")
-    def pay(config: Config, account: str, amount: str) -> None:
+    @payment_options
+    def move_cash(config: Config, account: str, amount: str, **guards: Any) -> None:
         units = sign * amount_of(amount, decimals=PAYMENT_DECIMALS)
-        events = act_or_fail(config, commands.AdjustCash(CommandKind.ADJUST_CASH, account, units))
-        adjusted = next(CashAdjusted(*e) for e in events if e[0] == EventKind.CASH_ADJUSTED)
-        facts = {"account": account, "amount": units, "cash": adjusted.cash}
-        report(facts, f"{account} has {format_exactly(adjusted.cash)} in cash")
+        events = pay(config, commands.AdjustCash(CommandKind.ADJUST_CASH, account, units), **guards)
+        adjusted = (CashAdjusted(*e).cash for e in events if e[0] == EventKind.CASH_ADJUSTED)
+        cash = next(adjusted) if events else _account(config, account)["cash"]
+        facts = {"account": account, "amount": units, "cash": cash}
+        if guards["reference"]:
+            facts |= {"reference": guards["reference"], "is_repeated": not events}
+        report(facts, f"{account} has {format_exactly(cash)} in cash")
 
 
 _add_payment("deposit", 1, "Add cash to an account.")
 _add_payment("withdraw", -1, "Take cash out that no open order and no position needs.")
+
+
+@acting_verb(accounts, "payment-limit", "exchange accounts payment-limit 5000000")
+@click.argument("amount", required=False)
+def payment_limit(config: Config, amount: str | None) -> None:
+    """Show or set the value above which a payment needs --force.
+
+    It applies to deposits, withdrawals and transfers. 0 removes the limit.
+    """
+    if amount is not None:
+        units = amount_of(amount, may_be_zero=True)
+        act_or_fail(config, commands.SetPaymentLimit(CommandKind.SET_PAYMENT_LIMIT, units))
+    limit = ask(config, "payment_limit")
+    rule = f"a payment above {format_exactly(limit)} needs --force"
+    report({"payment_limit": limit}, rule if limit else "payments have no limit")
 
 
 def amount_of(said: str, *, may_be_zero: bool = False, decimals: int = 2) -> int:
@@ -309,10 +333,24 @@ def known_positions(config: Config, file: Path, columns: Sequence[str]) -> list[
     return list(rows.values())
 
 
-def book_positions(config: Config, rows: list[Position]) -> None:
-    """Book positions. Raises ExitWith, also when they wait for a second operator."""
-    command = partial(commands.AdjustPositions, CommandKind.ADJUST_POSITIONS)
-    end_if_waiting(act_in_parts(config, rows, _TOGETHER, command))
+def book_positions(config: Config, rows: list[Position], reference: str = "") -> int:
+    """Book positions, and return how many are new. With a reference, a second call books only the
+    parts that the first has not reached. Raises ExitWith, also when they wait for an operator."""
+    whole, parts = digest_of(rows).hex(), count()
+    answers: list[str] = []
+
+    def command(some: tuple[Position, ...]) -> Command:
+        plain = commands.AdjustPositions(CommandKind.ADJUST_POSITIONS, some)
+        return (*plain, reference, next(parts), whole) if reference else plain
+
+    def is_repeated(events: list[Event]) -> bool:
+        answers.append(repetition_in(events))
+        return bool(answers[-1])
+
+    end_if_waiting(act_in_parts(config, rows, _TOGETHER, command, is_repeated))
+    if answers and all(answers):
+        say(answers[0])
+    return sum(not answers[place // _TOGETHER] for place in range(len(rows)))
 
 
 def _account(config: Config, name: str) -> dict[str, Any]:

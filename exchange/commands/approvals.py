@@ -9,10 +9,12 @@ import click
 from cluster import admin
 from cluster.access import Role
 from exchange.commands.nodes import act, act_or_fail, ask, on_nodes
-from exchange.commands.options import Failed, acting_verb, cli, config_verb
+from exchange.commands.options import Failed, acting_verb, cli, config_verb, yes_option
+from exchange.commands.payments import ask_about
 from exchange.config.file import Config
 from exchange.output import Table, listed, report, say, time_text
 from oms.commands import ApproveChange, CommandKind, SetApprovals
+from oms.operators.declaration import WARNING
 from oms.operators.outcomes import result_of
 
 _NUMBER = click.IntRange(1, 2**63 - 1)
@@ -94,9 +96,14 @@ def warn_of_one_person(config: Config) -> None:
 def _add_answer(name: str, is_approved: bool, help_text: str) -> None:
     @acting_verb(approvals, name, f"exchange approvals {name} 7", help_text)
     @click.argument("numbers", type=_NUMBER, nargs=-1, required=True)
-    def answer(config: Config, numbers: tuple[int, ...]) -> None:
+    @(yes_option if is_approved else lambda function: function)
+    def answer(config: Config, numbers: tuple[int, ...], yes: bool = False) -> None:
         outcomes = []
         for place, number in enumerate(numbers):
+            if is_approved:
+                others = _others_text(numbers[:place], numbers[place + 1 :])
+                question, otherwise = f"Approve change {number}?", f"change {number} still waits"
+                ask_about(_warnings_about(config, number), question, otherwise + others, yes=yes)
             command = ApproveChange(CommandKind.APPROVE_CHANGE, number, is_approved)
             result = result_of(act(config, command))
             if result.problem:
@@ -108,6 +115,12 @@ def _add_answer(name: str, is_approved: bool, help_text: str) -> None:
         said = f"change {numbers[0]} is" if len(numbers) == 1 else f"{len(numbers):,} changes are"
         sentence = f"{said} {' or '.join(dict.fromkeys(outcomes))}"
         report({"numbers": numbers, "is_approved": is_approved}, sentence)
+
+
+def _warnings_about(config: Config, number: int) -> list[str]:
+    details = (ask(config, "proposal", number) or {}).get("details", ())
+    warnings = (line.removeprefix(WARNING) for line in details if line.startswith(WARNING))
+    return [f"change {number}: {each}" for each in warnings]
 
 
 def _others_text(answered: tuple[int, ...], left: tuple[int, ...]) -> str:

@@ -94,16 +94,23 @@ def act_or_fail(config: Config, command: Command, then: str = "", **options: Any
 
 
 def act_in_parts(
-    config: Config, rows: Sequence[T], together: int, command_of: Callable[[tuple[T, ...]], Command]
+    config: Config,
+    rows: Sequence[T],
+    together: int,
+    command_of: Callable[[tuple[T, ...]], Command],
+    is_repeated: Callable[[list[Event]], bool] = lambda events: False,
 ) -> list[int]:
     """Give one command for each `together` rows, so that no order waits for all of them. Return the
-    numbers of those that wait for a second operator. Raises ExitWith for a refusal."""
+    numbers of those that wait for a second operator. Raises ExitWith for a refusal, unless it only
+    says that a part `is_repeated`."""
     starts = range(0, len(rows), together)
     numbers: list[int] = []
     answered = iter(starts)
 
     def take(events: list[Event]) -> None:
         first = next(answered)
+        if is_repeated(events):
+            return
         done = f"the first {first:,} rows were taken" if first else ""
         if numbers:
             done += f", and changes {listed([*map(str, numbers)])} wait for a second operator"

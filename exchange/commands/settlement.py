@@ -22,9 +22,9 @@ from oms import commands
 from oms.calendar import Calendar
 from oms.commands import CommandKind
 from oms.events import EventKind, SettlementOrdered
-from oms.handlers.bookings import note_problem
 from oms.price import HIGHEST_PRICE, format_exactly, format_price, parse_price
 from oms.settlement_dates import date_text
+from oms.trading.payments import note_problem
 
 if TYPE_CHECKING:
     from posttrade.clearing.inputs import Input

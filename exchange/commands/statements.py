@@ -17,6 +17,7 @@ from exchange.commands.accounts import accounts, amount_of
 from exchange.commands.events import event_reader
 from exchange.commands.nodes import act_or_fail
 from exchange.commands.options import COUNT, Failed, acting_verb, config_verb, reraised
+from exchange.commands.payments import pay, payment_options
 from exchange.config.file import Config
 from exchange.output import Table, report, say, time_text, wants_json, warn
 from exchange.records.statements import Excerpt, read_excerpt
@@ -25,9 +26,9 @@ from oms.accounts.statement import CASH, KINDS, UNEXPLAINED, Line, Statement
 from oms.commands import CommandKind
 from oms.events import AccountBooked, Event, EventKind
 from oms.handlers.accounts import NOT_COUNTED, no_such
-from oms.handlers.bookings import note_problem
 from oms.local_time import local_time_ns
 from oms.price import PAYMENT_DECIMALS, format_exactly, money_text
+from oms.trading.payments import note_problem
 from posttrade.consumer import Unavailable
 
 TABLE_LINES: Final = 1_000
@@ -184,6 +185,7 @@ def _print_csv(lines: list[Line], zone: tzinfo) -> None:
 @click.option("--cash", metavar="AMOUNT", help="Move cash.")
 @click.option("--shares", type=(COUNT, str), metavar="COUNT SYMBOL", help="Move shares.")
 @_note_option
+@payment_options
 def transfer(
     config: Config,
     source: str,
@@ -191,6 +193,7 @@ def transfer(
     cash: str | None,
     shares: tuple[int, str] | None,
     note: str,
+    **guards: Any,
 ) -> None:
     """Move cash or shares from one account to another.
 
@@ -202,14 +205,16 @@ def transfer(
     amount = 0 if cash is None else amount_of(cash, decimals=PAYMENT_DECIMALS)
     moved = amount, symbol, quantity, _checked(note)
     command = commands.TransferAssets(CommandKind.TRANSFER_ASSETS, source, target, *moved)
-    _report_bookings(act_or_fail(config, command))
+    events, reference = pay(config, command, **guards), guards["reference"]
+    facts = {"reference": reference, "is_repeated": not events} if reference else {}
+    _report_bookings(events, **facts)
 
 
 @acting_verb(accounts, "reverse", "exchange accounts reverse 4711")
 @click.argument("booking", type=COUNT)
 @click.option("--force", is_flag=True, help="Also if the account has used the cash or the shares.")
 def reverse(config: Config, booking: int, force: bool) -> None:
-    """Reverse a deposit, a withdrawal, a delivery or a transfer.
+    """Reverse a deposit, a withdrawal, a delivery, a transfer or a correction.
 
     `exchange accounts statement` shows the number of each booking. A booking can be reversed once.
     """
@@ -244,7 +249,7 @@ def _checked(note: str) -> str:
     return note
 
 
-def _report_bookings(events: list[Event]) -> None:
+def _report_bookings(events: list[Event], **facts: Any) -> None:
     booked = [AccountBooked(*each) for each in events if each[0] == EventKind.ACCOUNT_BOOKED]
     names = "number", "account", "amount", "symbol", "quantity", "cash", "position", "reference"
     sentences = (
@@ -257,4 +262,4 @@ def _report_bookings(events: list[Event]) -> None:
         for each in booked
     )
     rows = [{name: getattr(each, name) for name in names} for each in booked]
-    report({"bookings": rows}, *sentences)
+    report({"bookings": rows, **facts}, *sentences)

@@ -48,6 +48,9 @@ class Risk:
     """Time from a call to the liquidation."""
     collar_bps: Annotated[int, Meta(ge=0, le=5_000)] = ONE_RATE.collar_bps
     """Distance of a liquidation's limit from the mark, in 1/100 percent."""
+    payment_limit: Annotated[int | Decimal, AMOUNT] = 0
+    """A deposit, withdrawal or transfer of a higher value needs --force; 0: no limit. A new
+    exchange starts with it, and `exchange accounts payment-limit` changes it."""
 
 
 @dataclass(frozen=True, slots=True)

@@ -26,7 +26,7 @@ from exchange.config.file import (
     tcp_addresses,
     with_learned,
 )
-from exchange.config.keys import ConfigError
+from exchange.config.keys import ConfigError, units_of
 from exchange.config.kyc import first_kyc_commands
 from exchange.config.process_table import Process, ProcessKind
 from exchange.config.protection import protection_command
@@ -49,6 +49,7 @@ from oms.commands import (
     SetAccessRules,
     SetApprovals,
     SetTimeZone,
+    SetPaymentLimit,
     SetTradingState,
     StateOpening,
 )
@@ -199,6 +200,8 @@ def _first_commands(config: Config) -> Iterator[Command]:
     if config.risk.enabled:
         yield ledger_command(config.risk, config.accounts)
         yield from margin_commands(config.risk)
+    if config.risk.payment_limit:
+        yield SetPaymentLimit(CommandKind.SET_PAYMENT_LIMIT, units_of(config.risk.payment_limit))
     if config.fees:
         yield fees_command(config.fees)
     yield from clearing_commands(config.clearing, has_ledger=config.has_store, is_new=True)

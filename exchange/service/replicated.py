@@ -67,6 +67,10 @@ class ExchangeService(Service):
     new_commands = {
         int(CommandKind.START_TRADE_DATE): NewCommand(6),
         int(CommandKind.SET_TIME_ZONE): NewCommand(6),
+        int(CommandKind.ADJUST_CASH): NewCommand(6, earlier_fields=3),
+        int(CommandKind.ADJUST_POSITIONS): NewCommand(6, earlier_fields=2),
+        int(CommandKind.TRANSFER_ASSETS): NewCommand(6, earlier_fields=7),
+        int(CommandKind.SET_PAYMENT_LIMIT): NewCommand(6),
     }
     commands = SUBMITTED_COMMANDS
     operator_commands = OPERATOR_COMMANDS

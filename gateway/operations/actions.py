@@ -8,7 +8,7 @@ from collections.abc import Callable
 from enum import StrEnum
 from typing import Annotated, Any, Final, Literal
 
-from msgspec import Meta, Struct
+from msgspec import UNSET, Meta, Struct, UnsetType
 
 from cluster import admin
 from cluster.codec import REASON_LENGTH
@@ -39,6 +39,7 @@ from oms.operators.limits import limits_change
 from oms.operators.market import state_change
 from oms.operators.outcomes import TaskWatch, answer_to, result_of
 from oms.price import PAYMENT_DECIMALS, money_text, parse_amount
+from oms.trading.payments import LONGEST_NOTE, NOTHING_NEW
 
 _NOTES_SHOWN: Final = 5
 
@@ -118,11 +119,16 @@ class Answer(Struct, forbid_unknown_fields=True):
 
 
 class Deposit(Struct, forbid_unknown_fields=True):
-    """`amount` is decimal text, below 0 for a withdrawal."""
+    """`amount` is decimal text, below 0 for a withdrawal. A second request with the same
+    `reference` books nothing. `force` passes the exchange's limit. With `askFirst`, a payment that
+    has warnings or is above the limit is not booked, and the answer has a `question`."""
 
     account: Annotated[str, Meta(min_length=1, max_length=64)]
     amount: Annotated[str, Meta(max_length=32)]
     reason: Reason
+    reference: Annotated[str, Meta(max_length=LONGEST_NOTE)] = ""
+    force: bool = False
+    askFirst: bool = False
 
 
 class LimitsChange(Struct, forbid_unknown_fields=True):
@@ -148,10 +154,11 @@ class FactorReset(Struct, forbid_unknown_fields=True):
 
 class Outcome(Struct):
     """The result of a command: a sentence, and the number of the change if it waits for a second
-    operator."""
+    operator. `question` has the warnings about a payment that has not been booked."""
 
     text: str
     change: int | None = None
+    question: list[str] | UnsetType = UNSET
 
 
 class Actions:
@@ -235,7 +242,26 @@ class Actions:
             return f"{asked.account} has {money_text(cash)} in cash"
 
         command = AdjustCash(CommandKind.ADJUST_CASH, asked.account, _units(asked.amount))
-        return await self.give(call, command, done)
+        facts = await self._payment_facts(command, asked.reference)
+        doubts = [*facts["warnings"], *filter(None, [facts["by_limit"].partition(": ")[0]])]
+        if asked.askFirst and doubts:
+            return Outcome("nothing was booked", question=doubts)
+        is_forced = asked.force and bool(facts["by_limit"])
+        guards = (asked.reference, is_forced) if asked.reference or is_forced else ()
+        outcome = await self.give(call, (*command, *guards), done)
+        if not asked.force:
+            outcome.text += "".join(f"; warning: {each}" for each in facts["warnings"])
+        return outcome
+
+    async def _payment_facts(self, command: Command, reference: str) -> Any:
+        """The nodes of release 21407493 have no such query. If none answers, `give` reports it."""
+        values = int(command[0]), *command[1:], reference
+        try:
+            return await admin.ask_leader(self._nodes, "payment", *values, tls=self._tls)
+        except admin.Unreachable:
+            return {"warnings": [], "by_limit": ""}
+        except admin.NoQuorum as error:
+            raise ApiError(Code.EXCHANGE_AWAY, f"nothing was done: {error}") from error
 
     async def set_limits(self, call: Call) -> Outcome:
         """POST /v1/limits."""
@@ -305,6 +331,8 @@ class Actions:
         events = answer_to(command, operator, reason, events)
         check(events)
         result = result_of(events)
+        if result.problem.endswith(NOTHING_NEW):
+            return Outcome(result.problem)
         if result.problem:
             raise ApiError(Code.COMMAND_REFUSED, result.problem)
         if result.outcome == outcomes.Outcome.PROPOSED:

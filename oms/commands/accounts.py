@@ -30,8 +30,9 @@ class SetAccountTypes(NamedTuple):
 
 class AdjustCash(NamedTuple):
     """Operator command: a deposit, or a withdrawal if the amount is negative. A withdrawal must
-    leave the cash that open orders and positions need. Answered by CashAdjusted or
-    CommandRefused."""
+    leave the cash that open orders and positions need. It may end with a `reference`, which is
+    booked once and becomes the note, and with `force` for an amount above the limit. Answered by
+    CashAdjusted or CommandRefused."""
 
     kind: int
     account: str
@@ -41,7 +42,8 @@ class AdjustCash(NamedTuple):
 class AdjustPositions(NamedTuple):
     """Operator command: transfer shares in, or out if negative, in rows of (account, symbol,
     quantity, cost). Cash is unchanged. Answered by PositionsAdjusted or CommandRefused; one invalid
-    row rejects all rows."""
+    row rejects all rows. It may end with a `reference` as AdjustCash. The commands of one file then
+    end with the number of their `part`, from 0 on, and with a digest of the `whole` file."""
 
     kind: int
     positions: tuple[tuple[str, str, int, int], ...]

@@ -9,8 +9,8 @@ from typing import (
 
 class TransferAssets(NamedTuple):
     """Operator command: move an `amount` of cash, or else `quantity` shares of `symbol`, to another
-    account. The source must be able to withdraw them. Answered by two AccountBooked or
-    CommandRefused."""
+    account. The source must be able to withdraw them. It may end with a `reference` and `force`,
+    as AdjustCash. Answered by two AccountBooked or CommandRefused."""
 
     kind: int
     source: str
@@ -22,13 +22,21 @@ class TransferAssets(NamedTuple):
 
 
 class ReverseBooking(NamedTuple):
-    """Operator command: book the opposite of a deposit, a withdrawal, a delivery or both halves of
-    a transfer, once. Without `force`, an account gives back only what it could withdraw. Answered
-    by AccountBooked or CommandRefused."""
+    """Operator command: book the opposite of a deposit, a withdrawal, a delivery, a correction or
+    both halves of a transfer, once. Without `force`, an account gives back only what it could
+    withdraw. Answered by AccountBooked or CommandRefused."""
 
     kind: int
     number: int
     force: bool
+
+
+class SetPaymentLimit(NamedTuple):
+    """Operator command: set the value above which a deposit, a withdrawal or a transfer needs
+    `force`, in 1/10,000. 0 is no limit."""
+
+    kind: int
+    limit: int
 
 
 class BlockPayouts(NamedTuple):

@@ -5,6 +5,7 @@ An invalid operator command changes nothing and raises RefusedError.
 
 from __future__ import annotations
 
+from collections import Counter
 from collections.abc import Iterable, Mapping
 from itertools import islice
 from typing import Any, Final, TypeVar
@@ -32,6 +33,7 @@ from oms.price import format_amount
 from oms.state.exchange_state import ExchangeState
 from oms.state.reference_data import Account
 from oms.state.trading_state import CLOSED_STATES
+from oms.trading import payments
 from oms.trading.account_checks import available_cash
 from oms.trading.account_descriptions import describe_account, report_accounts, report_positions
 from oms.trading.bookings import book, book_reversibly
@@ -164,30 +166,41 @@ def set_account_types(state: ExchangeState, command: Command) -> list[Event]:
     return define_accounts(state, (name for name, _ in rows))
 
 
+def check_guards(state: ExchangeState, command: Command) -> None:
+    """Refuse a payment or a delivery whose reference is used, and a payment above the limit."""
+    refuse_if(payments.refusal_by_reference(state, command))
+    if (payment := payments.payment_in(command)) is not None and not payments.is_forced(command):
+        refuse_if(payments.refusal_by_limit(state, payment))
+
+
 def check_payment(state: ExchangeState, command: Command) -> AccountState:
     """The account of an AdjustCash that can be booked now, or RefusedError."""
-    _, name, amount = command
+    _, name, amount, *_ = command
     account = _account(state, name)
+    check_guards(state, command)
     if abs(account.cash + amount) > HIGHEST_VALUE:
         raise RefusedError(f"{format_amount(amount)} is more than can be counted")
+    refuse_if(payments.refusal_by_total(state, "", amount))
     if amount < 0 and (problem := refusal_of_cash_out(state, account, -amount)):
         raise RefusedError(problem)
     return account
 
 
 def adjust_cash(state: ExchangeState, command: Command) -> list[Event]:
-    _, name, amount = command
+    _, name, amount, *_ = command
     account = check_payment(state, command)
+    payments.remember(state, command)
     reason = BookingReason.DEPOSIT if amount > 0 else BookingReason.WITHDRAWAL
-    booked = book_reversibly(state, account, reason, amount)
+    booked = book_reversibly(state, account, reason, amount, note=payments.reference_in(command))
     return [(int(EventKind.CASH_ADJUSTED), "", name, amount, account.cash), *booked]
 
 
 def adjust_positions(state: ExchangeState, command: Command) -> list[Event]:
-    _, rows = command
+    rows, note = command[1], payments.reference_in(command)
     if state.rules.explains_balances:
         ledger_of(state)  # refuses a command without rows, too
     changes: list[tuple[Position, int, int]] = []
+    totals: Counter[str] = Counter()
     for name, symbol, quantity, cost in rows:
         account, security = _account(state, name), _security(state, symbol)
         if max(abs(quantity) * security.mark, abs(cost)) > HIGHEST_TRANSFER:
@@ -196,15 +209,19 @@ def adjust_positions(state: ExchangeState, command: Command) -> list[Event]:
                 f"{name} in {symbol}: {quantity:,} shares are worth more than {most}"
             )
         changes.append((account.position_in(security), quantity, cost))
+        totals[symbol] += quantity
+    for symbol, quantity in totals.items():
+        refuse_if(payments.refusal_by_total(state, symbol, quantity))
     if state.rules.explains_balances and (
         problem := refusal_of_deliveries(state, (row[:3] for row in rows))
     ):
         raise RefusedError(problem)
+    payments.remember(state, command)
     booked: list[Event] = []
     for position, quantity, cost in changes:
         reason = BookingReason.SHARES_IN if quantity > 0 else BookingReason.SHARES_OUT
         delivery = position.security, quantity, cost
-        booked += book_reversibly(state, position.account, reason, 0, delivery)
+        booked += book_reversibly(state, position.account, reason, 0, delivery, note=note)
     reported = report_positions(state, (position for position, _, _ in changes))
     return [(int(EventKind.POSITIONS_ADJUSTED), "", len(changes)), *booked, *reported]
 

@@ -15,8 +15,6 @@ from oms.commands import AllocateShares, Command
 from oms.events import Event, EventKind, RejectReason
 from oms.events.clearing import AllocationRefusal as Why
 from oms.handlers.account_orders import with_names
-from oms.handlers.bookings import note_problem
-from oms.handlers.clearing import digest_of
 from oms.handlers.queries import charge
 from oms.price import format_exactly, format_price
 from oms.settlement_dates import date_text, is_date
@@ -29,6 +27,7 @@ from oms.trading.allocations import Rows, at_average_price, book_allocation, cha
 from oms.trading.dates import current_date
 from oms.trading.fails import refusal_by_fail
 from oms.trading.margin_checks import refusal_of_margin
+from oms.trading.payments import digest_of, note_problem
 from oms.trading.payouts import are_payouts_blocked
 
 MOST_ROWS: Final = 100

@@ -7,14 +7,12 @@ the command is proposed.
 
 from __future__ import annotations
 
-from typing import Final
-
 from oms.accounts.cost import share
 from oms.accounts.ledger import AccountState
 from oms.accounts.limits import HIGHEST_VALUE
 from oms.commands import Command, TransferAssets
 from oms.events import BookingReason, Event, EventKind
-from oms.handlers.accounts import RefusedError, find, ledger_of, refuse_if
+from oms.handlers.accounts import RefusedError, check_guards, find, ledger_of, refuse_if
 from oms.price import format_amount
 from oms.state import bookings
 from oms.state.bookings import Reversible
@@ -22,16 +20,8 @@ from oms.state.exchange_state import ExchangeState
 from oms.trading.account_descriptions import report_positions
 from oms.trading.bookings import book, book_reversibly, report_booking
 from oms.trading.credit import refusal_of_payout, refusal_of_removal
+from oms.trading.payments import note_problem, reference_in, refusal_by_total, remember
 from oms.trading.payouts import refusal_by_block, refusal_of_cash_out
-
-LONGEST_NOTE: Final = 80
-
-
-def note_problem(note: str) -> str:
-    """Return why a note cannot be booked, or "". FIX carries it as it is."""
-    if len(note) > LONGEST_NOTE or not (note.isascii() and note.isprintable()):
-        return f"a note has at most {LONGEST_NOTE} printable ASCII characters"
-    return ""
 
 
 def _check_room(account: AccountState, amount: int) -> None:
@@ -40,11 +30,12 @@ def _check_room(account: AccountState, amount: int) -> None:
 
 
 def check_transfer(state: ExchangeState, command: Command) -> None:
-    asked, ledger = TransferAssets(*command), ledger_of(state)
+    asked, ledger = TransferAssets(*command[:7]), ledger_of(state)
     source, target = (find("account", name, ledger.accounts) for name in asked[1:3])
     if source is target:
         raise RefusedError(f"{source.name} is both source and target: name two accounts")
     refuse_if(note_problem(asked.note))
+    check_guards(state, command)
     if asked.amount > 0 and not (asked.symbol or asked.quantity):
         refuse_if(refusal_of_cash_out(state, source, asked.amount))
         _check_room(target, asked.amount)
@@ -58,16 +49,18 @@ def check_transfer(state: ExchangeState, command: Command) -> None:
 
 def transfer_assets(state: ExchangeState, command: Command) -> list[Event]:
     """Shares take their average cost with them, so neither account realizes a result."""
-    asked, ledger = TransferAssets(*command), ledger_of(state)
-    first = state.bookings.last_number + 1
+    asked, ledger = TransferAssets(*command[:7]), ledger_of(state)
+    first, reference = state.bookings.last_number + 1, reference_in(command)
+    named = f", reference {reference}" if reference else ""
+    remember(state, command)
     security, cost = ledger.securities.get(asked.symbol), 0
     if security is not None:
         held = security.positions[asked.source]
         cost = share(held.cost, asked.quantity, held.quantity)
     events: list[Event] = []
     for name, sign, other_half, words in (
-        (asked.source, -1, first + 1, f"to {asked.target}"),
-        (asked.target, 1, first, f"from {asked.source}"),
+        (asked.source, -1, first + 1, f"to {asked.target}{named}"),
+        (asked.target, 1, first, f"from {asked.source}{named}"),
     ):
         delivery = None if security is None else (security, sign * asked.quantity, sign * cost)
         moved = BookingReason.TRANSFER, sign * asked.amount, delivery
@@ -106,6 +99,8 @@ def check_reversal(state: ExchangeState, command: Command) -> None:
     for half in halves_of(state, number):
         account = ledger.accounts[half.account]
         _check_room(account, -half.amount)
+        if not half.other_half:
+            refuse_if(refusal_by_total(state, half.symbol, -(half.quantity or half.amount)))
         if half.symbol and len(state.adjustments.of(half.symbol)) != half.adjustments:
             raise RefusedError(
                 f"{half.symbol} has had a corporate action since booking {number}: book the shares "
@@ -139,6 +134,7 @@ def reverse_booking(state: ExchangeState, command: Command) -> list[Event]:
     for half in halves_of(state, number):
         account, note = ledger.accounts[half.account], f"of booking {half.number}"
         state.bookings.remember(half._replace(reversed_by=state.bookings.last_number + 1))
+        state.clearing.references.pop(half.correction, None)  # its break can be corrected again
         if not half.symbol:
             moved = BookingReason.REVERSAL, -half.amount
             events += book(state, account, *moved, reference=half.number, note=note)

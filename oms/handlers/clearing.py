@@ -6,10 +6,11 @@ the command is proposed. Only the ledger knows which shares are settled, so the 
 
 from __future__ import annotations
 
-import hashlib
 import json
+import re
 from collections import Counter
 from collections.abc import Iterable
+from functools import partial
 from typing import Final
 
 from oms.accounts.ledger import AccountState
@@ -23,7 +24,6 @@ from oms.handlers.accounts import (
     ledger_of,
     refuse_if,
 )
-from oms.handlers.bookings import note_problem
 from oms.price import HIGHEST_AMOUNT, HIGHEST_PRICE, format_amount, format_price
 from oms.settlement_dates import (
     FIRST_DATE,
@@ -36,9 +36,10 @@ from oms.settlement_dates import (
 from oms.state.clearing import Member, Switches
 from oms.state.exchange_state import ExchangeState
 from oms.trading.account_descriptions import report_positions
-from oms.trading.bookings import book, book_like_a_trade, report_booking
+from oms.trading.bookings import book, book_like_a_trade, book_reversibly
 from oms.trading.dates import current_date, next_run_date, refusal_of_dates, refusal_of_run
 from oms.trading.fails import note_buy_in
+from oms.trading.payments import digest_of, note_problem, refusal_by_total
 from oms.trading.payouts import refusal_by_block, refusal_of_deliveries
 from oms.trading.settled_cash import note_loan
 
@@ -48,6 +49,7 @@ CYCLES_KEPT: Final = 100
 """Most changes of one instrument's cycle."""
 HOLIDAYS_KEPT: Final = 5_000
 LONGEST_SUBJECT: Final = 200
+_NOTE_OF_A_BREAK: Final = re.compile(r'"note":("(?:[ !#-\[\]-~]|\\["\\]|\\u[0-9a-f]{4})*+")}$')
 
 
 def _check_room(account: AccountState, amount: int) -> None:
@@ -59,10 +61,6 @@ def _check_once(what: str, names: Iterable[object]) -> None:
     for name, count in Counter(names).items():
         if count > 1:
             raise RefusedError(f"{what} {name or '(all)'} is named {count} times: name it once")
-
-
-def digest_of(*values: object) -> bytes:
-    return hashlib.sha256(json.dumps(values).encode()).digest()[:16]
 
 
 def _identity(state: ExchangeState, command: Command) -> tuple[bytes, bytes]:
@@ -317,6 +315,7 @@ def check_note(state: ExchangeState, command: Command) -> None:
         refuse_if(refusal_of_deliveries(state, [(note.account, note.asset, note.amount)]))
     else:
         _check_room(account, note.amount)
+    refuse_if(refusal_by_total(state, note.asset, note.amount))
 
 
 def _transfer_of(note: NoteClearing) -> Command:
@@ -331,14 +330,23 @@ def note_clearing(state: ExchangeState, command: Command) -> list[Event]:
     noted = int(EventKind.CLEARING_NOTED), "", *facts
     if not note.amount:
         return [noted]
-    state.clearing.remember(*_identity(state, _transfer_of(note)))
+    key, content = _identity(state, _transfer_of(note))
+    state.clearing.remember(key, content)
     ledger, reason = ledger_of(state), BookingReason.CORRECTION
-    account = ledger.accounts[note.account]
-    if not note.asset:
-        return [noted, *book(state, account, reason, note.amount, note=note.reference)]
-    position = account.position_in(ledger.securities[note.asset])
-    cost = position.cost
-    position.transfer(note.amount, note.amount * position.mark)
-    moved = 0, position.security, note.amount, position.cost - cost
-    booked = report_booking(state, account, reason, *moved, note=note.reference)
+    account, security = ledger.accounts[note.account], ledger.securities.get(note.asset)
+    is_reversible = state.rules.guards_payments
+    words = _words_in(note.text[0]) if is_reversible else note.reference
+    book_it = partial(book_reversibly, state, account, reason, note=words, is_kept=is_reversible)
+    if security is None:
+        return [noted, *book_it(note.amount, correction=key)]
+    position = account.position_in(security)
+    booked = book_it(0, (security, note.amount, note.amount * position.mark), correction=key)
     return [noted, *booked, *report_positions(state, [position])]
+
+
+def _words_in(text: str) -> str:
+    """The operator's note, with which the JSON of a break ends. The member reads it."""
+    if (found := _NOTE_OF_A_BREAK.search(text)) is None:
+        return ""
+    words: str = json.loads(found[1])
+    return "".join(each for each in words[:LONGEST_SUBJECT] if each.isprintable())

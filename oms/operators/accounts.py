@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 from collections.abc import Iterator
-from typing import Final
+from typing import Any, Final
 
 from oms.accounts.ledger import AccountState, Ledger
 from oms.accounts.limits import HIGHEST_VALUE, AccountType
@@ -13,9 +13,11 @@ from oms.handlers.accounts import NOT_COUNTED, RefusedError, find
 from oms.operators.clearing import is_correction_of
 from oms.operators.declaration import ByValues, OperatorCommand, Sender
 from oms.operators.margin_effects import effect_lines, liquidates_at_once, survey_margins
+from oms.operators.payments import guards_text, has_reference, warning_rows
 from oms.operators.settings import Field, Setting, lower_is_safer, row_settings, table_text
 from oms.price import format_exactly, money_text
 from oms.state.exchange_state import ExchangeState
+from oms.trading.payments import has_same_reference
 
 _TYPES: Final = {int(each): each.name.lower() for each in AccountType}
 
@@ -53,10 +55,18 @@ def _check_start(state: ExchangeState, command: Command) -> None:
             raise RefusedError(f"account {name}: type {account_type} or its cash is out of range")
         if name not in state.accounts:
             raise RefusedError(f"the exchange has no account {name}: `exchange apply` adds it")
+    if state.rules.guards_payments and abs(sum(row[2] for row in command[2])) > HIGHEST_VALUE:
+        most = format_exactly(HIGHEST_VALUE)
+        raise RefusedError(f"the ledger cannot hold more than {most} in all accounts: lower `cash`")
 
 
-def _payment_text(account: str, amount: int) -> str:
-    return f"accounts {'deposit' if amount > 0 else 'withdraw'} {account} {money_text(abs(amount))}"
+def _payment_text(account: str, amount: int, *guards: Any) -> str:
+    verb = "deposit" if amount > 0 else "withdraw"
+    return f"accounts {verb} {account} {money_text(abs(amount))}{guards_text(*guards)}"
+
+
+def _import_text(rows: Any, reference: str = "", *_: Any) -> str:
+    return table_text("accounts import-positions", rows, _position_text) + guards_text(reference)
 
 
 def _position_text(account: str, symbol: str, quantity: int, cost: int) -> str:
@@ -106,17 +116,24 @@ COMMANDS: Final = (
         alone=False,
         senders=Sender.VERBS | Sender.PAGE,
         check=handlers.check_payment,
-        overtakes=lambda done, waiting: is_correction_of(waiting, [(done[1], "")]),
+        rows=warning_rows,
+        overtakes=lambda done, waiting: (
+            has_same_reference(done, waiting) or is_correction_of(waiting, [(done[1], "")])
+        ),
+        is_idempotent=has_reference,
     ),
     OperatorCommand(
         kind=CommandKind.ADJUST_POSITIONS,
         handler=handlers.adjust_positions,
-        text=lambda rows: table_text("accounts import-positions", rows, _position_text),
+        text=_import_text,
         alone=False,
+        check=handlers.check_guards,
         rows=lambda state, command: (_position_text(*row) for row in command[1]),
-        overtakes=lambda done, waiting: is_correction_of(
-            waiting, ((name, symbol) for name, symbol, *_ in done[1])
+        overtakes=lambda done, waiting: (
+            has_same_reference(done, waiting)
+            or is_correction_of(waiting, ((name, symbol) for name, symbol, *_ in done[1]))
         ),
+        is_idempotent=has_reference,
     ),
     OperatorCommand(
         kind=CommandKind.LOCATE_SHARES,

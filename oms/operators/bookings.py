@@ -3,14 +3,16 @@
 from __future__ import annotations
 
 from collections.abc import Iterator
-from typing import Final
+from typing import Any, Final
 
 from oms.commands import Command, CommandKind
 from oms.handlers import bookings
 from oms.operators.clearing import is_correction_of, movement_text
 from oms.operators.declaration import OperatorCommand
+from oms.operators.payments import guards_text, has_reference, warning_rows
 from oms.price import money_text
 from oms.state.exchange_state import ExchangeState
+from oms.trading.payments import has_same_reference
 
 
 def _note_text(note: str) -> str:
@@ -18,10 +20,10 @@ def _note_text(note: str) -> str:
 
 
 def _transfer_text(
-    source: str, target: str, amount: int, symbol: str, quantity: int, note: str
+    source: str, target: str, amount: int, symbol: str, quantity: int, note: str, *guards: Any
 ) -> str:
     moved = f"--shares {quantity} {symbol}" if symbol else f"--cash {money_text(amount)}"
-    return f"accounts transfer {source} {target} {moved}{_note_text(note)}"
+    return f"accounts transfer {source} {target} {moved}{_note_text(note)}{guards_text(*guards)}"
 
 
 def _reversed_rows(state: ExchangeState, command: Command) -> Iterator[str]:
@@ -43,9 +45,12 @@ COMMANDS: Final = (
         text=_transfer_text,
         alone=False,
         check=bookings.check_transfer,
-        overtakes=lambda done, waiting: is_correction_of(
-            waiting, ((account, done[4]) for account in done[1:3])
+        rows=warning_rows,
+        overtakes=lambda done, waiting: (
+            has_same_reference(done, waiting)
+            or is_correction_of(waiting, ((account, done[4]) for account in done[1:3]))
         ),
+        is_idempotent=has_reference,
     ),
     OperatorCommand(
         kind=CommandKind.REVERSE_BOOKING,

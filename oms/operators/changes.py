@@ -28,7 +28,9 @@ class Change:
         # A command that only confirms values, such as a second kill switch, also sets them.
         self._set = self._changed or named
         self._keys = frozenset(each.key for each in self._set)
-        self.is_idempotent = declared.is_idempotent or declared.settings is not None
+        repeats = declared.is_idempotent
+        is_once = repeats if isinstance(repeats, bool) else repeats(self.command)
+        self.is_idempotent = is_once or declared.settings is not None
 
     def whole(self) -> Command:
         """Return the command with the present value in place of each None."""

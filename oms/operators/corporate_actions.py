@@ -115,7 +115,7 @@ def _check_bust(state: ExchangeState, command: Command) -> None:
 def _names_shares_of(waiting: Command, symbol: str) -> bool:
     """Whether a proposal moves or locates a number of shares of the instrument."""
     match waiting:
-        case CommandKind.ADJUST_POSITIONS, rows:
+        case CommandKind.ADJUST_POSITIONS, rows, *_:
             return any(row[1] == symbol for row in rows)
         case (
             (CommandKind.BUY_IN | CommandKind.LOCATE_SHARES, _, named, *_)

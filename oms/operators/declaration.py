@@ -24,6 +24,9 @@ UNITS_OF_A_LOOK: Final = 1_000
 EFFECT: Final = "effect: "
 """The start of a line of `effects`, which states a consequence which the command does not name."""
 
+WARNING: Final = "warning: "
+"""The start of a line of `rows` that says why the command is probably a mistake."""
+
 UNPRINTABLE: Final = (ArithmeticError, LookupError, TypeError, ValueError)
 """Errors of `text` and `rows` for values that no verb sends. They must not stop the nodes."""
 
@@ -84,6 +87,6 @@ class OperatorCommand:
     waiting one would undo or repeat it, and must be dropped. Settings need no such function."""
     keeps_closed: Callable[[Command], tuple[str, ...]] | None = None
     """Returns the instruments that do not open while the command waits."""
-    is_idempotent: bool = False
+    is_idempotent: bool | Callable[[Command], bool] = False
     """Whether a repetition changes nothing more, as with every command that has settings. Such a
     command waits only once, however often an operator gives it."""

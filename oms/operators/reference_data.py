@@ -30,6 +30,7 @@ from oms.price import format_exactly, money_text
 from oms.state.exchange_state import ExchangeState
 from oms.state.reference_data import Account, Instrument, account_problems, instrument_problems
 from oms.state.spellings import Spellings
+from oms.trading.payments import refusal_by_total
 
 _ORDER_LIMITS: Final = (
     Field("max_order_quantity", lower_is_safer),
@@ -143,6 +144,9 @@ def check_additions(state: ExchangeState, command: Command) -> None:
             )
         if account_type not in tuple(AccountType) or abs(cash) > HIGHEST_VALUE:
             raise RefusedError(f"account {name}: type {account_type} or its cash is out of range")
+    cash = 0 if state.ledger is None else sum(row[2] for row in funds)
+    if problem := refusal_by_total(state, "", cash):
+        raise RefusedError(problem)
     for name, account_name in sessions:
         _refuse(["a session needs a name"] * (not name))
         if name in state.sessions and not state.sessions[name].is_removed:

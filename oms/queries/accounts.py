@@ -103,7 +103,7 @@ def deliveries_page(state: ExchangeState, first: int) -> dict[str, Any]:
     rows = [
         (each.account, each.symbol, each.quantity, each.value)
         for each in state.bookings.reversible.values()
-        if each.symbol and not (each.other_half or each.reversed_by)
+        if each.symbol and not (each.other_half or each.reversed_by or each.correction)
     ]
     waiting = (each.command for _, each in state.proposals.pending(state.last_time_ns))
     for command in chain(waiting, (task.command for task in state.tasks.open.values())):

@@ -45,6 +45,7 @@ from oms.state.replicated_configuration import replicated_configuration
 from oms.trading.action_checks import action_effect
 from oms.trading.entry_status import entry_status
 from oms.trading.marks import mark_facts
+from oms.trading.payments import payment_facts
 
 QUERIES: Final[dict[str, Callable[..., Any]]] = {
     "market": market_status,
@@ -77,6 +78,8 @@ OPERATOR_QUERIES: Final[dict[str, Callable[..., Any]]] = {
     "found_accounts": found_accounts,
     "balances": balances_of,
     "deliveries": deliveries_page,
+    "payment": payment_facts,
+    "payment_limit": attrgetter("payments.limit"),
     "instruments": instruments_page,
     "identifiers": identifiers_page,
     "positions": positions_page,

@@ -27,6 +27,7 @@ class Reversible(NamedTuple):
     adjustments: int = 0  # the instrument's corporate actions until then
     other_half: int = 0  # of a transfer
     reversed_by: int = 0
+    correction: bytes = b""  # its key in Clearing.references
 
 
 class Bookings:
@@ -66,4 +67,5 @@ class Bookings:
         if head != _HEAD or self.blocks:
             yield head
             yield from self.blocks.items()
-            yield from map(tuple, self.reversible.values())
+            for each in self.reversible.values():
+                yield tuple(each) if each.correction else each[:-1]

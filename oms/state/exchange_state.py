@@ -49,6 +49,7 @@ from oms.state.mark_rules import MarkRules
 from oms.state.names import NAMES_FREED, Names
 from oms.state.order_set import OrderSet
 from oms.state.order_state import Order, SpecialOrder
+from oms.state.payments import Payments
 from oms.state.price_protection import PriceProtection, Row
 from oms.state.proposals import Proposals
 from oms.state.protection_rules import NO_PROTECTION, ProtectionRules
@@ -119,6 +120,7 @@ class ExchangeState:
     statuses: Statuses = field(default_factory=Statuses)
     proposals: Proposals = field(default_factory=Proposals)
     bookings: Bookings = field(default_factory=Bookings)
+    payments: Payments = field(default_factory=Payments)
     adjustments: Adjustments = field(default_factory=Adjustments)
     recent_actions: RecentActions = field(default_factory=RecentActions)
     watchlists: Watchlists = field(default_factory=Watchlists)

@@ -73,6 +73,7 @@ from oms.state.margin_snapshot import (
 from oms.state.mark_rules import MarkRules
 from oms.state.order_parts import OrderLoader, indexes, order_parts
 from oms.state.parts import Part, batches, take
+from oms.state.payments import Payments
 from oms.state.price_protection import PriceProtection
 from oms.state.proposals import Proposals
 from oms.state.protection_rules import ProtectionRules
@@ -133,6 +134,7 @@ class _Fields:
 
 SECTIONS: Final[dict[str, Callable[[Iterable[Part]], Any]]] = {
     "bookings": Bookings,
+    "payments": Payments,
     "firm_actions": FirmActions,
     "work": Work,
     "waiting": Waiting,

@@ -125,6 +125,8 @@ def _problem_of_value(state: ExchangeState, terms: ActionTerms, holders: Holders
     most = holders.largest
     if most * new // old > HIGHEST_VALUE:
         return f"a position of {most:,} shares would become more than can be counted"
+    if state.rules.guards_payments and holders.long.shares_before * new // old > HIGHEST_VALUE:
+        return "the shares of all holders would become more than can be counted: check the ratio"
     return ""
 
 

@@ -15,6 +15,7 @@ from oms.events import BookingReason, Event, EventKind
 from oms.state.bookings import Reversible
 from oms.state.exchange_state import ExchangeState
 from oms.state.users import web_session
+from oms.trading.payments import count_booking
 
 _NOT_AT_THE_MARK: Final = (
     BookingReason.SPLIT,
@@ -126,6 +127,8 @@ def report_booking(
         _count_in_close(state, account.positions[security.symbol], quantity, reason)
     state.bookings.last_number += 1
     symbol = "" if security is None else security.symbol
+    count_booking(state, "", amount)
+    count_booking(state, symbol, quantity)
     position = account.positions.get(symbol)
     if reason in _CAPITAL and (team := state.competition.teams.get(account.name)) is not None:
         worth = 0 if position is None else quantity * position.mark
@@ -165,9 +168,11 @@ def book_reversibly(
     *,
     other_half: int = 0,
     note: str = "",
+    correction: bytes = b"",
+    is_kept: bool = True,
 ) -> list[Event]:
     """Book an operator's `amount`, or a `delivery` of (instrument, shares, their cost), and keep
-    what ReverseBooking needs."""
+    what ReverseBooking needs. Rules 5 keep nothing of a correction."""
     record = Reversible(state.bookings.last_number + 1, account.name, amount, other_half=other_half)
     if delivery is None:
         events = book(state, account, reason, amount, reference=other_half, note=note)
@@ -186,6 +191,6 @@ def book_reversibly(
             holding=(clamped(position.quantity), clamped(position.cost)),
             adjustments=len(state.adjustments.of(security.symbol)),
         )
-    if events:
-        state.bookings.remember(record)
+    if events and is_kept:
+        state.bookings.remember(record._replace(correction=correction))
     return events

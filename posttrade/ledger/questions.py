@@ -248,15 +248,17 @@ def check(database: Database, sums_transfers: bool = True) -> Iterator[dict[str,
 def _unexplained(database: Database, state: State) -> Iterator[str]:
     """The balances that are not the sum of their transfers."""
     book = "kind, asset, symbol, serial, account"
-    saved = f"SELECT {book}, -amount FROM clearing_balances"
+    parts = schema.halves("1 = 1")
     if database.has_table(schema.REMOVED.name):
-        saved += f" UNION ALL SELECT * FROM {schema.REMOVED.name}"
-    query = (
-        f"SELECT {book}, sum(amount) FROM ({schema.halves('1 = 1')} UNION ALL {saved}) AS parts "
-        f"GROUP BY {book} HAVING sum(amount) <> 0 ORDER BY {book}"
-    )
-    for kind, asset, symbol, serial, account, more in database.rows(query):
-        balance = state.ledger.book(kind, asset, symbol, serial).of(account)
+        parts += f" UNION ALL SELECT * FROM {schema.REMOVED.name}"
+    query = f"SELECT {book}, {schema.EXACT_SUM} FROM ({parts}) AS parts GROUP BY {book}"
+    totals = (row for row in database.rows(query) if row[5] or row[6])
+    sums = {row[:5]: schema.whole_sum(*row[5:]) for row in totals}
+    balances = {each[:5]: each.amount for each in state.ledger.balances()}
+    for key in sorted(key for key in sums | balances if sums.get(key, 0) != balances.get(key, 0)):
+        kind, asset, _, _, account = key
         name = f"the book {schema.KIND_NAMES.get(kind, kind)} of {asset or 'cash'}"
-        ours, summed = (asset_text(asset, each) for each in (balance, balance + more))
+        ours, summed = (
+            asset_text(asset, each) for each in (balances.get(key, 0), sums.get(key, 0))
+        )
         yield f"{name}{account and f' of {account}'} has {ours}, and its transfers sum to {summed}"

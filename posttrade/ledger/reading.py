@@ -123,9 +123,10 @@ def balances(
     def add(sign: int, page: int, first: tuple[int, int]) -> None:
         pages, names = _pages(f"page >= {page}", account)
         halves = schema.halves(f"{pages} AND (event_seq, number) >= {first}")
-        query = f"SELECT {_BOOK}, sum(amount) FROM ({halves}) AS h WHERE {chosen} GROUP BY {_BOOK}"
+        query = f"SELECT {_BOOK}, {schema.EXACT_SUM} FROM ({halves}) AS h WHERE {chosen}"
+        query += f" GROUP BY {_BOOK}"
         for row in database.rows(query, (*names, *names, *values)):
-            changes[row[:5]] += sign * row[5]
+            changes[row[:5]] += sign * schema.whole_sum(*row[5:])
 
     add(1, where.saved_page, (where.saved_seq, where.saved_number))
     if at is not None:

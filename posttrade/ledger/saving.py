@@ -123,8 +123,8 @@ def remove_transfers(database: Database, page: int, last_seq: int, stays: str) -
     condition `stays`. The ledger can then no longer return to an earlier checkpoint."""
     goes, sums = f"page = {page:d} AND event_seq <= {last_seq:d} AND NOT ({stays})", schema.REMOVED
     book, journal = ", ".join(sums.key), schema.TRANSFERS.name
-    of_page = f"SELECT {book}, sum(amount) FROM ({schema.halves(goes)}) AS h GROUP BY {book}"
-    rows = list(database.rows(of_page))
+    of_page = f"SELECT {book}, {schema.EXACT_SUM} FROM ({schema.halves(goes)}) AS h GROUP BY {book}"
+    rows = [(*row[:-2], schema.whole_sum(*row[-2:])) for row in database.rows(of_page)]
     database.merge(sums, rows, f"amount = {sums.name}.amount + excluded.amount")
     is_zero = f"DELETE FROM {sums.name} WHERE amount = 0 AND kind = ? AND asset = ? AND symbol = ?"
     for key in sorted({row[:4] for row in rows if row[3]}):  # the book of a day, or of a dividend

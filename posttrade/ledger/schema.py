@@ -109,6 +109,14 @@ def halves(condition: str) -> str:
     )
 
 
+EXACT_SUM: Final = "sum(amount / 4294967296), sum(amount - amount / 4294967296 * 4294967296)"
+"""Two columns for `whole_sum`. SQLite fails if a plain sum passes 63 bits on its way."""
+
+
+def whole_sum(high: int, low: int) -> int:
+    return int(high) * 2**32 + int(low)
+
+
 def _named(column: str, names: dict[int, str]) -> str:
     cases = " ".join(f"WHEN {code} THEN '{name}'" for code, name in names.items())
     return f"CASE {column} {cases} ELSE CAST({column} AS TEXT) END"

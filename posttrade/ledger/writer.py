@@ -239,9 +239,12 @@ class LedgerWriter(SkippingConsumer):
         try:
             yield
         except (ValueError, OverflowError) as error:
+            cause = str(error)
+            if isinstance(error, OverflowError):
+                cause = "a balance is beyond 63 bits; reverse the bookings that are far too large"
             raise Unavailable(
                 f"the ledger cannot book the events up to {self._house.state.ledger.event_seq} "
-                f"({error}): see docs/clearing.md, Failures"
+                f"({cause}): see docs/clearing.md, Failures"
             ) from error
 
     def _note_facts(self) -> None:

@@ -172,6 +172,11 @@ class Sqlite(Database):
                 )
             elif code == sqlite3.SQLITE_FULL:
                 remedy = "free disk space, or remove old days with `exchange store prune`"
+            elif "integer overflow" in str(error):
+                remedy = (
+                    "the file is intact, but a sum is beyond 63 bits. Reverse bookings that are "
+                    "far too large, and choose a period without them"
+                )
             elif code == sqlite3.SQLITE_BUSY:
                 remedy = "end the transaction of the other program that writes to it"
             raise Unavailable(f"{self.location} has failed ({error}): {remedy}") from error

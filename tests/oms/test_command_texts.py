@@ -103,6 +103,7 @@ TEXTS: dict[int, tuple[tuple[Any, ...], str]] = {
     CommandKind.BUST_TRADES: ((6, 3, ""), "bust 3 trades"),
     CommandKind.START_LEDGER: ((0, 9), "risk start"),
     CommandKind.SET_ACCOUNT_TYPES: ((1,), "accounts type (1 row)"),
+    CommandKind.SET_PAYMENT_LIMIT: ((500_0000,), "accounts payment-limit 500.00"),
     CommandKind.ADJUST_CASH: (("ACC1", -5_000_000), "accounts withdraw ACC1 500.00"),
     CommandKind.ADJUST_POSITIONS: ((7,), "accounts import-positions (7 rows)"),
     CommandKind.SET_LIMITS: (

@@ -277,6 +277,25 @@ async def test_a_trade_that_the_state_has_forgotten_is_busted_from_the_events(
     assert outcomes == ["carried out", "carried out"]  # the bust, and the opening before it
 
 
+async def test_a_payment_is_booked_once_and_a_doubtful_one_can_ask(lab: OperationsLab) -> None:
+    async def pay(**more: Any) -> Any:
+        body = {"account": "ACC2", "amount": "12.50", "reason": "wire"} | more
+        return (await lab.ask("olga", "POST", "/v1/deposits", body)).body
+
+    before = (await lab.web.verb("accounts", "show", "ACC2"))["cash"]
+    assert (await pay(reference="W 1", askFirst=True))["text"].startswith("ACC2 has ")
+    assert (await pay(reference="W 1", askFirst=True))["text"].endswith("nothing new was booked")
+    assert "other values" in (await pay(reference="W 1", amount="13.50"))["detail"]
+    assert "is an equal payment" in (await pay(askFirst=True))["question"][0]
+    assert "; warning: booking" in (await pay())["text"]
+    await lab.web.verb("accounts", "payment-limit", "20")
+    assert "limit of 20.00" in (await pay(amount="21.00"))["detail"]
+    assert "limit of 20.00" in (await pay(amount="21.00", askFirst=True))["question"][0]
+    await pay(amount="21.00", force=True)
+    await lab.web.verb("accounts", "payment-limit", "0")
+    assert (await lab.web.verb("accounts", "show", "ACC2"))["cash"] == before + 46_0000
+
+
 async def test_a_deposit_waits_for_another_operator_where_it_takes_two(lab: OperationsLab) -> None:
     deposit = {"account": "ACC1", "amount": "1,250.50", "reason": "wire 17"}
     done = await lab.ask("olga", "POST", "/v1/deposits", deposit)

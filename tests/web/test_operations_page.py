@@ -206,6 +206,18 @@ async def test_amounts_are_sent_as_the_dialog_has_understood_them(lab: Operation
             await expect(notices).to_contain_text("ACC1 has")
             await wait_for(lambda: is_booked(before + 12_505_000), "the deposit is booked once", 10)
 
+            await page.get_by_role("button", name="Deposit").click()
+            await dialog.get_by_label("Account").fill("ACC1")
+            await dialog.get_by_label("Reason").fill("wire")
+            await dialog.get_by_label("Amount").fill("1250.50")
+            await dialog.get_by_role("button", name="Book").dblclick()
+            await expect(dialog).to_contain_text("is an equal payment")
+            await expect(dialog.get_by_role("button", name="Book")).to_be_disabled()
+            assert await cash() == before + 12_505_000
+            await dialog.get_by_label("Type YES").fill("yes")
+            await dialog.get_by_role("button", name="Book").click()
+            await wait_for(lambda: is_booked(before + 25_010_000), "the second one is booked", 10)
+
             await page.get_by_role("button", name="Limits", exact=True).click()
             await dialog.get_by_label("Name").fill("ACC1")
             await dialog.get_by_label(re.compile(r"^\s*Orders(?! in)")).fill("100,000")

@@ -16,12 +16,13 @@ const LINES_WITHOUT_COUNT = 5;
 const BUST_MS = 150_000; // an older trade is looked up in the events of two days
 
 /**
- * @typedef {{name: string, label: string, options?: string[][], hint?: string, isOptional?: boolean, number?: "amount" | "count",
+ * @typedef {{name: string, label: string, options?: string[][], hint?: string, isOptional?: boolean, length?: number, number?: "amount" | "count",
  *   names?: (values: Record<string, string>) => string,
  *   onlyWith?: (values: Record<string, string>) => boolean}} Field names: which of /v1/names can be chosen
  * @typedef {{title: string, text: string, button: string, path: string, word?: string,
  *   fields?: Field[], first?: Record<string, string>, detailsAt?: string, lines?: string[], answerMs?: number, reasonLength?: number,
- *   body: (values: Record<string, string>) => object}} Action detailsAt: the path of a change that is shown whole before it is answered
+ *   body: (values: Record<string, string>, isAsked: boolean) => object}} Action detailsAt: the path of a change that is shown whole before it is answered;
+ *   isAsked: the operator has seen the exchange's question about these values
  */
 
 /** The changes of all instruments: verb, text of the button. */
@@ -89,8 +90,9 @@ export const DEPOSIT = {
   fields: [
     { name: "account", label: "Account", names: () => "account" },
     { name: "amount", label: "Amount", number: "amount", hint: "250,000.00, or -500.00 to withdraw" },
+    { name: "reference", label: "Reference", isOptional: true, length: 80, hint: "the bank's; it is booked once" },
   ],
-  body: ({ account, amount }) => ({ account, amount }),
+  body: ({ account, amount, reference }, isAsked) => ({ account, amount, reference, askFirst: !isAsked, force: isAsked }),
 };
 
 /** @type {Action} */
@@ -214,6 +216,7 @@ function ActionForm({ action }) {
   const [values, setValues] = useState(() => firstValues(action));
   const [problem, setProblem] = useState("");
   const [waits, setWaits] = useState(false);
+  const [question, setQuestion] = useState(/** @type {{about: string, lines: string[]} | null} */ (null));
   const [names, setNames] = useState(/** @type {Record<string, string[]>} */ ({}));
   const [details, setDetails] = useState(/** @type {string[] | null} */ (action.detailsAt ? null : action.lines ?? []));
   useEffect(() => {
@@ -229,12 +232,23 @@ function ActionForm({ action }) {
     .map((field) => ({ ...field, ...read(field, values[field.name]) }));
   const isConfirmed = !action.word || values.word.trim().toUpperCase() === action.word;
 
+  const sent = Object.fromEntries(fields.map((field) => [field.name, field.sent]));
+  const warnings = question?.about === JSON.stringify(sent) ? question.lines : null; // other values need a new question
+  const lacksWord = Boolean(warnings) && values.word.trim().toUpperCase() !== "YES"; // a double click must not answer it
+
   const submit = async () => {
     setWaits(true);
     setProblem("");
     try {
-      const body = action.body(Object.fromEntries(fields.map((field) => [field.name, field.sent])));
+      const body = action.body(sent, Boolean(warnings));
       const found = await requestOnce("POST", action.path, { ...body, reason: values.reason }, action.answerMs);
+      if (found.question) {
+        if (store.state.action !== action) notify("bad", `${action.title}: ${found.text}: ${found.question.join("; ")}`);
+        setQuestion({ about: JSON.stringify(sent), lines: found.question });
+        setValues((known) => ({ ...known, word: "" }));
+        setWaits(false);
+        return;
+      }
       notify(found.change ? "plain" : "good", found.text);
       close();
     } catch (error) {
@@ -249,7 +263,7 @@ function ActionForm({ action }) {
 
   return html`
     <${Dialog} title=${action.title} button=${waits ? "Sending …" : action.button} isDanger=${Boolean(action.word)} problem=${problem}
-      isDisabled=${waits || !details || !isConfirmed || fields.some((field) => field.isWrong)} onSubmit=${submit} onClose=${close}>
+      isDisabled=${waits || !details || !isConfirmed || lacksWord || fields.some((field) => field.isWrong)} onSubmit=${submit} onClose=${close}>
       <p class="muted">${action.text}</p>
       <${Details} lines=${details} />
       ${fields.map((field) => html`
@@ -258,7 +272,7 @@ function ActionForm({ action }) {
             ? html`<select name=${field.name} value=${values[field.name]} onChange=${change}>
                 ${field.options.map(([value, text]) => html`<option value=${value}>${text}</option>`)}
               </select>`
-            : html`<input name=${field.name} value=${values[field.name]} placeholder=${field.hint} maxlength="64"
+            : html`<input name=${field.name} value=${values[field.name]} placeholder=${field.hint} maxlength=${field.length ?? 64}
                 required=${!field.isOptional} list=${field.names && `names-${field.name}`} autocomplete="off" spellcheck=${false} onInput=${change} />`}
           ${field.note && html`<small class=${field.isWrong ? "down" : ""}>${field.note}</small>`}
           ${field.names && html`<datalist id=${`names-${field.name}`}>
@@ -267,8 +281,9 @@ function ActionForm({ action }) {
         </label>
       `)}
       <label>Reason <input name="reason" value=${values.reason} required maxlength=${action.reasonLength ?? REASON_LENGTH} autocomplete="off" onInput=${change} /></label>
-      ${action.word && html`
-        <label>Type ${action.word} to confirm
+      ${warnings && html`<div class="down" role="alert">${warnings.map((line) => html`<p>Warning: ${line}.</p>`)}</div>`}
+      ${(action.word || warnings) && html`
+        <label>Type ${action.word ?? "YES"} to confirm
           <input name="word" value=${values.word} required autocomplete="off" spellcheck=${false} onInput=${change} /></label>
       `}
     <//>

@@ -1,0 +1,73 @@
+"""The options and the questions that all commands for payments share."""
+
+from __future__ import annotations
+
+import sys
+from collections.abc import Sequence
+from typing import Any
+
+import click
+
+from cluster.errors import Unreachable
+from exchange.commands.nodes import act, ask, end_if_waiting, proposals_in
+from exchange.commands.options import Failed, Function, confirm, yes_option
+from exchange.config.file import Config
+from exchange.output import say, warn
+from oms.commands import Command
+from oms.events import Event
+from oms.operators.outcomes import result_of
+from oms.trading.payments import NOTHING_NEW, reference_problem
+
+
+def _checked_reference(_: click.Context, __: click.Parameter, said: str | None) -> str:
+    if said is not None and (problem := reference_problem(said)):
+        raise click.BadParameter(problem)
+    return said or ""
+
+
+reference_option = click.option(
+    "--reference",
+    callback=_checked_reference,
+    help="The bank's or your own name for it. It is booked once, and appears on the statement.",
+)
+
+
+def payment_options(function: Function) -> Function:
+    """--reference, --force and --yes, which `pay` takes."""
+    about = "Also above the exchange's limit, and without a question."
+    force = click.option("--force", is_flag=True, help=about)
+    return reference_option(force(yes_option(function)))
+
+
+def ask_about(warnings: Sequence[str], question: str, otherwise: str, *, yes: bool) -> None:
+    """Print warnings. At a terminal, raise ExitWith unless the operator wants to continue."""
+    for each in warnings:
+        warn(each)
+    if warnings and sys.stdin is not None and sys.stdin.isatty():
+        confirm(yes, question, otherwise)
+
+
+def repetition_in(events: Sequence[Event]) -> str:
+    """The nodes' sentence if they had booked the command's reference before; otherwise ""."""
+    problem = result_of(events).problem
+    return problem if problem.endswith(NOTHING_NEW) else ""
+
+
+def pay(config: Config, command: Command, *, reference: str, force: bool, yes: bool) -> list[Any]:
+    """Give an AdjustCash or a TransferAssets, and return its events; none if its reference is
+    booked already. Raises ExitWith as `act_or_fail` does."""
+    try:
+        facts = ask(config, "payment", int(command[0]), *command[1:], reference)
+    except Unreachable:  # the nodes of release 21407493 have no such query, and no limit
+        facts = {"warnings": [], "by_limit": ""}
+    if facts["by_limit"] and not force:
+        raise Failed(facts["by_limit"])
+    ask_about(facts["warnings"], "Book it all the same?", "nothing was booked", yes=yes or force)
+    # Until an upgrade is finished, the nodes accept only the command without these fields.
+    is_forced = force and bool(facts["by_limit"])
+    events = act(config, (*command, reference, is_forced) if reference or is_forced else command)
+    if repeated := repetition_in(events):
+        say(repeated)
+        return []
+    end_if_waiting(proposals_in(events))
+    return events

@@ -1,0 +1,225 @@
+"""The guards of payments: references, the limit, and the warnings about a probable mistake. See
+"Payments" in docs/accounts.md. Each `refusal_...` returns the problem, or ""."""
+
+from __future__ import annotations
+
+import hashlib
+import json
+from typing import Any, Final, NamedTuple
+
+from oms.accounts.limits import HIGHEST_VALUE
+from oms.commands import Command, CommandKind
+from oms.price import format_exactly
+from oms.state.exchange_state import ExchangeState
+
+LONGEST_NOTE: Final = 80
+NOTHING_NEW: Final = "nothing new was booked"
+"""The end of the refusal of a repeated payment, which is no error for its sender."""
+EQUAL_DAYS: Final = 5
+PLAUSIBLE_FACTOR: Final = 10
+PLAUSIBLE_VALUE: Final = 100_000_0000
+"""A payment of up to 100,000.00 is plausible for every account."""
+
+_HOUR_NS: Final = 3_600 * 10**9
+_REFERENCE_AT: Final[dict[int, int]] = {
+    CommandKind.ADJUST_CASH: 3,
+    CommandKind.ADJUST_POSITIONS: 2,
+    CommandKind.TRANSFER_ASSETS: 7,
+}
+"""The place of the optional reference. The fields before it say what is booked."""
+
+
+class Payment(NamedTuple):
+    """A deposit, a withdrawal (below 0), or a transfer to `target`. `amount` counts the shares of
+    `symbol`, or cash for ""."""
+
+    account: str
+    target: str
+    symbol: str
+    amount: int
+
+
+def payment_in(command: Command) -> Payment | None:
+    """The payment of an AdjustCash or a TransferAssets."""
+    match command:
+        case CommandKind.ADJUST_CASH, account, amount, *_:
+            return Payment(account, "", "", amount)
+        case CommandKind.TRANSFER_ASSETS, source, target, amount, symbol, quantity, *_:
+            return Payment(source, target, symbol, quantity if symbol else amount)
+    return None
+
+
+def reference_in(command: Command) -> str:
+    """The reference of a payment or a delivery; "" if it has none, and for other commands."""
+    place = _REFERENCE_AT.get(command[0], len(command))
+    return str(command[place]) if place < len(command) else ""
+
+
+def is_forced(command: Command) -> bool:
+    """For a command that has a Payment."""
+    return any(command[_REFERENCE_AT[command[0]] + 1 :])
+
+
+def digest_of(*values: object) -> bytes:
+    return hashlib.sha256(json.dumps(values).encode()).digest()[:16]
+
+
+def _identity(command: Command) -> tuple[bytes, bytes]:
+    """The digests of a command's reference and of its values. Each part of an import has the
+    digest of the whole file among its values."""
+    place, part, whole = _REFERENCE_AT[command[0]], 0, ""
+    if command[0] == CommandKind.ADJUST_POSITIONS:
+        part, whole = (*command[3:4], 0)[0], (*command[4:], "")[0]
+    return digest_of(command[place], part), digest_of(*command[:place], whole)[:8]
+
+
+def has_same_reference(one: Command, other: Command) -> bool:
+    is_same = reference_in(one) == reference_in(other) != ""
+    return is_same and _identity(one)[0] == _identity(other)[0]
+
+
+def note_problem(note: str) -> str:
+    """Return why a note cannot be booked, or "". FIX carries it as it is."""
+    if len(note) > LONGEST_NOTE or not (note.isascii() and note.isprintable()):
+        return f"a note has at most {LONGEST_NOTE} printable ASCII characters"
+    return ""
+
+
+def reference_problem(reference: str) -> str:
+    """A blank at an end would make a second reference that looks like the first."""
+    if not reference or reference != reference.strip() or note_problem(reference):
+        return (
+            f"a reference has 1 to {LONGEST_NOTE} printable ASCII characters, and no blank at its "
+            "start or end"
+        )
+    return ""
+
+
+def refusal_by_reference(state: ExchangeState, command: Command) -> str:
+    """Check this first: a repeated withdrawal may find the account empty."""
+    if not (reference := reference_in(command)):
+        return ""
+    if problem := reference_problem(reference):
+        return problem
+    key, content = _identity(command)
+    if (known := state.payments.references.get(key)) is not None:
+        booking = f"booking {known[1]}"
+        if later := _reversal_of(state, known[1]):
+            booking += f", which booking {later} has reversed"
+        if known[0] == content:
+            return f"reference {reference!r} is booked already, as {booking}: {NOTHING_NEW}"
+        return (
+            f"reference {reference!r} has other values in {booking}: check the values, or choose "
+            "a new reference"
+        )
+    for number, proposal in state.proposals.pending(state.last_time_ns):
+        waiting = proposal.command
+        if has_same_reference(command, waiting) and _identity(waiting)[1] != content:
+            return (
+                f"reference {reference!r} has other values in change {number}, which waits: "
+                "reject that change, or choose a new reference"
+            )
+    return ""
+
+
+def _reversal_of(state: ExchangeState, number: int) -> int:
+    booking = state.bookings.reversible.get(number)
+    return 0 if booking is None else booking.reversed_by
+
+
+def remember(state: ExchangeState, command: Command) -> None:
+    """Call it just before the command's first booking."""
+    number = state.bookings.last_number + 1
+    if reference_in(command):
+        state.payments.keep_reference(*_identity(command), number)
+    if state.rules.guards_payments and (payment := payment_in(command)) is not None:
+        state.payments.keep_recent(digest_of(*payment), state.last_time_ns, number)
+
+
+def _value_of(state: ExchangeState, payment: Payment) -> int:
+    listing = state.listings.get(payment.symbol)
+    return abs(payment.amount) * (1 if listing is None else listing.mark_price)
+
+
+def refusal_by_limit(state: ExchangeState, payment: Payment) -> str:
+    """For a payment without `force`."""
+    value, limit = _value_of(state, payment), state.payments.limit
+    if not 0 < limit < value:
+        return ""
+    return (
+        f"the payment of {format_exactly(value)} is above this exchange's limit of "
+        f"{format_exactly(limit)}: check the amount, and add --force if it is right"
+    )
+
+
+def total_of(state: ExchangeState, asset: str) -> int:
+    """The cash ("") or the shares of all accounts. O(1) from the asset's first booking on."""
+    assert state.ledger is not None, "nobody counts"
+    if (total := state.payments.totals.get(asset)) is not None:
+        return total
+    if asset:
+        return sum(each.quantity for each in state.ledger.securities[asset].positions.values())
+    return sum(each.cash for each in state.ledger.roster)
+
+
+def count_booking(state: ExchangeState, asset: str, amount: int) -> None:
+    """Follow a booking that the account has already."""
+    if amount and state.rules.guards_payments:
+        totals = state.payments.totals
+        totals[asset] = totals[asset] + amount if asset in totals else total_of(state, asset)
+
+
+def refusal_by_total(state: ExchangeState, asset: str, amount: int) -> str:
+    """The ledger has one book for all that has come from outside, and it has 63 bits."""
+    if not (amount and state.rules.guards_payments):
+        return ""
+    total = total_of(state, asset)
+    if abs(total + amount) <= max(HIGHEST_VALUE, abs(total)):
+        return ""
+    most = f"{HIGHEST_VALUE:,} {asset}" if asset else f"{format_exactly(HIGHEST_VALUE)} in cash"
+    return (
+        f"all accounts together would have more than {most}, which the ledger cannot hold: check "
+        "the amount, and reverse earlier bookings that are wrong"
+    )
+
+
+def warnings_about(state: ExchangeState, payment: Payment, command: Command) -> list[str]:
+    """The reasons for which a payment is probably a mistake. `command` has its reference, and does
+    not count as a second payment if it is itself the command of a proposal."""
+    account = None if state.ledger is None else state.ledger.accounts.get(payment.account)
+    if account is None or refusal_by_reference(state, command):
+        return []
+    warnings = [] if reference_in(command) else _equal_payments(state, payment, command)
+    value = _value_of(state, payment)
+    if value > max(PLAUSIBLE_VALUE, PLAUSIBLE_FACTOR * abs(account.equity)):
+        warnings.append(
+            f"the payment of {format_exactly(value)} is more than {PLAUSIBLE_FACTOR} times the "
+            f"equity of {account.name}, which is {format_exactly(account.equity)}"
+        )
+    return warnings
+
+
+def _equal_payments(state: ExchangeState, payment: Payment, command: Command) -> list[str]:
+    warnings = []
+    time_ns, number = state.payments.recent.get(digest_of(*payment), (0, 0))
+    is_recent = state.last_time_ns - time_ns < EQUAL_DAYS * 24 * _HOUR_NS
+    if number and is_recent and not _reversal_of(state, number):
+        warnings.append(f"booking {number} is an equal payment of the last {EQUAL_DAYS} days")
+    for number, proposal in state.proposals.pending(state.last_time_ns):
+        if proposal.command is not command and payment_in(proposal.command) == payment:
+            return [*warnings, f"change {number} is an equal payment, and waits for its approval"]
+    return warnings
+
+
+def payment_facts(state: ExchangeState, *fields: Any) -> dict[str, Any]:
+    """The answer to a query with the fields of an AdjustCash or a TransferAssets up to its
+    reference: its `warnings`, and its refusal `by_limit`."""
+    shapes = (int, str, int, str), (int, str, str, int, str, int, str, str)
+    payment = payment_in(fields) if tuple(map(type, fields)) in shapes else None
+    if payment is None or len(fields) != _REFERENCE_AT[fields[0]] + 1:
+        raise ValueError("the values must be those of a payment, up to its reference")
+    is_new = not refusal_by_reference(state, fields)
+    return {
+        "warnings": warnings_about(state, payment, fields),
+        "by_limit": refusal_by_limit(state, payment) if is_new else "",
+    }

@@ -1,0 +1,68 @@
+"""Payments from the command line: references, questions, the limit, and sums beyond 63 bits."""
+
+from __future__ import annotations
+
+import csv
+import io
+
+import pytest
+from support.embedded import embedded_exchange
+
+from exchange.commands import accounts, payments
+
+pytestmark = pytest.mark.embedded
+
+
+class Terminal:
+    """In place of the module `sys`."""
+
+    class stdin:  # noqa: N801
+        isatty = staticmethod(lambda: True)
+
+
+async def cash(exchange, account="ACC1"):
+    return (await exchange.verb("accounts", "show", account))["cash"]
+
+
+async def test_a_script_can_repeat_a_payment_and_a_person_is_asked(tmp_path, monkeypatch):
+    async with embedded_exchange(tmp_path / "x", {"risk.payment_limit": "50000"}) as exchange:
+        start = await cash(exchange)
+        wire = "accounts", "deposit", "ACC1", "500", "--reference", "=0077"
+        assert (await exchange.verb(*wire))["is_repeated"] is False
+        await exchange.kill(f"node-{await exchange.leader()}")
+        again = await exchange.command(*wire, as_json=True)
+        assert (again.returncode, again.json()["is_repeated"]) == (0, True)
+        assert "nothing new was booked" in again.stderr
+        assert "other values" in await exchange.refusal(*wire[:3], "501", *wire[4:])
+        assert "1 to 80" in await exchange.refusal(*wire[:5], "", code=2)
+        assert "--reference '=0077'" in await exchange.output("audit", "list")
+        lines = (await exchange.verb("accounts", "statement", "ACC1"))["lines"]
+        assert [line["note"] for line in lines if line["reason"] == "deposit"] == ["=0077"]
+        text = await exchange.output("accounts", "statement", "ACC1", "--csv")
+        assert list(csv.DictReader(io.StringIO(text)))[-1]["note"] == "'=0077"
+
+        script = await exchange.command(*wire[:4])
+        assert (script.returncode, "is an equal payment" in script.stderr) == (0, True)
+        with monkeypatch.context() as patch:
+            patch.setattr(payments, "sys", Terminal)
+            assert (await exchange.command(*wire[:4], stdin="n\n")).returncode == 1
+            assert await cash(exchange) == start + 1_000_0000
+            assert (await exchange.command(*wire[:4], stdin="y\n")).returncode == 0
+
+        large = "accounts", "transfer", "ACC1", "ACC2", "--cash", "50000.01", "--reference", "T"
+        assert "limit of 50,000.00" in await exchange.refusal(*large)
+        assert len((await exchange.verb(*large, "--force"))["bookings"]) == 2
+        assert (await exchange.verb(*large))["is_repeated"]
+        assert await cash(exchange) == start + 1_500_0000 - 50_000_0100
+
+        monkeypatch.setattr(accounts, "_TOGETHER", 1)
+        file = tmp_path / "positions.csv"
+        file.write_text("account,symbol,quantity,price\nACC1,AAPL,5,1\nACC2,AAPL,5,1\n")
+        words = "accounts", "import-positions", file, "--reference", "ACATS 9"
+        assert [(await exchange.verb(*words))["positions"] for _ in range(2)] == [2, 0]
+        file.write_text(file.read_text() + "ACC3,AAPL,5,1\n")
+        assert "other values" in await exchange.refusal(*words)
+
+        await exchange.verb("approvals", "require", "2")
+        (change,) = (await exchange.verb(*wire[:4]))["waits_for_approval"]
+        assert "is an equal payment" in await exchange.refusal("approvals", "approve", change)
