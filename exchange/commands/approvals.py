@@ -96,7 +96,6 @@ def warn_of_one_person(config: Config) -> None:
 def _add_answer(name: str, is_approved: bool, help_text: str) -> None:
     @acting_verb(approvals, name, f"exchange approvals {name} 7", help_text)
     @click.argument("numbers", type=_NUMBER, nargs=-1, required=True)
-    @(yes_option if is_approved else lambda function: function)
     def answer(config: Config, numbers: tuple[int, ...], yes: bool = False) -> None:
         outcomes = []
         for place, number in enumerate(numbers):
@@ -115,6 +114,9 @@ def _add_answer(name: str, is_approved: bool, help_text: str) -> None:
         said = f"change {numbers[0]} is" if len(numbers) == 1 else f"{len(numbers):,} changes are"
         sentence = f"{said} {' or '.join(dict.fromkeys(outcomes))}"
         report({"numbers": numbers, "is_approved": is_approved}, sentence)
+
+    if is_approved:
+        yes_option(answer)
 
 
 def _warnings_about(config: Config, number: int) -> list[str]:

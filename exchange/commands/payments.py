@@ -10,7 +10,7 @@ import click
 
 from cluster.errors import Unreachable
 from exchange.commands.nodes import act, ask, end_if_waiting, proposals_in
-from exchange.commands.options import Failed, Function, confirm, yes_option
+from exchange.commands.options import Function, confirm, yes_option
 from exchange.config.file import Config
 from exchange.output import say, warn
 from oms.commands import Command
@@ -60,9 +60,9 @@ def pay(config: Config, command: Command, *, reference: str, force: bool, yes: b
         facts = ask(config, "payment", int(command[0]), *command[1:], reference)
     except Unreachable:  # the nodes of release 21407493 have no such query, and no limit
         facts = {"warnings": [], "by_limit": ""}
-    if facts["by_limit"] and not force:
-        raise Failed(facts["by_limit"])
-    ask_about(facts["warnings"], "Book it all the same?", "nothing was booked", yes=yes or force)
+    if force or not facts["by_limit"]:  # otherwise the nodes refuse it
+        question, otherwise = "Book it all the same?", "nothing was booked"
+        ask_about(facts["warnings"], question, otherwise, yes=yes or force)
     # Until an upgrade is finished, the nodes accept only the command without these fields.
     is_forced = force and bool(facts["by_limit"])
     events = act(config, (*command, reference, is_forced) if reference or is_forced else command)

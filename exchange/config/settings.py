@@ -48,8 +48,8 @@ from oms.commands import (
     LoadReferenceData,
     SetAccessRules,
     SetApprovals,
-    SetTimeZone,
     SetPaymentLimit,
+    SetTimeZone,
     SetTradingState,
     StateOpening,
 )

@@ -166,23 +166,21 @@ def set_account_types(state: ExchangeState, command: Command) -> list[Event]:
     return define_accounts(state, (name for name, _ in rows))
 
 
-def check_guards(state: ExchangeState, command: Command) -> None:
-    """Refuse a payment or a delivery whose reference is used, and a payment above the limit."""
+def check_reference(state: ExchangeState, command: Command) -> None:
     refuse_if(payments.refusal_by_reference(state, command))
-    if (payment := payments.payment_in(command)) is not None and not payments.is_forced(command):
-        refuse_if(payments.refusal_by_limit(state, payment))
 
 
 def check_payment(state: ExchangeState, command: Command) -> AccountState:
     """The account of an AdjustCash that can be booked now, or RefusedError."""
     _, name, amount, *_ = command
     account = _account(state, name)
-    check_guards(state, command)
+    check_reference(state, command)
     if abs(account.cash + amount) > HIGHEST_VALUE:
         raise RefusedError(f"{format_amount(amount)} is more than can be counted")
     refuse_if(payments.refusal_by_total(state, "", amount))
     if amount < 0 and (problem := refusal_of_cash_out(state, account, -amount)):
         raise RefusedError(problem)
+    refuse_if(payments.refusal_by_limit(state, command))
     return account
 
 

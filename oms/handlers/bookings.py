@@ -12,7 +12,7 @@ from oms.accounts.ledger import AccountState
 from oms.accounts.limits import HIGHEST_VALUE
 from oms.commands import Command, TransferAssets
 from oms.events import BookingReason, Event, EventKind
-from oms.handlers.accounts import RefusedError, check_guards, find, ledger_of, refuse_if
+from oms.handlers.accounts import RefusedError, check_reference, find, ledger_of, refuse_if
 from oms.price import format_amount
 from oms.state import bookings
 from oms.state.bookings import Reversible
@@ -20,7 +20,13 @@ from oms.state.exchange_state import ExchangeState
 from oms.trading.account_descriptions import report_positions
 from oms.trading.bookings import book, book_reversibly, report_booking
 from oms.trading.credit import refusal_of_payout, refusal_of_removal
-from oms.trading.payments import note_problem, reference_in, refusal_by_total, remember
+from oms.trading.payments import (
+    note_problem,
+    reference_in,
+    refusal_by_limit,
+    refusal_by_total,
+    remember,
+)
 from oms.trading.payouts import refusal_by_block, refusal_of_cash_out
 
 
@@ -35,7 +41,7 @@ def check_transfer(state: ExchangeState, command: Command) -> None:
     if source is target:
         raise RefusedError(f"{source.name} is both source and target: name two accounts")
     refuse_if(note_problem(asked.note))
-    check_guards(state, command)
+    check_reference(state, command)
     if asked.amount > 0 and not (asked.symbol or asked.quantity):
         refuse_if(refusal_of_cash_out(state, source, asked.amount))
         _check_room(target, asked.amount)
@@ -45,6 +51,7 @@ def check_transfer(state: ExchangeState, command: Command) -> None:
         refuse_if(refusal_of_removal(state, source, asked.symbol, asked.quantity))
     else:
         raise RefusedError("a transfer moves an amount above 0, or else at least one share")
+    refuse_if(refusal_by_limit(state, command))
 
 
 def transfer_assets(state: ExchangeState, command: Command) -> list[Event]:

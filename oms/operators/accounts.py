@@ -127,7 +127,7 @@ COMMANDS: Final = (
         handler=handlers.adjust_positions,
         text=_import_text,
         alone=False,
-        check=handlers.check_guards,
+        check=handlers.check_reference,
         rows=lambda state, command: (_position_text(*row) for row in command[1]),
         overtakes=lambda done, waiting: (
             has_same_reference(done, waiting)

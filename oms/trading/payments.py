@@ -55,11 +55,6 @@ def reference_in(command: Command) -> str:
     return str(command[place]) if place < len(command) else ""
 
 
-def is_forced(command: Command) -> bool:
-    """For a command that has a Payment."""
-    return any(command[_REFERENCE_AT[command[0]] + 1 :])
-
-
 def digest_of(*values: object) -> bytes:
     return hashlib.sha256(json.dumps(values).encode()).digest()[:16]
 
@@ -141,8 +136,10 @@ def _value_of(state: ExchangeState, payment: Payment) -> int:
     return abs(payment.amount) * (1 if listing is None else listing.mark_price)
 
 
-def refusal_by_limit(state: ExchangeState, payment: Payment) -> str:
-    """For a payment without `force`."""
+def refusal_by_limit(state: ExchangeState, command: Command) -> str:
+    """Check this last, because `force` lifts no other refusal."""
+    if (payment := payment_in(command)) is None or any(command[_REFERENCE_AT[command[0]] + 1 :]):
+        return ""
     value, limit = _value_of(state, payment), state.payments.limit
     if not 0 < limit < value:
         return ""
@@ -221,5 +218,5 @@ def payment_facts(state: ExchangeState, *fields: Any) -> dict[str, Any]:
     is_new = not refusal_by_reference(state, fields)
     return {
         "warnings": warnings_about(state, payment, fields),
-        "by_limit": refusal_by_limit(state, payment) if is_new else "",
+        "by_limit": refusal_by_limit(state, fields) if is_new else "",
     }

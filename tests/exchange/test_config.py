@@ -258,7 +258,9 @@ def test_a_node_gets_what_the_file_says(tmp_path: Path) -> None:
     assert settings.http_bind == Address("127.0.0.1", 7302)
     assert settings.data_dir == tmp_path / "data" / "node-2"
     assert settings.durability is Durability.MEMORY
-    zone, load_command, start_ledger, margin_rules, opening, state_command = settings.first_commands
+    zone, load_command, start_ledger, margin_rules, limit, *later = settings.first_commands
+    opening, state_command = later
+    assert limit.limit == 10_000_000_0000
     assert zone == (CommandKind.SET_TIME_ZONE, "America/New_York")
     assert opening == (CommandKind.STATE_OPENING, False)
     assert margin_rules[1:] == (5_000, 3_000, 5_0000, 2_5000, 2_000_0000, 1, 3_600, 500)

@@ -16,7 +16,7 @@ pytestmark = pytest.mark.embedded
 class Terminal:
     """In place of the module `sys`."""
 
-    class stdin:  # noqa: N801
+    class stdin:
         isatty = staticmethod(lambda: True)
 
 

@@ -22,7 +22,7 @@ def test_a_ledger_that_once_held_too_much_can_be_checked(tmp_path):
     for amount in (10**18, -(10**18)):
         for name in names:
             lab.do(CommandKind.ADJUST_CASH, name, amount)
-    location = Location(str(tmp_path / "store.sqlite"))
+    location = Location(tmp_path / "store.sqlite")
     with closing(LedgerWriter(location, UTC)) as writer:
         writer.open()
         feed_writer(writer, lab)
