@@ -374,8 +374,10 @@ class MarketDepth:
                 self.last_status_number = self.next_sequence_number
 
     def _system_event(self, message: m.SystemEvent) -> None:
-        if message.event_code == EventCode.START_OF_MESSAGES:
-            self.system_events.clear()
+        codes = [each.event_code for each in (*self.system_events[-1:], message)]
+        is_midnight = codes == [EventCode.START_OF_MARKET_HOURS] * 2
+        if is_midnight or message.event_code == EventCode.START_OF_MESSAGES:
+            del self.system_events[-1 if is_midnight else 0 :]
             for book in self._books.values():
                 book.traded.begin_day()
         if message.event_code != EventCode.START_OF_SYSTEM_HOURS:

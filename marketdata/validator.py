@@ -227,7 +227,9 @@ class StreamValidator:
         if not self._is_known("event code", code, _EVENT_ORDER):
             return
         begins_again = self._ended and code == EventCode.START_OF_MESSAGES
-        if not begins_again and _EVENT_ORDER[code] <= _EVENT_ORDER.get(self._last_event, -1):
+        is_midnight = code == self._last_event == EventCode.START_OF_MARKET_HOURS
+        is_late = _EVENT_ORDER[code] <= _EVENT_ORDER.get(self._last_event, -1)
+        if is_late and not (begins_again or is_midnight):
             self._find(Check.SYSTEM_EVENT, f"System Event {code} comes after {self._last_event}")
         if code != EventCode.START_OF_SYSTEM_HOURS:
             self._end_morning()

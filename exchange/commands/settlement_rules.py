@@ -134,7 +134,7 @@ def rules(config: Config) -> None:
 
 @acting_verb(clearing, "set", "exchange clearing set --settled-cash yes")
 @_yes_or_no("--settled-cash", "Let only settled cash be withdrawn.")
-@_yes_or_no("--automatic", "With a schedule, settle each date after its close.")
+@_yes_or_no("--automatic", "Settle each date after its close, or at its midnight.")
 @_yes_or_no("--restrict-fails", "Require a locate after a missed close-out.")
 @click.option("--from-file", is_flag=True, help="Apply all that [clearing] in exchange.toml has.")
 def set_switches(config: Config, from_file: bool, **switches: Any) -> None:

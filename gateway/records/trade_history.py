@@ -22,7 +22,6 @@ from oms.events import (
     SystemEvent,
     SystemEventCode,
     TradeBusted,
-    TradeDateStarted,
 )
 from oms.events.table import decode
 
@@ -36,7 +35,7 @@ EARLIER_TOGETHER: Final = 500
 
 KINDS: Final = frozenset({
     EventKind.ORDER_EXECUTED, EventKind.AUCTION_EXECUTED, EventKind.TRADE_BUSTED,
-    EventKind.SYSTEM_EVENT, EventKind.TRADE_DATE_STARTED,
+    EventKind.SYSTEM_EVENT,
 })  # fmt: skip
 """The kinds of the events that a TradeHistory needs."""
 
@@ -99,9 +98,6 @@ class TradeHistory:
                         self._sides.setdefault(number, sides)
             case TradeBusted(symbol=symbol, match_number=number):
                 self._drop(symbol, number)
-            case TradeDateStarted(continues_day=True):
-                self._prices.clear()
-                self._periods += [{}, {}]
             case SystemEvent(code=SystemEventCode.START_OF_MARKET_HOURS):
                 self._prices.clear()
                 self._periods.append({})

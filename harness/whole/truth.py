@@ -14,9 +14,11 @@ from oms import events as e
 from oms.events.routing import ChildEnded, OrderRouted
 from oms.events.table import decode
 from oms.linked_orders import Link
+from oms.settlement_dates import FIRST_DATE, as_date
 from oms.terms import Instruction, Terms
 
 SECOND_NS = 1_000_000_000
+_DAY_S = 86_400
 BUY = 1
 OF_AN_ORDER = (
     e.OrderAccepted,
@@ -85,7 +87,12 @@ class Truth:
     """`take` gets every event once, in order."""
 
     def __init__(self) -> None:
-        self.last_seq = self.day = 0
+        self.last_seq = self.day = self.midnights = 0
+        self.books_since = [0, 0]
+        """The events with which the books of the last two days or dates were started."""
+        self.date = self.date_ends_ns = 0
+        self.dates: dict[int, int] = {}
+        """By match number, the trade date that the last event before the trade has stated."""
         self.records: list[Record] = []
         """The events about orders, rejections included."""
         self.orders: dict[int, Order] = {}
@@ -100,6 +107,7 @@ class Truth:
         """Those that are open at other venues."""
         self.returned: set[int] = set()
         """The orders of which a child has ended."""
+        self._dates: list[tuple[int, int]] = []
         self._auction_of: dict[int, int] = {}
         self._in_auction: dict[str, list[int]] = {}
 
@@ -119,6 +127,7 @@ class Truth:
         match event:
             case e.OrderExecuted() if event.match_number not in self.trades:
                 self.trades[event.match_number] = record
+                self.dates[event.match_number] = self.date
                 self.prices[event.symbol] = event.last_price
                 if event.liquidity in IN_AUCTIONS:
                     self._in_auction.setdefault(event.symbol, []).append(event.match_number)
@@ -137,6 +146,13 @@ class Truth:
                 self.busted.add(event.match_number)
             case e.SystemEvent(code=e.SystemEventCode.START_OF_MESSAGES):
                 self.day += 1
+                self.books_since = [self.books_since[1], seq]
+            case e.TradeDateStarted():
+                self.date, self.date_ends_ns = event.date, event.ends_ns
+                self._dates.append((time_ns, event.date))
+                if event.continues_day:
+                    self.midnights += 1
+                    self.books_since = [self.books_since[1], seq]
 
     def records_of(
         self, *kinds: Any, owner: str | None = None, account: str | None = None, since: int = 0
@@ -175,22 +191,29 @@ class Truth:
         levels = [(price, list(each)) for price, each in groupby(shown, lambda event: event.price)]
         return [(money(p), sum(one.leaves_qty for one in each), len(each)) for p, each in levels]
 
-    def prints(self, symbol: str, first_day: int = 1) -> list[Print]:
-        """The trades that are not busted, the oldest first."""
+    def prints(self, symbol: str, first_day: int = 1, since: int = 0) -> list[Print]:
+        """The trades from event `since` on that are not busted, the oldest first."""
         found: dict[int, Print] = {}
-        for number, (_, time_ns, traded_on, event) in self.trades.items():
-            if event.symbol == symbol and number not in self.busted and traded_on >= first_day:
+        for number, (seq, time_ns, traded_on, event) in self.trades.items():
+            is_recent = traded_on >= first_day and seq >= since
+            if event.symbol == symbol and number not in self.busted and is_recent:
                 key = self._auction_of.get(number, number)
                 before = found[key].quantity if key in found else 0
                 found[key] = Print(time_ns, event.last_price, before + event.last_qty, key)
         return list(found.values())
 
     def candles(self, symbol: str, interval_s: int, first_day: int = 1) -> list[Any]:
-        """(start in s, open, high, low, close, volume, trades); a day's date is that of UTC."""
+        """(start in s, open, high, low, close, volume, trades); a day starts at 00:00 UTC."""
         rows = []
         prints = self.prints(symbol, first_day)
-        periods = groupby(prints, lambda one: one.time_ns // SECOND_NS // interval_s)
-        for period, group in periods:
+
+        def period_of(one: Print) -> int:
+            if interval_s < _DAY_S:
+                return one.time_ns // SECOND_NS // interval_s
+            dates = (date for since_ns, date in reversed(self._dates) if since_ns <= one.time_ns)
+            return (as_date(next(dates)) - as_date(FIRST_DATE)).days
+
+        for period, group in groupby(prints, period_of):
             prints = list(group)
             prices = [money(one.price) for one in prints]
             ends = (prices[0], max(prices), min(prices), prices[-1])

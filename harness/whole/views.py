@@ -85,7 +85,7 @@ async def expected_quotes(world: World) -> dict[str, Any]:
     truth, quotes = world.truth, {}
     for one in (await world.ask_nodes("market"))["instruments"]:
         symbol = one["symbol"]
-        volume = sum(each.quantity for each in truth.prints(symbol, truth.day))
+        volume = sum(each.quantity for each in truth.prints(symbol, since=truth.books_since[1]))
         bid, ask = ([*side, (0, 0)][0][:2] for side in expected_levels(world, symbol, 1))
         quotes[symbol] = (symbol, money(one["last_price"]), volume, *bid, *ask)
     return quotes

@@ -20,7 +20,8 @@ from oms.state.exchange_state import ExchangeState
 from oms.state.work import JobKind
 from oms.trading.dates import due_run, trading_date
 from oms.trading.end_of_day import close_books_at_midnight, close_instruments, is_closing_books
-from oms.trading.market_changes import start_statistics
+from oms.trading.market_changes import open_market_hours
+from oms.trading.safeguards import end_halts_of_the_day
 from oms.trading.stages import StageKind, StageRun, Stages, stage, stage_of
 from oms.trading.start_of_day import begin_books
 from oms.trading.work import begin_job, take_turn
@@ -140,5 +141,6 @@ def _continue_day(turn: StageRun) -> Stages:
     state.dates.midnights += 1
     begin_books(state)
     if state.market_hours_started:
-        start_statistics(turn)
+        open_market_hours(turn)  # on its event, the receivers of the feed reset their totals
+        end_halts_of_the_day(state)
     return stage(StageKind.START_ACCOUNTS, 0), stage(StageKind.COUNT_RESTRICTIONS, 0)

@@ -51,7 +51,7 @@ def _put(
         turn.wait()
         return (stage(StageKind.PUT, symbol, trading_state, reason, by_clock, since_ns),)
     if trading_state == TRADING and not state.market_hours_started:
-        _start_market_hours(turn)
+        open_market_hours(turn)
     kept_closed = {}
     if state.rules.waiting_actions_keep_closed:
         kept_closed = state.proposals.keeping_closed(state.last_time_ns)
@@ -92,20 +92,16 @@ def _must_wait(
     )
 
 
-def _start_market_hours(turn: StageRun) -> None:
-    turn.state.market_hours_started = True
-    turn.events.append(reports.system_event(SystemEventCode.START_OF_MARKET_HOURS))
-    start_statistics(turn)
-
-
-def start_statistics(turn: StageRun) -> None:
+def open_market_hours(turn: StageRun) -> None:
     """Start the statistics of the instruments, and the day of the circuit breakers."""
     state = turn.state
+    state.market_hours_started = True
     for listing in state.listings.values():
         listing.day = DayStatistics()
         listing.price_before, listing.kept_before = listing.last_price, listing.kept_price
         listing.split = (1, 1)
     turn.spend(len(state.listings))
+    turn.events.append(reports.system_event(SystemEventCode.START_OF_MARKET_HOURS))
     turn.events += start_market_hours(state)
 
 

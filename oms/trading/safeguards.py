@@ -276,6 +276,13 @@ def _report_collar(turn: StageRun) -> Stages:
     return ()
 
 
+def end_halts_of_the_day(state: ExchangeState) -> None:
+    """Let the next tick reopen what a circuit breaker has halted for the rest of the day."""
+    for listing in state.listings.values():
+        if listing.phase_ends_ns == _END_OF_DAY_NS:
+            listing.phase_ends_ns = state.last_time_ns
+
+
 def end_pause(listing: Listing) -> None:
     """Return a timed pause to the schedule, because the closing auction must include the
     instrument."""

@@ -14,10 +14,11 @@ from exchange.service.replicated import ExchangeService
 from matching.types import BUY, SELL
 from oms.calendar import Calendar
 from oms.commands import CommandKind as Kind
-from oms.events import EventKind, Occasion, RejectReason, TradingState
+from oms.events import EventKind, Occasion, RejectReason, SystemEventCode, TradingState
 from oms.queries.clearing import clearing_facts
 from oms.settlement_dates import as_number, plus_days
 from oms.state import work
+from oms.state.protection_rules import NO_PROTECTION
 from oms.state_machine import ExchangeStateMachine
 from oms.trading import stages
 
@@ -107,8 +108,10 @@ def test_midnight_closes_the_books_and_keeps_orders_and_their_names():
     assert (closes(events), runs(events)) == ([MON], [MON])
     assert [each.volume for each in of_kind(events, "INSTRUMENT_DAY_ENDED")] == [60, 0]
     assert of_kind(events, "TRADE_DATE_STARTED")[0][2:4] == (TUE, market.time_of("2027-01-06"))
-    of_sessions = ["ORDER_CANCELED", "SYSTEM_EVENT", "TRADING_ACTION", "TRADING_DAY_STARTED"]
+    of_sessions = ["ORDER_CANCELED", "TRADING_ACTION", "TRADING_DAY_STARTED"]
     assert not [name for name in of_sessions if of_kind(events, name)]
+    codes = [each.code for each in of_kind(events, "SYSTEM_EVENT")]
+    assert codes == [SystemEventCode.START_OF_MARKET_HOURS]
     order = market.new_order("X", BUY, 1, money(9), "ACME")
     (rejected,) = market.do(*order[:4], resting, *order[5:])
     assert RejectReason(rejected.reason).name.startswith("DUPLICATE")
@@ -244,6 +247,21 @@ def test_the_limits_and_busts_of_the_day_follow_the_date():
     assert market.state.trades.last_numbers[0] < sale.match_number
     market.at("2027-01-06T00:00")
     assert market.state.trades.last_numbers[0] >= sale.match_number
+
+
+def test_circuit_breakers_and_restricted_short_sales_count_the_new_date():
+    market = opened()
+    rules = NO_PROTECTION._replace(
+        breaker_level_1=700, breaker_level_2=1_300, breaker_level_3=2_000, short_sale_decline=1_000
+    )
+    assert not refusal(market.do(Kind.SET_PROTECTION, tuple(rules), (("ACME", 0, 0, 1),)))
+    market.trade("A", "X", 100, 7)
+    market.at("2027-01-04T23:00")
+    assert market.state.listings["ACME"].trading_state == TradingState.HALTED
+    for day, days_left in ((5, 1), (6, 0)):
+        events = market.at(f"2027-01-0{day}T00:00") + market.at(f"2027-01-0{day}T01:00")
+        assert [each.days for each in of_kind(events, "SHORT_SALES_RESTRICTED")] == [days_left]
+        assert market.state.listings["ACME"].trading_state == TradingState.TRADING
 
 
 @pytest.mark.parametrize("ends_day", [False, True])

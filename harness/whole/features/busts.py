@@ -3,10 +3,14 @@
 from __future__ import annotations
 
 from random import Random
+from typing import Final
 
+from cluster import system
 from harness.local import wait_for
 from harness.whole.registry import operation, tally
 from harness.whole.world import PATIENCE_S, World
+
+_NEAR_NS: Final = 10 * 10**9
 
 
 async def until_traded(world: World, count: int) -> None:
@@ -16,7 +20,7 @@ async def until_traded(world: World, count: int) -> None:
 
 def _candidates(world: World) -> list[int]:
     truth = world.truth
-    numbers = (number for number, trade in truth.trades.items() if trade.day >= truth.day - 1)
+    numbers = (number for number, trade in truth.trades.items() if trade.seq > truth.books_since[0])
     # The command finds a trade in the events.
     kept = (each for each in numbers if truth.trades[each].seq >= world.first_kept)
     # The candles cannot subtract undisplayed shares from an auction (docs/market-data.md).
@@ -26,6 +30,8 @@ def _candidates(world: World) -> list[int]:
 async def bust(world: World, chance: Random, count: int) -> None:
     """Bust the newest trade and some others, of today and of the day before."""
     truth = world.truth
+    # A midnight would make the oldest candidates final.
+    await wait_for(lambda: truth.date_ends_ns > system.time_ns() + _NEAR_NS, "midnight", PATIENCE_S)
     await until_traded(world, count)
     *older, newest = _candidates(world)
     numbers = [*chance.sample(older, count - 1), newest]

@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 from collections import Counter
+from datetime import datetime
 from typing import Any
 
 from harness.whole.client import Rows
@@ -15,7 +16,7 @@ from oms import events as e
 
 @settings
 def schedule(draw: Draw) -> dict[str, Any]:
-    """In both zones, the trading hours have the date of UTC."""
+    """In both zones, the scheduled hours have the date of UTC."""
     zone = draw.pick("time zone", "UTC", "America/New_York")
     return {"trading_day": {"enabled": draw.pick("schedule", True, False), "time_zone": zone}}
 
@@ -26,6 +27,24 @@ async def start_another_day(world: World) -> None:
     if world.truth.day < max(world.round, world.first_whole_day):
         async with night(world):
             pass
+
+
+@before_round
+async def wait_for_midnight(world: World) -> None:
+    """Without a schedule, every second round has a midnight among its first trades and faults."""
+    if world.round % 2 == 0 and not world.config.trading_day.enabled:
+        await world.catch_up()
+        early_ns = world.draw.chance(f"midnight {world.round}").randrange(5 * 10**8, 2 * 10**9)
+        await world.jump_to(world.truth.date_ends_ns - early_ns)
+
+
+@view
+async def trade_dates(world: World) -> Rows:
+    """Each trade has the date of its time."""
+    truth, zone = world.truth, world.config.trading_day.time_zone
+    times = {number: trade.time_ns // 10**9 for number, trade in truth.trades.items()}
+    dates = [(n, int(f"{datetime.fromtimestamp(at, zone):%Y%m%d}")) for n, at in times.items()]
+    return [*truth.dates.items()], dates
 
 
 @view
@@ -43,6 +62,7 @@ def trading(world: World) -> dict[str, int]:
     return {
         "days with a schedule": truth.day * world.config.trading_day.enabled,
         "days without a schedule": truth.day * (not world.config.trading_day.enabled),
+        "midnights in a trading day": truth.midnights,
         "orders": len(truth.orders),
         "trades": len(truth.trades),
         "sessions that replaced orders": len(replaced),
