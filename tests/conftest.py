@@ -10,11 +10,13 @@ import resource
 import signal
 import socket
 import sys
+import time
 import uuid
 from collections.abc import Callable, Generator, Iterator
 from functools import partial
 from pathlib import Path
 from typing import TYPE_CHECKING, Any
+from zoneinfo import ZoneInfo
 
 import pytest
 import uvloop
@@ -24,6 +26,7 @@ from support.stories import Story, rewrite_story
 
 import native
 from exchange.loading import loading
+from oms.calendar import Calendar
 
 if TYPE_CHECKING:
     from support.client_certificates import ClientCertificates
@@ -48,6 +51,8 @@ DESCRIPTORS_NEEDED = 4_096
 DESCRIPTORS_LEFT_MAX = 100
 SEGMENT_BYTES = 1 << 20
 """Of the journals. With the default, each exchange would reserve 193 MB."""
+BEFORE_MIDNIGHT_S = 180
+_BEGUN: set[Path] = set()
 
 # No deadline: the time of one example says more about the machine's other work than about ours.
 # The examples are the same in each run, so that only a change of the code can make a test fail.
@@ -112,6 +117,19 @@ def pytest_collection_modifyitems(items: list[pytest.Item]) -> None:
             kind = " with processes" if item.get_closest_marker(PROCESSES) else ""
             item.add_marker(pytest.mark.xdist_group(f"{item.path}{kind}"))
     items.sort(key=lambda item: item.get_closest_marker(PROCESSES) is not None)
+
+
+@pytest.hookimpl(wrapper=True, tryfirst=True)  # outside the test's timeout
+def pytest_runtest_protocol(item: pytest.Item) -> Generator[None, object, object]:
+    """An exchange on the real clock closes its books at midnight in the default zone. A file of
+    tests with processes does not start shortly before that, since its tests may share one."""
+    if any(map(item.get_closest_marker, MAY_START_AN_EXCHANGE)) and item.path not in _BEGUN:
+        _BEGUN.add(item.path)
+        calendar, now_ns = Calendar(ZoneInfo("America/New_York")), time.time_ns()
+        left_s = (calendar.bounds(calendar.date_of(now_ns))[1] - now_ns) / 1e9
+        if left_s < BEFORE_MIDNIGHT_S:
+            time.sleep(left_s + 1)
+    return (yield)
 
 
 @pytest.hookimpl(tryfirst=True)
