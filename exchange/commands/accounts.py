@@ -363,7 +363,9 @@ def _account(config: Config, name: str) -> dict[str, Any]:
 def _text(name: str, value: Any) -> str:
     if name in ("available", "buying_power") and value < 0:
         return "unlimited"
-    if type(value) is not int:
+    if name == "own_rates":
+        return ", ".join(value) or "none"
+    if type(value) is not int or name.endswith("_bps"):
         return str(value)
     if name in ("orders", "max_order_quantity"):
         return f"{value:,}"

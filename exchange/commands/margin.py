@@ -1,23 +1,33 @@
-"""risk margin and risk calls: the margin rules, and the accounts that break them."""
+"""risk margin, accounts margin and risk calls: the margin rules of the exchange and of one account,
+and the accounts that break them."""
 
 from __future__ import annotations
 
 from datetime import UTC, datetime
+from functools import partial
 from typing import Any, Final
 
 import click
 
-from exchange.commands.accounts import amount_of
+from exchange.commands.accounts import accounts, amount_of
 from exchange.commands.breaches import reporting_calls
 from exchange.commands.instruments import price_of
 from exchange.commands.nodes import act, ask, ask_all, end_if_waiting, proposals_in
 from exchange.commands.options import Failed, acting_verb, config_verb
 from exchange.commands.risk import risk
 from exchange.config.file import Config
-from exchange.output import Table, report
-from oms.accounts.margin import HIGHEST_RATE_BPS, US_RULES, MarginRules, rule_text
-from oms.commands import CommandKind, SetMarginRules
-from oms.handlers.accounts import NOT_COUNTED
+from exchange.output import Table, report, say
+from oms.accounts.margin import (
+    HIGHEST_RATE_BPS,
+    OF_THE_EXCHANGE,
+    PORTFOLIO_MARGIN,
+    US_RULES,
+    MarginRules,
+    OwnMargin,
+    rule_text,
+)
+from oms.commands import CommandKind, SetAccountMargin, SetMarginRules
+from oms.handlers.accounts import NOT_COUNTED, no_such
 from oms.price import format_cents, format_due
 
 _RATE: Final = click.IntRange(0, HIGHEST_RATE_BPS)
@@ -42,7 +52,8 @@ def margin(config: Config, us: bool, liquidate: str | None, **said: Any) -> None
     """Show the margin rules, or change those that are named.
 
     No rate of an instrument is below its own --margin-bps, so 0 leaves that one rate. For the
-    rates of one instrument see `exchange instruments change`.
+    rates of one instrument see `exchange instruments change`, and for those of one account
+    `exchange accounts margin`.
     """
     changes: dict[str, Any] = {name: getattr(US_RULES, name) for name in _US_RATES if us}
     changes |= {name: _units(name, value) for name, value in said.items() if value is not None}
@@ -66,6 +77,69 @@ def _units(name: str, said: Any) -> Any:
     if name == "min_equity":
         return amount_of(said, may_be_zero=True)
     return price_of(said, may_be_zero=True) if name.endswith("minimum") else said
+
+
+def _own_value(context: click.Context, option: click.Parameter, said: str | None) -> int | None:
+    if said is None:
+        return None
+    if said == "exchange":
+        return OF_THE_EXCHANGE
+    if option.name == "min_equity":
+        return amount_of(said, may_be_zero=True)
+    rate_bps: int = click.IntRange(1, HIGHEST_RATE_BPS)(said, option, context)
+    return rate_bps
+
+
+_own_option = partial(click.option, callback=_own_value, metavar="N|exchange")
+
+
+@acting_verb(accounts, "margin", "exchange accounts margin ACC1 --portfolio")
+@click.argument("account")
+@click.option("--portfolio", is_flag=True, help="All rates 15 %, and a minimum equity of 100,000.")
+@click.option("--reset", is_flag=True, help="All values of the exchange.")
+@_own_option("--initial-bps", help="For orders and withdrawals, in 1/100 percent.")
+@_own_option("--maintenance-bps", help="To keep a long position, in 1/100 percent.")
+@_own_option("--short-bps", help="To keep a short position, in 1/100 percent.")
+@_own_option("--min-equity", help="Least equity with which the account can borrow.")
+def account_margin(
+    config: Config, account: str, portfolio: bool, reset: bool, **said: int | None
+) -> None:
+    """Show the margin rates of an account, or give it rates of its own.
+
+    They replace those of `exchange risk margin`, and may be higher or lower. The word `exchange`
+    returns to that value. The rates that an instrument has of its own, and the least margin of a
+    share sold short, still apply if they are higher. Named values go before --portfolio.
+    """
+    if portfolio and reset:
+        raise click.UsageError("choose --portfolio or --reset")
+    changes = (
+        (PORTFOLIO_MARGIN if portfolio else OwnMargin())._asdict() if portfolio or reset else {}
+    )
+    changes |= {name: value for name, value in said.items() if value is not None}
+    if changes:
+        command = SetAccountMargin(CommandKind.SET_ACCOUNT_MARGIN, account, **changes)
+        with reporting_calls(config) as waiting:
+            waiting.extend(proposals_in(act(config, command)))
+        end_if_waiting(waiting)
+    if (found := ask(config, "account", account)) is None:
+        raise Failed(no_such("account", account))
+    if "type" not in found:
+        raise Failed(NOT_COUNTED)
+    if "own_rates" not in found:
+        report({"account": account}, f"{account} is a {found['type']} account, which has no margin")
+        return
+    rows = [
+        {"name": name, "value": rule_text(name, found[name])}
+        | {"of": "account" if name in found["own_rates"] else "exchange"}
+        for name in OwnMargin._fields
+    ]
+    facts = {name: found[name] for name in ("account", *OwnMargin._fields, "own_rates")}
+    report(facts, Table(f"margin of {account}", rows))
+    if changes and found["equity"] < found["min_equity"]:
+        say(
+            f"{account} has {format_cents(found['equity'])} of equity, less than its minimum: it "
+            "can buy only with its own cash, and cannot sell short"
+        )
 
 
 @config_verb(risk, "calls", "exchange risk calls")

@@ -71,6 +71,7 @@ class ExchangeService(Service):
         int(CommandKind.ADJUST_POSITIONS): NewCommand(6, earlier_fields=2),
         int(CommandKind.TRANSFER_ASSETS): NewCommand(6, earlier_fields=7),
         int(CommandKind.SET_PAYMENT_LIMIT): NewCommand(6),
+        int(CommandKind.SET_ACCOUNT_MARGIN): NewCommand(6),
     }
     commands = SUBMITTED_COMMANDS
     operator_commands = OPERATOR_COMMANDS

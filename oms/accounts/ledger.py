@@ -39,13 +39,11 @@ from oms.accounts.limits import (
     limit_after_change,
     lowest,
 )
-from oms.accounts.margin import ONE_RATE, MarginRules, Rates
+from oms.accounts.margin import DEFAULT_RATE_BPS, ONE_RATE, MarginRules, OwnMargin, Rates
 from oms.accounts.quote_guard import QuoteGuard
 from oms.accounts.sums import EVERY_ACCOUNT, DaySums
 from oms.price import BASIS_POINTS, HIGHEST_PRICE
 
-DEFAULT_RATE_BPS: Final = 2_500
-"""The default margin of an instrument: 25 % of its value (FINRA rule 4210)."""
 _CASH: Final = int(AccountType.CASH)
 _HOUSE: Final = int(AccountType.HOUSE)
 _MARGIN: Final = int(AccountType.MARGIN)
@@ -114,8 +112,11 @@ class Security:
         """The mark, the previous close, the rates and the sector with which an account counts."""
         before = self.before
         if before is not None and account.number >= before.sweep.next_account:
-            return before[:4]
-        return self.mark, self.close, self.rates, self.sector
+            mark, close, rates, sector = before[:4]
+        else:
+            mark, close, rates, sector = self.mark, self.close, self.rates, self.sector
+        own = account.own_margin
+        return mark, close, rates if own is None else rates.with_own(own), sector
 
     @property
     def long_value(self) -> int:
@@ -201,6 +202,7 @@ class AccountState(DaySums):
     fees_before: int = 0  # `fees_paid` at the start of the day
     open_buy: int = 0  # the shares of open buy orders
     account_type: int = int(AccountType.HOUSE)
+    own_margin: OwnMargin | None = None  # None if it has the rates of the exchange
     cash: int = 0
     equity: int = 0
     equity_before: int = 0  # at the previous close, plus deposits and withdrawals since
@@ -352,7 +354,7 @@ class Position:
 
     account: AccountState
     security: Security
-    rates: Rates  # these two: those of the instrument, unless a sweep has yet to reach the account
+    rates: Rates  # these two: see Security.values_for
     sector: str
     quantity: int = 0  # negative for a short position
     paid: int = 0  # the cost of all purchases minus the proceeds of all sales
@@ -540,7 +542,7 @@ class Position:
 
     def take_terms(self) -> None:
         """Like `revalue`, and with the latest rates and sector of the instrument."""
-        self.set_terms(self.security.rates, self.security.sector)
+        self.set_terms(self.security.rates.with_own(self.account.own_margin), self.security.sector)
         self.revalue()
 
     @property
@@ -670,6 +672,7 @@ class Ledger:
     """The limits as set: by scope and name, then by setter."""
     fees: Fees = field(default_factory=Fees)
     margin_rules: MarginRules = ONE_RATE
+    with_own_margin: set[str] = field(default_factory=set)  # an index of accounts
     calls: Calls = field(default_factory=Calls)
     roster: list[AccountState] = field(default_factory=list)  # in the order of definition
     sweep: Sweep | None = None
@@ -779,9 +782,31 @@ class Ledger:
         """Give an instrument this sector, and the rates that follow from its fields.
         `restate_positions` must follow."""
         rates = security.derived_rates()
-        if (rates is not security.rates and rates != security.rates) or sector != security.sector:
+        old = security.rates
+        # An account's own rates may change although those of all others stay.
+        differs = rates is not old and (
+            rates.source != old.source if self.with_own_margin else rates != old
+        )
+        if differs or sector != security.sector:
             self.keep_terms(security)
-            security.rates, security.sector = rates, sector
+        security.rates, security.sector = rates, sector
+
+    def usual_rates(self, account: AccountState) -> Rates:
+        """The rates of an account in an instrument that has none of its own."""
+        return Rates.of(self.margin_rules, DEFAULT_RATE_BPS, 0, 0).with_own(account.own_margin)
+
+    def set_own_margin(self, account: AccountState, own: OwnMargin) -> None:
+        """Give an account these rates at once. O(its positions)."""
+        if own == OwnMargin():
+            account.own_margin = None
+            self.with_own_margin.discard(account.name)
+        else:
+            account.own_margin = own
+            self.with_own_margin.add(account.name)
+        for position in account.positions.values():
+            position.set_terms(*position.security.values_for(account)[2:])
+            if account.tracks_margin:
+                position.update_margin()
 
     def start_sweep(
         self,

@@ -29,3 +29,16 @@ class SetMarginRates(NamedTuple):
 
     kind: int
     rates: tuple[tuple[str, int | None, int | None], ...]
+
+
+class SetAccountMargin(NamedTuple):
+    """Operator command: change the OwnMargin of an account (oms.accounts.margin). -1 is the value
+    of the exchange, and None leaves a value as it is. Answered by AccountMarginSet or
+    CommandRefused."""
+
+    kind: int
+    account: str
+    initial_bps: int | None = None
+    maintenance_bps: int | None = None
+    short_bps: int | None = None
+    min_equity: int | None = None

@@ -16,6 +16,8 @@ class AccountReported(NamedTuple):
     `buying_power` is the value that `available` buys at the rate `initial_bps`. `call` is (), or
     the fields of AccountCalled from `reason` on. Rules 4 leave out all from `maintenance` on.
     `unsettled` is the part of the cash that has not settled, or -1 if the exchange lets it leave.
+    `own_margin` is () for an account with the rates of the exchange. Otherwise it has the initial,
+    maintenance and short rate in an instrument without rates of its own, and the minimum equity.
 
     `positions` are rows of (symbol, quantity, cost, paid, mark, shares of open buy orders, of open
     sell orders, traded today). `remaining` more follow in later events.
@@ -45,6 +47,7 @@ class AccountReported(NamedTuple):
     withdrawable: int = 0
     call: tuple[int, ...] = ()
     unsettled: int = -1
+    own_margin: tuple[int, ...] = ()
 
 
 class AccountDescribed(NamedTuple):

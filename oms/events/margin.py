@@ -71,3 +71,16 @@ class MarginRatesSet(NamedTuple):
     symbol: str
     initial_bps: int
     short_bps: int
+
+
+class AccountMarginSet(NamedTuple):
+    """The margin rates and the minimum equity of an account after a change; -1 is the value of the
+    exchange."""
+
+    kind: int
+    owner: str
+    account: str
+    initial_bps: int
+    maintenance_bps: int
+    short_bps: int
+    min_equity: int

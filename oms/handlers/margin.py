@@ -4,8 +4,9 @@ from __future__ import annotations
 
 from collections.abc import Iterable
 
-from oms.accounts.ledger import Security
-from oms.accounts.margin import HIGHEST_RATE_BPS, MarginRules, rule_problems
+from oms.accounts.ledger import AccountState, Security
+from oms.accounts.limits import AccountType
+from oms.accounts.margin import HIGHEST_RATE_BPS, MarginRules, OwnMargin, rule_problems
 from oms.commands import Command
 from oms.events import Event, EventKind
 from oms.handlers.accounts import RefusedError, find, ledger_of
@@ -59,6 +60,28 @@ def set_margin_rates(state: ExchangeState, command: Command) -> list[Event]:
         )
     restate_positions(state)
     return events
+
+
+def checked_own_margin(state: ExchangeState, command: Command) -> tuple[AccountState, OwnMargin]:
+    """The account of a SetAccountMargin with its new values, or RefusedError."""
+    _, name, *said = command
+    account = find("account", name, ledger_of(state).accounts)
+    own = OwnMargin(*_filled(said, account.own_margin or OwnMargin()))
+    if problems := own.problems():
+        raise RefusedError("; ".join(problems))
+    if account.account_type != AccountType.MARGIN and own != OwnMargin():
+        raise RefusedError(
+            f"{name} is a {AccountType(account.account_type).name.lower()} account, which has no "
+            f"margin: first run `exchange accounts type {name} margin`"
+        )
+    return account, own
+
+
+def set_account_margin(state: ExchangeState, command: Command) -> list[Event]:
+    account, own = checked_own_margin(state, command)
+    ledger_of(state).set_own_margin(account, own)
+    account.review()
+    return [(int(EventKind.ACCOUNT_MARGIN_SET), "", account.name, *own)]
 
 
 def _filled(said: Iterable[int | None], present: Iterable[int]) -> list[int]:

@@ -5,6 +5,7 @@ from __future__ import annotations
 from collections.abc import Iterator
 from typing import Any, Final
 
+from oms.accounts.margin import AMOUNTS, DEFAULT_RATE_BPS, OF_THE_EXCHANGE, OwnMargin
 from oms.commands import Command, CommandKind
 from oms.handlers import margin
 from oms.handlers.accounts import find
@@ -57,6 +58,32 @@ def _rates(state: ExchangeState, command: Command) -> Iterator[Setting]:
     return row_settings(command, "instrument", _RATES, now)
 
 
+def _own_field(name: str, usual: int = 0) -> Field:
+    """A value of an account, which is `usual` for the exchange. A return to that is never safer,
+    because an instrument may have a lower rate."""
+
+    def is_safer(old: int, new: int) -> bool:
+        return new > (usual if old == OF_THE_EXCHANGE else old)
+
+    def shown(value: int) -> str:
+        text = format_exactly if name in AMOUNTS else str
+        return "exchange" if value == OF_THE_EXCHANGE else text(value)
+
+    return Field(name, is_safer, shown)
+
+
+def _own(state: ExchangeState, command: Command) -> Iterator[Setting]:
+    ledger = ledger_of(state)
+    account, rules = find("account", command[1], ledger.accounts), ledger.margin_rules
+    usual = rules.initial_bps, DEFAULT_RATE_BPS, rules.short_bps, rules.min_equity
+    fields = map(_own_field, OwnMargin._fields, usual)
+    return settings_at((2,), f"account {account.name}", fields, account.own_margin or OwnMargin())
+
+
+def _own_text(account: str, *values: Any) -> str:
+    return f"accounts margin {account}{options_text(map(_own_field, OwnMargin._fields), values)}"
+
+
 def _row_text(symbol: str, *rates: Any) -> str:
     return symbol + options_text(_RATES, rates)
 
@@ -83,5 +110,16 @@ COMMANDS: Final = (
         effects=effect_lines,
         check=margin.checked_rates,
         settings=_rates,
+    ),
+    OperatorCommand(
+        kind=CommandKind.SET_ACCOUNT_MARGIN,
+        handler=margin.set_account_margin,
+        text=_own_text,
+        alone=ByValues,
+        makes_trades=liquidates_at_once,
+        survey=survey_margins,
+        effects=effect_lines,
+        check=margin.checked_own_margin,
+        settings=_own,
     ),
 )

@@ -126,6 +126,13 @@ def _concerned(
             lambda account: types[account.name] == _MARGIN != account.account_type,
             lambda held: held.rates.maintenance(held.quantity, held.mark),
         )
+    if command[0] == CommandKind.SET_ACCOUNT_MARGIN:
+        account, values = margin.checked_own_margin(state, command)
+        return (
+            [account],
+            lambda account: account.account_type == _MARGIN,
+            lambda held: _rise(held, held.security.rates.with_own(values)),
+        )
     own = {each.symbol: Rates.of(rules, *rates) for each, *rates in _own_rates(state, command)}
     is_for_all = command[0] == CommandKind.SET_MARGIN_RULES
 
@@ -134,9 +141,13 @@ def _concerned(
         rates = own.get(each.symbol)
         if is_for_all:
             rates = Rates.of(rules, each.rate_bps, each.initial_bps, each.short_bps)
-        return rates.maintenance(held.quantity, held.mark) - held.maintenance if rates else 0
+        return _rise(held, rates.with_own(held.account.own_margin)) if rates else 0
 
     return ledger.roster, lambda account: account.account_type == _MARGIN, rise_of
+
+
+def _rise(held: Position, rates: Rates) -> int:
+    return rates.maintenance(held.quantity, held.mark) - held.maintenance
 
 
 def _own_rates(state: ExchangeState, command: Command) -> list[tuple[Security, int, int, int]]:

@@ -23,7 +23,7 @@ from oms.accounts.sums import DAY_LOSS, DaySums
 from oms.commands import CommandKind
 from oms.events.kyc import KycState
 from oms.price import BASIS_POINTS
-from oms.queries.margin import payout_facts
+from oms.queries.margin import payout_facts, rate_facts
 from oms.state.exchange_state import ExchangeState
 from oms.state.reference_data import Account, Instrument
 from oms.state.steps import Steps, Stepwise, mapped
@@ -74,6 +74,7 @@ def account_facts(state: ExchangeState, name: str) -> dict[str, Any] | None:
     if state.ledger is not None:
         results = [_results(each) for each in state.ledger.accounts[name].positions.values()]
         facts |= payout_facts(state, state.ledger.accounts[name])
+        facts |= rate_facts(state.ledger, state.ledger.accounts[name])
         facts["payouts"] = "blocked" if are_payouts_blocked(state, name) else "allowed"
         facts["realized"] = clamped(sum(realized for realized, _ in results))
         facts["unrealized"] = clamped(sum(unrealized for _, unrealized in results))

@@ -7,8 +7,9 @@ from itertools import islice
 from typing import Any, Final
 
 from oms.accounts.calls import CallReason, Calls
-from oms.accounts.ledger import AccountState
-from oms.accounts.limits import clamped
+from oms.accounts.ledger import AccountState, Ledger
+from oms.accounts.limits import AccountType, clamped
+from oms.accounts.margin import OF_THE_EXCHANGE, OwnMargin
 from oms.state.exchange_state import ExchangeState
 from oms.trading.margin_calls import call_facts, credit_facts
 
@@ -17,8 +18,18 @@ CALLS_PER_PAGE: Final = 200
 
 def payout_facts(state: ExchangeState, account: AccountState) -> dict[str, int]:
     _, power, _, free, _, *unsettled = credit_facts(state, account)
-    settled = {"settled_cash": clamped(account.cash - unsettled[0])} if unsettled else {}
+    is_held = state.clearing.switches.settled_cash
+    settled = {"settled_cash": clamped(account.cash - unsettled[0])} if is_held else {}
     return {"buying_power": power, "withdrawable": free, **settled}
+
+
+def rate_facts(ledger: Ledger, account: AccountState) -> dict[str, Any]:
+    """The rates of a margin account, and the names of those that it has of its own."""
+    if account.account_type != AccountType.MARGIN:
+        return {}
+    own = (account.own_margin or OwnMargin())._asdict()
+    names = [name for name, value in own.items() if value != OF_THE_EXCHANGE]
+    return ledger.usual_rates(account).of_account._asdict() | {"own_rates": names}
 
 
 def call_metrics(state: ExchangeState) -> list[tuple[str, str, str, int]]:

@@ -7,7 +7,7 @@ from typing import Any
 
 from oms.accounts.calls import Call
 from oms.accounts.ledger import Before, Ledger, Sweep
-from oms.accounts.margin import ONE_RATE, MarginRules, Rates
+from oms.accounts.margin import ONE_RATE, MarginRules, OwnMargin, Rates
 from oms.price import HIGHEST_PRICE
 
 
@@ -83,3 +83,27 @@ def restore_credit_steps(ledger: Ledger, date: int, rows: Sequence[Sequence[Any]
         security.long_limit, security.short_limit = long_limit, short_limit
         if security.before is not None:
             security.before = security.before._replace(credit_values=tuple(old))
+
+
+def own_margins(ledger: Ledger) -> tuple[Any, ...]:
+    """The arguments of `restore_own_margins`; () while no account has rates of its own."""
+    names = sorted(ledger.with_own_margin)
+    if not names:
+        return ()
+    accounts = tuple((name, *(ledger.accounts[name].own_margin or ())) for name in names)
+    old = (
+        (name, each.before.rates.source) for name, each in ledger.securities.items() if each.before
+    )
+    return accounts, tuple((name, tuple(rules), *rates) for name, (rules, *rates) in old)
+
+
+def restore_own_margins(
+    ledger: Ledger, accounts: Sequence[Sequence[Any]], old_rates: Sequence[Sequence[Any]]
+) -> None:
+    """Call this after `restore_margin`. `old_rates` are the sources of the rates before a sweep."""
+    for name, *values in accounts:
+        ledger.set_own_margin(ledger.accounts[name], OwnMargin(*values))
+    for symbol, rules, *rates in old_rates:
+        security = ledger.securities[symbol]
+        assert security.before is not None, f"{symbol} has old rates without a sweep"
+        security.before = security.before._replace(rates=Rates.of(MarginRules(*rules), *rates))

@@ -67,8 +67,10 @@ from oms.state.linked_orders import OrderLists
 from oms.state.margin_snapshot import (
     credit_steps,
     margin_values,
+    own_margins,
     restore_credit_steps,
     restore_margin,
+    restore_own_margins,
 )
 from oms.state.mark_rules import MarkRules
 from oms.state.order_parts import OrderLoader, indexes, order_parts
@@ -601,7 +603,11 @@ def _ledger_values(ledger: Ledger, rules: Rules) -> tuple[Any, ...]:
     frozen = tuple((*whose, *pause) for whose, pause in ledger.frozen.items())
     later = tuple(
         each
-        for each in {"fees": fee_values(ledger), "margin": margin_values(ledger)}.items()
+        for each in {
+            "fees": fee_values(ledger),
+            "margin": margin_values(ledger),
+            "own_margins": own_margins(ledger),
+        }.items()
         if each[1]
     )
     if steps := credit_steps(ledger):
@@ -641,6 +647,8 @@ def _restore_ledger(
     ledger.frozen = {(name, symbol): (end_ns, status) for name, symbol, end_ns, status in frozen}
     restore_margin(ledger, named.get("margin", ()))
     restore_credit_steps(ledger, *named.get("credit_steps", (0, ())))
+    if "own_margins" in named:
+        restore_own_margins(ledger, *named["own_margins"])
     if "fees" in named:
         restore_fees(ledger, *named["fees"])
     return ledger

@@ -6,7 +6,7 @@ from __future__ import annotations
 from itertools import chain
 from typing import Final
 
-from oms.accounts.ledger import DEFAULT_RATE_BPS, AccountState, Ledger, Position
+from oms.accounts.ledger import AccountState, Ledger, Position
 from oms.accounts.limits import AccountType
 from oms.price import BASIS_POINTS, format_amount, format_due, format_exactly
 from oms.settlement_dates import date_text
@@ -21,11 +21,6 @@ _MARGIN: Final = int(AccountType.MARGIN)
 _HOUSE: Final = int(AccountType.HOUSE)
 
 
-def usual_initial_bps(ledger: Ledger) -> int:
-    """The initial rate of a purchase in an instrument that has no rates of its own."""
-    return max(ledger.margin_rules.initial_bps, DEFAULT_RATE_BPS)
-
-
 def buying_power(ledger: Ledger, account: AccountState, rules: Rules) -> int:
     """The value that an account can buy at the usual rate; -1 if it is not checked."""
     if _has_margin_call(account):
@@ -33,8 +28,9 @@ def buying_power(ledger: Ledger, account: AccountState, rules: Rules) -> int:
     available = available_cash(account, rules)
     if account.account_type != _MARGIN:
         return available
-    power = available * BASIS_POINTS // usual_initial_bps(ledger)
-    if credit_of(account, rules) < ledger.margin_rules.min_equity:
+    rates = ledger.usual_rates(account)
+    power = available * BASIS_POINTS // rates.initial_long_bps
+    if credit_of(account, rules) < rates.min_equity:
         return min(power, max(account.cash - account.held_buys - account.held_fees(), 0))
     return power
 
@@ -65,7 +61,7 @@ def withdrawable(ledger: Ledger, account: AccountState, rules: Rules) -> int:
             held = account.positions.values()
             free += sum(each.quantity * each.high for each in held if each.quantity < 0)
         return max(free - max(equity - account.equity_before, 0), 0)
-    above_minimum = credit_of(account, rules) - ledger.margin_rules.min_equity
+    above_minimum = credit_of(account, rules) - ledger.usual_rates(account).min_equity
     own = 0 if _borrows_shares(account) else account.cash - account.held_buys - account.held_fees()
     return min(free, max(above_minimum, own, 0))
 
@@ -188,7 +184,7 @@ def refusal_of_removal(
         sold_short = position.outcome(False)[1]
         need = account.need - position.need + max(freed, sold_short) + account.held_fees()
         if account.held_buys > account.cash or _borrows_shares(account):
-            need = max(need, ledger.margin_rules.min_equity)
+            need = max(need, ledger.usual_rates(account).min_equity)
     if credit < need:
         return (
             f"without {shares:,} {symbol}, {account.name} has {format_amount(credit)} of equity "

@@ -24,7 +24,6 @@ from oms.trading.cancels import cancel_open_orders
 from oms.trading.credit import (
     buying_power,
     settled_part,
-    usual_initial_bps,
     withdrawable,
     worth_at_the_close,
 )
@@ -178,12 +177,15 @@ def credit_facts(state: ExchangeState, account: AccountState) -> tuple[Any, ...]
     ledger, rules = state.ledger, state.rules
     assert ledger is not None, "nobody counts"
     is_margin = account.account_type == AccountType.MARGIN
-    unsettled = unsettled_cash(state, account)
+    unsettled, rates = unsettled_cash(state, account), ledger.usual_rates(account)
+    optional: list[Any] = [clamped(unsettled)] if state.clearing.switches.settled_cash else []
+    if is_margin and account.own_margin is not None:
+        optional = [*(optional or [-1]), tuple(rates.of_account)]
     return (
         clamped(account.maintenance if is_margin else 0),
         clamped(buying_power(ledger, account, rules)),
-        usual_initial_bps(ledger) if is_margin else BASIS_POINTS,
+        rates.initial_long_bps if is_margin else BASIS_POINTS,
         clamped(settled_part(account, withdrawable(ledger, account, rules), unsettled)),
         call_facts(ledger, account),
-        *([clamped(unsettled)] if state.clearing.switches.settled_cash else ()),
+        *optional,
     )

@@ -144,6 +144,7 @@ MAY_SUBMIT: Final[dict[int, str | None]] = {
     CommandKind.ENTER_FILLED_ORDER: "gateway",
     CommandKind.SET_MARGIN_RULES: "operator",
     CommandKind.SET_MARGIN_RATES: "operator",
+    CommandKind.SET_ACCOUNT_MARGIN: "operator",
     CommandKind.QUERY_FEES: "gateway",
     CommandKind.QUERY_ACCOUNT: "gateway",
     CommandKind.QUERY_POSITIONS: "gateway",

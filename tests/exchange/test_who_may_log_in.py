@@ -207,6 +207,7 @@ OF_THE_MARKET: Final = {
     EventKind.TASK_PROGRESSED,
     EventKind.MARGIN_RULES_SET,
     EventKind.MARGIN_RATES_SET,
+    EventKind.ACCOUNT_MARGIN_SET,
 }
 
 

@@ -113,6 +113,7 @@ def test_a_client_is_told_of_everything_but_what_the_gateway_or_another_protocol
         "TASK_PROGRESSED",
         "MARGIN_RULES_SET",
         "MARGIN_RATES_SET",
+        "ACCOUNT_MARGIN_SET",
         "FEE_RATES_SET",
         "FEE_TIERS_SET",
         "FEES_REPORTED",

@@ -173,6 +173,7 @@ class NaiveExchange(
             54: self.convert,
             55: self.protect_quotes,
             59: self.query_positions,
+            87: self.set_own,
             100: self.corporate_action,
             200: self.set_access,
         }

@@ -1,8 +1,8 @@
 """Credit, margin and calls, as plainly as they can be said: a part of naive_exchange.py.
 
-It knows one rate per instrument and no liquidation; test_margin.py and test_margin_calls.py have
-the rest. Every sum is added up over the open orders, and every account is looked at after every
-command.
+It knows one rate per instrument, the rates of accounts, and no liquidation; test_margin.py and
+test_margin_calls.py have the rest. Every sum is added up over the open orders, and every account is
+looked at after every command.
 """
 
 from __future__ import annotations
@@ -12,10 +12,6 @@ CASH, MARGIN, HOUSE = 1, 2, 3
 
 def rounded_up(value, rate_bps):
     return -(-value * rate_bps // 10_000)
-
-
-def rate_of(instrument):
-    return max(instrument["margin"], 10_000 if instrument.get("ended") else 0)
 
 
 class NaiveMargin:
@@ -41,6 +37,41 @@ class NaiveMargin:
                 long, short = self.credit_values(symbol)
                 self.reach[symbol] = rounded_up(long, 11_000), short * 9 // 10
 
+    def own(self, account):
+        """Initial, maintenance and short rate and minimum equity; -1 for the exchange's."""
+        return self.accounts[account].get("own", (-1,) * 4)
+
+    def set_own(self, account, *said):
+        if self.revalue is None or account not in self.accounts:
+            return [(86, "", "?")]
+        own = tuple(
+            old if new is None else new for old, new in zip(self.own(account), said, strict=True)
+        )
+        if 0 in own[:3] or (max(own) >= 0 and self.accounts[account]["type"] != MARGIN):
+            return [(86, "", "?")]
+        self.accounts[account]["own"] = own
+        return [(104, "", account, *own)]
+
+    def rate_of(self, account, instrument, is_long=True, is_initial=False):
+        initial, maintenance, short, _ = self.own(account)
+        is_replaced = maintenance > 0 and instrument["margin"] <= 2_500
+        return max(
+            maintenance,
+            0 if is_replaced else instrument["margin"],
+            10_000 if instrument.get("ended") else 0,
+            0 if is_long else short,
+            initial if is_initial else 0,
+        )
+
+    def borrows_shares(self, account):
+        return any(
+            self.open_orders([account], False, symbol)[0] > self.shares(account, symbol)
+            for symbol in self.instruments
+        )
+
+    def spare_cash(self, account):
+        return self.cash(account) - self.open_orders([account], True)[1]
+
     def low_and_high(self, symbol):
         mark, (long, short) = self.instruments[symbol]["mark"], self.credit_values(symbol)
         return min(mark, long), max(mark, short)
@@ -61,9 +92,10 @@ class NaiveMargin:
         return min(self.cautious_equity(account), self.equities[account])
 
     def maintenance(self, account):
+        held = ((self.shares(account, symbol), each) for symbol, each in self.instruments.items())
         return sum(
-            rounded_up(abs(self.shares(account, symbol)) * each["mark"], rate_of(each))
-            for symbol, each in self.instruments.items()
+            rounded_up(abs(n) * each["mark"], self.rate_of(account, each, n > 0))
+            for n, each in held
         )
 
     # Open orders
@@ -97,7 +129,7 @@ class NaiveMargin:
         above = max(sum(n * (price - instrument["mark"]) for n, price, _ in rows), 0)
         value = max(held + ordered, 0) * instrument["mark"]
         value += above * (ordered - closing) // ordered if ordered else 0
-        return value, rounded_up(value, rate_of(instrument)) + loss
+        return value, rounded_up(value, self.rate_of(account, instrument, buys, True)) + loss
 
     def weight(self, account, symbol):
         """The worse value and the worse margin of the two sides."""
@@ -147,6 +179,10 @@ class NaiveMargin:
         is_margin = self.accounts[account]["type"] == MARGIN
         if is_margin and adds and self.margin(account) + more_margin > credit:
             return 50
+        if is_margin and credit < self.own(account)[3] > 0:
+            is_paid = sums[1][1] - sums[0][1] <= self.spare_cash(account)
+            if not is_paid if buys else sums[1][0] > sums[0][0]:
+                return 50
         sector = self.instruments[symbol]["sector"]
         alike = [name for name, each in self.instruments.items() if each["sector"] == sector != ""]
         for what, symbols, reason in (("concentration", [symbol], 52), ("sector", alike, 53)):
@@ -162,7 +198,9 @@ class NaiveMargin:
     def withdrawable(self, account):
         kind = self.accounts[account]["type"]
         if kind == MARGIN:
-            return 0 if account in self.calls else self.available(account)
+            unborrowed = 0 if self.borrows_shares(account) else self.spare_cash(account)
+            most = max(self.credit(account) - max(self.own(account)[3], 0), unborrowed, 0)
+            return 0 if account in self.calls else min(self.available(account), most)
         free = self.cash(account) if kind == HOUSE else self.available(account)
         return max(free - max(self.cautious_equity(account) - self.equities[account], 0), 0)
 
@@ -188,8 +226,12 @@ class NaiveMargin:
                 self.outcome(account, symbol, buys, self.rows_of(account, symbol, buys))[1]
                 for buys in (True, False)
             )
-            long -= rounded_up(shares * instrument["mark"], rate_of(instrument))
+            long -= rounded_up(
+                shares * instrument["mark"], self.rate_of(account, instrument, True, True)
+            )
             need = self.margin(account) - self.weight(account, symbol)[1] + max(long, short)
+            if self.spare_cash(account) < 0 or self.borrows_shares(account):
+                need = max(need, self.own(account)[3])
         value = shares * self.closes[symbol]
         return credit >= need and not self.is_kept(account, value)
 
@@ -210,10 +252,16 @@ class NaiveMargin:
         """The last fields of an account's report."""
         is_called = self.accounts[account]["type"] == MARGIN and account in self.calls
         free = 0 if is_called else self.available(account)
-        first = (0, free, 10_000)
+        first, last = (0, free, 10_000), ()
         if self.accounts[account]["type"] == MARGIN:
-            first = (self.maintenance(account), 4 * free, 2_500)
-        return (*first, self.withdrawable(account), self.call_facts(account))
+            kinds = (True, True), (True, False), (False, False)
+            rates = [self.rate_of(account, {"margin": 2_500}, *kind) for kind in kinds]
+            power, least = free * 10_000 // rates[0], max(self.own(account)[3], 0)
+            if self.credit(account) < least:
+                power = min(power, max(self.spare_cash(account), 0))
+            first = (self.maintenance(account), power, rates[0])
+            last = (-1, (*rates, least)) if max(self.own(account)) >= 0 else ()
+        return (*first, self.withdrawable(account), self.call_facts(account), *last)
 
     # Calls
 

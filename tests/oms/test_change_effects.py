@@ -8,7 +8,7 @@ from operator_lab import MILLION, Operators
 
 from oms.accounts.limits import AccountType
 from oms.commands import CommandKind as Kind
-from oms.commands import SetMarginRules
+from oms.commands import SetAccountMargin, SetMarginRules
 from oms.events import TradingState
 from oms.operators.market import state_change
 
@@ -62,6 +62,24 @@ def test_the_same_holds_for_the_short_rate_of_an_instrument_and_for_a_minimum():
     minimum = rules(short_minimum=201_0000, low_price_minimum=201_0000)
     assert exchange.act("ann", *minimum).outcome == "proposed"
     assert exchange.act("ann", *short_rate(20_000)).outcome == "carried out"
+
+
+def test_only_a_higher_rate_of_an_account_passes_alone():
+    exchange = borrowers()
+
+    def outcome(*values, account="SHORT"):
+        return exchange.act("ann", *SetAccountMargin(Kind.SET_ACCOUNT_MARGIN, account, *values))
+
+    assert outcome(None, 1_500).outcome == "proposed"
+    assert outcome(None, 3_000).outcome == "carried out"
+    assert [outcome(None, bps).outcome for bps in (2_999, -1)] == ["proposed"] * 2
+    assert exchange.shown(outcome(None, None, 20_001).change)[-1] == (
+        "effect: SHORT is liquidated at once: equity 10,000.00, "
+        "maintenance margin 3,000.00 -> 20,001.00"
+    )
+    assert outcome(None, None, 4_000).outcome == "carried out"
+    assert exchange.act("ann", *rules(short_bps=50_000)).outcome == "carried out"
+    assert not exchange.state.ledger.calls.open
 
 
 def test_the_deadline_and_the_switch_of_liquidation_count():

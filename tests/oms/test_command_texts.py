@@ -99,6 +99,10 @@ TEXTS: dict[int, tuple[tuple[Any, ...], str]] = {
         ((("AAPL", None, 4_000),),),
         "instruments change AAPL --short-bps 4000",
     ),
+    CommandKind.SET_ACCOUNT_MARGIN: (
+        ("ACC1", 1_500, None, -1, 100_000_0000),
+        "accounts margin ACC1 --initial-bps 1500 --short-bps exchange --min-equity 100,000.00",
+    ),
     CommandKind.BUST_TRADE: ((4711, ""), "bust 4711"),
     CommandKind.BUST_TRADES: ((6, 3, ""), "bust 3 trades"),
     CommandKind.START_LEDGER: ((0, 9), "risk start"),

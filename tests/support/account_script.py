@@ -320,6 +320,7 @@ ACCOUNT_DESCRIPTIONS = {
     ),
     EventKind.IDENTIFIERS_SET: lambda _, date, rows: f"from {date}: {rows}",
     EventKind.MARGIN_RULES_SET: lambda _, *rules: f"margin rules: {rules}",
+    EventKind.ACCOUNT_MARGIN_SET: lambda _, name, *values: f"margin of {name}: {values}",
     EventKind.MARGIN_RATES_SET: lambda _, symbol, initial, short: (
         f"{symbol} has the initial rate {initial} and the short rate {short}"
     ),

@@ -97,3 +97,28 @@ async def test_every_interface_reports_a_call_and_the_liquidation(tmp_path: Path
         await stream.close()
         await owner.stop()
         await maker.stop()
+
+
+@pytest.mark.embedded
+async def test_operators_and_the_member_see_the_rates_of_an_account(tmp_path: Path) -> None:
+    async with web_lab(tmp_path) as lab:
+        ann, words = await lab.add_user("ann", "ACC1"), ("accounts", "margin", "ACC1")
+        cash = (await lab.verb("accounts", "show", "ACC1"))["cash"] // 10_000
+        await lab.verb("accounts", "withdraw", "ACC1", str(cash - 150_000))
+        await lab.verb("accounts", "type", "ACC1", "margin")
+        rates = await lab.verb(*words, "--portfolio", "--short-bps", "exchange")
+        assert rates["own_rates"] == ["initial_bps", "maintenance_bps", "min_equity"]
+        shown = await lab.exchange.output("accounts", "show", "ACC1")
+        assert ["maintenance_bps", "1500"] in map(str.split, shown.splitlines())
+        portfolio = (await lab.ask(ann, "GET", "/v1/portfolio")).body
+        assert (portfolio["buyingPower"], portfolio["marginRates"]) == (
+            "1000000.00",
+            {
+                "initialBps": 1_500,
+                "maintenanceBps": 1_500,
+                "shortBps": 3_000,
+                "minEquity": "100000.00",
+            },
+        )
+        assert (await lab.verb(*words, "--reset"))["own_rates"] == []
+        assert (await lab.ask(ann, "GET", "/v1/portfolio")).body["marginRates"] is None

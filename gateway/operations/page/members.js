@@ -116,6 +116,9 @@ function Account({ overview, mayAct, place: { name, query } }) {
         ["Bought and sold", moneyText(account.gross_value), "today, with open orders"],
         ["Orders", countText(account.orders), "today"],
       ]} />
+      ${account.own_rates?.length > 0 && html`<p class="muted whole">
+        Margin rates of its own: initial ${account.initial_bps / 100} %, maintenance ${account.maintenance_bps / 100} %, short ${account.short_bps / 100} %, minimum equity ${moneyText(account.min_equity)}.
+      </p>`}
       <${Positions} path=${path} name=${name} first=${Math.max(0, Math.floor(Number(query.first)) || 0)} />
       <${Limits} path=${path} />
     `}

@@ -18,6 +18,7 @@ from gateway.web.portfolio import report_account
 from gateway.web.v1.calls import call_in
 from gateway.web.v1.models import (
     Holding,
+    MarginRates,
     Portfolio,
     TimeText,
     TradeList,
@@ -78,6 +79,7 @@ class AccountHandlers:
             buyingPower=None if report.available < 0 else money_text(report.buying_power),
             initialMargin=money_text(report.margin),
             maintenanceMargin=money_text(report.maintenance),
+            marginRates=_rates(*report.own_margin) if report.own_margin else None,
             withdrawable=money_text(report.withdrawable),
             settledCash=None
             if report.unsettled < 0
@@ -94,6 +96,10 @@ class AccountHandlers:
         page = await self._lookup.fills(account, span)
         cursor = str(page.rows[-1].seq) if page.has_more else None
         return TradeList([*map(trade_of, page.rows)], cursor, page.total, page.is_stale)
+
+
+def _rates(initial_bps: int, maintenance_bps: int, short_bps: int, min_equity: int) -> MarginRates:
+    return MarginRates(initial_bps, maintenance_bps, short_bps, money_text(min_equity))
 
 
 def _holdings(positions: Sequence[tuple[str, int, int, int, int, int, int, int]]) -> list[Holding]:

@@ -242,10 +242,21 @@ class Holding(Struct):
     unrealizedPnL: str
 
 
+class MarginRates(Struct):
+    """The rates of an account in 1/100 percent. An instrument may have higher ones. With less
+    credit than `minEquity` the account cannot borrow."""
+
+    initialBps: int
+    maintenanceBps: int
+    shortBps: int
+    minEquity: str
+
+
 class Portfolio(Struct):
     """Cash and holdings. `totalValue` is cash and holdings, `dayPnL` its change since the end of
     the day before, without deposits. `buyingPower` is the value that the account can buy at the
-    exchange's initial rate; null: without a limit. `call` is null for a sound account.
+    usual initial rate; null: without a limit. `call` is null for a sound account. `marginRates` is
+    null for an account that has the rates of the exchange.
     `settledCash` is null where unsettled cash may be withdrawn, too."""
 
     account: str
@@ -256,6 +267,7 @@ class Portfolio(Struct):
     buyingPower: str | None
     initialMargin: str
     maintenanceMargin: str
+    marginRates: MarginRates | None
     withdrawable: str
     settledCash: str | None
     call: MarginCall | None
