@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import sys
 from collections import defaultdict
-from collections.abc import Mapping, Sequence
+from collections.abc import Collection, Mapping, Sequence
 from datetime import datetime
 from typing import Any, Final
 
@@ -13,14 +13,17 @@ import click
 from cluster.errors import ClientRefused, NoQuorum, Unreachable
 from exchange.commands.clearing import clearing
 from exchange.commands.nodes import ask_all
-from exchange.commands.options import Failed, config_verb
+from exchange.commands.options import Failed, column_option, config_verb
 from exchange.commands.report import TABLE_ROWS, Reading
 from exchange.config.file import Config
 from exchange.output import counted, listed, say, tell, wants_json, warn
+from exchange.records.price_files import Prices, read_prices
+from oms.accounts.margin import HIGHEST_RATE_BPS
 from oms.handlers.accounts import NOT_COUNTED
 from oms.settlement_dates import as_date, as_number, date_text
 from posttrade import tables
-from posttrade.exposure.report import WINDOW, Backtest, Level
+from posttrade.exposure.report import STRESS_BPS, WINDOW, Backtest, Level
+from posttrade.exposure.returns import LONGEST_GAP
 from posttrade.reports.selection import Selection
 from posttrade.tables import Column, Kind
 
@@ -30,6 +33,12 @@ _COLUMNS: Final = (
     *(Column(name, Kind.MONEY) for name in _AMOUNTS),
     *(Column(name, Kind.COUNT) for name in ("history_days", "backtest_days", "exceedances")),
     *(Column("zone"), Column("without_history")),
+    *(Column("estimate", Kind.MONEY), Column("stress_loss", Kind.MONEY), Column("basis")),
+    Column("imported_days", Kind.COUNT),
+)
+_IN_A_TABLE: Final = (
+    *("level", "name", *_AMOUNTS, "backtest_days", "exceedances", "zone"),
+    *("estimate", "stress_loss", "basis"),
 )
 _DAY_COLUMNS: Final = (
     Column("date", Kind.DAY),
@@ -59,6 +68,20 @@ _CENT: Final = 100
 @click.option(
     "--backtest", is_flag=True, help="List each day's VaR and loss of the positions held."
 )
+@click.option(
+    "--prices",
+    "sources",
+    multiple=True,
+    metavar="[SYMBOL=]PATH",
+    help="A CSV file of daily closes, or a folder of them, for the days that the store lacks; "
+    "repeatable.",
+)
+@column_option
+@click.option(
+    "--stress-bps",
+    type=click.IntRange(1, HIGHEST_RATE_BPS),
+    help=f"Least move of a stress loss, in 1/100 percent.  [default: {STRESS_BPS}]",
+)
 @click.option("--all", "wants_all", is_flag=True, help=f"More than {TABLE_ROWS} rows in a table.")
 @click.option("--csv", "as_csv", is_flag=True, help="Print CSV for a spreadsheet.")
 def risk(
@@ -66,6 +89,9 @@ def risk(
     levels: Sequence[str],
     date: datetime | None,
     backtest: bool,
+    sources: Sequence[str],
+    columns: Sequence[str],
+    stress_bps: int | None,
     wants_all: bool,
     as_csv: bool,
     **names: str,
@@ -73,7 +99,8 @@ def risk(
     """Report exposure and value at risk per account, firm and sector.
 
     The positions are those of the last close. The VaR is the third worst loss that they would have
-    had on the last 250 trading days (99 %, one day). With a shorter history there is no VaR.
+    had on the last 250 trading days (99 %, one day). For an instrument with a shorter history,
+    --prices adds downloaded closes. Otherwise its position counts with a stress loss.
     """
     if as_csv and wants_json():
         raise click.UsageError("choose --csv or --json")
@@ -92,11 +119,14 @@ def risk(
                 raise
             levels.remove(Level.SECTOR)
             warnings.append("sectors are left out, because the nodes do not answer")
-    values = {"date": as_number(date) if date else 0, "sectors": sectors, **names}
+    values: dict[str, Any] = {"date": as_number(date) if date else 0, "sectors": sectors, **names}
+    if sources:
+        values |= _imported(read_prices(sources, columns, warn), values["date"])
     if backtest:
         head, *rows = reading.open("risk_backtest", **values)
     else:
         limit = 0 if wants_all or as_csv or wants_json() else TABLE_ROWS
+        values |= {"stress_bps": stress_bps} if stress_bps else {}
         head, *rows = reading.open("risk", levels=levels, limit=limit, **values)
     warnings += reading.lag()
     for sentence in warnings:
@@ -112,6 +142,31 @@ def risk(
     facts = {"date": date_text(head["date"]), "history_days": head["history_days"]}
     facts |= {"is_complete": not warnings, "warnings": warnings}
     (_show_days if backtest else _show_portfolios)(head, rows, facts, as_csv)
+    lacking = {symbol for row in rows for symbol in row.get("without_history", ())}
+    if sources and lacking:
+        say(_why_prices_lack(lacking, values["prices"]))
+
+
+def _imported(found: Mapping[str, Prices], last_date: int) -> dict[str, Any]:
+    """The keywords of the question, with the dates that its 501 closes can reach."""
+    dates = sorted(
+        {day for prices in found.values() for day in prices if day <= (last_date or day)}
+    )
+    dates = dates[-3 * WINDOW :]
+    rows = {symbol: [prices.get(day, 0) for day in dates] for symbol, prices in found.items()}
+    return {"price_dates": dates, "prices": rows}
+
+
+def _why_prices_lack(lacking: set[str], imported: Collection[str]) -> str:
+    causes = []
+    if absent := sorted(lacking.difference(imported)):
+        causes.append(f"no file has {listed(absent)}: name one with --prices SYMBOL=FILE")
+    if short := sorted(lacking.intersection(imported)):
+        causes.append(
+            f"the prices of {listed(short)} start too late, or end more than {LONGEST_GAP} days "
+            "before the store's: download more"
+        )
+    return "; ".join(causes)
 
 
 def _sectors(config: Config, wanted: str) -> dict[str, list[str]]:
@@ -138,10 +193,12 @@ def _show_portfolios(
     else:
         title = f"exposure and VaR (99 %, one day) at the close of {facts['date']}"
         tell(title if rows else f"{title}: no positions")
-        _print([each for each in _COLUMNS[:-1] if each.name != "history_days"], map(_shown, rows))
+        _print([each for each in _COLUMNS if each.name in _IN_A_TABLE], map(_shown, rows))
     for level, total in head["totals"].items():
         if total > (shown := sum(row["level"] == level for row in rows)):
             say(f"these are the {shown} largest of {counted(total, level)}; --all lists all")
+    if days := max((row.get("imported_days", 0) for row in rows), default=0):
+        say(f"up to {days} of the {WINDOW} daily returns are from imported prices")
     if rows and head["history_days"] < WINDOW:
         say(
             f"no VaR: it needs the returns of {WINDOW} trading days, and the store has "
@@ -149,6 +206,8 @@ def _show_portfolios(
         )
     elif lacking:
         say(f"no VaR for the holders of {listed(lacking)}: fewer than {WINDOW} daily returns")
+    if lacking:
+        say("the estimate counts these positions with a stress loss; --prices imports a history")
 
 
 def _shown(row: dict[str, Any]) -> dict[str, Any]:
@@ -181,7 +240,7 @@ def _write(
     key: str = "",
     facts: Mapping[str, Any] | None = None,
 ) -> None:
-    cells = ([row[each.name] for each in columns] for row in rows)
+    cells = ([row.get(each.name) for each in columns] for row in rows)
     if wants_json():
         tables.write_json(sys.stdout.buffer, columns, cells, key, lambda: facts or {})
     else:
@@ -196,6 +255,6 @@ def _print(columns: Sequence[Column], rows: Any) -> None:
         is_amount = column.kind is Kind.MONEY and value is not None
         return (value + _CENT // 2) // _CENT * _CENT if is_amount else value
 
-    cells = ([cell(each, row[each.name]) for each in columns] for row in rows)
+    cells = ([cell(each, row.get(each.name)) for each in columns] for row in rows)
     tables.write_text(sys.stdout.buffer, columns, cells)
     sys.stdout.buffer.flush()

@@ -22,6 +22,8 @@ _USUAL: Final = {
         "name": "security_name security company company_name",
         "reference_price": "price last last_price last_sale close closing_price close_price "
         "previous_close prev_close ref_price",
+        "close": "close/last closing_price close_price last last_price price",
+        "adj_close": "adjusted_close adjclose adjustedclose adjusted_closing_price",
         "tick_size": "price_increment",
         "account": "accounts account_id account_no account_number account_name acct "
         "account_# clientaccountid accountid",

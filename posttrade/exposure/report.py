@@ -14,6 +14,7 @@ from enum import StrEnum
 from operator import mul
 from typing import Final, NamedTuple
 
+from oms.price import BASIS_POINTS
 from posttrade.exposure.returns import Returns
 
 WINDOW: Final = 250
@@ -23,6 +24,8 @@ RANK: Final = 3
 MOST_GREEN: Final = 4
 FEWEST_RED: Final = 10
 """Exceedances in 250 days, in the traffic light of the Basel Committee."""
+STRESS_BPS: Final = 1_500
+"""The least move of a stress loss: that of portfolio margin in FINRA rule 4210(g)."""
 
 
 class Level(StrEnum):
@@ -84,6 +87,15 @@ class Risk(NamedTuple):
     backtest: Backtest
 
 
+class Estimate(NamedTuple):
+    """A loss figure for any portfolio: the VaR of the instruments that have a history, plus the
+    `stress_loss` of the others. `basis` names the parts that it has."""
+
+    estimate: int
+    stress_loss: int | None
+    basis: str
+
+
 def portfolios(positions: Iterable[Position], level: Level) -> dict[str, Portfolio]:
     """By name, the largest gross exposure first."""
     found: dict[str, Portfolio] = {}
@@ -130,6 +142,23 @@ class Scenarios:
         if min((self._known(symbol, day + 1) for symbol in held), default=day) < WINDOW:
             return None
         return _var(sorted(self.losses(held, day + 1 - WINDOW, day + 1)))
+
+    def stress_loss(self, symbol: str, value: int, least_bps: int) -> int:
+        """The loss of a position in an adverse move of `least_bps`, or of the instrument's largest
+        daily move in either direction. A long position loses at most its value."""
+        move = max([least_bps / BASIS_POINTS, *map(abs, self._of(symbol)[-WINDOW:])])
+        return round(abs(value) * (min(move, 1) if value > 0 else move))
+
+    def estimate_of(self, values: Mapping[str, int], risk: Risk, least_bps: int) -> Estimate:
+        """`risk` is the result of `risk_of` for these values."""
+        if risk.var is not None:
+            return Estimate(risk.var, None, "var")
+        lacking = set(risk.without_history)
+        stress = sum(self.stress_loss(symbol, values[symbol], least_bps) for symbol in lacking)
+        rest = {name: value for name, value in values.items() if value and name not in lacking}
+        if not rest:
+            return Estimate(stress, stress, "stress")
+        return Estimate(stress + (self.var_on(rest, self._days - 1) or 0), stress, "var+stress")
 
     def risk_of(self, values: Mapping[str, int]) -> Risk:
         """The risk after the last day. Its backtest holds the same values on all earlier days.

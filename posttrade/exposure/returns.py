@@ -2,14 +2,17 @@
 
 from __future__ import annotations
 
-from bisect import bisect_left
-from collections.abc import Iterable, Sequence
-from typing import NamedTuple, TypeAlias
+from bisect import bisect_left, bisect_right
+from collections.abc import Iterable, Mapping, Sequence
+from typing import Final, NamedTuple, TypeAlias
 
 from oms.accounts.entitlements import ActionKind
 
 Returns: TypeAlias = Sequence[float | None]
 """One for each close of the exchange, the oldest first. None: the instrument had no price yet."""
+
+LONGEST_GAP: Final = 5
+"""So many days after the last imported price count as days without a trade."""
 
 
 class Close(NamedTuple):
@@ -59,6 +62,26 @@ def daily_returns(history: Iterable[Close | Action], day_ends: Sequence[int]) ->
             continue
         price = entry.price or before
         if before and day:
+            returns[day] = price / before - 1
+        before = price
+    return returns
+
+
+def with_imported(own: Returns, dates: Sequence[int], prices: Mapping[int, float]) -> Returns:
+    """Fill the days without a return from imported closes by date. Each return compares two prices
+    of one source, because the sources may be adjusted differently.
+
+    >>> with_imported([None, None, None, None, 0.1], [1, 2, 3, 4, 5], {1: 8.0, 3: 10.0})
+    [None, 0.0, 0.25, 0.0, 0.1]
+    """
+    known, returns = sorted(prices), list(own)
+    if not known:
+        return own
+    before = 0.0
+    for day, date in enumerate(dates[: bisect_right(dates, known[-1]) + LONGEST_GAP]):
+        place = bisect_right(known, date)
+        price = prices[known[place - 1]] if place else 0.0
+        if before and returns[day] is None:
             returns[day] = price / before - 1
         before = price
     return returns

@@ -4,13 +4,20 @@ from __future__ import annotations
 
 from collections import Counter, defaultdict
 from collections.abc import Iterator, Mapping, Sequence
-from functools import partial
 from itertools import islice
 from typing import Any, NamedTuple
 
 from oms.events import Occasion
-from posttrade.exposure.report import WINDOW, Level, Portfolio, Position, Scenarios, portfolios
-from posttrade.exposure.returns import Action, Close, Returns, daily_returns
+from posttrade.exposure.report import (
+    STRESS_BPS,
+    WINDOW,
+    Level,
+    Portfolio,
+    Position,
+    Scenarios,
+    portfolios,
+)
+from posttrade.exposure.returns import Action, Close, Returns, daily_returns, with_imported
 from posttrade.reports.selection import Store, Where
 
 
@@ -25,7 +32,9 @@ class _Day(NamedTuple):
 
 class _Records:
     """The closes up to a trading date, and the selected positions at each of them. `sectors` has
-    the symbols of each sector."""
+    the symbols of each sector. `prices` has imported closes by symbol, one for each of
+    `price_dates`, or 0. Those of these dates that precede the store's first close are scenarios,
+    too: close number n is scenario `earlier` + n."""
 
     def __init__(
         self,
@@ -36,6 +45,8 @@ class _Records:
         firm: str = "",
         account: str = "",
         sector: str = "",
+        price_dates: Sequence[int] = (),
+        prices: Mapping[str, Sequence[float]] | None = None,
     ) -> None:
         self._store, self._firm, self._account, self._sector = store, firm, account, sector
         self._sectors = {each: name for name, all_ in (sectors or {}).items() for each in all_}
@@ -52,10 +63,24 @@ class _Records:
         sql = "SELECT account, event_seq, firm FROM account_history ORDER BY event_seq DESC"
         for name, event_seq, its_firm in store.rows(sql):
             self._firms[name].append((event_seq, its_firm))
-        ends = [each.event_seq for each in self.days]
-        self.scenarios = Scenarios(len(self.days), partial(self._returns, ends))
+        self._ends = [each.event_seq for each in self.days]
+        self._price_dates, self._prices = price_dates, prices or {}
+        own = [each.trading_date for each in self.days]
+        before = sorted({each for each in price_dates if own and each < own[0]})
+        self._dates = [*before, *own][-2 * WINDOW - 1 :]
+        self.earlier = len(self._dates) - len(own)
+        self.scenarios = Scenarios(len(self._dates), self._returns)
+        self.imported: dict[str, int] = {}
+        """By symbol, once its returns are read: how many of the last 250 are imported."""
 
-    def _returns(self, ends: Sequence[int], symbol: str) -> Returns:
+    def _returns(self, symbol: str) -> Returns:
+        own = [*[None] * self.earlier, *self._own_returns(self._ends, symbol)]
+        given = zip(self._price_dates, self._prices.get(symbol, ()), strict=False)
+        returns = with_imported(own, self._dates, {day: price for day, price in given if price > 0})
+        self.imported[symbol] = own[-WINDOW:].count(None) - returns[-WINDOW:].count(None)
+        return returns
+
+    def _own_returns(self, ends: Sequence[int], symbol: str) -> Returns:
         price = "CASE WHEN trade_count > 0 THEN close_price ELSE 0 END"
         sql = f"SELECT event_seq, {price} FROM instrument_days WHERE symbol = ? AND"
         first, last = self.days[0].day, self.days[-1].day
@@ -105,12 +130,16 @@ class _Records:
     def head(self) -> dict[str, Any]:
         """`date` is 0 before the first close."""
         last = self.days[-1] if self.days else _Day(0, 0, 0, 0)
-        known = min(max(len(self.days) - 1, 0), WINDOW)
+        known = min(max(len(self._dates) - 1, 0), WINDOW)
         return {"date": last.trading_date, "is_counted": last.accounts > 0, "history_days": known}
 
 
 def risk(
-    store: Store, levels: Sequence[str], limit: int = 0, **selected: Any
+    store: Store,
+    levels: Sequence[str],
+    limit: int = 0,
+    stress_bps: int = STRESS_BPS,
+    **selected: Any,
 ) -> Iterator[dict[str, Any]]:
     """First the `date`, and the `totals` of the portfolios of each level. Then those portfolios,
     up to `limit` of each level, with the largest gross exposure first."""
@@ -138,6 +167,10 @@ def risk(
                 "backtest_days": found.backtest.days,
                 "exceedances": found.backtest.exceedances,
                 "zone": found.backtest.zone,
+                **records.scenarios.estimate_of(each.values, found, stress_bps)._asdict(),
+                "imported_days": max(
+                    (records.imported[s] for s, v in each.values.items() if v), default=0
+                ),
             }
 
 
@@ -146,12 +179,12 @@ def risk_backtest(store: Store, **selected: Any) -> Iterator[dict[str, Any]]:
     of the selected positions as they were held, and their loss on this day."""
     records = _Records(store, **selected)
     yield records.head()
-    for day in range(WINDOW + 1, len(records.days)):
-        held = Portfolio()
+    for day in range(max(WINDOW + 1 - records.earlier, 1), len(records.days)):
+        held, scenario = Portfolio(), records.earlier + day
         for position in records.positions(day - 1):
             held.add(position)
-        var = records.scenarios.var_on(held.values, day - 1)
+        var = records.scenarios.var_on(held.values, scenario - 1)
         if var is not None and held.values:
-            (loss,) = records.scenarios.losses(held.values, day, day + 1)
+            (loss,) = records.scenarios.losses(held.values, scenario, scenario + 1)
             figures = {"gross": held.long + held.short, "var": var, "loss": loss}
             yield {"date": records.days[day].trading_date, **figures, "is_exceeded": loss > var}

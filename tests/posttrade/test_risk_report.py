@@ -15,12 +15,14 @@ from exchange.cli import cli
 from exchange.commands import value_at_risk
 from exchange.commands.options import ExitWith
 from exchange.config import file as configuration
+from exchange.config.keys import ConfigError
+from exchange.records.price_files import read_prices
 from exchange.records.store_location import store_location
 from oms.accounts.entitlements import ActionKind
 from oms.commands import CommandKind
 from oms.queries.accounts import instruments_page
 from posttrade.exposure.report import Backtest, Scenarios
-from posttrade.exposure.returns import Action, Close, daily_returns
+from posttrade.exposure.returns import Action, Close, daily_returns, with_imported
 
 
 def scenarios(**returns):
@@ -46,6 +48,18 @@ def test_249_returns_give_no_var_and_name_the_instrument():
     assert found.risk_of({"OLD": 100, "NEW": 0}) == (1, 1, 250, [], Backtest(50, 0))
     assert found.var_on({"OLD": 100}, 249) is None
     assert found.var_on({"OLD": 100}, 250) == 1
+
+
+def test_a_new_listing_adds_its_stress_loss_to_the_var_of_the_rest():
+    found = scenarios(OLD=[-0.01] * 300, NEW=[0.02] * 9, WILD=[0.4, -0.1], GONE=[2.5])
+
+    def estimate(**values):
+        return found.estimate_of(values, found.risk_of(values), 1_500)
+
+    assert estimate(OLD=10_000, NEW=0) == (100, None, "var")
+    assert estimate(OLD=10_000, NEW=-2_000) == (400, 300, "var+stress")
+    assert estimate(NEW=2_000, WILD=-1_000) == (700, 700, "stress")
+    assert (estimate(GONE=100).estimate, estimate(GONE=-100).estimate) == (100, 250)
 
 
 @pytest.mark.parametrize(
@@ -187,6 +201,7 @@ def test_a_short_history_gives_the_exposure_and_says_why_there_is_no_var(run):
     assert all(row["gross"] for row in rows)
     assert run(*early)[1] == (
         "no VaR: it needs the returns of 250 trading days, and the store has 249\n"
+        "the estimate counts these positions with a stress loss; --prices imports a history\n"
     )
     assert run(*early, "--backtest")[0].startswith("no backtest: it needs positions whose")
     with pytest.raises(ExitWith, match="no close up to 2030-01-01"):
@@ -207,3 +222,105 @@ def test_a_cut_table_says_so_and_stopped_nodes_only_cost_the_sectors(run, monkey
     assert [line.split()[0] for line in table.splitlines()[3:]] == ["account", "firm"]
     assert "sectors are left out" in notes
     assert "these are the 1 largest of 2 accounts; --all lists all" in notes
+
+
+def test_the_first_day_has_a_stress_loss(year, run):
+    _, _, prices, shares = year
+    first = "--date", str(FIRST), "--account", "ACC1", "--by", "account"
+    gross = np.abs(shares[0] * prices[0] * (2, 1)).sum()  # before the split
+    for words, move in (((), 0.15), (("--stress-bps", "3000"), 0.3)):
+        (row,) = json.loads(run(*first, *words, "--json")[0])["portfolios"]
+        assert (row["var"], row["basis"]) == (None, "stress")
+        assert row["estimate"] == row["stress_loss"] == pytest.approx(gross * move, abs=1)
+    assert run(*first)[0].splitlines()[-1].endswith("stress")
+
+
+def test_imported_prices_give_a_var_and_a_backtest_in_the_first_year(year, run, tmp_path):
+    """The files end on the day before the exchange starts, and have prices of another scale."""
+    _, _, prices, shares = year
+    days = [FIRST - timedelta(n) for n in range(700, 0, -1) if (FIRST - timedelta(n)).weekday() < 5]
+    closes = np.round(
+        np.cumprod(1 + np.random.default_rng(3).normal(0, 0.01, (len(days), 2)), 0) * 900, 2
+    )
+    with (tmp_path / "AAPL.csv").open("w") as yahoo, (tmp_path / "Data_1.txt").open("w") as nasdaq:
+        print("Date,Open,High,Low,Close,Adj Close,Volume", file=yahoo)
+        print("Date,Close/Last,Volume,Open,High,Low", file=nasdaq)
+        for day, (price, _) in zip(days, closes, strict=True):
+            print(f"{day},1,1,1,7.000000,{price:.6f},100", file=yahoo)
+        for day, (_, price) in zip(days[::-1], closes[::-1], strict=True):
+            print(f"{day:%m/%d/%Y},${price:.2f},100,$1,$1,$1", file=nasdaq)
+    last = 60
+    own = prices[1 : last + 1] / prices[:last] - 1
+    returns = np.vstack([closes[1:] / closes[:-1] - 1, [[0, 0]], own])
+    values = shares * prices * (2, 1)
+    words = "--date", str(FIRST + timedelta(last)), "--account", "ACC1", "--prices", str(tmp_path)
+
+    out, notes = run(*words, "--by", "account", "--json")
+    (row,) = json.loads(out)["portfolios"]
+    expected = var_of(-returns[-250:, 0] * values[last, 0]) + 0.15 * abs(values[last, 1])
+    assert (row["basis"], row["estimate"]) == ("var+stress", pytest.approx(expected, abs=2))
+    assert "no file has MSFT" in notes
+
+    words += "--prices", f"MSFT={tmp_path / 'Data_1.txt'}"
+    (row,) = json.loads(run(*words, "--by", "account", "--json")[0])["portfolios"]
+    losses = -returns[-500:] @ values[last]
+    exceeded = sum(losses[day] > var_of(losses[day - 250 : day]) for day in range(250, 500))
+    assert row["var"] == row["estimate"] == pytest.approx(var_of(losses[250:]), abs=1)
+    assert (row["imported_days"], row["backtest_days"], row["exceedances"]) == (190, 250, exceeded)
+    tested = json.loads(run(*words, "--backtest", "--json")[0])["days"]
+    assert len(tested) == last
+    for day, row in enumerate(tested, 1):
+        var = var_of(-returns[: len(returns) - last + day - 1][-250:] @ values[day - 1])
+        assert (row["var"], row["loss"]) == pytest.approx(
+            (var, -own[day - 1] @ values[day - 1]), abs=1
+        )
+
+
+def test_imported_prices_that_end_long_before_the_first_trade_give_no_history():
+    own, prices = [None] * 9 + [0.1], {0: 10.0, 1: 11.0, 2: 11.0}
+    assert with_imported(own, range(10), prices)[7:] == [0, None, 0.1]
+
+
+def prices_in(tmp_path, text, name="aapl_us_d.csv"):
+    (tmp_path / name).write_text(text)
+    warnings = []
+    return read_prices([str(tmp_path / name)], (), warnings.append), warnings
+
+
+@pytest.mark.parametrize(
+    "text",
+    [
+        "Date,Open,High,Low,Close,Volume\n2030-01-02,1,1,1,1187.5,5\n2030-01-14,1,1,1,1190,5\n",
+        "Date,Close,Adj Close\n2030-01-02,9,1187.5\n2030-01-03,null,null\n2030-01-14,9,1190\n",
+        '"Date","Price","Open","Vol.","Change %"\n'
+        '"01/14/2030","1,190.00","1","5M","1%"\n"01/02/2030","1,187.50","1","5M","1%"\n',
+        "Date;Close\n02/01/2030;1.187,50\n14/01/2030;1.190,00\n",
+        "date,close,adjusted_close\n2030-01-02,9,1187.5\n2030-01-14,9,1190\n",
+        "Date,Close\n1/2/2030 16:00:00,1187.5\n1/14/2030 16:00:00,1190\n",
+        "Date,Ticker,Close\n2030-01-02 00:00:00-05:00,aapl,1187.5\n"
+        "2030-01-14 00:00:00-05:00,aapl,1190\n",
+    ],
+)
+def test_downloads_are_read_as_they_are(tmp_path, text):
+    assert prices_in(tmp_path, text) == ({"AAPL": {2030_01_02: 1187.5, 2030_01_14: 1190}}, [])
+
+
+@pytest.mark.parametrize(
+    ("lines", "cause"),
+    [
+        ("Date,Close\n01/02/2030,5\n", "may be 2030-01-02 or 2030-02-01"),
+        ("Date,Close\n2030-01-02,5\n2030-01-02,6\n", "two prices on 2030-01-02"),
+        ("Date,Close\n2030-01-02,0\n", "is 0"),
+        ("Date,Close\n2030-01-02,-3\n", "a price"),
+        ("Date,Close\nsoon,5\n", "no date"),
+        ("Date,Open\n2030-01-02,5\n", "--column close=HEADING"),
+    ],
+)
+def test_a_doubtful_file_of_prices_is_refused(tmp_path, lines, cause):
+    with pytest.raises(ConfigError, match=cause):
+        prices_in(tmp_path, lines)
+
+
+def test_a_split_in_a_file_gets_a_warning(tmp_path):
+    _, (warning,) = prices_in(tmp_path, "Date,Close\n2030-01-02,500\n2030-01-03,126\n")
+    assert "AAPL moves from 500 to 126 on 2030-01-03" in warning

@@ -255,11 +255,12 @@ function Portfolios({ by, query }) {
     each.var === null
       ? html`<span class="muted" title=${`Too few returns: ${each.without_history.slice(0, 10).join(", ")}`}>${each.history_days} of ${VAR_DAYS} days</span>`
       : html`<strong>${moneyText(each.var)}</strong>`,
+    (each.stress_loss ?? null) === null ? "–" : html`<strong>${moneyText(each.estimate)}</strong> <span class="muted">${each.basis === "stress" ? "stress" : "VaR + stress"}</span>`,
     each.backtest_days ? `${each.exceedances} in ${countedText(each.backtest_days, "day")}` : "–",
     each.zone ? html`<span class=${`state ${ZONES[/** @type {keyof typeof ZONES} */ (each.zone)]}`}>${each.zone}</span>` : "–",
   ];
-  const more = `At the close of ${dateText(date)}, the largest first.${days < VAR_DAYS ? ` A VaR needs the returns of ${VAR_DAYS} trading days.` : ""}`;
+  const more = `At the close of ${dateText(date)}, the largest first.${days < VAR_DAYS ? ` A VaR needs the returns of ${VAR_DAYS} trading days. The estimate counts newer instruments with a stress loss.` : ""}`;
   return html`<${List} title=${`Risk by ${by}`} answer=${answer} rows=${portfolios} noun=${by} verb="risk --all" cells=${cells} more=${more}
     empty=${date ? `No position at the close of ${dateText(date)}.` : "No trading day has ended yet."}
-    heads=${[`${by[0].toUpperCase()}${by.slice(1)}`, "~Equity#", "~Long#", "~Short#", "~Net#", "Gross#", "VaR 99 %, 1 day#", "~Exceeded#", "~Zone"]} />`;
+    heads=${[`${by[0].toUpperCase()}${by.slice(1)}`, "~Equity#", "~Long#", "~Short#", "~Net#", "Gross#", "VaR 99 %, 1 day#", "Estimate#", "~Exceeded#", "~Zone"]} />`;
 }
