@@ -168,7 +168,8 @@ class Replica:
 
     def audit(self) -> list[tuple[Any, ...]]:
         """The actions of operators and those that the service keeps, oldest first."""
-        own = ((*each[:-1], self.service.record_now(each.record)) for each in self.actions)
+        now = self.service.record_now
+        own = ((*each[:-1], now(each.record, each.time_ns)) for each in self.actions)
         return list(merge(own, self.service.other_actions(), key=itemgetter(0)))
 
     def apply(

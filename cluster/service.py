@@ -239,7 +239,7 @@ class Service(ABC):
         Advance each number that clients see in proportion to `clock_ms` (cluster/gaps.py)."""
         return []
 
-    def record_now(self, record: tuple[Any, ...]) -> tuple[Any, ...]:
+    def record_now(self, record: tuple[Any, ...], time_ns: int) -> tuple[Any, ...]:
         """Return the `record` of an Operated as later log entries have left the action."""
         return record
 

@@ -8,6 +8,7 @@ import click
 
 from cluster import admin
 from cluster.access import Role
+from exchange.commands.clearing_reader import refusal_by_the_ledger
 from exchange.commands.nodes import act, act_or_fail, ask, on_nodes
 from exchange.commands.options import Failed, acting_verb, cli, config_verb, yes_option
 from exchange.commands.payments import ask_about
@@ -15,7 +16,7 @@ from exchange.config.file import Config
 from exchange.output import Table, listed, report, say, time_text
 from oms.commands import ApproveChange, CommandKind, SetApprovals
 from oms.operators.declaration import WARNING
-from oms.operators.outcomes import result_of
+from oms.operators.outcomes import Outcome, result_of
 
 _NUMBER = click.IntRange(1, 2**63 - 1)
 
@@ -104,7 +105,9 @@ def _add_answer(name: str, is_approved: bool, help_text: str) -> None:
                 question, otherwise = f"Approve change {number}?", f"change {number} still waits"
                 ask_about(_warnings_about(config, number), question, otherwise + others, yes=yes)
             command = ApproveChange(CommandKind.APPROVE_CHANGE, number, is_approved)
-            result = result_of(act(config, command))
+            result = result_of(events := act(config, command))
+            if refusal := refusal_by_the_ledger(config, events):
+                result = result._replace(outcome=Outcome.REFUSED, problem=refusal)
             if result.problem:
                 problem = result.problem
                 if result.change and f"change {number}" not in problem:

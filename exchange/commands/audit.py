@@ -41,9 +41,9 @@ def list_actions(config: Config, last: int | None, wants_all: bool, **options: A
     """Show the commands of operators, oldest first.
 
     Each has the time, the person who gave it, the certificate with which it came, the --reason, and
-    its outcome: carried out, refused or proposed. An approval names who proposed the change and who
-    approved it. With tls.roles the nodes have checked that the person is the certificate's owner,
-    or a user of the operations page.
+    its outcome: carried out, refused or proposed. A loan is under way until the ledger has judged
+    it. An approval names who proposed the change and who approved it. With tls.roles the nodes have
+    checked that the person is the certificate's owner, or a user of the operations page.
 
     The nodes remember the latest 1,000 commands. Earlier ones come from the archive and from the
     events that the nodes keep.

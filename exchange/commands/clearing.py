@@ -59,6 +59,7 @@ def status(config: Config) -> None:
         "cycle": f"T+{cycles['']}{others}",
         "next settlement": _date(facts["next_date"]) or "nothing is due",
         "open fails": f"{facts['fails']:,}",
+        "debts without cover": format_exactly(facts.get("debts", 0)),
         "penalties to collect": format_exactly(facts["penalties"]),
     }
     if netting["saved"] is not None:
@@ -80,6 +81,9 @@ def status(config: Config) -> None:
         f"WARNING: the ledger has refused event {each['event_seq']}: {each['refusal']}"
         for each in facts["refused"]
     ]
+    if facts.get("debtors"):
+        debtors = counted(facts["debtors"], "account", "has", "have")
+        parts.append(f"WARNING: {debtors} a debt without cover: see `exchange clearing debts`")
     zone = config.trading_day.time_zone
     parts += [Missed(**gap).sentence("the ledger is", zone) for gap in facts.get("gaps", ())]
     if facts["differences"]:
@@ -174,7 +178,9 @@ def _cells(rows: Iterable[dict[str, Any]], columns: Sequence[Any]) -> Iterator[l
         elif "kind" in row:
             cells |= {"book": row["kind"], "symbol": row["asset"] or row["symbol"]}
             cells["serial"] = row["serial"] or None
-        yield [_date(cells[name]) if kind.name == "DAY" else cells[name] for name, kind in columns]
+        yield [
+            _date(cells[name]) if kind.name == "DAY" else cells.get(name) for name, kind in columns
+        ]
 
 
 @config_verb(clearing, "obligations", "exchange clearing obligations --account ACC1")
@@ -204,13 +210,27 @@ def fails(config: Config, account: str, symbol: str, **options: Any) -> None:
     """List the deliveries that are late, the oldest first.
 
     An account must deliver a quantity below 0, and waits for one above. `lacking` are the shares
-    that it does not have, or cannot pay for.
+    that it does not have, or cannot pay for. `under_way` are those of them that it has bought or
+    sold since, in trades that are not yet due.
     """
     columns = (
         "symbol account quantity:count lacking:count price:money since:day age:count "
-        "close_out_date:day"
+        "close_out_date:day under_way:count"
     )
     _list(config, "fails", columns, options, account=account, symbol=symbol)
+
+
+@config_verb(clearing, "debts", "exchange clearing debts")
+@_account_option
+@_list_options
+def debts(config: Config, account: str, **options: Any) -> None:
+    """List the accounts that owe more than they can pay, the oldest first.
+
+    `amount` is the deposit that ends the debt. `exchange clearing balances ACCOUNT` shows what it
+    is owed for.
+    """
+    columns = "account amount:money since:day close_out_date:day"
+    _list(config, "debts", columns, options, account=account)
 
 
 @config_verb(clearing, "balances", "exchange clearing balances ACC1")

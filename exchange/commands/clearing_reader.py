@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 import contextlib
-from collections.abc import Iterator, Mapping
+from collections.abc import Iterable, Iterator, Mapping
 from dataclasses import asdict
 from typing import TYPE_CHECKING, Any, Final
 
@@ -17,6 +17,7 @@ from exchange.config.settings import client_tls, node_addresses
 from exchange.exchange_ids import configured_exchange
 from exchange.output import counted, warn
 from exchange.records.store_reader import StoreReader
+from oms.events import Event, EventKind, SharesLent
 from oms.settlement_dates import date_text
 from posttrade.consumer import Unavailable
 
@@ -139,9 +140,26 @@ class LedgerReader:
     def outcome(self, event_seq: int = 0) -> dict[str, Any]:
         """The `refusal` and the `run` of the input with this number, or of the last one. Raises
         Failed if the ledger does not get there."""
+        self.finish(event_seq)
+        return dict(self.one("clearing_outcome", event_seq=event_seq))
+
+    def finish(self, event_seq: int = 0) -> None:
+        """`catch_up` after a command. Raises Failed if the ledger does not get there."""
         if not self.catch_up(event_seq):
             raise Failed(
                 "the command is in the log, and the ledger has not finished it yet. Do not repeat "
                 "it: `exchange clearing status` will show the result"
             )
-        return dict(self.one("clearing_outcome", event_seq=event_seq))
+
+
+def refusal_by_the_ledger(config: Config, events: Iterable[Event]) -> str:
+    """Why the ledger has refused the command of these events, which the nodes have taken, or "".
+    Only a loan can be. Raises Failed if the ledger does not get there."""
+    lent = next((SharesLent(*each) for each in events if each[0] == EventKind.SHARES_LENT), None)
+    if lent is None or not config.has_store:
+        return ""
+    reader = LedgerReader(config)
+    reader.finish()
+    return str(
+        reader.one("clearing_loan", fields=dict(zip(lent._fields[2:], lent[2:], strict=True)))
+    )

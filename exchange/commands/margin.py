@@ -147,7 +147,7 @@ def calls(config: Config) -> None:
     """List the accounts that have a call, the oldest call first.
 
     Such an account can only reduce its positions. `due` is the deposit that ends its call. The
-    reason `debt` means that no position is left to close.
+    reason `debt` means a debt from settlement, or that no position is left to close.
     """
     facts = ask_all(config, "calls")
     if not facts["is_counted"]:

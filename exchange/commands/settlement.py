@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 from collections.abc import Callable, Mapping, Sequence
+from dataclasses import asdict, astuple
 from typing import TYPE_CHECKING, Any, Final
 
 import click
@@ -11,7 +12,7 @@ from cluster import system
 from cluster.errors import ClientRefused
 from exchange.commands import options
 from exchange.commands.clearing import clearing
-from exchange.commands.clearing_reader import LedgerReader
+from exchange.commands.clearing_reader import LedgerReader, refusal_by_the_ledger
 from exchange.commands.nodes import act_in_parts, act_or_fail, ask, end_if_waiting
 from exchange.commands.options import ExitWith, Failed, Function, acting_verb
 from exchange.config.clearing import DATE
@@ -27,7 +28,7 @@ from oms.settlement_dates import date_text
 from oms.trading.payments import note_problem
 
 if TYPE_CHECKING:
-    from posttrade.clearing.inputs import Input
+    from posttrade.clearing.inputs import CloseOut, Input
 
 _SHARES: Final = click.IntRange(1, 10**12)
 _ACCOUNTS_TOGETHER: Final = 200
@@ -190,35 +191,63 @@ def accept_gap(config: Config, yes: bool) -> None:
     report({"gap": gap, "released": [each._asdict() for each in released]}, done)
 
 
+def _close_out_options(function: Function) -> Function:
+    about = "Accept a price below half or above twice the mark, and shares that are under way."
+    for option in (
+        _reference_option,
+        click.option("--force", is_flag=True, help=about),
+        click.option("--price", required=True, callback=_read_price, help="The price of a share."),
+        click.argument("quantity", type=_SHARES),
+        click.argument("symbol"),
+        click.argument("account"),
+    ):
+        function = option(function)
+    return function
+
+
+def _read_price(_: click.Context, __: click.Parameter, said: str) -> int:
+    if not (price := parse_price(said)):
+        allowed = f"a price above 0 and up to {format_price(HIGHEST_PRICE)}, such as 100.25"
+        raise click.BadParameter(f"{said!r} is not {allowed}")
+    return price
+
+
+def _close_out(config: Config, given: CloseOut, kind: int, force: bool, reference: str) -> None:
+    _ask_ledger_first(config, given, force)
+    act_or_fail(config, (kind, *astuple(given), reference))
+    done, does = ("bought in", "pays") if kind == CommandKind.BUY_IN else ("sold out", "gets")
+    amount, shares = given.quantity * given.price, f"{given.quantity:,} {given.symbol}"
+    report(
+        asdict(given) | {"amount": amount},
+        f"{done} {shares} at {format_price(given.price)} for {given.account}, which {does} "
+        f"{format_exactly(amount)}",
+    )
+
+
 @acting_verb(clearing, "buy-in", "exchange clearing buy-in ACC1 AAPL 40 --price 100.25")
-@click.argument("account")
-@click.argument("symbol")
-@click.argument("quantity", type=_SHARES)
-@click.option("--price", "said", required=True, help="The price paid for a share.")
-@click.option("--force", is_flag=True, help="Accept a price below half or above twice the mark.")
-@_reference_option
-def buy_in(
-    config: Config, account: str, symbol: str, quantity: int, said: str, force: bool, reference: str
-) -> None:
+@_close_out_options
+def buy_in(config: Config, force: bool, reference: str, **terms: Any) -> None:
     """Book shares that were bought for an account that fails.
 
     The account gets the shares and pays the price, and the ledger delivers them at once.
-    `exchange clearing fails` shows how many it lacks.
+    `exchange clearing fails` shows how many it lacks, and how many it has bought itself.
     """
     from posttrade.clearing import inputs
 
-    if not (price := parse_price(said)):
-        allowed = f"a price above 0 and up to {format_price(HIGHEST_PRICE)}, such as 100.25"
-        raise click.BadParameter(f"{said!r} is not {allowed}", param_hint="--price")
-    bought = account, symbol, quantity, price
-    _ask_ledger_first(config, inputs.BuyIn(*bought), force)
-    act_or_fail(config, commands.BuyIn(CommandKind.BUY_IN, *bought, reference))
-    facts = dict(zip(("account", "symbol", "quantity", "price"), bought, strict=True))
-    report(
-        facts | {"amount": quantity * price},
-        f"bought in {quantity:,} {symbol} at {format_price(price)} for {account}, which pays "
-        f"{format_exactly(quantity * price)}",
-    )
+    _close_out(config, inputs.BuyIn(**terms), CommandKind.BUY_IN, force, reference)
+
+
+@acting_verb(clearing, "sell-out", "exchange clearing sell-out ACC1 AAPL 40 --price 99.75")
+@_close_out_options
+def sell_out(config: Config, force: bool, reference: str, **terms: Any) -> None:
+    """Book the sale of shares for a buyer that does not pay.
+
+    Its sellers deliver the shares at once and get the proceeds. The account bears the loss.
+    `exchange clearing fails` shows how many it cannot pay for, and how many it has sold itself.
+    """
+    from posttrade.clearing import inputs
+
+    _close_out(config, inputs.SellOut(**terms), CommandKind.SELL_OUT, force, reference)
 
 
 @acting_verb(clearing, "lend", "exchange clearing lend ACC2 ACC1 AAPL 40")
@@ -245,11 +274,11 @@ def lend(
 
     loan = lender, borrower, symbol, quantity
     reader = _ask_ledger_first(config, inputs.Lend(*loan), force)
-    act_or_fail(config, commands.LendShares(CommandKind.LEND_SHARES, *loan, reference))
+    events = act_or_fail(config, commands.LendShares(CommandKind.LEND_SHARES, *loan, reference))
     line = f"{lender} has lent {quantity:,} {symbol} to {borrower}"
     if reader is None:
         line = f"the loan is in the log: the ledger books it if {lender} has the shares"
-    elif refusal := reader.outcome()["refusal"]:
+    elif refusal := refusal_by_the_ledger(config, events):
         raise Failed(refusal)
     report(dict(zip(("lender", "borrower", "symbol", "quantity"), loan, strict=True)), line)
 

@@ -126,7 +126,8 @@ class ClearingSection:
     automatic: bool = True
     """Whether an exchange with a store settles each date by itself."""
     restrict_fails: bool = True
-    """Whether an account that does not close out a fail needs a locate for further short sales."""
+    """Whether an account that does not close out a fail needs a locate for further short sales,
+    and whether a debt from settlement restricts its debtor."""
     cycle: Annotated[int, CYCLE] = DEFAULT_CYCLE
     """Settlement days from a trade to its settlement."""
     cycles: Annotated[BySymbol, _by_symbol(CYCLE)] = ()

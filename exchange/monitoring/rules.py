@@ -368,6 +368,11 @@ ALERTS: Final = (
         "max by (exchange) (exchange_node_open_calls) > 0",
     ),
     Alert(
+        "ExchangeDebtsNotCovered", TICKET, "5m", "a-debt-is-not-covered",
+        "{{ $value }} accounts owe money from settlement that they cannot pay.",
+        "exchange_posttrade_debtors > 0",
+    ),
+    Alert(
         "ExchangeChildWithoutAnswer", PAGE, "10s", "a-child-has-no-answer",
         "{{ $value }} child orders at other venues wait for an operator.",
         f"max by (exchange) (exchange_node_overdue_children {_ON_LEADER}) > 0",

@@ -22,6 +22,7 @@ KINDS = STARTING_KINDS | {
     EventKind.OPENING_HELD,
     EventKind.BUST_REFUSED,
     EventKind.TRADE_BUSTED,
+    EventKind.SHARES_LENT,
 }
 """The events that decide the outcome of a command."""
 _LOST = "a restore has lost this command"

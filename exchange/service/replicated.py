@@ -35,7 +35,7 @@ from oms.handlers.fair_access import next_release_ns
 from oms.handlers.market import clock_is_due
 from oms.operators import routing
 from oms.operators.outcomes import Outcome
-from oms.operators.records import Record, begin_record
+from oms.operators.records import Record, begin_record, end_record
 from oms.queries.margin import call_metrics
 from oms.queries.table import OPERATOR_QUERIES, QUERIES
 from oms.state.exchange_state import ExchangeState
@@ -152,14 +152,15 @@ class ExchangeService(Service):
         events += self.apply((command,), now_ns, first_event_seq + 1)
         granted = [RoleGranted(*each)[2:] for each in events if each[0] == EventKind.ROLE_GRANTED]
         nodes = [each[2:] for each in events if each[0] == EventKind.NODES_CHANGE_STARTED]
-        return Operated(events, granted, tuple(record.with_result(events)), nodes)
+        return Operated(events, granted, tuple(end_record(state, record, events)), nodes)
 
     def renumber(self, clock_ms: int, gap: tuple[int, int], *, is_rescue: bool) -> list[Event]:
         return renumber(self.state, clock_ms, gap, is_rescue=is_rescue)
 
-    def record_now(self, record: tuple[Any, ...]) -> tuple[Any, ...]:
+    def record_now(self, record: tuple[Any, ...], time_ns: int) -> tuple[Any, ...]:
         kept = Record(*record)
-        return tuple(kept.up_to_date(self.state.tasks)) if kept.task else record
+        now = kept.up_to_date(self.state, time_ns)
+        return record if now is kept else tuple(now)
 
     def other_actions(self) -> Iterator[tuple[Any, ...]]:
         record = tuple(Record(outcome=str(Outcome.CARRIED_OUT)))

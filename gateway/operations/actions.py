@@ -229,9 +229,13 @@ class Actions:
         """POST /v1/changes/{number}."""
         number = change_number(call)
         command = ApproveChange(CommandKind.APPROVE_CHANGE, number, call.body.isApproved)
-        return await self.give(
-            call, command, lambda events: f"change {number} is {result_of(events).outcome}"
-        )
+
+        def done(events: list[Event]) -> str:
+            if any(each[0] == EventKind.SHARES_LENT for each in events):
+                return f"change {number} is under way: the audit trail shows if the ledger books it"
+            return f"change {number} is {result_of(events).outcome}"
+
+        return await self.give(call, command, done)
 
     async def deposit(self, call: Call) -> Outcome:
         """POST /v1/deposits."""

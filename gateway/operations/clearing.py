@@ -15,7 +15,7 @@ from gateway.operations.actions import Actions, Outcome, Reason
 from gateway.operations.lookup import ROWS, Lookup, Name
 from gateway.records.log_search import Readers
 from gateway.records.store_search import AskStore
-from oms.commands import BuyIn, CommandKind, Settle
+from oms.commands import CommandKind, Settle
 from oms.events import Event, EventKind
 from oms.price import money_text, parse_price
 
@@ -81,6 +81,7 @@ class Clearing:
             ("", self._status, "Show the state of clearing", None),
             ("/obligations", self._obligations, "List obligations", ListQuery),
             ("/fails", self._fails, "List fails", ListQuery),
+            ("/debts", self._debts, "List the debts that are not covered", None),
             ("/differences", self._differences, "List the differences from the accounts", None),
             ("/breaks", self._breaks, "List breaks with custodians", BreaksQuery),
             ("/risk", self._risk, "Show exposure and value at risk", RiskQuery),
@@ -88,6 +89,7 @@ class Clearing:
         actions: list[tuple[str, Any, str, Any]] = [
             ("/settlements", self._settle, "Start a settlement run", Settlement),
             ("/buy-ins", self._buy_in, "Book a buy-in", Purchase),
+            ("/sell-outs", self._sell_out, "Book a sell-out", Purchase),
         ]
         return [
             *(
@@ -123,6 +125,9 @@ class Clearing:
 
     async def _fails(self, call: Call) -> dict[str, Any]:
         return await self._list("fails", "clearing_fails", **_values(call))
+
+    async def _debts(self, _: Call) -> dict[str, Any]:
+        return await self._list("debts", "clearing_debts")
 
     async def _differences(self, _: Call) -> dict[str, Any]:
         return await self._list("differences", "clearing_differences")
@@ -165,6 +170,12 @@ class Clearing:
         return outcome
 
     async def _buy_in(self, call: Call) -> Outcome:
+        return await self._close_out(call, CommandKind.BUY_IN, "BuyIn", "bought in")
+
+    async def _sell_out(self, call: Call) -> Outcome:
+        return await self._close_out(call, CommandKind.SELL_OUT, "SellOut", "sold out")
+
+    async def _close_out(self, call: Call, kind: int, input_name: str, verb: str) -> Outcome:
         asked: Purchase = call.body
         if not (price := parse_price(asked.price)):
             raise ApiError(Code.INVALID_FIELD, f"price {asked.price} is no price such as 10.25")
@@ -173,18 +184,18 @@ class Clearing:
         if not await self._catch_up():
             detail = "the ledger is behind the exchange, so the fail may have ended: try again"
             raise ApiError(Code.EXCHANGE_AWAY, detail)
-        (objection,) = await self._ask("clearing_objection", name="BuyIn", fields=values)
+        (objection,) = await self._ask("clearing_objection", name=input_name, fields=values)
         if objection:
             raise ApiError(Code.COMMAND_REFUSED, objection)
 
         def done(events: list[Event]) -> str:
-            if not any(each[0] == EventKind.SHARES_BOUGHT_IN for each in events):
-                return "this buy-in was booked before, so nothing has changed"
+            if not any(each[0] == EventKind.ACCOUNT_BOOKED for each in events):
+                return "this was booked before, so nothing has changed"
             what = f"{asked.quantity:,} {asked.symbol} at {money_text(price)}"
-            return f"bought in {what} for {asked.account}"
+            return f"{verb} {what} for {asked.account}"
 
         terms = asked.account, asked.symbol, asked.quantity, price, asked.reference
-        outcome = await self._actions.give(call, BuyIn(CommandKind.BUY_IN, *terms), done)
+        outcome = await self._actions.give(call, (kind, *terms), done)
         await self._catch_up()
         return outcome
 

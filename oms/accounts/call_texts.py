@@ -20,6 +20,11 @@ def call_text(called: AccountCalled) -> str:
         )
     elif called.reason == CallReason.SHARES:
         text = "A cash account must have the shares that it sells. Buy or deliver those it owes."
+    elif called.reason == CallReason.DEBT:
+        text = (
+            "The account has not paid what it owes from settlement. "
+            f"Deposit {amount} by the opening of the next settlement day."
+        )
     elif called.amount:
         text = f"A cash account cannot borrow. Deposit {amount} or sell shares."
     else:
@@ -29,4 +34,6 @@ def call_text(called: AccountCalled) -> str:
         return text
     deadline = datetime.fromtimestamp(called.deadline_ns // 10**9, UTC)
     sooner = ", or below half of the margin," if called.reason == CallReason.MARGIN else ""
+    if called.reason == CallReason.DEBT:
+        return f"{text} After that day has begun, the exchange sells positions."
     return f"{text} From {deadline:%Y-%m-%d %H:%M:%S} UTC{sooner} the exchange closes positions."

@@ -15,6 +15,7 @@ class CallReason(IntEnum):
     MARGIN = 1  # the equity of a margin account is below its maintenance margin
     CASH = 2  # a cash account has less cash than 0, or than its open purchases hold
     SHARES = 3  # a cash account has fewer shares than 0, or than its open sales hold
+    DEBT = 4  # the ledger of clearing has stated a debt that is not covered
 
 
 class Call(NamedTuple):

@@ -79,6 +79,18 @@ class BuyIn(NamedTuple):
     reference: str
 
 
+class SellOut(NamedTuple):
+    """Operator command: book the sale of shares for a buyer that fails to pay for them. Answered by
+    SharesSoldOut or CommandRefused."""
+
+    kind: int
+    account: str
+    symbol: str
+    quantity: int
+    price: int
+    reference: str
+
+
 class CollectPenalties(NamedTuple):
     """Operator command: turn accrued penalties into cash. `amounts` are rows of (account, amount),
     below 0 for an account that pays. Answered by a PenaltyCollected each, or by CommandRefused."""
@@ -115,6 +127,32 @@ class StateFails(NamedTuple):
     first_account: str
     end_account: str
     fails: tuple[tuple[str, str, int, int, int, int], ...]
+
+
+class StateDebts(NamedTuple):
+    """The post-trade process states the debts that are not covered after event `event_seq` and the
+    run of `run_date`, of the accounts from `first_account` to before `end_account` ("": the end).
+    `debts` are rows of (account, amount, close-out date, rows of (symbol, shares that it cannot pay
+    for)). `session` is OF_THE_LEDGER. Calls start and end accordingly."""
+
+    kind: int
+    session: str
+    event_seq: int
+    run_date: int
+    first_account: str
+    end_account: str
+    debts: tuple[tuple[str, int, int, tuple[tuple[str, int], ...]], ...]
+
+
+class StateLoans(NamedTuple):
+    """The post-trade process states that its ledger has booked the loans up to `time_ns`, except
+    those that are `refused`: rows of (time, lender, borrower, symbol, quantity, cause). `session`
+    is OF_THE_LEDGER. Answered by a LoanRefused for each new row."""
+
+    kind: int
+    session: str
+    time_ns: int
+    refused: tuple[tuple[int, str, str, str, int, str], ...]
 
 
 class AllocateShares(NamedTuple):

@@ -115,9 +115,34 @@ class SharesLent(NamedTuple):
     quantity: int
 
 
+class LoanRefused(NamedTuple):
+    """The ledger has not booked the SharesLent of the time `lent_ns`, so no shares have moved."""
+
+    kind: int
+    owner: str
+    lent_ns: int
+    lender: str
+    borrower: str
+    symbol: str
+    quantity: int
+    problem: str
+
+
 class SharesBoughtIn(NamedTuple):
     """Shares were bought at `price` for an account that fails to deliver them. An AccountBooked
     with the reason BUY_IN follows."""
+
+    kind: int
+    owner: str
+    account: str
+    symbol: str
+    quantity: int
+    price: int
+
+
+class SharesSoldOut(NamedTuple):
+    """Shares were sold at `price` for an account that fails to pay for them. An AccountBooked with
+    the reason SELL_OUT follows."""
 
     kind: int
     owner: str

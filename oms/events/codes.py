@@ -171,6 +171,7 @@ class BookingReason(IntEnum):
     PENALTY = 20  # for a failed delivery, or for waiting for one
     ALLOCATION = 21  # trades that move to another account of the firm
     CORRECTION = 22  # the transfer that closes a break of a reconciliation
+    SELL_OUT = 23  # shares that were sold for a buyer that does not pay
 
 
 class Occasion(IntEnum):

@@ -6,12 +6,13 @@ from typing import NamedTuple
 
 
 class AccountCalled(NamedTuple):
-    """An account breaks the rule of its type, and is REDUCING until CallEnded. Sent with owner ""
-    to subscribers of all events, and to each session of the account; again if the reason changes.
+    """An account breaks the rule of its type or has a debt, and is REDUCING until CallEnded. Sent
+    with owner "" to subscribers of all events, and to each session of the account; again if the
+    reason changes.
 
-    `reason` is 1 (equity below the maintenance margin), 2 (a cash account lacks cash) or 3 (it
-    lacks shares). `amount` is the deposit that ends the call. From `deadline_ns` on the exchange
-    closes positions; it is 0 if the exchange does not liquidate.
+    `reason` is 1 (equity below the maintenance margin), 2 (a cash account lacks cash), 3 (it
+    lacks shares) or 4 (a debt from settlement). `amount` is the deposit that ends the call. From
+    `deadline_ns` on the exchange closes positions; it is 0 if the exchange does not liquidate.
     """
 
     kind: int

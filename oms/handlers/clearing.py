@@ -15,7 +15,7 @@ from typing import Final
 
 from oms.accounts.ledger import AccountState
 from oms.accounts.limits import HIGHEST_VALUE
-from oms.commands import BuyIn, Command, LendShares, NoteClearing, SetClearingRules
+from oms.commands import BuyIn, Command, CommandKind, LendShares, NoteClearing, SetClearingRules
 from oms.events import BookingReason, Event, EventKind
 from oms.handlers.accounts import (
     HIGHEST_TRANSFER,
@@ -177,6 +177,8 @@ def set_rules(state: ExchangeState, command: Command) -> list[Event]:
         clearing.switches = Switches(*(old if new is None else new for old, new in pairs))
         if not clearing.switches.settled_cash:
             clearing.unsettled, clearing.unsettled_shares, clearing.allocated_cash = {}, {}, {}
+        for name in state.arrears.debts:
+            ledger_of(state).accounts[name].review()
         events.append((int(EventKind.CLEARING_SWITCHES_SET), "", *clearing.switches))
     return events
 
@@ -243,16 +245,35 @@ def lend(state: ExchangeState, command: Command) -> list[Event]:
     return [(int(EventKind.SHARES_LENT), "", *command[1:-1])]
 
 
-def check_buy_in(state: ExchangeState, command: Command) -> None:
-    _, name, symbol, quantity, price, _ = BuyIn(*command)
-    ledger, clearing = ledger_of(state), state.clearing
+def check_close_out(state: ExchangeState, command: Command, what: str) -> None:
+    """Check the fields of a buy-in or a sell-out."""
+    _, name, symbol, quantity, price, _ = command
+    ledger = ledger_of(state)
     account = find("account", name, ledger.accounts)
     security = find("instrument", symbol, ledger.securities)
     if quantity <= 0 or not 0 < price <= HIGHEST_PRICE:
         highest = format_price(HIGHEST_PRICE)
-        raise RefusedError(f"a buy-in needs at least 1 share, and a price above 0 up to {highest}")
-    _check_room(account, -quantity * max(price, security.mark))
+        raise RefusedError(f"a {what} needs at least 1 share, and a price above 0 up to {highest}")
+    sign = -1 if command[0] == CommandKind.BUY_IN else 1
+    _check_room(account, sign * quantity * max(price, security.mark))
     _check_new(state, command)
+
+
+def book_close_out(
+    state: ExchangeState, command: Command, reason: BookingReason, bought: int
+) -> list[Event]:
+    _, name, symbol, _, price, reference = command
+    ledger = ledger_of(state)
+    state.clearing.remember(*_identity(state, command))
+    position = ledger.accounts[name].position_in(ledger.securities[symbol])
+    booked = book_like_a_trade(state, position, reason, bought, -bought * price, note=reference)
+    return [*booked, *report_positions(state, [position])]
+
+
+def check_buy_in(state: ExchangeState, command: Command) -> None:
+    _, name, symbol, quantity, *_ = BuyIn(*command)
+    check_close_out(state, command, "buy-in")
+    clearing = state.clearing
     fail = clearing.fails.get(name, {}).get(symbol)
     lacking = 0 if fail is None else fail.lacking
     if clearing.progress.fails_are_current and quantity > lacking:
@@ -264,15 +285,10 @@ def check_buy_in(state: ExchangeState, command: Command) -> None:
 
 
 def buy_in(state: ExchangeState, command: Command) -> list[Event]:
-    _, name, symbol, quantity, price, reference = command
-    ledger = ledger_of(state)
-    state.clearing.remember(*_identity(state, command))
-    position = ledger.accounts[name].position_in(ledger.securities[symbol])
-    moved = BookingReason.BUY_IN, quantity, -quantity * price
+    _, name, symbol, quantity, price, _ = command
     return [
         (int(EventKind.SHARES_BOUGHT_IN), "", name, symbol, quantity, price),
-        *book_like_a_trade(state, position, *moved, note=reference),
-        *report_positions(state, [position]),
+        *book_close_out(state, command, BookingReason.BUY_IN, quantity),
         *note_buy_in(state, name, symbol, quantity),
     ]
 

@@ -3,9 +3,11 @@
 from __future__ import annotations
 
 from collections.abc import Iterable, Iterator
+from functools import partial
 from typing import Any, Final
 
 from oms.commands import Command, CommandKind, NoteClearing, SetClearingRules
+from oms.handlers import arrears
 from oms.handlers import clearing as handlers
 from oms.operators.declaration import ByValues, OperatorCommand, Sender
 from oms.operators.settings import Field, Setting, lower_is_safer, options_text, settings_at
@@ -102,9 +104,11 @@ def _loan_text(lender: str, borrower: str, symbol: str, quantity: int, reference
     return f"clearing lend {lender} {borrower} {symbol} {quantity}{_reference_text(reference)}"
 
 
-def _buy_in_text(account: str, symbol: str, quantity: int, price: int, reference: str) -> str:
-    bought = f"{account} {symbol} {quantity} --price {money_text(price)}"
-    return f"clearing buy-in {bought}{_reference_text(reference)}"
+def _close_out_text(
+    verb: str, account: str, symbol: str, quantity: int, price: int, reference: str
+) -> str:
+    traded = f"{account} {symbol} {quantity} --price {money_text(price)}"
+    return f"clearing {verb} {traded}{_reference_text(reference)}"
 
 
 def _collect_text(rows: Any, reference: str) -> str:
@@ -210,10 +214,19 @@ COMMANDS: Final = (
     OperatorCommand(
         kind=CommandKind.BUY_IN,
         handler=handlers.buy_in,
-        text=_buy_in_text,
+        text=partial(_close_out_text, "buy-in"),
         alone=False,
         senders=Sender.VERBS | Sender.PAGE,
         check=handlers.check_buy_in,
+        is_idempotent=True,
+    ),
+    OperatorCommand(
+        kind=CommandKind.SELL_OUT,
+        handler=arrears.sell_out,
+        text=partial(_close_out_text, "sell-out"),
+        alone=False,
+        senders=Sender.VERBS | Sender.PAGE,
+        check=arrears.check_sell_out,
         is_idempotent=True,
     ),
     OperatorCommand(

@@ -118,7 +118,7 @@ def _names_shares_of(waiting: Command, symbol: str) -> bool:
         case CommandKind.ADJUST_POSITIONS, rows, *_:
             return any(row[1] == symbol for row in rows)
         case (
-            (CommandKind.BUY_IN | CommandKind.LOCATE_SHARES, _, named, *_)
+            (CommandKind.BUY_IN | CommandKind.SELL_OUT | CommandKind.LOCATE_SHARES, _, named, *_)
             | (CommandKind.LEND_SHARES, _, _, named, *_)
             | (CommandKind.TRANSFER_ASSETS, _, _, _, named, *_)
         ):

@@ -35,6 +35,7 @@ _BY_KIND: Final[dict[int, Needs]] = {
     Kind.SETTLE: Needs(_SOME),  # a day that ends or starts gives its trades their dates first
     Kind.SET_CLEARING_RULES: Needs(_SOME),
     Kind.BUY_IN: Needs(_SOME),
+    Kind.SELL_OUT: Needs(_SOME),
     Kind.COLLECT_PENALTIES: Needs(_SOME),
     Kind.NOTE_CLEARING: Needs(_SOME),
     Kind.SET_MARGIN_RULES: Needs(_ALL),

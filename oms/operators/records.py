@@ -2,21 +2,24 @@
 
 from __future__ import annotations
 
+import re
 from collections.abc import Sequence
 from itertools import islice
 from typing import Final, NamedTuple
 
 from oms.commands import Command, CommandKind
-from oms.events import Event
+from oms.events import Event, EventKind
 from oms.operators import persons
 from oms.operators.changes import detail_lines
 from oms.operators.outcomes import Outcome, Result, result_of, task_in
 from oms.operators.table import DECLARED, command_text
 from oms.state.exchange_state import ExchangeState
-from oms.state.tasks import Tasks
 
 _LINES_KEPT: Final = 10
 _LINE_LENGTH: Final = 300
+_LOAN: Final = re.compile(r"clearing lend (\S+) (\S+) (\S+) (\d+)")
+_LOANS_JUDGED_SINCE: Final = 6
+"""The nodes of earlier rules, which may run beside this one, record a loan as carried out."""
 
 
 class Record(NamedTuple):
@@ -40,12 +43,29 @@ class Record(NamedTuple):
     def with_result(self, events: Sequence[Event]) -> Record:
         return self._with(result_of(events))._replace(task=task_in(events))
 
-    def up_to_date(self, tasks: Tasks) -> Record:
-        """Return the record with the present outcome of its task."""
-        if self.task in tasks.open:
+    def up_to_date(self, state: ExchangeState, time_ns: int) -> Record:
+        """Return the record of this time with the present outcome of its task or its loan."""
+        if self.task in state.tasks.open:
             return self._replace(outcome=str(Outcome.UNDER_WAY))
-        result = tasks.results.get(self.task)
-        return self if result is None else self._with(Result(*result))
+        if result := state.tasks.results.get(self.task):
+            return self._with(Result(*result))
+        if not (loan := self._loan()):
+            return self
+        if problem := state.arrears.refused_loans.get((time_ns, *loan)):
+            return self.refused(problem)
+        is_booked = self.outcome == Outcome.UNDER_WAY and time_ns <= state.arrears.judged_ns
+        return self._replace(outcome=str(Outcome.CARRIED_OUT)) if is_booked else self
+
+    def refused(self, problem: str) -> Record:
+        """The record of a command that the ledger has refused after the nodes took it."""
+        return self._replace(outcome=str(Outcome.REFUSED), problem=problem[:_LINE_LENGTH])
+
+    def _loan(self) -> tuple[str, str, str, int] | None:
+        """The loan that the command has passed to the ledger."""
+        text = self.details[0] if self.has_ended and self.details else self.text
+        is_taken = self.outcome in (Outcome.CARRIED_OUT, Outcome.UNDER_WAY)
+        found = _LOAN.match(text) if is_taken else None
+        return found and (found[1], found[2], found[3], int(found[4]))
 
     def _with(self, result: Result) -> Record:
         return self._replace(
@@ -69,6 +89,15 @@ def begin_record(state: ExchangeState, command: Command, now_ns: int) -> Record:
         return record
     details = _first([command_text(proposal.command), *_lines(state, proposal.command)])
     return record._replace(details=details, change=command[1], proposed_by=proposal.operator)
+
+
+def end_record(state: ExchangeState, record: Record, events: Sequence[Event]) -> Record:
+    """A loan is under way until the ledger has judged it."""
+    record = record.with_result(events)
+    is_loan = any(each[0] == EventKind.SHARES_LENT for each in events)
+    if is_loan and state.rules.version >= _LOANS_JUDGED_SINCE:
+        return record._replace(outcome=str(Outcome.UNDER_WAY))
+    return record
 
 
 def _lines(state: ExchangeState, command: Command) -> list[str]:

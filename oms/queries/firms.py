@@ -90,7 +90,7 @@ def _account(state: ExchangeState, name: str) -> dict[str, Any]:
     return {
         **account_row(state, state.accounts[name]),
         "limits": [] if ledger is None else _limits(state, ledger.accounts[name]),
-        "call": () if ledger is None else call_facts(ledger, ledger.accounts[name]),
+        "call": () if ledger is None else call_facts(state, ledger.accounts[name]),
         "sessions": [(each.name, each.is_open, len(each.open_orders)) for each in sessions],
         "statuses": statuses,
     }

@@ -26,6 +26,7 @@ from oms.accounts.statuses import Statuses
 from oms.accounts.sums import DAY_LOSS, EVERY_ACCOUNT, GROSS_VALUE, NET_VALUE, DaySums, Meter
 from oms.events import CancelReason
 from oms.state.adjustments import Adjustments
+from oms.state.arrears import Arrears
 from oms.state.auctions import Auctions
 from oms.state.audit_trees import AuditTrees
 from oms.state.bookings import Bookings
@@ -105,6 +106,7 @@ class ExchangeState:
     expiries: Expiries = field(default_factory=Expiries)
     trading_day: TradingDay = field(default_factory=TradingDay)
     dates: Dates = field(default_factory=Dates)
+    arrears: Arrears = field(default_factory=Arrears)
     days_before: int = 0  # the number of days before the one that started last
     system_hours_ended: bool = False  # a day has ended and the next has not started
     market_hours_started: bool = False

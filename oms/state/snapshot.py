@@ -47,6 +47,7 @@ from oms.accounts.sums import DAY_LOSS, DaySums
 from oms.credentials import Swap, command_without_secrets, stand_in, users_without_secrets
 from oms.state.action_rows import action_rows, restore_action_rows
 from oms.state.adjustments import Adjustments
+from oms.state.arrears import Arrears
 from oms.state.auctions import Auctions
 from oms.state.audit_trees import AuditTrees
 from oms.state.bookings import Bookings
@@ -153,6 +154,7 @@ SECTIONS: Final[dict[str, Callable[[Iterable[Part]], Any]]] = {
     "auctions": Auctions,
     "competition": Competition,
     "clearing": Clearing,
+    "arrears": Arrears,
     "kyc": Kyc,
     "routing": Routing,
     "lists": OrderLists,

@@ -24,6 +24,7 @@ _NOT_AT_THE_MARK: Final = (
     BookingReason.RIGHTS_ASSIGNMENT,
     BookingReason.BUST_ADJUSTMENT,
     BookingReason.BUY_IN,
+    BookingReason.SELL_OUT,
     BookingReason.ALLOCATION,
 )
 """The shares of all other bookings change the base of the day's result by their value."""

@@ -103,16 +103,19 @@ def note_buy_in(state: ExchangeState, name: str, symbol: str, quantity: int) -> 
 
 
 def is_restricted(state: ExchangeState, fail: Fail) -> bool:
-    """Whether the close-out date of a fail has come. Without a schedule dates do not advance with
-    the days, so the day that follows a run counts as the next settlement day."""
+    is_enforced = fail.lacking > 0 and state.clearing.switches.restrict_fails
+    return is_enforced and has_come(state, fail.close_out_date)
+
+
+def has_come(state: ExchangeState, close_out_date: int) -> bool:
+    """Without a schedule dates do not advance with the days, so the day that follows a run counts
+    as the next settlement day."""
     clearing, today = state.clearing, current_date(state)
-    if not (fail.lacking and clearing.switches.restrict_fails):
-        return False
     progress = clearing.progress
     if progress.run_date and not state.trading_day.date:
         is_later = state.days_before > progress.run_day
         today = max(today, clearing.calendar.after(progress.run_date, int(is_later)))
-    return fail.close_out_date <= today
+    return close_out_date <= today
 
 
 def refusal_by_fail(

@@ -10,6 +10,7 @@ from itertools import count
 from typing import Final, NamedTuple
 
 from matching.types import BUY, LIMIT, SELL, TimeInForce, is_within
+from oms.accounts.calls import CallReason
 from oms.accounts.ledger import AccountState, Ledger, Position
 from oms.accounts.limits import AccountType, Status
 from oms.events import CancelReason, Event, EventKind
@@ -22,6 +23,7 @@ from oms.state.sessions import Session
 from oms.state.trading_state import TRADING, Listing, price_band
 from oms.state.work import Cursor, JobKind
 from oms.trading.cancels import start_cancel
+from oms.trading.fails import has_come
 from oms.trading.routing import has_protected_offer
 from oms.trading.special_trading import SpecialTrading
 from oms.trading.work import Piece, spend, start_job, step_of
@@ -99,10 +101,14 @@ def _next_closing(
     state: ExchangeState, ledger: Ledger, account: AccountState, now_ns: int
 ) -> Closing | None:
     """The next order for a called account: in the position with the largest margin that can trade
-    now. A cash account buys back the shares that it owes first."""
-    is_margin = account.account_type == _MARGIN
+    now. A cash account buys back the shares that it owes first, and a debtor sells first what it
+    has not paid for."""
+    call, is_margin = ledger.calls.open[account.name], account.account_type == _MARGIN
     is_urgent = is_margin and 2 * account.equity < account.maintenance
-    if now_ns < ledger.calls.open[account.name].deadline_ns and not is_urgent:
+    if now_ns < call.deadline_ns and not is_urgent:
+        return None
+    debt = state.arrears.debts.get(account.name) if call.reason == CallReason.DEBT else None
+    if debt and not has_come(state, debt.close_out_date):
         return None
     held = [each for each in account.positions.values() if each.quantity]
     if state.routing.children:
@@ -116,11 +122,13 @@ def _next_closing(
         held.sort(key=lambda each: (-each.maintenance, each.security.symbol))
     else:
         held.sort(key=lambda each: (each.quantity > 0, -abs(_value(each)), each.security.symbol))
-    collar_bps = ledger.margin_rules.collar_bps
+    if debt:
+        held.sort(key=lambda each: each.security.symbol not in debt.purchases)
+    collar_bps, unpaid = ledger.margin_rules.collar_bps, _unpaid(state, account) if debt else None
     for position in held:
         listing = state.listings[position.security.symbol]
         side = BUY if position.quantity < 0 else SELL
-        quantity = _in_lots(listing, position, _shares_needed(account, position))
+        quantity = _in_lots(listing, position, _shares_needed(account, position, unpaid))
         price = quantity and _limit(state, listing, side, position.mark, collar_bps)
         session = _session_for(state, account, listing.symbol) if price else None
         if session is not None:
@@ -150,9 +158,20 @@ def _value(position: Position) -> int:
     return position.quantity * position.mark
 
 
-def _shares_needed(account: AccountState, position: Position) -> int:
-    """The shares that restore the rule of the account if they trade at the mark."""
+def _unpaid(state: ExchangeState, account: AccountState) -> int:
+    """The money that a debtor still lacks when all its trades have settled. A sale lowers it at
+    once, while the debt lasts until the run."""
+    member = state.clearing.members.get(account.name)
+    owed = sum(_value(each) for each in account.positions.values() if each.quantity < 0)
+    return max(-account.cash - owed - (member.credit if member else 0), 0)
+
+
+def _shares_needed(account: AccountState, position: Position, unpaid: int | None) -> int:
+    """The shares that restore the rule of the account, or bring the money that is `unpaid`, if they
+    trade at the mark."""
     shares = abs(position.quantity)
+    if unpaid is not None:
+        return -(-unpaid // max(position.mark, 1)) if position.quantity > 0 else 0
     if account.account_type != _MARGIN:
         return shares if position.quantity < 0 else max(-(account.cash // max(position.mark, 1)), 0)
     if account.equity < 0:

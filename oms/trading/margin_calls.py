@@ -1,4 +1,5 @@
-"""Calls: what follows when an account breaks the rule of its type. See docs/margin.md.
+"""Calls: what follows when an account breaks the rule of its type, or has a debt from settlement.
+See docs/margin.md.
 
 The call is the only source of its status REDUCING. It is no row of the operators' statuses, so its
 end lifts none of them, and no operator's reinstatement lifts it.
@@ -45,7 +46,7 @@ def review(state: ExchangeState, ledger: Ledger, account: AccountState) -> list[
     if not state.rules.calls_accounts:
         return []
     calls, name = ledger.calls, account.name
-    reason = _broken_rule(state, account)
+    reason = _broken_rule(state, account) or (int(CallReason.DEBT) if debt_of(state, name) else 0)
     if reason == CallReason.MARGIN and name in calls.unconfirmed:
         return []
     calls.unconfirmed.discard(name)
@@ -64,19 +65,28 @@ def review(state: ExchangeState, ledger: Ledger, account: AccountState) -> list[
         calls.open[name] = call._replace(reason=reason)
         calls.issued += not account.is_called
         _set_called(state, account, True)
-        events += _to_all(state, EventKind.ACCOUNT_CALLED, name, *call_facts(ledger, account))
+        events += _to_all(state, EventKind.ACCOUNT_CALLED, name, *call_facts(state, account))
     if _has_adding_orders(account) and not state.work.has(JobKind.CANCEL_ADDING_ORDERS, name):
         events += start_job(state, JobKind.CANCEL_ADDING_ORDERS, name)
     return events
 
 
-def call_facts(ledger: Ledger, account: AccountState) -> tuple[int, ...]:
+def debt_of(state: ExchangeState, name: str) -> int:
+    """The debt from settlement that restricts an account, or 0."""
+    debt = state.arrears.debts.get(name)
+    return debt.amount if debt and state.clearing.switches.restrict_fails else 0
+
+
+def call_facts(state: ExchangeState, account: AccountState) -> tuple[int, ...]:
     """The fields of AccountCalled after the account, as of now; () without a call."""
+    ledger = state.ledger
+    assert ledger is not None, "nobody counts"
     call = ledger.calls.open.get(account.name)
     if call is None:
         return ()
     maintenance = account.maintenance if account.account_type == _MARGIN else 0
-    sums = map(clamped, (account.equity, maintenance, _amount_due(account)))
+    due = 0 if call.reason == CallReason.DEBT else _amount_due(account)
+    sums = map(clamped, (account.equity, maintenance, max(due, debt_of(state, account.name))))
     deadline_ns = call.deadline_ns if ledger.margin_rules.liquidates else 0
     return call.reason, *sums, call.since_ns, deadline_ns
 
@@ -186,6 +196,6 @@ def credit_facts(state: ExchangeState, account: AccountState) -> tuple[Any, ...]
         clamped(buying_power(ledger, account, rules)),
         rates.initial_long_bps if is_margin else BASIS_POINTS,
         clamped(settled_part(account, withdrawable(ledger, account, rules), unsettled)),
-        call_facts(ledger, account),
+        call_facts(state, account),
         *optional,
     )

@@ -7,11 +7,14 @@ from collections.abc import Iterable, Sequence
 from typing import Final, NamedTuple
 
 from cluster.replica import Action
-from oms.events import Event, EventKind, OperatorActed, TaskProgressed
+from oms.commands import CommandKind
+from oms.events import Event, EventKind, LoanRefused, OperatorActed, TaskProgressed
 from oms.events.tasks import TaskStage
 from oms.operators.records import Record
 
-STARTING_KINDS: Final = frozenset({EventKind.OPERATOR_ACTED, EventKind.TASK_PROGRESSED})
+STARTING_KINDS: Final = frozenset(
+    {EventKind.OPERATOR_ACTED, EventKind.TASK_PROGRESSED, EventKind.LOAN_REFUSED}
+)
 """Events without one of these kinds among them add nothing."""
 
 
@@ -29,10 +32,15 @@ class Actions:
         self.found: list[Numbered] = []
         self._waiting: dict[int, int] = {}
         """The place in `found` of each open task."""
+        self._loans: dict[tuple[object, ...], int] = {}
+        """That of each loan, by its time and its terms."""
 
     def add(self, time_ns: int, numbered: Sequence[tuple[int, Event]]) -> None:
         """Take the events of one log entry."""
         events = [event for _, event in numbered]
+        for event_seq, event in numbered:
+            if event[0] == EventKind.LOAN_REFUSED:
+                self._refuse(event_seq, LoanRefused(*event))
         starts = [at for at, event in enumerate(events) if _starts_command(event)]
         for start, end in zip(starts, [*starts[1:], len(events)], strict=False):
             own = events[start:end]
@@ -40,6 +48,8 @@ class Actions:
                 acted, record = OperatorActed(*own[0]), Record().with_result(own)
                 if record.task:
                     self._waiting[record.task] = len(self.found)
+                for lent in (each for each in own if each[0] == EventKind.SHARES_LENT):
+                    self._loans[time_ns, *lent[2:]] = len(self.found)
                 fields = acted.operator, acted.reason, acted.command, acted.certificate
                 action = Action(time_ns, *fields, tuple(record))
                 self.found.append(Numbered(numbered[start][0], action))
@@ -47,6 +57,18 @@ class Actions:
                 event_seq, action = self.found[place]
                 result = tuple(Record().with_result(own[1:]))
                 self.found[place] = Numbered(event_seq, action._replace(record=result))
+
+    def _refuse(self, event_seq: int, refused: LoanRefused) -> None:
+        """The refusal of a loan from before these events gets a row of its own."""
+        place = self._loans.pop(refused[2:7], len(self.found))
+        if place == len(self.found):
+            command = CommandKind.LEND_SHARES, *refused[3:7], ""
+            self.found.append(
+                Numbered(event_seq, Action(refused.lent_ns, "the ledger", "", command))
+            )
+        number, action = self.found[place]
+        record = tuple(Record(*action.record).refused(refused.problem))
+        self.found[place] = Numbered(number, action._replace(record=record))
 
 
 def _starts_command(event: Event) -> bool:

@@ -21,7 +21,9 @@ _WITH_THE_BANK: Final = frozenset(
     BookingReason[name]
     for name in ("OPENING_CASH", "DEPOSIT", "WITHDRAWAL", "TRANSFER", "REVERSAL", "CORRECTION")
 )
-_OF_AN_INPUT: Final = (BookingReason.BUY_IN, BookingReason.PENALTY, BookingReason.ALLOCATION)
+_OF_AN_INPUT: Final = frozenset(
+    BookingReason[name] for name in ("BUY_IN", "SELL_OUT", "PENALTY", "ALLOCATION")
+)
 """The event before these has booked them."""
 _OF_AN_ACTION: Final = frozenset(
     BookingReason[name] for name in ("DIVIDEND", "MERGER", "SPIN_OFF", "EXPIRY", "CASH_IN_LIEU")

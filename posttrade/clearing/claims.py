@@ -64,8 +64,10 @@ def _uncollected(state: State) -> int:
 
 def collect_penalty(state: State, account: str, amount: int) -> None:
     ledger = state.ledger
-    target = ledger.book(Kind.CLAIM if state.keeps_claims else Kind.HELD, CASH)
-    ledger.move(Code.PENALTY_COLLECTED, account, ledger.book(Kind.PENALTY, CASH), target, amount)
+    accrued, cash, claims = (ledger.book(n, CASH) for n in (Kind.PENALTY, Kind.HELD, Kind.CLAIM))
+    is_paid = covers(state, cash, account, amount) and sum(accrued.balances.values()) >= amount
+    is_covered = not state.keeps_claims or (is_paid and not claims.balances)
+    ledger.move(Code.PENALTY_COLLECTED, account, accrued, cash if is_covered else claims, amount)
     settle(state, OF_PENALTIES)
 
 

@@ -5,8 +5,10 @@ from __future__ import annotations
 from collections import Counter
 from typing import Final, NamedTuple
 
+from posttrade.clearing import claims
 from posttrade.clearing.actions import finish_conversions
-from posttrade.clearing.deliveries import abilities, deliver, mark
+from posttrade.clearing.debts import DAYS_TO_PAY
+from posttrade.clearing.deliveries import abilities, deliver, exchange, mark, matched, queues
 from posttrade.clearing.ledger import CASH, Code, Kind
 from posttrade.clearing.rounding import scaled
 from posttrade.clearing.state import BoughtIn, Fail, Failed, State
@@ -19,8 +21,8 @@ LONG_CLOSE_OUT_DAYS: Final = 3
 
 class OpenFail(NamedTuple):
     """`quantity` is below 0 for shares to deliver. `lacking` are those of them that the account
-    cannot deliver or pay for; with 0 it only waits for others. A seller must have the shares by the
-    opening of `close_out_date`, which is 0 for all others."""
+    cannot deliver or pay for; with 0 it only waits for others. A seller must have the shares, and a
+    buyer with a debt the money, by the opening of `close_out_date`. It is 0 for all others."""
 
     symbol: str
     account: str
@@ -59,10 +61,11 @@ def carry_over(state: State, symbol: str, date: int) -> None:
             ledger.move(Code.PENALTY, account, ccp, accrued, amount)
 
 
-def open_fails(state: State) -> list[OpenFail]:
-    """All fails, by instrument and account. During a run the list is incomplete."""
+def open_fails(state: State, only: tuple[str, str] | None = None) -> list[OpenFail]:
+    """All fails by instrument and account, or that of one such pair. During a run the list is
+    incomplete."""
     found = []
-    for fail in state.fails:
+    for fail in filter(None, [state.fails.get(*only)]) if only else state.fails:
         symbol, account = fail[:2]
         quantity = state.ledger.book(Kind.OPEN, symbol, symbol).of(account)
         lacking = abs(quantity) - abilities(state, symbol, [(account, quantity)])[0]
@@ -71,9 +74,18 @@ def open_fails(state: State) -> list[OpenFail]:
             has_time = fail.is_long_sale or state.member(account).is_market_maker
             days = LONG_CLOSE_OUT_DAYS if has_time else CLOSE_OUT_DAYS
             deadline = state.calendar.after(fail.since, days)
+        elif lacking and (debtor := state.debtors.get(account)):
+            deadline = state.calendar.after(debtor.since, DAYS_TO_PAY)
         price = state.price(symbol)
         found.append(OpenFail(symbol, account, quantity, price, lacking, fail.since, deadline))
     return found
+
+
+def under_way(state: State, fail: OpenFail) -> int:
+    """The lacking shares that trades will close out when they settle: those that a seller has
+    bought, or that a buyer has sold."""
+    due = sum(book.of(fail.account) for book in state.ledger.books(Kind.DUE, shares=fail.symbol))
+    return min(max(due if fail.quantity < 0 else -due, 0), fail.lacking)
 
 
 def absent_shares(state: State) -> Counter[tuple[str, str]]:
@@ -88,7 +100,7 @@ def absent_shares(state: State) -> Counter[tuple[str, str]]:
 def restrictions(state: State, date: int) -> list[tuple[str, str]]:
     """The pairs of (account, symbol) that have missed their close-out at the opening of `date`.
     Such an account may sell the instrument short only with a locate."""
-    late = (each for each in open_fails(state) if 0 < each.close_out_date <= date)
+    late = (each for each in open_fails(state) if each.quantity < 0 < each.close_out_date <= date)
     return sorted((each.account, each.symbol) for each in late)
 
 
@@ -106,3 +118,18 @@ def buy_in(state: State, account: str, symbol: str, quantity: int, price: int) -
         state.fails.put(fail._replace(is_bought_in=True))
         mark(state, symbol)
         deliver(state, symbol, only_seller=account)
+
+
+def sell_out(state: State, account: str, symbol: str, quantity: int, price: int) -> None:
+    """Sell outside the exchange the shares that a buyer cannot pay for. Its sellers deliver them at
+    once and get the proceeds. The buyer owes the rest of the mark, and so bears the loss."""
+    ledger = state.ledger
+    finish_conversions(ledger, symbol)
+    mark(state, symbol)
+    claimed = ledger.book(Kind.CLAIM, CASH, symbol)
+    ledger.move(Code.SELL_OUT, account, ledger.book(Kind.BANK, CASH), claimed, quantity * price)
+    awaited = max(ledger.book(Kind.OPEN, symbol, symbol).of(account), 0)
+    moves = matched(queues(state, symbol, {})[0], [(account, min(quantity, awaited))])
+    exchange(state, symbol, moves, claimed)
+    ledger.move_held(Code.SELL_OUT, account, ledger.book(Kind.ISSUER, symbol), -quantity)
+    claims.settle(state, symbol)

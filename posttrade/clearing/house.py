@@ -52,6 +52,7 @@ _INPUTS: Final[dict[int, Callable[..., inputs.Input]]] = {
     EventKind.DIVIDEND_ANNOUNCED: inputs.AnnounceDividend,
     EventKind.SHARES_LENT: inputs.Lend,
     EventKind.SHARES_BOUGHT_IN: inputs.BuyIn,
+    EventKind.SHARES_SOLD_OUT: inputs.SellOut,
     EventKind.PENALTY_COLLECTED: inputs.CollectPenalty,
 }
 """Each of these events has the fields of its input."""
@@ -201,7 +202,7 @@ class ClearingHouse:
         event_seq, refusal = ledger.event_seq, ""
         if isinstance(given, inputs.Lend):
             refusal = inputs.refusal_of_loan(state, given)
-        elif isinstance(given, inputs.BuyIn | inputs.CollectPenalty) and not state.is_started:
+        elif isinstance(given, inputs.CloseOut | inputs.CollectPenalty) and not state.is_started:
             refusal = "the ledger has not started: its opening balances will include this"
         what = type(given).__name__, json.dumps(asdict(given))
         state.records["inputs"].append(Given(event_seq, ledger.time_ns, *what, refusal))
@@ -231,6 +232,9 @@ class ClearingHouse:
                 loans.lend(state, lender, borrower, symbol, quantity)
             case inputs.BuyIn(account, symbol, quantity, price):
                 fails.buy_in(state, account, symbol, quantity, price)
+                debts.note_debtors(state)
+            case inputs.SellOut(account, symbol, quantity, price):
+                fails.sell_out(state, account, symbol, quantity, price)
                 debts.note_debtors(state)
             case inputs.CollectPenalty(account, amount):
                 claims.collect_penalty(state, account, amount)

@@ -7,9 +7,11 @@ from dataclasses import dataclass
 from itertools import accumulate
 from typing import Any, Final, TypeAlias, get_args
 
+from oms.handlers.arrears import refusal_of_sell_out
 from oms.price import HIGHEST_AMOUNT, HIGHEST_PRICE, format_amount, format_exactly, format_price
 from oms.settlement_dates import LONGEST_CYCLE, date_text, is_date, plus_days
-from posttrade.clearing.deliveries import abilities
+from posttrade.clearing.deliveries import abilities, queues
+from posttrade.clearing.fails import open_fails, under_way
 from posttrade.clearing.ledger import CASH, Kind
 from posttrade.clearing.state import State
 
@@ -106,6 +108,17 @@ class BuyIn:
 
 
 @dataclass(frozen=True, slots=True)
+class SellOut:
+    """Shares were sold at `price` for an account that fails to pay for them. The replicated state
+    must take the shares off its position and add the proceeds to its cash."""
+
+    account: str
+    symbol: str
+    quantity: int
+    price: int
+
+
+@dataclass(frozen=True, slots=True)
 class CollectPenalty:
     """Accrued penalties become cash. The replicated state must add `amount` to the account's cash;
     it is below 0 for an account that pays."""
@@ -114,6 +127,7 @@ class CollectPenalty:
     amount: int
 
 
+CloseOut: TypeAlias = BuyIn | SellOut
 Input: TypeAlias = (
     Settle
     | SetCycle
@@ -125,6 +139,7 @@ Input: TypeAlias = (
     | AnnounceDividend
     | Lend
     | BuyIn
+    | SellOut
     | CollectPenalty
 )
 
@@ -174,10 +189,11 @@ def refusal_of(state: State, given: Input) -> str:
         case Lend(lender, borrower, symbol):
             problem = _of_accounts(state, lender, borrower) or _of_named_symbol(state, symbol)
             return problem or refusal_of_loan(state, given)
-        case BuyIn(account, symbol, quantity, price):
+        case BuyIn(account, symbol, quantity, price) | SellOut(account, symbol, quantity, price):
             if quantity <= 0 or not 0 < price <= HIGHEST_PRICE or not symbol:
                 highest = format_price(HIGHEST_PRICE)
-                return f"a buy-in needs a symbol, at least 1 share, and a price up to {highest}"
+                needs = f"a symbol, at least 1 share, and a price up to {highest}"
+                return f"a {_verb(given)} needs {needs}"
             return _of_accounts(state, account)
         case CollectPenalty(account):
             return _of_accounts(state, account)
@@ -203,6 +219,14 @@ def objection_to(state: State, given: Input, force: bool = False) -> str:
                     return f"{facts}: `exchange clearing fails` lists the sellers that do"
                 facts = f"{account} lacks {lacking:,} {symbol} for its deliveries"
                 return f"{facts}: a buy-in of {quantity:,} would be more than that"
+        case SellOut(account, symbol, quantity):
+            late = (each for each in open_fails(state, (symbol, account)) if each.close_out_date)
+            unpaid = sum(each.lacking for each in late if each.quantity > 0)
+            if problem := refusal_of_sell_out(account, symbol, quantity, unpaid):
+                return problem
+            if quantity > (ready := sum(able for _, able in queues(state, symbol, {})[0])):
+                facts = f"the sellers of {symbol} can deliver only {ready:,} shares"
+                return f"{facts}: sell out no more than that, or buy them in first"
         case CollectPenalty(account, amount):
             accrued = state.ledger.book(Kind.PENALTY, CASH).of(account)
             if not min(accrued, 0) <= amount <= max(accrued, 0):
@@ -213,13 +237,15 @@ def objection_to(state: State, given: Input, force: bool = False) -> str:
 
 def _doubt_about(state: State, given: Input) -> str:
     match given:
-        case BuyIn(_, symbol, _, price):
+        case BuyIn(_, symbol, _, price) | SellOut(_, symbol, _, price):
+            if doubt := _doubt_about_shares(state, given):
+                return doubt
             mark = state.price(symbol)
             if mark and (price > 2 * mark or 2 * price < mark):
                 return (
                     f"{format_price(price)} is not between half and twice the mark of {symbol}, "
                     f"{format_price(mark)}: check the price. If it is right, use "
-                    "`exchange clearing buy-in --force`"
+                    f"`exchange clearing {_verb(given)} --force`"
                 )
         case Lend(lender, _, symbol, quantity):
             held = state.ledger.book(Kind.HELD, symbol).of(lender)
@@ -232,6 +258,24 @@ def _doubt_about(state: State, given: Input) -> str:
                     f"runs, so it would fail after a loan of {quantity:,}: --force lends them"
                 )
     return ""
+
+
+def _doubt_about_shares(state: State, given: CloseOut) -> str:
+    """The account's own trade closes out a fail, too, and both together would be too much."""
+    for fail in open_fails(state, (given.symbol, given.account)):
+        coming = under_way(state, fail)
+        if given.quantity > (rest := fail.lacking - coming):
+            traded = "bought" if isinstance(given, BuyIn) else "sold"
+            return (
+                f"{given.account} has {traded} {coming:,} of the {fail.lacking:,} {given.symbol} "
+                f"itself, which a later run settles. A {_verb(given)} of more than {rest:,} needs "
+                f"`exchange clearing {_verb(given)} --force`"
+            )
+    return ""
+
+
+def _verb(given: CloseOut) -> str:
+    return "buy-in" if isinstance(given, BuyIn) else "sell-out"
 
 
 def _of_dates(*dates: int) -> str:

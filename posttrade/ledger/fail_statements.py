@@ -17,12 +17,13 @@ from cluster.access import WITHHELD_QUERY
 from cluster.client import ClusterClient, ConnectionState, EventBatch
 from cluster.errors import ClientRefused, NoQuorum, Unreachable
 from oms.accounts.limits import clamped
-from oms.commands import CommandKind, StateFails
+from oms.commands import Command, CommandKind, StateFails
 from oms.events.clearing import OF_THE_LEDGER
 from oms.trading.fails import FAILS_TOGETHER
 from posttrade.clearing.fails import OpenFail
 from posttrade.clearing.venues import is_venue
 from posttrade.follower import ConsumerRunner
+from posttrade.ledger.debt_statements import NOTHING, debt_statements
 from posttrade.ledger.writer import LedgerWriter, OpenItems
 
 Row: TypeAlias = tuple[str, str, int, int, int, int]
@@ -150,7 +151,7 @@ class StatingFollower:
             await asyncio.gather(*tasks, return_exceptions=True)
 
     async def _state_fails(self) -> None:
-        done = None
+        done, findings = None, NOTHING
         while True:
             await asyncio.sleep(_POLL_S)
             found = self._ledger.open_items
@@ -158,6 +159,10 @@ class StatingFollower:
                 continue
             rows = await asyncio.to_thread(rows_of, found.fails, found.absent)
             try:
+                # First, so that a debtor is restricted before the run frees anything.
+                if commands := debt_statements(found.findings, findings, has_gap=found.gap > 0):
+                    await self._submit(commands)
+                findings = found.findings
                 if found.gap:
                     await self._add(found, rows)
                 elif (found.causes, rows) != self._stated:
@@ -180,7 +185,7 @@ class StatingFollower:
         if theirs is not None and (both := stricter(rows, theirs)) != theirs:
             await self._submit(statements(found.event_seq, both, end=f"{both[-1][0]}!"))
 
-    async def _submit(self, commands: Iterable[StateFails]) -> None:
+    async def _submit(self, commands: Iterable[Command]) -> None:
         """Each command gets a log entry of its own."""
         if self._connect is None:
             return

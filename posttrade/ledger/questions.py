@@ -6,6 +6,7 @@ from __future__ import annotations
 import json
 from collections import Counter
 from collections.abc import Iterator, Mapping
+from dataclasses import asdict
 from itertools import islice
 from typing import Any, Final
 from zoneinfo import ZoneInfo
@@ -14,7 +15,8 @@ from oms.local_time import local_date
 from oms.price import asset_text
 from oms.settlement_dates import as_number
 from posttrade.clearing import inputs, views
-from posttrade.clearing.fails import absent_shares, open_fails
+from posttrade.clearing.debts import BOOKS, open_debts
+from posttrade.clearing.fails import absent_shares, open_fails, under_way
 from posttrade.clearing.ledger import Kind
 from posttrade.clearing.state import CORRECTIONS, Run, Stage, State
 from posttrade.ledger import gaps, reading, schema
@@ -24,9 +26,10 @@ from posttrade.store.database import Database
 RUNS_SHOWN: Final = 10
 PROBLEMS_SHOWN: Final = 1_000
 _WITH_FAILS: Final = (
-    f"(kind = {Kind.OPEN:d} OR asset = '' "
+    f"(kind = {Kind.OPEN:d} OR (asset = '' AND kind <> {Kind.DUE:d}) "
     "OR (asset, account) IN (SELECT symbol, account FROM clearing_fails))"
 )
+_OF_DEBTORS: Final = "account IN (SELECT account FROM clearing_debtors)"
 
 
 def position(database: Database) -> Iterator[dict[str, Any]]:
@@ -62,7 +65,7 @@ def _run_facts(run: Run) -> dict[str, Any]:
 
 def status(database: Database) -> Iterator[dict[str, Any]]:
     """One dict. `next_date` is the first on which a run has work, or 0."""
-    state = reading.read_state(database, [Kind.PENALTY])
+    state = reading.read_state(database, [Kind.PENALTY, Kind.CLAIM])
     today, runs = _today(database, state), list(state.runs)
     due: dict[int, dict[str, int]] = {}
     for batch, date in views.settlement_dates(state, today).items():
@@ -71,7 +74,8 @@ def status(database: Database) -> Iterator[dict[str, Any]]:
         sums["instruments"] += 1
     dates = [each.date for each in state.batches if each.date]
     dates += [each.payment_date for each in state.dividends]
-    if state.run and (state.fails or any(each.day == CORRECTIONS for each in state.batches)):
+    is_open = state.fails or state.ledger.books(Kind.CLAIM)
+    if state.run and (is_open or any(each.day == CORRECTIONS for each in state.batches)):
         dates.append(state.calendar.after(state.run.date, 1))
     trades, netted = sum(run.trades for run in runs), sum(run.netted for run in runs)
     last = "ORDER BY event_seq DESC LIMIT"
@@ -80,7 +84,7 @@ def status(database: Database) -> Iterator[dict[str, Any]]:
     refused = reading.rows_of(
         database, "inputs", f"WHERE refusal <> '' AND event_seq > ? {last} {RUNS_SHOWN}", since
     )
-    ended = state.days.get(state.day - 1)
+    ended, owed = state.days.get(state.day - 1), next(debts(database))
     yield next(position(database)) | {
         "is_started": state.is_started,
         "last_trade_date": ended.date if ended else 0,
@@ -91,6 +95,8 @@ def status(database: Database) -> Iterator[dict[str, Any]]:
         "runs": [_run_facts(run) for run in reversed(runs[-RUNS_SHOWN:])],
         "netting": {"trades": trades, "deliveries": netted, "saved": _saved_share(trades, netted)},
         "fails": len(state.fails),
+        "debtors": owed["total"],
+        "debts": owed["amount"],
         "penalties": -sum(min(amount, 0) for _, amount in views.accrued_penalties(state)),
         "dividends": [
             each._asdict() | {"is_recorded": bool(each.is_recorded)} for each in state.dividends
@@ -125,9 +131,10 @@ def obligations(
 def fails(
     database: Database, account: str = "", symbol: str = "", limit: int | None = None
 ) -> Iterator[dict[str, Any]]:
-    """The fields of fails.OpenFail, and the `age` in settlement days at the last run. The oldest
-    come first."""
-    state = reading.read_state(database, [Kind.OPEN, Kind.HELD, Kind.CLAIM], condition=_WITH_FAILS)
+    """The fields of fails.OpenFail, the `age` in settlement days at the last run, and the shares
+    that are `under_way`. The oldest come first."""
+    kinds = Kind.OPEN, Kind.HELD, Kind.CLAIM, Kind.DUE
+    state = reading.read_state(database, kinds, condition=_WITH_FAILS)
     _check_names(state, account, symbol)
     chosen = (each for each in open_fails(state) if account in ("", each.account))
     found = [each for each in chosen if symbol in ("", each.symbol)]
@@ -135,7 +142,21 @@ def fails(
     last = state.run.date if state.run else 0
     ages = {since: state.calendar.days_between(since, last) for since in {f.since for f in found}}
     yield _head(database, len(found))
-    yield from (each._asdict() | {"age": ages[each.since]} for each in found[:limit])
+    for each in found[:limit]:
+        yield each._asdict() | {"age": ages[each.since], "under_way": under_way(state, each)}
+
+
+def debts(
+    database: Database, account: str = "", limit: int | None = None
+) -> Iterator[dict[str, Any]]:
+    """The fields of debts.Debt, the oldest first."""
+    has_debtors = database.has_table(schema.OF_STATE["debtors"].name)
+    state = reading.read_state(database, BOOKS if has_debtors else (), condition=_OF_DEBTORS)
+    _check_names(state, account, "")
+    found = [each for each in open_debts(state) if account in ("", each.account)]
+    found.sort(key=lambda each: each.since)
+    yield _head(database, len(found)) | {"amount": sum(each.amount for each in found)}
+    yield from (each._asdict() for each in found[:limit])
 
 
 def stated(database: Database) -> Iterator[Row]:
@@ -194,10 +215,20 @@ def objection(
 ) -> Iterator[str]:
     """inputs.objection_to for the input with this class name and these fields."""
     given = inputs.input_of(name, fields)
-    has_books = isinstance(given, inputs.BuyIn | inputs.Lend | inputs.CollectPenalty)
+    has_books = isinstance(given, inputs.CloseOut | inputs.Lend | inputs.CollectPenalty)
     kinds = [Kind.HELD, Kind.DUE, Kind.OPEN, Kind.PENALTY, Kind.CLAIM] if has_books else []
     account = fields.get("account") or fields.get("lender", "")
-    yield inputs.objection_to(reading.read_state(database, kinds, account), given, force)
+    whose = ("", given.symbol) if isinstance(given, inputs.SellOut) else (account,)
+    yield inputs.objection_to(reading.read_state(database, kinds, *whose), given, force)
+
+
+def loan(database: Database, fields: Mapping[str, Any]) -> Iterator[str]:
+    """Why the latest loan with these fields was refused, or ""."""
+    reading.position(database)
+    terms = json.dumps(asdict(inputs.input_of(inputs.Lend.__name__, fields)))
+    latest = "WHERE name = ? AND fields = ? ORDER BY event_seq DESC LIMIT 1"
+    found = list(reading.rows_of(database, "inputs", latest, inputs.Lend.__name__, terms))
+    yield found[0].refusal if found else "the ledger lacks the event of this loan"
 
 
 def outcome(database: Database, event_seq: int = 0) -> Iterator[dict[str, Any]]:

@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import json
 import logging
+from collections import deque
 from collections.abc import Iterator, Mapping, Sequence
 from contextlib import contextmanager
 from datetime import UTC, tzinfo
@@ -13,12 +14,15 @@ from zoneinfo import ZoneInfo
 from cluster.gaps import Gaps
 from cluster.reader import Position, ReadBatch
 from oms.events import ClearingNoted, EventKind
+from oms.price import format_exactly
+from oms.state.arrears import REFUSALS_KEPT
 from oms.state.snapshot import without_collector
 from posttrade.clearing.fails import OpenFail, absent_shares, open_fails
 from posttrade.clearing.house import KINDS, ClearingHouse
 from posttrade.clearing.state import Given, Member
 from posttrade.consumer import SkippingConsumer, Unavailable
 from posttrade.ledger import gaps, reading, saving
+from posttrade.ledger.debt_statements import LOAN, NOTHING, Findings, findings
 from posttrade.ledger.schema import PAGE_TRANSFERS, LedgerPosition
 from posttrade.missed import Missed
 from posttrade.same_history import UNLESS_RESET
@@ -47,6 +51,16 @@ class OpenItems(NamedTuple):
     fails: list[OpenFail]
     absent: Mapping[tuple[str, str], int]
     gap: int = 0  # above 0: the ledger lacks events, so there may be further items (gaps.py)
+    findings: Findings = NOTHING
+
+
+def _with_debts(facts: dict[str, Any], found: Findings) -> dict[str, Any]:
+    names, total = [row[0] for row in found.debts], sum(row[1] for row in found.debts)
+    if names:
+        who = f"{names[0]} owes" if len(names) == 1 else f"{len(names):,} accounts owe"
+        debts = f"{who} {format_exactly(total)} without cover: see `exchange clearing debts`"
+        facts["alert"] = ". ".join(filter(None, (facts.get("alert"), debts)))
+    return facts | {"debtors": len(names)}
 
 
 class LedgerWriter(SkippingConsumer):
@@ -73,6 +87,7 @@ class LedgerWriter(SkippingConsumer):
         self.open_items: OpenItems | None = None
         """Any thread may read this."""
         self._last_loan = self._gap = 0
+        self._loans: deque[Given] = deque(maxlen=REFUSALS_KEPT)
         self._location, self._zone, self._members = location, zone, members
         self._database: Database | None = None
         self._store = StoreState(0, "", "")
@@ -113,6 +128,10 @@ class LedgerWriter(SkippingConsumer):
             position = self._position = reading.position(reader)
             state, self._gap = reading.read_state(reader), gaps.open_gap(reader)
             state.ledger.mark_changed(reading.unsaved_keys(reader))
+            latest = f"WHERE name = ? ORDER BY event_seq DESC LIMIT {REFUSALS_KEPT}"
+            self._loans = deque(
+                sorted(reading.rows_of(reader, "inputs", latest, LOAN)), REFUSALS_KEPT
+            )
         self._house, self._fails_may_differ = ClearingHouse(state), True
         self._unsaved = (position.page - position.saved_page) * PAGE_TRANSFERS + 1
         self._checkpoint = position.event_seq, state.day
@@ -183,6 +202,7 @@ class LedgerWriter(SkippingConsumer):
         state, is_settling = self._house.state, self._house.is_settling
         changes, ledger = state.take_changes(), state.ledger
         self._gap = gaps.gap_after(self._gap, changes.records.get("inputs", ()))
+        self._loans += (each for each in changes.records.get("inputs", ()) if each.name == LOAN)
         database = self._begin()
         position = saving.save_transfers(database, position, changes.transfers, self._zone)
         position = position._replace(is_settling=int(is_settling))
@@ -263,13 +283,15 @@ class LedgerWriter(SkippingConsumer):
             facts["alert"] = ". ".join(filter(None, (facts.get("alert"), gaps.sentence(self._gap))))
             if not self._facts.get("is_incomplete"):
                 logger.warning("%s", gaps.sentence(self._gap))
-        self._facts = facts
         is_outdated = self.open_items is None or self.open_items.gap != self._gap
         is_due = self._is_followed and (self._fails_may_differ or is_outdated)
         if is_due and not self._house.is_settling:
             places = self._position.event_seq, (state.last_run, self._last_loan)
-            self.open_items = OpenItems(*places, open_fails(state), absent_shares(state), self._gap)
+            fails, absent = open_fails(state), absent_shares(state)
+            found = findings(state, fails, self._loans)
+            self.open_items = OpenItems(*places, fails, absent, self._gap, found)
             self._fails_may_differ = False
+        self._facts = _with_debts(facts, self.open_items.findings if self.open_items else NOTHING)
         ledger = state.ledger
         self.last_event = (ledger.event_seq, ledger.time_ns) if ledger.event_seq else None
 

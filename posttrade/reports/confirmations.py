@@ -17,7 +17,7 @@ from posttrade.ledger import reading
 from posttrade.reports.entries import ALLOCATION, BUST, TRADE, Entries, Entry
 from posttrade.reports.selection import Store
 
-_OF_OPEN_SHARES: Final = (Code.NETTING, Code.DELIVERY, Code.CONVERSION)
+_OF_OPEN_SHARES: Final = (Code.NETTING, Code.DELIVERY, Code.CONVERSION, Code.RECALL)
 
 
 class Status(StrEnum):

@@ -63,7 +63,7 @@ QUESTIONS.update(
     (f"clearing_{name}", partial(_of_ledger, name))
     for name in (
         *("position", "status", "obligations", "fails", "penalties", "differences", "balances"),
-        *("transfers", "objection", "outcome", "as_traded", "check", "stated"),
+        *("transfers", "objection", "outcome", "as_traded", "check", "stated", "debts", "loan"),
     )
 )
 

@@ -117,6 +117,9 @@ MAY_SUBMIT: Final[dict[int, str | None]] = {
     CommandKind.COLLECT_PENALTIES: "operator",
     CommandKind.SETTLE: "operator",
     CommandKind.BUY_IN: "operator",
+    CommandKind.SELL_OUT: "operator",
+    CommandKind.STATE_DEBTS: "gateway",  # as STATE_FAILS
+    CommandKind.STATE_LOANS: "gateway",
     CommandKind.NOTE_CLEARING: "operator",
     CommandKind.NOTE_SURVEILLANCE: "operator",
     CommandKind.ALLOCATE_SHARES: "gateway",
@@ -407,6 +410,7 @@ def test_the_page_submits_its_actions_and_no_other() -> None:
         CommandKind.RESET_FACTOR,
         *(CommandKind.SET_STATUS_AS_FIRM, CommandKind.BUST_TRADE, CommandKind.BUST_TRADES),
         *(CommandKind.SETTLE, CommandKind.BUY_IN, CommandKind.NOTE_CLEARING),
+        CommandKind.SELL_OUT,
         CommandKind.SET_KYC_STATES,
         CommandKind.NOTE_SURVEILLANCE,
     }

@@ -56,6 +56,7 @@ LINE_B = 'marketdata_line_datagrams_total{line="B"}'
 TRADING = 'marketdata_instruments{state="trading"}'
 ACCEPTED, REJECTED = (f'orders_total{{outcome="{each}"}}' for each in ("accepted", "rejected"))
 STORE, WAITS = 'posttrade_event_seq{part="store"}', 'posttrade_waits{part="store"}'
+DEBTORS = 'posttrade_debtors{part="clearing"}'
 DIFFERENCES = 'posttrade_differences{part="clearing"}'
 INCOMPLETE = 'posttrade_is_incomplete{part="clearing"}'
 DEAD_LETTERS = 'posttrade_dead_letters{part="kafka"}'
@@ -94,6 +95,7 @@ HEALTHY = {
     }),
     **of(POST, {
         STORE: steady(8_900, 6_000), WAITS: ZERO, 'posttrade_event_seq{part="archive"}': ONE,
+        DEBTORS: ZERO,
         DIFFERENCES: ZERO, INCOMPLETE: ZERO, DEAD_LETTERS: steady(3), GIVEN_UP: ZERO,
         ACCEPTED: steady(0, 1_000), REJECTED: steady(0, 10), "trades_total": steady(0, 300),
     }),
@@ -234,6 +236,7 @@ CASES = (
          of(POST, {"trades_total": ZERO}) | of(DATA, {TRADING: ZERO}), {15: ""}),
     Case("most orders are rejected", of(POST, {REJECTED: steady(0, 2_000)}), {7: "ManyRejections"}),
     Case("a call stays open", of(NODES, {"node_open_calls": ONE}), {59: "", 60: "MarginCallsOpen"}),
+    Case("a debt stays open", of(POST, {DEBTORS: from_5m(0, 1)}), {9: "", 10: "DebtsNotCovered"}),
     Case("a child is overdue", of(NODES, {"node_overdue_children": from_5m(0, 1)}),
          {4: "", 6: "ChildWithoutAnswer"}),
     Case("a venue reports nonsense",

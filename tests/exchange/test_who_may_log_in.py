@@ -175,6 +175,8 @@ OF_THE_MARKET: Final = {
     EventKind.DIVIDEND_ANNOUNCED,
     EventKind.SHARES_LENT,
     EventKind.SHARES_BOUGHT_IN,
+    EventKind.SHARES_SOLD_OUT,
+    EventKind.LOAN_REFUSED,
     EventKind.PENALTY_COLLECTED,
     EventKind.SHARES_ALLOCATED,
     EventKind.CLEARING_NOTED,

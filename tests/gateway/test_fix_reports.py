@@ -143,6 +143,8 @@ def test_a_client_is_told_of_everything_but_what_the_gateway_or_another_protocol
         "DIVIDEND_ANNOUNCED",
         "SHARES_LENT",
         "SHARES_BOUGHT_IN",
+        "SHARES_SOLD_OUT",
+        "LOAN_REFUSED",
         "PENALTY_COLLECTED",
         "SHARES_ALLOCATED",
         "CLEARING_NOTED",

@@ -38,6 +38,10 @@ TEXTS: dict[int, tuple[tuple[Any, ...], str]] = {
         "clearing announce AAPL --record-date 2027-01-05 --payment-date 2027-01-12",
     ),
     CommandKind.LEND_SHARES: (("A", "B", "AAPL", 5, ""), "clearing lend A B AAPL 5"),
+    CommandKind.SELL_OUT: (
+        ("A", "AAPL", 40, 102_500, "S7"),
+        "clearing sell-out A AAPL 40 --price 10.25 --reference 'S7'",
+    ),
     CommandKind.BUY_IN: (
         ("A", "AAPL", 40, 10_2500, "B7"),
         "clearing buy-in A AAPL 40 --price 10.25 --reference 'B7'",

@@ -19,10 +19,12 @@ from oms.events import EventKind, TradingState
 from oms.events.table import decode
 from oms.state_machine import ExchangeStateMachine
 from posttrade.clearing import inputs, views
+from posttrade.clearing.fails import open_fails
 from posttrade.clearing.house import ClearingHouse
 from posttrade.clearing.ledger import CASH, Kind, Transfer
 from posttrade.clearing.state import LAYOUTS, RECORDS, State
 from posttrade.ledger import schema
+from posttrade.ledger.debt_statements import LOAN, debt_statements, findings
 from posttrade.ledger.writer import LedgerWriter
 from posttrade.store.connect import read_store
 from posttrade.store.writer import StoreWriter
@@ -53,6 +55,7 @@ def command_of(given, reference: str) -> tuple:
         inputs.AnnounceDividend: lambda: (CommandKind.ANNOUNCE_DIVIDEND, *fields),
         inputs.Lend: lambda: (CommandKind.LEND_SHARES, *fields, reference),
         inputs.BuyIn: lambda: (CommandKind.BUY_IN, *fields, reference),
+        inputs.SellOut: lambda: (CommandKind.SELL_OUT, *fields, reference),
         inputs.CollectPenalty: lambda: (CommandKind.COLLECT_PENALTIES, (fields,), reference),
     }[type(given)]()
 
@@ -125,6 +128,13 @@ class Lab:
 
     def must(self, given) -> None:
         assert self.apply(given) == ""
+
+    def state_debts(self) -> list:
+        """Give the nodes the ledger's debts and its verdicts on loans. Return the events."""
+        state = self.house.state
+        loans = [each for each in state.records["inputs"] if each.name == LOAN]
+        found = findings(state, open_fails(state), loans)
+        return [event for command in debt_statements(found) for event in self.do(*command)]
 
     def open(self, date: int) -> None:
         morning = datetime.strptime(f"{date} 14", "%Y%m%d %H").replace(tzinfo=UTC)

@@ -145,7 +145,7 @@ class Model:
             self.let_pay(event.account)
 
     def book(self, event) -> None:
-        if event.reason in (19, 20, 21):  # of a buy-in, a penalty or an allocation
+        if event.reason in (19, 20, 21, 23):  # of a buy-in, a penalty, an allocation, a sell-out
             return
         dividend = self.paying.get(event.symbol) if event.reason == 9 else None
         if event.reason == 14 and event.note:  # a bust moves a dividend that is not yet paid
@@ -283,6 +283,21 @@ class Model:
             self.bought_in.add((symbol, name))
             self.mark(symbol)
             self.deliver(symbol, [name])
+        self.find_debtors()
+
+    def on_SharesSoldOut(self, event) -> None:
+        buyer, symbol, price = event.account, event.symbol, self.prices[event.symbol]
+        self.mark(symbol)
+        rest = min(event.quantity, self.open[symbol][buyer])
+        for seller in self.queue(symbol, -self.open[symbol]) if rest > 0 else ():
+            rest -= (quantity := min(rest, self.able(symbol, seller)))
+            for name, shares in ((seller, -quantity), (buyer, quantity)):
+                self.receive(symbol, name, shares)
+                self.owed[symbol][name] -= shares * price
+        self.owed[symbol][buyer] += event.quantity * event.price
+        self.settled[symbol][buyer] -= event.quantity
+        self.outside.update({MONEY: -event.quantity * event.price, symbol: event.quantity})
+        self.pay_claims(symbol)
         self.find_debtors()
 
     def on_Settle(self, given) -> None:
@@ -446,28 +461,29 @@ class Model:
     def match(self, symbol: str, sellers: list) -> None:
         """Match the first seller with the first buyer, until one of the queues is empty."""
         quantities = self.open[symbol]
-
-        def queue(names) -> list:
-            def rank(name):
-                key = symbol, name
-                return key not in self.bought_in, self.since.get(key, 10**9), name
-
-            return [name for name in sorted(names, key=rank) if self.able(symbol, name)]
-
-        sellers = queue(name for name in sellers if quantities[name] < 0)
-        buyers = queue(name for name in quantities if quantities[name] > 0)
+        sellers = self.queue(symbol, (name for name in sellers if quantities[name] < 0))
+        buyers = self.queue(symbol, +quantities)
         while sellers and buyers:
             quantity = min(self.able(symbol, each[0]) for each in (sellers, buyers))
             for names, shares in ((sellers, -quantity), (buyers, quantity)):
-                name, value = names[0], shares * self.prices[symbol]
-                quantities[name] -= shares
-                self.settled[symbol][name] += shares
-                self.open_money[symbol][name] += value
-                self.settled[MONEY][name] -= value
-                if not quantities[name]:
-                    self.forget(symbol, name)
-                if not self.able(symbol, name):
+                self.receive(symbol, names[0], shares)
+                self.settled[MONEY][names[0]] -= shares * self.prices[symbol]
+                if not self.able(symbol, names[0]):
                     names.pop(0)
+
+    def queue(self, symbol: str, names) -> list:
+        def rank(name):
+            key = symbol, name
+            return key not in self.bought_in, self.since.get(key, 10**9), name
+
+        return [name for name in sorted(names, key=rank) if self.able(symbol, name)]
+
+    def receive(self, symbol: str, name: str, shares: int) -> None:
+        self.open[symbol][name] -= shares
+        self.settled[symbol][name] += shares
+        self.open_money[symbol][name] += shares * self.prices[symbol]
+        if not self.open[symbol][name]:
+            self.forget(symbol, name)
 
     def charge(self, symbol: str, date: int) -> None:
         rate = Fraction(self.rates.get(symbol, self.rates[""]), 10**6)

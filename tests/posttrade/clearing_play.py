@@ -73,11 +73,11 @@ class Play:
         lab.open(self.date)
         by_day = {
             self.trade: 24, self.auction: 1, self.bust: 3, self.pay: 2, self.deliver: 2,
-            self.transfer: 1, self.exercise: 2, self.buy_in: 1, self.lend: 1, self.settle: 1,
+            self.transfer: 1, self.exercise: 2, self.close_out: 1, self.lend: 1, self.settle: 1,
             self.change_terms: 1.5, self.allocate: 2,
         }  # fmt: skip
-        by_night = {self.action: 4, self.bust: 4, self.settle: 3, self.buy_in: 1, self.collect: 1}
-        by_night[self.allocate] = 1
+        by_night = {self.action: 4, self.bust: 4, self.settle: 3, self.close_out: 1}
+        by_night |= {self.collect: 1, self.allocate: 1}
         for moves, most in ((by_day, 30), (by_night, 5)):
             for move in random.choices(list(moves), list(moves.values()), k=most):
                 move()
@@ -152,12 +152,16 @@ class Play:
         if self.model.settles_on(self.date) and self.model.day > 1:
             self.lab.settle(self.date)
 
-    def buy_in(self) -> None:
+    def close_out(self) -> None:
         late = [each for each in fails.open_fails(self.lab.house.state) if each.close_out_date]
         if late:
             fail = self.random.choice(late)
             quantity = self.random.choice((fail.lacking, fail.lacking // 2 + 1))
-            self.lab.must(inputs.BuyIn(fail.account, fail.symbol, quantity, fail.price + 700))
+            terms = fail.account, fail.symbol, quantity
+            if fail.quantity < 0:
+                self.lab.must(inputs.BuyIn(*terms, fail.price + 700))
+            else:
+                self.lab.apply(inputs.SellOut(*terms, max(fail.price - 700, 100)))
 
     def lend(self) -> None:
         loan = self.account(), self.account(), self.symbol(), self.random.randint(1, 60)

@@ -169,7 +169,7 @@ async def closes_out(operator):
     late = {
         (each["account"], each["symbol"]): each["lacking"]
         for each in fails
-        if each["close_out_date"]
+        if each["quantity"] < 0 < each["close_out_date"]
     }
 
     async def is_stated():

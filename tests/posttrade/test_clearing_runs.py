@@ -96,6 +96,5 @@ def test_ledger_state_machine_and_model_agree(monkeypatch):
     wanted = {*Code, "kills during a run", *(Code.BOOKING + BookingReason[n] for n in reasons)}
     wanted.add("busts of settled trades")
     wanted.remove(Code.WITH_VENUE)  # these runs route no order; test_fills_elsewhere.py does
-    wanted.remove(Code.SELL_OUT)
     if len(SEEDS) >= 4:
         assert wanted - set(+seen) == {Code.OPENING, Code.BOOKING}, "the runs were too idle"

@@ -265,7 +265,12 @@ def test_a_wrong_balance_is_found_and_alerts_at_the_close(location, asset, shown
     lab.close()
     with closing(LedgerWriter(location)) as writer:
         writer.open()
-        assert writer.facts() == {"differences": 0, "fails": 2, "is_incomplete": False}
+        assert writer.facts() == {
+            "differences": 0,
+            "fails": 2,
+            "is_incomplete": False,
+            "debtors": 0,
+        }
         feed_writer(writer, lab, before)
         assert "differs from the accounts in 1 balance" in writer.facts()["alert"]
     _, found = asked(location, "differences")

@@ -14,6 +14,14 @@ import { Filters, Refresh, only } from "./records.js";
 const VAR_DAYS = 250;
 const ACTION_MS = 40_000; // the answer waits for the ledger
 const TABS = { "": "Settlement", obligations: "Obligations", fails: "Fails", breaks: "Breaks", risk: "Risk" };
+const BUY_IN = {
+  button: "Buy in", path: "/v1/clearing/buy-ins", lacks: "lacks", price: "Price paid",
+  text: "The account gets shares that were bought outside the exchange, and pays for them. They are delivered to those who wait.",
+};
+const SELL_OUT = {
+  button: "Sell out", path: "/v1/clearing/sell-outs", lacks: "cannot pay for", price: "Price received",
+  text: "The shares were sold outside the exchange. Their sellers deliver them and get the proceeds, and the account bears the loss.",
+};
 const ZONES = { green: "", yellow: "auction", red: "halted" };
 
 /**
@@ -113,17 +121,22 @@ function settle(date) {
  * @param {any} fail a row of /v1/clearing/fails
  * @returns {import("./actions.js").Action}
  */
-function buyIn({ account: name, symbol, lacking, price, since }) {
+function closeOut({ account: name, symbol, quantity, lacking, under_way: underWay, price, since }) {
+  const terms = quantity < 0 ? BUY_IN : SELL_OUT;
   const reference = `page-${crypto.getRandomValues(new Uint32Array(2)).join("-")}`; // a dialog books once
   return {
-    title: `Buy in ${symbol} for ${name}`,
-    text: "The account gets shares that were bought outside the exchange, and pays for them. They are delivered to those who wait.",
-    lines: [`${name} lacks ${countText(lacking)} ${symbol} since ${dateText(since)}`, `They are marked at ${priceText(price)}`],
-    button: "Buy in",
-    path: "/v1/clearing/buy-ins",
+    title: `${terms.button} ${symbol} for ${name}`,
+    text: terms.text,
+    lines: [
+      `${name} ${terms.lacks} ${countText(lacking)} ${symbol} since ${dateText(since)}`,
+      ...(underWay ? [`Its own trades will close out ${countText(underWay)} of them`] : []),
+      `They are marked at ${priceText(price)}`,
+    ],
+    button: terms.button,
+    path: terms.path,
     answerMs: ACTION_MS,
-    fields: [{ name: "quantity", label: "Shares", number: "count" }, { name: "price", label: "Price paid", number: "amount", hint: priceText(price) }],
-    first: { quantity: String(lacking) },
+    fields: [{ name: "quantity", label: "Shares", number: "count" }, { name: "price", label: terms.price, number: "amount", hint: priceText(price) }],
+    first: { quantity: String(lacking - underWay) },
     body: (values) => ({ account: name, symbol, quantity: Number(values.quantity), price: values.price, reference }),
   };
 }
@@ -166,8 +179,17 @@ function Settlement({ mayAct }) {
         : html`<p class="empty">No run yet.</p>`}
     <//>
     ${status.fails > 0 && html`<${Fails} query=${{}} mayAct=${mayAct} kind="whole" />`}
+    ${status.debtors > 0 && html`<${Debts} />`}
     <${Comparison} comparison=${comparison} />
   `;
+}
+
+function Debts() {
+  const answer = useAnswer("/v1/clearing/debts", 0);
+  /** @param {any} each */
+  const cells = (each) => [account(each.account), html`<span class="down">${exactText(each.amount)}</span>`, dateText(each.since), dateText(each.close_out_date)];
+  return html`<${List} title="Debts" answer=${answer} rows=${answer.value?.debts} noun="debt" verb="debts --all" cells=${cells}
+    heads=${["Account", "Not covered#", "~Since", "Close out by"]} more="A deposit of the amount ends the debt." />`;
 }
 
 /** @param {{comparison: any}} props */
@@ -199,9 +221,9 @@ function Fails({ query, mayAct, kind = "whole tall" }) {
   /** @param {any} each */
   const cells = (each) => [
     html`<strong>${each.symbol}</strong>`, account(each.account), `to ${each.quantity < 0 ? "deliver" : "receive"}`, countText(Math.abs(each.quantity)),
-    each.lacking ? html`<span class="down">${countText(each.lacking)}</span>` : "waits", priceText(each.price), countText(each.age), dateText(each.close_out_date),
-    ...(mayAct ? [each.quantity < 0 && each.lacking > 0 && html`
-      <button type="button" onClick=${() => ask(buyIn(each))}>Buy in<span class="hidden"> ${each.symbol} for ${each.account}</span></button>
+    each.lacking ? html`<span class="down">${countText(each.lacking)}</span>${each.under_way > 0 && html` <small>${countText(each.under_way)} under way</small>`}` : "waits", priceText(each.price), countText(each.age), dateText(each.close_out_date),
+    ...(mayAct ? [each.close_out_date > 0 && html`
+      <button type="button" onClick=${() => ask(closeOut(each))}>${(each.quantity < 0 ? BUY_IN : SELL_OUT).button}<span class="hidden"> ${each.symbol} for ${each.account}</span></button>
     `] : []),
   ];
   return html`<${List} title="Fails" kind=${kind} answer=${answer} rows=${answer.value?.fails} noun="fail" verb="fails --all" cells=${cells}

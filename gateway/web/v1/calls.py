@@ -12,9 +12,9 @@ from oms.price import money_text
 
 
 class MarginCall(Struct):
-    """The account breaks the rule of its type, and can only reduce. `reason` is MARGIN, CASH or
-    SHARES. `amount` is the deposit that ends the call. From `deadline` on the exchange closes
-    positions; null: it does not."""
+    """The account breaks the rule of its type or has a debt from settlement, and can only reduce.
+    `reason` is MARGIN, CASH, SHARES or DEBT. `amount` is the deposit that ends the call. From
+    `deadline` on the exchange closes positions; null: it does not."""
 
     reason: str
     equity: str
