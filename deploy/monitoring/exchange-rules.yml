@@ -476,6 +476,15 @@ groups:
         annotations:
           summary: "Margin calls have been open for an hour; now there are {{ $value }}."
           runbook_url: "docs/runbooks.md#margin-calls-stay-open"
+      - alert: ExchangeDebtsNotCovered
+        expr: |-
+          exchange_posttrade_debtors > 0
+        for: 5m
+        labels:
+          severity: ticket
+        annotations:
+          summary: "{{ $value }} accounts owe money from settlement that they cannot pay."
+          runbook_url: "docs/runbooks.md#a-debt-is-not-covered"
       - alert: ExchangeChildWithoutAnswer
         expr: |-
           max by (exchange) (exchange_node_overdue_children and on (exchange, process) exchange_node_is_leader == 1) > 0

@@ -9,7 +9,7 @@ from typing import Any, Final
 from oms.commands import Command, CommandKind, NoteClearing, SetClearingRules
 from oms.handlers import arrears
 from oms.handlers import clearing as handlers
-from oms.operators.declaration import ByValues, OperatorCommand, Sender
+from oms.operators.declaration import WARNING, ByValues, OperatorCommand, Sender
 from oms.operators.settings import Field, Setting, lower_is_safer, options_text, settings_at
 from oms.price import format_exactly, money_text
 from oms.settlement_dates import WEEKDAYS, date_text
@@ -109,6 +109,19 @@ def _close_out_text(
 ) -> str:
     traded = f"{account} {symbol} {quantity} --price {money_text(price)}"
     return f"clearing {verb} {traded}{_reference_text(reference)}"
+
+
+def _close_out_warning(state: ExchangeState, command: Command) -> Iterator[str]:
+    """The account may have closed out its fail itself while the proposal has waited."""
+    kind, name, symbol, quantity, *_ = command
+    account = state.ledger.accounts.get(name) if state.ledger else None
+    position = account.positions.get(symbol) if account else None
+    held = position.quantity if position else 0
+    after = held + (quantity if kind == CommandKind.BUY_IN else -quantity)
+    if state.rules.guards_payments and after * (after - held) > 0:
+        side = "long" if after > 0 else "short"
+        facts = f"{name} will be {side} {abs(after):,} {symbol}"
+        yield f"{WARNING}{facts}: see whether `exchange clearing fails` has shares under way"
 
 
 def _collect_text(rows: Any, reference: str) -> str:
@@ -218,6 +231,7 @@ COMMANDS: Final = (
         alone=False,
         senders=Sender.VERBS | Sender.PAGE,
         check=handlers.check_buy_in,
+        rows=_close_out_warning,
         is_idempotent=True,
     ),
     OperatorCommand(
@@ -227,6 +241,7 @@ COMMANDS: Final = (
         alone=False,
         senders=Sender.VERBS | Sender.PAGE,
         check=arrears.check_sell_out,
+        rows=_close_out_warning,
         is_idempotent=True,
     ),
     OperatorCommand(
