@@ -61,7 +61,7 @@ async def test_a_debt_is_listed_everywhere_and_ends_after_a_sell_out_and_a_depos
         assert (await exchange.verb("risk", "calls"))["calls"] == []
         assert "without cover" not in (await exchange.command("status")).stdout
         assert "0 differences" in await exchange.output("clearing", "check")
-        assert "sell_out" in await exchange.output("accounts", "statement", "ACC1")
+        assert "sell out" in await exchange.output("accounts", "statement", "ACC1")
 
 
 @pytest.mark.embedded

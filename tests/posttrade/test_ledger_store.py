@@ -301,7 +301,7 @@ def test_lists_and_objections(location):
     assert (head["total"], *row.values()) == (2, TUESDAY + 1, "ACME", "B", 5, money(-50))
     assert asked(location, "obligations", date=TUESDAY)[1:] == []
     _, row = asked(location, "fails", account="A")
-    assert [*row.values()] == ["ACME", "A", -40, money("10.05"), 40, TUESDAY, TUESDAY + 1, 0]
+    assert [*row.values()] == ["ACME", "A", -40, money("10.05"), 40, TUESDAY, TUESDAY + 1, 0, 0]
     for question, wrong in (
         ("fails", "account"),
         ("obligations", "symbol"),
