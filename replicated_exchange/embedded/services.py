@@ -286,7 +286,8 @@ class Services:
         for started in self._awake():
             if started.process.kind is POST_TRADE and started.has_started:
                 for part in getattr(started.service, "parts", ()):
-                    if part.facts().get("event_seq", event_seq) < event_seq:
+                    facts = part.facts()  # the archive keeps events in a draft until a part is due
+                    if "drafted" not in facts and facts.get("event_seq", event_seq) < event_seq:
                         return f"{part.name} is behind{part.problem and f' ({part.problem})'}"
         return ""
 

@@ -79,3 +79,22 @@ def doctor(exchange):
         return exchange.run("doctor --only peers.calendar")["checks"]
     except CommandFailed as failure:
         return json.loads(failure.stdout)["checks"]
+
+
+@long
+def test_an_exchange_that_was_down_for_days_dates_its_first_trade_rightly():
+    with new_exchange("2027-03-01T10:00") as exchange:
+        trade(exchange)
+        nodes = [name for name in exchange.services if name.startswith("node-")]
+        exchange.run("snapshot")
+        for name in nodes:
+            exchange.kill(name)
+        exchange._services.loop.clock.suspend(3 * 86_400 * 10**9)
+        for name in nodes:
+            exchange.restart(name)
+        trade(exchange)
+        exchange.run("market end-day")
+        assert confirmed(exchange) == [
+            ("2027-03-01", "2027-03-02", "SETTLED"),
+            ("2027-03-04", "2027-03-05", "PENDING"),
+        ]

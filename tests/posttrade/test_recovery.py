@@ -8,6 +8,7 @@ import shutil
 from base64 import b32decode
 from dataclasses import replace
 from datetime import UTC, datetime
+from itertools import pairwise
 from types import SimpleNamespace
 from unittest import mock
 from zoneinfo import ZoneInfo
@@ -421,8 +422,9 @@ async def test_an_entry_without_events_between_two_parts_is_not_lost(tmp_path):
         await wait_for(lambda: not client.pending, "the session is open", 30)
         end = await lab.flush()
         await client.close()
-        before, last = lab.archive.parts()[-2:]
-        assert last.commands_after > before.last_index
+        pairs = pairwise(lab.archive.parts())
+        ((before, morning),) = (pair for pair in pairs if pair[0].day != pair[1].day)
+        assert morning.commands_after > before.last_index
         await loses_all_disks(lab)
         facts = await lab.verb("restore", tmp_path / "backup", "--time", "latest", "--yes")
         assert facts["event_seq"] == end
