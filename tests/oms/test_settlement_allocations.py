@@ -145,6 +145,18 @@ def test_after_a_bust_a_replace_gives_the_accounts_what_is_left(market):
     assert [market.has(name) for name in "MAB"] == [(1_000, 0), (950, 105), (850, 15)]
 
 
+@pytest.mark.parametrize("is_settled", [False, True])
+def test_the_refund_of_a_busted_allocation_is_unsettled_only_if_it_was_paid(market, is_settled):
+    orders = bought(market, (30, 10))
+    market.allocate("M", "J1", orders, {"B": 30})
+    market.close()
+    if is_settled:
+        market.settle()
+    market.do(Kind.BUST_TRADE, orders[0].match_number, "")
+    assert (market.has("B"), market.unsettled("M")) == ((1_000, 0), 0)
+    assert market.unsettled("B") == 300 * is_settled
+
+
 @pytest.mark.parametrize(("shares", "word"), [({"A": 30}, "replaced"), ({}, "canceled")])
 def test_a_copy_of_a_reversed_allocation_is_accepted_and_books_nothing(market, shares, word):
     orders = bought(market, (30, 10))
