@@ -144,7 +144,8 @@ def script_with_own_rates(seed: int, length: int):
     with python_only():
         script = list(timed_commands(account_commands(seed), length))
     for number, (now_ns, command) in enumerate(script):
-        yield now_ns, command
+        if command[0] != Kind.BUST_TRADE:  # the model cannot bust a trade from before the ledger
+            yield now_ns, command
         if number % 25 == 24:
             rates = (random.choice((None, -1, 1_500, 4_000, 30_000)) for _ in range(3))
             least = random.choice((-1, 0, 10_000_0000, 10**6 * 10_000))
