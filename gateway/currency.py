@@ -8,22 +8,27 @@ from datetime import tzinfo
 from typing import Any
 
 from cluster import system
+from gateway.dates import Dates
+from oms.calendar import Calendar
 from oms.identifiers import DEFAULT_CURRENCY
-from oms.settlement_dates import as_number
 
 
 class Currency:
-    """`ask` queries a node. A value holds as soon as its first day has started in one of
-    `zones`."""
+    """`ask` queries a node. A value holds from the start of its first date. Until the exchange has
+    a zone, it also holds once that date has started in one of `zones`."""
 
-    def __init__(self, ask: Callable[[tuple[Any, ...]], Awaitable[Any]], *zones: tzinfo) -> None:
-        self._ask, self._zones = ask, zones
+    def __init__(
+        self, ask: Callable[[tuple[Any, ...]], Awaitable[Any]], dates: Dates, *zones: tzinfo
+    ) -> None:
+        self._ask, self._dates, self._zones = ask, dates, zones
         self._code: str = DEFAULT_CURRENCY
 
     async def read(self) -> str:
         """Today's code of ISO 4217. The last answer stays if no node answers, or if the node has
         an earlier release."""
-        today = max(system.now(zone).date() for zone in self._zones)
+        calendar = self._dates.calendar
+        others = (Calendar(zone, calendar.changes) for zone in self._zones)
+        today = max(each.date_of(system.time_ns()) for each in (calendar, *others))
         with suppress(TimeoutError, ValueError):
-            self._code = await self._ask(("currency", as_number(today)))
+            self._code = await self._ask(("currency", today))
         return self._code

@@ -132,7 +132,7 @@ def _last_bars(
     def bars(symbol: str, interval: str, count: int) -> list[dict[str, Any]]:
         candles, _ = store.candles(symbol, interval, None, None, count)
         if interval == "1d":
-            candles = [(store.calendar.seconds_of(at, DAY_S).start, each) for at, each in candles]
+            candles = [(store.starts.seconds_of(at, DAY_S).start, each) for at, each in candles]
         return [candle_as_json(*each) for each in candles]
 
     return {symbol: {part: bars(symbol, *_BAR_PARTS[part]) for part in parts} for symbol in symbols}

@@ -15,7 +15,7 @@ from itertools import groupby
 from typing import Final, NamedTuple
 
 from marketdata.candle_store import CandleStore
-from marketdata.candles import DAY_S, INTERVALS, MINUTE_S, Calendar, Candle, candle_of, join_all
+from marketdata.candles import DAY_S, INTERVALS, MINUTE_S, Candle, CandleStarts, candle_of, join_all
 from marketdata.trades import Trade, packed
 from oms.state.adjustments import Adjustment, AdjustmentKind
 
@@ -65,14 +65,14 @@ class BarSize(NamedTuple):
             return candle_s - (candle_s - _MONDAY_S) % self.length_s
         return candle_s - candle_s % DAY_S % self.length_s
 
-    def time_of(self, label_s: int, calendar: Calendar) -> int:
+    def time_of(self, label_s: int, starts: CandleStarts) -> int:
         """The first second of a bar. That of a day is the exchange's midnight."""
-        return calendar.seconds_of(label_s, self.stored_s).start
+        return starts.seconds_of(label_s, self.stored_s).start
 
-    def first_from(self, time_s: int, calendar: Calendar) -> int:
+    def first_from(self, time_s: int, starts: CandleStarts) -> int:
         """The label of the first bar that starts at this second or later."""
-        label_s = self.label_of(calendar.start_of(time_s, self.stored_s))
-        if self.time_of(label_s, calendar) >= time_s:
+        label_s = self.label_of(starts.start_of(time_s, self.stored_s))
+        if self.time_of(label_s, starts) >= time_s:
             return label_s
         if self.months:
             return self._month(label_s, self.months)
@@ -116,7 +116,7 @@ class BarPage(NamedTuple):
 
 def read_bars(store: CandleStore, request: BarRequest) -> BarPage:
     """Read one page. O(symbols + the stored candles of its bars)."""
-    size, calendar, position = request.size, store.calendar, request.position
+    size, starts, position = request.size, store.starts, request.position
     bars: dict[str, list[tuple[int, Candle]]] = {}
     count = read = 0
     for symbol in sorted(set(request.symbols)):
@@ -128,11 +128,11 @@ def read_bars(store: CandleStore, request: BarRequest) -> BarPage:
                 end_s = min(end_s, position.time_s + 1)
             else:
                 first_s = max(first_s, position.time_s)
-        labels = range(size.first_from(first_s, calendar), size.first_from(end_s, calendar))
+        labels = range(size.first_from(first_s, starts), size.first_from(end_s, starts))
         rows = store.scan(symbol, size.stored_s, labels, is_descending=request.is_descending)
         adjuster = _Adjuster(store, symbol, request.adjustments.get(symbol, ()))
         for label_s, group in groupby(rows, lambda row: size.label_of(row[0])):
-            time_s = size.time_of(label_s, calendar)
+            time_s = size.time_of(label_s, starts)
             if count == request.limit or read + adjuster.read >= CANDLES_PER_PAGE:
                 return BarPage(bars, Position(symbol, time_s))
             bars.setdefault(symbol, []).append((time_s, adjuster.join(size.stored_s, group)))
@@ -179,7 +179,7 @@ class _Adjuster:
             if not self._seconds:
                 yield 0, candle
                 continue
-            seconds = store.calendar.seconds_of(label_s, interval_s)
+            seconds = store.starts.seconds_of(label_s, interval_s)
             period = bisect_left(self._seconds, seconds.start)
             if period == bisect_left(self._seconds, seconds.stop):
                 yield period, candle

@@ -49,10 +49,10 @@ async def expire_once(history: TradeHistory, nodes: Nodes, before_s: int) -> Non
 def expire(store: CandleStore, symbol: str, before_s: int, actions_s: Iterable[int]) -> int:
     """Remove an instrument's intraday candles of the dates that ended by `before_s`, except the
     dates of `actions_s`. Returns their number."""
-    calendar = store.calendar
+    starts = store.starts
 
     def date_of(time_s: int) -> range:
-        return calendar.seconds_of(calendar.start_of(time_s, DAY_S), DAY_S)
+        return starts.seconds_of(starts.start_of(time_s, DAY_S), DAY_S)
 
     end_s = date_of(min(before_s, store.oldest_trade_s(symbol) or before_s)).start
     spans, first_s = [], 0

@@ -27,8 +27,8 @@ from marketdata.candles import (
     DAY_S,
     INTERVALS,
     MINUTE_S,
-    Calendar,
     Candle,
+    CandleStarts,
     candle_of,
     join,
     join_all,
@@ -47,11 +47,14 @@ from marketdata.trades import (
     unpacked,
     without,
 )
+from oms.calendar import Calendar, ZoneChange
 
 NS_PER_MINUTE: Final = 60_000_000_000
 TRADED_DATES_KEPT: Final = 3
 """Trades of the current and the previous trading day can be busted, also in the following night."""
 
+_ZONES: Final = "CREATE TABLE IF NOT EXISTS zones (since_ns INTEGER, first_date INTEGER, zone TEXT)"
+"""Only the file of an exchange with a zone has this table. A restore reads it without the nodes."""
 _SCHEMA: Final = """
 CREATE TABLE IF NOT EXISTS position (
     id INTEGER PRIMARY KEY CHECK (id = 1), next_number INTEGER NOT NULL
@@ -133,12 +136,33 @@ class CandleStore:
     file cannot be read or written."""
 
     def __init__(self, path: Path, zone: tzinfo = UTC) -> None:
-        """Open or create a file. `zone` determines the date of a trade."""
+        """Open or create a file. `zone` gives the date of a trade until the exchange has one."""
         path.parent.mkdir(parents=True, exist_ok=True)
-        self.calendar = Calendar(zone)
         # Used only from an executor with a single thread.
         self._database = open_database(path, MIGRATIONS)
+        self._use(Calendar(zone, self._zone_changes()))
         self._newest_date = max(self._last_dates(), default=0)
+
+    def follow(self, changes: Sequence[ZoneChange]) -> None:
+        """Take the changes of the exchange's zone. Raises ValueError for an unknown zone."""
+        if (calendar := self.calendar.following(changes)) is not self.calendar:
+            with self._database as database:
+                database.execute(_ZONES)
+                database.execute("DELETE FROM zones")
+                database.executemany("INSERT INTO zones VALUES (?, ?, ?)", calendar.changes)
+            self._use(calendar)
+
+    def _use(self, calendar: Calendar) -> None:
+        self.calendar, self.starts = calendar, CandleStarts(calendar)
+
+    def _zone_changes(self) -> list[ZoneChange]:
+        if not self._database.execute(
+            "SELECT 1 FROM sqlite_master WHERE name = 'zones'"
+        ).fetchall():
+            return []
+        return [
+            *map(ZoneChange._make, self._database.execute("SELECT * FROM zones ORDER BY rowid"))
+        ]
 
     def close(self) -> None:
         """Close the file."""
@@ -199,7 +223,7 @@ class CandleStore:
         if self.next_number <= last + 1:
             return False
         with self._database as database:
-            index_candles.cut_back(database, self.calendar, last)
+            index_candles.cut_back(database, self.starts, last)
             last = self._undo_breaks_after(last)
             crossing = database.execute(
                 "SELECT symbol, interval_s, start_s FROM candles WHERE last_number > :last AND ("
@@ -256,7 +280,7 @@ class CandleStore:
     def add_levels(self, samples: Iterable[Sample]) -> None:
         """Join levels of indices to their candles."""
         with self._database as database:
-            index_candles.add_samples(database, self.calendar, samples)
+            index_candles.add_samples(database, self.starts, samples)
 
     def candles_of_index(
         self, series: str, interval: str, start_s: int | None, end_s: int | None, limit: int
@@ -267,7 +291,7 @@ class CandleStore:
     def remove_intraday_levels(self, before_s: int) -> int:
         """Remove the intraday candles of all indices, of the dates that ended by `before_s`."""
         with self._database as database:
-            return index_candles.remove_intraday(database, self.calendar, before_s)
+            return index_candles.remove_intraday(database, self.starts, before_s)
 
     def trades_of(self, minute: Minute) -> list[Trade]:
         """The trades of a minute in the order of their numbers; none if they are not kept."""
@@ -378,7 +402,7 @@ class CandleStore:
         joined: dict[Key, Candle] = {}
         for (symbol, start_s), candle in minutes.items():
             for interval_s in INTERVALS.values():
-                key = (symbol, interval_s, self.calendar.start_of(start_s, interval_s))
+                key = (symbol, interval_s, self.starts.start_of(start_s, interval_s))
                 joined[key] = join(joined[key], candle) if key in joined else candle
         for key, candle in joined.items():
             stored = self._stored(*key[:2], range(key[2], key[2] + 1))
@@ -466,11 +490,11 @@ class CandleStore:
         self._write((symbol, MINUTE_S, minute_s), candle)
         for interval_s in INTERVALS.values():
             if interval_s != MINUTE_S:
-                self._join_minutes(symbol, interval_s, self.calendar.start_of(minute_s, interval_s))
+                self._join_minutes(symbol, interval_s, self.starts.start_of(minute_s, interval_s))
 
     def _join_minutes(self, symbol: str, interval_s: int, start_s: int) -> None:
         """Rebuild a longer candle from the minutes."""
-        stored = self._stored(symbol, MINUTE_S, self.calendar.seconds_of(start_s, interval_s))
+        stored = self._stored(symbol, MINUTE_S, self.starts.seconds_of(start_s, interval_s))
         self._write((symbol, interval_s, start_s), join_all(stored))
 
     def _stored(self, symbol: str, interval_s: int, starts: range) -> list[Candle]:
@@ -487,13 +511,13 @@ class CandleStore:
             )
 
     def _forget_old_trades(self, time_s: int) -> None:
-        date = self.calendar.start_of(time_s, DAY_S)
+        date = self.starts.start_of(time_s, DAY_S)
         if date <= self._newest_date:
             return
         self._newest_date = date
         dates = sorted(self._last_dates())
         if len(dates) > TRADED_DATES_KEPT:
-            first = self.calendar.seconds_of(dates[-TRADED_DATES_KEPT], DAY_S).start
+            first = self.starts.seconds_of(dates[-TRADED_DATES_KEPT], DAY_S).start
             self._database.execute(
                 "DELETE FROM trades WHERE minute_s < :first AND (symbol, minute_s) NOT IN"
                 " (SELECT symbol, max(minute_s) FROM trades WHERE minute_s < :first GROUP BY 1)",

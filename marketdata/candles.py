@@ -7,15 +7,19 @@ which determine open and close.
 from __future__ import annotations
 
 from collections.abc import Sequence
-from datetime import UTC, datetime, time, timedelta, tzinfo
+from datetime import date, timedelta
 from functools import reduce
 from operator import mul
 from typing import Final, NamedTuple
 
 from marketdata.trades import IS_PART, NUMBER, PRICE, SHARES, PackedTrades, packed, unpacked
+from oms.calendar import Calendar
+from oms.settlement_dates import as_date, as_number
 
 MINUTE_S: Final = 60
 DAY_S: Final = 86_400
+_NS_PER_S: Final = 1_000_000_000
+_EPOCH: Final = date(1970, 1, 1)
 INTERVALS: Final = {"1m": MINUTE_S, "5m": 300, "15m": 900, "1h": 3_600, "1d": DAY_S}
 """Length in seconds, by the name used in requests."""
 
@@ -71,12 +75,12 @@ def join_all(candles: Sequence[Candle]) -> Candle | None:
     return reduce(join, candles) if candles else None
 
 
-class Calendar:
-    """Computes where candles start. A daily candle holds the trades of a date in the exchange's
-    time zone and is labeled with midnight UTC of that date, so the label is the date everywhere."""
+class CandleStarts:
+    """Computes where candles start. A daily candle holds the trades of a date of the calendar and
+    is labeled with midnight UTC of that date, so the label is the date everywhere."""
 
-    def __init__(self, zone: tzinfo) -> None:
-        self._zone = zone
+    def __init__(self, calendar: Calendar) -> None:
+        self._calendar = calendar
         self._day = range(0)
         """The seconds of the most recently requested date."""
         self._day_name = 0
@@ -86,8 +90,9 @@ class Calendar:
         if interval_s != DAY_S:
             return time_s - time_s % interval_s
         if time_s not in self._day:
-            date = datetime.fromtimestamp(time_s, self._zone).date()
-            self._day_name = int(datetime.combine(date, time(), UTC).timestamp())
+            # Daily candles consist of whole minutes, also if the zone changes within one.
+            end_ns = (time_s - time_s % MINUTE_S + MINUTE_S) * _NS_PER_S - 1
+            self._day_name = (as_date(self._calendar.date_of(end_ns)) - _EPOCH).days * DAY_S
             self._day = self.seconds_of(self._day_name, DAY_S)
         return self._day_name
 
@@ -95,9 +100,5 @@ class Calendar:
         """The seconds that a candle covers."""
         if interval_s != DAY_S:
             return range(start_s, start_s + interval_s)
-        date = datetime.fromtimestamp(start_s, UTC).date()
-        midnights = (
-            datetime.combine(each, time(), self._zone) for each in (date, date + timedelta(days=1))
-        )
-        first, end = (int(midnight.timestamp()) for midnight in midnights)
-        return range(first, end)
+        bounds_ns = self._calendar.bounds(as_number(_EPOCH + timedelta(days=start_s // DAY_S)))
+        return range(*(each // _NS_PER_S // MINUTE_S * MINUTE_S for each in bounds_ns))

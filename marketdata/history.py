@@ -12,7 +12,7 @@ import logging
 import sqlite3
 from array import array
 from collections.abc import Callable, Coroutine, Iterable
-from datetime import date, datetime, tzinfo
+from datetime import date, tzinfo
 from functools import partial
 from itertools import chain
 from pathlib import Path
@@ -39,6 +39,8 @@ from marketdata.trades import (
     unpacked,
     without,
 )
+from oms.calendar import Calendar, UnknownZone
+from oms.settlement_dates import as_date
 from protocols.itch50 import NS_PER_DAY, ItchError
 
 INTERVAL_S: Final = 1.0
@@ -48,6 +50,8 @@ BUSY_SHARE: Final = 0.25
 """Maximum share of the time that this process and a node spend on a gap."""
 ATTEMPTS: Final = 30
 """Attempts to get the next messages of a gap."""
+CALENDAR_S: Final = 10.0
+"""Without new messages, the calendar is read again after this time."""
 FEED_WAIT_S: Final = 10.0
 """A node that stays behind the stored candles for longer has a different feed."""
 
@@ -70,6 +74,7 @@ class TradeHistory:
         """Whether no missed messages remain to be read."""
         self._path = path
         self._zone = zone
+        self._calendar_due_s = 0.0
         self._nodes = nodes
         self._dates = FeedDates()
         self._thread = system.executor(1, "candles")
@@ -84,7 +89,8 @@ class TradeHistory:
     @property
     def today(self) -> date:
         """The date of the daily candles that are not finished."""
-        return datetime.fromtimestamp(system.time(), self._zone).date()
+        calendar = self._store.calendar if self._store else Calendar(self._zone)
+        return as_date(calendar.date_of(system.time_ns()))
 
     async def start(self) -> None:
         """Open the file. File errors do not stop trading; `failed` reports them."""
@@ -167,7 +173,8 @@ class TradeHistory:
         deadline_s = system.monotonic() + FEED_WAIT_S
         while True:
             answer = await self._nodes.dates(1)
-            if answer is not None and await self._nodes.first_kept():  # which brings the gaps
+            # `first_kept` brings the gaps.
+            if answer and await self._nodes.first_kept() and await self._follow_calendar():
                 self._dates.merge(answer.dates)
                 if answer.next_sequence_number >= stored:
                     break
@@ -184,6 +191,17 @@ class TradeHistory:
             self.version += 1
         await self._do(lambda store: store.skip(first))
 
+    async def _follow_calendar(self) -> bool:
+        """Whether the calendar is now right for all messages that the nodes had before the call."""
+        if (changes := await self._nodes.zone_changes()) is None:
+            return False
+        self._calendar_due_s = system.monotonic() + CALENDAR_S
+        if self._store is None or tuple(changes) == self._store.calendar.changes:
+            return True
+        await self._do(lambda store: store.follow(changes))
+        self.version += 1
+        return self.failed is None
+
     async def _write(self) -> None:
         self._depth.take_in_trades()
         if len(self._waiting) > MAX_WAITING:
@@ -196,10 +214,12 @@ class TradeHistory:
         if self.damage:
             self._waiting.drop_before(self._depth.next_sequence_number)
         if self.damage or self._written >= self._depth.next_sequence_number:
+            if system.monotonic() >= self._calendar_due_s:
+                await self._follow_calendar()
             return
         first = self._waiting.first_number or self._depth.next_sequence_number
         answer = await self._nodes.dates(first)
-        if answer is not None:
+        if answer is not None and await self._follow_calendar():
             self._dates.merge(answer.dates)
             self._dated = answer.next_sequence_number
             await self._write_dated()
@@ -296,7 +316,7 @@ class TradeHistory:
             self.failed = self.damage = str(error)
             self.version += 1
             return None
-        except (sqlite3.Error, OSError) as error:
+        except (sqlite3.Error, OSError, UnknownZone) as error:
             if self.failed is None:
                 log.error("candles: %s: %s", self._path, error)
             self.failed = f"{self._path}: {error}"

@@ -10,7 +10,7 @@ import sqlite3
 from collections.abc import Iterable
 from typing import Final, NamedTuple
 
-from marketdata.candles import DAY_S, INTERVALS, MINUTE_S, Calendar
+from marketdata.candles import DAY_S, INTERVALS, MINUTE_S, CandleStarts
 
 SCHEMA: Final = """
 CREATE TABLE index_candles (
@@ -48,11 +48,11 @@ class IndexCandle(NamedTuple):
 
 
 def add_samples(
-    database: sqlite3.Connection, calendar: Calendar, samples: Iterable[Sample]
+    database: sqlite3.Connection, starts: CandleStarts, samples: Iterable[Sample]
 ) -> None:
     """Join levels, the oldest first, to the candles of all intervals."""
     rows = (
-        (series, interval_s, calendar.start_of(time_s, interval_s), number, *(level,) * 4)
+        (series, interval_s, starts.start_of(time_s, interval_s), number, *(level,) * 4)
         for series, time_s, number, level in samples
         for interval_s in INTERVALS.values()
     )
@@ -77,7 +77,7 @@ def read_candles(
     return candles, rows[limit][0] if first_s is not None and len(rows) > limit else None
 
 
-def cut_back(database: sqlite3.Connection, calendar: Calendar, last: int) -> None:
+def cut_back(database: sqlite3.Connection, starts: CandleStarts, last: int) -> None:
     """Remove each minute that has a level from after the message `last`. The longer candles that
     have held it are made again of the remaining minutes."""
     later = "FROM index_candles WHERE last_number > ?"
@@ -85,13 +85,13 @@ def cut_back(database: sqlite3.Connection, calendar: Calendar, last: int) -> Non
     database.execute(f"DELETE {later}", (last,))
     text = f"SELECT last_number, open, high, low, close {_BETWEEN} ORDER BY start_s"
     for series, interval_s, start_s in keys:
-        seconds = calendar.seconds_of(start_s, interval_s)
+        seconds = starts.seconds_of(start_s, interval_s)
         minutes = database.execute(text, (series, MINUTE_S, seconds.start, seconds.stop)).fetchall()
         database.executemany(_JOIN, ((series, interval_s, start_s, *each) for each in minutes))
 
 
-def remove_intraday(database: sqlite3.Connection, calendar: Calendar, before_s: int) -> int:
+def remove_intraday(database: sqlite3.Connection, starts: CandleStarts, before_s: int) -> int:
     """Remove the candles shorter than a day of the dates that ended by `before_s`."""
-    end_s = calendar.seconds_of(calendar.start_of(before_s, DAY_S), DAY_S).start
+    end_s = starts.seconds_of(starts.start_of(before_s, DAY_S), DAY_S).start
     text = "DELETE FROM index_candles WHERE interval_s < ? AND start_s + interval_s <= ?"
     return database.execute(text, (DAY_S, end_s)).rowcount

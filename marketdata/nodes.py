@@ -18,6 +18,7 @@ from marketdata.instrument_details import DetailsPage
 from marketdata.instrument_facts import FactsPage
 from marketdata.publisher import MAX_QUERY_MESSAGES, SINK_NAME
 from marketdata.snapshot_pieces import BooksFromPieces, Piece
+from oms.calendar import TradeDateFacts, ZoneChange
 from oms.queries.indices import Composition, Levels
 from oms.queries.public_facts import ListingFacts
 from oms.state.adjustments import Adjustment
@@ -85,6 +86,16 @@ class Nodes:
         """The dates of the messages from `first` on."""
         answer: _Dates | None = await self._ask(["dates", first], _Dates)
         return answer and DatesAnswer(*answer[:2], [DatedMessage(*each) for each in answer[2]])
+
+    async def zone_changes(self) -> list[ZoneChange] | None:
+        """Those of the exchange's calendar. A node of an earlier release refuses the query."""
+        try:
+            answer = await self._cluster.query("node", ["calendar"], timeout_s=QUERY_TIMEOUT_S)
+        except ValueError:
+            return []
+        except (TimeoutError, OSError):
+            return None
+        return [ZoneChange(*each) for each in TradeDateFacts(*answer).changes]
 
     async def revision(self) -> int | None:
         """A number that changes when the facts about instruments must be read again."""

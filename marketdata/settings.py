@@ -179,6 +179,6 @@ class MarketDataSettings(GlimpseSettings, ServerSettings):
     itch_bind: Address | None = None
     """None: the feed is not served over TCP."""
     time_zone: tzinfo = UTC
-    """The exchange's time zone, which determines the date of a trade."""
+    """The zone of daily candles until the exchange has a zone of its own."""
     notes_arrivals: bool = False
     """Whether the times of recent messages are kept for `exchange trace`."""

@@ -50,13 +50,17 @@ class TradeDateFacts(NamedTuple):
     changes: Sequence[Sequence[Any]]
 
 
+class UnknownZone(ValueError):
+    """This machine does not know a zone of the exchange."""
+
+
 def zone_named(name: str) -> tzinfo:
     """Raises ValueError if this machine does not know the zone."""
     try:
         return UTC if name == str(UTC) else ZoneInfo(name)
     except (ZoneInfoNotFoundError, ValueError, OSError):
         advice = "use a name such as America/New_York, or update the package tzdata"
-        raise ValueError(f"this machine knows no time zone {name!r}: {advice}") from None
+        raise UnknownZone(f"this machine knows no time zone {name!r}: {advice}") from None
 
 
 class Calendar:

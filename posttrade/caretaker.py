@@ -7,7 +7,6 @@ import asyncio
 import logging
 from collections.abc import Callable
 from contextlib import closing
-from datetime import timedelta
 from typing import Any, Final, TypeVar
 
 from cluster import system
@@ -15,8 +14,7 @@ from cluster.access import ORDERS_QUERY
 from cluster.errors import ClientRefused
 from cluster.reader import EventReader
 from oms.events import OrderListed
-from oms.local_time import local_date
-from oms.settlement_dates import as_number
+from oms.settlement_dates import plus_days
 from posttrade import retention
 from posttrade.consumer import Unavailable
 from posttrade.follower import ConsumerRunner
@@ -111,8 +109,8 @@ class Caretaker:
         """The first day that is not due, and None if there is nothing to do."""
         with read_store(self._location) as database:
             store = Store(database)
-            today = local_date(min(system.time_ns(), store.state.time_ns), store.zone)
-            before = as_number(today - timedelta(self._kept_days))
+            today = store.day_of(min(system.time_ns(), store.state.time_ns))
+            before = plus_days(today, -self._kept_days)
             if before == self._removed_before:
                 return before, None
             found = retention.reach(store, before, self._archived_seq())

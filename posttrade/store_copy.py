@@ -21,7 +21,16 @@ from posttrade.ledger import schema as ledger
 from posttrade.store import upkeep
 from posttrade.store.connect import NoStore, connect
 from posttrade.store.database import LOADING, WAS_EMPTY, Database, Location, Row, StoreState
-from posttrade.store.schema import GAPS, MIGRATIONS, STORE, TABLES, VERSION, Table, create_table
+from posttrade.store.schema import (
+    GAPS,
+    MIGRATIONS,
+    STORE,
+    TABLES,
+    VERSION,
+    ZONES,
+    Table,
+    create_table,
+)
 from posttrade.store.values import compact_json
 from posttrade.store.views import views
 
@@ -67,7 +76,8 @@ def save(location: Location, path: Path) -> None:
 def _creation(target: Database, state: StoreState, has_ledger: bool) -> Iterator[str]:
     for migration in MIGRATIONS[: state.version]:
         yield from migration(target.dialect)
-    yield from create_table(GAPS, target.dialect)
+    for table in (GAPS, ZONES):
+        yield from create_table(table, target.dialect)
     if state.version == VERSION:  # else the writer creates them when it updates the schema
         yield from (f"CREATE VIEW {name} AS {sql}" for name, sql in views(target.dialect).items())
     if has_ledger:

@@ -8,14 +8,13 @@ the event that it follows.
 from __future__ import annotations
 
 from contextlib import closing, suppress
-from datetime import UTC
 from itertools import pairwise
 from typing import NamedTuple
-from zoneinfo import ZoneInfo
 
 from cluster.gaps import Gaps
 from exchange.backups.manifest import BackupError
 from exchange.output import time_text
+from oms.calendar import zone_named
 from posttrade.archive.history import Span, history
 from posttrade.archive.manifest import CHECKSUMS, EVENTS, Damaged, number_in
 from posttrade.archive.reading import Archive
@@ -63,7 +62,7 @@ class ArchivedMoments:
                 f"exchange {exchange_id}. Name the archive of the backup's exchange"
             )
         name = self.parts[-1].time_zone
-        self.zone = UTC if name == "UTC" else ZoneInfo(name)
+        self.zone = zone_named(name)
         expected = range(min(numbers), max(*numbers, *summed, 0) + 1)
         self.unreadable = sorted({*expected} - {part.number for part in self.parts})
         """The parts whose manifests are missing or changed."""

@@ -6,7 +6,7 @@ import json
 from collections import Counter
 from collections.abc import Iterator, Mapping, Sequence
 from contextlib import ExitStack, contextmanager, suppress
-from datetime import date, timedelta, tzinfo
+from datetime import tzinfo
 from functools import partial
 from itertools import zip_longest
 from pathlib import Path
@@ -19,6 +19,7 @@ from cluster.admin import tool_name
 from cluster.errors import ClientRefused, NoQuorum, Unreachable
 from cluster.reader import EventReader
 from exchange.commands.archive import archive_key_option, location_argument, opened
+from exchange.commands.dates import LOCAL_DATE, time_option, trade_calendar
 from exchange.commands.nodes import act, act_or_fail, end_if_waiting, proposals_in, reason
 from exchange.commands.options import (
     PATH,
@@ -28,16 +29,15 @@ from exchange.commands.options import (
     config_verb,
     reraised,
 )
-from exchange.commands.records import time_option
 from exchange.config import settings
 from exchange.config.file import Config
 from exchange.config.keys import ConfigError
 from exchange.exchange_ids import configured_exchange
 from exchange.output import Table, counted, report, say, time_text, warn
 from exchange.records.alert_reader import AlertReader
-from exchange.records.store_location import store_zone
 from oms.commands import NoteSurveillance
 from oms.price import format_amount, format_price
+from oms.settlement_dates import as_date
 from posttrade.consumer import Unavailable
 from posttrade.missed import Missed
 from posttrade.surveillance import notes
@@ -126,12 +126,12 @@ def list_alerts(
     config: Config, status: str | None, start: str | None, end: str | None, **values: Any
 ) -> None:
     """List the open alerts, the newest first."""
-    zone = store_zone(config)
+    zone = trade_calendar(config).zone
     values["status"] = "" if status == "all" else status or "open"
     values["rule"] = values["rule"] or ""
     for name, option, text in ("from_ns", "--from", start), ("to_ns", "--to", end):
         if text is not None:
-            values[name] = time_option(option, text, zone)
+            values[name] = time_option(option, text, trade_calendar(config))
     found = _ask(config, "list", **values)
     if not found["alerts"] and (values["account"] or values["symbol"]):
         _refuse_unknown(config, values["account"], values["symbol"])
@@ -149,7 +149,7 @@ def list_alerts(
 @click.argument("alert_id", metavar="ALERT")
 def show(config: Config, alert_id: str) -> None:
     """Show an alert with its parameters, its evidence, and the book before and after."""
-    alert, zone = _alert(config, alert_id), store_zone(config)
+    alert, zone = _alert(config, alert_id), trade_calendar(config).zone
     who = ", ".join(alert["accounts"]) + (f" in {alert['symbol']}" if alert["symbol"] else "")
     parts: list[str | Table] = [
         f"{alert['id']}: {who}, {time_text(alert['time_ns'], zone)}",
@@ -212,7 +212,7 @@ def close(config: Config, alert_ids: Sequence[str]) -> None:
     """
     if not reason().strip():
         raise click.UsageError("say with --reason what the review has found")
-    alert_ids, zone = list(dict.fromkeys(alert_ids)), store_zone(config)
+    alert_ids, zone = list(dict.fromkeys(alert_ids)), trade_calendar(config).zone
     for alert in [_alert(config, each) for each in alert_ids]:
         if alert["closed"]:
             raise Failed(f"{alert['id']} was {_status_text(alert, zone)}; nothing was changed")
@@ -314,16 +314,6 @@ def omnibus(config: Config, account: str, remove: bool) -> None:
 # --- run ------------------------------------------------------------------------------------------
 
 
-def _date(config: Config, option: str, text: str) -> date:
-    if text in ("today", "yesterday"):
-        return system.now(store_zone(config)).date() - timedelta(days=text == "yesterday")
-    with suppress(ValueError):
-        if (day := date.fromisoformat(text)).year >= 1970:
-            return day
-    problem = f"{text!r} is not a date such as 2030-01-31, today or yesterday"
-    raise click.BadParameter(problem, param_hint=option)
-
-
 def _present_settings(config: Config) -> notes.Settings | None:
     try:
         return notes.Settings.from_json(AlertReader(config).answer("settings", {}))
@@ -334,8 +324,8 @@ def _present_settings(config: Config) -> notes.Settings | None:
 
 @config_verb(alerts, "run", "exchange alerts run --from 2030-01-28 --set layering.orders=2")
 @location_argument
-@click.option("--from", "start", metavar="DATE", required=True, help="The first day.")
-@click.option("--to", "end", metavar="DATE", help="The last day.  [default: the first]")
+@click.option("--from", "start", type=LOCAL_DATE, required=True, help="The first day.")
+@click.option("--to", "end", type=LOCAL_DATE, help="The last day.  [default: the first]")
 @click.option("--set", "words", metavar="RULE.NAME=VALUE", multiple=True, help="Repeatable.")
 @_rule_option(help="Report only this rule.")
 @click.option(
@@ -350,8 +340,8 @@ def _present_settings(config: Config) -> notes.Settings | None:
 def run(
     config: Config,
     location: str,
-    start: str,
-    end: str | None,
+    start: int,
+    end: int | None,
     words: Sequence[str],
     rule: str | None,
     lead_days: int,
@@ -366,7 +356,7 @@ def run(
     """
     from exchange.records import alert_runs
 
-    days = _date(config, "--from", start), _date(config, "--to", end or start)
+    days = as_date(start), as_date(end or start)
     if days[1] < days[0]:
         raise click.UsageError("--to is before --from")
     changes, counts, shown = _changes(words), Counter[str](), list[dict[str, Any]]()
@@ -385,7 +375,7 @@ def run(
                 shown.append(alert.as_summary())
             if file is not None:
                 print(json.dumps(alert.as_summary() | alert.details), file=file)
-    dates, zone = sorted({span.part.day for span in spans}), store_zone(config)
+    dates, zone = sorted({span.part.day for span in spans}), trade_calendar(config).zone
     if counts.total() > len(shown):
         say(f"these are the first {len(shown):,} of {counts.total():,} alerts; --output has all")
     facts = {"days": dates, "total": counts.total(), "by_rule": dict(counts), "alerts": shown}

@@ -6,14 +6,14 @@ import asyncio
 from collections.abc import Iterator, Sequence
 from contextlib import contextmanager
 from dataclasses import asdict
-from datetime import UTC, datetime, timedelta, tzinfo
+from datetime import tzinfo
 from pathlib import Path
 from typing import TYPE_CHECKING, Any, Final
-from zoneinfo import ZoneInfo
 
 import click
 
 from cluster import system
+from exchange.commands.dates import LOCAL_DATE, is_date_alone, time_option
 from exchange.commands.options import (
     EXIT_OK,
     EXIT_PROBLEM,
@@ -26,6 +26,8 @@ from exchange.commands.options import (
 )
 from exchange.config.file import Config
 from exchange.output import Table, counted, first_lines, report, say, time_text, warn
+from oms.calendar import Calendar, zone_named
+from oms.settlement_dates import date_text
 
 if TYPE_CHECKING:
     from posttrade.archive.history import Day
@@ -76,7 +78,7 @@ def is_archive(folder: Path) -> bool:
 
 
 def zone_of(part: Manifest) -> tzinfo:
-    return UTC if part.time_zone == "UTC" else ZoneInfo(part.time_zone)
+    return zone_named(part.time_zone)
 
 
 @cli.group(epilog="Example: exchange archive list")
@@ -89,8 +91,8 @@ def archive() -> None:
 
 @config_verb(archive, "list", "exchange archive list /mnt/archive --day 2030-01-31")
 @location_argument
-@click.option("--day", "date", metavar="DATE", help="Show the parts of this day, or of today.")
-def list_days(config: Config, location: str, date: str | None) -> None:
+@click.option("--day", type=LOCAL_DATE, help="Show the parts of this day, or of today.")
+def list_days(config: Config, location: str, day: int | None) -> None:
     """List the days of an archive.
 
     ARCHIVE is a folder or s3://BUCKET/PREFIX; the default is that of exchange.toml. The command
@@ -98,13 +100,14 @@ def list_days(config: Config, location: str, date: str | None) -> None:
     """
     from posttrade.archive.history import counting, days_of
 
-    day = _day(config, "--day", date)
     with opened(config, location, None) as found:
         parts = found.parts()
     ends = counting(parts)
     days = [_day_facts(one, ends) for one in days_of(parts) if _is_of(one.date, day, day)]
     if day and not days:
-        raise Failed(f"{found.location} has no day {day.date()}: `exchange archive list` shows all")
+        raise Failed(
+            f"{found.location} has no day {date_text(day)}: `exchange archive list` shows all"
+        )
     facts = {
         "archive": found.location,
         "exchange_id": parts[-1].exchange_id if parts else None,
@@ -117,18 +120,8 @@ def list_days(config: Config, location: str, date: str | None) -> None:
     report(facts, Table(found.location, rows) if days else empty)
 
 
-def _day(config: Config, option: str, text: str | None) -> datetime | None:
-    if text in ("today", "yesterday"):
-        return system.now(config.trading_day.time_zone) - timedelta(days=text == "yesterday")
-    try:
-        return None if text is None else datetime.fromisoformat(f"{text}T00:00")
-    except ValueError:
-        problem = f"{text!r} is not a date such as 2030-01-31, today or yesterday"
-        raise click.BadParameter(problem, param_hint=option) from None
-
-
-def _is_of(date: str, first: datetime | None, last: datetime | None) -> bool:
-    return (not first or date >= f"{first.date()}") and (not last or date <= f"{last.date()}")
+def _is_of(date: str, first: int | None, last: int | None) -> bool:
+    return (not first or date >= date_text(first)) and (not last or date <= date_text(last))
 
 
 def _part_facts(part: Manifest, last_counting: int) -> dict[str, Any]:
@@ -188,8 +181,8 @@ def _row(title: str, name: object, facts: dict[str, Any]) -> dict[str, Any]:
 
 @config_verb(archive, "verify", "exchange archive verify /mnt/archive --replay")
 @location_argument
-@click.option("--from", "first", metavar="DATE", help="Read files from this day on.")
-@click.option("--to", "last", metavar="DATE", help="Read files up to this day.")
+@click.option("--from", "first", type=LOCAL_DATE, help="Read files from this day on.")
+@click.option("--to", "last", type=LOCAL_DATE, help="Read files up to this day.")
 @click.option("--replay", is_flag=True, help="Also replay the commands and compare their events.")
 @click.option("--head", default="", metavar="SHA256", help="The head of an earlier check.")
 @archive_key_option
@@ -215,7 +208,7 @@ def verify(config: Config, location: str, key: Path | None, **options: Any) -> i
     from exchange.service.replicated import ExchangeService
     from posttrade.archive.verify import Verifier
 
-    first, last = _day(config, "--from", options["first"]), _day(config, "--to", options["last"])
+    first, last = options["first"], options["last"]
     node_keys = [read_keys([each]) for each in options["node_keys"]]
     with opened(config, location, key) as found:
         verifier = Verifier(found, ExchangeService if options["replay"] else None)
@@ -365,10 +358,7 @@ def replayed(found: Archive, at: int | None, moment: str | None) -> dict[str, An
 
 def moment_ns(text: str, zone: tzinfo) -> int:
     """The time of the option --time. A date stands for the last moment of that day."""
-    from exchange.commands.records import time_option
-
-    is_date = len(text) == len("2030-01-31") and text[4] == "-"
-    return time_option("--time", text, zone) - is_date
+    return time_option("--time", text, Calendar(zone)) - is_date_alone(text)
 
 
 def _parts_up_to_event(parts: Sequence[Manifest], event_seq: int) -> int:
@@ -387,7 +377,7 @@ def _parts_up_to_time(parts: Sequence[Manifest], time_ns: int) -> int:
     reach = (
         f"from {time_text(parts[0].first_time_ns, zone)} to {time_text(last.last_time_ns, zone)}"
     )
-    if not count or time_text(time_ns, zone)[:10] > last.day:
+    if not count or date_text(Calendar(zone).date_of(time_ns)) > last.day:
         raise Failed(f"{time_text(time_ns, zone)} is not in the archive, which reaches {reach}")
     if time_ns > parts[count - 1].last_time_ns:
         if count == len(parts):

@@ -10,6 +10,7 @@ import click
 from cluster import system
 from cluster.replica import ACTIONS_MAX, Action
 from exchange.commands.archive import archive_key_option, opened
+from exchange.commands.dates import local_calendar, time_option
 from exchange.commands.nodes import ask
 from exchange.commands.options import Failed, cli, config_verb, reraised
 from exchange.config.file import Config
@@ -50,12 +51,9 @@ def list_actions(config: Config, last: int | None, wants_all: bool, **options: A
     """
     if last and wants_all:
         raise click.UsageError("choose --last or --all")
-    zone, from_ns, to_ns = config.trading_day.time_zone, 0, _ALL
-    if options["start"] or options["end"]:
-        from exchange.commands.records import time_option
-
-        from_ns = time_option("--from", options["start"], zone) if options["start"] else 0
-        to_ns = time_option("--to", options["end"], zone) if options["end"] else _ALL
+    calendar = local_calendar(config)
+    from_ns = time_option("--from", options["start"], calendar) if options["start"] else 0
+    to_ns = time_option("--to", options["end"], calendar) if options["end"] else _ALL
     count = last or (_ALL if wants_all or from_ns else _LAST)
     of_nodes = [] if options["archive"] else list(starmap(Action, ask(config, "audit")))
     actions = [one for one in of_nodes if from_ns <= one.time_ns < to_ns][-count:]
@@ -64,7 +62,7 @@ def list_actions(config: Config, last: int | None, wants_all: bool, **options: A
     is_recent = count <= ACTIONS_MAX and (from_ns, to_ns) == (0, _ALL)
     if options["archive"] or not (is_whole or is_recent):
         actions = _reaching_back(config, (count, from_ns, to_ns), of_nodes, options)
-    rows = [{"time": time_text(one.time_ns, zone), **described(one)} for one in actions]
+    rows = [{"time": time_text(one.time_ns, calendar.zone), **described(one)} for one in actions]
     report(rows, Table("operators", map(_table_row, rows)))
 
 

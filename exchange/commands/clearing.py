@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import sys
 from collections.abc import Callable, Iterable, Iterator, Sequence
-from datetime import date, datetime
+from datetime import date
 from itertools import islice
 from typing import TYPE_CHECKING, Any, Final
 
@@ -12,6 +12,7 @@ import click
 
 from cluster import system
 from exchange.commands.clearing_reader import LedgerReader
+from exchange.commands.dates import DATE, local_calendar
 from exchange.commands.options import Failed, Function, cli, config_verb, confirm, reraised
 from exchange.config.file import Config
 from exchange.output import Table, counted, first_lines, report, say, tell, wants_json, warn
@@ -34,10 +35,6 @@ def clearing() -> None:
 
 def _date(number: int) -> date | None:
     return date(number // 10_000, number // 100 % 100, number % 100) if number else None
-
-
-def _number(day: datetime | None, otherwise: int = 0) -> int:
-    return otherwise if day is None else day.year * 10_000 + day.month * 100 + day.day
 
 
 def _percent(share: float | None) -> str:
@@ -84,7 +81,7 @@ def status(config: Config) -> None:
     if facts.get("debtors"):
         debtors = counted(facts["debtors"], "account", "has", "have")
         parts.append(f"WARNING: {debtors} a debt without cover: see `exchange clearing debts`")
-    zone = config.trading_day.time_zone
+    zone = local_calendar(config).zone
     parts += [Missed(**gap).sentence("the ledger is", zone) for gap in facts.get("gaps", ())]
     if facts["differences"]:
         found = counted(facts["differences"], "balance", "differs", "differ")
@@ -113,7 +110,7 @@ _symbol_option = click.option("--symbol", default="", help="Only this instrument
 
 
 def _date_option(*names: str, about: str) -> Callable[[Function], Function]:
-    return click.option(*names, type=click.DateTime(["%Y-%m-%d"]), metavar="DATE", help=about)
+    return click.option(*names, type=DATE, help=about)
 
 
 def _list_options(function: Function) -> Function:
@@ -158,7 +155,7 @@ def _list(config: Config, name: str, columns: str, options: dict[str, Any], **va
     if not (first or as_csv):
         tell(f"{name}: none")
     write = tables.write_csv if as_csv else tables.write_text
-    count = write(out, shown, _cells(rows, shown), config.trading_day.time_zone)
+    count = write(out, shown, _cells(rows, shown), local_calendar(config).zone)
     out.flush()
     if next(items, None) is not None:
         of_all = f" of {head['total']:,}" if head["total"] else ""
@@ -188,18 +185,14 @@ def _cells(rows: Iterable[dict[str, Any]], columns: Sequence[Any]) -> Iterator[l
 @_symbol_option
 @_date_option("--date", "day", about="Only this settlement date, as YYYY-MM-DD.")
 @_list_options
-def obligations(
-    config: Config, account: str, symbol: str, day: datetime | None, **options: Any
-) -> None:
+def obligations(config: Config, account: str, symbol: str, day: int | None, **options: Any) -> None:
     """List the net shares and money that are not yet due or settled.
 
     An account receives what is above 0, and gives what is below. `exchange clearing fails` lists
     what a run has left open.
     """
     columns = "date:day symbol account quantity:count amount:money"
-    _list(
-        config, "obligations", columns, options, account=account, symbol=symbol, date=_number(day)
-    )
+    _list(config, "obligations", columns, options, account=account, symbol=symbol, date=day or 0)
 
 
 @config_verb(clearing, "fails", "exchange clearing fails --symbol AAPL")
@@ -248,7 +241,7 @@ def balances(config: Config, account: str, **options: Any) -> None:
 @_date_option("--to", "last", about="The last day.")
 @_list_options
 def transfers(
-    config: Config, account: str, first: datetime | None, last: datetime | None, **options: Any
+    config: Config, account: str, first: int | None, last: int | None, **options: Any
 ) -> None:
     """List an account's transfers in the ledger, the oldest first."""
     if first and last and last < first:
@@ -257,7 +250,7 @@ def transfers(
         "time:time event_seq:number code debit credit symbol shares:count cash:money "
         "reference:number"
     )
-    days = {"first_day": _number(first), "last_day": _number(last, 9999_12_31)}
+    days = {"first_day": first or 0, "last_day": last or 9999_12_31}
     _list(config, "transfers", columns, options, account=account, **days)
 
 

@@ -4,7 +4,6 @@ from __future__ import annotations
 
 import sys
 from collections.abc import Iterable, Iterator
-from datetime import datetime, timedelta
 from itertools import groupby, islice
 from operator import itemgetter
 from typing import Any, Final
@@ -12,17 +11,16 @@ from zoneinfo import ZoneInfo
 
 import click
 
-from cluster import system
 from exchange.commands.clearing import TABLE_ROWS, clearing
 from exchange.commands.clearing_reader import LedgerReader
+from exchange.commands.dates import DATE, month_option, trade_calendar
 from exchange.commands.options import Failed, config_verb
 from exchange.config.file import Config
 from exchange.output import say, tell, wants_json, warn
-from exchange.records.store_location import store_zone
 from oms.handlers.accounts import NOT_COUNTED
+from oms.settlement_dates import as_date, date_text
 
 _STATUSES: Final = ("PENDING", "SETTLED", "PART", "FAILED", "BOUGHT_IN", "CANCELED")
-_DATE: Final = click.DateTime(["%Y-%m-%d"])
 _COLUMNS: Final = (
     "event_seq:number time:time kind trade_date:day settlement_date:day status settled_on:day "
     "symbol quantity:count open_quantity:count price:millionths amount:money fee:money "
@@ -33,8 +31,8 @@ _NOT_IN_TABLES: Final = ("event_seq", "time", "order_id")
 
 @config_verb(clearing, "confirmations", "exchange clearing confirmations ACC1 --status failed")
 @click.argument("account")
-@click.option("--from", "first", type=_DATE, metavar="DATE", help="The first day.")
-@click.option("--to", "last", type=_DATE, metavar="DATE", help="The last day.")
+@click.option("--from", "first", type=DATE, help="The first day.")
+@click.option("--to", "last", type=DATE, help="The last day.")
 @click.option("--symbol", default="", help="Only this instrument.")
 @click.option("--status", type=click.Choice(_STATUSES, case_sensitive=False), help="Only these.")
 @click.option(
@@ -47,8 +45,8 @@ _NOT_IN_TABLES: Final = ("event_seq", "time", "order_id")
 def confirmations(
     config: Config,
     account: str,
-    first: datetime | None,
-    last: datetime | None,
+    first: int | None,
+    last: int | None,
     symbol: str,
     status: str | None,
     limit: int | None,
@@ -59,15 +57,14 @@ def confirmations(
     The newest is first. Allocations have records too, and so have busts of trades that a run had
     netted. The account receives shares and money that are above 0.
     """
-    from oms.settlement_dates import as_number
     from posttrade import tables
     from posttrade.missed import touching
 
     if as_csv and wants_json():
         raise click.UsageError("choose --csv or --json")
     if first and last and last < first:
-        raise click.UsageError(f"--to {last.date()} is before --from {first.date()}")
-    days = {name: as_number(day) for name, day in (("first_day", first), ("last_day", last)) if day}
+        raise click.UsageError(f"--to {date_text(last)} is before --from {date_text(first)}")
+    days = {name: day for name, day in (("first_day", first), ("last_day", last)) if day}
     reader = LedgerReader(config)
     items = reader.ask("confirmations", account=account, symbol=symbol, status=status or "", **days)
     head = next(items)
@@ -77,7 +74,7 @@ def confirmations(
         raise Failed(f"there is no account {account!r}: `exchange accounts list` shows them")
     reader.note_removed(head, "settled trades")
     for gap in touching(head.get("gaps", ())):
-        reader.warnings.append(gap.sentence("the confirmations are", store_zone(config)))
+        reader.warnings.append(gap.sentence("the confirmations are", trade_calendar(config).zone))
         warn(reader.warnings[-1])
     is_table = not (as_csv or wants_json())
     pairs = (word.partition(":")[::2] for word in _COLUMNS.split())
@@ -88,7 +85,7 @@ def confirmations(
     ]
     listed = islice(items, limit or (TABLE_ROWS if is_table else None))
     rows = ([cells[name] for name, _ in columns] for cells in map(_cells, listed))
-    out, zone = sys.stdout.buffer, store_zone(config)
+    out, zone = sys.stdout.buffer, trade_calendar(config).zone
     if wants_json():
 
         def facts() -> dict[str, Any]:
@@ -107,8 +104,6 @@ def confirmations(
 
 
 def _cells(record: dict[str, Any]) -> dict[str, Any]:
-    from oms.settlement_dates import as_date
-
     dates = "trade_date", "settlement_date", "settled_on"
     return (
         record
@@ -118,26 +113,12 @@ def _cells(record: dict[str, Any]) -> dict[str, Any]:
     )
 
 
-def period_named(config: Config, day: str | None, month: str | None) -> str:
+def period_named(config: Config, day: int | None, month: str | None) -> str:
     """The period of --day or --month, as 2030-01-31 or 2030-01."""
-    from posttrade.reports.period_statements import Period
-
-    today = system.now(store_zone(config)).date()
-    before = timedelta(days=1)
     if month is None:
-        text = str({"today": today, "yesterday": today - before}.get(day or "", day))
-        example, hint = "2030-01-31, today or yesterday", "--day"
-    else:
-        months = {"this": today, "last": today.replace(day=1) - before}
-        text = str(months[month])[:7] if month in months else month
-        example, hint = "2030-01, this or last", "--month"
-    try:
-        period = Period.of(text)
-    except ValueError:
-        period = None
-    if period is None or (period.first_day == period.last_day) != (month is None):
-        raise click.BadParameter(f"{text[:40]!r} is not one of {example}", param_hint=hint)
-    return text
+        assert day is not None, "one of the options is given"
+        return date_text(day)
+    return date_text(month_option(month, trade_calendar(config))[0])[:7]
 
 
 def print_period_statement(config: Config, account: str, period: str, form: str) -> None:

@@ -15,6 +15,7 @@ import click
 
 from cluster import system
 from cluster.errors import ClientRefused, NoQuorum, Unreachable
+from exchange.commands.dates import local_calendar
 from exchange.commands.options import Failed, Function, cli, config_verb
 from exchange.commands.reference import identifiers_of_nodes
 from exchange.commands.report import Reading, filter_options, opened, selection_of
@@ -61,7 +62,7 @@ class _Export:
     """One file. Its head states facts about all records, so these wait in a temporary file."""
 
     def __init__(self, config: Config, options: dict[str, Any]) -> None:
-        self.selection = selection_of(options | {"name": ""}, config.trading_day.time_zone)
+        self.selection = selection_of(options | {"name": ""}, local_calendar(config))
         self._config, self._reading = config, Reading(config, self.selection)
         self._path: Path = options["output"]
         if not self._path.parent.is_dir():

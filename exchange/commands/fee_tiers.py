@@ -7,19 +7,19 @@ import shlex
 import time as clock
 from collections import Counter
 from collections.abc import Sequence
-from datetime import time
 from typing import Final
 
 import click
 
+from exchange.commands.dates import local_calendar, month_option
 from exchange.commands.fees import fees
 from exchange.commands.nodes import ask, ask_all
 from exchange.commands.options import Failed, config_verb
-from exchange.commands.report import Reading, days_of_month
+from exchange.commands.report import Reading
 from exchange.config.file import FILE_NAME, Config
 from exchange.output import Table, config_words, program, report, warn
 from oms.accounts.fee_rates import STANDARD
-from oms.local_time import local_time_ns
+from oms.settlement_dates import date_text
 from posttrade.reports import tiers
 from posttrade.reports.selection import Selection
 from posttrade.reports.sums import VOLUME_COLUMNS
@@ -60,15 +60,13 @@ def propose(
     The verb changes nothing. It prints the accounts whose tier would change, and the commands that
     change them.
     """
-    zone = config.trading_day.time_zone
-    first, following = days_of_month(month, zone)
+    calendar, zone = local_calendar(config), config.trading_day.time_zone
+    first, last = month_option(month, calendar)
     thresholds = given or {
         one.tier: one.monthly_shares for one in config.fees if one.monthly_shares
     }
     _check(config, thresholds)
-    selection = Selection(
-        local_time_ns(first, time(), zone), local_time_ns(following, time(), zone)
-    )
+    selection = Selection(calendar.bounds(first)[0], calendar.bounds(last)[1])
     reading = Reading(config, selection)
     rows = reading.open("volume", selection=selection, by=["account"], time_zone=str(zone))
     column = 1 + [each.name for each in VOLUME_COLUMNS].index("added" if added else "shares")
@@ -76,7 +74,7 @@ def propose(
     if (warnings := reading.gaps()) and not force:
         raise Failed(f"{'; '.join(warnings)}. --force proposes tiers from the incomplete month")
     if selection.to_ns > clock.time_ns():
-        warnings.append(f"{first:%Y-%m} has not ended")
+        warnings.append(f"{date_text(first)[:7]} has not ended")
     if by_firm:
         firms = {one["account"]: one["firm"] for one in ask_all(config, "accounts")["accounts"]}
         of_firm = Counter[str]()
@@ -90,8 +88,10 @@ def propose(
     commands = list(tiers.commands(moves))
     lines = [f"{program()} {shlex.join(words)}{config_words(config)}" for words in commands]
     counts = "shares that added liquidity" if added else "shares bought and sold"
-    title = f"changes of tiers, by the {counts} in {first:%Y-%m}{' by each firm' * by_firm}"
-    facts = {"month": f"{first:%Y-%m}", "thresholds": thresholds, "warnings": warnings}
+    title = (
+        f"changes of tiers, by the {counts} in {date_text(first)[:7]}{' by each firm' * by_firm}"
+    )
+    facts = {"month": date_text(first)[:7], "thresholds": thresholds, "warnings": warnings}
     report(
         facts | {"moves": [move._asdict() for move in moves], "commands": commands},
         Table(title, (move._asdict() | {"shares": f"{move.shares:,}"} for move in moves)),

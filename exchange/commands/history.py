@@ -22,6 +22,7 @@ import click
 from cluster import system
 from cluster.server.http_library import aiohttp
 from cluster.settings import Address
+from exchange.commands.dates import LOCAL_DATE
 from exchange.commands.options import (
     EXIT_OK,
     EXIT_UNREACHABLE,
@@ -39,11 +40,11 @@ from exchange.records.history_client import HistoryError, download, list_days
 from exchange.records.posttrade_status import why_it_waits
 from marketdata import replay as replays
 from marketdata.settings import LineSettings
+from oms.settlement_dates import date_text
 
 REPLAY_LINE_A: Final = Address("239.10.11.1", 5011)
 REPLAY_LINE_B: Final = Address("239.10.11.2", 5012)
 REPLAY_REREQUEST: Final = Address("127.0.0.1", 5111)
-_DATE: Final = click.DateTime(("%Y-%m-%d",))
 _CLOCK: Final = click.DateTime(("%H:%M", "%H:%M:%S"))
 _CONTENTS: Final = ("itch", "trades", "quotes", "candles")
 _SLOWEST: Final = 0.001
@@ -88,14 +89,14 @@ def _warn_of_gaps(days: dict[str, Any]) -> None:
 
 
 @config_verb(history, "list", "exchange history list --from 2030-01-01")
-@click.option("--from", "first", type=_DATE, metavar="DATE", help="The oldest date.")
-@click.option("--to", "last", type=_DATE, metavar="DATE", help="The newest date.")
-def list_verb(config: Config, first: datetime | None, last: datetime | None) -> int:
+@click.option("--from", "first", type=LOCAL_DATE, help="The oldest date.")
+@click.option("--to", "last", type=LOCAL_DATE, help="The newest date.")
+def list_verb(config: Config, first: int | None, last: int | None) -> int:
     """List the days that can be downloaded, the newest first.
 
     --json adds the name, size and SHA-256 of each file.
     """
-    query = {name: str(day.date()) for name, day in (("from", first), ("to", last)) if day}
+    query = {name: date_text(day) for name, day in (("from", first), ("to", last)) if day}
     found = _run(config, list_days(_address(config), query | {"limit": "100000"}))
     _warn_of_gaps(found)
     rows = (
@@ -114,7 +115,7 @@ def list_verb(config: Config, first: datetime | None, last: datetime | None) -> 
 
 
 @config_verb(history, "download", "exchange history download 2030-01-31 --only trades --to days")
-@click.argument("day", metavar="DATE", type=_DATE)
+@click.argument("day", metavar="DATE", type=LOCAL_DATE)
 @click.option(
     "--only",
     "contents",
@@ -139,14 +140,14 @@ def list_verb(config: Config, first: datetime | None, last: datetime | None) -> 
     help="Where the files go, instead of the current folder.",
 )
 def download_verb(
-    config: Config, day: datetime, contents: tuple[str, ...], form: str, folder: Path
+    config: Config, day: int, contents: tuple[str, ...], form: str, folder: Path
 ) -> int:
     """Download a day's ITCH file, trades, quotes and candles.
 
     Each file is checked against its SHA-256, which is written to NAME.sha256. Older files of the
     same names are replaced, and an interrupted download continues.
     """
-    address, date = _address(config), str(day.date())
+    address, date = _address(config), date_text(day)
     with reraised(OSError, Failed):
         folder.mkdir(parents=True, exist_ok=True)
     names = [_name(date, each, form) for each in dict.fromkeys(contents or _CONTENTS)]
@@ -288,8 +289,10 @@ def replay(
 
 
 def _file_of(config: Config, source: str, folder: Path) -> Path:
-    if re.fullmatch(r"\d{4}-\d\d-\d\d", source):
-        name = _name(source, "itch")
+    is_word = source in ("today", "yesterday") and not Path(source).is_file()
+    if is_word or re.fullmatch(r"\d{4}-\d\d-\d\d", source):
+        day = LOCAL_DATE.convert(source, None, click.get_current_context())
+        name = _name(date_text(day), "itch")
         return Path(_run(config, download(_address(config), name, folder))["path"])
     if not Path(source).is_file():
         raise click.UsageError(f"{source} is neither a date, such as 2030-01-31, nor a file")

@@ -13,6 +13,7 @@ import click
 from exchange.commands import options
 from exchange.commands.accounts import check_counted, check_known
 from exchange.commands.breaches import breach_lines, breaches, reporting_calls
+from exchange.commands.dates import today, trade_calendar
 from exchange.commands.nodes import (
     act,
     act_in_parts,
@@ -22,7 +23,7 @@ from exchange.commands.nodes import (
     proposals_in,
 )
 from exchange.commands.options import COUNT, FILE, Failed, Function, acting_verb, check_symbol, cli
-from exchange.commands.reference import date_of, field_options, set_rows, take_rows
+from exchange.commands.reference import field_options, set_rows, take_rows
 from exchange.commands.risk import check_restrictable, set_restricted
 from exchange.config.csv_file import read_csv_members
 from exchange.config.differences import INSTRUMENT_RULES
@@ -131,7 +132,7 @@ def add(config: Config, symbol: str, reference_price: str, **said: Any) -> None:
     later = [*terms, *(row[2] for row in identifiers)]
     then = f"; then set {joined(later)} with exchange instruments change {symbol}" if later else ""
     act_or_fail(config, command, then)
-    waiting = set_rows(config, identifiers, date_of(config, ""))
+    waiting = set_rows(config, identifiers, today(trade_calendar(config)))
     end_if_waiting(waiting + _set_terms(config, _by_symbol(config), {symbol: terms}))
     sentence = (
         f"{symbol} is listed, and closed until the schedule or `exchange market open {symbol}` "
@@ -162,7 +163,7 @@ def change(config: Config, symbol: str, **said: Any) -> None:
         row: Any = (symbol, *map(rules.get, INSTRUMENT_RULES))
         command = commands.ChangeInstruments(CommandKind.CHANGE_INSTRUMENTS, (row,))
         waiting = proposals_in(act(config, command))
-    waiting += set_rows(config, identifiers, date_of(config, ""))
+    waiting += set_rows(config, identifiers, today(trade_calendar(config)))
     end_if_waiting(waiting + _set_terms(config, known, {symbol: terms}))
     hint = "; put its new rules into exchange.toml, too" if rules else ""
     now = _by_symbol(config)[symbol]

@@ -203,8 +203,14 @@ json_option = _json(callback=_note_json)
 report_option = _json(callback=_note_json, expose_value=False)
 """--json for a verb that prints its result with `report`."""
 config_option = click.option(
-    "--config", type=PATH, default=None, callback=lambda _, __, path: load(path), help=CONFIG_HELP
+    "--config",
+    type=PATH,
+    default=None,
+    callback=lambda _, __, path: load(path),
+    help=CONFIG_HELP,
+    is_eager=True,
 )
+"""It is read first, because the options that take a date need it."""
 yes_option = click.option("--yes", is_flag=True, help="Do not ask for confirmation.")
 column_option = click.option(
     "--column",

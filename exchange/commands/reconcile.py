@@ -17,6 +17,7 @@ import click
 from cluster import system
 from exchange.commands.clearing import clearing
 from exchange.commands.clearing_reader import LedgerReader
+from exchange.commands.dates import DATE
 from exchange.commands.nodes import act, act_or_fail, operator_name, proposals_in
 from exchange.commands.options import (
     EXIT_USAGE,
@@ -37,7 +38,7 @@ from oms.accounts.entitlements import ActionKind, ActionTerms
 from oms.commands import CommandKind, NoteClearing
 from oms.events import Event, EventKind
 from oms.price import asset_text
-from oms.settlement_dates import Calendar, as_number, date_text
+from oms.settlement_dates import Calendar, date_text
 from oms.state.identifiers import Identifiers
 from posttrade import tables
 from posttrade.clearing.ledger import CASH
@@ -158,8 +159,7 @@ class _Books:
 @_text_option("--source", "The sender of the file.  [default: custodian; bank for cash alone]")
 @click.option(
     "--date",
-    type=click.DateTime(["%Y-%m-%d"]),
-    metavar="DATE",
+    type=DATE,
     help="The date of the statement.  [default: that in the file]",
 )
 @_text_option("--owner", "The owner of new breaks.  [default: you]")
@@ -182,7 +182,7 @@ def reconcile(
     config: Config,
     file: Path,
     source: str,
-    date: datetime | None,
+    date: int | None,
     owner: str,
     account: str,
     accounts: Path | None,
@@ -211,7 +211,7 @@ def reconcile(
             books.symbols,
             accounts=names.values() if names else books.accounts,
             account=(names or {}).get(account, account),
-            on_date=as_number(date) if date else 0,
+            on_date=date or 0,
             today=books.today,
             names=read_asset_names(assets, books.symbols, warn) if assets else None,
             isins_on=books.isins_on,

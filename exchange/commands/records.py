@@ -6,7 +6,7 @@ import csv
 import json
 import sys
 from collections.abc import Callable, Coroutine, Iterable
-from datetime import date, datetime, time, timedelta, tzinfo
+from datetime import tzinfo
 from functools import partial
 from typing import Any, Final
 
@@ -16,6 +16,7 @@ from cluster import system
 from cluster.access import OPERATOR
 from cluster.errors import ClientRefused
 from cluster.server.plain_text import no_formula
+from exchange.commands.dates import local_calendar, time_option
 from exchange.commands.events import event_reader
 from exchange.commands.options import Failed, Function, cli, config_verb, reraised
 from exchange.config.file import Config
@@ -32,7 +33,6 @@ LIMIT: Final = 100
 TABLE_ROWS_MAX: Final = 10_000
 _STORE_S: Final = 60.0
 _PAGE: Final = 10_000
-_YEARS: Final = range(1971, 2262)
 _ORDER_COLUMNS: Final = (
     *("order_id", "name", "session", "account", "symbol", "side", "type", "time_in_force"),
     *("quantity", "price", "filled", "open", "average_price", "status", "terms"),
@@ -206,7 +206,7 @@ def orders(config: Config, order: str, name: str, side: str | None, **options: A
 
 
 def _list_orders(config: Config, side: str, options: Row) -> None:
-    output = _Output("orders", _ORDER_COLUMNS, config.trading_day.time_zone, options)
+    output = _Output("orders", _ORDER_COLUMNS, local_calendar(config).zone, options)
     nodes = event_reader(config, None)
     ask = partial(open_orders, nodes, _members(options), options["symbol"], side)
 
@@ -238,7 +238,7 @@ def _order_line(cells: Row) -> Row:
 
 
 def _show_orders(config: Config, order_id: int, name: str, options: Row) -> None:
-    zone = config.trading_day.time_zone
+    zone = local_calendar(config).zone
     output = _Output("orders", _STEP_COLUMNS, zone, options)
     found: Found = _run(_search(config).orders(_members(options), order_id, name))
     if not found.rows:
@@ -297,29 +297,6 @@ def _short(moment: str) -> str:
 # --- trades ---------------------------------------------------------------------------------------
 
 
-def time_option(option: str, text: str, zone: tzinfo, day: date | None = None) -> int:
-    """A date stands for its start in --from, and for its end in other options. A time alone is one
-    of `day`, or else of today."""
-    try:
-        if len(text) >= len("2030-01-31") and text[4] == "-":
-            moment = datetime.fromisoformat(text)
-            is_day = len(text) == len("2030-01-31")
-        else:
-            today = day or system.now(zone).date()
-            moment, is_day = datetime.combine(today, time.fromisoformat(text.zfill(5))), False
-            if ":" not in text:
-                raise ValueError(text)
-    except ValueError:
-        problem = f"{text!r} is not a time such as 2030-01-31, '2030-01-31 09:30' or 09:30:15"
-        raise click.BadParameter(problem, param_hint=option) from None
-    if moment.year not in _YEARS:
-        problem = f"{text} is not in the years {_YEARS[0]} to {_YEARS[-1]}"
-        raise click.BadParameter(problem, param_hint=option)
-    moment += timedelta(days=is_day and option != "--from")
-    moment = moment if moment.tzinfo else moment.replace(tzinfo=zone)
-    return int(moment.replace(microsecond=0).timestamp()) * 10**9 + moment.microsecond * 1000
-
-
 @config_verb(cli, "trades", "exchange trades --symbol AAPL --from 09:30 --to 09:35")
 @click.argument("match", type=click.IntRange(1, NEVER_NS), required=False)
 @click.option("--from", "start", metavar="TIME", help="The first day, or the earliest time.")
@@ -331,12 +308,13 @@ def trades(
     """List trades, the newest first, with the match numbers that `exchange bust` takes.
 
     MATCH selects one trade. TIME is a date, a date with a time, or a time of today, in
-    trading_day.time_zone unless it names an offset. Trades are found as long as the reporting
+    the exchange's time zone unless it names an offset. Trades are found as long as the reporting
     store or the nodes keep them.
     """
-    zone = config.trading_day.time_zone
-    from_ns = time_option("--from", start, zone) if start else 0
-    to_ns = time_option("--to", end, zone) if end else NEVER_NS
+    calendar = local_calendar(config)
+    zone = calendar.zone
+    from_ns = time_option("--from", start, calendar) if start else 0
+    to_ns = time_option("--to", end, calendar) if end else NEVER_NS
     if to_ns <= from_ns:
         raise click.UsageError(f"--to {end} is not after --from {start}")
     output = _Output("trades", _TRADE_COLUMNS, zone, options)

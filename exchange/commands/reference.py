@@ -4,26 +4,24 @@ from __future__ import annotations
 
 from collections.abc import Callable, Mapping, Sequence
 from dataclasses import dataclass
-from datetime import datetime
 from functools import partial
 from pathlib import Path
 from typing import Annotated, Any, Final, TypeAlias
 
 import click
 
-from cluster import system
 from exchange.commands import options
+from exchange.commands.dates import DATE_OF_RULES
 from exchange.commands.nodes import act_in_parts, ask_all, end_if_waiting
 from exchange.commands.options import FILE, Function, acting_verb, cli, config_verb
 from exchange.config.csv_file import read_csv_members
 from exchange.config.file import Config, read_table
 from exchange.config.keys import LABEL, SYMBOL, ConfigError
 from exchange.output import Table, counted, joined, report, warn
-from exchange.records.store_location import store_zone
 from oms.commands import CommandKind, SetIdentifiers
 from oms.identifiers import CAPACITIES, FIELDS, INSTRUMENT_KINDS, value_problem
 from oms.operators.identifiers import ROWS_MAX
-from oms.settlement_dates import as_number, date_text, is_date
+from oms.settlement_dates import date_text
 from oms.state.identifiers import Identifiers
 
 Row: TypeAlias = tuple[str, str, str, str]
@@ -51,8 +49,8 @@ _RESERVED_FOR_OTHER_ROLES: Final = {
 from_option: Final = click.option(
     "--from",
     "start",
-    default="",
-    metavar="DATE",
+    default="today",
+    type=DATE_OF_RULES,
     help="The first day on which it holds; may be past.  [default: today]",
 )
 
@@ -63,17 +61,6 @@ class _Line:
     name: Annotated[str, LABEL] = ""
     kind: Annotated[str, LABEL] = ""
     isin: Annotated[str, LABEL] = ""
-
-
-def date_of(config: Config, text: str) -> int:
-    """A day of the store as YYYYMMDD; "" is today. Raises BadParameter."""
-    try:
-        found = datetime.strptime(text, "%Y-%m-%d") if text else system.now(store_zone(config))
-        if is_date(date := as_number(found.date())):
-            return date
-    except ValueError:
-        pass
-    raise click.BadParameter(f"{text!r} is not a date such as 2030-01-31")
 
 
 def field_options(scope: str) -> Callable[[Function], Function]:
@@ -120,8 +107,8 @@ def reference() -> None:
     """
 
 
-def _set(config: Config, scope: str, name: str, start: str, said: dict[str, Any]) -> None:
-    date, rows = date_of(config, start), take_rows(scope, name, said)
+def _set(config: Config, scope: str, name: str, start: int, said: dict[str, Any]) -> None:
+    date, rows = start, take_rows(scope, name, said)
     if not rows:
         raise click.UsageError(f"name a value, such as --{next(iter(FIELDS[scope]))}")
     end_if_waiting(set_rows(config, rows, date))
@@ -162,7 +149,7 @@ def _warn_of_later_values(known: Identifiers, rows: Sequence[Row], date: int) ->
 @acting_verb(reference, "exchange", "exchange reference exchange --mic XMPL --currency EUR")
 @field_options("exchange")
 @from_option
-def of_exchange(config: Config, start: str, **said: Any) -> None:
+def of_exchange(config: Config, start: int, **said: Any) -> None:
     """Set the MIC and the currency of the exchange."""
     _set(config, "exchange", "", start, said)
 
@@ -171,7 +158,7 @@ def of_exchange(config: Config, start: str, **said: Any) -> None:
 @click.argument("symbol")
 @field_options("instrument")
 @from_option
-def of_instrument(config: Config, symbol: str, start: str, **said: Any) -> None:
+def of_instrument(config: Config, symbol: str, start: int, **said: Any) -> None:
     """Set the name, the kind and the ISIN of an instrument."""
     _set(config, "instrument", symbol, start, said)
 
@@ -180,7 +167,7 @@ def of_instrument(config: Config, symbol: str, start: str, **said: Any) -> None:
 @click.argument("firm")
 @field_options("firm")
 @from_option
-def of_firm(config: Config, firm: str, start: str, **said: Any) -> None:
+def of_firm(config: Config, firm: str, start: int, **said: Any) -> None:
     """Set the LEI of a member firm."""
     _set(config, "firm", firm, start, said)
 
@@ -189,7 +176,7 @@ def of_firm(config: Config, firm: str, start: str, **said: Any) -> None:
 @click.argument("session")
 @field_options("session")
 @from_option
-def of_session(config: Config, session: str, start: str, **said: Any) -> None:
+def of_session(config: Config, session: str, start: int, **said: Any) -> None:
     """Set what holds for a session's orders that do not state it.
 
     SESSION is a FIX session, an OUCH user, or web-ACCOUNT for the web users of an account.
@@ -201,7 +188,7 @@ def of_session(config: Config, session: str, start: str, **said: Any) -> None:
 @click.argument("file", type=FILE)
 @from_option
 @options.column_option
-def import_instruments(config: Config, file: Path, start: str, columns: tuple[str, ...]) -> None:
+def import_instruments(config: Config, file: Path, start: int, columns: tuple[str, ...]) -> None:
     """Set the names, kinds and ISINs of many instruments.
 
     FILE is CSV with the column symbol and any of name, kind and isin. An empty cell leaves a value
@@ -209,7 +196,7 @@ def import_instruments(config: Config, file: Path, start: str, columns: tuple[st
     """
     from exchange.commands.accounts import check_known
 
-    date, lines = date_of(config, start), dict[str, list[Row]]()
+    date, lines = start, dict[str, list[Row]]()
     listed = {row["symbol"]: row for row in ask_all(config, "instruments")["instruments"]}
     for place, table in read_csv_members(file, _Line, "symbol", columns, warn):
         line = read_table(place, _Line, table)
@@ -230,11 +217,13 @@ def import_instruments(config: Config, file: Path, start: str, columns: tuple[st
 
 
 @config_verb(reference, "list", "exchange reference list --day 2030-01-31")
-@click.option("--day", default="", metavar="DATE", help="The values of this day.  [default: today]")
+@click.option(
+    "--day", default="today", type=DATE_OF_RULES, help="The values of this day.  [default: today]"
+)
 @click.option("--history", is_flag=True, help="All values, each with its first day.")
-def list_values(config: Config, day: str, history: bool) -> None:
+def list_values(config: Config, day: int, history: bool) -> None:
     """Show the reference data of a day, or its history."""
-    date, known = date_of(config, day), identifiers_of_nodes(config)
+    date, known = day, identifiers_of_nodes(config)
     if history:
         rows = [
             {"scope": scope, "subject": name, "field": field, "from": date_text(at), "value": value}

@@ -6,7 +6,7 @@ import contextlib
 import os
 import sys
 from collections.abc import Callable, Iterator, Sequence
-from datetime import date, datetime, time, timedelta, tzinfo
+from datetime import date
 from itertools import islice
 from pathlib import Path
 from typing import Any, BinaryIO, Final
@@ -16,6 +16,14 @@ import click
 from cluster import system
 from cluster.errors import ClientRefused, NoQuorum, Unreachable
 from cluster.reader import EventReader
+from exchange.commands.dates import (
+    LOCAL_DATE,
+    local_calendar,
+    month_option,
+    names_date,
+    time_option,
+    today,
+)
 from exchange.commands.events import event_reader
 from exchange.commands.options import (
     EXIT_USAGE,
@@ -26,12 +34,12 @@ from exchange.commands.options import (
     config_verb,
     reraised,
 )
-from exchange.commands.records import time_option
 from exchange.config.file import Config
 from exchange.config.keys import ConfigError
 from exchange.output import counted, say, tell, time_text, wants_json, warn
 from exchange.records.store_reader import StoreReader
-from oms.local_time import local_time_ns
+from oms.calendar import Calendar
+from oms.settlement_dates import date_text
 from posttrade import tables
 from posttrade.consumer import Unavailable
 from posttrade.missed import touching
@@ -46,8 +54,6 @@ _NOT_IN_TABLES: Final = """
     sell_session sell_fee gateway source_address user
 """.split()  # noqa: SIM905
 """Only files have these columns of the lists, which would not fit a terminal."""
-_MIDNIGHT: Final = " 00:00:00"
-_DAYS: Final = (date(1971, 1, 1), date(2261, 12, 31))
 
 
 @cli.group(epilog="Example: exchange report volume --month 2030-01 --by firm")
@@ -100,7 +106,7 @@ class Reading:
 
     def lag(self) -> list[str]:
         """A sentence if the store may lack the latest rows of the period."""
-        state, selection, zone = self.state, self._selection, self._config.trading_day.time_zone
+        state, selection, zone = self.state, self._selection, local_calendar(self._config).zone
         found, until = [], time_text(state["time_ns"], zone)
         if not state["event_seq"]:
             return ["the store has no events yet: see `exchange status`"]
@@ -114,7 +120,7 @@ class Reading:
 
     def gaps(self) -> list[str]:
         """A sentence for each reason for which the store may lack rows of the period."""
-        state, selection, zone = self.state, self._selection, self._config.trading_day.time_zone
+        state, selection, zone = self.state, self._selection, local_calendar(self._config).zone
         found = self.lag()
         if not state["event_seq"]:
             return found
@@ -151,7 +157,7 @@ def filter_options() -> list[Callable[[Function], Function]]:
     """The options of a period, a member, an instrument and an order."""
     name: dict[str, Any] = {"default": "", "metavar": "NAME"}
     return [
-        click.option("--day", metavar="DATE", help="2030-01-31, or yesterday.  [default: today]"),
+        click.option("--day", type=LOCAL_DATE, help="2030-01-31, or yesterday.  [default: today]"),
         click.option("--month", metavar="MONTH", help="2030-01, this or last."),
         click.option(
             "--from", "start", metavar="TIME", help="The first day, or the earliest time."
@@ -218,40 +224,21 @@ def _by(groups: Sequence[str], default: str) -> Callable[[Function], Function]:
     )
 
 
-def days_of_month(text: str, zone: tzinfo) -> tuple[date, date]:
-    """Its first day, and that of the next month."""
-    first = system.now(zone).date().replace(day=1)
-    if text == "last":
-        first = (first - timedelta(days=1)).replace(day=1)
-    elif text != "this":
-        first = _date("--month", text, "%Y-%m", "a month such as 2030-01, this or last")
-    return first, (first + timedelta(days=31)).replace(day=1)
-
-
-def _date(option: str, text: str, form: str, allowed: str) -> date:
-    with contextlib.suppress(ValueError):
-        if _DAYS[0] <= (day := datetime.strptime(text, form).date()) <= _DAYS[1]:
-            return day
-    raise click.BadParameter(f"{text!r} is not {allowed}", param_hint=option)
-
-
-def _period(options: dict[str, Any], zone: tzinfo) -> tuple[int, int]:
+def _period(options: dict[str, Any], calendar: Calendar) -> tuple[int, int]:
     day, month, start, end = (options[key] for key in ("day", "month", "start", "end"))
     if month and (day or start or end):
         raise click.UsageError("choose --month, or --day, --from and --to")
-    first = system.now(zone).date() - timedelta(days=day == "yesterday")
-    if day not in (None, "today", "yesterday"):
-        first = _date("--day", day, "%Y-%m-%d", "a date such as 2030-01-31, today or yesterday")
-    dates = days_of_month(month, zone) if month else (first, first + timedelta(days=1))
-    from_ns, to_ns = (local_time_ns(each, time(), zone) for each in dates)
-    if any("-" in text[:5] for text in (start, end) if text):
+    first = day or today(calendar)
+    dates = month_option(month, calendar) if month else (first, first)
+    from_ns, to_ns = calendar.bounds(dates[0])[0], calendar.bounds(dates[1])[1]
+    if any(names_date(text) for text in (start, end) if text):
         if day:
             raise click.UsageError("with --day, --from and --to take times such as 09:30")
         from_ns, to_ns = 0, NEVER_NS
     elif not (day or month or start or end) and (options["order"] or options["name"]):
         from_ns, to_ns = 0, NEVER_NS
-    from_ns = time_option("--from", start, zone, first) if start else from_ns
-    to_ns = time_option("--to", end, zone, first) if end else to_ns
+    from_ns = time_option("--from", start, calendar, first) if start else from_ns
+    to_ns = time_option("--to", end, calendar, first) if end else to_ns
     if to_ns <= from_ns:
         raise click.UsageError(
             f"--to {end} is not after {f'--from {start}' if start else 'midnight'}"
@@ -259,10 +246,10 @@ def _period(options: dict[str, Any], zone: tzinfo) -> tuple[int, int]:
     return from_ns, to_ns
 
 
-def selection_of(options: dict[str, Any], zone: tzinfo) -> Selection:
+def selection_of(options: dict[str, Any], calendar: Calendar) -> Selection:
     texts = (options.get(key) or "" for key in Selection._fields[2:8])
     return Selection._make(
-        (*_period(options, zone), *texts, options["order"] or 0, options["name"])
+        (*_period(options, calendar), *texts, options["order"] or 0, options["name"])
     )
 
 
@@ -310,11 +297,15 @@ def opened(path: Path | None) -> Iterator[BinaryIO]:
         partial.unlink(missing_ok=True)
 
 
-def _title(question: str, selection: Selection, zone: tzinfo) -> str:
-    start, end = (time_text(each, zone)[:19].replace("T", " ") for each in selection[:2])
-    if end.endswith(_MIDNIGHT):
-        end = time_text(selection.to_ns - 1, zone)[:10]
-    start = start.removesuffix(_MIDNIGHT)
+def _title(question: str, selection: Selection, calendar: Calendar) -> str:
+    def text(time_ns: int, *, is_end: bool) -> str:
+        day = calendar.date_of(time_ns - is_end)
+        if calendar.bounds(day)[is_end] == time_ns:
+            return date_text(day)
+        return time_text(time_ns, zone)[:19].replace("T", " ")
+
+    zone = calendar.zone
+    start, end = text(selection.from_ns, is_end=False), text(selection.to_ns, is_end=True)
     period = f" from {start}" * (selection.from_ns > 0) + f" to {end}" * (
         selection.to_ns < NEVER_NS
     )
@@ -326,8 +317,8 @@ def _title(question: str, selection: Selection, zone: tzinfo) -> str:
 def _write(
     config: Config, question: str, columns: Sequence[Column], options: dict[str, Any], **values: Any
 ) -> None:
-    zone = config.trading_day.time_zone
-    selection, (suffix, path) = selection_of(options, zone), _destination(options)
+    calendar = local_calendar(config)
+    selection, (suffix, path) = selection_of(options, calendar), _destination(options)
     is_list, is_shown = "by" not in values, suffix == ".txt" and path is None
     most = options["limit"] or (
         TABLE_ROWS if is_list and is_shown and not options["wants_all"] else None
@@ -345,7 +336,7 @@ def _write(
         "hour",
         "minute",
     }
-    notes = _splits(reading, selection, zone) if mixes_shares else []
+    notes = _splits(reading, selection, calendar) if mixes_shares else []
     is_cut = False
 
     def rows() -> Iterator[Sequence[Any]]:
@@ -363,10 +354,10 @@ def _write(
         return found | {"is_complete": not (warnings or is_cut), "warnings": warnings}
 
     if is_shown:
-        tell(_title(question, selection, zone) + ("" if first else ": none"))
+        tell(_title(question, selection, calendar) + ("" if first else ": none"))
     with opened(path) as file:
         if suffix == ".csv":
-            count = tables.write_csv(file, columns, rows(), zone)
+            count = tables.write_csv(file, columns, rows(), calendar.zone)
         elif suffix == ".json":
             count = tables.write_json(file, columns, rows(), question, facts)
         elif suffix == ".parquet":
@@ -377,7 +368,7 @@ def _write(
                 n for n, each in enumerate(columns) if not (is_list and each.name in _NOT_IN_TABLES)
             ]
             narrow = ([row[n] for n in kept] for row in rows())
-            count = tables.write_text(file, [columns[n] for n in kept], narrow, zone)
+            count = tables.write_text(file, [columns[n] for n in kept], narrow, calendar.zone)
     if path is not None:
         notes.append(f"wrote {counted(count, 'row')} to {path}")
     if is_cut:
@@ -388,9 +379,11 @@ def _write(
         warn(sentence)
 
 
-def _splits(reading: Reading, selection: Selection, zone: tzinfo) -> list[str]:
+def _splits(reading: Reading, selection: Selection, calendar: Calendar) -> list[str]:
     found = list(reading.open("splits", selection=selection))
-    named = ", ".join(f"{symbol} on {time_text(at, zone)[:10]}" for at, symbol, *_ in found[:5])
+    named = ", ".join(
+        f"{symbol} on {date_text(calendar.date_of(at))}" for at, symbol, *_ in found[:5]
+    )
     return [f"shares count as traded; --adjusted converts them for the splits of {named}"][
         : len(found)
     ]

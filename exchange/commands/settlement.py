@@ -13,9 +13,9 @@ from cluster.errors import ClientRefused
 from exchange.commands import options
 from exchange.commands.clearing import clearing
 from exchange.commands.clearing_reader import LedgerReader, refusal_by_the_ledger
+from exchange.commands.dates import DATE_OF_RULES
 from exchange.commands.nodes import act_in_parts, act_or_fail, ask, end_if_waiting
 from exchange.commands.options import ExitWith, Failed, Function, acting_verb
-from exchange.config.clearing import DATE
 from exchange.config.file import Config
 from exchange.config.keys import Kind
 from exchange.output import Table, counted, report, say, warn
@@ -96,7 +96,7 @@ def doubt_about_run(date: int, rules: Mapping[str, Any], today: int = 0) -> str:
 
 
 @acting_verb(clearing, "settle", "exchange clearing settle 2027-01-05")
-@click.argument("date", required=False, callback=read_as(DATE))
+@click.argument("date", required=False, type=DATE_OF_RULES)
 @click.option("--no-wait", is_flag=True, help="Do not wait for the result of the run.")
 @click.option("--force", is_flag=True, help="Accept a date that has not come.")
 def settle(config: Config, date: int | None, no_wait: bool, force: bool) -> None:
@@ -320,8 +320,8 @@ def collect(config: Config, names: Sequence[str], dry_run: bool, reference: str)
     "exchange clearing announce AAPL --record-date 2027-02-08 --payment-date 2027-02-11",
 )
 @click.argument("symbol")
-@click.option("--record-date", required=True, metavar="DATE", callback=read_as(DATE))
-@click.option("--payment-date", required=True, metavar="DATE", callback=read_as(DATE))
+@click.option("--record-date", required=True, type=DATE_OF_RULES)
+@click.option("--payment-date", required=True, type=DATE_OF_RULES)
 def announce(config: Config, symbol: str, record_date: int, payment_date: int) -> None:
     """Set the record and payment dates of the next dividend.
 

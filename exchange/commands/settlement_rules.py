@@ -11,6 +11,7 @@ import click
 
 from exchange.commands.accounts import amount_of
 from exchange.commands.clearing import clearing
+from exchange.commands.dates import DATE_OF_RULES
 from exchange.commands.nodes import act_in_parts, ask, ask_all, end_if_waiting
 from exchange.commands.options import Function, acting_verb, config_verb
 from exchange.commands.settlement import read_as
@@ -169,8 +170,7 @@ def set_switches(config: Config, from_file: bool, **switches: Any) -> None:
 @click.option(
     "--from",
     "first_date",
-    metavar="DATE",
-    callback=read_as(DATE),
+    type=DATE_OF_RULES,
     help="The first trade date.  [default: the day that has not ended]",
 )
 def cycle(config: Config, days: int, symbol: str, first_date: int | None) -> None:
@@ -197,16 +197,14 @@ def _lines(file: Path, row_class: Any, identity: str) -> Iterator[tuple[str, Any
     "--holiday",
     "added",
     multiple=True,
-    metavar="DATE",
-    callback=read_as(DATE),
+    type=DATE_OF_RULES,
     help="Nothing settles on this date.",
 )
 @click.option(
     "--no-holiday",
     "removed",
     multiple=True,
-    metavar="DATE",
-    callback=read_as(DATE),
+    type=DATE_OF_RULES,
     help="This date is an ordinary day again.",
 )
 @click.option("--file", type=_FILE, help="Add the holidays in the column `date` of a CSV file.")

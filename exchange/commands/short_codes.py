@@ -13,7 +13,7 @@ import click
 from cluster.settings import Text
 from exchange.commands import options
 from exchange.commands.options import FILE, Failed, cli, config_verb, reraised
-from exchange.commands.reference import date_of, from_option
+from exchange.commands.reference import from_option
 from exchange.config.csv_file import read_csv_members
 from exchange.config.file import Config, read_table
 from exchange.config.keys import LABEL, ConfigError
@@ -82,7 +82,7 @@ def add(
     code: str,
     kind: str,
     identity: str,
-    start: str,
+    start: int,
     register: Path | None,
 ) -> None:
     """Register one short code of a firm.
@@ -90,7 +90,7 @@ def add(
     KIND is lei, national_id, passport, concat or algorithm. The kind retired has no IDENTITY, and
     ends the use of a code. Earlier days keep the earlier identity.
     """
-    entry = Entry(firm, code, date_of(config, start), kind, identity)
+    entry = Entry(firm, code, start, kind, identity)
     if problem := entry.problem():
         raise click.UsageError(problem)
     _add(config, register, [entry])
@@ -106,7 +106,7 @@ def import_codes(
     config: Config,
     firm: str,
     file: Path,
-    start: str,
+    start: int,
     register: Path | None,
     columns: tuple[str, ...],
 ) -> None:
@@ -114,7 +114,7 @@ def import_codes(
 
     FILE is CSV with the columns code, kind and identity. One wrong line refuses the whole file.
     """
-    date, entries = date_of(config, start), dict[str, Entry]()
+    date, entries = start, dict[str, Entry]()
     for place, table in read_csv_members(file, _Line, "code", columns, warn):
         line = read_table(place, _Line, table)
         entry = Entry(firm, line.code, date, line.kind.lower(), line.identity)

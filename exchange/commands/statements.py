@@ -5,7 +5,7 @@ from __future__ import annotations
 import csv
 import sys
 from contextlib import closing
-from datetime import date, datetime, time, timedelta, tzinfo
+from datetime import tzinfo
 from typing import Any, Final
 
 import click
@@ -14,6 +14,7 @@ from cluster import system
 from cluster.errors import ClientRefused
 from cluster.server.plain_text import no_formula
 from exchange.commands.accounts import accounts, amount_of
+from exchange.commands.dates import DATE, LOCAL_DATE, local_calendar
 from exchange.commands.events import event_reader
 from exchange.commands.nodes import act_or_fail
 from exchange.commands.options import COUNT, Failed, acting_verb, config_verb, reraised
@@ -26,14 +27,13 @@ from oms.accounts.statement import CASH, KINDS, UNEXPLAINED, Line, Statement
 from oms.commands import CommandKind
 from oms.events import AccountBooked, Event, EventKind
 from oms.handlers.accounts import NOT_COUNTED, no_such
-from oms.local_time import local_time_ns
+from oms.settlement_dates import date_text
 from oms.price import PAYMENT_DECIMALS, format_exactly, money_text
 from oms.trading.payments import note_problem
 from posttrade.consumer import Unavailable
 
 TABLE_LINES: Final = 1_000
 """The table shows the last so many lines. --csv and --json have all."""
-_YEARS: Final = range(1971, 2262)
 _NEVER_NS: Final = 2**63 - 1
 _COLUMNS: Final = (
     *("time", "event", "booking", "reason", "symbol", "quantity", "price", "amount", "cash"),
@@ -43,30 +43,20 @@ _COLUMNS: Final = (
 _note_option = click.option("--note", default="", help="A text that the accounts' clients see.")
 
 
-def _date(text: str) -> date:
-    try:
-        day = datetime.strptime(text, "%Y-%m-%d").date()
-    except ValueError:
-        raise click.BadParameter(f"{text!r} is not a date such as 2030-01-31") from None
-    if day.year not in _YEARS:
-        raise click.BadParameter(f"{text} is not in the years {_YEARS[0]} to {_YEARS[-1]}")
-    return day
-
-
 @config_verb(accounts, "statement", "exchange accounts statement ACC1 --from 2030-01-01 --csv")
 @click.argument("account")
-@click.option("--from", "first", type=_date, metavar="DATE", help="The first day.")
-@click.option("--to", "last", type=_date, metavar="DATE", help="The last day.")
-@click.option("--day", metavar="DATE", help="The daily statement: 2030-01-31, today, yesterday.")
+@click.option("--from", "first", type=LOCAL_DATE, help="The first day.")
+@click.option("--to", "last", type=LOCAL_DATE, help="The last day.")
+@click.option("--day", type=DATE, help="The daily statement: 2030-01-31, today, yesterday.")
 @click.option("--month", metavar="MONTH", help="The monthly statement: 2030-01, this, last.")
 @click.option("--csv", "as_csv", is_flag=True, help="Print CSV for a spreadsheet.")
 @click.option("--html", "as_html", is_flag=True, help="Print a page, with --day or --month.")
 def statement(
     config: Config,
     account: str,
-    first: date | None,
-    last: date | None,
-    day: str | None,
+    first: int | None,
+    last: int | None,
+    day: int | None,
     month: str | None,
     as_csv: bool,
     as_html: bool,
@@ -75,7 +65,7 @@ def statement(
 
     Each line has the cash and the position after it. The statement is made of the events that the
     reporting store or the nodes keep, and says how far back they reach. Dates are those of
-    trading_day.time_zone.
+    the exchange's time zone.
 
     With --day or --month it also has the settled and unsettled balances, settlement dates, fails
     and penalties. That needs the store, whose days are in UTC on an exchange without a schedule.
@@ -93,10 +83,11 @@ def statement(
     if as_html:
         raise click.UsageError("--html needs --day or --month")
     if first and last and last < first:
-        raise click.UsageError(f"--to {last} is before --from {first}")
-    zone = config.trading_day.time_zone
-    start_ns = local_time_ns(first, time(), zone) if first else 0
-    stop_ns = local_time_ns(last + timedelta(days=1), time(), zone) if last else _NEVER_NS
+        raise click.UsageError(f"--to {date_text(last)} is before --from {date_text(first)}")
+    calendar = local_calendar(config)
+    zone = calendar.zone
+    start_ns = calendar.bounds(first)[0] if first else 0
+    stop_ns = calendar.bounds(last)[1] if last else _NEVER_NS
     excerpt = Excerpt(Statement(account), range(start_ns, stop_ns))
     with reraised(ClientRefused, Failed), reraised(ValueError, Failed):
         try:

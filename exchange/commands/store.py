@@ -4,17 +4,18 @@ from __future__ import annotations
 
 import asyncio
 from contextlib import aclosing, closing, suppress
-from datetime import datetime
 from typing import TYPE_CHECKING
 
 import click
 
 from cluster import system
+from exchange.commands.dates import DATE
 from exchange.commands.options import ExitWith, Failed, cli, config_verb, confirm, reraised
 from exchange.config.file import Config
 from exchange.config.keys import ConfigError
 from exchange.config.process_table import POST_TRADE
 from exchange.output import Table, counted, report, time_text, warn, warning_if_slow
+from oms.settlement_dates import date_text
 
 if TYPE_CHECKING:
     from posttrade.store.database import Location
@@ -52,27 +53,25 @@ def status(config: Config) -> None:
         state = database.state()
         assert state is not None, "read_store has checked it"
         query = "SELECT day FROM days WHERE event_seq >= ? ORDER BY day"
-        days = [_date_text(day) for (day,) in database.rows(query, (state.first_event_seq,))]
-        size_bytes, gaps = database.size_bytes(), Store(database).gaps()
+        days = [date_text(day) for (day,) in database.rows(query, (state.first_event_seq,))]
+        records = Store(database)
+        size_bytes, gaps = database.size_bytes(), records.gaps()
     place = location.postgres or str(location.path)
     facts = {"location": place, "days": days, "size_bytes": size_bytes} | state._asdict()
     del facts["carry"]
+    facts["zones"] = [each._asdict() for each in records.calendar.changes]
     since = f"event {state.first_event_seq} at {time_text(state.first_time_ns)}"
     shown = {
         "location": place,
         "last event": f"{state.event_seq} at {time_text(state.time_ns)}",
         "complete from": "the start of the exchange" if state.first_event_seq == 1 else since,
-        "days": f"{len(days)}, {days[0]} to {days[-1]}, in {state.time_zone}" if days else 0,
+        "days": f"{len(days)}, {days[0]} to {days[-1]}, in {records.zone}" if days else 0,
         "size": f"{size_bytes / 1e6:,.1f} MB",
     }
     empty = f"{location} has no events yet"
     facts["gaps"] = [gap._asdict() for gap in gaps]
     marks = (gap.sentence("the store is") for gap in gaps)
     report(facts, Table.of_values("The store", shown) if state.event_seq else empty, *marks)
-
-
-def _date_text(day: int) -> str:
-    return f"{day // 10_000:04}-{day // 100 % 100:02}-{day % 100:02}"
 
 
 @config_verb(store, "rebuild", "exchange store rebuild")
@@ -186,13 +185,12 @@ async def _check_readable(config: Config, first_seq: int, what: str) -> None:
 @config_verb(store, "prune", "exchange store prune --before 2026-10-01")
 @click.option(
     "--before",
-    type=click.DateTime(["%Y-%m-%d"]),
+    type=DATE,
     required=True,
-    metavar="DATE",
     help="The first day that stays, as YYYY-MM-DD.",
 )
 @_yes_option
-def prune(config: Config, before: datetime, yes: bool) -> None:
+def prune(config: Config, before: int, yes: bool) -> None:
     """Remove the orders, trades and transfers of old days.
 
     Open orders, unsettled trades, busts, bookings, balances and positions stay, and so does the
@@ -209,14 +207,14 @@ def prune(config: Config, before: datetime, yes: bool) -> None:
         archived_seq = _archived_seq(config)
         with read_store(location) as database:
             records = Store(database)
-            found = retention.reach(records, int(f"{before:%Y%m%d}"), archived_seq)
+            found = retention.reach(records, before, archived_seq)
             has_work = bool(found.days or (found.first_kept and records.last_removed_day()))
             staying = unsettled(records, found.first_kept) if has_work else []
         if found.later:
-            warn(f"the days from {_date_text(found.later[0])} on stay, because {found.cause}")
+            warn(f"the days from {date_text(found.later[0])} on stay, because {found.cause}")
         for each in staying[:_CAUSES_SHOWN]:
-            warn(f"trades of {_date_text(each.day)} in {each.symbol} stay, because {each.cause}")
-        removed = [*map(_date_text, found.days)]
+            warn(f"trades of {date_text(each.day)} in {each.symbol} stay, because {each.cause}")
+        removed = [*map(date_text, found.days)]
         what = f"the orders and trades of {counted(len(removed), 'day')}"
         if removed:
             if not config.archive.is_configured:
@@ -227,7 +225,7 @@ def prune(config: Config, before: datetime, yes: bool) -> None:
             with closing(retention.removal(location, found.first_kept)) as steps:
                 for _ in steps:
                     system.sleep(retention.PAUSE_S)
-    kept = [*map(_date_text, sorted({*found.later, *(each.day for each in staying)}))]
+    kept = [*map(date_text, sorted({*found.later, *(each.day for each in staying)}))]
     report({"removed_days": removed, "kept_days": kept}, f"removed {what}")
 
 

@@ -12,6 +12,7 @@ import click
 
 from cluster.errors import ClientRefused, NoQuorum, Unreachable
 from exchange.commands.clearing import clearing
+from exchange.commands.dates import DATE
 from exchange.commands.nodes import ask_all
 from exchange.commands.options import Failed, column_option, config_verb
 from exchange.commands.report import TABLE_ROWS, Reading
@@ -20,7 +21,7 @@ from exchange.output import counted, listed, say, tell, wants_json, warn
 from exchange.records.price_files import Prices, read_prices
 from oms.accounts.margin import HIGHEST_RATE_BPS
 from oms.handlers.accounts import NOT_COUNTED
-from oms.settlement_dates import as_date, as_number, date_text
+from oms.settlement_dates import as_date, date_text
 from posttrade import tables
 from posttrade.exposure.report import STRESS_BPS, WINDOW, Backtest, Level
 from posttrade.exposure.returns import LONGEST_GAP
@@ -61,8 +62,7 @@ _CENT: Final = 100
 @click.option("--sector", default="", metavar="NAME", help="Only those in this sector.")
 @click.option(
     "--date",
-    type=click.DateTime(["%Y-%m-%d"]),
-    metavar="DATE",
+    type=DATE,
     help="The last close up to this trading date.  [default: the latest]",
 )
 @click.option(
@@ -87,7 +87,7 @@ _CENT: Final = 100
 def risk(
     config: Config,
     levels: Sequence[str],
-    date: datetime | None,
+    date: int | None,
     backtest: bool,
     sources: Sequence[str],
     columns: Sequence[str],
@@ -119,7 +119,7 @@ def risk(
                 raise
             levels.remove(Level.SECTOR)
             warnings.append("sectors are left out, because the nodes do not answer")
-    values: dict[str, Any] = {"date": as_number(date) if date else 0, "sectors": sectors, **names}
+    values: dict[str, Any] = {"date": date or 0, "sectors": sectors, **names}
     if sources:
         values |= _imported(read_prices(sources, columns, warn), values["date"])
     if backtest:
@@ -132,7 +132,7 @@ def risk(
     for sentence in warnings:
         warn(sentence)
     if not head["date"]:
-        when = f"up to {date:%Y-%m-%d}" if date else "yet"
+        when = f"up to {date_text(date)}" if date else "yet"
         raise Failed(
             f"the store has no close {when}, and the report shows the positions of a close: ask "
             "again after the trading day has ended"

@@ -1,4 +1,5 @@
-"""Readers refuse a store or an archive of another history than that of the running nodes."""
+"""What readers of the records ask the running nodes: whether a store or an archive has their
+history, and in which zone its dates are."""
 
 from __future__ import annotations
 
@@ -6,14 +7,18 @@ from collections.abc import Sequence
 from contextlib import suppress
 from typing import TYPE_CHECKING
 
+from cluster import system
 from cluster.access import OPERATOR
 from cluster.admin import tool_name
+from cluster.errors import ClientRefused, NoQuorum, Unreachable
 from cluster.reader import EventReader
 from exchange.config import settings
 from exchange.config.file import Config
 from exchange.config.keys import ConfigError
 from exchange.exchange_ids import configured_exchange
 from exchange.records.store_location import store_location
+from posttrade.consumer import Unavailable
+from posttrade.dates import ZoneChanges, changes_at
 from posttrade.same_history import check_store, if_nodes_answer
 
 if TYPE_CHECKING:
@@ -34,6 +39,18 @@ def confirm_archive(config: Config, location: str, parts: Sequence[Manifest]) ->
     from posttrade.archive.source import check_archive  # noqa: PLC0415
 
     if_nodes_answer(check_archive(_nodes(config, OPERATOR), location, parts))
+
+
+def zone_changes(config: Config) -> ZoneChanges:
+    """As the nodes have them, or else the store. They are empty if neither can be read."""
+    with suppress(ClientRefused, NoQuorum, Unreachable, ConfigError):
+        return system.run(changes_at(_nodes(config, OPERATOR)))
+    from posttrade.reports.selection import Store  # noqa: PLC0415
+    from posttrade.store.connect import read_store  # noqa: PLC0415
+
+    with suppress(Unavailable, OSError), read_store(store_location(config)) as database:
+        return Store(database).calendar.changes
+    return ()
 
 
 def _nodes(config: Config, process: str) -> EventReader:

@@ -22,5 +22,6 @@ def alerts_path(config: Config) -> Path:
 
 
 def store_zone(config: Config) -> tzinfo:
-    """The zone of the store's days, which is that of the exchange's trading dates."""
+    """The zone in which an exchange of an earlier release has its trade dates and the days of its
+    store, until it gets a zone of its own (oms/calendar.py)."""
     return config.trading_day.time_zone if config.trading_day.enabled else UTC

@@ -36,8 +36,8 @@ def history_parts(
     config: Config, process: Process, follow: Callable[[Consumer], ConsumerRunner]
 ) -> tuple[ConsumerRunner, HistoryService]:
     """The part that records, and the one that makes and serves the files."""
-    folder, zone = config.data_dir / _FOLDER, config.trading_day.time_zone
-    follower = follow(history_writer(config))
+    folder, writer = config.data_dir / _FOLDER, history_writer(config)
+    follower = follow(writer)
     reader = EventReader(
         process.client_id,
         settings.node_addresses(config),
@@ -45,7 +45,8 @@ def history_parts(
         cluster_id=configured_exchange(config),
         patience_s=_PATIENCE_S,
     )
-    return follower, HistoryService(folder, zone, partial(_is_level, reader, follower))
+    is_level = partial(_is_level, reader, follower)
+    return follower, HistoryService(folder, lambda: writer.calendar, is_level)
 
 
 async def _is_level(reader: EventReader, follower: ConsumerRunner) -> bool:

@@ -26,6 +26,7 @@ from __future__ import annotations
 import logging
 from collections import deque
 from collections.abc import Iterator
+from datetime import tzinfo
 from typing import NamedTuple
 
 import native
@@ -161,6 +162,7 @@ class ClientSession:
         self._gateway = gateway
         self._day_began_ns = 0
         self._currency: str = DEFAULT_CURRENCY
+        self._zone: tzinfo | None = None
         self._describe_sender()
 
     def _describe_sender(self) -> None:
@@ -173,7 +175,7 @@ class ClientSession:
             self.settings.account,
             f"{comp_id}-{f'{restored_s}.' if restored_s else ''}{self.store.resets}-",
             self.dialect,
-            gateway.market_zone or gateway.schedule.zone,
+            self._zone or gateway.market_zone or gateway.schedule.zone,
             gateway.max_resent_order_age_s,
             self._day_began_ns,
             self.notes,
@@ -183,10 +185,11 @@ class ClientSession:
             self._templates = request_templates(self.sender, gateway.sender_comp_id)
             self._rules = rules_of(self.dialect.dictionary)
 
-    def set_currency(self, code: str) -> None:
-        """Accept only this Currency(15) from now on."""
-        if code != self._currency:
-            self._currency = code
+    def set_market(self, currency: str, zone: tzinfo | None) -> None:
+        """Accept only this Currency(15) from now on, and end an ExpireDate(432) in the exchange's
+        zone, if it has one."""
+        if (currency, zone) != (self._currency, self._zone):
+            self._currency, self._zone = currency, zone
             self._describe_sender()
 
     def begin_trading_day(self, transact_time: str) -> None:

@@ -15,6 +15,7 @@ from cluster.codec import FROM_OLDEST_EVENT
 from cluster.notes import Notes, pack_note
 from cluster.server.failures import report_failure
 from gateway.currency import Currency
+from gateway.dates import Dates
 from gateway.fix.connection import Connection
 from gateway.fix.drop_copy import DropCopy
 from gateway.fix.faults.order_entry import FaultyConnection, FaultyOrderEntry
@@ -105,7 +106,10 @@ class FixGateway(SessionGateway[FixGatewaySettings]):
 
     async def _prepare(self, cluster: ClusterClient) -> None:
         await super()._prepare(cluster)
-        self._currency = Currency(partial(cluster.query, "node"), self.settings.market_zone or UTC)
+        ask = partial(cluster.query, "node")
+        self._dates = Dates(ask, self.settings.market_zone or UTC)
+        self._currency = Currency(ask, self._dates)
+        await self._dates.refresh()
         await self._take_receipts()  # they name the FIX versions for the reports that come next
 
     # ---- receipts ----
@@ -168,7 +172,7 @@ class FixGateway(SessionGateway[FixGatewaySettings]):
             if self._notes is not None:
                 self._notes.close()
 
-    # ---- the currency ----
+    # ---- the currency and the zone ----
 
     def _ask_for_currency(self) -> None:
         """The answer takes one round trip, and so precedes that to the client's Logon."""
@@ -176,9 +180,10 @@ class FixGateway(SessionGateway[FixGatewaySettings]):
             self._currency_query = asyncio.create_task(self._follow_currency())
 
     async def _follow_currency(self) -> None:
-        code = await self._currency.read()
+        _, code = await asyncio.gather(self._dates.refresh(), self._currency.read())
+        calendar = self._dates.calendar
         for session in self._fix.sessions.values():
-            session.set_currency(code)
+            session.set_market(code, calendar.zone if calendar.changes else None)
 
     async def _end_clients(self) -> None:
         if self._currency_query is not None:

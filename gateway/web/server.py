@@ -17,6 +17,7 @@ from cluster.server.http_library import web
 from cluster.server.http_server import HttpServer
 from cluster.server.websockets import Pacer
 from gateway.currency import Currency
+from gateway.dates import Dates
 from gateway.http.authentication import Authentication
 from gateway.http.decoding import BODY_BYTES_MAX
 from gateway.http.endpoint import Call, Endpoints, Route, error_as_problem
@@ -127,6 +128,7 @@ class WebGateway(GatewayProcess[WebGatewaySettings]):
         await site.users.load(partial(self._make_cluster, settings.gateway_id, settings.nodes))
         site.users.attach(cluster)
         await site.accounts.catch_up()
+        await site.dates.refresh()
         await site.start()
 
     def _send_first_commands(self) -> None:
@@ -179,7 +181,8 @@ class WebSite:
         self._market_data = MarketData(settings.marketdata)
         self._post_trade = PostTrade(settings.post_trade, tokens.post_trade_key)
         self._status = ExchangeStatus(entry.cluster, settings.nodes, self._feed)
-        self._watching: asyncio.Task[None] | None = None
+        self._watching: list[asyncio.Task[None]] = []
+        self.dates = Dates(self._ask_node, settings.time_zone)
         self._stream_limit = limit = StreamLimit(settings.max_streams_per_key)
         self.pacer = pacer = Pacer()
         self._stream = Stream(
@@ -188,7 +191,7 @@ class WebSite:
         self._trade_updates = TradeUpdates(entry, self._authentication, limit, pacer)
         self._data_stream = DataStream(
             *(self._market_data, self._authentication, entry, self.instruments, limit, pacer),
-            settings.time_zone,
+            self.dates,
         )
         self.server = self._new_server()
 
@@ -196,8 +199,9 @@ class WebSite:
         """Get ready for connections."""
         await self.server.set_up()
         await self._market_data.start()
-        self._watching = asyncio.create_task(self._status.watch())
-        self._watching.add_done_callback(report_failure)
+        self._watching = [*map(asyncio.create_task, (self._status.watch(), self.dates.follow()))]
+        for task in self._watching:
+            task.add_done_callback(report_failure)
 
     def _new_server(self) -> HttpServer:
         entry = self.entry
@@ -225,8 +229,8 @@ class WebSite:
     def _routes(self) -> list[Route]:
         trading = Trading(self.entry, Lookup(self.entry, self.accounts))
         instruments = self.instruments
-        facts, zone = Facts(self._ask_node, instruments), self.settings.time_zone
-        currency = Currency(self._ask_node, zone, UTC)  # without a schedule, days are those of UTC
+        facts, dates = Facts(self._ask_node, instruments), self.dates
+        currency = Currency(self._ask_node, dates, UTC)
         sources = OrderSources(self.settings.gateway_id, self.settings.trusted_proxies)
         logins = Logins(
             *(self._authentication, self.settings.login, Codes(self.settings.factor_key), user_of),
@@ -237,7 +241,7 @@ class WebSite:
             *OrderHandlers(trading, sources).routes(),
             *login_routes(logins),
             *AccountHandlers(self.entry, trading.lookup).routes(),
-            *StatementHandlers(trading.lookup, self._post_trade, zone).routes(),
+            *StatementHandlers(trading.lookup, self._post_trade, dates).routes(),
             *AllocationHandlers(self.entry).routes(),
             *ConfirmationHandlers(self.entry, self._post_trade).routes(),
             *FeeHandlers(self.entry).routes(),
@@ -245,7 +249,7 @@ class WebSite:
             *NotificationHandlers(self._post_trade, instruments, self._market_data).routes(),
             *FirmHandlers(self.entry).routes(),
             *self._kyc.routes(),
-            *MarketHandlers(self._market_data, instruments, zone).routes(),
+            *MarketHandlers(self._market_data, instruments, dates).routes(),
             *index_routes(self._market_data),
             *DayHandlers(self._post_trade, self.settings.download_bytes_per_s).routes(),
             *self._stream.routes(),
@@ -257,17 +261,17 @@ class WebSite:
                 "Show the state of the exchange",
                 answer=dict[str, Any],
             ),
-            *alpaca_orders.OrderHandlers(trading, sources, facts, zone).routes(),
+            *alpaca_orders.OrderHandlers(trading, sources, facts, dates).routes(),
             *alpaca_account.AccountHandlers(
                 self.entry, instruments, self._ask_node, currency
             ).routes(),
-            *PortfolioHistoryHandlers(self.entry, facts, self._post_trade, zone).routes(),
+            *PortfolioHistoryHandlers(self.entry, facts, self._post_trade, dates).routes(),
             *PositionHandlers(trading, sources, facts).routes(),
-            *ActivityHandlers(trading.lookup, zone).routes(),
-            *alpaca_market.MarketHandlers(self._market_data, zone, currency).routes(),
-            *TickHandlers(self._post_trade, zone, currency).routes(),
+            *ActivityHandlers(trading.lookup, dates).routes(),
+            *alpaca_market.MarketHandlers(self._market_data, dates, currency).routes(),
+            *TickHandlers(self._post_trade, dates, currency).routes(),
             *AssetHandlers(facts).routes(),
-            *HoursHandlers(facts, zone).routes(),
+            *HoursHandlers(facts, dates).routes(),
             *WatchlistHandlers(self.entry, facts).routes(),
             *self._trade_updates.routes(),
             *self._data_stream.routes(),
@@ -294,8 +298,8 @@ class WebSite:
 
     def close(self) -> None:
         """Write the rest of the journal."""
-        if self._watching is not None:
-            self._watching.cancel()
+        for task in self._watching:
+            task.cancel()
         self.accounts.close()
         self.entry.journal.close()
 

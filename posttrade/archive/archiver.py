@@ -25,6 +25,8 @@ from cluster.replica import Action
 from cluster.retention.client import ArchiveClient, Holding, NodeFailure
 from cluster.retention.keeper import Archived
 from cluster.server.small_files import write_file
+from oms.calendar import Calendar
+from oms.settlement_dates import date_text
 from posttrade.archive.actions import with_details
 from posttrade.archive.draft import Draft, add_checksums, completed, discard, upload
 from posttrade.archive.history import Span, cut_back, history
@@ -39,6 +41,7 @@ from posttrade.archive.manifest import (
 )
 from posttrade.archive.reading import Archive
 from posttrade.consumer import Unavailable
+from posttrade.dates import changes_at, with_changes
 from posttrade.follower import FIRST_WAIT_S, LONGEST_WAIT_S
 from posttrade.takeover import LaterEvents, Takeover
 
@@ -63,7 +66,7 @@ logger = logging.getLogger(__name__)
 
 
 class ArchiverSettings(NamedTuple):
-    """`folder` is on the local disk, for the draft."""
+    """`folder` is on the local disk, for the draft. `zone` counts until the exchange has one."""
 
     folder: Path
     zone: tzinfo
@@ -204,7 +207,9 @@ class Archiver:
         oldest = min((index for one in holdings for index in one.kept.snapshots), default=0)
         until_index = 0 if self._nodes_with_next_commands(holdings) else oldest
         _, zone, part_bytes, part_after_s, *_ = self._settings
-        draft = await self._call(Draft, self._drafts, zone, part_bytes, part_after_s, until_index)
+        calendar = with_changes(Calendar(zone), await changes_at(self._nodes))
+        limits = part_bytes, part_after_s, until_index
+        draft = await self._call(Draft, self._drafts, calendar, *limits)
         self._drafted = 0
         try:
             await self._gather(draft, leader, holding, max(after + 1, holding.facts.first))
@@ -214,7 +219,7 @@ class Archiver:
         await self._call(self._upload, archive)
         self._note_progress()
         await self._report()
-        if draft.ends_day or draft.day != _today(zone):
+        if draft.ends_day or draft.day != date_text(draft.calendar.date_of(system.time_ns())):
             with suppress(NodeFailure):  # the next day then starts with fewer commands of this one
                 await self._nodes.mark(holding.node_id)
 
@@ -341,7 +346,7 @@ class Archiver:
             made_s=now_s,
             kept_until_s=now_s + self._settings.retention_days * 86_400,
             day=draft.day,
-            time_zone=str(self._settings.zone),
+            time_zone=str(draft.calendar.zone_at(last.time_ns)),
             ends_day=draft.ends_day,
             after_event=after,
             first_event=first.first_event_seq,
@@ -482,7 +487,3 @@ def _best(holdings: Sequence[Holding], event_seq: int) -> Holding:
         return max(event_seq, facts.first), facts.last < event_seq - 1, facts.standing
 
     return min(holdings, key=rank)
-
-
-def _today(zone: tzinfo) -> str:
-    return system.now(zone).date().isoformat()

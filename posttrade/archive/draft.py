@@ -9,8 +9,7 @@ from __future__ import annotations
 
 import dataclasses
 import shutil
-from collections.abc import Iterable
-from datetime import datetime, time, timedelta, tzinfo
+from collections.abc import Iterable, Sequence
 from pathlib import Path
 from typing import Any, BinaryIO, Final
 
@@ -20,7 +19,9 @@ from cluster import system
 from cluster.codec import embedded, event_heads, frame, unpack
 from cluster.server.small_files import write_file
 from cluster.storage.event_store import Record
-from oms.events import EventKind, Occasion, StatementEnded
+from oms.calendar import Calendar
+from oms.events import Event, EventKind, Occasion, StatementEnded, TradeDateStarted
+from oms.settlement_dates import date_text
 from posttrade.archive.actions import STARTING_KINDS, Actions
 from posttrade.archive.manifest import (
     EVENTS,
@@ -34,9 +35,10 @@ from posttrade.archive.manifest import (
 )
 from posttrade.archive.reading import Cipher
 from posttrade.archive.storage import Storage, sha256_of
+from posttrade.dates import DATE_STARTED, with_changes
 
 _COMPLETE: Final = "manifest.json"
-_NOTED_KINDS: Final = STARTING_KINDS | {EventKind.STATEMENT_ENDED}
+_NOTED_KINDS: Final = STARTING_KINDS | {EventKind.STATEMENT_ENDED, DATE_STARTED}
 _NS: Final = 1_000_000_000
 
 
@@ -55,7 +57,12 @@ class Draft:
     limit, of another date, or after `until_index`. Methods block, and raise OSError."""
 
     def __init__(
-        self, folder: Path, zone: tzinfo, most_bytes: int, longest_s: int, until_index: int = 0
+        self,
+        folder: Path,
+        calendar: Calendar,
+        most_bytes: int,
+        longest_s: int,
+        until_index: int = 0,
     ) -> None:
         discard(folder)
         folder.mkdir(parents=True)
@@ -65,9 +72,9 @@ class Draft:
         self.ends_day = False
         self.epochs: list[tuple[int, int]] = []
         self.actions = Actions()
-        self._folder, self._zone = folder, zone
+        self._folder, self.calendar = folder, calendar
         self._most_bytes, self._longest_s, self._until_index = most_bytes, longest_s, until_index
-        self._end_ns = 0
+        self._date = self._end_ns = 0
         self._outputs: dict[str, _Output] = {}
 
     def size_of(self, name: str) -> int:
@@ -82,30 +89,45 @@ class Draft:
     def add_events(self, records: Iterable[Record]) -> bool:
         """Take the next records. Return False if one of them belongs to the next part."""
         for record in records:
-            last = self.last
+            last, noted = self.last, self._noted_events(record)
             if last is not None and record.log_index != last.log_index:
                 is_beyond = last.log_index <= self._until_index < record.log_index
                 if not record.events or is_beyond or self.is_due(record.time_ns):
                     return False
             if record.events:  # else it is the gap of a restore
-                self._add_record(record)
+                self._add_record(record, noted)
         return True
 
-    def _add_record(self, record: Record) -> None:
+    def _noted_events(self, record: Record) -> Sequence[Event]:
+        """The events of a record that has one of _NOTED_KINDS. The calendar follows them."""
+        packed = record[-1]
+        if not record.events or _NOTED_KINDS.isdisjoint([one.kind for one in event_heads(packed)]):
+            return ()
+        events: Sequence[Event] = unpack(packed)
+        for started in (TradeDateStarted(*one) for one in events if one[0] == DATE_STARTED):
+            self.calendar = with_changes(self.calendar, started.changes)
+            if self._date:
+                self._end_ns = min(self._end_ns, self.calendar.bounds(self._date)[1])
+        return events
+
+    def _add_record(self, record: Record, noted: Sequence[Event]) -> None:
         log_index, term, time_ns, first, _, packed = self.last = record
         if self.first is None:
-            self.first, date = record, datetime.fromtimestamp(time_ns // _NS, self._zone).date()
-            midnight = datetime.combine(date + timedelta(days=1), time(), self._zone)
-            self.day = date.isoformat()
-            self._end_ns = min(int(midnight.timestamp()) * _NS, time_ns + self._longest_s * _NS)
+            self.first, self._date = record, self.calendar.date_of(time_ns)
+            self.day = date_text(self._date)
+            self._end_ns = min(self.calendar.bounds(self._date)[1], time_ns + self._longest_s * _NS)
         if not self.epochs or self.epochs[-1][1] != term:
             self.epochs.append((first, term))
         self.write(EVENTS, frame((log_index, term, time_ns, first, embedded(packed))))
-        if not _NOTED_KINDS.isdisjoint([head.kind for head in event_heads(packed)]):
-            events = unpack(packed)
-            self.actions.add(time_ns, list(enumerate(events, first)))
-            ended = (StatementEnded(*one) for one in events if one[0] == EventKind.STATEMENT_ENDED)
-            self.ends_day |= any(one.occasion == Occasion.CLOSING for one in ended)
+        if noted:
+            self.actions.add(time_ns, list(enumerate(noted, first)))
+            ended = (StatementEnded(*one) for one in noted if one[0] == EventKind.STATEMENT_ENDED)
+            self.ends_day |= any(map(self._closes_the_day, ended))
+
+    def _closes_the_day(self, ended: StatementEnded) -> bool:
+        """A closing after midnight is that of an earlier date."""
+        is_earlier = bool(self.calendar.changes) and ended.date < self._date
+        return ended.occasion == Occasion.CLOSING and not is_earlier
 
     def write(self, name: str, data: bytes) -> None:
         """Append bytes to a file of the part."""

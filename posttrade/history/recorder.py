@@ -22,8 +22,11 @@ from typing import Any, Final, Protocol
 
 from cluster.interface import AppliedBatch
 from cluster.reader import ReadBatch
+from oms.calendar import Calendar
 from oms.events import Event, EventKind, SystemEventCode
 from oms.events.table import Category, decode, kinds_of
+from oms.settlement_dates import as_number, date_text
+from posttrade.dates import ZoneChanges, with_changes
 from posttrade.history.rows import Bust, Day
 from protocols import itch50
 from protocols.binaryfile import frame, unframe
@@ -79,12 +82,14 @@ class Recorder:
     are unknown. The caller must `drain` before it passes a batch for which `changes_date` holds."""
 
     def __init__(self, zone: tzinfo, feed: Feed, orders: Orders, state: bytes = b"") -> None:
-        """`feed` and `orders` are new. `state` is a result of `snapshot`."""
+        """`feed` and `orders` are new. `state` is a result of `snapshot`. `zone` counts until the
+        exchange has a zone."""
         self.day: Day | None = None
         """The newest date with messages."""
         self.date = ""
         """The date of the last batch."""
-        self._zone, self._feed, self._orders = zone, feed, orders
+        self.calendar = Calendar(zone)
+        self._feed, self._orders = feed, orders
         self._new = Recorded()
         self._time_ns = 0
         self._second, self._local = -1, ("", 0)
@@ -111,6 +116,7 @@ class Recorder:
         """Let this new recorder continue the days of another one, behind missing events. The file
         of that day deletes all its resting orders, and the next start of a day adds them again."""
         self.day, self.date, self._time_ns = before.day, before.date, before._time_ns
+        self.follow(before.calendar.changes)
         if before.day and before.day.date == before.date and before._phase not in ("", "E", "C"):
             stamp = before.day.timestamp
             resting = before._orders.in_sequence()
@@ -118,6 +124,10 @@ class Recorder:
             before._write(before.day, [*map(itch50.encode, ends)])
             before.day.last_ns, before.day.revision = self._time_ns, event_seq
             self._new = before.drain()
+
+    def follow(self, zone_changes: ZoneChanges | None) -> None:
+        """Take the changes of the zone, before the batch that states them."""
+        self.calendar, self._second = with_changes(self.calendar, zone_changes), -1
 
     def changes_date(self, batch: ReadBatch) -> bool:
         return self._date_and_time(batch.time_ns)[0] > self.date
@@ -162,6 +172,7 @@ class Recorder:
             "day": self.day and astuple(self.day),
             "date": self.date,
             "time_ns": self._time_ns,
+            "zones": self.calendar.changes,
             "phase": self._phase,
             "feed": self._feed.snapshot() | {"dates": []},
             "breaks": [each.hex() for each in self._waiting_breaks],
@@ -176,6 +187,7 @@ class Recorder:
         self._changed.clear()
         self.day, self.date = facts["day"] and Day(*facts["day"]), facts["date"]
         self._time_ns, self._phase = facts["time_ns"], facts["phase"]
+        self.follow(facts.get("zones"))
         self._feed.restore(facts["feed"])
         self._waiting_breaks = [bytes.fromhex(each) for each in facts["breaks"]]
         self._quoted = {locate: tuple(quote) for locate, quote in facts["quoted"]}
@@ -183,9 +195,15 @@ class Recorder:
     def _date_and_time(self, time_ns: int) -> tuple[str, int]:
         second, rest_ns = divmod(time_ns, _NS_PER_S)
         if second != self._second:
-            local = datetime.fromtimestamp(second, self._zone)
+            date = self.calendar.date_of(time_ns)
+            local = datetime.fromtimestamp(second, self.calendar.zone_at(time_ns))
             of_day_s = local.hour * 3_600 + local.minute * 60 + local.second
-            self._second, self._local = second, (local.date().isoformat(), of_day_s * _NS_PER_S)
+            if as_number(local) < date:  # a change of the zone has begun it before its midnight
+                of_day_s = 0
+            self._local = date_text(date), of_day_s * _NS_PER_S
+            # The date may start within the second of such a change.
+            is_whole = all(each.since_ns // _NS_PER_S != second for each in self.calendar.changes)
+            self._second = second if is_whole else -1
         return self._local[0], self._local[1] + rest_ns
 
     def _note_busts(self, batch: ReadBatch) -> None:

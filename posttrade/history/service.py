@@ -12,7 +12,6 @@ import os
 import sys
 from collections.abc import Awaitable, Callable
 from contextlib import suppress
-from datetime import tzinfo
 from functools import partial
 from pathlib import Path
 from typing import Any, Final, NamedTuple, TypeVar
@@ -23,7 +22,9 @@ from cluster.server.failures import report_failure
 from cluster.server.http_library import web
 from cluster.server.http_server import in_turn
 from cluster.server.reader_share import ReaderShare
-from oms.local_time import local_date, time_text
+from oms.calendar import Calendar
+from oms.local_time import time_text
+from oms.settlement_dates import date_text
 from posttrade.consumer import Unavailable
 from posttrade.gateway_port import Refusal
 from posttrade.history import export
@@ -69,10 +70,15 @@ class HistoryService:
 
     name = "history_files"
 
-    def __init__(self, folder: Path, zone: tzinfo, is_level: Callable[[], Awaitable[bool]]) -> None:
+    def __init__(
+        self,
+        folder: Path,
+        calendar: Callable[[], Calendar],
+        is_level: Callable[[], Awaitable[bool]],
+    ) -> None:
         self.problem = ""
         self._folder, self._files = folder.absolute(), Files(folder)
-        self._zone, self._is_level = zone, is_level
+        self._calendar, self._is_level = calendar, is_level
         self._types = offered_types()
         self._over_before = ""
         """The database has all events of earlier dates."""
@@ -125,7 +131,7 @@ class HistoryService:
         if len(days) != self._days:
             self._days = len(days)
             await asyncio.to_thread(self._files.keep_only, {day.date for day in days})
-        today = local_date(system.time_ns() - CLOCK_MARGIN_NS, self._zone).isoformat()
+        today = date_text(self._calendar().date_of(system.time_ns() - CLOCK_MARGIN_NS))
         if days and self._over_before <= days[-1].date < today and await self._is_level():
             self._over_before = today
             return
@@ -197,7 +203,7 @@ class HistoryService:
             chosen = [day for day in reversed(days) if first <= day.date <= last]
             gaps = [gap_as_json(gap) for gap in database.gaps() if self._is_in(gap, first, last)]
             return ({"gaps": gaps} if gaps else {}) | {
-                "timeZone": str(self._zone),
+                "timeZone": str(self._calendar().zone),
                 "days": [self._as_json(self._entry(day, days[-1])) for day in chosen[:limit]],
                 "next": chosen[limit].date if len(chosen) > limit else None,
                 "note": None if len(self._types) == len(FILE_TYPES) else _NO_PARQUET,
@@ -207,7 +213,7 @@ class HistoryService:
 
     def _is_in(self, gap: Missed, first: str, last: str) -> bool:
         """Whether a gap touches one of these dates."""
-        start, end = (local_date(each, self._zone).isoformat() for each in gap[2:])
+        start, end = (date_text(self._calendar().date_of(each)) for each in gap[2:])
         return start <= last and first <= end
 
     def _as_json(self, entry: _Entry) -> dict[str, Any]:

@@ -18,7 +18,9 @@ from typing import Final
 from cluster import system
 from cluster.reader import Position, ReadBatch
 from cluster.storage.database import open_database
+from oms.calendar import Calendar
 from posttrade.consumer import SkippingConsumer, Unavailable
+from posttrade.dates import changes_in
 from posttrade.history.database import FILE_NAME, MIGRATIONS, Database, explained
 from posttrade.history.files import Files
 from posttrade.history.recorder import KINDS, Recorder
@@ -56,6 +58,8 @@ class HistoryWriter(SkippingConsumer):
         """None unless it is level with the file."""
         self._position = self._saved = Position()
         self._due_s = 0.0
+        self.calendar: Calendar = new_recorder(b"").calendar
+        """That of the recorded dates. Any thread may read it."""
 
     def open(self) -> Position | None:
         self._folder.mkdir(parents=True, exist_ok=True)
@@ -69,12 +73,15 @@ class HistoryWriter(SkippingConsumer):
                 database.cut_back(self._position.number, recorder.day)
             self._expire(database, recorder.date)
         self._recorder, self.reached_ns = recorder, recorder.time_ns
+        self.calendar = recorder.calendar
         return self._position if self._position.number else None
 
     def write(self, batches: Sequence[ReadBatch]) -> None:
         database, recorder, self._recorder = self._database, self._recorder, None
         assert database is not None and recorder is not None, "open() comes first"  # noqa: PT018
         is_due = system.monotonic() >= self._due_s
+        recorder.follow(changes_in(batches))
+        self.calendar = recorder.calendar
         with explained(self._path):
             with database.connection:
                 for batch in batches:

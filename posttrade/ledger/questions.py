@@ -9,11 +9,8 @@ from collections.abc import Iterator, Mapping
 from dataclasses import asdict
 from itertools import islice
 from typing import Any, Final
-from zoneinfo import ZoneInfo
 
-from oms.local_time import local_date
 from oms.price import asset_text
-from oms.settlement_dates import as_number
 from posttrade.clearing import inputs, views
 from posttrade.clearing.debts import BOOKS, open_debts
 from posttrade.clearing.fails import absent_shares, open_fails, under_way
@@ -22,6 +19,7 @@ from posttrade.clearing.state import CORRECTIONS, Run, Stage, State
 from posttrade.ledger import gaps, reading, schema
 from posttrade.ledger.fail_statements import Row, rows_of
 from posttrade.store.database import Database
+from posttrade.store.zones import calendar_in
 
 RUNS_SHOWN: Final = 10
 PROBLEMS_SHOWN: Final = 1_000
@@ -47,8 +45,8 @@ def _today(database: Database, state: State) -> int:
     """The likely date of the trading day that has not ended."""
     store, ended = database.state(), state.days.get(state.day - 1)
     assert store is not None, "read_store refuses an empty database"
-    now = local_date(reading.position(database).time_ns, ZoneInfo(store.time_zone))
-    return max(as_number(now), ended.date if ended else 0)
+    now = calendar_in(database, store).date_of(reading.position(database).time_ns)
+    return max(now, ended.date if ended else 0)
 
 
 def _saved_share(trades: int, deliveries: int) -> float | None:

@@ -164,7 +164,7 @@ def page_after(database: Database, event_seq: int) -> int:
 
 
 def last_event_of(database: Database, day: int) -> int:
-    """The number after which the balances are those at the end of a day of the store's zone."""
+    """The number after which the balances are those at the end of a day of the store."""
     query = f"SELECT min(event_seq) FROM {schema.PAGES.name} WHERE day > ?"
     last = position(database).event_seq
     (following,) = database.one(query, (day,)) or (None,)

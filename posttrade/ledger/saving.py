@@ -5,12 +5,10 @@ from __future__ import annotations
 import json
 from bisect import bisect_left
 from collections.abc import Iterable, Sequence
-from datetime import time, timedelta, tzinfo
 from operator import itemgetter
 from typing import Any, Final
 
-from oms.local_time import local_date, local_time_ns
-from oms.settlement_dates import as_number
+from oms.calendar import Calendar
 from posttrade.clearing.ledger import BookChanges, Transfer, TransferRow
 from posttrade.clearing.state import Changes
 from posttrade.ledger import reading, schema
@@ -46,17 +44,20 @@ def save_position(database: Database, position: LedgerPosition) -> None:
 
 
 def save_transfers(
-    database: Database, position: LedgerPosition, transfers: Sequence[TransferRow], zone: tzinfo
+    database: Database,
+    position: LedgerPosition,
+    transfers: Sequence[TransferRow],
+    calendar: Calendar,
 ) -> LedgerPosition:
     """Append transfers. Their pages do not depend on how they are divided into transactions."""
     page, day, count = position.page, position.page_day, position.page_transfers
     start = 0
     while start < len(transfers):
-        date = local_date(_TIME(transfers[start]), zone)
-        if as_number(date) > day or count == schema.PAGE_TRANSFERS:
-            page, day, count = page + 1, max(day, as_number(date)), 0
+        date = calendar.date_of(_TIME(transfers[start]))
+        if date > day or count == schema.PAGE_TRANSFERS:
+            page, day, count = page + 1, max(day, date), 0
             database.insert(schema.PAGES, [Page(page, day, transfers[start][0])])
-        midnight_ns = local_time_ns(date + timedelta(days=1), time(0), zone)
+        midnight_ns = calendar.bounds(date)[1]
         full = min(start + schema.PAGE_TRANSFERS - count, len(transfers))
         end = bisect_left(transfers, midnight_ns, start + 1, full, key=_TIME)
         rows = sorted(transfers[start:end], key=_ACCOUNT)

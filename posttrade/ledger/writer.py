@@ -9,10 +9,10 @@ from collections.abc import Iterator, Mapping, Sequence
 from contextlib import contextmanager
 from datetime import UTC, tzinfo
 from typing import Any, Final, NamedTuple
-from zoneinfo import ZoneInfo
 
 from cluster.gaps import Gaps
 from cluster.reader import Position, ReadBatch
+from oms.calendar import Calendar
 from oms.events import ClearingNoted, EventKind
 from oms.price import format_exactly
 from oms.state.arrears import REFUSALS_KEPT
@@ -21,6 +21,7 @@ from posttrade.clearing.fails import OpenFail, absent_shares, open_fails
 from posttrade.clearing.house import KINDS, ClearingHouse
 from posttrade.clearing.state import Given, Member
 from posttrade.consumer import SkippingConsumer, Unavailable
+from posttrade.dates import DATE_STARTED, ZoneChanges, changes_in, with_changes
 from posttrade.ledger import gaps, reading, saving
 from posttrade.ledger.debt_statements import LOAN, NOTHING, Findings, findings
 from posttrade.ledger.schema import PAGE_TRANSFERS, LedgerPosition
@@ -29,6 +30,7 @@ from posttrade.same_history import UNLESS_RESET
 from posttrade.store import lost_rows, upkeep
 from posttrade.store.connect import connect, read_store
 from posttrade.store.database import WAS_EMPTY, Database, Location, StoreState
+from posttrade.store.zones import calendar_in
 from posttrade.takeover import LaterEvents, Takeover
 
 TRANSFERS_PER_COMMIT: Final = 1 << 16
@@ -65,10 +67,10 @@ def _with_debts(facts: dict[str, Any], found: Findings) -> dict[str, Any]:
 
 class LedgerWriter(SkippingConsumer):
     """`zone` is that of a new store. `members` are the accounts of the configuration, for a ledger
-    whose first events are deleted. posttrade/store/source.py uses the first three attributes."""
+    whose first events are deleted. posttrade/store/source.py uses the first four attributes."""
 
     name = "clearing"
-    kinds = KINDS | {int(EventKind.CLEARING_NOTED)}
+    kinds = KINDS | {int(EventKind.CLEARING_NOTED), DATE_STARTED}
     most_events = 20_000
     pause_s = 0.2
 
@@ -84,11 +86,13 @@ class LedgerWriter(SkippingConsumer):
         self.gaps = Gaps()
         self.lacks_start = False
         self.last_event: tuple[int, int] | None = None
+        self.zone_changes: ZoneChanges | None = None
         self.open_items: OpenItems | None = None
         """Any thread may read this."""
         self._last_loan = self._gap = 0
         self._loans: deque[Given] = deque(maxlen=REFUSALS_KEPT)
         self._location, self._zone, self._members = location, zone, members
+        self._calendar = Calendar(zone)
         self._database: Database | None = None
         self._store = StoreState(0, "", "")
         self._house = ClearingHouse()
@@ -107,11 +111,10 @@ class LedgerWriter(SkippingConsumer):
         database.begin()
         self._store = upkeep.prepare(database, str(self._zone))
         saving.prepare(database)
+        self._calendar = calendar_in(database, self._store)
         database.commit()
         if self._takeover and WAS_EMPTY in json.loads(self._store.carry or "{}"):
             self._takeover.exempt(str(self._location))
-        zone = self._store.time_zone
-        self._zone = UTC if zone == str(UTC) else ZoneInfo(zone)
         with self._failures():
             self._load()
             position = self._position
@@ -146,6 +149,8 @@ class LedgerWriter(SkippingConsumer):
             last_stored = self._position.event_seq or self._store.event_seq
             self._takeover.admit(str(self._location), last_stored, self._name)
             self._admitted_epoch = epoch  # each restore starts an epoch
+        self._calendar = with_changes(self._calendar, changes_in(batches) or self.zone_changes)
+        self.zone_changes = None
         house, take, self._is_followed = self._house, self._house.take, True
         if self.lacks_start and not self._position.event_seq:
             for member in self._members:
@@ -204,7 +209,7 @@ class LedgerWriter(SkippingConsumer):
         self._gap = gaps.gap_after(self._gap, changes.records.get("inputs", ()))
         self._loans += (each for each in changes.records.get("inputs", ()) if each.name == LOAN)
         database = self._begin()
-        position = saving.save_transfers(database, position, changes.transfers, self._zone)
+        position = saving.save_transfers(database, position, changes.transfers, self._calendar)
         position = position._replace(is_settling=int(is_settling))
         saving.save_tables(database, changes)
         self._unsaved += len(changes.transfers)

@@ -109,7 +109,7 @@ class PeriodStatement:
         if period.last_day < since:
             raise ValueError(f"the statements of {account} start on {date_text(since)}")
         if period.first_day > store.day_of(max(system.time_ns(), store.state.time_ns)):
-            raise ValueError(f"{period.name} has not begun in {store.state.time_zone}")
+            raise ValueError(f"{period.name} has not begun in {store.zone}")
         seqs = self._entries.seqs_of(period.first_day, period.last_day)
         # Stated balances are the opening ones. The first booking is a movement.
         is_stated = any(each.event_seq == origin.event_seq for each in self._account.stated())
@@ -161,7 +161,7 @@ class PeriodStatement:
             "account": self._name,
             "firm": firm[0] if firm else "",
             "period": self._period.name,
-            "time_zone": self._store.state.time_zone,
+            "time_zone": str(self._store.zone),
             "event_seq": self._at,
             "is_final": self._is_final,
             "remarks": remarks,

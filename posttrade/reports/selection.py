@@ -5,14 +5,13 @@ from __future__ import annotations
 from collections.abc import Collection
 from functools import cached_property
 from typing import Final, NamedTuple
-from zoneinfo import ZoneInfo
 
 from matching.types import Side
-from oms.local_time import local_date
 from posttrade.missed import Missed, touching
 from posttrade.store.database import Database, StoreState
 from posttrade.store.schema import Dialect
 from posttrade.store.values import storable
+from posttrade.store.zones import calendar_in
 
 NEVER_NS: Final = 2**63 - 1
 SIDES: Final = {
@@ -80,13 +79,11 @@ class Store:
         self.state: StoreState = state
         self.database = database
         self.rows, self.one = database.rows, database.one
-        self.zone = ZoneInfo(state.time_zone)
-        self._has_partitions = database.dialect is Dialect.POSTGRES
-
-    def day_of(self, time_ns: int) -> int:
+        self.calendar = calendar_in(database, state)
+        self.zone = self.calendar.zone
+        self.day_of = self.calendar.date_of
         """The value of the column `day` at a time."""
-        day = local_date(time_ns, self.zone)
-        return day.year * 10_000 + day.month * 100 + day.day
+        self._has_partitions = database.dialect is Dialect.POSTGRES
 
     def days(self, from_ns: int, to_ns: int) -> list[int]:
         """The days that may have rows of this period, the oldest first."""

@@ -37,7 +37,7 @@ def confirmations(
     gaps = store.in_days(store.gaps(), first_day, last_day)
     removed = store.last_removed_day()
     lacks = {"gaps": gaps, "removed_through": removed if first_day <= removed else 0}
-    yield known | {"settled_seq": at, "time_zone": store.state.time_zone} | lacks
+    yield known | {"settled_seq": at, "time_zone": str(store.zone)} | lacks
     seqs = entries.seqs_of(first_day, last_day, with_removed=True)
     seqs = range(seqs.start, min(seqs.stop, before_seq) if records.is_cleared else 0)
     for record in map(records.of, entries.read(seqs, symbol, step=-1)):

@@ -1,22 +1,23 @@
 """The reports that sum: volume and fill rate.
 
-The database sums each day of the store. Those days need not be the days of the operator's time
-zone, so it groups by quarters of an hour, which are joined here.
+The database sums each day of the store by quarters of an hour or by minutes, which are joined here.
+`time_zone` is that of reports for the time before the exchange had a zone of its own.
 """
 
 from __future__ import annotations
 
 from collections.abc import Callable, Iterable, Iterator, Sequence
-from datetime import datetime, tzinfo
+from datetime import datetime
 from fractions import Fraction
 from itertools import pairwise
 from typing import Any, Final, TypeAlias
-from zoneinfo import ZoneInfo
 
 from matching.types import BUY, OrderType, Side, TimeInForce
 from oms.accounts.entitlements import ActionKind
 from oms.accounts.fee_rates import NAME_OF
+from oms.calendar import Calendar, zone_named
 from oms.events import EventKind, OrdStatus
+from oms.settlement_dates import date_text
 from posttrade.reports.lists import ORDER_STATUSES, average_price, millionths, word
 from posttrade.reports.selection import Selection, Store, among, of_executions, of_orders
 from posttrade.store.database import Row
@@ -61,7 +62,9 @@ def group_columns(by: Sequence[str]) -> list[Column]:
 class _Groups:
     """Raises ValueError for an unknown group, or for two periods."""
 
-    def __init__(self, by: Sequence[str], allowed: Sequence[str], time_zone: str) -> None:
+    def __init__(
+        self, store: Store, by: Sequence[str], allowed: Sequence[str], time_zone: str
+    ) -> None:
         periods = [name for name in dict.fromkeys(by) if name in PERIODS]
         if len(periods) > 1 or not set(by) <= set(allowed):
             raise ValueError(
@@ -70,7 +73,7 @@ class _Groups:
             )
         self.names = [name for name in dict.fromkeys(by) if name not in PERIODS]
         self._period = periods[0] if periods else ""
-        self._zone: tzinfo = ZoneInfo(time_zone)
+        self._calendar = Calendar(zone_named(time_zone), store.calendar.changes)
 
     def sql(self, sums: Iterable[str], source: str, *more_keys: str) -> str:
         """Its rows have a time, the key, `more_keys` and the sums."""
@@ -99,10 +102,11 @@ class _Groups:
     def _label(self, time_ns: int) -> Row:
         if not self._period:
             return ()
-        second = time_ns // _NS_PER_S
-        local = datetime.fromtimestamp(second, self._zone)
         if PERIODS[self._period] is not Kind.TIME:
-            return (local.strftime("%Y-%m" if self._period == "month" else "%Y-%m-%d"),)
+            date = date_text(self._calendar.date_of(time_ns))
+            return (date[:7] if self._period == "month" else date,)
+        second = time_ns // _NS_PER_S
+        local = datetime.fromtimestamp(second, self._calendar.zone_at(time_ns))
         past_s = local.second + (60 * local.minute if self._period == "hour" else 0)
         return ((second - past_s) * _NS_PER_S,)
 
@@ -127,7 +131,7 @@ def volume(
     """The sums of the trades that stand. A trade counts once, unless a filter or a group separates
     its sides: each side then counts for itself. `is_adjusted` converts shares by the later splits
     of the period."""
-    groups = _Groups(by, VOLUME_GROUPS, time_zone)
+    groups = _Groups(store, by, VOLUME_GROUPS, time_zone)
     is_by_side = selection.selects_sides or bool(set(groups.names) - {"symbol"})
     counts = "1 = 1" if is_by_side else f"side = {BUY:d}"
     stands, busted = "is_busted = 0 AND", "is_busted = 1 AND"
@@ -177,7 +181,7 @@ def fill_rate(
 ) -> Iterator[Row]:
     """How much of the orders that were entered in the period has traded until now. An order counts
     once, with the quantity of its last replace. Its busted trades count as not filled."""
-    groups = _Groups(by, FILL_RATE_GROUPS, time_zone)
+    groups = _Groups(store, by, FILL_RATE_GROUPS, time_zone)
     accepted = f"ord_status != {OrdStatus.REJECTED:d}"
     sums = (
         *("1", _if(accepted), _if(f"{accepted} AND cum_qty > 0")),

@@ -4,9 +4,8 @@ from __future__ import annotations
 
 from bisect import bisect_right
 from collections import defaultdict
-from collections.abc import Callable, Iterable, Mapping
+from collections.abc import Callable, Mapping, Sequence
 from dataclasses import dataclass, field
-from datetime import time, timedelta, tzinfo
 from typing import Any, Final
 
 from cluster.reader import ReadBatch
@@ -15,12 +14,13 @@ from oms import events as e
 from oms.accounts.entitlements import CASH_PER_UNIT, ActionKind
 from oms.accounts.limits import clamped
 from oms.attribution import FIX_MEMO
+from oms.calendar import Calendar
 from oms.events import BookingReason, Event, EventKind, Liquidity, OrdStatus
 from oms.events.marks import MarkRulesSet
 from oms.events.routing import ChildEnded, ChildRecalled, OrderRouted, VenueReportRefused
 from oms.events.table import EVENT_TYPES, FILLS
-from oms.local_time import local_date, local_time_ns
 from oms.sources import EXCHANGE, source_of
+from posttrade.dates import ZoneChanges, changes_in, with_changes
 from posttrade.store import schema as tables
 from posttrade.store.database import Row
 from posttrade.store.schema import Table
@@ -132,20 +132,31 @@ ORDER_CHANGES: Final = ", ".join(
     ]
 )
 
+_DATE_STATISTICS: Final = (
+    "UPDATE instrument_days SET day = ? WHERE event_seq < ? "
+    "AND event_seq > (SELECT coalesce(max(event_seq), 0) FROM closes WHERE event_seq < ?)"
+)
+"""The statistics of a date that is closed after its midnight belong to that date."""
+
 
 class Mapper:
-    """Takes the batches in their order. A day is a date in `zone`. `firms` serves for accounts that
-    no event has defined yet, as in the history of an earlier release."""
+    """Takes the batches in their order. A day is a date of `calendar`. `firms` serves for
+    accounts that no event has defined yet, as in the history of an earlier release."""
 
-    def __init__(self, zone: tzinfo, memory: Memory, firms: Mapping[str, str]) -> None:
-        self.memory = memory
-        self._zone = zone
+    def __init__(self, calendar: Calendar, memory: Memory, firms: Mapping[str, str]) -> None:
+        self.memory, self.calendar = memory, calendar
         self._firms = {**firms, **memory.firms}
         self._midnight_ns = 0
         self._changes = Changes()
 
-    def changes_of(self, batches: Iterable[ReadBatch]) -> Changes:
+    def follow(self, zone_changes: ZoneChanges | None) -> None:
+        calendar = with_changes(self.calendar, zone_changes)
+        if calendar is not self.calendar:
+            self.calendar, self._midnight_ns = calendar, 0
+
+    def changes_of(self, batches: Sequence[ReadBatch]) -> Changes:
         """Events of other kinds than KINDS are ignored."""
+        self.follow(changes_in(batches))
         changes = self._changes = Changes()
         heads: dict[int, Row] = {}  # the columns up to `is_whole`
         latest: dict[int, Row] = {}  # rows of order_events
@@ -212,9 +223,9 @@ class Mapper:
         return changes
 
     def _start_day(self, seq: int, time_ns: int) -> int:
-        memory, date = self.memory, local_date(time_ns, self._zone)
-        self._midnight_ns = local_time_ns(date + timedelta(days=1), time(0), self._zone)
-        if (day := date.year * 10_000 + date.month * 100 + date.day) > memory.day:
+        memory, day = self.memory, self.calendar.date_of(time_ns)
+        self._midnight_ns = self.calendar.bounds(day)[1]
+        if day > memory.day:
             memory.day, memory.first_day = day, memory.first_day or day
             self._add(tables.DAYS, day, seq, time_ns)
         return memory.day
@@ -426,6 +437,13 @@ class Mapper:
     def _statement_ended(self, at: Row, event: e.StatementEnded) -> None:
         if event.occasion == e.Occasion.CLOSING:
             self._add(tables.CLOSES, *at, event.date, event.day, event.accounts)
+            seq, day, time_ns = at
+            zones = self.calendar.changes
+            if event.date < day and zones and zones[0].since_ns < time_ns:
+                self._changes.statements.append((_DATE_STATISTICS, (event.date, seq, seq)))
+
+    def _date_started(self, at: Row, event: e.TradeDateStarted) -> None:
+        """`changes_of` has taken its zones, and it only starts a day."""
 
     def _clearing_noted(self, at: Row, note: e.ClearingNoted) -> None:
         """Unlike other texts, the content is not cut."""
@@ -505,6 +523,7 @@ _OTHERS: Final[dict[int, Callable[[Mapper, Row, Any], None]]] = {
     EventKind.TRADING_ACTION: Mapper._trading_action,
     EventKind.AUCTION_INDICATED: Mapper._auction_indicated,
     EventKind.EXCHANGE_RESTORED: Mapper._restored,
+    EventKind.TRADE_DATE_STARTED: Mapper._date_started,
     EventKind.ORDER_ROUTED: Mapper._routed,
     EventKind.CHILD_RECALLED: Mapper._recalled,
     EventKind.CHILD_ENDED: Mapper._child_ended,

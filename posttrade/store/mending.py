@@ -9,6 +9,7 @@ from __future__ import annotations
 from collections.abc import Sequence
 from datetime import UTC
 
+from oms.calendar import Calendar
 from oms.events import Event
 from posttrade.missed import Missed
 from posttrade.store import schema as tables
@@ -27,7 +28,7 @@ def unmended(database: Database) -> Missed | None:
 
 def note_open(database: Database, gap: Missed, listed: Sequence[Event]) -> None:
     """Take orders that the nodes list as open, as their state at the end of the gap."""
-    mapper = Mapper(UTC, memory_in(database, Carry()), {})
+    mapper = Mapper(Calendar(UTC), memory_in(database, Carry()), {})
     rows = [mapper.listed(gap.event_seq, gap.to_ns, order) for order in listed]
     for day in sorted({row[1] for row in rows}):
         database.add_day(day)

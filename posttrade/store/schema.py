@@ -191,6 +191,8 @@ ALLOCATIONS: Final = _table(
 )
 GAPS: Final = _table("gaps", "event_seq first_event_seq from_ns to_ns is_mended", "event_seq")
 """No version requires it, so the previous release can still open a store that has it."""
+ZONES: Final = _table("zones", "number since_ns first_date time_zone", "number")
+"""The ZoneChanges of oms/calendar.py. Like `gaps`, it belongs to no version."""
 UNKNOWN_STATUS: Final = -1
 """The `ord_status` of an order that has ended in a gap."""
 
@@ -205,7 +207,7 @@ OF_EVENTS: Final = (
     *(ROUTES, ALLOCATIONS, GAPS),
 )
 """The tables whose rows come from events. Each has the column event_seq."""
-TABLES: Final = (STORE, CODES, *OF_EVENTS)
+TABLES: Final = (STORE, CODES, ZONES, *OF_EVENTS)
 
 
 def create_table(table: Table, dialect: Dialect) -> Iterator[str]:
@@ -234,7 +236,7 @@ def _first_tables(dialect: Dialect) -> Iterator[str]:
     for table in TABLES:
         if table is EXECUTIONS:
             yield from create_table(replace(table, columns=table.columns[:-1]), dialect)
-        elif table not in (*_OF_VERSION_2, *_OF_VERSION_3, ROUTES, ALLOCATIONS, GAPS):
+        elif table not in (*_OF_VERSION_2, *_OF_VERSION_3, ROUTES, ALLOCATIONS, GAPS, ZONES):
             yield from create_table(table, dialect)
 
 

@@ -4,13 +4,14 @@ from __future__ import annotations
 
 from collections.abc import AsyncGenerator
 from contextlib import aclosing, suppress
-from typing import Protocol
+from typing import Protocol, runtime_checkable
 
 from cluster.codec import Refusal
 from cluster.errors import ClientRefused
 from cluster.gaps import Gaps
 from cluster.reader import EventReader, Position, ReadBatch
 from posttrade.consumer import EventSource
+from posttrade.dates import ZoneChanges, changes_at
 
 
 class Writer(Protocol):
@@ -21,6 +22,13 @@ class Writer(Protocol):
     last_event: tuple[int, int] | None
 
     def expect_exchange(self, exchange_id: str) -> None: ...
+
+
+@runtime_checkable
+class DatingWriter(Protocol):
+    """A writer that gives dates to events. It may start behind the last event that states them."""
+
+    zone_changes: ZoneChanges | None
 
 
 class StoreSource:
@@ -37,6 +45,8 @@ class StoreSource:
         writer = self._writer
         writer.gaps = await self._nodes.gaps()
         writer.expect_exchange(self._nodes.cluster_id)
+        if isinstance(writer, DatingWriter):
+            writer.zone_changes = await changes_at(self._nodes)
         if writer.last_event is not None:
             await self._compare(*writer.last_event)
         writer.lacks_start = False

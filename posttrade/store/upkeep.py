@@ -14,9 +14,10 @@ def prepare(database: Database, time_zone: str) -> StoreState:
     """Create the store in an empty database, or bring its schema up to date."""
     state = database.state()
     version = state.version if state else 0
-    if not database.has_table(tables.GAPS.name):
-        for statement in tables.create_table(tables.GAPS, database.dialect):
-            database.execute(statement)
+    for table in (tables.GAPS, tables.ZONES):
+        if not database.has_table(table.name):
+            for statement in tables.create_table(table, database.dialect):
+                database.execute(statement)
     if version < VERSION:
         for name in views(database.dialect) if state else ():
             database.execute(f"DROP VIEW IF EXISTS {name}")

@@ -8,12 +8,13 @@ from collections.abc import Mapping, Sequence
 from dataclasses import asdict
 from datetime import UTC, tzinfo
 from typing import Any, Final
-from zoneinfo import ZoneInfo
 
 from cluster import system
 from cluster.gaps import Gaps
 from cluster.reader import Position, ReadBatch
+from oms.calendar import Calendar
 from posttrade.consumer import SkippingConsumer, Unavailable
+from posttrade.dates import ZoneChanges
 from posttrade.missed import Missed
 from posttrade.same_history import foreign_store
 from posttrade.store import lost_rows, upkeep
@@ -22,6 +23,7 @@ from posttrade.store.connect import connect
 from posttrade.store.database import WAS_EMPTY, Database, Location, Row, StoreState
 from posttrade.store.mapping import KINDS, ORDER_CHANGES, Carry, Mapper, Memory
 from posttrade.store.values import compact_json
+from posttrade.store.zones import calendar_in, save_changes
 from posttrade.takeover import LaterEvents, Takeover
 
 _ALERT_S: Final = 3_600.0
@@ -30,8 +32,9 @@ logger = logging.getLogger(__name__)
 
 
 class StoreWriter(SkippingConsumer):
-    """A new store divides its days in `zone`. `firms` has the firm of each account of the
-    configuration. posttrade/store/source.py sets and reads the public attributes."""
+    """A new store divides its days in `zone` until the exchange has a zone of its own. `firms` has
+    the firm of each account of the configuration. posttrade/store/source.py sets and reads the
+    public attributes."""
 
     name = "store"
     kinds = KINDS
@@ -51,11 +54,15 @@ class StoreWriter(SkippingConsumer):
         """The source of an empty store no longer has event 1."""
         self.last_event: tuple[int, int] | None = None
         """The number and the time of the last event that was stored, if known."""
+        self.zone_changes: ZoneChanges | None = None
+        """Those of the nodes, until the next write has taken them."""
         self._location, self._zone, self._firms = location, zone, firms or {}
         self._exchange_id = location.exchange_id
         self._database: Database | None = None
         self._state = StoreState(0, "", "")
-        self._mapper = Mapper(zone, Memory(), {})
+        self._calendar = Calendar(zone)
+        """As the store has it."""
+        self._mapper = Mapper(self._calendar, Memory(), {})
         self._days: set[int] = set()
         self._admitted_epoch: int | None = None
         self._alert = "", 0.0
@@ -72,15 +79,15 @@ class StoreWriter(SkippingConsumer):
             self._takeover.exempt(str(self._location))
         self._admitted_epoch = None
         memory = memory_in(database, Carry(**carried))
+        calendar = self._calendar = calendar_in(database, state)
         database.commit()
-        zone = UTC if state.time_zone == str(UTC) else ZoneInfo(state.time_zone)
-        if state.time_zone != str(self._zone):
+        if state.event_seq and not calendar.changes and state.time_zone != str(self._zone):
             logger.warning(
                 "%s divides its days in %s, and the exchange in %s: `exchange store rebuild` "
                 "divides them again",
-                *(self._location, zone, self._zone),
+                *(self._location, state.time_zone, self._zone),
             )
-        self._mapper, self._days = Mapper(zone, memory, self._firms), set()
+        self._mapper, self._days = Mapper(calendar, memory, self._firms), set()
         self.reached_ns = state.time_ns
         return Position(state.shard, state.epoch, state.event_seq) if state.event_seq else None
 
@@ -94,8 +101,14 @@ class StoreWriter(SkippingConsumer):
         if self._takeover and self._location.postgres and epoch != self._admitted_epoch:
             self._takeover.admit(str(self._location), self._state.event_seq)
             self._admitted_epoch = epoch  # each restore starts an epoch
-        changes = self._mapper.changes_of(batches)
+        self._mapper.follow(self.zone_changes)
+        changes, self.zone_changes = self._mapper.changes_of(batches), None
         database, state = self._begin()
+        if (calendar := self._mapper.calendar).changes != self._calendar.changes:
+            save_changes(database, calendar)
+            self._calendar = calendar
+            if calendar.changes:
+                state = state._replace(time_zone=str(calendar.zone_at(0)))
         changes.rows[tables.EPOCHS] = _new_epochs(state, batches)
         days = {row[0] for row in changes.rows[tables.DAYS]}
         for day in sorted((days | {row[1] for row in changes.earlier_orders}) - self._days):

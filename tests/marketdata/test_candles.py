@@ -15,12 +15,13 @@ from marketdata.candle_store import CandleStore
 from marketdata.candles import (
     DAY_S,
     INTERVALS,
-    Calendar,
     Candle,
+    CandleStarts,
     candle_of,
     join_all,
 )
 from marketdata.trades import Break, Trade, packed
+from oms.calendar import Calendar
 
 NS_PER_S = 1_000_000_000
 NOON = int(datetime(2026, 1, 5, 12, tzinfo=UTC).timestamp())
@@ -51,12 +52,12 @@ def test_candles_can_be_joined_in_any_order() -> None:
 
 
 def test_a_date_is_one_of_the_zone_of_the_exchange() -> None:
-    sydney = Calendar(ZoneInfo("Australia/Sydney"))
+    sydney = CandleStarts(Calendar(ZoneInfo("Australia/Sydney")))
     evening = int(datetime(2026, 1, 4, 23, 30, tzinfo=UTC).timestamp())  # 10:30 on the 5th
     start = sydney.start_of(evening, DAY_S)
     assert datetime.fromtimestamp(start, UTC) == datetime(2026, 1, 5, tzinfo=UTC)
     assert evening in sydney.seconds_of(start, DAY_S)
-    assert len(Calendar(ZoneInfo("America/New_York")).seconds_of(
+    assert len(CandleStarts(Calendar(ZoneInfo("America/New_York"))).seconds_of(
         int(datetime(2026, 3, 8, tzinfo=UTC).timestamp()), DAY_S
     )) == 23 * 3_600  # fmt: skip
     assert sydney.start_of(NOON + 61, 60) == NOON + 60

@@ -12,12 +12,13 @@ from exchange_script import ScriptPlayer
 
 from cluster.gaps import Gaps
 from cluster.reader import Extent, Position, ReadBatch
-from exchange.commands.records import time_option
+from exchange.commands.dates import time_option
 from exchange.service.replicated import ExchangeService
 from gateway.records import log_search
 from gateway.records.log_search import LogSearch
 from gateway.records.open_orders import open_orders
 from gateway.records.rows import Members, TradeQuery
+from oms.calendar import Calendar
 from oms.queries import orders as order_facts
 from oms.state.steps import Stepwise
 
@@ -265,7 +266,7 @@ async def test_a_number_or_the_latest_trades_cost_a_small_part_of_a_long_log():
 
 def test_times_are_those_of_the_exchange_and_a_day_counts_whole():
     def utc(option: str, text: str) -> str:
-        time_ns = time_option(option, text, ZoneInfo("America/New_York"))
+        time_ns = time_option(option, text, Calendar(ZoneInfo("America/New_York")))
         return datetime.fromtimestamp(time_ns / 1e9, UTC).isoformat()[:19]
 
     assert utc("--from", "2030-01-31") == "2030-01-31T05:00:00"
@@ -273,6 +274,6 @@ def test_times_are_those_of_the_exchange_and_a_day_counts_whole():
     assert utc("--to", "2030-07-01 09:30") == "2030-07-01T13:30:00"
     assert utc("--to", "2030-07-01T09:30:15Z") == "2030-07-01T09:30:15"
     assert utc("--from", "9:30").endswith(":30:00")
-    for wrong in ("yesterday", "0930", "31.01.2030", "2030-13-01", "0001-01-01", "25:00"):
+    for wrong in ("tomorrow", "0930", "31.01.2030", "2030-13-01", "0001-01-01", "25:00"):
         with pytest.raises(click.BadParameter):
             utc("--from", wrong)

@@ -17,6 +17,7 @@ from cluster.gaps import Gaps
 from cluster.reader import Extent, ReadBatch
 from cluster.storage.event_store import Record
 from exchange.records.posttrade_status import post_trade_lines
+from oms.calendar import Calendar
 from oms.events import EventKind, Occasion
 from posttrade.archive import archiver as archiving
 from posttrade.archive.draft import Draft, completed, upload
@@ -48,7 +49,7 @@ class Writer:
         self.storage, self.last = Folder(self.root), None
 
     def draft(self, first, last, day, after=None, gaps=(), events=(EVENT,)):
-        draft, before = Draft(self.drafts, UTC, 1 << 20, 3600), self.last
+        draft, before = Draft(self.drafts, Calendar(UTC), 1 << 20, 3600), self.last
         records = [record(n, 24 * day, events) for n in range(first, last + 1, len(events))]
         assert draft.add_events(records)
         draft.write_frames(ACTIONS, draft.actions.found)
@@ -109,7 +110,11 @@ GAP = Record(0, 0, 0, 1000, 0, pack(()))
     ("limits", "records", "taken"),
     [
         ({}, [record(1), record(2, 23), record(3, 24)], 2),
-        ({"zone": ZoneInfo("America/New_York")}, [record(1), record(2, 4), record(3, 5)], 2),
+        (
+            {"calendar": Calendar(ZoneInfo("America/New_York"))},
+            [record(1), record(2, 4), record(3, 5)],
+            2,
+        ),
         ({"longest_s": 7200}, [record(1), record(2, 1), record(3, 2)], 2),
         ({"most_bytes": 1}, [record(1), record(2, index=1), record(3)], 2),
         ({"until_index": 2}, [record(1), record(2), record(3)], 2),
@@ -118,7 +123,7 @@ GAP = Record(0, 0, 0, 1000, 0, pack(()))
     ],
 )
 def test_a_part_ends_with_a_whole_log_entry(tmp_path, limits, records, taken):
-    limits = {"zone": UTC, "most_bytes": 1 << 20, "longest_s": 86_400} | limits
+    limits = {"calendar": Calendar(UTC), "most_bytes": 1 << 20, "longest_s": 86_400} | limits
     draft = Draft(tmp_path / "draft", **limits)
     assert (draft.add_events(records), draft.last) == (False, records[taken - 1])
     draft.close()

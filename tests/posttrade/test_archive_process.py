@@ -22,6 +22,7 @@ from exchange.records.store_location import store_location
 from exchange.service.replicated import ExchangeService
 from harness.local import wait_for
 from marketdata.message_store import scan
+from oms.calendar import Calendar
 from oms.events import EventKind
 from oms.events.table import RECORDED
 from posttrade.archive.draft import Draft, completed, discard, upload
@@ -242,7 +243,7 @@ def write_again(archive, folder, change):
     storage, drafts, previous = Folder(folder), folder.with_name("drafts"), ""
     storage.prepare()
     for part in archive.parts():
-        draft = Draft(drafts, UTC, 1 << 20, 3600)
+        draft = Draft(drafts, Calendar(UTC), 1 << 20, 3600)
         for name in part.files:
             if (content := change(name, archive.read(part, name))) is not None:
                 draft.write(name, content)

@@ -19,6 +19,7 @@ from cluster.settings import Address
 from exchange.records.history_client import HistoryError, download, list_days
 from gateway.web.downloads import DOWNLOADS_PER_KEY
 from harness.local import WITH_POST_TRADE, wait_for
+from oms.calendar import Calendar
 from oms.commands import CommandKind
 from oms.events import TradingState
 from posttrade.gateway_port import answer_refusals
@@ -178,7 +179,7 @@ async def test_a_day_that_is_over_gets_its_files_and_new_ones_after_a_bust(tmp_p
     match_number = market.trade(10, 100)
     history.follow(market.batches)
     is_level = asyncio.Event()
-    part = service.HistoryService(history.folder, ZONE, is_level.wait)
+    part = service.HistoryService(history.folder, lambda: Calendar(ZONE), is_level.wait)
     application = web.Application(middlewares=[answer_refusals])
     application.add_routes(part.routes())
     server, running = HttpServer(application), asyncio.create_task(part.run())

@@ -36,6 +36,7 @@ from exchange.records.archive_location import open_archive
 from gateway.login.codes import code_at
 from harness.local import WITH_POST_TRADE, WITH_WEB, wait_for
 from marketdata.message_store import scan
+from oms.calendar import Calendar
 from oms.commands import CommandKind, OpenSession
 from oms.credentials import stand_in
 from posttrade.archive.draft import Draft, completed, discard, upload
@@ -202,7 +203,7 @@ def rewritten(archive, folder, content=lambda part, name, data: data, manifest=l
     storage, drafts, previous = Folder(folder), folder.with_name("drafts"), ""
     storage.prepare()
     for part in archive.parts():
-        draft = Draft(drafts, UTC, 1 << 20, 3600)
+        draft = Draft(drafts, Calendar(UTC), 1 << 20, 3600)
         for name in part.files:
             draft.write(name, content(part, name, archive.read(part, name)))
         draft.complete(replace(manifest(part), previous=previous), None)

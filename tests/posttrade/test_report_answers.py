@@ -22,6 +22,7 @@ from gateway.web.journal_queries import Page, Reach, Span
 from gateway.web.old_statement import continued
 from oms.accounts.fee_rates import parse_rate
 from oms.accounts.statement import KINDS, Line, Statement
+from oms.calendar import Calendar
 from oms.commands import CommandKind
 from oms.queries.public_facts import Hours, WeeklyHours
 from posttrade import retention
@@ -376,12 +377,14 @@ HOURS = Hours._make([0] * len(Hours._fields))._replace(
 def history(log, hours=HOURS, **parameters):
     account, now_ns = log.machine.state.ledger.accounts["ACC1"], ns("2030-01-04 10:00:30")
     query = HistoryQuery(**parameters)
-    windows = Period(query, hours, now_ns, NEW_YORK).windows(log.batches[0].time_ns)
+    windows = Period(query, hours, now_ns, Calendar(NEW_YORK)).windows(log.batches[0].time_ns)
     present = {"event_seq": log.end + 1, "time_ns": now_ns, "equity": account.equity, "marks": {}}
     how = {"is_intraday": query.timeframe != "1D", "wants_cash_flows": True, "present": present}
     _, found = log.answer("equity_history", account="ACC1", times=times_of(windows), **how)
     valued, types = msgspec.convert(found, Valued), query.cashflow_types.split(",")
-    return history_of(windows, valued, types, NEW_YORK, resets=query.pnl_reset != "no_reset")
+    return history_of(
+        windows, valued, types, Calendar(NEW_YORK), resets=query.pnl_reset != "no_reset"
+    )
 
 
 def test_daily_profits_leave_out_deposits_withdrawals_and_deliveries(log):
@@ -471,7 +474,7 @@ def test_an_exchange_that_never_closes_is_valued_at_each_midnight(tmp_path):
     ],
 )
 def test_the_windows_of_a_period(parameters, timeframe, first, count):
-    period = Period(HistoryQuery(**parameters), HOURS, ns("2030-03-03 12:00"), NEW_YORK)
+    period = Period(HistoryQuery(**parameters), HOURS, ns("2030-03-03 12:00"), Calendar(NEW_YORK))
     windows = period.windows(ns("2030-01-02 09:00"))
     assert (period.timeframe, windows[0].day_ns, len(windows)) == (timeframe, ns(str(first)), count)
 
@@ -489,5 +492,7 @@ def test_the_windows_of_a_period(parameters, timeframe, first, count):
 )
 def test_a_period_that_cannot_be_served_is_refused(parameters, said):
     with pytest.raises(ApiError) as refused:
-        Period(HistoryQuery(**parameters), HOURS, ns("2030-03-03 12:00"), NEW_YORK).windows(0)
+        Period(
+            HistoryQuery(**parameters), HOURS, ns("2030-03-03 12:00"), Calendar(NEW_YORK)
+        ).windows(0)
     assert said in refused.value.detail

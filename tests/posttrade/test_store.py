@@ -280,6 +280,9 @@ class Nodes:
     async def gaps(self):
         return Gaps()
 
+    async def ask(self, question):
+        return self._batches[-1].position, (0, 0, ())
+
     async def batches(self, after=None, until=None):
         first = self._batches[0].position.number
         if after is not None and after.number + 1 < first:
@@ -365,7 +368,7 @@ def test_a_store_of_version_1_gets_the_later_tables(new_store):
         later = ("closes", "notes", "identifiers", "order_attributes", "phases", "indications")
         for change in (
             *("DROP VIEW routes_view", "DROP VIEW executions_view"),
-            *(f"DROP TABLE {name}" for name in (*later, "routes", "allocations", "gaps")),
+            *(f"DROP TABLE {name}" for name in (*later, "routes", "allocations", "gaps", "zones")),
             *("ALTER TABLE executions DROP COLUMN venue", "UPDATE store SET version = 1"),
         ):
             database.execute(change)

@@ -12,6 +12,7 @@ from support.alpaca_lab import NEW_YORK, Desk
 from support.web_lab import Site, web_lab
 
 from cluster import system
+from gateway.dates import Dates
 from gateway.web.alpaca.hours import next_open_and_close
 from gateway.web.alpaca.ids import named_uuid
 from gateway.web.alpaca.stream_bars import StreamBars
@@ -19,6 +20,7 @@ from gateway.web.market_data import MarketData
 from harness.deadlines import scaled
 from marketdata.candle_store import CandleStore
 from marketdata.trades import Trade, packed
+from oms.calendar import Calendar
 from oms.queries.public_facts import Hours, WeeklyHours
 
 NS = 1_000_000_000
@@ -57,7 +59,7 @@ def at(text: str) -> int:
 )
 def test_the_clock_knows_the_next_open_and_close(now, scheduled, expected) -> None:
     hours = Hours(False, False, scheduled[0], *map(at, scheduled[1:]), tuple(WEEKLY))
-    assert next_open_and_close(hours, at(now), NEW_YORK) == tuple(map(at, expected))
+    assert next_open_and_close(hours, at(now), Calendar(NEW_YORK)) == tuple(map(at, expected))
 
 
 @pytest.mark.embedded
@@ -216,7 +218,7 @@ async def test_the_stream_has_bars_of_minutes_and_days_and_updates_after_a_bust(
     market_data, sent = MarketData(lab.exchange.config.addresses.marketdata_http), []
     stream = StreamBars(
         market_data,
-        NEW_YORK,
+        Dates(None, NEW_YORK),
         lambda channel: {"INTC", "NOPE"},
         lambda channel, symbol, bar, time_ns: sent.append((channel, bar["v"], time_ns)),
     )

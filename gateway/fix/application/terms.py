@@ -9,18 +9,18 @@ TriggeringInstruction.
 from __future__ import annotations
 
 from collections.abc import Callable, Mapping, Sequence
-from datetime import date, datetime, time, timedelta, tzinfo
+from datetime import tzinfo
 from functools import partial
 from typing import Any, Final, NamedTuple
 
 from gateway.fix.application.dialects import Dialect
 from gateway.fix.application.texts import money
 from matching.types import OrderType, PegType, SelfTradeAction
+from oms.calendar import Calendar
 from oms.price import HIGHEST_PRICE, format_price
 from oms.terms import Instruction, Terms
 from oms.trading.terms_checks import HIGHEST_GROUP
 from protocols.fix import (
-    NS_PER_SECOND,
     FixMessage,
     encode_body,
     format_utc_timestamp,
@@ -72,8 +72,7 @@ def _moment(text: str) -> int | None:
 def _end_of_day(zone: tzinfo, text: str) -> int | None:
     """The midnight that ends a validated date, in ns since the epoch."""
     try:
-        next_day = date(int(text[:4]), int(text[4:6]), int(text[6:])) + timedelta(days=1)
-        end_ns = int(datetime.combine(next_day, time(0), zone).timestamp()) * NS_PER_SECOND
+        end_ns = Calendar(zone).bounds(int(text))[1]
     except (ValueError, OverflowError):  # the last representable day
         return None
     return end_ns if 0 < end_ns <= _LAST_NS else None

@@ -122,6 +122,6 @@ class FixGatewaySettings(FixSettings, ProcessSettings):
     schedule: SessionSchedule = field(default_factory=SessionSchedule)
     """Session hours, and whether numbers restart every day."""
     market_zone: tzinfo | None = None
-    """Time zone of ExpireDate(432), that of the trading day; None: that of `schedule`."""
+    """Time zone of ExpireDate(432) until the exchange has a zone; None: that of `schedule`."""
     gateway_id: str = "fix-1"
     sender_comp_id: str = "EXCH"

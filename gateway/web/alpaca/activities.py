@@ -2,23 +2,32 @@
 
 from __future__ import annotations
 
-from datetime import tzinfo
 from operator import itemgetter
 from typing import Annotated, Final, Literal
 
 from msgspec import Meta, Struct
 
+from gateway.dates import Dates
 from gateway.http.amounts import price_text
 from gateway.http.endpoint import Call, Route
 from gateway.web.alpaca.ids import named_uuid, order_uuid, version_of
 from gateway.web.alpaca.models import STATUS_NAMES, side_name
-from gateway.web.alpaca.parameters import LAST_NS, Json, date_of, day_of, invalid, listed, time_of
+from gateway.web.alpaca.parameters import (
+    LAST_NS,
+    Json,
+    date_at,
+    date_of,
+    day_of,
+    invalid,
+    listed,
+    time_of,
+)
 from gateway.web.journal_queries import Fill, Span
 from gateway.web.journal_statements import shelf_of
 from gateway.web.lookup import Lookup
 from oms.accounts.statement import Line
 from oms.events import BookingReason
-from oms.local_time import local_date, time_text
+from oms.local_time import time_text
 from oms.price import money_text
 
 _NON_TRADE: Final = 1 << 60
@@ -75,11 +84,9 @@ class ActivityQuery(Struct, kw_only=True):
 
 
 class ActivityHandlers:
-    """`zone` is the exchange's time zone."""
-
-    def __init__(self, lookup: Lookup, zone: tzinfo) -> None:
+    def __init__(self, lookup: Lookup, dates: Dates) -> None:
         self._lookup = lookup
-        self._zone = zone
+        self._dates = dates
 
     def routes(self) -> list[Route]:
         """The routes of this file."""
@@ -108,10 +115,10 @@ class ActivityHandlers:
 
     def _spans(self, query: ActivityQuery) -> tuple[Span, Span]:
         """Those of the fills and of the other activities. The fee of a fill follows the fill."""
-        after_ns = time_of("after", query.after, 0, self._zone)
-        until_ns = time_of("until", query.until, LAST_NS, self._zone)
+        after_ns = time_of("after", query.after, 0, self._dates.calendar)
+        until_ns = time_of("until", query.until, LAST_NS, self._dates.calendar)
         if query.date:
-            day = day_of(date_of("date", query.date), self._zone)
+            day = day_of(date_of("date", query.date), self._dates.calendar)
             after_ns, until_ns = max(after_ns, day.start - 1), min(until_ns, day.stop)
         is_ascending = query.direction == "asc"
         span = Span(after_ns, until_ns, is_ascending=is_ascending, limit=query.page_size)
@@ -134,7 +141,7 @@ class ActivityHandlers:
             "id": order_uuid(_NON_TRADE + line.event_seq),
             "account_id": named_uuid("account", account),
             "activity_type": _TYPE_OF_SHELF[shelf_of(reason, moves_shares=line.quantity != 0)],
-            "date": local_date(line.time_ns, self._zone).isoformat(),
+            "date": date_at(line.time_ns, self._dates.calendar).isoformat(),
             "created_at": time_text(line.time_ns),
             "net_amount": money_text(line.amount),
             "description": f"{description}: {line.note}" if line.note else description,

@@ -2,18 +2,18 @@
 
 from __future__ import annotations
 
-import calendar
 import re
+from calendar import monthrange
 from collections.abc import Iterator
-from datetime import date, timedelta, tzinfo
+from datetime import date, timedelta
 from typing import Final, Literal, NamedTuple
 
 from msgspec import Struct
 
 from gateway.http.amounts import NS_PER_S
 from gateway.web.alpaca.hours import Day, day_time_ns, trading_days
-from gateway.web.alpaca.parameters import day_of, invalid, time_of
-from oms.local_time import local_date
+from gateway.web.alpaca.parameters import date_at, day_of, invalid, time_of
+from oms.calendar import Calendar
 from oms.queries.public_facts import Hours
 
 WINDOWS_MAX: Final = 12_000
@@ -52,8 +52,8 @@ class Window(NamedTuple):
 class Period:
     """The dates and the timeframe that a query asks for. Raises ApiError."""
 
-    def __init__(self, query: HistoryQuery, hours: Hours, now_ns: int, zone: tzinfo) -> None:
-        self._hours, self._zone = hours, zone
+    def __init__(self, query: HistoryQuery, hours: Hours, now_ns: int, calendar: Calendar) -> None:
+        self._hours, self._calendar = hours, calendar
         start, end = query.start or query.date_start, query.end or query.date_end
         if start and end and query.period:
             raise invalid("send at most two of period, start and end")
@@ -65,15 +65,15 @@ class Period:
         elif period == "ALL":
             period, timeframe, start, end = "300A", "1D", "", ""
         self._is_continuous = query.intraday_reporting == "continuous"
-        self._start_ns = time_of("start", start, 0, zone)
-        self._end_ns = time_of("end", end, now_ns, zone, ends_day=True)
+        self._start_ns = time_of("start", start, 0, calendar)
+        self._end_ns = time_of("end", end, now_ns, calendar, ends_day=True)
         if start and end and self._end_ns < self._start_ns:
             raise invalid("end must not be before start")
         if start:
-            first = local_date(self._start_ns, zone)
-            last = local_date(self._end_ns, zone) if end else _shifted(first, period, 1)
+            first = date_at(self._start_ns, calendar)
+            last = date_at(self._end_ns, calendar) if end else _shifted(first, period, 1)
             if not end:
-                self._end_ns = day_of(last, zone)[-1]
+                self._end_ns = day_of(last, calendar).stop - 1
         else:
             last = self._last_trading_date(min(self._end_ns, now_ns))
             first = _shifted(last, period, -1)
@@ -87,19 +87,21 @@ class Period:
 
     def _last_trading_date(self, end_ns: int) -> date:
         """A period that ends on a holiday, or before the opening, counts from the last session."""
-        last = local_date(end_ns, self._zone)
+        last = date_at(end_ns, self._calendar)
         if self._is_continuous or self._hours.is_open:
             return last
         days = trading_days(self._hours, last.toordinal() - _LONGEST_CLOSURE_DAYS, last.toordinal())
         opened = [
-            day.date for day in days if day_time_ns(day.date, day.open_s, self._zone) <= end_ns
+            day.date
+            for day in days
+            if day_time_ns(day.date, day.open_s, self._calendar.zone) <= end_ns
         ]
         return max(opened, default=last)
 
     def windows(self, since_ns: int) -> list[Window]:
         """Those that end after `since_ns`. Raises ApiError if they are too many."""
-        first = max(self._first, local_date(since_ns, self._zone)).toordinal()
-        last = local_date(self._end_ns, self._zone).toordinal()
+        first = max(self._first, date_at(since_ns, self._calendar)).toordinal()
+        last = date_at(self._end_ns, self._calendar).toordinal()
         days: Iterator[Day] = trading_days(self._hours, first, last)
         if self._is_continuous and self.timeframe != "1D":
             days = (Day(date.fromordinal(each), 0, 0) for each in range(first, last + 1))
@@ -112,14 +114,16 @@ class Period:
         return found
 
     def _of_day(self, day: Day) -> Iterator[Window]:
-        whole, step_ns = day_of(day.date, self._zone), _MINUTES[self.timeframe] * _MINUTE_NS
+        whole, step_ns = day_of(day.date, self._calendar), _MINUTES[self.timeframe] * _MINUTE_NS
         if not step_ns:
             yield Window(whole.start, whole.stop, whole.start)
             return
         if self._is_continuous:
-            open_ns, close_ns = max(self._start_ns, whole.start), whole[-1]
+            open_ns, close_ns = max(self._start_ns, whole.start), whole.stop - 1
         else:  # the window that starts at the close has the closing auction
-            open_ns, close_ns = (day_time_ns(day.date, each, self._zone) for each in day[1:])
+            open_ns, close_ns = (
+                day_time_ns(day.date, each, self._calendar.zone) for each in day[1:]
+            )
         open_ns -= (open_ns - whole.start) % (step_ns if self._is_continuous else _MINUTE_NS)
         for start_ns in range(open_ns, min(close_ns, self._end_ns) + 1, step_ns):
             is_last = start_ns + step_ns > close_ns  # it includes the close of the accounts
@@ -136,7 +140,5 @@ def _shifted(day: date, period: str, sign: int) -> date:
     if unit in "MAY":
         year, month = divmod(12 * day.year + day.month - 1 + count * (1 if unit == "M" else 12), 12)
         year = min(max(year, 1), 9_999)
-        ordinal = date(
-            year, month + 1, min(day.day, calendar.monthrange(year, month + 1)[1])
-        ).toordinal()
+        ordinal = date(year, month + 1, min(day.day, monthrange(year, month + 1)[1])).toordinal()
     return date.fromordinal(min(max(ordinal, _ORDINALS[0]), _ORDINALS[-1])) - timedelta(days=sign)

@@ -9,10 +9,12 @@ from typing import Final, Literal, NamedTuple
 from msgspec import Struct
 
 from cluster import system
+from gateway.dates import Dates
 from gateway.http.endpoint import Call, Route
 from gateway.web.alpaca.facts import Facts
-from gateway.web.alpaca.parameters import Json, date_of, invalid
-from oms.local_time import local_date, local_time_ns, time_text
+from gateway.web.alpaca.parameters import Json, date_at, date_of, invalid
+from oms.calendar import Calendar
+from oms.local_time import local_time_ns, time_text
 from oms.queries.public_facts import Hours, WeeklyHours
 
 CALENDAR_DAYS_MAX: Final = 3_660
@@ -38,11 +40,9 @@ class Day(NamedTuple):
 
 
 class HoursHandlers:
-    """`zone` is the exchange's time zone."""
-
-    def __init__(self, facts: Facts, zone: tzinfo) -> None:
+    def __init__(self, facts: Facts, dates: Dates) -> None:
         self._facts = facts
-        self._zone = zone
+        self._dates = dates
 
     def routes(self) -> list[Route]:
         """The routes of this file."""
@@ -58,7 +58,7 @@ class HoursHandlers:
     async def clock(self, call: Call) -> Json:
         """GET /v2/clock."""
         hours, now_ns = await self._facts.hours(), system.time_ns()
-        open_ns, close_ns = next_open_and_close(hours, now_ns, self._zone)
+        open_ns, close_ns = next_open_and_close(hours, now_ns, self._dates.calendar)
         return {
             "timestamp": time_text(now_ns),
             "is_open": hours.is_open,
@@ -68,7 +68,7 @@ class HoursHandlers:
 
     async def calendar(self, call: Call) -> list[Json]:
         """GET /v2/calendar."""
-        first, last = _period(call.query, local_date(system.time_ns(), self._zone))
+        first, last = _period(call.query, date_at(system.time_ns(), self._dates.calendar))
         return [_row(day) for day in trading_days(await self._facts.hours(), first, last)]
 
 
@@ -83,11 +83,11 @@ def trading_days(hours: Hours, first: int, last: int) -> Iterator[Day]:
             yield Day(day, *others.get(ordinal, (weekly.open_s, weekly.close_s)))
 
 
-def next_open_and_close(hours: Hours, now_ns: int, zone: tzinfo) -> tuple[int, int]:
+def next_open_and_close(hours: Hours, now_ns: int, calendar: Calendar) -> tuple[int, int]:
     """The times of the scheduled day, with its postponements, or else those of the calendar. A
     phase that is due starts with the leader's next tick, so it counts as starting now."""
     open_ns, close_ns = hours.open_ns, hours.close_ns
-    first = local_date(now_ns, zone).toordinal()
+    first, zone = date_at(now_ns, calendar).toordinal(), calendar.zone
     if hours.date and hours.weekly is not None:
         first = max(first, date.fromisoformat(str(hours.date)).toordinal() + 1)
     for day in trading_days(hours, first, date.max.toordinal()):

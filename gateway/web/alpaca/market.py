@@ -7,20 +7,26 @@ one symbol answers 404 instead, except for bars.
 from __future__ import annotations
 
 import re
-from datetime import tzinfo
 from functools import partial
 from typing import Annotated, Any, Final, Literal, NamedTuple
 
 from msgspec import Meta, Struct
 
-from cluster import system
 from gateway.currency import Currency
+from gateway.dates import Dates
 from gateway.http.amounts import NS_PER_S
 from gateway.http.endpoint import Call, Route
 from gateway.http.errors import ApiError, Code
-from gateway.web.alpaca.parameters import LAST_NS, Json, date_of, day_of, invalid, listed, time_of
+from gateway.web.alpaca.parameters import (
+    LAST_NS,
+    Json,
+    date_of,
+    invalid,
+    listed,
+    time_of,
+)
 from gateway.web.market_data import MarketData
-from oms.local_time import local_date, time_text
+from oms.local_time import time_text
 from oms.state.reference_data import is_symbol
 
 SYMBOLS_MAX: Final = 500
@@ -87,12 +93,12 @@ _LATEST: Final = (
 
 
 class MarketHandlers:
-    """Public market data. `zone` is the exchange's time zone."""
+    """Public market data."""
 
-    def __init__(self, market_data: MarketData, zone: tzinfo, currency: Currency) -> None:
+    def __init__(self, market_data: MarketData, dates: Dates, currency: Currency) -> None:
         self._currency = currency
         self._market_data = market_data
-        self._zone = zone
+        self._dates = dates
 
     def routes(self) -> list[Route]:
         """The routes of this file."""
@@ -155,10 +161,10 @@ class MarketHandlers:
         await check_source(query, self._currency)
         if query.asof not in ("", "-"):
             date_of("asof", query.asof)
-        zone = self._zone
-        today = day_of(local_date(system.time_ns(), zone), zone)
-        start_ns = time_of("start", query.start, today.start, zone)
-        end_ns = time_of("end", query.end, LAST_NS, zone, ends_day=True)
+        calendar = self._dates.calendar
+        today = range(*calendar.bounds(self._dates.today()))
+        start_ns = time_of("start", query.start, today.start, calendar)
+        end_ns = time_of("end", query.end, LAST_NS, calendar, ends_day=True)
         if end_ns < start_ns:
             raise invalid("end is before start, which is today's midnight if it is left out")
         asked = {

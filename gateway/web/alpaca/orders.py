@@ -3,11 +3,11 @@
 from __future__ import annotations
 
 from contextlib import suppress
-from datetime import tzinfo
 from typing import Annotated, Final, Literal
 
 from msgspec import Meta, Struct
 
+from gateway.dates import Dates
 from gateway.http.endpoint import Access, Answer, Call, Route
 from gateway.http.errors import ApiError, Code
 from gateway.web.alpaca.assets import ASSET_CLASS
@@ -65,14 +65,14 @@ class NameQuery(Struct):
 
 
 class OrderHandlers:
-    """Enter, list, show, replace and cancel orders. `zone` is the exchange's time zone."""
+    """Enter, list, show, replace and cancel orders."""
 
-    def __init__(self, trading: Trading, sources: OrderSources, facts: Facts, zone: tzinfo) -> None:
+    def __init__(self, trading: Trading, sources: OrderSources, facts: Facts, dates: Dates) -> None:
         self._trading = trading
         self._sources = sources
         self._lookup = trading.lookup
         self._facts = facts
-        self._zone = zone
+        self._dates = dates
 
     def routes(self) -> list[Route]:
         """The routes of this file."""
@@ -138,8 +138,8 @@ class OrderHandlers:
         """GET /v2/orders."""
         query: OrderQuery = call.query
         span = Span(
-            time_of("after", query.after, 0, self._zone),
-            time_of("until", query.until, LAST_NS, self._zone),
+            time_of("after", query.after, 0, self._dates.calendar),
+            time_of("until", query.until, LAST_NS, self._dates.calendar),
             is_ascending=query.direction == "asc",
             limit=query.limit,
         )

@@ -3,12 +3,13 @@ because some clients send one for each parameter that the caller has left out.""
 
 from __future__ import annotations
 
-from datetime import date, time, timedelta, tzinfo
+from datetime import date
 from typing import Any, Final
 
 from gateway.http.amounts import parse_time
 from gateway.http.errors import ApiError, Code
-from oms.local_time import local_time_ns
+from oms.calendar import Calendar
+from oms.settlement_dates import as_date, as_number
 
 Json = dict[str, Any]
 
@@ -35,21 +36,25 @@ def date_of(name: str, text: str) -> date:
         raise invalid(f"{name} must be a date such as 2030-01-31, not {text[:40]!r}") from None
 
 
-def day_of(day: date, zone: tzinfo) -> range:
+def day_of(day: date, calendar: Calendar) -> range:
     """The nanoseconds of a date at the exchange."""
-    day = min(max(day, _DATES[0]), _DATES[1])
-    return range(*(local_time_ns(each, time(), zone) for each in (day, day + timedelta(days=1))))
+    return range(*calendar.bounds(as_number(min(max(day, _DATES[0]), _DATES[1]))))
+
+
+def date_at(time_ns: int, calendar: Calendar) -> date:
+    return as_date(calendar.date_of(time_ns))
 
 
 def time_of(
-    name: str, text: str | None, default: int, zone: tzinfo, *, ends_day: bool = False
+    name: str, text: str | None, default: int, calendar: Calendar, *, ends_day: bool = False
 ) -> int:
     """A time in ns since 1970. A date stands for its first moment at the exchange, or with
     `ends_day` for its last one. Raises ApiError."""
     if not text:
         return default
     if len(text) == len("YYYY-MM-DD") and not text.isdigit():
-        return day_of(date_of(name, text), zone)[-1 if ends_day else 0]
+        day = day_of(date_of(name, text), calendar)
+        return day.stop - 1 if ends_day else day.start
     found = parse_time(text)
     if found is None:
         raise invalid(

@@ -3,25 +3,26 @@
 from __future__ import annotations
 
 from collections.abc import Collection, Sequence
-from datetime import timedelta, tzinfo
+from datetime import timedelta
 from itertools import accumulate
 from typing import Any, Final
 
 import msgspec
 
 from cluster import system
+from gateway.dates import Dates
 from gateway.http.amounts import NS_PER_S
 from gateway.http.endpoint import Call, Route
 from gateway.http.errors import ApiError, Code
 from gateway.web.alpaca.activities import type_of_booking, types_named
 from gateway.web.alpaca.facts import Facts
 from gateway.web.alpaca.history_windows import HistoryQuery, Period, Window
-from gateway.web.alpaca.parameters import Json, day_of, invalid
+from gateway.web.alpaca.parameters import Json, date_at, invalid
 from gateway.web.order_entry import WebOrderEntry
 from gateway.web.portfolio import numbered_report
 from gateway.web.post_trade import NotServed, PostTrade
+from oms.calendar import Calendar
 from oms.events import AccountReported
-from oms.local_time import local_date
 
 _UNIT: Final = 10_000
 
@@ -38,12 +39,10 @@ class Valued(msgspec.Struct):
 
 
 class PortfolioHistoryHandlers:
-    """`zone` is the exchange's time zone."""
-
     def __init__(
-        self, entry: WebOrderEntry, facts: Facts, post_trade: PostTrade, zone: tzinfo
+        self, entry: WebOrderEntry, facts: Facts, post_trade: PostTrade, dates: Dates
     ) -> None:
-        self._entry, self._facts, self._post_trade, self._zone = entry, facts, post_trade, zone
+        self._entry, self._facts, self._post_trade, self._dates = entry, facts, post_trade, dates
 
     def routes(self) -> list[Route]:
         """The routes of this file."""
@@ -64,7 +63,7 @@ class PortfolioHistoryHandlers:
 
     async def _stored(self, query: HistoryQuery, seq: int, report: AccountReported) -> Json:
         now_ns, flows = system.time_ns(), query.cashflow_types.upper()
-        period = Period(query, await self._facts.hours(), now_ns, self._zone)
+        period = Period(query, await self._facts.hours(), now_ns, self._dates.calendar)
         types = set() if flows in ("", "NONE") else types_named("" if flows == "ALL" else flows)
         nothing = {"from_ns": 0, "to_ns": 0, "before_seq": 0, "limit": 0}
         reach = await self._ask("statement_page", report, seq, **nothing)
@@ -82,7 +81,7 @@ class PortfolioHistoryHandlers:
         resets = query.pnl_reset != "no_reset"
         return {
             "timeframe": period.timeframe,
-            **history_of(windows, valued, types, self._zone, resets=resets),
+            **history_of(windows, valued, types, self._dates.calendar, resets=resets),
         }
 
     async def _ask(self, question: str, report: AccountReported, seq: int, **values: Any) -> Any:
@@ -96,7 +95,7 @@ class PortfolioHistoryHandlers:
         return found
 
     def _today(self, report: AccountReported) -> Json:
-        today = day_of(local_date(system.time_ns(), self._zone), self._zone)
+        today = range(*self._dates.calendar.bounds(self._dates.today()))
         before, result = report.equity_before, report.equity - report.equity_before
         return {
             "timestamp": [today.start // NS_PER_S],
@@ -115,7 +114,12 @@ def times_of(windows: Sequence[Window]) -> list[int]:
 
 
 def history_of(
-    windows: Sequence[Window], valued: Valued, types: Collection[str], zone: tzinfo, *, resets: bool
+    windows: Sequence[Window],
+    valued: Valued,
+    types: Collection[str],
+    calendar: Calendar,
+    *,
+    resets: bool,
 ) -> Json:
     """The profit of a window counts from the start of the history. If it `resets`, it counts from
     the last window of the previous day. Capital that has moved since then is no profit."""
@@ -142,7 +146,7 @@ def history_of(
         "cashflow": {name: [each / _UNIT for each in flows[name]] for name in sorted(flows)},
     }
     if windows:
-        first = local_date(windows[0].day_ns, zone)
+        first = date_at(windows[0].day_ns, calendar)
         found["base_value_asof"] = str(first - timedelta(days=bool(equity[0])))
     return found
 

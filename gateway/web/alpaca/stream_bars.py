@@ -5,16 +5,16 @@ from __future__ import annotations
 import asyncio
 import contextlib
 from collections.abc import Callable, Iterable
-from datetime import tzinfo
 from typing import Final
 
 from cluster import system
+from gateway.dates import Dates
 from gateway.http.amounts import NS_PER_S
 from gateway.http.errors import ApiError
 from gateway.web.alpaca.market import SYMBOLS_MAX, bar_of
-from gateway.web.alpaca.parameters import Json, day_of
+from gateway.web.alpaca.parameters import Json, date_at, day_of
 from gateway.web.market_data import MarketData
-from oms.local_time import local_date, time_text
+from oms.local_time import time_text
 
 BAR_KINDS: Final = {"bars": "b", "updatedBars": "u", "dailyBars": "d"}
 """The type of message, by channel."""
@@ -36,12 +36,12 @@ class StreamBars:
     def __init__(
         self,
         market_data: MarketData,
-        zone: tzinfo,
+        dates: Dates,
         wanted: Callable[[str], set[str]],
         publish: Callable[[str, str, Json, int], None],
     ) -> None:
         self._market_data = market_data
-        self._zone = zone
+        self._dates = dates
         self._wanted = wanted
         self._publish = publish
         self._minute_ns = 0
@@ -65,7 +65,8 @@ class StreamBars:
         self._minute_ns, self._read_for, self._bars = minute_ns, symbols, bars
         for symbol, bar in bars.items():
             self._publish("bars", symbol, bar, minute_ns)
-        day_ns = day_of(local_date(minute_ns, self._zone), self._zone).start
+        calendar = self._dates.calendar
+        day_ns = day_of(date_at(minute_ns, calendar), calendar).start
         days = await self._read(self._wanted("dailyBars") & bars.keys(), "1d", day_ns)
         for symbol, bar in days.items():
             self._publish("dailyBars", symbol, bar, day_ns)

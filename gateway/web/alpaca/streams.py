@@ -9,7 +9,6 @@ from __future__ import annotations
 import asyncio
 from collections import Counter, defaultdict
 from collections.abc import Callable, Iterator
-from datetime import tzinfo
 from typing import Annotated, Any, Final
 
 import msgspec
@@ -18,6 +17,7 @@ from msgspec import Meta, Struct
 from cluster.server.failures import report_failure
 from cluster.server.http_library import aiohttp, web
 from cluster.server.websockets import Pacer, new_socket
+from gateway.dates import Dates
 from gateway.http.amounts import NS_PER_S, price_text
 from gateway.http.authentication import LOGIN_ENDED, Authentication, Identity
 from gateway.http.endpoint import Access, Call, Route
@@ -190,10 +190,10 @@ class DataStream:
         instruments: Instruments,
         limit: StreamLimit,
         pacer: Pacer,
-        zone: tzinfo,
+        dates: Dates,
     ) -> None:
         self._market_data = market_data
-        self._bar_source = StreamBars(market_data, zone, self._symbols_of, self._publish_bar)
+        self._bar_source = StreamBars(market_data, dates, self._symbols_of, self._publish_bar)
         self._authentication = authentication
         self._counters = entry.counters
         self._instruments = instruments

@@ -3,19 +3,17 @@
 from __future__ import annotations
 
 import re
-from datetime import tzinfo
 from functools import partial
 from typing import Annotated, Final, Literal
 
 from msgspec import Meta, Raw
 
-from cluster import system
 from gateway.currency import Currency
+from gateway.dates import Dates
 from gateway.http.endpoint import Call, Route
 from gateway.web.alpaca.market import SourceQuery, Symbols, check_source, named, symbols_of
-from gateway.web.alpaca.parameters import LAST_NS, Json, date_of, day_of, invalid, time_of
+from gateway.web.alpaca.parameters import LAST_NS, Json, date_of, invalid, time_of
 from gateway.web.post_trade import PostTrade
-from oms.local_time import local_date
 
 _NANOSECONDS: Final = re.compile(r":\d\d\.\d{6}(\d{1,3})", re.ASCII)
 
@@ -39,12 +37,12 @@ class SymbolsTicksQuery(TicksQuery, kw_only=True):
 
 
 class TickHandlers:
-    """Public market data. `zone` is the exchange's time zone."""
+    """Public market data."""
 
-    def __init__(self, post_trade: PostTrade, zone: tzinfo, currency: Currency) -> None:
+    def __init__(self, post_trade: PostTrade, dates: Dates, currency: Currency) -> None:
         self._currency = currency
         self._post_trade = post_trade
-        self._zone = zone
+        self._dates = dates
 
     def routes(self) -> list[Route]:
         """The routes of this file."""
@@ -64,13 +62,15 @@ class TickHandlers:
 
     async def ticks(self, series: str, call: Call) -> Raw:
         """GET /v2/stocks/trades and /v2/stocks/{symbol}/trades, and the same for quotes."""
-        query, zone = call.query, self._zone
+        query, calendar = call.query, self._dates.calendar
         await check_source(query, self._currency)
         if query.asof not in ("", "-"):
             date_of("asof", query.asof)
-        today = day_of(local_date(system.time_ns(), zone), zone)
-        first_ns = time_of("start", query.start, today.start, zone) + _nanoseconds(query.start)
-        last_ns = time_of("end", query.end, LAST_NS, zone, ends_day=True) + _nanoseconds(query.end)
+        today = range(*calendar.bounds(self._dates.today()))
+        first_ns = time_of("start", query.start, today.start, calendar) + _nanoseconds(query.start)
+        last_ns = time_of("end", query.end, LAST_NS, calendar, ends_day=True) + _nanoseconds(
+            query.end
+        )
         if last_ns < first_ns:
             raise invalid("end is before start, which is today's midnight if it is left out")
         asked = {

@@ -30,7 +30,7 @@ _POLICY: Final = "default-src 'none'; style-src 'unsafe-inline'; frame-ancestors
 
 class ConfirmationQuery(Struct, forbid_unknown_fields=True, rename={"from_": "from"}, kw_only=True):
     """Which records are listed. `from` and `to` are the first and the last day on which they were
-    made: in the time zone of the exchange if it has a schedule, else in UTC."""
+    made, in the time zone of the exchange."""
 
     from_: date | None = None
     to: date | None = None

@@ -2,12 +2,12 @@
 
 from __future__ import annotations
 
-from datetime import tzinfo
 from typing import Annotated, Final, Literal
 
 from msgspec import Meta, Raw, Struct
 
 from cluster import system
+from gateway.dates import Dates
 from gateway.http.amounts import price_text
 from gateway.http.endpoint import Access, Call, Handler, Route
 from gateway.web.instruments import Instruments
@@ -180,10 +180,10 @@ _FORWARDED: Final = (
 class MarketHandlers:
     """Public market data."""
 
-    def __init__(self, market_data: MarketData, instruments: Instruments, zone: tzinfo) -> None:
+    def __init__(self, market_data: MarketData, instruments: Instruments, dates: Dates) -> None:
         self._market_data = market_data
         self._instruments = instruments
-        self._zone = zone
+        self._dates = dates
 
     def routes(self) -> list[Route]:
         """The routes of this file."""
@@ -231,4 +231,4 @@ class MarketHandlers:
 
     async def time(self, call: Call) -> Time:
         """GET /v1/time."""
-        return Time(time_text(system.time_ns()), str(self._zone))
+        return Time(time_text(system.time_ns()), str(self._dates.calendar.zone))

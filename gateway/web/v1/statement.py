@@ -3,11 +3,12 @@
 from __future__ import annotations
 
 import re
-from datetime import date, time, timedelta, tzinfo
+from datetime import date
 from typing import Final
 
 from msgspec import Struct
 
+from gateway.dates import Dates
 from gateway.http.amounts import parse_time, price_text
 from gateway.http.endpoint import Call, Route
 from gateway.web.lookup import Lookup
@@ -16,8 +17,10 @@ from gateway.web.post_trade import PostTrade
 from gateway.web.v1.account import HistoryQuery, span_of
 from gateway.web.v1.models import TimeText
 from oms.accounts.statement import Line
-from oms.local_time import local_time_ns, time_text
+from oms.calendar import Calendar
+from oms.local_time import time_text
 from oms.price import money_text
+from oms.settlement_dates import as_number
 
 _DATE: Final = re.compile(r"[0-9]{4}-[0-9]{2}-[0-9]{2}")
 
@@ -65,10 +68,10 @@ class AccountStatement(Struct, omit_defaults=True):
 class StatementHandlers:
     """Trades, fees, busts and all other bookings, with running balances."""
 
-    def __init__(self, lookup: Lookup, post_trade: PostTrade, zone: tzinfo) -> None:
+    def __init__(self, lookup: Lookup, post_trade: PostTrade, dates: Dates) -> None:
         self._lookup = lookup
         self._post_trade = post_trade
-        self._zone = zone
+        self._dates = dates
 
     def routes(self) -> list[Route]:
         """The routes of this file."""
@@ -78,8 +81,8 @@ class StatementHandlers:
     async def statement(self, call: Call) -> AccountStatement:
         """GET /v1/statement."""
         account = call.identity.user.account
-        first = start_of_day(call.query.from_, 0, self._zone)
-        end = start_of_day(call.query.to, 1, self._zone)
+        first = start_of_day(call.query.from_, 0, self._dates.calendar)
+        end = start_of_day(call.query.to, 1, self._dates.calendar)
         span = span_of(first, end, call.query.cursor, call.query.limit)
         await self._lookup.check_cursor(account, call.query.cursor)
         reach, page = await self._lookup.statement(account, span)
@@ -95,13 +98,12 @@ class StatementHandlers:
         )
 
 
-def start_of_day(text: str | None, days_later: int, zone: tzinfo) -> str | None:
-    """Turn a date into the time at which it, or a later day, starts. Other texts stay, so that
-    `span_of` reads or refuses them."""
+def start_of_day(text: str | None, days_later: int, calendar: Calendar) -> str | None:
+    """Turn a date into the time at which it, or with `days_later` 1 the next day, starts.
+    Other texts stay, so that `span_of` reads or refuses them."""
     if text is None or not _DATE.fullmatch(text) or parse_time(text) is None:
         return text
-    day = date.fromisoformat(text) + timedelta(days=days_later)
-    return time_text(max(local_time_ns(day, time(), zone), 0))
+    return time_text(calendar.bounds(as_number(date.fromisoformat(text)))[days_later])
 
 
 def _line(line: Line) -> StatementLine:

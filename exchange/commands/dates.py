@@ -1,0 +1,146 @@
+"""The exchange's calendar for commands, and the options that take a date, a month or a time."""
+
+from __future__ import annotations
+
+from collections.abc import Callable, Sequence
+from contextlib import suppress
+from datetime import date, datetime, time
+from typing import Any, Final
+
+import click
+
+from cluster import system
+from exchange.commands.options import Failed, reraised
+from exchange.config.file import Config
+from oms.calendar import Calendar
+from oms.settlement_dates import as_date, as_number, plus_days
+
+YEARS_OF_TIMES: Final = range(1971, 2262)
+"""Their moments fit 63 bits of nanoseconds."""
+_DAYS_AGO: Final = {"today": 0, "yesterday": 1}
+_KEY: Final = "zone_changes"
+
+
+def trade_calendar(config: Config) -> Calendar:
+    """The calendar of trade dates, and of the days of the store and the ledger."""
+    from exchange.records.store_location import store_zone
+
+    with reraised(ValueError, Failed):
+        return Calendar(store_zone(config), _zone_changes(config))
+
+
+def local_calendar(config: Config) -> Calendar:
+    """The calendar of reports, the history and the archive. It differs from `trade_calendar` only
+    for the time in which an exchange of an earlier release had neither a schedule nor a zone."""
+    with reraised(ValueError, Failed):
+        return Calendar(config.trading_day.time_zone, _zone_changes(config))
+
+
+def _zone_changes(config: Config) -> Sequence[Sequence[Any]]:
+    """A command asks once."""
+    from exchange.records.own_records import zone_changes
+
+    context = click.get_current_context(silent=True)
+    known: dict[str, Sequence[Sequence[Any]]] = context.meta if context else {}
+    if _KEY not in known:
+        known[_KEY] = zone_changes(config)
+    return known[_KEY]
+
+
+def today(calendar: Calendar) -> int:
+    return calendar.date_of(system.time_ns())
+
+
+class DateOption(click.ParamType):  # type: ignore[type-arg]  # not generic in click 8.1
+    """Gives YYYYMMDD. `today` and `yesterday` are dates of the exchange, wherever the command runs.
+    The command must have the option --config."""
+
+    name = "date"
+
+    def __init__(
+        self,
+        calendar_of: Callable[[Config], Calendar] = trade_calendar,
+        years: range = range(1, 10_000),
+    ) -> None:
+        self._calendar_of, self._years = calendar_of, years
+
+    def convert(self, value: Any, param: click.Parameter | None, ctx: click.Context | None) -> int:
+        if isinstance(value, int):
+            return value
+        if value in _DAYS_AGO and ctx is not None:
+            return plus_days(today(self._calendar_of(ctx.params["config"])), -_DAYS_AGO[value])
+        found = _date_in(value)
+        if found is None:
+            problem = f"{value[:40]!r} is not a date such as 2030-01-31, today or yesterday"
+            self.fail(problem, param, ctx)
+        if found.year not in self._years:
+            self.fail(_outside(value, self._years), param, ctx)
+        return as_number(found)
+
+
+DATE: Final = DateOption()
+LOCAL_DATE: Final = DateOption(local_calendar, YEARS_OF_TIMES)
+DATE_OF_RULES: Final = DateOption(years=range(1970, 3000))
+"""For a date that goes into the log."""
+
+
+def _date_in(text: str) -> date | None:
+    with suppress(ValueError):
+        return date.fromisoformat(text)
+    with suppress(ValueError):  # without leading zeros
+        return datetime.strptime(text, "%Y-%m-%d").date()
+    return None
+
+
+def _outside(text: str, years: range) -> str:
+    return f"{text} is not in the years {years[0]} to {years[-1]}"
+
+
+def month_option(text: str, calendar: Calendar) -> tuple[int, int]:
+    """The first and the last date of the month that --month names."""
+    first = today(calendar) // 100 * 100 + 1
+    if text == "last":
+        first = plus_days(first, -1) // 100 * 100 + 1
+    elif text != "this":
+        found = _date_in(f"{text}-01")
+        if found is None or found.year not in YEARS_OF_TIMES:
+            problem = f"{text[:40]!r} is not a month such as 2030-01, this or last"
+            raise click.BadParameter(problem, param_hint="--month")
+        first = as_number(found)
+    return first, plus_days(plus_days(first, 31) // 100 * 100 + 1, -1)
+
+
+def names_date(text: str) -> bool:
+    """Whether the text of a time option has a date, with a time of day or without."""
+    return text in _DAYS_AGO or text[4:5] == "-"
+
+
+def is_date_alone(text: str) -> bool:
+    return names_date(text) and len(text) <= len("2030-01-31")
+
+
+def time_option(option: str, text: str, calendar: Calendar, day: int = 0) -> int:
+    """A date stands for its start in --from, and for its end in other options. A time alone is one
+    of `day`, or else of today."""
+    try:
+        if text in _DAYS_AGO:
+            moment = datetime.combine(as_date(plus_days(today(calendar), -_DAYS_AGO[text])), time())
+        elif names_date(text):
+            moment = datetime.fromisoformat(text)
+        elif ":" in text:
+            clock = time.fromisoformat(text.zfill(5))
+            moment = datetime.combine(as_date(day or today(calendar)), clock)
+        else:
+            raise ValueError(text)
+    except ValueError:
+        problem = (
+            f"{text[:40]!r} is not a time such as 2030-01-31, '2030-01-31 09:30', 09:30:15 or today"
+        )
+        raise click.BadParameter(problem, param_hint=option) from None
+    if moment.year not in YEARS_OF_TIMES:
+        raise click.BadParameter(_outside(text, YEARS_OF_TIMES), param_hint=option)
+    start_ns, end_ns = calendar.bounds(as_number(moment))
+    if is_date_alone(text):
+        return start_ns if option == "--from" else end_ns
+    moment = moment if moment.tzinfo else moment.replace(tzinfo=calendar.zone_at(end_ns - 1))
+    return int(moment.replace(microsecond=0).timestamp()) * 10**9 + moment.microsecond * 1000

@@ -1,0 +1,37 @@
+"""How a reader of events keeps its calendar (oms/calendar.py) up to date."""
+
+from __future__ import annotations
+
+from collections.abc import Iterable, Sequence
+from typing import Any, Final, TypeAlias
+
+from cluster.reader import EventReader, ReadBatch
+from oms.calendar import Calendar, TradeDateFacts
+from oms.events import EventKind, TradeDateStarted
+from posttrade.consumer import Unavailable
+
+ZoneChanges: TypeAlias = Sequence[Sequence[Any]]
+
+DATE_STARTED: Final = int(EventKind.TRADE_DATE_STARTED)
+
+
+async def changes_at(nodes: EventReader) -> ZoneChanges:
+    """All changes of the zone up to now. The nodes of an earlier release have none."""
+    try:
+        return TradeDateFacts(*(await nodes.ask("calendar"))[1]).changes
+    except ValueError:
+        return ()
+
+
+def with_changes(calendar: Calendar, changes: ZoneChanges | None) -> Calendar:
+    """None changes nothing. Raises Unavailable for a zone that this machine does not know."""
+    try:
+        return calendar if changes is None else calendar.following(changes)
+    except ValueError as error:
+        raise Unavailable(str(error)) from error
+
+
+def changes_in(batches: Iterable[ReadBatch]) -> ZoneChanges | None:
+    """The changes that these events state last, which are right for all of the events."""
+    stated = [event for batch in batches for _, event in batch.events if event[0] == DATE_STARTED]
+    return TradeDateStarted(*stated[-1]).changes if stated else None
