@@ -27,8 +27,8 @@ from oms.accounts.statement import CASH, KINDS, UNEXPLAINED, Line, Statement
 from oms.commands import CommandKind
 from oms.events import AccountBooked, Event, EventKind
 from oms.handlers.accounts import NOT_COUNTED, no_such
-from oms.settlement_dates import date_text
 from oms.price import PAYMENT_DECIMALS, format_exactly, money_text
+from oms.settlement_dates import date_text
 from oms.trading.payments import note_problem
 from posttrade.consumer import Unavailable
 

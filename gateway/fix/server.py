@@ -109,12 +109,12 @@ class FixGateway(SessionGateway[FixGatewaySettings]):
         ask = partial(cluster.query, "node")
         self._dates = Dates(ask, self.settings.market_zone or UTC)
         self._currency = Currency(ask, self._dates)
-        await self._dates.refresh()
         await self._take_receipts()  # they name the FIX versions for the reports that come next
 
     # ---- receipts ----
 
     async def _on_caught_up(self) -> None:
+        await self._dates.refresh()
         await self._take_receipts()
         self._fix.finish_rebuilding()
         self._receipt_tasks = [asyncio.create_task(self._keep_receipts(_KEEP_S))]

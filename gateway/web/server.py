@@ -128,7 +128,6 @@ class WebGateway(GatewayProcess[WebGatewaySettings]):
         await site.users.load(partial(self._make_cluster, settings.gateway_id, settings.nodes))
         site.users.attach(cluster)
         await site.accounts.catch_up()
-        await site.dates.refresh()
         await site.start()
 
     def _send_first_commands(self) -> None:
@@ -138,6 +137,9 @@ class WebGateway(GatewayProcess[WebGatewaySettings]):
     def _has_first_answers(self, cluster: ClusterClient) -> bool:
         site = self._site
         return not (cluster.pending or site.accounts.is_learning or site.users.is_listing)
+
+    async def _on_caught_up(self) -> None:
+        await self._site.dates.refresh()
 
     async def _on_listening(self, cluster: ClusterClient) -> None:
         with contextlib.suppress(ApiError):  # subscriptions then work while no node leads
