@@ -102,6 +102,21 @@ WITH_THE_REAL_SYSTEM = (
     "exchange.certificates.",  # OpenSSL checks them by the real clock
     "exchange.backups.encryption.",  # its thread only feeds a pipe
 )
+DATE_OF_ITS_OWN = re.compile(
+    r"\blocal_date\(|\)\.date\(\)|\bdate\.fromtimestamp|system\.now\((?!UTC\))"  # of a time
+    r"|time_text\([^()]*\)\[:10\]|Calendar\(config\."
+    r"|(local_time_ns|combine)\([^\n]*, time\(0?\), "  # the midnight of a date
+    r"|click\.DateTime\([\[(]+\"%Y"  # an option
+)
+WITH_DATES_OF_THEIR_OWN = (
+    *("oms.calendar.", "oms.local_time.", "exchange.commands.dates."),
+    # The state machine has the date of UTC while an exchange has no zone:
+    *("oms.trading.dates.", "oms.trading.revaluation."),
+    # Schedules, which follow the wall clock of their file:
+    *("exchange.service.trading_day.", "gateway.fix.session_layer.schedule."),
+    "exchange.config.trading_day.",
+    "replicated_exchange.embedded.",  # it sets the clock
+)
 
 
 def source_files() -> list[Path]:
@@ -183,6 +198,19 @@ def test_services_take_clocks_chance_and_threads_from_their_system() -> None:
         if (name := f"{module_name(path)}.").startswith(SERVICES)
         and not name.startswith(WITH_THE_REAL_SYSTEM)
         for used in OF_THE_SYSTEM.finditer(path.read_text())
+    }
+    assert not found
+
+
+def test_only_the_calendar_turns_times_into_dates() -> None:
+    """A second computation gives some trade a second date. Ask oms.calendar.Calendar, and give
+    options the types of exchange/commands/dates.py."""
+    found = {
+        f"{name}: {used[0]}"
+        for path in source_files()
+        if not (name := f"{module_name(path)}.").startswith(WITH_DATES_OF_THEIR_OWN)
+        and not name.startswith(("harness.", "bench."))
+        for used in DATE_OF_ITS_OWN.finditer(path.read_text())
     }
     assert not found
 

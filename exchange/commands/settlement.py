@@ -13,14 +13,13 @@ from cluster.errors import ClientRefused
 from exchange.commands import options
 from exchange.commands.clearing import clearing
 from exchange.commands.clearing_reader import LedgerReader, refusal_by_the_ledger
-from exchange.commands.dates import DATE_OF_RULES
+from exchange.commands.dates import DATE_OF_RULES, local_calendar
 from exchange.commands.nodes import act_in_parts, act_or_fail, ask, end_if_waiting
 from exchange.commands.options import ExitWith, Failed, Function, acting_verb
 from exchange.config.file import Config
 from exchange.config.keys import Kind
 from exchange.output import Table, counted, report, say, warn
 from oms import commands
-from oms.calendar import Calendar
 from oms.commands import CommandKind
 from oms.events import EventKind, SettlementOrdered
 from oms.price import HIGHEST_PRICE, format_exactly, format_price, parse_price
@@ -105,7 +104,7 @@ def settle(config: Config, date: int | None, no_wait: bool, force: bool) -> None
     Without DATE it is the date that is due next. Until another trading day ends, that stays the
     same date, and a repeated run moves only what has become possible since.
     """
-    today = Calendar(config.trading_day.time_zone).date_of(system.time_ns())
+    today = local_calendar(config).date_of(system.time_ns())
     if date and not force and (doubt := doubt_about_run(date, ask(config, "clearing"), today)):
         raise Failed(doubt)
     events = act_or_fail(config, commands.Settle(CommandKind.SETTLE, date or 0))

@@ -324,6 +324,8 @@ class Services:
             local_time_ns(local_date(now_ns, zone) + timedelta(days=1), time(), zone)
             for zone in (self.config.trading_day.time_zone, UTC)
         ]
+        if state.dates.ends_ns > now_ns:  # the exchange's zone may differ from that of the file
+            moments.append(state.dates.ends_ns)
         for duty in (state.trading_day.next_phase, next(iter(state.expiries), None)):
             if duty is not None:
                 moments.append(max(duty[0], now_ns + 1))
