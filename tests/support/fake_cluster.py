@@ -335,11 +335,11 @@ class FakeClusterClient:
     async def query(
         self, sink: str, request: Any, *, timeout_s: float = 2.0, node_id: int | None = None
     ) -> Any:
-        """Only the queries about the feed, the indices, the currency and past events."""
+        """Only the queries about the feed, the indices, the dates, the currency and past events."""
         if sink == SINK_NAME:
             return await self._ask_publisher(request, node_id)
-        if request[0] == "indices":
-            return ExchangeService.queries["indices"](self._cluster.machine.state)
+        if request[0] in ("indices", "calendar"):
+            return ExchangeService.queries[request[0]](self._cluster.machine.state)
         if request[0] == "currency":
             return self._cluster.currency
         return await self._past_events(*request[1:3])
