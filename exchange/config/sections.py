@@ -202,8 +202,8 @@ class Fix(FixSettings):
     session_end: time = time(0)
     """When sessions close and clients are logged out."""
     time_zone: tzinfo = UTC
-    """Time zone of session_start and session_end, and without [trading_day] of ExpireDate(432).
-    Without this key it is "UTC"."""
+    """Time zone of session_start and session_end. An older exchange with neither a zone of its own
+    nor a schedule also uses it for ExpireDate(432). Without this key it is "UTC"."""
     reset_daily: bool = False
     """true: MsgSeqNums start again at 1 at each session_start, and earlier messages cannot be
     resent. false: MsgSeqNums continue from day to day."""

@@ -69,7 +69,7 @@ def allocate_shares(state: ExchangeState, command: Command) -> list[Event]:
             text = f"the id {asked.alloc_id} belongs to another allocation: choose a new one"
             raise _RefusedError(Why.DUPLICATE_ID, text)
     except _RefusedError as error:
-        return [(*head, int(error.refusal), str(error), False, 0, "", 0, 0, ())]
+        return [(*head, int(error.refusal), str(error), False, state.dates.date, "", 0, 0, ())]
     facts = allocation.symbol, allocation.side, allocation.avg_price, allocation.shares
     return [*events, (*head, 0, "", known is not None, current_date(state), *facts)]
 
