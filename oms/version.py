@@ -98,6 +98,8 @@ class Rules:
         self.checks_corporate_actions = since_5
         """An action is refused with its cause, divides the cost, and books each holder's change.
         The state records it, so that old prices can be adjusted."""
+        self.keeps_dividends = since_6
+        """The state keeps the terms and the holders of dividends, so that one can be corrected."""
         self.marks_ended_instruments = since_5
         """A delisted, merged or expired instrument gives no credit, and does not open."""
         self.assigns_exercises = since_5

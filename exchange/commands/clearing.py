@@ -73,6 +73,12 @@ def status(config: Config) -> None:
         f"the dividend of {each['symbol']} has the record date {_date(each['record_date'])}, and "
         f"is paid on {_date(each['payment_date'])}"
         for each in facts["dividends"]
+        if each["cash"]
+    ]
+    parts += [
+        f"the next dividend of {each['symbol']} will have the record date "
+        f"{_date(each['record_date'])} and the payment date {_date(each['payment_date'])}"
+        for each in facts.get("announcements", ())
     ]
     parts += [
         f"WARNING: the ledger has refused event {each['event_seq']}: {each['refusal']}"

@@ -1,4 +1,4 @@
-"""instruments split, dividend, convert, expire, rights and exercise."""
+"""instruments: the verbs that apply corporate actions, and those that correct a dividend."""
 
 from __future__ import annotations
 
@@ -9,23 +9,26 @@ from typing import Any, Final
 import click
 
 from exchange.commands.breaches import breach_lines, breaches
+from exchange.commands.dates import DATE_OF_RULES
 from exchange.commands.instruments import instruments
 from exchange.commands.market import market
-from exchange.commands.nodes import act_or_fail, ask
-from exchange.commands.options import Failed, Function, acting_verb, second_name
+from exchange.commands.nodes import act_or_fail, ask, ask_all
+from exchange.commands.options import COUNT, Failed, Function, acting_verb, config_verb, second_name
 from exchange.config.file import Config
 from exchange.output import Table, counted, first_lines, report, wants_json
 from oms.accounts.entitlements import CASH_DECIMALS, CASH_PER_UNIT, ActionKind, ActionTerms
-from oms.commands import ApplyCorporateAction, CommandKind, ExerciseRights
+from oms.commands import ApplyCorporateAction, CommandKind, CorrectDividend, ExerciseRights
 from oms.events import (
     AccountBooked,
     BookingReason,
     CorporateActionApplied,
+    DividendCorrected,
     EventKind,
     RightsExercised,
 )
 from oms.events.table import decode
-from oms.price import HIGHEST_PRICE, format_exactly, format_price
+from oms.price import HIGHEST_PRICE, decimal_text, format_exactly, format_price
+from oms.settlement_dates import date_text
 from oms.trading.action_checks import HIGHEST_RATIO_TERM
 
 _NUMBER: Final = re.compile(r"[0-9]{1,13}(\.[0-9]{1,30})?")
@@ -101,6 +104,72 @@ def dividend(config: Config, symbol: str, amount: int, **guards: bool) -> None:
     if not amount:
         raise click.BadParameter("a dividend must be above 0, such as 0.25", param_hint="AMOUNT")
     _apply(config, ActionTerms(symbol, int(ActionKind.DIVIDEND), "", 0, 1, amount), **guards)
+
+
+@config_verb(instruments, "dividends", "exchange instruments dividends AAPL")
+@click.argument("symbol", default="")
+def dividends(config: Config, symbol: str) -> None:
+    """List the dividends that can be corrected."""
+    found = ask_all(config, "dividends", symbol)["dividends"]
+    rows = (
+        {
+            "number": each["number"],
+            "symbol": each["symbol"],
+            "applied": date_text(each["date"]),
+            "per share": decimal_text(each["cash"], CASH_DECIMALS) if each["cash"] else "reversed",
+            "record date": date_text(each["record_date"]) if each["record_date"] else "",
+            "payment": date_text(each["payment_date"]) if each["payment_date"] else "paid",
+        }
+        for each in found
+    )
+    report({"dividends": found}, Table("dividends", rows))
+
+
+@acting_verb(instruments, "correct-dividend", "exchange instruments correct-dividend AAPL 0.25")
+@click.argument("symbol")
+@click.argument("amount", required=False, type=_cash)
+@click.option("--number", type=COUNT, help="Of `instruments dividends`.  [default: the latest]")
+@click.option("--record-date", type=DATE_OF_RULES, help="The right one.")
+@click.option("--payment-date", type=DATE_OF_RULES, help="The right one.")
+@click.option("--force", is_flag=True, help="Accept an implausible amount or date.")
+def correct_dividend(
+    config: Config,
+    symbol: str,
+    amount: int | None,
+    number: int | None,
+    record_date: int | None,
+    payment_date: int | None,
+    force: bool,
+) -> None:
+    """Give a dividend the right AMOUNT per share, or the right dates.
+
+    An AMOUNT of 0 reverses it. The accounts that got or paid the dividend get the difference,
+    whatever they hold now. If SYMBOL has not traded since, its prices follow.
+    """
+    if amount is None and not (record_date or payment_date):
+        raise click.UsageError("give AMOUNT, --record-date or --payment-date")
+    if not number:
+        if not (known := ask_all(config, "dividends", symbol)["dividends"]):
+            raise Failed(f"{symbol} has no dividend that can be corrected: check the symbol")
+        number = int(known[-1]["number"])
+    terms = amount, record_date or 0, payment_date or 0, force
+    command = CorrectDividend(CommandKind.CORRECT_DIVIDEND, symbol, number, *terms)
+    events = [decode(event) for event in act_or_fail(config, command)]
+    done = next(e for e in events if isinstance(e, DividendCorrected) and e.number == number)
+    old, new = (decimal_text(each, CASH_DECIMALS) for each in (done.cash_before, done.cash))
+    lines = []
+    if old != new:
+        lines.append(f"dividend {number} of {symbol} is {new} per share instead of {old}")
+        positions = counted(done.positions, "position")
+        lines.append(f"{positions}; {format_exactly(done.paid)} paid, net of short ones")
+    if done.price_after != done.price_before:
+        before, after = format_price(done.price_before), format_price(done.price_after)
+        lines.append(f"the price of {symbol} goes from {before} to {after}")
+    if done.payment_date and (done.cash or old == new):
+        lines.append(f"dividend {number} is paid on {date_text(done.payment_date)}")
+    calls = breaches(config, events)
+    facts = {name: getattr(done, name) for name in DividendCorrected._fields[2:]}
+    report(facts | {"in_breach": calls}, *lines, *breach_lines(calls))
 
 
 @acting_verb(instruments, "convert", "exchange instruments convert OLDCO NEWCO 1 2 --cash 3.50")

@@ -39,11 +39,16 @@ def payment_options(function: Function) -> Function:
     return reference_option(force(yes_option(function)))
 
 
+def is_terminal() -> bool:
+    """Whether a person can answer a question."""
+    return sys.stdin is not None and sys.stdin.isatty()
+
+
 def ask_about(warnings: Sequence[str], question: str, otherwise: str, *, yes: bool) -> None:
     """Print warnings. At a terminal, raise ExitWith unless the operator wants to continue."""
     for each in warnings:
         warn(each)
-    if warnings and sys.stdin is not None and sys.stdin.isatty():
+    if warnings and is_terminal():
         confirm(yes, question, otherwise)
 
 

@@ -14,8 +14,9 @@ from exchange.commands import options
 from exchange.commands.clearing import clearing
 from exchange.commands.clearing_reader import LedgerReader, refusal_by_the_ledger
 from exchange.commands.dates import DATE_OF_RULES, local_calendar
-from exchange.commands.nodes import act_in_parts, act_or_fail, ask, end_if_waiting
+from exchange.commands.nodes import act_in_parts, act_or_fail, ask, ask_all, end_if_waiting
 from exchange.commands.options import ExitWith, Failed, Function, acting_verb
+from exchange.commands.payments import ask_about, is_terminal
 from exchange.config.file import Config
 from exchange.config.keys import Kind
 from exchange.output import Table, counted, report, say, warn
@@ -24,6 +25,7 @@ from oms.commands import CommandKind
 from oms.events import EventKind, SettlementOrdered
 from oms.price import HIGHEST_PRICE, format_exactly, format_price, parse_price
 from oms.settlement_dates import date_text
+from oms.trading.dividends import PLAUSIBLE_DAYS, doubts_about_dates
 from oms.trading.payments import note_problem
 
 if TYPE_CHECKING:
@@ -319,14 +321,46 @@ def collect(config: Config, names: Sequence[str], dry_run: bool, reference: str)
     "exchange clearing announce AAPL --record-date 2027-02-08 --payment-date 2027-02-11",
 )
 @click.argument("symbol")
-@click.option("--record-date", required=True, type=DATE_OF_RULES)
-@click.option("--payment-date", required=True, type=DATE_OF_RULES)
-def announce(config: Config, symbol: str, record_date: int, payment_date: int) -> None:
+@click.option("--record-date", type=DATE_OF_RULES)
+@click.option("--payment-date", type=DATE_OF_RULES)
+@click.option("--withdraw", is_flag=True, help="Drop the dates that wait for the next dividend.")
+@click.option("--force", is_flag=True, help=f"Accept a date over {PLAUSIBLE_DAYS} days ahead.")
+def announce(
+    config: Config,
+    symbol: str,
+    record_date: int | None,
+    payment_date: int | None,
+    withdraw: bool,
+    force: bool,
+) -> None:
     """Set the record and payment dates of the next dividend.
 
-    Give them before the dividend itself. Without them it is settled on its ex-date.
+    Give them before the dividend itself. Without them it is settled on its ex-date. Afterwards
+    `exchange instruments correct-dividend` changes them.
     """
-    dates = record_date, payment_date
+    if withdraw and not (record_date or payment_date):
+        act_or_fail(
+            config, commands.WithdrawAnnouncement(CommandKind.WITHDRAW_ANNOUNCEMENT, symbol)
+        )
+        facts = {"symbol": symbol, "record_date": 0, "payment_date": 0}
+        report(facts, f"the next dividend of {symbol} has no dates, and is paid on its ex-date")
+        return
+    if withdraw or not (record_date and payment_date):
+        raise click.UsageError("give --record-date and --payment-date, or else --withdraw")
+    dates, rules = (record_date, payment_date), ask(config, "clearing")
+    if not force and (doubts := doubts_about_dates(rules["today"], *dates)):
+        refusal = "nothing was announced: check the dates, and add --force if they are right"
+        if not is_terminal():
+            raise Failed(f"{'; '.join(doubts)}, so {refusal}")
+        ask_about(doubts, "Announce these dates?", refusal, yes=False)
+    # The nodes of release 21407493 list neither announcements nor dividends.
+    applied = ask_all(config, "dividends", symbol)["dividends"] if "announcements" in rules else []
+    if applied and applied[-1]["payment_date"] and applied[-1]["cash"]:
+        warn(
+            f"the last dividend of {symbol} keeps its payment date "
+            f"{date_text(applied[-1]['payment_date'])}: `exchange instruments correct-dividend` "
+            "changes that"
+        )
     act_or_fail(config, commands.AnnounceDividend(CommandKind.ANNOUNCE_DIVIDEND, symbol, *dates))
     report(
         {"symbol": symbol, "record_date": record_date, "payment_date": payment_date},

@@ -56,7 +56,7 @@ def _change(config: Config, commands: Iterable[Command]) -> None:
 
 
 def _rows(facts: dict[str, Any], name: str, keys: str) -> list[dict[str, Any]]:
-    return [dict(zip(keys.split(), row, strict=True)) for row in facts[name]]
+    return [dict(zip(keys.split(), row, strict=True)) for row in facts.get(name, ())]
 
 
 def _show(facts: dict[str, Any]) -> None:
@@ -64,6 +64,7 @@ def _show(facts: dict[str, Any]) -> None:
     rates = _rows(facts, "penalty_rates", "symbol ppm")
     members = _rows(facts, "members", "account credit is_market_maker allocates")
     close_outs = _rows(facts, "close_outs", "account symbol lacking close_out_date is_restricted")
+    announced = _rows(facts, "announcements", "symbol record_date payment_date")
     coming = [date_text(each) for each in facts["holidays"] if each >= facts["today"]]
     automatic = _word(facts["automatic"])
     if facts["automatic"] and not (facts["has_schedule"] or facts.get("has_time_zone")):
@@ -99,6 +100,14 @@ def _show(facts: dict[str, Any]) -> None:
             }
             for each in members
         ],
+        "Dates of the next dividends": [
+            {
+                "symbol": each["symbol"],
+                "record date": date_text(each["record_date"]) if each["record_date"] else "",
+                "payment date": date_text(each["payment_date"]),
+            }
+            for each in announced
+        ],
         "Close-outs": [
             {
                 "account": each["account"],
@@ -113,6 +122,7 @@ def _show(facts: dict[str, Any]) -> None:
     if not facts["is_whole"]:
         warn("a list is too long, and has only its first rows")
     lists = {"cycles": cycles, "penalty_rates": rates, "members": members, "close_outs": close_outs}
+    lists["announcements"] = announced
     tables = (Table(title, rows) for title, rows in shown.items() if rows)
     report(facts | lists, Table.of_values("Rules of settlement", general), *tables)
 

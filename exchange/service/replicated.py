@@ -72,6 +72,8 @@ class ExchangeService(Service):
         int(CommandKind.TRANSFER_ASSETS): NewCommand(6, earlier_fields=7),
         int(CommandKind.SET_PAYMENT_LIMIT): NewCommand(6),
         int(CommandKind.SET_ACCOUNT_MARGIN): NewCommand(6),
+        int(CommandKind.CORRECT_DIVIDEND): NewCommand(6),
+        int(CommandKind.WITHDRAW_ANNOUNCEMENT): NewCommand(6),
     }
     commands = SUBMITTED_COMMANDS
     operator_commands = OPERATOR_COMMANDS

@@ -27,6 +27,28 @@ class ApplyCorporateAction(NamedTuple):
     force: bool
 
 
+class CorrectDividend(NamedTuple):
+    """Operator command: give dividend `number` another `cash` per share, in 1/100,000,000, or other
+    dates. A `cash` of 0 reverses it; None, and a date of 0, leave a value as it is. Implausible
+    terms need `force`. Answered by DividendCorrected and bookings, or by CommandRefused."""
+
+    kind: int
+    symbol: str
+    number: int
+    cash: int | None
+    record_date: int
+    payment_date: int
+    force: bool
+
+
+class WithdrawAnnouncement(NamedTuple):
+    """Operator command: drop the dates that wait for an instrument's next dividend. Answered by
+    DividendAnnounced or CommandRefused."""
+
+    kind: int
+    symbol: str
+
+
 class ExerciseRights(NamedTuple):
     """Operator command: an account gives up `quantity` rights, and buys the shares to which they
     entitle it. Answered by RightsExercised and bookings, or by CommandRefused."""

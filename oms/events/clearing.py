@@ -95,7 +95,7 @@ class ClearingSwitchesSet(NamedTuple):
 
 
 class DividendAnnounced(NamedTuple):
-    """The dates of the instrument's next dividend."""
+    """The dates of the instrument's next dividend. Both are 0 if they are withdrawn."""
 
     kind: int
     owner: str

@@ -28,6 +28,27 @@ class CorporateActionApplied(NamedTuple):
     paid: int
 
 
+class DividendCorrected(NamedTuple):
+    """Dividend `number` has new terms. `cash` is per share in 1/100,000,000, and 0 reverses it. The
+    payment dates are 0 if it is paid. The prices are those at which positions count; they differ
+    only if the instrument has not traded since the dividend. `paid` is the sum of the differences
+    for its `positions`. AccountBooked with the reason DIVIDEND follows for each."""
+
+    kind: int
+    owner: str
+    symbol: str
+    number: int
+    cash_before: int
+    cash: int
+    record_date: int
+    payment_date_before: int
+    payment_date: int
+    price_before: int
+    price_after: int
+    positions: int
+    paid: int
+
+
 class RightsExercised(NamedTuple):
     """An account has given up `quantity` rights, and paid `paid` for `shares` of `into`.
     AccountBooked follows for both instruments."""

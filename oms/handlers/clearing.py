@@ -100,6 +100,7 @@ def settle(state: ExchangeState, command: Command) -> list[Event]:
     date = date_to_settle(state, command)
     state.clearing.settle(date, state.days_before)
     state.recent_actions.settle(date)
+    state.dividends.settle(date)
     return [(int(EventKind.SETTLEMENT_ORDERED), "", date)]
 
 
@@ -220,6 +221,8 @@ def check_dividend(state: ExchangeState, command: Command) -> None:
 def announce_dividend(state: ExchangeState, command: Command) -> list[Event]:
     _, symbol, record_date, payment_date = command
     state.clearing.announced[symbol] = payment_date
+    if state.rules.keeps_dividends:
+        state.dividends.record_dates[symbol] = record_date
     return [(int(EventKind.DIVIDEND_ANNOUNCED), "", symbol, record_date, payment_date)]
 
 

@@ -12,8 +12,10 @@ from oms.handlers import clearing as handlers
 from oms.operators.declaration import WARNING, ByValues, OperatorCommand, Sender
 from oms.operators.settings import Field, Setting, lower_is_safer, options_text, settings_at
 from oms.price import format_exactly, money_text
-from oms.settlement_dates import WEEKDAYS, date_text
+from oms.settlement_dates import WEEKDAYS, date_text, is_date
 from oms.state.exchange_state import ExchangeState
+from oms.trading.dates import current_date
+from oms.trading.dividends import doubts_about_dates
 
 ACCEPTS_GAP: Final = '{"version": 1, "type": "accept_gap", '
 """The start of the note with which operators accept that the ledger lacks events."""
@@ -98,6 +100,13 @@ def _reference_text(reference: str) -> str:
 def _dividend_text(symbol: str, record_date: int, payment_date: int) -> str:
     dates = f"--record-date {date_text(record_date)} --payment-date {date_text(payment_date)}"
     return f"clearing announce {symbol} {dates}"
+
+
+def _date_warnings(state: ExchangeState, command: Command) -> Iterator[str]:
+    if state.rules.keeps_dividends and all(map(is_date, command[2:])):
+        yield from (
+            WARNING + each for each in doubts_about_dates(current_date(state), *command[2:])
+        )
 
 
 def _loan_text(lender: str, borrower: str, symbol: str, quantity: int, reference: str) -> str:
@@ -213,6 +222,7 @@ COMMANDS: Final = (
         text=_dividend_text,
         alone=False,
         check=handlers.check_dividend,
+        rows=_date_warnings,
         overtakes=lambda command, waiting: tuple(waiting[:2]) == tuple(command[:2]),
         is_idempotent=True,
     ),

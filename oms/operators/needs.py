@@ -55,6 +55,8 @@ def needs_of(state: ExchangeState, command: Command) -> Needs:
         case Kind.APPLY_CORPORATE_ACTION | Kind.SPLIT_SHARES | Kind.CONVERT_SHARES:
             terms, _ = terms_in(command)
             return Needs(_ALL, tuple(filter(None, (terms.symbol, terms.into))))
+        case Kind.CORRECT_DIVIDEND:
+            return Needs(_ALL, (command[1],))
         case Kind.EXERCISE_RIGHTS:
             rights = state.recent_actions.rights.get(command[2])
             return Needs(_SOME, (command[2], rights.symbol) if rights else ())

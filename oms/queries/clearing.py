@@ -41,6 +41,10 @@ def clearing_facts(state: ExchangeState) -> dict[str, Any]:
         ),
         "penalty_rates": iter(({"": DEFAULT_PENALTY_PPM} | clearing.penalty_rates).items()),
         "members": ((name, *each) for name, each in clearing.members.items() if any(each)),
+        "announcements": (
+            (symbol, state.dividends.record_dates.get(symbol, 0), date)
+            for symbol, date in clearing.announced.items()
+        ),
         "close_outs": (
             (name, symbol, fail.lacking, fail.close_out_date, is_restricted(state, fail))
             for name, fails in clearing.fails.items()

@@ -27,6 +27,7 @@ from oms.queries.accounts import (
 from oms.queries.approvals import one_proposal, proposal_facts
 from oms.queries.clearing import clearing_facts, withheld_page
 from oms.queries.competition import competition_facts, round_facts, round_for_teams
+from oms.queries.dividends import dividends_page
 from oms.queries.fees import fee_accounts_page, fee_facts
 from oms.queries.firms import firm_facts
 from oms.queries.indices import index_composition, index_levels
@@ -78,6 +79,7 @@ OPERATOR_QUERIES: Final[dict[str, Callable[..., Any]]] = {
     "found_accounts": found_accounts,
     "balances": balances_of,
     "deliveries": deliveries_page,
+    "dividends": dividends_page,
     "payment": payment_facts,
     "payment_limit": attrgetter("payments.limit"),
     "instruments": instruments_page,

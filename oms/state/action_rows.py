@@ -20,7 +20,8 @@ def action_rows(state: ExchangeState) -> Iterator[tuple[Any, ...]]:
     for each in recent.applied:
         moment = each.day, each.last_match_number, each.trades_before
         unpaid = (each.payment_date,) if each.payment_date else ()
-        yield "action", tuple(each.terms), tuple(each.prices), *moment, *unpaid
+        of_dividend = (each.payment_date, each.dividend) if each.dividend else unpaid
+        yield "action", tuple(each.terms), tuple(each.prices), *moment, *of_dividend
         for whose, held in sorted(each.holdings.items()):
             yield "holding", *whose, stored(held.quantity), stored(held.cost), bytes(held.history)
     for symbol, rights in recent.rights.items():

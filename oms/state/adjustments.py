@@ -48,6 +48,9 @@ class Adjustments:
     def append(self, adjustment: Adjustment) -> None:
         self._by_symbol.setdefault(adjustment.symbol, []).append(adjustment)
 
+    def correct(self, symbol: str, place: int, after: int) -> None:
+        self._by_symbol[symbol][place] = self._by_symbol[symbol][place]._replace(after=after)
+
     def rows(self) -> Iterator[tuple[Any, ...]]:
         for of_symbol in self._by_symbol.values():
             yield from map(tuple, of_symbol)

@@ -38,6 +38,7 @@ from oms.state.compact_books import CompactBook, CompactOrderSet, CompactPool
 from oms.state.competition import Competition
 from oms.state.dates import Dates
 from oms.state.debts import Debts
+from oms.state.dividends import Dividends
 from oms.state.expiries import Expiries
 from oms.state.fair_access import FairAccess
 from oms.state.firm_actions import FirmActions
@@ -125,6 +126,7 @@ class ExchangeState:
     payments: Payments = field(default_factory=Payments)
     adjustments: Adjustments = field(default_factory=Adjustments)
     recent_actions: RecentActions = field(default_factory=RecentActions)
+    dividends: Dividends = field(default_factory=Dividends)
     watchlists: Watchlists = field(default_factory=Watchlists)
     users: Users = field(default_factory=Users)
     firm_actions: FirmActions = field(default_factory=FirmActions)

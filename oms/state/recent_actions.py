@@ -21,6 +21,7 @@ class AppliedAction:
     last_match_number: int
     trades_before: int  # in the instrument's statistics of the day
     payment_date: int = 0  # of a dividend, until a settlement run has paid it
+    dividend: int = 0  # its number in ExchangeState.dividends
     holdings: dict[tuple[str, str], Holding] = field(default_factory=dict)
     """By account and symbol: the positions in both instruments just before the action."""
 

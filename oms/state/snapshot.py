@@ -57,6 +57,7 @@ from oms.state.closes import Closes
 from oms.state.competition import Competition
 from oms.state.dates import Dates
 from oms.state.debts import Debts
+from oms.state.dividends import Dividends
 from oms.state.exchange_state import ExchangeState
 from oms.state.fair_access import FairAccess
 from oms.state.fee_snapshot import fee_values, restore_fees
@@ -138,6 +139,7 @@ class _Fields:
 SECTIONS: Final[dict[str, Callable[[Iterable[Part]], Any]]] = {
     "bookings": Bookings,
     "payments": Payments,
+    "dividends": Dividends,
     "firm_actions": FirmActions,
     "work": Work,
     "waiting": Waiting,

@@ -11,7 +11,7 @@ from functools import partial
 from typing import Final
 
 from oms.accounts.cost import Holding, cost_after, share
-from oms.accounts.entitlements import ActionKind, ActionTerms, entitlement
+from oms.accounts.entitlements import ActionKind, ActionPrices, ActionTerms, entitlement
 from oms.accounts.ledger import AccountState, Ledger, Position, Security
 from oms.accounts.limits import HIGHEST_VALUE, clamped
 from oms.events import BookingReason, CancelReason, Event
@@ -24,6 +24,7 @@ from oms.trading.account_descriptions import report_positions
 from oms.trading.action_checks import price_after
 from oms.trading.bookings import book
 from oms.trading.cancels import cancel_for_everybody
+from oms.trading.dividends import correct_some, keep_dividend
 from oms.trading.price_changes import end_instrument
 from oms.trading.restatement import ACCOUNTS_PER_UNIT
 from oms.trading.revaluation import CALL_UNITS, position_units
@@ -52,7 +53,8 @@ def apply_to_accounts(state: ExchangeState, action: AppliedAction) -> list[Event
     if ledger is None:
         return _end_orders(state, terms)
     settled_cash.note_action(state, action)
-    _change_securities(state, ledger, action)
+    keep_dividend(state, action)
+    change_securities(state, ledger, terms, action.prices)
     events, following = _apply_some(state, terms.symbol, (), room_of_a_command(state))
     if following is not None:
         events += start_job(state, JobKind.APPLY_ACTION, terms.symbol)
@@ -61,10 +63,12 @@ def apply_to_accounts(state: ExchangeState, action: AppliedAction) -> list[Event
     return events
 
 
-def _change_securities(state: ExchangeState, ledger: Ledger, action: AppliedAction) -> None:
+def change_securities(
+    state: ExchangeState, ledger: Ledger, terms: ActionTerms, prices: ActionPrices
+) -> None:
     """The previous close moves in proportion to the mark, because an action is no gain of the
     day."""
-    terms, (before, after, into_price) = action.terms, action.prices
+    before, after, into_price = prices
     security, into = ledger.securities[terms.symbol], ledger.securities.get(terms.into)
     for each, price in ((security, after), (into, into_price)):
         if each is not None:
@@ -87,6 +91,8 @@ def _change_securities(state: ExchangeState, ledger: Ledger, action: AppliedActi
 
 @step_of(JobKind.APPLY_ACTION)
 def _apply_some(state: ExchangeState, symbol: str, cursor: Cursor, room: int) -> Piece:
+    if cursor:
+        return correct_some(state, symbol, cursor, room)
     ledger, action = state.ledger, state.recent_actions.applied[-1]
     assert ledger is not None, "nobody counts"
     assert ledger.sweep is not None, "no sweep is under way"
@@ -173,6 +179,7 @@ def _give_entitlement(
     """Book the outcome for one holder, and add the positions whose shares change to `changed`."""
     terms, account, security = action.terms, position.account, position.security
     reason = BookingReason.EXPIRY if terms.gives_nothing else _REASONS[terms.action]
+    state.dividends.note_holder(action.dividend, account.name, position.quantity)
     got = entitlement(terms, action.prices, position.quantity, position.cost)
     more, more_cost = got.kept_quantity - position.quantity, got.kept_cost - position.cost
     realized = more_cost + got.new_cost + got.cash

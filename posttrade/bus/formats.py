@@ -237,6 +237,9 @@ RECORDS: Final[dict[Topic, dict[str, Fields]]] = {
         "CorporateActionApplied": _fields(
             "new_shares old_shares", "", "symbol into", action=_code(ActionKind), cash=_decimal(8)
         ),
+        "DividendCorrected": _fields(
+            "number", "", "symbol", cash_before=_decimal(8), cash=_decimal(8)
+        ),
         "SystemEvent": {"code": _code(codes.SystemEventCode)},
         "CircuitBreakersSet": _fields("level_1 level_2 level_3"),
         "CircuitBreakerTripped": _fields("level index_ppm"),

@@ -7,13 +7,18 @@ of record. The rest is the market claim for shares that are not delivered, or le
 
 from __future__ import annotations
 
+from typing import Final
+
 from oms.accounts.cost import share
 from oms.accounts.entitlements import CASH_PER_UNIT, ActionKind, ActionTerms
-from oms.events import AccountBooked, BookingReason
+from oms.events import AccountBooked, BookingReason, DividendCorrected
 from oms.settlement_dates import dividend_note
-from posttrade.clearing.claims import post
+from posttrade.clearing.claims import post, waiting
 from posttrade.clearing.ledger import CASH, Book, Code, Kind
-from posttrade.clearing.state import Dividend, Paying, State
+from posttrade.clearing.state import Dividend, Paying, Price, State
+
+_PAID: Final = 0
+"""In Paying: the bookings correct a dividend that is paid."""
 
 
 def note_action(state: State, event_seq: int, terms: ActionTerms) -> None:
@@ -31,9 +36,30 @@ def note_action(state: State, event_seq: int, terms: ActionTerms) -> None:
                 record(state, dividend)
 
 
+def correct(state: State, event: DividendCorrected) -> None:
+    """The differences join the claims of an unpaid dividend. Those of a paid one wait for the next
+    run, because a holder may have withdrawn what a short position gets back."""
+    symbol, paying = event.symbol, _PAID
+    if (moved := event.price_after - event.price_before) and (price := state.price(symbol)):
+        state.prices.put(Price(symbol, max(price + moved, 1)))
+    known = symbol, event.cash_before, event.payment_date_before
+    equal = (each for each in state.dividends if (*each[1:3], each.payment_date) == known)
+    if (old := max(equal, default=None)) is not None:
+        claims, of_record = _books(state, old)
+        for account, amount in of_record.rows():
+            more = share(amount, event.cash, old.cash) - amount
+            state.ledger.move(Code.RECORD_DATE, account, claims, of_record, more)
+        dates = event.record_date or old.record_date, event.payment_date
+        state.dividends.put(Dividend(old.event_seq, symbol, event.cash, *dates, old.is_recorded))
+        paying = old.event_seq
+    state.paying.put(Paying(symbol, paying))
+
+
 def claims_for(state: State, booked: AccountBooked) -> Book | None:
     """The book for the cash of a booking, if that is part of an unpaid dividend."""
     if booked.reason == BookingReason.DIVIDEND and (paying := state.paying.get(booked.symbol)):
+        if paying.event_seq == _PAID:
+            return waiting(state, paying.symbol) if state.keeps_claims else None
         return state.ledger.book(Kind.DIVIDEND_CLAIM, CASH, *paying)
     if booked.reason == BookingReason.BUST_ADJUSTMENT and booked.note:
         for each in sorted(state.dividends, reverse=True):

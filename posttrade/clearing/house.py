@@ -16,6 +16,7 @@ from posttrade.clearing import (
     bookings,
     claims,
     debts,
+    dividends,
     fails,
     inputs,
     loans,
@@ -60,7 +61,7 @@ KINDS: Final = frozenset(map(int, _INPUTS)) | frozenset(
     int(EventKind[name])
     for name in (
         *("ORDER_EXECUTED", "EXECUTION_BUSTED", "ACCOUNT_BOOKED", "CORPORATE_ACTION_APPLIED"),
-        *("BALANCES_STATED", "STATEMENT_ENDED", "ACCOUNTS_DEFINED"),
+        *("BALANCES_STATED", "STATEMENT_ENDED", "ACCOUNTS_DEFINED", "DIVIDEND_CORRECTED"),
         *("INSTRUMENT_ADDED", "INSTRUMENT_DAY_ENDED", "SHARES_ALLOCATED", "ORDER_EXECUTED_AWAY"),
         *("ACCOUNT_CALLED", "CALL_ENDED"),
     )
@@ -155,6 +156,8 @@ class ClearingHouse:
                 bookings.take_balances(state, event_seq, named)
             case EventKind.CORPORATE_ACTION_APPLIED:
                 actions.take_action(state, event_seq, named)
+            case EventKind.DIVIDEND_CORRECTED:
+                dividends.correct(state, named)
             case EventKind.STATEMENT_ENDED:
                 counts = named.accounts, len(state.differences)
                 state.records["comparisons"].append(Comparison(event_seq, named.date, *counts))
@@ -226,6 +229,8 @@ class ClearingHouse:
                 debts.collect_from(state, account)
             case inputs.SetMarketMaker(account, is_maker):
                 state.members.put(state.member(account)._replace(is_market_maker=is_maker))
+            case inputs.AnnounceDividend(symbol, 0, 0):
+                state.announcements.drop(symbol)
             case inputs.AnnounceDividend(symbol, record_date, payment_date):
                 state.announcements.put(Announcement(symbol, record_date, payment_date))
             case inputs.Lend(lender, borrower, symbol, quantity):

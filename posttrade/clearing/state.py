@@ -150,7 +150,7 @@ class Dividend(NamedTuple):
 
 
 class Paying(NamedTuple):
-    """The latest action of this instrument is the Dividend with this number."""
+    """The latest action of this instrument is the Dividend with this number, or its correction."""
 
     symbol: str
     event_seq: int

@@ -99,6 +99,7 @@ def status(database: Database) -> Iterator[dict[str, Any]]:
         "dividends": [
             each._asdict() | {"is_recorded": bool(each.is_recorded)} for each in state.dividends
         ],
+        "announcements": [each._asdict() for each in state.announcements],
         "comparison": compared[0] if compared else None,
         "differences": len(state.differences),
         "gaps": [each._asdict() for each in reading.missed(database)],

@@ -406,6 +406,12 @@ class Mapper:
         effect = action.price_before, action.price_after, action.paid
         self._add(tables.CORPORATE_ACTIONS, *at, action.symbol, action.action, *terms, *effect)
 
+    def _dividend_corrected(self, at: Row, event: e.DividendCorrected) -> None:
+        if more := event.cash - event.cash_before:
+            terms = event.symbol, ActionKind.DIVIDEND, "", 0, 1, more
+            effect = event.price_before, event.price_after, event.paid
+            self._add(tables.CORPORATE_ACTIONS, *at, *terms, *effect)
+
     def _shares_converted(self, at: Row, event: e.SharesConverted) -> None:
         keeping = ActionKind.SPIN_OFF if event.new_shares else ActionKind.DIVIDEND
         action = keeping if event.keeps else ActionKind.MERGER
@@ -510,6 +516,7 @@ _OTHERS: Final[dict[int, Callable[[Mapper, Row, Any], None]]] = {
     EventKind.ACCOUNT_BOOKED: Mapper._booked,
     EventKind.CASH_ADJUSTED: Mapper._cash_adjusted,
     EventKind.CORPORATE_ACTION_APPLIED: Mapper._action_applied,
+    EventKind.DIVIDEND_CORRECTED: Mapper._dividend_corrected,
     EventKind.SHARES_CONVERTED: Mapper._shares_converted,
     EventKind.BALANCES_STATED: Mapper._balances_stated,
     EventKind.STATEMENT_ENDED: Mapper._statement_ended,

@@ -66,3 +66,44 @@ async def test_a_script_can_repeat_a_payment_and_a_person_is_asked(tmp_path, mon
         await exchange.verb("approvals", "require", "2")
         (change,) = (await exchange.verb(*wire[:4]))["waits_for_approval"]
         assert "is an equal payment" in await exchange.refusal("approvals", "approve", change)
+
+
+async def test_a_dividend_and_its_dates_are_corrected_by_one_command(tmp_path):
+    async with embedded_exchange(tmp_path / "x", with_pages=True) as exchange:
+
+        async def shown(*words):
+            await exchange.settle()
+            return await exchange.output(*words)
+
+        (file := tmp_path / "p.csv").write_text("account,symbol,quantity,price\nACC1,AAPL,100,1\n")
+        await exchange.verb("accounts", "import-positions", file)
+        await exchange.verb("market", "close", "AAPL")
+        start = await cash(exchange)
+        announce = "clearing", "announce", "AAPL"
+        dates = "--record-date", "2027-03-02", "--payment-date", "2028-03-05"
+        assert "369 days after the record date" in await exchange.refusal(*announce, *dates)
+        await exchange.verb(*announce, *dates, "--force")
+        for verb in ("rules", "status"):
+            assert "2028-03-05" in await shown("clearing", verb)
+        await exchange.verb(*announce, "--withdraw")
+        for verb in ("rules", "status"):
+            assert "2028-03-05" not in await shown("clearing", verb)
+
+        await exchange.verb(*announce, *dates, "--force")
+        await exchange.verb("instruments", "dividend", "AAPL", "2.50")
+        correct = "instruments", "correct-dividend", "AAPL", "0.25", "--payment-date", "2027-03-05"
+        assert (await exchange.output(*correct)).splitlines() == [
+            "dividend 1 of AAPL is 0.25 per share instead of 2.50",
+            "1 position; -225.00 paid, net of short ones",
+            "the price of AAPL goes from 97.50 to 99.75",
+            "dividend 1 is paid on 2027-03-05",
+        ]
+        assert "nothing has changed" in await exchange.refusal(*correct)
+        assert await cash(exchange) == start + 25_0000
+        assert "is paid on 2027-03-05" in await shown("clearing", "status")
+        assert "2027-03-05" in await shown("instruments", "dividends")
+        assert "0.25 instead of 2.50" in await shown("accounts", "statement", "ACC1")
+        await exchange.verb("accounts", "deposit", "ACC1", "5", "--reference", "[b]007")
+        for form in ((), ("--csv",), ("--json",), ("--html",)):
+            assert "[b]007" in await shown("accounts", "statement", "ACC1", "--day", "today", *form)
+        assert (await exchange.verb("clearing", "check"))["is_ok"]

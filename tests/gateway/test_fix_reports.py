@@ -181,6 +181,7 @@ def test_a_client_is_told_of_everything_but_what_the_gateway_or_another_protocol
         "COMMAND_REFUSED",
         "SHARES_CONVERTED",
         "CORPORATE_ACTION_APPLIED",
+        "DIVIDEND_CORRECTED",
         "RIGHTS_EXERCISED",
         "CHANGE_PROPOSED",
         "CHANGE_ENDED",

@@ -112,6 +112,11 @@ TEXTS: dict[int, tuple[tuple[Any, ...], str]] = {
     CommandKind.START_LEDGER: ((0, 9), "risk start"),
     CommandKind.SET_ACCOUNT_TYPES: ((1,), "accounts type (1 row)"),
     CommandKind.SET_PAYMENT_LIMIT: ((500_0000,), "accounts payment-limit 500.00"),
+    CommandKind.CORRECT_DIVIDEND: (
+        ("AAPL", 3, 25_000_000, 0, 2027_01_12, False),
+        "instruments correct-dividend AAPL 0.25 --number 3 --payment-date 2027-01-12",
+    ),
+    CommandKind.WITHDRAW_ANNOUNCEMENT: (("AAPL",), "clearing announce AAPL --withdraw"),
     CommandKind.ADJUST_CASH: (("ACC1", -5_000_000), "accounts withdraw ACC1 500.00"),
     CommandKind.ADJUST_POSITIONS: ((7,), "accounts import-positions (7 rows)"),
     CommandKind.SET_LIMITS: (

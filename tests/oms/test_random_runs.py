@@ -389,6 +389,7 @@ def test_runs_meet_every_event_and_every_reason():
     # test_fair_access.py has these.
     never |= {"ACCESS_RULE_SET", "ORDER_DELAYED", "ORDER_RELEASED"}
     never |= {"canceled TRADING_STOPPED", "canceled TOO_MANY_WAITING"}
+    never |= {"DIVIDEND_CORRECTED"}  # test_dividend_corrections.py has it
     never |= {"MARK_RULES_SET"}  # test_marks.py has it
     never |= {"INDEX_SET"}  # test_indices.py has it
     never |= {"IDENTIFIERS_SET"}  # test_identifiers.py has it

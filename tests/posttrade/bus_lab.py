@@ -149,7 +149,10 @@ def _expected(batches, accounts):
                 made.append(("orders", row.name, fields["account"] or event.owner or "?", fields))
             elif row.name == "ExchangeRestored":
                 made += [(topic, row.name, None, fields) for topic in TOPICS[:3]]
-            elif row.category == "market" or row.name == "CorporateActionApplied":
+            elif row.category == "market" or row.name in (
+                "CorporateActionApplied",
+                "DividendCorrected",
+            ):
                 symbol = fields.get("symbol") or symbols.get(fields.get("stock_locate"))
                 side = {"side": min(event.side, Side.SELL)} if "side" in fields else {}
                 made.append(("ticks", row.name, symbol, fields | side | {"symbol": symbol}))

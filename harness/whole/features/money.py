@@ -1,4 +1,4 @@
-"""Deposits, withdrawals and fees, under the eyes of the broker."""
+"""Deposits, withdrawals, their references and reversals, and fees, under the eyes of the broker."""
 
 from __future__ import annotations
 
@@ -11,7 +11,7 @@ from harness.whole.broker import Broker, Member
 from harness.whole.client import Client, Rows
 from harness.whole.draw import Draw
 from harness.whole.holdings import MONEY
-from harness.whole.registry import clients, operation, settings, tally
+from harness.whole.registry import clients, operation, settings, tally, view
 from harness.whole.world import ACCOUNTS, Refused, World
 from oms import events as e
 from oms.accounts.limits import AccountType
@@ -69,10 +69,41 @@ async def move_cash(world: World, chance: Random) -> None:
             with suppress(Refused):  # an order may need the cash by now
                 await world.operate(f"accounts withdraw {account} {most}")
         await world.operate(f"accounts deposit {account} 20000")
+    await _repeat_and_reverse(world)
+
+
+async def _repeat_and_reverse(world: World) -> None:
+    """Send a new wire twice, and each earlier one again, whatever has failed since. The bank then
+    recalls the new one."""
+    world.counts["wires"] += 1
+    last = world.counts["wires"]
+    for number in (last, *range(1, last + 1)):
+        await world.operate(f"accounts deposit ACC1 {number}.50 --reference wire-{number}")
+    await world.catch_up()
+    (booking,) = (each.number for each in _bookings(world) if each.note == f"wire-{last}")
+    await world.operate(f"accounts reverse {booking}")
+
+
+def _bookings(world: World) -> list[e.AccountBooked]:
+    events = (decode(values) for *_, values in world.events)
+    return [each for each in events if type(each) is e.AccountBooked]
+
+
+@view
+async def wires(world: World) -> Rows:
+    """Each is booked once and reversed once."""
+    bookings = _bookings(world)
+    undone = [each for each in bookings if each.reason == e.BookingReason.REVERSAL]
+    seen = [
+        (wire.note, wire.amount, [each.amount for each in undone if each.reference == wire.number])
+        for wire in bookings
+        if wire.note.startswith("wire-")
+    ]
+    amounts = {number: number * 10_000 + 5_000 for number in range(1, world.counts["wires"] + 1)}
+    return seen, [(f"wire-{number}", amount, [-amount]) for number, amount in amounts.items()]
 
 
 @tally
 def payouts(world: World) -> dict[str, int]:
-    events = (decode(values) for *_, values in world.events)
-    reasons = [each.reason for each in events if type(each) is e.AccountBooked]
+    reasons = [each.reason for each in _bookings(world)]
     return {"withdrawals": reasons.count(e.BookingReason.WITHDRAWAL)}

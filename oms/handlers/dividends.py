@@ -1,0 +1,210 @@
+"""The correction of a dividend, and the withdrawal of announced dates. See "Correcting an action"
+in docs/corporate-actions.md. Each `check_...` raises RefusedError and changes nothing."""
+
+from __future__ import annotations
+
+from dataclasses import replace
+from functools import partial
+from typing import Final
+
+from oms.accounts.entitlements import CASH_PER_UNIT, ActionKind, ActionPrices, ActionTerms, payout
+from oms.accounts.limits import clamped, stored
+from oms.commands import Command, CorrectDividend
+from oms.events import Event, EventKind
+from oms.handlers.accounts import RefusedError, ledger_of, refuse_if
+from oms.price import format_price
+from oms.settlement_dates import date_text
+from oms.state.adjustments import AdjustmentKind
+from oms.state.dividends import Dividend
+from oms.state.exchange_state import ExchangeState
+from oms.state.recent_actions import AppliedAction
+from oms.state.tasks import Findings
+from oms.state.work import JobKind
+from oms.trading.action_checks import price_after, problem_of_state
+from oms.trading.action_sweep import change_securities
+from oms.trading.dates import current_date, refusal_of_dates
+from oms.trading.dividends import difference_for, doubts_about_dates
+from oms.trading.indices import follow_action
+from oms.trading.price_changes import change_prices
+from oms.trading.work import begin_job
+
+_ACCOUNT_UNITS: Final = 2
+
+
+def _terms(symbol: str, cash: int) -> ActionTerms:
+    return ActionTerms(symbol, int(ActionKind.DIVIDEND), "", 0, 1, cash)
+
+
+def old_and_new(state: ExchangeState, command: Command) -> tuple[Dividend, Dividend]:
+    """The dividend as it is, and as the command would leave it. Raises RefusedError."""
+    asked = CorrectDividend(*command)
+    ledger_of(state)
+    old = state.dividends.kept.get(asked.number)
+    if old is None or old.symbol != asked.symbol:
+        raise RefusedError(
+            f"{asked.symbol} has no dividend {asked.number} that can be corrected: `exchange "
+            "instruments dividends` lists those that can"
+        )
+    new = replace(
+        old,
+        cash=old.cash if asked.cash is None else asked.cash,
+        record_date=asked.record_date or old.record_date,
+        payment_date=asked.payment_date or old.payment_date,
+    )
+    if not 0 <= payout(_terms(old.symbol, new.cash), 0) < old.price_before or new.cash < 0:
+        raise RefusedError(
+            f"the dividend must be at least 0 and below the price that {old.symbol} had before "
+            f"it, {format_price(old.price_before)}: check the amount"
+        )
+    if (new.record_date, new.payment_date) != (old.record_date, old.payment_date):
+        _check_dates(state, old, new)
+    elif new.cash == old.cash:
+        raise RefusedError(f"dividend {old.number} has these terms already: nothing has changed")
+    elif not new.cash and old.payment_date:  # nothing is left to wait for
+        new.payment_date = min(old.payment_date, current_date(state))
+    return old, new
+
+
+def _check_dates(state: ExchangeState, old: Dividend, new: Dividend) -> None:
+    if not old.payment_date:
+        raise RefusedError(f"dividend {old.number} is paid already: only its amount can change")
+    refuse_if(refusal_of_dates(*filter(None, (new.record_date, new.payment_date))))
+    run_date = state.clearing.progress.run_date
+    if new.record_date != old.record_date:
+        if 0 < old.record_date <= run_date:
+            passed = date_text(old.record_date)
+            raise RefusedError(f"the holders of {passed} are recorded: keep that record date")
+        if new.record_date < run_date:
+            facts = f"the record date {date_text(new.record_date)} has passed"
+            raise RefusedError(f"{facts}: choose {date_text(run_date)} or a later date")
+    if new.payment_date <= new.record_date:
+        facts = f"the payment date must be after the record date {date_text(new.record_date)}"
+        raise RefusedError(facts)
+
+
+def doubts_about(state: ExchangeState, command: Command) -> list[str]:
+    """The reasons for which a correction needs `force`."""
+    asked, (old, new) = CorrectDividend(*command), old_and_new(state, command)
+    doubts = []
+    if asked.record_date or asked.payment_date:
+        doubts += doubts_about_dates(current_date(state), new.record_date, new.payment_date)
+    if new.cash != old.cash and 4 * new.cash >= old.price_before * CASH_PER_UNIT:
+        price = format_price(old.price_before)
+        doubts.append(f"the dividend is a quarter or more of the price before it, {price}")
+    return doubts
+
+
+def _action_of(state: ExchangeState, dividend: Dividend) -> AppliedAction | None:
+    """Its record for busts, while one can reach it."""
+    recent = state.recent_actions.applied
+    return next((each for each in recent if each.dividend == dividend.number), None)
+
+
+def moves_prices(state: ExchangeState, old: Dividend, new: Dividend) -> bool:
+    """Whether the prices are still those that the dividend has set, and must follow its amount.
+    Once the instrument has traded, the market has made them."""
+    action, listing = _action_of(state, old), state.listings[old.symbol]
+    if action is None or old.symbol in state.ended:
+        return False
+    trades = action.trades_before if action.last_match_number > state.trades.last_numbers[2] else 0
+    return (
+        listing.mark_price == action.prices.after != _price_after(state, new)
+        and listing.day.trade_count <= trades
+        and len(state.adjustments.of(old.symbol)) == old.adjustment + 1
+    )
+
+
+def _price_after(state: ExchangeState, dividend: Dividend) -> int:
+    symbol = dividend.symbol
+    terms = _terms(symbol, dividend.cash)
+    return price_after(state.listings[symbol], terms, 0, dividend.price_before)
+
+
+def check_correction(state: ExchangeState, command: Command) -> None:
+    old, new = old_and_new(state, command)
+    if moves_prices(state, old, new) and (problem := problem_of_state(state.listings[old.symbol])):
+        raise RefusedError(f"the correction changes the prices, so {problem}")
+    if not CorrectDividend(*command).force and (doubts := doubts_about(state, command)):
+        raise RefusedError(
+            f"{'; '.join(doubts)}. Check the terms, and add --force if they are right"
+        )
+
+
+def survey_differences(
+    state: ExchangeState, command: Command, findings: Findings, room: int
+) -> tuple[Findings, int, bool]:
+    """The findings are the next account, the holders so far, and the sum of their differences."""
+    (old, new), roster = old_and_new(state, command), ledger_of(state).roster
+    first, positions, paid = map(int, findings or (0, 0, 0))
+    end = min(first + max(room // _ACCOUNT_UNITS, 1), len(roster))
+    for account in roster[first:end]:
+        if shares := old.shares.get(account.name):
+            positions, paid = positions + 1, paid + difference_for(shares, old.cash, new.cash)
+    return (end, positions, stored(paid)), _ACCOUNT_UNITS * (end - first), end == len(roster)
+
+
+def correct_dividend(state: ExchangeState, command: Command) -> list[Event]:
+    """Afterwards all records read as if the dividend had had its new terms from the start."""
+    (old, new), (_, positions, paid) = old_and_new(state, command), map(int, state.findings)
+    symbol, listing = old.symbol, state.listings[old.symbol]
+    mark_before, of_indices, fall = listing.mark_price, [], 0
+    if moves_prices(state, old, new):
+        fall = mark_before - _price_after(state, new)
+        of_indices = _change_prices(state, old, new)
+    if (action := _action_of(state, old)) is not None:
+        action.terms, action.payment_date = _terms(symbol, new.cash), new.payment_date
+        action.prices = action.prices._replace(after=_price_after(state, new))
+    _correct_records(state, old, new)
+    state.dividends.kept[old.number], state.tasks.adjusted = new, symbol
+    prices = ActionPrices(mark_before, listing.mark_price, 0)
+    change_securities(state, ledger_of(state), _terms(symbol, fall * CASH_PER_UNIT), prices)
+    terms = old.cash, new.cash, new.record_date, old.payment_date, new.payment_date
+    facts = symbol, old.number, *terms, *prices[:2], positions, clamped(paid)
+    cursor = old.number, old.cash, old.payment_date, *prices[:2]
+    booked = begin_job(state, JobKind.APPLY_ACTION, symbol, cursor)
+    return [(int(EventKind.DIVIDEND_CORRECTED), "", *facts), *of_indices, *booked]
+
+
+def _change_prices(state: ExchangeState, old: Dividend, new: Dividend) -> list[Event]:
+    """Take the old dividend back, and apply the new one. An index may follow only one of them."""
+    symbol, listing = old.symbol, state.listings[old.symbol]
+    rise = old.price_before - listing.mark_price
+    same_part = old.cash * listing.mark_price // old.price_before
+    events: list[Event] = []
+    for cash, for_indices in ((-rise * CASH_PER_UNIT, same_part), (new.cash, new.cash)):
+        if cash:
+            last_price = listing.auction_reference
+            changed = partial(price_after, listing, _terms(symbol, cash), 0)
+            change_prices(state, listing, changed)
+            events += follow_action(state, _terms(symbol, for_indices), last_price, changed)
+    return events
+
+
+def _correct_records(state: ExchangeState, old: Dividend, new: Dividend) -> None:
+    """Correct the ratio that adjusts earlier prices, and the subscription prices of rights."""
+    symbol, outstanding = old.symbol, state.recent_actions.rights
+    after = old.price_before - payout(_terms(symbol, new.cash), 0)
+    state.adjustments.correct(symbol, old.adjustment, after)
+    more = old.cash - new.cash
+    for later in state.adjustments.of(symbol)[old.adjustment :]:
+        if later.kind == AdjustmentKind.SPLIT:
+            more = more * later.after // later.before
+    for name in old.rights:
+        if (rights := outstanding.get(name)) is not None:
+            outstanding[name] = rights._replace(price=max(rights.price + more, 0))
+
+
+def check_withdrawal(state: ExchangeState, command: Command) -> None:
+    _, symbol = command
+    if symbol not in state.clearing.announced:
+        raise RefusedError(
+            f"no dates wait for a dividend of {symbol}: `exchange clearing rules` lists those that "
+            "do, and `exchange instruments correct-dividend` changes those of an applied one"
+        )
+
+
+def withdraw_announcement(state: ExchangeState, command: Command) -> list[Event]:
+    _, symbol = command
+    del state.clearing.announced[symbol]
+    state.dividends.record_dates.pop(symbol, None)
+    return [(int(EventKind.DIVIDEND_ANNOUNCED), "", symbol, 0, 0)]

@@ -1,0 +1,74 @@
+"""The dividends that can still be corrected, with their holders. Dates are YYYYMMDD."""
+
+from __future__ import annotations
+
+from collections.abc import Iterable, Iterator, Sequence
+from dataclasses import dataclass, field
+from typing import Any
+
+from oms.accounts.limits import stored
+
+DIVIDENDS_KEPT = 10_000
+HOLDERS_KEPT = 500_000
+"""Of all dividends before the latest."""
+
+
+@dataclass(slots=True, eq=False)
+class Dividend:
+    number: int
+    symbol: str
+    date: int  # the trade date on which it was applied
+    cash: int  # per share, in 1/100,000,000; 0 after its reversal
+    record_date: int  # 0 without announced dates
+    payment_date: int  # 0 once it is paid
+    price_before: int
+    adjustment: int  # its place among the Adjustments of the instrument
+    is_held: bool  # settled cash was on, so its money is unsettled until the payment date
+    rights: Sequence[str]  # those whose subscription price it has lowered
+    shares: dict[str, int] = field(default_factory=dict)
+    """By account: the position for which it was paid. A bust revises it."""
+
+
+class Dividends:
+    __slots__ = ("kept", "record_dates")
+
+    def __init__(self, rows: Iterable[Sequence[Any]] = ()) -> None:
+        """Start empty, or restore from the result of `rows`."""
+        self.kept: dict[int, Dividend] = {}  # by number, the oldest first
+        self.record_dates: dict[str, int] = {}  # by symbol, beside Clearing.announced
+        for what, *values in rows:
+            if what == "announced":
+                self.record_dates[values[0]] = values[1]
+            elif what == "dividend":
+                self.kept[values[0]] = Dividend(*values)
+            else:
+                self.kept[self.last_number].shares[values[0]] = int(values[1])
+
+    @property
+    def last_number(self) -> int:
+        return next(reversed(self.kept), 0)
+
+    def add(self, dividend: Dividend) -> None:
+        """Keep a dividend, and forget the oldest ones beyond the bounds. O(dividends)."""
+        holders = sum(len(each.shares) for each in self.kept.values())
+        while holders > HOLDERS_KEPT or len(self.kept) >= DIVIDENDS_KEPT:
+            holders -= len(self.kept.pop(next(iter(self.kept))).shares)
+        self.kept[dividend.number] = dividend
+
+    def note_holder(self, number: int, account: str, shares: int) -> None:
+        """Set the position for which an account gets a dividend, if that is kept."""
+        if (dividend := self.kept.get(number)) is not None:
+            dividend.shares[account] = shares
+
+    def settle(self, date: int) -> None:
+        for each in self.kept.values():
+            if each.payment_date <= date:
+                each.payment_date = 0
+
+    def rows(self) -> Iterator[tuple[Any, ...]]:
+        yield from (("announced", *row) for row in self.record_dates.items())
+        for each in self.kept.values():
+            terms = each.symbol, each.date, each.cash, each.record_date, each.payment_date
+            effects = each.price_before, each.adjustment, each.is_held, tuple(each.rights)
+            yield "dividend", each.number, *terms, *effects
+            yield from (("holder", name, stored(count)) for name, count in each.shares.items())

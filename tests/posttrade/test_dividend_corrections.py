@@ -1,0 +1,187 @@
+"""A corrected dividend leaves accounts and ledger as the right one would have."""
+
+from __future__ import annotations
+
+from decimal import Decimal
+
+import pytest
+from clearing_lab import CASH_ACCOUNT, HOUSE, Lab, money
+
+from cluster.codec import pack, unpack
+from oms.accounts.entitlements import ActionKind
+from oms.commands import CommandKind as Command
+from oms.commands import SetClearingRules
+from oms.events import EventKind, TradingState
+from oms.queries.clearing import clearing_facts
+from oms.state import dividends, work
+from oms.state_machine import ExchangeStateMachine
+from posttrade.clearing import inputs
+from posttrade.clearing.ledger import CASH, Kind
+
+MON, TUE, WED, THU, FRI = range(2027_01_04, 2027_01_09)
+DATES = inputs.AnnounceDividend("ACME", TUE, THU)
+
+
+class Market(Lab):
+    """Monday has ended. A holds 101 ACME, B has bought 40, and the short S has sold them."""
+
+    def __init__(self, dates=None) -> None:
+        accounts = {"A": (CASH_ACCOUNT, "10"), "B": (HOUSE, "9000"), "S": (HOUSE, "9000")}
+        super().__init__(accounts, {"ACME": "100"})
+        self.do(*SetClearingRules(Command.SET_CLEARING_RULES, settled_cash=True))
+        self.give("A", 101)
+        self.open(MON)
+        self.match = self.trade("S", "B", 40, "100")
+        self.close()
+        if dates:
+            self.must(dates)
+
+    def do(self, *command) -> list:
+        events = super().do(*command)
+        self.machine.check_invariants()
+        restored = ExchangeStateMachine.restore(unpack(pack(list(self.machine.snapshot_parts()))))
+        assert restored.state_hash() == self.machine.state_hash()
+        self.machine = restored
+        return events
+
+    def pay(self, cash: str) -> None:
+        assert cash == "0" or self.action(ActionKind.DIVIDEND, cash=cash)
+
+    def correct(self, cash=None, record_date=0, payment_date=0, force=False, number=1) -> str:
+        units = None if cash is None else int(Decimal(cash) * 10**8)
+        terms = units, record_date, payment_date, force
+        events = self.do(Command.CORRECT_DIVIDEND, "ACME", number, *terms)
+        self.check()
+        return "".join(each.problem for each in events if each.kind == EventKind.COMMAND_REFUSED)
+
+    def day(self, date: int) -> None:
+        self.open(date)
+        self.close()
+        self.settle(date)
+
+    def withdraw(self, amount: str) -> bool:
+        events = self.do(Command.ADJUST_CASH, "A", -money(amount))
+        return all(each.kind != EventKind.COMMAND_REFUSED for each in events)
+
+    def money(self):
+        books = Kind.HELD, Kind.DIVIDEND_CLAIM, Kind.DIVIDEND_OF_RECORD, Kind.ISSUER
+        return [self.as_traded(name) for name in "ABS"], [self.book(each, CASH) for each in books]
+
+    def values(self):
+        state = self.machine.state
+        listing, accounts = state.listings["ACME"], state.ledger.roster
+        prices = listing.mark_price, listing.previous_close, self.house.state.price("ACME")
+        ratios = [each[-2:] for each in state.adjustments.of("ACME") if each.after != each.before]
+        results = [(each.equity, each.equity_before) for each in accounts]
+        paid = [sum(held.paid for held in each.positions.values()) for each in accounts]
+        return prices, ratios, results, paid
+
+
+@pytest.mark.parametrize("dates", [None, DATES])
+@pytest.mark.parametrize("right", ["0", "0.13125", "7"])
+def test_a_correction_in_the_same_night_also_corrects_the_prices(dates, right, monkeypatch):
+    monkeypatch.setattr(work, "UNITS_TOGETHER", 40)
+    wrong, twin = Market(dates), Market(dates)
+    wrong.pay("2.50")
+    twin.pay(right)
+    assert wrong.correct(right) == ""
+    assert wrong.values() == twin.values()
+    assert "these terms already" in wrong.correct(right)
+    for market in (wrong, twin):
+        assert market.bust(market.match)
+        for date in (TUE, WED, THU):
+            market.day(date)
+    assert (wrong.money(), wrong.values()) == (twin.money(), twin.values())
+
+
+@pytest.mark.parametrize("right", ["0", "0.25"])
+@pytest.mark.parametrize("is_paid", [False, True])
+def test_the_holders_of_the_ex_date_get_the_difference_whatever_they_hold_now(right, is_paid):
+    wrong, twin = Market(DATES), Market(DATES)
+    for market, cash in ((wrong, "2.50"), (twin, right)):
+        market.pay(cash)
+        market.open(TUE)
+        market.trade("A", "S", 60, "99")
+        market.close()
+        market.settle(TUE)
+        market.day(THU if is_paid else WED)
+        market.open(FRI)
+    mark = wrong.machine.state.listings["ACME"].mark_price
+    assert wrong.correct(right) == ""
+    assert wrong.machine.state.listings["ACME"].mark_price == mark
+    for market in (wrong, twin):
+        market.close()
+        market.settle(FRI)
+    assert wrong.money() == twin.money()
+
+
+def test_a_correction_follows_an_earlier_bust_and_a_later_split():
+    market = Market()
+    market.pay("2")
+    assert market.bust(market.match)
+    assert market.action(ActionKind.SPLIT, 2, 1)
+    assert market.correct("0") == ""
+    assert [market.as_traded(name)[CASH] for name in "ABS"] == [money(10), *[money(9000)] * 2]
+    assert market.machine.state.listings["ACME"].mark_price == money(49)
+
+
+def test_a_holder_who_has_withdrawn_the_dividend_gets_a_call():
+    market = Market(DATES)
+    market.pay("2")
+    for date in (TUE, THU):
+        market.day(date)
+    assert market.withdraw("212")
+    assert market.correct("0") == ""
+    assert market.as_traded("A")[CASH] == -money(202)
+    assert "A" in market.machine.state.ledger.calls.open
+    held = market.book(Kind.HELD, CASH)["S"]
+    market.day(FRI)
+    assert market.book(Kind.CLAIM, CASH)["S"] >= money(80), "S waits until A has paid"
+    assert market.book(Kind.HELD, CASH)["S"] <= held
+
+
+@pytest.mark.parametrize("wrong", [(TUE, 2028_01_07), (2072_01_05, 2072_01_07)])
+def test_wrong_dates_can_be_corrected_after_the_dividend(wrong):
+    market = Market(inputs.AnnounceDividend("ACME", *wrong))
+    market.pay("2")
+    assert "add --force" in market.correct(record_date=TUE, payment_date=2029_01_08)
+    assert "must be after the record date" in market.correct(record_date=WED, payment_date=TUE)
+    assert market.correct(record_date=TUE, payment_date=THU) == ""
+    market.day(TUE)
+    assert "are recorded" in market.correct(record_date=WED)
+    assert not market.withdraw("10.01")
+    market.day(THU)
+    assert market.book(Kind.HELD, CASH)["A"] == money(212)
+    assert market.withdraw("212")
+    assert "is paid already" in market.correct(payment_date=FRI)
+
+
+def test_a_reversed_dividend_holds_nothing_back():
+    market = Market(inputs.AnnounceDividend("ACME", TUE, 2072_01_07))
+    market.pay("2")
+    assert market.correct("0") == ""
+    market.day(TUE)
+    assert list(market.house.state.dividends) == []
+    assert market.withdraw("10")
+
+
+def test_wrong_corrections_are_refused(monkeypatch):
+    monkeypatch.setattr(dividends, "DIVIDENDS_KEPT", 1)
+    market = Market()
+    market.pay("1")
+    market.pay("2")
+    assert "no dividend 1" in market.correct("0")
+    for cash, problem in (("-1", "at least 0"), ("99", "below the price"), ("25", "--force")):
+        assert problem in market.correct(cash, number=2)
+    market.do(Command.SET_TRADING_STATE, "", TradingState.TRADING, "")
+    assert "must be closed" in market.correct("0", number=2)
+
+
+def test_an_announcement_is_listed_and_can_be_withdrawn():
+    market = Market(DATES)
+    assert clearing_facts(market.machine.state)["announcements"] == [("ACME", TUE, THU)]
+    answers = [market.do(Command.WITHDRAW_ANNOUNCEMENT, "ACME")[0].kind for _ in range(2)]
+    assert answers == [EventKind.DIVIDEND_ANNOUNCED, EventKind.COMMAND_REFUSED]
+    assert clearing_facts(market.machine.state)["announcements"] == []
+    market.pay("2")
+    assert market.book(Kind.HELD, CASH)["A"] == money(212)
