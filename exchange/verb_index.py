@@ -93,6 +93,7 @@ _SYNONYMS: Final = {
     "leaderboard": ("accounts ranking",),
     "keys apikey api-key login": ("users add", "users key"),
     "aml gdpr onboarding": ("kyc list", "kyc set", "kyc erase"),
+    "undo reversal": ("accounts reverse", "instruments correct-dividend", "bust"),
     "limits": ("risk show", "risk set"),
     "unhalt": ("market resume", "reinstate"),
     "suspend block": ("kill-switch", "market halt"),

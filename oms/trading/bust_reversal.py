@@ -151,8 +151,8 @@ class Reversal:
         self._revision = revision = _Revision(position, edit, state.closes.ended)
         for action in state.recent_actions.since(number):
             revision.pass_action(action)
-            if held := action.holdings.get((account.name, action.terms.symbol)):
-                state.dividends.note_holder(action.dividend, account.name, held.quantity)
+            if then := action.holdings.get((account.name, action.terms.symbol)):
+                state.dividends.note_holder(action.dividend, account.name, then.quantity)
         self.revised: dict[Position, Holding] = {}
         for symbol in revision.differences:
             each = account.position_in(self._securities[symbol])

@@ -37,8 +37,8 @@ def keep_dividend(state: ExchangeState, action: AppliedAction) -> None:
     rights = [name for name, each in state.recent_actions.rights.items() if each.symbol == symbol]
     adjustment = len(state.adjustments.of(symbol)) - 1
     effects = action.prices.before, adjustment, state.clearing.switches.settled_cash, rights
-    head = action.dividend, symbol, current_date(state), terms.cash
-    dividends.add(Dividend(*head, *dates, *effects))
+    date = current_date(state)
+    dividends.add(Dividend(action.dividend, symbol, date, terms.cash, *dates, *effects))
 
 
 def doubts_about_dates(today: int, record_date: int, payment_date: int) -> list[str]:

@@ -194,7 +194,10 @@ def _check_fields(value, fields):
         elif name in ("found", "limit"):
             assert found == str(wanted)
         elif isinstance(found, str) and not isinstance(wanted, str):
-            assert Decimal(found).scaleb(8 if name == "cash" else 4) == wanted, (name, value)
+            assert Decimal(found).scaleb(8 if name.startswith("cash") else 4) == wanted, (
+                name,
+                value,
+            )
         else:
             assert found == wanted, (name, value)
 

@@ -9,6 +9,7 @@ from clearing_lab import CASH_ACCOUNT, HOUSE, Lab, money
 
 from cluster.codec import pack, unpack
 from oms.accounts.entitlements import ActionKind
+from oms.accounts.limits import Scope, Status
 from oms.commands import CommandKind as Command
 from oms.commands import SetClearingRules
 from oms.events import EventKind, TradingState
@@ -185,3 +186,22 @@ def test_an_announcement_is_listed_and_can_be_withdrawn():
     assert clearing_facts(market.machine.state)["announcements"] == []
     market.pay("2")
     assert market.book(Kind.HELD, CASH)["A"] == money(212)
+
+
+def test_other_actions_are_offset_as_the_manual_says():
+    market = Market()
+    before = [market.as_traded(name) for name in "ABS"]
+    market.list("NEW", money(10))
+    assert market.action(ActionKind.SPLIT, 4, 1)
+    assert market.action(ActionKind.SPLIT, 1, 4)
+    assert market.action(ActionKind.SPIN_OFF, 1, 1, "NEW")
+    assert market.action(ActionKind.EXPIRY, symbol="NEW")
+    assert [market.as_traded(name) for name in "ABS"] == before
+
+    assert market.action(ActionKind.EXPIRY, cash="90")
+    market.do(Command.SET_STATUS, Scope.EVERYBODY, "", "ACME", Status.ACTIVE)
+    market.day(TUE)
+    for name, held in zip("ABS", before, strict=True):
+        market.give(name, held["ACME"])
+        market.do(Command.ADJUST_CASH, name, -held["ACME"] * money(90), f"undo {name}")
+    assert [market.as_traded(name) for name in "ABS"] == before

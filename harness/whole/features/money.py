@@ -79,9 +79,8 @@ async def _repeat_and_reverse(world: World) -> None:
     last = world.counts["wires"]
     for number in (last, *range(1, last + 1)):
         await world.operate(f"accounts deposit ACC1 {number}.50 --reference wire-{number}")
-    await world.catch_up()
     (booking,) = (each.number for each in _bookings(world) if each.note == f"wire-{last}")
-    await world.operate(f"accounts reverse {booking}")
+    await world.operate_once(f"accounts reverse {booking}")
 
 
 def _bookings(world: World) -> list[e.AccountBooked]:
