@@ -395,6 +395,7 @@ class Node:
                 *clock.warnings,
                 *(() if core.site is None else core.site.warnings()),
                 *core.membership.warnings,
+                *core.service.warnings(system.time_ns()),
             ],
             **self._start_facts,
         }

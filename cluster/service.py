@@ -298,6 +298,10 @@ class Service(ABC):
         """Return the commands whose events repeat what a reader needs after a gap."""
         return ()
 
+    def warnings(self, now_ns: int) -> Sequence[str]:
+        """Return sentences about the state for the status of a node."""
+        return ()
+
     def short_disks(self) -> tuple[int, ...]:
         """Return the nodes whose disks the log calls nearly full, ascending."""
         return ()

@@ -47,6 +47,7 @@ from oms.state.exchange_state import ExchangeState
 from oms.state.order_state import Order
 from oms.state.sessions import Session
 from oms.trading.fails import state_fails
+from oms.trading.receivables import state_receivables
 
 T = TypeVar("T")
 _OfCommand: TypeAlias = Callable[[ExchangeState, Session, Command], T]
@@ -217,6 +218,7 @@ _COMMANDS: Final = (
     MemberCommand(Kind.STATE_FAILS, state_fails, may_wait=False),
     MemberCommand(Kind.STATE_DEBTS, arrears.state_debts, may_wait=False),
     MemberCommand(Kind.STATE_LOANS, arrears.state_loans, may_wait=False),
+    MemberCommand(Kind.STATE_RECEIVABLES, state_receivables, may_wait=False),
     MemberCommand(Kind.REPORT_KYC, kyc.report_kyc, may_wait=False),
     MemberCommand(Kind.REPORT_VENUE, routing.report_venue, may_wait=False),
     MemberCommand(Kind.FILL_CHILD, routing.fill_child, may_wait=False),

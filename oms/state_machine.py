@@ -185,6 +185,7 @@ class ExchangeStateMachine:
         clearing = state.clearing
         if clearing.progress.unconfirmed_seq == UNNUMBERED:
             clearing.progress = clearing.progress._replace(unconfirmed_seq=first_event_seq)
+            state.receivables.number(first_event_seq, events)
         if state.match_numbers.last != traded:
             state.trades.remember(first_event_seq, events, state.match_numbers.last)
         return events

@@ -30,7 +30,7 @@ from exchange.config.csv_file import read_csv_members
 from exchange.config.file import Config, read_table
 from exchange.config.keys import ConfigError
 from exchange.output import Table, listed, report, warn
-from oms.commands import Command, CommandKind, SetClearingMember, SetClearingRules
+from oms.commands import Command, CommandKind, ExpectLedger, SetClearingMember, SetClearingRules
 from oms.price import format_exactly
 from oms.settlement_dates import FIRST_DATE, WEEKDAYS, date_text
 
@@ -75,6 +75,9 @@ def _show(facts: dict[str, Any]) -> None:
         "next holidays": listed(coming) if coming else "none",
         "penalty": f"{penalty_text(rates[0]['ppm'])} bps a day",
         "only settled cash leaves": _word(facts["settled_cash"]),
+        "payouts wait for the ledger": _word(
+            facts["settled_cash"] and facts.get("has_ledger", False)
+        ),
         "settles by itself": automatic,
         "fails restrict short sales": _word(facts["restrict_fails"]),
         "last run": date_text(facts["last_run"]) if facts["last_run"] else "none",
@@ -147,6 +150,7 @@ def rules(config: Config) -> None:
 @_yes_or_no("--settled-cash", "Let only settled cash be withdrawn.")
 @_yes_or_no("--automatic", "Settle each date after its close, or at its midnight.")
 @_yes_or_no("--restrict-fails", "Require a locate after a missed close-out.")
+@_yes_or_no("--ledger", "Whether a ledger runs, which must confirm settled cash.")
 @click.option("--from-file", is_flag=True, help="Apply all that [clearing] in exchange.toml has.")
 def set_switches(config: Config, from_file: bool, **switches: Any) -> None:
     """Turn settled cash, automatic runs or the restriction on or off.
@@ -156,7 +160,13 @@ def set_switches(config: Config, from_file: bool, **switches: Any) -> None:
     if from_file == any(value is not None for value in switches.values()):
         raise click.UsageError("give --from-file, or else at least one of the other options")
     if not from_file:
-        _change(config, [_rules(**switches)])
+        runs = switches.pop("ledger")
+        commands: list[Command] = []
+        if runs is not None:
+            commands.append(ExpectLedger(CommandKind.EXPECT_LEDGER, runs))
+        if any(value is not None for value in switches.values()):
+            commands.append(_rules(**switches))
+        _change(config, commands)
         return
     section = config.clearing
     for what, key, names in (

@@ -11,7 +11,7 @@ from typing import Annotated, Any, Final, TypeAlias
 from exchange.config.csv_dates import readings_of
 from exchange.config.keys import NAMES, SYMBOL, ConfigError, Kind, list_of, toml_text
 from exchange.config.trading_day import read_date
-from oms.commands import Command, CommandKind, SetClearingMember, SetClearingRules
+from oms.commands import Command, CommandKind, ExpectLedger, SetClearingMember, SetClearingRules
 from oms.settlement_dates import (
     DEFAULT_CYCLE,
     DEFAULT_PENALTY_PPM,
@@ -215,8 +215,10 @@ def clearing_commands(section: ClearingSection, *, has_ledger: bool, is_new: boo
         general = general._replace(
             settled_cash=section.settled_cash, automatic=automatic, restrict_fails=restricts
         )
+    states_ledger = is_new and has_ledger and section.settled_cash
     cycles = [(symbol, 0, days) for symbol, days in section.cycles]
     return [
+        *([ExpectLedger(CommandKind.EXPECT_LEDGER, has_ledger)] if states_ledger else ()),
         *([general] if general != SetClearingRules(general.kind) else ()),
         *rules_in_parts(cycles, section.penalties_bps),
         *(

@@ -36,6 +36,7 @@ from oms.handlers.market import clock_is_due
 from oms.operators import routing
 from oms.operators.outcomes import Outcome
 from oms.operators.records import Record, begin_record, end_record
+from oms.queries.clearing import payout_warnings
 from oms.queries.margin import call_metrics
 from oms.queries.table import OPERATOR_QUERIES, QUERIES
 from oms.state.exchange_state import ExchangeState
@@ -74,6 +75,8 @@ class ExchangeService(Service):
         int(CommandKind.SET_ACCOUNT_MARGIN): NewCommand(6),
         int(CommandKind.CORRECT_DIVIDEND): NewCommand(6),
         int(CommandKind.WITHDRAW_ANNOUNCEMENT): NewCommand(6),
+        int(CommandKind.STATE_RECEIVABLES): NewCommand(6),
+        int(CommandKind.EXPECT_LEDGER): NewCommand(6),
     }
     commands = SUBMITTED_COMMANDS
     operator_commands = OPERATOR_COMMANDS
@@ -216,6 +219,9 @@ class ExchangeService(Service):
 
     def restating_commands(self) -> Sequence[Command]:
         return opening_commands(self.state, only_if_due=False)
+
+    def warnings(self, now_ns: int) -> Sequence[str]:
+        return payout_warnings(self.state, now_ns)
 
     def short_disks(self) -> tuple[int, ...]:
         return self.state.short_disks.nodes

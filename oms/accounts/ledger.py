@@ -380,6 +380,8 @@ class Position:
     buy_loss: int = 0  # the credit that open purchases cost when they trade at their worst prices
     sell_loss: int = 0
     history: bytearray | None = None  # the latest changes, while a bust can reach them (cost.py)
+    recorded_qty: int = 0  # these two: `quantity` and `paid` without the `unrecorded` trades
+    recorded_paid: int = 0
 
     @property
     def worst_prices(self) -> dict[int, int]:
@@ -493,11 +495,24 @@ class Position:
         unchanged."""
         self.note_transfer(quantity, cost)
         self.book(quantity, cost)
+        self.leave_out(quantity, cost)
         account = self.account
         account.cash += cost
         account.equity += cost
         account.equity_before += quantity * self.mark
         account.review()
+
+    def unrecorded(self) -> tuple[int, int]:
+        """The net shares and the net money of the trades since the last `record`."""
+        return self.quantity - self.recorded_qty, self.recorded_paid - self.paid
+
+    def record(self) -> None:
+        self.recorded_qty, self.recorded_paid = self.quantity, self.paid
+
+    def leave_out(self, quantity: int, paid: int) -> None:
+        """Keep a change of `quantity` and `paid` that is no trade out of `unrecorded`."""
+        self.recorded_qty += quantity
+        self.recorded_paid += paid
 
     def split(self, new_shares: int, old_shares: int, price: int) -> None:
         """See Security.split, which then revalues the new shares."""

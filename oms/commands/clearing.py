@@ -155,6 +155,28 @@ class StateLoans(NamedTuple):
     refused: tuple[tuple[int, str, str, str, int, str], ...]
 
 
+class StateReceivables(NamedTuple):
+    """The post-trade process states what its ledger has open after event `event_seq`, apart from
+    trades that are not yet due, for the same range of accounts. `rows` are (account, traded
+    instrument, asset, amount that the account receives) as in oms/state/receivables.py. The last
+    range confirms all runs, loans and corporate actions up to the event. It has no answer."""
+
+    kind: int
+    session: str
+    event_seq: int
+    first_account: str
+    end_account: str
+    rows: tuple[tuple[str, str, str, int], ...]
+
+
+class ExpectLedger(NamedTuple):
+    """Operator command: say whether a ledger runs, for whose confirmations settled cash then waits.
+    Answered by ClearingSwitchesSet."""
+
+    kind: int
+    runs: bool
+
+
 class AllocateShares(NamedTuple):
     """Move the executed shares of finished orders to accounts of the firm, at their average price.
     `orders` are rows of (order_id, or 0 and a ClOrdID), and `shares` of (account, quantity).

@@ -4,10 +4,41 @@ process is computed from them and from the trades. Dates are integers YYYYMMDD."
 from __future__ import annotations
 
 from enum import IntEnum
-from typing import Final, NamedTuple
+from typing import Any, Final, NamedTuple
+
+from oms.events.bookings import AccountBooked
+from oms.events.codes import BookingReason
+from oms.events.kinds import EventKind
 
 OF_THE_LEDGER: Final = "clearing=ledger"
 """The `session` of the commands in which the post-trade process states its findings."""
+CONFIRMED_KINDS: Final = frozenset(
+    int(EventKind[name])
+    for name in (
+        *("SETTLEMENT_ORDERED", "SHARES_LENT", "CORPORATE_ACTION_APPLIED"),
+        *("CLEARING_SWITCHES_SET", "EXCHANGE_RESTORED"),
+    )
+)
+_FROM_OUTSIDE: Final = frozenset(
+    int(BookingReason[name])
+    for name in (
+        *("OPENING_CASH", "DEPOSIT", "WITHDRAWAL", "SHARES_IN", "SHARES_OUT"),
+        *("TRANSFER", "REVERSAL", "CORRECTION"),
+    )
+)
+_REASON: Final = AccountBooked._fields.index("reason")
+
+
+def is_from_outside(reason: int) -> bool:
+    """Whether a booking with this BookingReason is settled at once."""
+    return reason in _FROM_OUTSIDE
+
+
+def needs_confirmation(event: tuple[Any, ...]) -> bool:
+    """Whether the nodes may wait for a statement of the ledger that follows this event."""
+    if event[0] == EventKind.ACCOUNT_BOOKED:
+        return not is_from_outside(event[_REASON]) and event[_REASON] != BookingReason.ALLOCATION
+    return event[0] in CONFIRMED_KINDS
 
 
 class SettlementOrdered(NamedTuple):

@@ -35,6 +35,7 @@ from oms.settlement_dates import (
 )
 from oms.state.clearing import Member, Switches
 from oms.state.exchange_state import ExchangeState
+from oms.trading import receivables
 from oms.trading.account_descriptions import report_positions
 from oms.trading.bookings import book, book_like_a_trade, book_reversibly
 from oms.trading.dates import current_date, next_run_date, refusal_of_dates, refusal_of_run
@@ -101,6 +102,7 @@ def settle(state: ExchangeState, command: Command) -> list[Event]:
     state.clearing.settle(date, state.days_before)
     state.recent_actions.settle(date)
     state.dividends.settle(date)
+    receivables.note_run(state, date)
     return [(int(EventKind.SETTLEMENT_ORDERED), "", date)]
 
 
@@ -180,8 +182,18 @@ def set_rules(state: ExchangeState, command: Command) -> list[Event]:
             clearing.unsettled, clearing.unsettled_shares, clearing.allocated_cash = {}, {}, {}
         for name in state.arrears.debts:
             ledger_of(state).accounts[name].review()
-        events.append((int(EventKind.CLEARING_SWITCHES_SET), "", *clearing.switches))
+        events.append(_follow_switches(state))
     return events
+
+
+def _follow_switches(state: ExchangeState) -> Event:
+    receivables.follow_settings(state)
+    return int(EventKind.CLEARING_SWITCHES_SET), "", *state.clearing.switches
+
+
+def expect_ledger(state: ExchangeState, command: Command) -> list[Event]:
+    state.receivables.ledger_runs = bool(command[1])
+    return [_follow_switches(state)]
 
 
 def member_of(state: ExchangeState, name: str) -> Member:
@@ -244,6 +256,7 @@ def lend(state: ExchangeState, command: Command) -> list[Event]:
     loan, clearing = LendShares(*command), state.clearing
     clearing.remember(*_identity(state, command))
     note_loan(state, loan.lender, loan.symbol, loan.quantity)
+    receivables.note_loan(state, loan.lender, loan.borrower, loan.symbol, loan.quantity)
     clearing.progress = clearing.progress._replace(fails_are_current=False)
     return [(int(EventKind.SHARES_LENT), "", *command[1:-1])]
 

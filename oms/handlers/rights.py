@@ -8,13 +8,16 @@ from oms.accounts.ledger import Ledger
 from oms.accounts.limits import HIGHEST_VALUE, AccountType
 from oms.commands import Command
 from oms.events import BookingReason, Event, EventKind
-from oms.handlers.accounts import NOT_COUNTED, RefusedError, find
+from oms.handlers.accounts import NOT_COUNTED, RefusedError, find, refuse_if
 from oms.price import format_amount, format_due
 from oms.state.exchange_state import ExchangeState
 from oms.trading.account_checks import available_cash
 from oms.trading.account_descriptions import report_positions
 from oms.trading.assignment import assign
 from oms.trading.bookings import book
+from oms.trading.credit import settled_part
+from oms.trading.receivables import follows_ledger
+from oms.trading.unsettled import refusal_of_cash, refusal_of_shares, unsettled_cash
 
 
 def check_exercise(state: ExchangeState, command: Command) -> tuple[Ledger, str, int, int]:
@@ -48,6 +51,13 @@ def check_exercise(state: ExchangeState, command: Command) -> tuple[Ledger, str,
             f"{shares:,} {rights.symbol} cost {format_due(price)}, and {name} has "
             f"{format_amount(available_cash(account))} available: deposit cash, or exercise fewer"
         )
+    if follows_ledger(state):  # the rights and the price leave for the issuer
+        refuse_if(refusal_of_shares(state, account.positions[symbol], quantity))
+        is_house = account.account_type == AccountType.HOUSE
+        free = account.cash if is_house else available_cash(account)
+        spare = settled_part(account, free, unsettled_cash(state, account))
+        if spare < min(price, free):
+            raise RefusedError(refusal_of_cash(state, account, price, spare))
     return state.ledger, rights.symbol, shares, price
 
 

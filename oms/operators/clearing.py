@@ -209,6 +209,14 @@ COMMANDS: Final = (
         is_idempotent=True,
     ),
     OperatorCommand(
+        kind=CommandKind.EXPECT_LEDGER,
+        handler=handlers.expect_ledger,
+        text=lambda runs: f"clearing set --ledger {_yes_or_no(runs)}",
+        alone=lambda _, command: bool(command[1]),
+        overtakes=lambda command, waiting: waiting[0] == command[0],
+        is_idempotent=True,
+    ),
+    OperatorCommand(
         kind=CommandKind.SET_CLEARING_MEMBER,
         handler=handlers.set_member,
         text=lambda name, *values: f"clearing member {name}{options_text(_OF_A_MEMBER, values)}",

@@ -8,10 +8,12 @@ from typing import Any, Final
 
 from oms.settlement_dates import DEFAULT_PENALTY_PPM
 from oms.state.exchange_state import ExchangeState
+from oms.state.receivables import REACHED
 from oms.trading.dates import current_date, may_run_ahead, next_run_date
 from oms.trading.fails import is_restricted
 
 ROWS_LISTED: Final = 2_000
+LEDGER_PATIENCE_S: Final = 5
 
 
 def withheld_page(state: ExchangeState, after: str) -> list[tuple[Any, ...]] | None:
@@ -28,6 +30,25 @@ def withheld_page(state: ExchangeState, after: str) -> list[tuple[Any, ...]] | N
         if len(rows) >= ROWS_LISTED:
             break
     return rows
+
+
+def takes_receivables(state: ExchangeState) -> bool:
+    """Whether the active rules know StateReceivables."""
+    return state.rules.pays_out_at_cost
+
+
+def payout_warnings(state: ExchangeState, now_ns: int) -> list[str]:
+    """For the status of a node."""
+    receivables = state.receivables
+    awaited_seq, since_ns, *_ = receivables.confirmation
+    waited_s = (now_ns - since_ns) // 10**9
+    is_held = any(REACHED in dates.values() for dates in receivables.dates.values())
+    if not (awaited_seq and is_held and waited_s >= LEDGER_PATIENCE_S):
+        return []
+    return [
+        f"payouts wait for the ledger, which has not confirmed event {awaited_seq}: see "
+        "`exchange clearing status`, and check that the post-trade process runs. Deposits can leave"
+    ]
 
 
 def clearing_facts(state: ExchangeState) -> dict[str, Any]:
@@ -55,6 +76,8 @@ def clearing_facts(state: ExchangeState) -> dict[str, Any]:
     listed = {name: list(islice(rows, ROWS_LISTED)) for name, rows in tables.items()}
     return {
         **clearing.switches._asdict(),
+        "has_ledger": bool(state.receivables.ledger_runs),
+        "unconfirmed_event_seq": state.receivables.confirmation.awaited_seq,
         "has_schedule": state.trading_day.date > 0,
         "has_time_zone": state.dates.date > 0,
         "may_run_ahead": may_run_ahead(state),

@@ -25,7 +25,7 @@ from oms.queries.accounts import (
     status_rows,
 )
 from oms.queries.approvals import one_proposal, proposal_facts
-from oms.queries.clearing import clearing_facts, withheld_page
+from oms.queries.clearing import clearing_facts, takes_receivables, withheld_page
 from oms.queries.competition import competition_facts, round_facts, round_for_teams
 from oms.queries.dividends import dividends_page
 from oms.queries.fees import fee_accounts_page, fee_facts
@@ -52,6 +52,7 @@ QUERIES: Final[dict[str, Callable[..., Any]]] = {
     "market": market_status,
     "hours": partial(hours, None),
     "calendar": trade_date_facts,
+    "takes_receivables": takes_receivables,
     "listings": listings_page,
     "named_listings": named_listings,
     "indices": index_levels,

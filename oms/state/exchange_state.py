@@ -55,6 +55,7 @@ from oms.state.payments import Payments
 from oms.state.price_protection import PriceProtection, Row
 from oms.state.proposals import Proposals
 from oms.state.protection_rules import NO_PROTECTION, ProtectionRules
+from oms.state.receivables import Receivables
 from oms.state.recent_actions import RecentActions
 from oms.state.reference_data import Account, Instrument
 from oms.state.restores import Restores
@@ -144,6 +145,7 @@ class ExchangeState:
     tasks: Tasks = field(default_factory=Tasks)
     auctions: Auctions = field(default_factory=Auctions)
     clearing: Clearing = field(default_factory=Clearing)
+    receivables: Receivables = field(default_factory=Receivables)
     kyc: Kyc = field(default_factory=Kyc)
     routing: Routing = field(default_factory=Routing)
     lists: OrderLists = field(default_factory=OrderLists)

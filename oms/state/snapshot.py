@@ -81,6 +81,7 @@ from oms.state.payments import Payments
 from oms.state.price_protection import PriceProtection
 from oms.state.proposals import Proposals
 from oms.state.protection_rules import ProtectionRules
+from oms.state.receivables import Receivables
 from oms.state.reference_data import Account, Instrument
 from oms.state.restores import Restores
 from oms.state.routing import Routing
@@ -157,6 +158,7 @@ SECTIONS: Final[dict[str, Callable[[Iterable[Part]], Any]]] = {
     "competition": Competition,
     "clearing": Clearing,
     "arrears": Arrears,
+    "receivables": Receivables,
     "kyc": Kyc,
     "routing": Routing,
     "lists": OrderLists,
@@ -276,6 +278,7 @@ def _restore(parts: Iterator[Part]) -> ExchangeState:
     if not is_released:
         _restore_orders(state, parts, listings, sessions)
     _restore_sections(state, parts, sections)
+    state.receivables.attach(state.ledger)
     state.note_short_disks()
     state.note_fails_and_kyc()
     state.note_fair_access()

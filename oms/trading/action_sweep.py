@@ -19,7 +19,7 @@ from oms.price import HIGHEST_PRICE
 from oms.state.exchange_state import ExchangeState
 from oms.state.recent_actions import AppliedAction
 from oms.state.work import Cursor, JobKind
-from oms.trading import settled_cash
+from oms.trading import receivables, settled_cash
 from oms.trading.account_descriptions import report_positions
 from oms.trading.action_checks import price_after
 from oms.trading.bookings import book
@@ -55,6 +55,7 @@ def apply_to_accounts(state: ExchangeState, action: AppliedAction) -> list[Event
     settled_cash.note_action(state, action)
     keep_dividend(state, action)
     change_securities(state, ledger, terms, action.prices)
+    receivables.note_action(state)
     events, following = _apply_some(state, terms.symbol, (), room_of_a_command(state))
     if following is not None:
         events += start_job(state, JobKind.APPLY_ACTION, terms.symbol)
@@ -108,6 +109,7 @@ def _apply_some(state: ExchangeState, symbol: str, cursor: Cursor, room: int) ->
         if units + (place - first) // ACCOUNTS_PER_UNIT >= room:
             break
         account, sweep.next_account = roster[place], place + 1
+        units += receivables.convert(state, account, action)
         if (other := held_into.get(account.name)) is not None:
             units += _end_period(action, other)
         if (position := held.get(account.name)) is not None:

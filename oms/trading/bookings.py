@@ -16,6 +16,7 @@ from oms.state.bookings import Reversible
 from oms.state.exchange_state import ExchangeState
 from oms.state.users import web_session
 from oms.trading.payments import count_booking
+from oms.trading.receivables import note_booking
 
 _NOT_AT_THE_MARK: Final = (
     BookingReason.SPLIT,
@@ -62,6 +63,7 @@ def book(
         position.quantity += quantity
         position.cost += cost
         position.paid += cost - realized
+        position.leave_out(quantity, cost - realized)
         value += quantity * position.mark
         if account.tracks_margin:
             position.update_margin()
@@ -131,6 +133,7 @@ def report_booking(
     count_booking(state, "", amount)
     count_booking(state, symbol, quantity)
     position = account.positions.get(symbol)
+    note_booking(state, account, reason, (amount, symbol, quantity), reference)
     if reason in _CAPITAL and (team := state.competition.teams.get(account.name)) is not None:
         worth = 0 if position is None else quantity * position.mark
         team.capital = clamped(team.capital + amount + worth)

@@ -21,6 +21,7 @@ from oms.settlement_dates import dividend_note
 from oms.state.clearing import Allocation
 from oms.state.exchange_state import ExchangeState
 from oms.state.recent_actions import AppliedAction
+from oms.trading import receivables
 from oms.trading.bookings import book
 from oms.trading.settled_cash import note_bust, note_entitlement
 
@@ -148,6 +149,7 @@ class Reversal:
         assert state.ledger is not None, "nobody counts"
         self._state, self._securities = state, state.ledger.securities
         self._account = account = position.account
+        self._symbol = position.security.symbol
         self._revision = revision = _Revision(position, edit, state.closes.ended)
         for action in state.recent_actions.since(number):
             revision.pass_action(action)
@@ -174,6 +176,8 @@ class Reversal:
         events: list[Event] = []
         for position, holding in self.revised.items():
             symbol, more_cost = position.security.symbol, holding.cost - position.cost
+            moved = holding.quantity - position.quantity, 0
+            receivables.note_bust(state, position, match_number, self._symbol, moved)
             events += book(
                 state,
                 account,
@@ -230,6 +234,8 @@ def reverse_trade(
     shares = shares_of_today(state, side.symbol, number, quantity)
     traded.uncount(sign > 0, shares, value, is_of_today)
     traded.book(-sign * side.last_qty, -sign * value)
+    traded.leave_out(-sign * side.last_qty, -sign * value)
+    receivables.note_bust(state, traded, number, side.symbol, (-sign * side.last_qty, sign * value))
     note_bust(state, account.name, side.symbol, sign * value, is_of_today=is_of_today)
     return reversal.adjust(number), list(reversal.revised)
 

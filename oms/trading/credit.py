@@ -6,15 +6,15 @@ from __future__ import annotations
 from itertools import chain
 from typing import Final
 
+from oms.accounts.cost import share
 from oms.accounts.ledger import AccountState, Ledger, Position
 from oms.accounts.limits import AccountType
 from oms.price import BASIS_POINTS, format_amount, format_due, format_exactly
-from oms.settlement_dates import date_text
-from oms.state.clearing import NEXT_RUN
 from oms.state.exchange_state import ExchangeState
 from oms.trading.account_checks import available_cash
 from oms.trading.margin_checks import credit_of
-from oms.trading.settled_cash import absent_shares, unsettled_cash, unsettled_purchases
+from oms.trading.payout_values import credit_beyond_cost, value_of, worth_of
+from oms.trading.unsettled import refusal_of_cash, refusal_of_shares, unsettled_cash
 from oms.version import Rules
 
 _MARGIN: Final = int(AccountType.MARGIN)
@@ -50,18 +50,24 @@ def withdrawable(ledger: Ledger, account: AccountState, rules: Rules) -> int:
     """The cash that an account does not need, and has not gained today. O(positions)."""
     if _has_margin_call(account):
         return 0
-    free = available_cash(account, rules)
+    free, at_cost = available_cash(account, rules), rules.pays_out_at_cost
+    held = account.positions.values()
     if account.account_type == _HOUSE:  # it may spend freely, but can withdraw only its cash
-        free = max(account.cash, 0)
+        free = max(min(account.cash, worth_of(account)) if at_cost else account.cash, 0)
     if account.account_type != _MARGIN:
         if not rules.withholds_gains:
             return free
         equity = _cautious_equity(account)
         if account.account_type != _HOUSE:  # after a bust it may owe shares, which its cash covers
-            held = account.positions.values()
-            free += sum(each.quantity * each.high for each in held if each.quantity < 0)
+            owed = (each for each in held if each.quantity < 0)
+            free += sum(value_of(each) if at_cost else each.quantity * each.high for each in owed)
         return max(free - max(equity - account.equity_before, 0), 0)
-    above_minimum = credit_of(account, rules) - ledger.usual_rates(account).min_equity
+    credit = credit_of(account, rules)
+    if at_cost:
+        needed = account.need + account.held_fees() + sum(map(credit_beyond_cost, held))
+        free = min(free, max(_cautious_equity(account) - needed, 0))
+        credit = min(credit, worth_of(account))
+    above_minimum = credit - ledger.usual_rates(account).min_equity
     own = 0 if _borrows_shares(account) else account.cash - account.held_buys - account.held_fees()
     return min(free, max(above_minimum, own, 0))
 
@@ -92,7 +98,7 @@ def refusal_of_payout(state: ExchangeState, account: AccountState, amount: int) 
     free = withdrawable(ledger, account, rules)
     unsettled = unsettled_cash(state, account)
     if (settled := settled_part(account, free, unsettled)) < min(amount, free):
-        return _refusal_until_settled(state, account, amount, settled, unsettled)
+        return refusal_of_cash(state, account, amount, settled)
     if amount <= free:
         return _refusal_by_the_firm(ledger, account, amount, rules)
     if _has_margin_call(account):
@@ -102,6 +108,8 @@ def refusal_of_payout(state: ExchangeState, account: AccountState, amount: int) 
         f"{account.name} has {text(free)} that no open order and no position needs: "
         f"{text(amount)} cannot be withdrawn"
     )
+    if rules.pays_out_at_cost and worth_of(account) < _cautious_equity(account):
+        return f"{problem}. A position counts at its cost until it is closed"
     if rules.withholds_gains and account.equity > min(
         _cautious_equity(account), account.equity_before
     ):
@@ -109,50 +117,15 @@ def refusal_of_payout(state: ExchangeState, account: AccountState, amount: int) 
     return problem
 
 
-def _refusal_until_settled(
-    state: ExchangeState, account: AccountState, amount: int, settled: int, unsettled: int
-) -> str:
-    clearing = state.clearing
-    dates = (date for date, due in clearing.unsettled.items() if due.get(account.name, 0) > 0)
-    last = max(dates, default=NEXT_RUN)
-    advice = _how_to_settle(state)
-    if last > max(clearing.due_dates, default=NEXT_RUN):  # a dividend, which outlasts all trades
-        advice = f"Some of them settle in the run of {date_text(last)}"
+def _refusal_until_paid(state: ExchangeState, account: AccountState, means: int) -> str:
+    """No shares leave while unsettled proceeds exceed an account's cash or spare credit."""
+    unsettled = unsettled_cash(state, account)
+    if (spent := min(unsettled, unsettled - means)) <= 0:
+        return ""
     return (
-        f"{account.name} has {format_exactly(settled)} of settled cash to spare, and "
-        f"{format_exactly(unsettled)} of its proceeds have not settled: {format_exactly(amount)} "
-        f"cannot be withdrawn. {advice}"
+        f"{account.name} has spent {format_exactly(spent)} of proceeds that have not settled: "
+        "no shares can leave until these settle, or a deposit replaces them"
     )
-
-
-def _how_to_settle(state: ExchangeState) -> str:
-    if state.clearing.switches.automatic and (state.trading_day.date or state.dates.date):
-        return "Wait for the settlement date"
-    return "After the close, settle them with `exchange clearing settle`"
-
-
-def _refusal_until_paid(state: ExchangeState, position: Position, shares: int) -> str:
-    """Shares leave only after their purchase has settled, and was paid with settled cash."""
-    account, symbol = position.account, position.security.symbol
-    due = unsettled_purchases(state, position)
-    if shares > (settled := max(position.quantity - position.open_sell - due, 0)):
-        return (
-            f"{account.name} has {settled:,} settled {symbol} to spare, and purchases of {due:,} "
-            f"have not settled: {shares:,} cannot leave. {_how_to_settle(state)}"
-        )
-    if shares > settled - (absent := absent_shares(state, position)):
-        return (
-            f"{account.name} has {max(settled - absent, 0):,} settled {symbol} to spare, and "
-            f"{absent:,} are lent or not delivered: {shares:,} cannot leave. "
-            f"`exchange clearing balances {account.name}` shows where they are"
-        )
-    unsettled = 0 if account.account_type == _MARGIN else unsettled_cash(state, account)
-    if (spent := min(unsettled, unsettled - account.cash)) > 0:
-        return (
-            f"{account.name} has spent {format_exactly(spent)} of proceeds that have not settled: "
-            "no shares can leave until these settle, or a deposit replaces them"
-        )
-    return ""
 
 
 def refusal_of_removal(
@@ -166,25 +139,14 @@ def refusal_of_removal(
     free = 0 if position is None else max(position.quantity - position.open_sell, 0)
     if position is None or shares > free:
         return f"{account.name} has {free:,} {symbol} that no open sale holds, not {shares:,}"
-    if problem := _refusal_until_paid(state, position, shares):
+    if problem := refusal_of_shares(state, position, shares):
         return problem
-    if account.account_type == _HOUSE:
+    is_margin, at_cost = account.account_type == _MARGIN, rules.pays_out_at_cost
+    if not is_margin and (problem := _refusal_until_paid(state, account, account.cash)):
+        return problem
+    if account.account_type == _HOUSE and not at_cost:
         return ""
-    value = shares * position.close
-    credit = account.equity
-    if rules.withholds_gains:
-        confirmed = _cautious_equity(account) - shares * position.low
-        credit = min(confirmed, account.equity_before - shares * max(position.mark, position.high))
-    else:
-        credit -= shares * position.mark
-    need = 0
-    if account.account_type == _MARGIN:
-        rates = position.rates
-        freed = position.outcome(True)[1] - rates.initial_long(shares * position.mark)
-        sold_short = position.outcome(False)[1]
-        need = account.need - position.need + max(freed, sold_short) + account.held_fees()
-        if account.held_buys > account.cash or _borrows_shares(account):
-            need = max(need, ledger.usual_rates(account).min_equity)
+    credit, need = _credit_without(ledger, position, shares, rules)
     if credit < need:
         return (
             f"without {shares:,} {symbol}, {account.name} has {format_amount(credit)} of equity "
@@ -193,24 +155,76 @@ def refusal_of_removal(
         )
     if _has_margin_call(account):
         return _refusal_by_the_call(account)
-    return _refusal_by_the_firm(ledger, account, value, rules)
+    if not at_cost:
+        return _refusal_by_the_firm(ledger, account, shares * position.close, rules)
+    value = share(value_of(position), shares, position.quantity)
+    spare = _spare_at_cost(ledger, position, shares, value)
+    if spare < 0:
+        return (
+            f"without {shares:,} {symbol}, {account.name} lacks {format_due(-spare)}, because its "
+            "positions count at no more than their cost: move fewer shares, or deposit that"
+        )
+    means = max(account.cash, min(spare, credit - need))
+    problem = _refusal_until_paid(state, account, means) if is_margin else ""
+    return problem or _refusal_by_the_firm(ledger, account, value, rules)
+
+
+def _credit_without(
+    ledger: Ledger, position: Position, shares: int, rules: Rules
+) -> tuple[int, int]:
+    """The credit of an account without so many shares, and the least that it needs."""
+    account = position.account
+    if account.account_type == _HOUSE:
+        return 0, 0
+    credit = account.equity - shares * position.mark
+    if rules.withholds_gains:
+        confirmed = _cautious_equity(account) - shares * position.low
+        credit = min(confirmed, account.equity_before - shares * max(position.mark, position.high))
+    return credit, max(_needs_without(ledger, position, shares))
+
+
+def _needs_without(ledger: Ledger, position: Position, shares: int) -> tuple[int, int]:
+    """The initial margin of an account without so many shares, and its minimum equity."""
+    account = position.account
+    if account.account_type != _MARGIN:
+        return 0, 0
+    freed = position.outcome(True)[1] - position.rates.initial_long(shares * position.mark)
+    need = account.need - position.need + max(freed, position.outcome(False)[1])
+    borrows = account.held_buys > account.cash or _borrows_shares(account)
+    return need + account.held_fees(), ledger.usual_rates(account).min_equity if borrows else 0
+
+
+def _spare_at_cost(ledger: Ledger, position: Position, shares: int, value: int) -> int:
+    """What an account has beyond its needs without so many shares, which count for `value`."""
+    account = position.account
+    worth = worth_of(account) - value
+    if account.account_type != _MARGIN:
+        return worth
+    need, minimum = _needs_without(ledger, position, shares)
+    beyond = sum(map(credit_beyond_cost, account.positions.values()))
+    beyond -= share(credit_beyond_cost(position), shares, position.quantity)
+    spare = _cautious_equity(account) - shares * position.low - beyond - need
+    return min(spare, worth - minimum) if minimum else spare
 
 
 def _refusal_by_the_firm(ledger: Ledger, account: AccountState, value: int, rules: Rules) -> str:
     """Keep in a firm what covers the debts of its accounts. Otherwise one account could lose to
-    another on purpose, and leave the debt behind. O(calls), and with a debt O(its accounts)."""
-    if not rules.withholds_gains or account.account_type == _HOUSE:
+    another on purpose, and leave the debt behind. An account in debt has a call, unless it is a
+    house account. O(calls + accounts of the firm), and the positions of those that it counts."""
+    at_cost, firm, calls = rules.pays_out_at_cost, account.firm, ledger.calls
+    if not rules.withholds_gains or (account.account_type == _HOUSE and not at_cost):
         return ""
-    firm, calls = account.firm, ledger.calls
-    in_doubt = (ledger.accounts[name] for name in chain(calls.open, calls.unconfirmed))
-    worths = (worth_at_the_close(each) for each in in_doubt if each.firm is firm)
-    debts = -sum(worth for worth in worths if worth < 0)
+    worth, members = worth_of if at_cost else worth_at_the_close, ledger.accounts_in(firm)
+    in_doubt = [ledger.accounts[name] for name in chain(calls.open, calls.unconfirmed)]
+    if at_cost:
+        in_doubt = [*{*in_doubt, *(each for each in members if each.account_type == _HOUSE)}]
+    debts = -sum(min(worth(each), 0) for each in in_doubt if each.firm is firm)
     if not debts:
         return ""
     cover = 0
-    for each in ledger.accounts_in(firm):
-        if each.account_type != _HOUSE:
-            cover += max(worth_at_the_close(each), 0)
+    for each in members:
+        if at_cost or each.account_type != _HOUSE:
+            cover += max(worth(each), 0)
             if cover >= debts + value:
                 return ""
     return (

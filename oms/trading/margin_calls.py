@@ -28,7 +28,7 @@ from oms.trading.credit import (
     withdrawable,
     worth_at_the_close,
 )
-from oms.trading.settled_cash import unsettled_cash
+from oms.trading.unsettled import unsettled_cash
 from oms.trading.work import CANCEL_UNITS, Piece, spend, start_job, step_of
 
 ENDS_AT_PERCENT: Final = 110

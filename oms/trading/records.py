@@ -16,7 +16,7 @@ from oms.settlement_dates import DEFAULT_CYCLE, DEFAULT_PENALTY_PPM, SATURDAY_AN
 from oms.state.clearing import Clearing
 from oms.state.exchange_state import ExchangeState
 from oms.state.work import Cursor, JobKind
-from oms.trading import settled_cash
+from oms.trading import receivables, settled_cash
 from oms.trading.dates import trading_date
 from oms.trading.work import Piece, finish_job, spend, start_job, step_of
 
@@ -133,6 +133,7 @@ def _state_some(state: ExchangeState, occasion: Occasion, cursor: Cursor, room: 
         if ledger is not None:
             rows = _position_rows(ledger.accounts[name])
             units += 2 * len(rows)
+            units += 0 if is_opening else receivables.close_account(state, ledger.accounts[name])
             events += _balances(ledger.accounts[name], (int(occasion), date), rows, own)
     spend(state, units)
     if is_opening:
@@ -149,6 +150,7 @@ def _state_some(state: ExchangeState, occasion: Occasion, cursor: Cursor, room: 
         if len(rules) == most:
             return events, (date, done, first + most)
         settled_cash.end_day(state, date)
+        receivables.end_day(state)
     facts = int(occasion), date, state.books_before + 1, 0 if ledger is None else done
     called = (True, _below_their_margin(state)) if state.rules.states_margin_calls else ()
     return [*events, (int(EventKind.STATEMENT_ENDED), "", *facts, *called)], None

@@ -11,6 +11,7 @@ from typing import Final
 from oms.events import Event, EventKind
 from oms.state.exchange_state import ExchangeState
 from oms.state.users import STEP_S, STEPS_OF_DRIFT
+from oms.trading.receivables import note_restore
 
 ORDERS_PER_MS: Final = 200
 """The compiled core has 48 bits for the number of an order, which last until 2069 at this rate."""
@@ -40,6 +41,7 @@ def renumber(
     previous_s = state.restores.restored_s
     state.restores.restored_s = restored_s = max(previous_s + 1, clock_ms // 1_000)
     _use_up_codes(state, _ORIGIN_S + restored_s)
+    note_restore(state, gap)
     of_all, of_session = int(EventKind.EXCHANGE_RESTORED), int(EventKind.SESSION_RESTORED)
     return [
         (of_all, "", is_rescue, gap[0], last_order_id, last_match_number),

@@ -34,7 +34,7 @@ def _settlement_dates(state: ExchangeState, trade_date: int) -> Callable[[str], 
     return lambda symbol: after(clearing.cycle(symbol, trade_date))
 
 
-def _dates_of_the_day(state: ExchangeState) -> Callable[[str], int]:
+def dates_of_the_day(state: ExchangeState) -> Callable[[str], int]:
     """The same for the trades in the sums of the day."""
     ended = state.clearing.ended_day
     if ended:
@@ -52,7 +52,7 @@ def _money_of_the_day(
     sold, bought = account.sold_value, account.bought_value
     if not (sold or bought or allocated):
         return due, 0
-    date_of = _dates_of_the_day(state)
+    date_of = dates_of_the_day(state)
     for symbol, amount in allocated.items():
         due[date_of(symbol)] += amount
     traded = [(date_of(name), each) for name, each in account.positions.items() if each.traded_qty]
@@ -76,7 +76,7 @@ def _money_of_the_day(
     return due, units
 
 
-def _shares_of_the_day(position: Position, last_number: int) -> tuple[int, int]:
+def shares_of_the_day(position: Position, last_number: int) -> tuple[int, int]:
     """The net shares that a position has bought after a match number, and the units of work. Trades
     that its history lacks count as purchases, which frees neither shares nor proceeds."""
     if not position.traded_qty:
@@ -93,8 +93,8 @@ def _shares_due(state: ExchangeState, position: Position) -> list[int]:
     due = Counter(
         {date: rows.get(key, 0) for date, rows in state.clearing.unsettled_shares.items()}
     )
-    if position.traded_qty and (date := _dates_of_the_day(state)(symbol)) != SETTLED:
-        due[date] += _shares_of_the_day(position, state.trades.last_numbers[1])[0]
+    if position.traded_qty and (date := dates_of_the_day(state)(symbol)) != SETTLED:
+        due[date] += shares_of_the_day(position, state.trades.last_numbers[1])[0]
     return list(due.values())
 
 
@@ -193,10 +193,10 @@ def _record_shares(state: ExchangeState, account: AccountState) -> int:
     traded = sorted(symbol for symbol, each in account.positions.items() if each.traded_qty)
     if not traded:
         return 0
-    date_of, total = _dates_of_the_day(state), 0
+    date_of, total = dates_of_the_day(state), 0
     for symbol in traded:
         position = account.positions[symbol]
-        shares, units = _shares_of_the_day(position, state.trades.last_numbers[0])
+        shares, units = shares_of_the_day(position, state.trades.last_numbers[0])
         total += units
         if shares > 0 or position.quantity < 0:
             state.clearing.add_unsettled_shares(date_of(symbol), account.name, symbol, shares)
@@ -232,7 +232,7 @@ def note_allocation(
     clearing = state.clearing
     if not clearing.switches.settled_cash:
         return
-    date = _dates_of_the_day(state)(symbol)
+    date = dates_of_the_day(state)(symbol)
     clearing.add_unsettled_shares(date or NEXT_RUN, account, symbol, shares)
     if date == SETTLED:
         clearing.add_unsettled(NEXT_RUN, account, amount)

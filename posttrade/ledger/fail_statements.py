@@ -1,7 +1,7 @@
 """Puts the ledger's failed deliveries into the log, so that the nodes restrict short sales and
-withhold proceeds and shares without an operator.
+withhold proceeds and shares without an operator, and confirms what may leave (receivables.py).
 
-A ledger that lacks events (gaps.py) only adds to what the nodes withhold, and confirms no run.
+A ledger that lacks events (gaps.py) only adds to what the nodes withhold, and confirms nothing.
 """
 
 from __future__ import annotations
@@ -9,6 +9,7 @@ from __future__ import annotations
 import asyncio
 import logging
 from collections.abc import Awaitable, Callable, Iterable, Iterator, Mapping, Sequence
+from contextlib import suppress
 from itertools import groupby
 from operator import itemgetter
 from typing import Any, Final, NamedTuple, TypeAlias
@@ -20,10 +21,12 @@ from oms.accounts.limits import clamped
 from oms.commands import Command, CommandKind, StateFails
 from oms.events.clearing import OF_THE_LEDGER
 from oms.trading.fails import FAILS_TOGETHER
-from posttrade.clearing.fails import OpenFail
+from posttrade.clearing.fails import OpenFail, absent_shares, open_fails
+from posttrade.clearing.state import State
 from posttrade.clearing.venues import is_venue
 from posttrade.follower import ConsumerRunner
-from posttrade.ledger.debt_statements import NOTHING, debt_statements
+from posttrade.ledger.debt_statements import NOTHING, debt_statements, findings
+from posttrade.ledger.receivables import receivable_rows, receivable_statements
 from posttrade.ledger.writer import LedgerWriter, OpenItems
 
 Row: TypeAlias = tuple[str, str, int, int, int, int]
@@ -109,6 +112,17 @@ def statements(event_seq: int, rows: Sequence[Row], end: str = "") -> Iterator[S
     yield StateFails(*head, first, end, tuple(part))
 
 
+def commands_for(state: State, event_seq: int) -> list[Command]:
+    """The debts, fails and receivables that the post-trade process puts into the log for a ledger
+    that has read the events up to `event_seq` and is not in a run."""
+    fails = open_fails(state)
+    return [
+        *debt_statements(findings(state, fails)),
+        *statements(event_seq, rows_of(fails, absent_shares(state))),
+        *receivable_statements(event_seq, receivable_rows(state)),
+    ]
+
+
 class StatingFollower:
     """A Part of posttrade/server.py: the follower of the ledger, and the statement of its fails. It
     connects to the leader only while it has a statement. After a restart it states the fails again,
@@ -125,7 +139,9 @@ class StatingFollower:
         waiting site it is None, and nothing is stated."""
         self.name, self.close, self._ask = follower.name, follower.close, ask
         self._follower, self._ledger, self._connect = follower, ledger, connect
-        self._stated: tuple[tuple[int, int], list[Row]] | None = (0, 0), []
+        self._stated: tuple[int, list[Row]] | None = 0, []
+        self._confirmed: tuple[int, object] | None = None
+        self._takes_receivables = False
         self._problem = ""
         self._is_gap_harmless = False
         """The nodes follow no settlement, so the ledger has nothing to miss."""
@@ -151,7 +167,7 @@ class StatingFollower:
             await asyncio.gather(*tasks, return_exceptions=True)
 
     async def _state_fails(self) -> None:
-        done, findings = None, NOTHING
+        done, taken = None, NOTHING
         while True:
             await asyncio.sleep(_POLL_S)
             found = self._ledger.open_items
@@ -160,23 +176,40 @@ class StatingFollower:
             rows = await asyncio.to_thread(rows_of, found.fails, found.absent)
             try:
                 # First, so that a debtor is restricted before the run frees anything.
-                if commands := debt_statements(found.findings, findings, has_gap=found.gap > 0):
+                if commands := debt_statements(found.findings, taken, has_gap=found.gap > 0):
                     await self._submit(commands)
-                findings = found.findings
+                taken = found.findings
                 if found.gap:
                     await self._add(found, rows)
-                elif (found.causes, rows) != self._stated:
+                elif (found.cause, rows) != self._stated:
                     await self._submit(statements(found.event_seq, rows))
+                self._stated = None if found.gap else (found.cause, rows)
+                is_confirmed = await self._confirm(found)
             except (ClientRefused, NoQuorum, Unreachable, TimeoutError, ValueError) as error:
                 cause = str(error) or "no leader answers"
                 problem = f"the nodes have not taken the ledger's fails ({cause}): it tries again"
                 if problem != self._problem:
                     logger.warning("%s", problem)
-                self._problem = problem
+                self._problem, self._takes_receivables = problem, False
                 await asyncio.sleep(_AGAIN_S)
             else:
-                done, self._problem = found, ""
-                self._stated = None if found.gap else (found.causes, rows)
+                done, self._problem = found if is_confirmed else None, ""
+                if not is_confirmed:
+                    await asyncio.sleep(_AGAIN_S)
+
+    async def _confirm(self, found: OpenItems) -> bool:
+        """Return False while the nodes run under rules 5, and so cannot take the statement."""
+        is_known = (found.cause, found.receivables) == self._confirmed
+        if found.gap or found.receivables is None or is_known or self._connect is None:
+            return True
+        if not self._takes_receivables:
+            with suppress(ValueError):  # the program of an earlier release lacks the query
+                async with asyncio.timeout(_PATIENCE_S):
+                    _, self._takes_receivables = await self._ask("takes_receivables")
+        if self._takes_receivables:
+            await self._submit(receivable_statements(found.event_seq, found.receivables))
+            self._confirmed = found.cause, found.receivables
+        return self._takes_receivables
 
     async def _add(self, found: OpenItems, rows: list[Row]) -> None:
         async with asyncio.timeout(_PATIENCE_S):

@@ -16,6 +16,7 @@ from oms.calendar import Calendar
 from oms.events import ClearingNoted, EventKind
 from oms.price import format_exactly
 from oms.state.arrears import REFUSALS_KEPT
+from oms.events.clearing import CONFIRMED_KINDS, needs_confirmation
 from oms.state.snapshot import without_collector
 from posttrade.clearing.fails import OpenFail, absent_shares, open_fails
 from posttrade.clearing.house import KINDS, ClearingHouse
@@ -24,6 +25,7 @@ from posttrade.consumer import SkippingConsumer, Unavailable
 from posttrade.dates import DATE_STARTED, ZoneChanges, changes_in, with_changes
 from posttrade.ledger import gaps, reading, saving
 from posttrade.ledger.debt_statements import LOAN, NOTHING, Findings, findings
+from posttrade.ledger.receivables import Row, receivable_rows
 from posttrade.ledger.schema import PAGE_TRANSFERS, LedgerPosition
 from posttrade.missed import Missed
 from posttrade.same_history import UNLESS_RESET
@@ -49,9 +51,10 @@ class OpenItems(NamedTuple):
     """What the nodes must know of the ledger, after a saved event outside of a run."""
 
     event_seq: int
-    causes: tuple[int, int]  # the events of the last run and loan, which need a confirmation
+    cause: int  # the nodes may wait for a statement of this event or of a later one
     fails: list[OpenFail]
     absent: Mapping[tuple[str, str], int]
+    receivables: list[Row] | None  # None until the ledger has the accounts' balances
     gap: int = 0  # above 0: the ledger lacks events, so there may be further items (gaps.py)
     findings: Findings = NOTHING
 
@@ -70,7 +73,7 @@ class LedgerWriter(SkippingConsumer):
     whose first events are deleted. posttrade/store/source.py uses the first four attributes."""
 
     name = "clearing"
-    kinds = KINDS | {int(EventKind.CLEARING_NOTED), DATE_STARTED}
+    kinds = KINDS | CONFIRMED_KINDS | {int(EventKind.CLEARING_NOTED), DATE_STARTED}
     most_events = 20_000
     pause_s = 0.2
 
@@ -89,7 +92,7 @@ class LedgerWriter(SkippingConsumer):
         self.zone_changes: ZoneChanges | None = None
         self.open_items: OpenItems | None = None
         """Any thread may read this."""
-        self._last_loan = self._gap = 0
+        self._cause = self._gap = 0
         self._loans: deque[Given] = deque(maxlen=REFUSALS_KEPT)
         self._location, self._zone, self._members = location, zone, members
         self._calendar = Calendar(zone)
@@ -136,6 +139,7 @@ class LedgerWriter(SkippingConsumer):
                 sorted(reading.rows_of(reader, "inputs", latest, LOAN)), REFUSALS_KEPT
             )
         self._house, self._fails_may_differ = ClearingHouse(state), True
+        self._cause = position.event_seq
         self._unsaved = (position.page - position.saved_page) * PAGE_TRANSFERS + 1
         self._checkpoint = position.event_seq, state.day
 
@@ -164,8 +168,8 @@ class LedgerWriter(SkippingConsumer):
                     if event[0] == _EXECUTED:
                         continue
                     self._fails_may_differ = True
-                    if event[0] == EventKind.SHARES_LENT:
-                        self._last_loan = event_seq
+                    if needs_confirmation(event):
+                        self._cause = event_seq
                     elif event[0] == EventKind.CLEARING_NOTED and self._gap:
                         self._take_note(event_seq, time_ns, ClearingNoted(*event))
                     if house.is_settling:
@@ -291,10 +295,11 @@ class LedgerWriter(SkippingConsumer):
         is_outdated = self.open_items is None or self.open_items.gap != self._gap
         is_due = self._is_followed and (self._fails_may_differ or is_outdated)
         if is_due and not self._house.is_settling:
-            places = self._position.event_seq, (state.last_run, self._last_loan)
+            places = self._position.event_seq, self._cause
             fails, absent = open_fails(state), absent_shares(state)
+            receivables = receivable_rows(state) if state.is_started else None
             found = findings(state, fails, self._loans)
-            self.open_items = OpenItems(*places, fails, absent, self._gap, found)
+            self.open_items = OpenItems(*places, fails, absent, receivables, self._gap, found)
             self._fails_may_differ = False
         self._facts = _with_debts(facts, self.open_items.findings if self.open_items else NOTHING)
         ledger = state.ledger

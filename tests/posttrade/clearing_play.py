@@ -42,9 +42,9 @@ MODEL_BOOKS = {
 
 
 class Play:
-    def __init__(self, seed: int) -> None:
+    def __init__(self, seed: int, lab=Lab) -> None:
         self.random, self.model = Random(seed), Model()
-        self.lab = Lab(ACCOUNTS, PRICES, [self.model], firms=dict.fromkeys(FIRM, "ONE"))
+        self.lab = lab(ACCOUNTS, PRICES, [self.model], firms=dict.fromkeys(FIRM, "ONE"))
         self.symbols, self.rights, self.date = list(PRICES), [], 2024_05_20
         rates = (Liquidity.REMOVED, 3_000, 30), (Liquidity.ADDED, -2_000, 0)
         rows = tuple(("standard", kind, False, *rate) for kind, *rate in rates)
