@@ -235,8 +235,8 @@ def convert(state: ExchangeState, account: AccountState, action: AppliedAction) 
 
 
 def _convert(amounts: Amounts, terms: ActionTerms, price: int) -> int:
-    """The cash for open shares, and for their fractions at `price`, settles with them. Rounding
-    goes up, which frees the least. Return the cash that has ceased to be a receivable."""
+    """The cash for open shares settles with them. The ledger gives a share or cash for a fraction,
+    so it counts as a whole share and as its `price`. Return the cash that is no longer awaited."""
     (new, old, cash), freed = terms.distribution, 0
     for key in [key for key in amounts if key[2] == terms.symbol]:
         shares, of_money = amounts[key], (*key[:2], CASH)
@@ -248,7 +248,7 @@ def _convert(amounts: Amounts, terms: ActionTerms, price: int) -> int:
         if terms.into:
             into = *key[:2], terms.into
             amounts[into] = clamped(amounts.get(into, 0) + whole + bool(fraction))
-        if paid := -(-shares * cash // CASH_PER_UNIT) - (-fraction * price // old):
+        if paid := -(-shares * cash // CASH_PER_UNIT) + bool(fraction) * price:
             before = amounts.get(of_money, 0)
             amounts[of_money] = clamped(before + paid)
             freed += min(max(before, 0), max(-paid, 0))

@@ -126,6 +126,8 @@ MAY_SUBMIT: Final[dict[int, str | None]] = {
     CommandKind.NOTE_SURVEILLANCE: "operator",
     CommandKind.ALLOCATE_SHARES: "gateway",
     CommandKind.STATE_FAILS: "gateway",  # without effect under any session but OF_THE_LEDGER
+    CommandKind.STATE_RECEIVABLES: "gateway",  # the same
+    CommandKind.EXPECT_LEDGER: "operator",
     CommandKind.ADJUST_POSITIONS: "operator",
     CommandKind.SET_LIMITS: "operator",
     CommandKind.SET_STATUS: "operator",

@@ -195,30 +195,55 @@ class NaiveMargin:
 
     # Payouts
 
+    def counted(self, account, symbol):
+        """The least of a position's values, among them its cost."""
+        shares, cost, _ = self.position(account, symbol)
+        values = [shares * price for price in self.low_and_high(symbol)]
+        return min(*values, max(cost, 0) if shares > 0 else cost) if shares else 0
+
+    def counted_worth(self, account):
+        return self.cash(account) + sum(self.counted(account, each) for each in self.instruments)
+
+    def lent_beyond_cost(self, account, symbol):
+        """How much more a position lends at its prices than at its counted value."""
+        shares, each = self.shares(account, symbol), self.instruments[symbol]
+        value = min(shares * price for price in self.low_and_high(symbol))
+        counted = self.counted(account, symbol)
+        rate = self.rate_of(account, each, shares > 0, True)
+        now = value - rounded_up(abs(shares) * each["mark"], rate)
+        at_cost = counted - rounded_up(abs(counted), rate)
+        return max(now - at_cost, 0) if counted < value else 0
+
+    def equity_at_cost(self, account):
+        lent = (self.lent_beyond_cost(account, symbol) for symbol in self.instruments)
+        return self.cautious_equity(account) - sum(lent)
+
     def withdrawable(self, account):
         kind = self.accounts[account]["type"]
         if kind == MARGIN:
             unborrowed = 0 if self.borrows_shares(account) else self.spare_cash(account)
-            most = max(self.credit(account) - max(self.own(account)[3], 0), unborrowed, 0)
-            return 0 if account in self.calls else min(self.available(account), most)
-        free = self.cash(account) if kind == HOUSE else self.available(account)
+            credit = min(self.credit(account), self.counted_worth(account))
+            most = max(credit - max(self.own(account)[3], 0), unborrowed, 0)
+            at_cost = max(self.equity_at_cost(account) - self.margin(account), 0)
+            return 0 if account in self.calls else min(self.available(account), most, at_cost)
+        free = self.available(account)
+        if kind == HOUSE:
+            free = min(self.cash(account), self.counted_worth(account))
         return max(free - max(self.cautious_equity(account) - self.equities[account], 0), 0)
 
     def may_pay_out(self, account, amount):
         return amount <= self.withdrawable(account) and not self.is_kept(account, amount)
 
     def may_remove(self, account, symbol, shares):
-        """Free shares can leave if the rest covers the margin without the gains of the day."""
-        if shares > self.shares(account, symbol) - self.open_orders([account], False, symbol)[0]:
+        """Free shares can leave if the rest covers the margin, at its cost and without the gains of
+        the day."""
+        held = self.shares(account, symbol)
+        if shares > held - self.open_orders([account], False, symbol)[0]:
             return False
         kind, instrument = self.accounts[account]["type"], self.instruments[symbol]
-        if kind == HOUSE:
-            return True
+        value = self.counted(account, symbol) * shares // held
         low, high = self.low_and_high(symbol)
-        credit = min(
-            self.cautious_equity(account) - shares * low, self.equities[account] - shares * high
-        )
-        need = 0
+        worth, need = self.counted_worth(account) - value, 0
         if kind == MARGIN:
             if account in self.calls:
                 return False
@@ -230,23 +255,32 @@ class NaiveMargin:
                 shares * instrument["mark"], self.rate_of(account, instrument, True, True)
             )
             need = self.margin(account) - self.weight(account, symbol)[1] + max(long, short)
-            if self.spare_cash(account) < 0 or self.borrows_shares(account):
-                need = max(need, self.own(account)[3])
-        value = shares * self.closes[symbol]
-        return credit >= need and not self.is_kept(account, value)
+            leaving = shares * low - self.lent_beyond_cost(account, symbol) * shares // held
+            if self.equity_at_cost(account) - leaving < need:
+                return False
+            borrows = self.spare_cash(account) < 0 or self.borrows_shares(account)
+            minimum = max(self.own(account)[3], 0) * borrows
+            if minimum and worth < minimum:
+                return False
+            need = max(need, minimum)
+        elif worth < 0:
+            return False
+        credit = min(
+            self.cautious_equity(account) - shares * low, self.equities[account] - shares * high
+        )
+        return (kind == HOUSE or credit >= need) and not self.is_kept(account, value)
 
     def is_kept(self, account, amount):
         """What covers the debts of a firm stays in the firm."""
-        firm = self.parties(account)[1][2]
-        worths = {
-            name: self.worth_at_the_close(name)
-            for name in firm
-            if self.accounts[name]["type"] != HOUSE
-        }
-        debts = [worths[name] for name in worths if name in (*self.calls, *self.doubts)]
+        worths = {name: self.counted_worth(name) for name in self.parties(account)[1][2]}
+        debts = [
+            worths[name]
+            for name in worths
+            if name in (*self.calls, *self.doubts) or self.accounts[name]["type"] == HOUSE
+        ]
         debt = -sum(min(worth, 0) for worth in debts)
         cover = sum(max(worth, 0) for worth in worths.values())
-        return account in worths and debt and cover < debt + amount
+        return debt and cover < debt + amount
 
     def credit_facts(self, account):
         """The last fields of an account's report."""

@@ -195,6 +195,9 @@ def test_a_price_that_rose_today_gives_no_credit_until_closes_confirm_it(us):
     broker.next_day()
     assert not broker.withdraws("1.00"), "one close confirms only one step"
     broker.closes_at()
+    assert broker.sums("available") > (20_000,)
+    assert "counts at its cost" in refusal(broker.say("withdraw 501.00 from A"))
+    broker.trade("X1", "A1", shares, "330.00")
     assert broker.withdraws("20000.00")
 
 
