@@ -61,6 +61,10 @@ class Payouts(Play):
             if self.random.random() < 0.7:
                 lab.do(CommandKind.ADJUST_CASH, name, amount)
 
+    def close_out(self) -> None:
+        self.lab.confirm()  # the nodes check a buy-in against the fails that they know
+        super().close_out()
+
     def settle_all(self) -> None:
         for days in range(10):
             if self.model.settles_on(date := plus_days(self.date, days)):
