@@ -11,6 +11,7 @@ from oms.accounts.entitlements import ActionKind
 from oms.commands import CHANNEL_BITS, SetClearingRules
 from oms.commands import CommandKind as Kind
 from oms.events import BookingReason, RejectReason, TradingState
+from oms.events.clearing import OF_THE_LEDGER
 from oms.trading.entry_status import entry_status
 from posttrade.ledger.gaps import acceptance
 
@@ -257,3 +258,26 @@ def test_a_split_drops_the_proposals_that_count_its_old_shares(command, split):
     (action,) = act(market, "ann", Kind.APPLY_CORPORATE_ACTION, *terms)
     assert not refusal(act(market, "bob", Kind.APPROVE_CHANGE, action.number, True))
     assert (proposal.number in market.state.proposals.waiting) == (split == "BOLT")
+
+
+def test_a_stated_debt_restricts_a_house_account_also_after_a_restore():
+    market = Settlement()
+    market.open(MON)
+    market.trade("A", "X", 100)
+
+    def state_debts(*rows, session=OF_THE_LEDGER):
+        return market.do(Kind.STATE_DEBTS, session, len(market.log), MON, "", "", rows)
+
+    debt = "X", money(5), TUE, (("ACME", 100),)
+    assert state_debts(debt, session="X") == []
+    assert state_debts(("nobody", *debt[1:]), ("X", 0, TUE, ()), ("X", 1, 7, ())) == []
+    market.order("X", BUY, 1, 9)
+    events = state_debts(debt)
+    assert of_kind(events, "ACCOUNT_CALLED")[0].amount == money(5)
+    assert len(of_kind(events, "ORDER_CANCELED")) == 1
+    market.restart()
+    assert (bool(market.rejection("X", BUY, 1)), market.rejection("X", SELL, 100)) == (True, "")
+    market.trade("X", "Y", 10)
+    assert "X has a debt of 5.00" in market.withdraw("X", 1)
+    assert of_kind(state_debts(), "CALL_ENDED")
+    assert market.rejection("X", BUY, 1) == ""

@@ -58,6 +58,9 @@ async def test_wrong_requests_get_a_sentence(lab):
         ("vera", "/settlements", tomorrow, 403, "operator"),
         ("olga", "/settlements", tomorrow | {"date": "2999-01-01"}, 422, "2999-01-01"),
         ("olga", "/buy-ins", purchase | {"price": "100"}, 422, "needs no buy-in"),
+        ("olga", "/sell-outs", purchase | {"price": "100"}, 422, "needs no sell-out"),
+        ("vera", "/sell-outs", purchase | {"price": "100"}, 403, "operator"),
+        ("vera", "/debts", None, 200, "'debts': []"),
         ("vera", "/fails?account=ACC99", None, 404, "no account"),
         ("vera", "/risk?firm=FIRM99", None, 404, "no firm"),
     ]:

@@ -56,7 +56,8 @@ async def the_ledger(world: World) -> Rows:
             shares = event.last_qty if event.side == BUY else -event.last_qty
             moved[event.account, ""] -= sign * (shares * event.last_price + event.fee)
             moved[event.account, event.symbol] += sign * shares
-    sums = "SELECT account, asset, sum(amount) FROM clearing_balances WHERE kind <= 8 GROUP BY 1, 2"
+    own = "kind < 20 AND kind <> 9"  # the books of accounts, without accrued penalties
+    sums = f"SELECT account, asset, sum(amount) FROM clearing_balances WHERE {own} GROUP BY 1, 2"
     seen = sorted(row for row in _query(world, sums) if row[2] and row[0] in ACCOUNTS)
     return seen, sorted((*key, amount) for key, amount in moved.items() if amount)
 
