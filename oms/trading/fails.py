@@ -108,8 +108,8 @@ def is_restricted(state: ExchangeState, fail: Fail) -> bool:
 
 
 def has_come(state: ExchangeState, close_out_date: int) -> bool:
-    """Without a schedule dates do not advance with the days, so the day that follows a run counts
-    as the next settlement day."""
+    """Without a schedule, operators may end several days on one date, so the day that follows a
+    run counts as the next settlement day."""
     clearing, today = state.clearing, current_date(state)
     progress = clearing.progress
     if progress.run_date and not state.trading_day.date:

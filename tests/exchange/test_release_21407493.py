@@ -193,12 +193,13 @@ class Opened:
             return [*map(list, store.execute(f"SELECT {', '.join(columns)} FROM {table}"))]
 
     def check_tables(self) -> None:
-        """The store and the ledger. The lost sessions may have been closed since."""
+        """The store and the ledger. The lost sessions may have been closed since, and new kinds of
+        events have codes."""
         for table, stored in self.expected["sql"].items():
             found = Counter(map(repr, self.rows_of(table, stored["columns"])))
             expected = Counter(map(repr, stored["rows"]))
             assert not expected - found, f"{table} has lost rows"
-            assert table == "logons" or not found - expected, f"{table} has gained rows"
+            assert table in ("logons", "codes") or not found - expected, f"{table} has gained rows"
 
     async def check_second_factor(self) -> None:
         """A password alone and a used recovery code fail. The app and another code pass."""
@@ -372,12 +373,31 @@ async def test_the_folder_opens_whole_and_trades_after_the_upgrade(
         await opened.check_kyc()
         members = await opened.continue_fix_sessions(stack)
 
+        assert "upgrade --finish" in await opened.exchange.verb("market", "time-zone", code=3)
         await opened.exchange.verb("upgrade", "--finish", "--yes")
         await opened.check_open_orders_and_names(members["CLIENT3"])
         await opened.check_trading(members)
         await opened.check_rules(RULES_VERSION)
         await opened.exchange.verb("snapshot", "--check")
         await opened.check_proofs()
+        await moves_to_its_zone(opened.exchange)
+
+
+async def moves_to_its_zone(exchange: ExchangeAtDate) -> None:
+    """Midnight changes nothing before the command, and settles a date after it."""
+
+    async def runs_of_a_day() -> set[int]:
+        before = (await exchange.leading_node()).state.clearing.progress.run_date
+        await exchange.jump_to(system.time_ns() + 86_400 * SECOND_NS)
+        return {(await exchange.leading_node()).state.clearing.progress.run_date} - {before}
+
+    assert "has no time zone yet" in await exchange.output("status")
+    assert not await runs_of_a_day()
+    await exchange.verb("market", "time-zone")
+    await exchange.settle()
+    assert "time zone" not in await exchange.output("status")
+    assert await runs_of_a_day()
+    assert (await exchange.verb("clearing", "check"))["is_ok"]
 
 
 def test_the_backups_and_the_archive_pass_their_checks(

@@ -296,7 +296,9 @@ async def test_a_copy_trades_from_the_moment_and_leaves_the_archive_alone(past, 
         await lab.verb("restore", past.backup, *words)
         await lab.start()
         await lab.trade(3)
-        assert past.noon in await lab.events()
+        events = await lab.events()
+        # The numbers jump before the missed midnight makes its first event.
+        assert events[events.index(past.noon) + 1][0] > past.end
         await lab.flush()
         assert (await lab.verb("archive", "verify", "--replay"))["problems"] == []
     assert files_below(past.archive) == before
