@@ -17,6 +17,7 @@ from posttrade.clearing.house import ClearingHouse
 from posttrade.clearing.ledger import CASH, Kind
 from posttrade.ledger import debt_statements, questions
 from posttrade.ledger.debt_statements import Findings
+from posttrade.ledger.fail_statements import commands_for
 from posttrade.store.connect import connect, read_store
 from posttrade.store.database import Location
 
@@ -24,11 +25,12 @@ MONDAY, TUESDAY, WEDNESDAY, THURSDAY, FRIDAY = range(2027_01_04, 2027_01_09)
 RICH, POOR = (HOUSE, 1_000_000), (HOUSE, 0)
 
 
-def a_lab(**changes) -> Lab:
+def a_lab(settled_cash=False, **changes) -> Lab:
     """S sells and B buys. ACME costs 100.00."""
     accounts = {"S": POOR, "B": POOR, "L": POOR, "X": RICH, "Y": RICH} | changes
     lab = Lab(accounts, {"ACME": 100, "BOLT": 100})
-    lab.do(*SetClearingRules(CommandKind.SET_CLEARING_RULES, restrict_fails=True))
+    rules = {"restrict_fails": True, "settled_cash": settled_cash}
+    lab.do(*SetClearingRules(CommandKind.SET_CLEARING_RULES, **rules))
     lab.open(MONDAY)
     return lab
 
@@ -389,3 +391,28 @@ def test_a_lenders_sale_recalls_the_loan_and_the_borrower_is_at_fault(lent):
     lab.must(buy_in)
     lab.check()
     assert (lab.book(Kind.OPEN), lab.book(Kind.LOAN)) == ({}, {"L": 40, "S": -40})
+
+
+# --- with settled cash ----------------------------------------------------------------------------
+
+
+@pytest.mark.parametrize(("ending", "free"), [("mark", 0), ("sell-out", 7_500), ("loan", 0)])
+def test_a_seller_withdraws_only_what_is_paid_and_is_not_collateral(ending, free):
+    lab = a_lab(settled_cash=True, B=RICH if ending == "loan" else POOR)
+
+    def confirm() -> None:
+        for command in commands_for(lab.house.state, len(lab.log)):
+            lab.do(*command)
+
+    lab.give("L" if ending == "loan" else "S", 100)
+    lab.trade("S", "B", 100, "100")
+    close_at(lab, "100" if ending == "loan" else "80")
+    if ending == "loan":
+        lab.must(inputs.Lend("L", "S", "ACME", 100))
+    lab.settle(TUESDAY)
+    confirm()
+    if ending == "sell-out":
+        lab.must(inputs.SellOut("B", "ACME", 100, money(75)))
+        confirm()
+    assert "cannot be withdrawn" in deposit(lab, "S", -free - 1)
+    assert not free or deposit(lab, "S", -free) == ""
