@@ -4,19 +4,23 @@ from __future__ import annotations
 
 import sys
 from collections.abc import Sequence
-from typing import Any
+from typing import Any, Final
 
 import click
 
+from cluster import system
 from cluster.errors import Unreachable
 from exchange.commands.nodes import act, ask, end_if_waiting, proposals_in
 from exchange.commands.options import Function, confirm, yes_option
 from exchange.config.file import Config
 from exchange.output import say, warn
-from oms.commands import Command
+from oms.commands import Command, CommandKind
 from oms.events import Event
 from oms.operators.outcomes import result_of
 from oms.trading.payments import NOTHING_NEW, reference_problem
+
+_CONFIRMATION_S: Final = 3.0
+_POLL_S: Final = 0.1
 
 
 def _checked_reference(_: click.Context, __: click.Parameter, said: str | None) -> str:
@@ -58,9 +62,19 @@ def repetition_in(events: Sequence[Event]) -> str:
     return problem if problem.endswith(NOTHING_NEW) else ""
 
 
+def await_confirmation(config: Config) -> None:
+    """Give the ledger a moment to confirm a run or a corporate action, so that a script can pay out
+    right after one."""
+    end_s = system.monotonic() + (_CONFIRMATION_S if config.has_store else 0)
+    while system.monotonic() < end_s and ask(config, "clearing").get("unconfirmed_event_seq"):
+        system.sleep(_POLL_S)
+
+
 def pay(config: Config, command: Command, *, reference: str, force: bool, yes: bool) -> list[Any]:
     """Give an AdjustCash or a TransferAssets, and return its events; none if its reference is
     booked already. Raises ExitWith as `act_or_fail` does."""
+    if command[0] == CommandKind.TRANSFER_ASSETS or command[2] < 0:
+        await_confirmation(config)
     try:
         facts = ask(config, "payment", int(command[0]), *command[1:], reference)
     except Unreachable:  # the nodes of release 21407493 have no such query, and no limit

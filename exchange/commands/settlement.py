@@ -16,7 +16,7 @@ from exchange.commands.clearing_reader import LedgerReader, refusal_by_the_ledge
 from exchange.commands.dates import DATE_OF_RULES, local_calendar
 from exchange.commands.nodes import act_in_parts, act_or_fail, ask, ask_all, end_if_waiting
 from exchange.commands.options import ExitWith, Failed, Function, acting_verb
-from exchange.commands.payments import ask_about, is_terminal
+from exchange.commands.payments import ask_about, await_confirmation, is_terminal
 from exchange.config.file import Config
 from exchange.config.keys import Kind
 from exchange.output import Table, counted, report, say, warn
@@ -124,6 +124,7 @@ def settle(config: Config, date: int | None, no_wait: bool, force: bool) -> None
             problem = outcome["refusal"] or "see `exchange clearing status`"
             raise Failed(f"the ledger has not settled {date_text(date)}: {problem}")
         run = max(runs, key=lambda each: each["event_seq"])
+    await_confirmation(config)
     netting = (
         f"{counted(run['trades'], 'trade')} with {2 * run['trades']:,} deliveries, "
         f"{run['netted']:,} after netting"

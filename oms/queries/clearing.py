@@ -46,8 +46,8 @@ def payout_warnings(state: ExchangeState, now_ns: int) -> list[str]:
     if not (awaited_seq and is_held and waited_s >= LEDGER_PATIENCE_S):
         return []
     return [
-        f"payouts wait for the ledger, which has not confirmed event {awaited_seq}: see "
-        "`exchange clearing status`, and check that the post-trade process runs. Deposits can leave"
+        f"payouts of proceeds wait for the ledger, which has not confirmed event {awaited_seq}: "
+        "see 'Payouts wait for the ledger' in docs/runbooks.md"
     ]
 
 

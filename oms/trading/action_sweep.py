@@ -117,6 +117,8 @@ def _apply_some(state: ExchangeState, symbol: str, cursor: Cursor, room: int) ->
             # difference between the mark and the payout of an instrument that ends.
             result = account.equity - account.equity_before
             result += position.quantity * (action.prices.before - position.mark)
+            if position.quantity > 0:
+                settled_cash.note_distribution(state, position, terms)
             units += _end_period(action, position)
             if position.quantity:
                 booked = _give_entitlement(state, action, position, into, note, changed)

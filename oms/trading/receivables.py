@@ -158,8 +158,10 @@ def note_run(state: ExchangeState, date: int) -> None:
 
 
 def _price(state: ExchangeState, symbol: str) -> int:
-    """The price at which the ledger marks."""
-    return state.listings[symbol].previous_close
+    """At least the closing price, at which the ledger marks. An operator's mark replaces one of the
+    two, and a corporate action adjusts them in different ways."""
+    assert state.ledger is not None, "nobody counts"
+    return max(state.listings[symbol].previous_close, state.ledger.securities[symbol].close)
 
 
 def note_loan(state: ExchangeState, lender: str, borrower: str, symbol: str, shares: int) -> None:

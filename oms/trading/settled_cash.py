@@ -1,5 +1,5 @@
-"""The money of trades that have not settled, which cannot be withdrawn. See
-docs/settlement-rules.md.
+"""The money of trades that have not settled, as the nodes judge it by the dates of the runs. It
+decides about payouts where no ledger runs, and under rules 5. See docs/settlement-rules.md.
 
 A trade does no work for this. The money of the current day follows from the sums and histories that
 each account keeps anyway, and is recorded by date when the next day resets them.
@@ -255,6 +255,22 @@ def note_split(state: ExchangeState, account: str, terms: ActionTerms) -> None:
             rows[key] = clamped(terms.in_new_shares(abs(shares))) * (1 if shares > 0 else -1)
     if terms.symbol in (absent := state.clearing.absent_shares.get(account, {})):
         absent[terms.symbol] = clamped(terms.in_new_shares(absent[terms.symbol]))
+
+
+def note_distribution(state: ExchangeState, position: Position, terms: ActionTerms) -> None:
+    """The shares that an action gives for unsettled or absent ones wait with those. Call it before
+    the position's history ends."""
+    clearing, (new, old, _) = state.clearing, terms.distribution
+    if not (terms.into and clearing.switches.settled_cash and state.rules.pays_out_at_cost):
+        return
+    key = name, symbol = position.account.name, position.security.symbol
+    due = Counter({date: rows.get(key, 0) for date, rows in clearing.unsettled_shares.items()})
+    bought, _ = shares_of_the_day(position, state.trades.last_numbers[1])
+    due[dates_of_the_day(state)(symbol)] += bought
+    for date, shares in sorted(due.items()):
+        clearing.add_unsettled_shares(date, name, terms.into, max(-(-shares * new // old), 0))
+    if shares := clearing.absent_shares.get(name, {}).get(symbol, 0):
+        note_loan(state, name, terms.into, -(-shares * new // old))
 
 
 def note_entitlement(

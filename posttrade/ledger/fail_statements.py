@@ -26,7 +26,7 @@ from posttrade.clearing.state import State
 from posttrade.clearing.venues import is_venue
 from posttrade.follower import ConsumerRunner
 from posttrade.ledger.debt_statements import NOTHING, debt_statements, findings
-from posttrade.ledger.receivables import receivable_rows, receivable_statements
+from posttrade.ledger.receivables import PRESENCE, receivable_rows, receivable_statements
 from posttrade.ledger.writer import LedgerWriter, OpenItems
 
 Row: TypeAlias = tuple[str, str, int, int, int, int]
@@ -199,16 +199,18 @@ class StatingFollower:
 
     async def _confirm(self, found: OpenItems) -> bool:
         """Return False while the nodes run under rules 5, and so cannot take the statement."""
-        is_known = (found.cause, found.receivables) == self._confirmed
-        if found.gap or found.receivables is None or is_known or self._connect is None:
+        rows = None if found.gap else found.receivables
+        statement = 0 if rows is None else found.cause, rows
+        if statement == self._confirmed or self._connect is None:
             return True
         if not self._takes_receivables:
             with suppress(ValueError):  # the program of an earlier release lacks the query
                 async with asyncio.timeout(_PATIENCE_S):
                     _, self._takes_receivables = await self._ask("takes_receivables")
         if self._takes_receivables:
-            await self._submit(receivable_statements(found.event_seq, found.receivables))
-            self._confirmed = found.cause, found.receivables
+            seq = found.event_seq
+            await self._submit([PRESENCE] if rows is None else receivable_statements(seq, rows))
+            self._confirmed = statement
         return self._takes_receivables
 
     async def _add(self, found: OpenItems, rows: list[Row]) -> None:

@@ -22,6 +22,8 @@ Row: TypeAlias = tuple[str, str, str, int]
 
 ROWS_TOGETHER = 1_000
 """A command ends with the account that reaches so many rows, so that orders do not wait long."""
+PRESENCE: Final = StateReceivables(CommandKind.STATE_RECEIVABLES, OF_THE_LEDGER, 0, "!", "!", ())
+"""It confirms nothing, and only shows the nodes that a ledger runs."""
 _NOT_AWAITED: Final = (Kind.HELD, Kind.DUE, Kind.OPEN, Kind.PENALTY)
 _AWAITED: Final = tuple(kind for kind in Kind if kind < Kind.BANK and kind not in _NOT_AWAITED)
 _OF_A_DIVIDEND: Final = (Kind.DIVIDEND_CLAIM, Kind.DIVIDEND_OF_RECORD)

@@ -12,6 +12,7 @@ from payout_lab import PayoutLab, refusal
 
 from oms.commands import CommandKind
 from oms.settlement_dates import plus_days
+from oms.state.clearing import SETTLED
 from oms.trading.receivables import awaited
 from posttrade.clearing.ledger import CASH, Kind
 from posttrade.ledger import receivables
@@ -90,5 +91,5 @@ def test_no_payout_takes_more_than_the_ledger_holds(seed, monkeypatch):
         account = state.ledger.accounts[name]
         for asset in (CASH, *state.listings):
             waiting = awaited(state, account, asset)
-            assert waiting.keys() <= {0}
+            assert waiting.keys() <= {SETTLED}
             assert name in is_open or not waiting
