@@ -114,11 +114,16 @@ def statement(
     shares = "".join(f", {quantity:,} {symbol}" for symbol, quantity in positions.items())
     if lines:
         remarks.insert(0, f"balance at the end: {format_exactly(cash)} in cash{shares}")
+    if lines and excerpt.total_value is not None:
+        remarks.insert(
+            1, f"total value at the present marks: {format_exactly(excerpt.total_value)}"
+        )
     facts = {
         "account": account,
         "since_ns": excerpt.since_ns,
         "cash": cash,
         "positions": positions,
+        "total_value": excerpt.total_value,
         "lines": [line._asdict() for line in lines] if wants_json() else [],
     }
     rows = (_table_row(line, zone) for line in lines[-TABLE_LINES:])
@@ -134,6 +139,8 @@ async def _read(config: Config, excerpt: Excerpt, *, uses_store: bool) -> None:
         raise Failed(no_such("account", name))
     if not balances["is_counted"]:
         raise Failed(NOT_COUNTED)
+    if system.time_ns() in excerpt.period:
+        excerpt.total_value = balances.get("equity")  # the previous release does not send it
     reader = event_reader(config, None, ("", *balances["sessions"]), kinds=KINDS)
     asked = {"account": name, "from_ns": excerpt.period.start}
     with closing(StoreReader(config).answer("account_events", asked)) as stored:

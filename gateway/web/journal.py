@@ -53,7 +53,10 @@ for this interval."""
 _DAY_NS: Final = 86_400 * 1_000_000_000
 _DROP_INTERVAL_S: Final = 600.0
 _LISTED: Final = "listed "
-"""With the name of an account: the fact that its open orders were compared with the exchange's."""
+"""With the name of an account: the event at which its open orders were compared with the
+exchange's. Earlier releases have 1 there."""
+_LISTED_NS: Final = "listed_ns "
+"""The same with the time."""
 _CARRIED: Final = "carried "
 """With a web session and a name: the fact that `is_carried` reports."""
 
@@ -68,6 +71,8 @@ class Journal:
         self.path = path
         self._kept_ns = kept_days * _DAY_NS
         self._drop_at_s = 0.0
+        self._first_seq = 0.0, 0
+        """The fact FIRST_SEQ, which the writer changes, and when to read it again."""
         try:
             with noting_damage(path):
                 connection = open_database(path, tables.MIGRATIONS)
@@ -122,7 +127,22 @@ class Journal:
 
     def set_listed(self, account: str, is_listed: bool) -> None:
         """Record the result of `is_listed`."""
-        self._set(_LISTED + account, int(is_listed))
+        self._set(_LISTED + account, max(self.last_seq, 1) * is_listed)
+        self._set(_LISTED_NS + account, system.time_ns() * is_listed)
+
+    async def whole_from(self, account: str) -> int:
+        """The event from which on the journal has all rows of a listed account."""
+        if self.is_listed(account) and _LISTED_NS + account not in self._facts:
+            self.set_listed(account, True)
+        if system.monotonic() >= self._first_seq[0]:
+            first_seq = await self.read(account, partial(tables.read_fact, name=FIRST_SEQ))
+            self._first_seq = system.monotonic() + _DROP_INTERVAL_S / 10, first_seq
+        return max(self._facts.get(_LISTED + account, self.last_seq) + 1, self._first_seq[1])
+
+    def whole_from_ns(self, account: str) -> int:
+        """A time from which on the same holds."""
+        now_ns = system.time_ns()
+        return max(self._facts.get(_LISTED_NS + account, now_ns), now_ns - self._kept_ns)
 
     @property
     def day_seq(self) -> int:

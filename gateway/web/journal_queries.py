@@ -85,12 +85,14 @@ class Fill(NamedTuple):
 
 class Page(Struct, Generic[Item]):
     """The rows of a Span. `total` counts the rows of the whole list; it is None for versions and
-    with a bound in time. `is_stale`: the gateway has no leader, and may have missed events."""
+    with a bound in time. `is_stale`: the gateway has no leader, and may have missed events.
+    `incomplete` says which older rows the list may lack, and why."""
 
     rows: list[Item]
     has_more: bool
     total: int | None = None
     is_stale: bool = False
+    incomplete: str = ""
 
 
 class Reach(NamedTuple):
@@ -231,6 +233,35 @@ def fills(connection: sqlite3.Connection, account: str, span: Span, symbol: str)
     page = _page(read, read, span)
     page.total = _total(connection, account, [symbol] if symbol else [], [FILLS], span)
     return page
+
+
+def kept(name: str, keys: Collection[int], connection: sqlite3.Connection) -> set[int]:
+    """Those among the keys of "orders", or the events of "fills", that are in their list."""
+    text = "SELECT id FROM orders WHERE id"
+    if name == "fills":
+        text = "SELECT sequence FROM events WHERE +fill_symbol NOT NULL AND sequence"
+    return {key for (key,) in connection.execute(f"{text} IN ({_marks(keys)})", [*keys])}
+
+
+def counts_within(
+    connection: sqlite3.Connection, account: str, wanted: OrderFilter, seqs: range
+) -> tuple[int, int]:
+    """The numbers of the orders that have closed during some events, and of their fills. The cost
+    is in proportion to these numbers."""
+    closed = wanted._replace(statuses=[each for each in wanted.statuses if each not in OPEN])
+    shelves, values = _shelves(closed, (False, True)), (account, *wanted.symbols)
+    named = f"IN ({_marks(wanted.symbols)})" if wanted.symbols else "NOT NULL"
+    (orders,) = connection.execute(
+        f"SELECT count(*) FROM orders INDEXED BY orders_by_shelf WHERE account = ? AND symbol "
+        f"{named} AND shelf IN ({_marks(shelves)}) AND place < ? AND last_seq BETWEEN ? AND ?",
+        (*values, *shelves, seqs.stop, seqs.start, seqs.stop - 1),
+    ).fetchone()
+    (fills,) = connection.execute(
+        "SELECT count(*) FROM events INDEXED BY fills_by_account WHERE account = ? AND fill_symbol "
+        f"{named} AND fill_symbol IS NOT NULL AND sequence >= ? AND sequence < ?",
+        (*values, seqs.start, seqs.stop),
+    ).fetchone()
+    return orders, fills
 
 
 def reach(connection: sqlite3.Connection, account: str) -> Reach | None:

@@ -18,8 +18,9 @@ from gateway.http.errors import ApiError, Code
 from gateway.web import journal_queries as queries
 from gateway.web.accounts import Accounts
 from gateway.web.journal_queries import Fill, OrderFilter, Page, Reach, Span, Use
+from gateway.web.old_lists import OldLists
 from gateway.web.order_entry import Request, WebOrderEntry, new_name
-from gateway.web.orders import PENDING, Order
+from gateway.web.orders import ADOPTED, PENDING, Order
 from matching.types import BUY, MARKET, SELL
 from oms.accounts.statement import Line
 from oms.commands import (
@@ -46,10 +47,11 @@ Item = TypeVar("Item")
 class Lookup:
     """Orders and executions by id, by name and in lists."""
 
-    def __init__(self, entry: WebOrderEntry, accounts: Accounts) -> None:
+    def __init__(self, entry: WebOrderEntry, accounts: Accounts, old: OldLists) -> None:
         self._entry = entry
         self._journal = entry.journal
         self._accounts = accounts
+        self._old = old
 
     # --- as far as this gateway has seen ---
 
@@ -100,11 +102,14 @@ class Lookup:
 
     async def order(self, account: str, key: int) -> Order | None:
         """The latest version of an order by Order.key."""
-        return await self._one(account, lambda: self.known(account, key))
+        found = await self._one(account, lambda: self.known(account, key))
+        return found or await self._old.order(account, key)
 
     async def version(self, account: str, version: int) -> Order | None:
         """A version of an order by Order.version."""
-        return await self._one(account, lambda: self._version(account, version))
+        found = await self._one(account, lambda: self._version(account, version))
+        key = version - ADOPTED if version > ADOPTED else -version  # or of a rejected order
+        return found or await self._old.order(account, key)
 
     async def named(self, account: str, name: str) -> Order | None:
         """The last version that had this client order ID, also on an earlier day."""
@@ -147,29 +152,31 @@ class Lookup:
         """The latest version of each order, by the time of its entry."""
         page = await self._page(account, lambda file: queries.orders(file, account, wanted, span))
         page.rows = await self.with_present_stops(account, page.rows)
-        return page
+        return await self._old.orders(account, wanted, span, page, "entered_seq")
 
     async def versions(self, account: str, wanted: OrderFilter, span: Span) -> Page[Order]:
         """All versions of all orders, by the time at which they started."""
         page = await self._page(account, lambda file: queries.versions(file, account, wanted, span))
         page.rows = await self.with_present_stops(account, page.rows)
-        return page
+        return await self._old.orders(account, wanted, span, page, "version_seq")
 
     async def fills(self, account: str, span: Span, symbol: str = "") -> Page[Fill]:
         """The executions that are not busted."""
-        return await self._page(account, lambda file: queries.fills(file, account, span, symbol))
+        page = await self._page(account, lambda file: queries.fills(file, account, span, symbol))
+        return await self._old.fills(account, span, symbol, page)
 
     async def statement(self, account: str, span: Span) -> tuple[Reach | None, Page[list[Line]]]:
         """How far back the statement reaches, and the lines of each of its events."""
         page = await self._page(account, lambda file: queries.statement(file, account, span))
         return await self._journal.read(account, lambda file: queries.reach(file, account)), page
 
-    async def bookings(self, account: str, span: Span, shelves: Collection[int]) -> list[Line]:
+    async def bookings(self, account: str, span: Span, shelves: Collection[int]) -> Page[Line]:
         """The bookings on these shelves, and the fees of executions that are not busted."""
         page = await self._page(
             account, lambda file: queries.statement(file, account, span, shelves)
         )
-        return [lines[-1] for lines in page.rows]
+        last = Page([lines[-1] for lines in page.rows], page.has_more)
+        return await self._old.bookings(account, span, shelves, last)
 
     async def with_present_stops(self, account: str, orders: list[Order]) -> list[Order]:
         """Ask the exchange for the stop prices of open trailing orders. Without a majority they

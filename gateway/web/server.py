@@ -48,6 +48,7 @@ from gateway.web.instruments import Instruments
 from gateway.web.journal import Journal
 from gateway.web.lookup import Lookup
 from gateway.web.market_data import MarketData
+from gateway.web.old_lists import OldLists
 from gateway.web.order_entry import WebOrderEntry
 from gateway.web.page import FOLDERS
 from gateway.web.page.status import ExchangeStatus
@@ -182,6 +183,7 @@ class WebSite:
         )
         self._market_data = MarketData(settings.marketdata)
         self._post_trade = PostTrade(settings.post_trade, tokens.post_trade_key)
+        self._old_lists = OldLists(journal, self._post_trade)
         self._status = ExchangeStatus(entry.cluster, settings.nodes, self._feed)
         self._watching: list[asyncio.Task[None]] = []
         self.dates = Dates(self._ask_node, settings.time_zone)
@@ -229,7 +231,7 @@ class WebSite:
         )
 
     def _routes(self) -> list[Route]:
-        trading = Trading(self.entry, Lookup(self.entry, self.accounts))
+        trading = Trading(self.entry, Lookup(self.entry, self.accounts, self._old_lists))
         instruments = self.instruments
         facts, dates = Facts(self._ask_node, instruments), self.dates
         currency = Currency(self._ask_node, dates, UTC)
@@ -284,6 +286,7 @@ class WebSite:
         await self._stream.close()
         await self._data_stream.close()
         await self._market_data.close()
+        self._old_lists.close()
         await self._post_trade.close()
 
     # --- the OrderEntry protocol of gateway/process.py ---

@@ -94,6 +94,7 @@ def balances_of(state: ExchangeState, name: str) -> dict[str, Any] | None:
         "is_counted": True,
         "sessions": list(state.sessions_of.get(name, ())),
         "cash": clamped(account.cash),
+        "equity": clamped(account.equity),
         "positions": {symbol: clamped(each.quantity) for symbol, each in held if each.quantity},
     }
 

@@ -78,10 +78,12 @@ SECTIONS: Final = {
         "symbol, opening_settled_quantity=Opening settled, "
         "opening_unsettled_quantity=Opening unsettled, opening_quantity=Opening, change, "
         "quantity=Closing, settled_quantity=Settled, unsettled_quantity=Unsettled, "
-        "price=Last close, amount=Value",
+        "price, status=Price is, date=Price of, amount=Value",
         "amount",
-        "A position that has changed since the last close has no value yet.",
+        "The prices are those of the same moment as the shares and the cash. After a corporate "
+        "action, the closing price is adjusted for it.",
     ),
+    "value": _section("Value of the account at the end", "item=Part, amount"),
     "trades": _section(
         "Trades", f"time, {_OF_TRADES}, settled_on, reference=Trade, note=Name", "amount fee"
     ),
@@ -234,7 +236,8 @@ def _table(name: str, rows: Iterable[Row], zone: ZoneInfo) -> Iterator[str]:
     sums = dict.fromkeys(section.totals, 0)
     for row in rows:  # a column in which a value is unknown has no total
         sums = {c: total + row[c] for c, total in sums.items() if row.get(c) is not None}
-        yield f"<tr>{cells(row)}</tr>\n"
+        kind = ' class="total"' * (row.get("item") == "total")
+        yield f"<tr{kind}>{cells(row)}</tr>\n"
     if sums:  # it is no tfoot, which a browser would print on every page
         yield f'<tr class="total">{cells(sums).replace("<td>", "<td>Total", 1)}</tr>\n'
     yield "</tbody></table>\n"

@@ -25,6 +25,7 @@ from posttrade.reports.confirmations import Confirmation, Confirmations, last_co
 from posttrade.reports.entries import MILLIONTHS, Entries, average_price
 from posttrade.reports.selection import NEVER_NS, Store
 from posttrade.reports.statements import Account, Place
+from posttrade.reports.valuation import Valuation
 
 Row: TypeAlias = dict[str, Any]
 
@@ -130,6 +131,8 @@ class PeriodStatement:
             )
         self._confirmations = Confirmations(store, self._entries, account, self._at)
         self._opening, self._closing = self._moment(start - 1), self._moment(self._at)
+        self._held = sorted(asset for asset, n in self._closing.totals.items() if asset and n)
+        self._prices = Valuation(store, account, self._at, period.last_day).prices(self._held)
 
     def _moment(self, event_seq: int) -> _Moment:
         totals = self._account.balances_before(Place(event_seq + 1, NEVER_NS - 1), self._origin)
@@ -155,6 +158,10 @@ class PeriodStatement:
                     f"The {name} settled and unsettled balances of {', '.join(wrong[:10])} do not "
                     "sum to the total. Ask the operator of the exchange to check the ledger."
                 )
+        if unknown := [symbol for symbol in self._held if symbol not in self._prices]:
+            remarks.append(
+                f"The account has no total value: {', '.join(unknown[:10])} had no price yet."
+            )
         sql = "SELECT firm FROM account_history WHERE account = ? AND event_seq <= ?"
         firm = self._store.one(f"{sql} ORDER BY event_seq DESC LIMIT 1", (self._name, self._at))
         return {
@@ -164,6 +171,7 @@ class PeriodStatement:
             "time_zone": str(self._store.zone),
             "event_seq": self._at,
             "is_final": self._is_final,
+            "total_value": self._values()["total"],
             "remarks": remarks,
         }
 
@@ -180,6 +188,7 @@ class PeriodStatement:
                 {"item": item, "amount": n} for item, n in settled.items() if n
             ),
             "positions": self._positions(),
+            "value": ({"item": item, "amount": n} for item, n in self._values().items()),
             "trades": () if is_summed else map(_trade, records),
             "trade_sums": _trade_sums(records) if is_summed else (),
             "bookings": self._bookings(),
@@ -251,20 +260,30 @@ class PeriodStatement:
             "unsettled_quantity": closing.of(_UNSETTLED),
             "quantity": Counter(closing.totals),
         }
-        stated = [each for each in self._account.stated() if each.event_seq <= self._at]
-        closes = self._account.positions(stated[-1]) if stated else []
-        marks = {(symbol, quantity): mark for symbol, quantity, _, mark in closes}
         symbols = {symbol for sums in columns.values() for symbol, n in sums.items() if n}
         for symbol in sorted(symbols - {CASH}):
             row = {name: sums[symbol] for name, sums in columns.items()}
-            quantity, mark = row["quantity"], marks.get((symbol, row["quantity"]))
+            quantity, price = row["quantity"], self._prices.get(symbol)
             yield {
                 "symbol": symbol,
                 **row,
                 "change": quantity - row["opening_quantity"],
-                "price": mark and mark * MILLIONTHS,
-                "amount": quantity and mark and quantity * mark,
+                "price": price and price.price * MILLIONTHS,
+                "status": price and str(price.basis),
+                "date": price and _date(price.date),
+                "amount": quantity and price and quantity * price.price,
             }
+
+    def _values(self) -> dict[str, int | None]:
+        """The parts of the account's value at the end. A position without a price has none."""
+        totals, prices = self._closing.totals, self._prices
+        values = [totals[symbol] * each.price for symbol, each in prices.items()]
+        parts = {
+            "cash": totals[CASH],
+            "long_positions": sum(each for each in values if each > 0),
+            "short_positions": sum(each for each in values if each < 0),
+        }
+        return {**parts, "total": sum(parts.values()) if len(prices) == len(self._held) else None}
 
     def _bookings(self) -> Iterator[Row]:
         where = self._entries.within(self._seqs)

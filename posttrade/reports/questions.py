@@ -8,7 +8,7 @@ from importlib import import_module
 from typing import Any, Final, TypeAlias
 
 from cluster import system
-from posttrade.reports import equity, lists, search, statements, sums
+from posttrade.reports import equity, lists, old_rows, search, statements, sums
 from posttrade.reports.selection import Selection, Store
 from posttrade.store.connect import read_store
 from posttrade.store.database import Database, Location
@@ -31,6 +31,8 @@ def _of_confirmations(name: str, store: Store, /, **values: Any) -> Iterable[Any
 
 OF_ONE_ACCOUNT: Final[dict[str, Callable[..., Iterable[Any]]]] = {
     "statement_page": statements.statement_page,
+    "old_counts": old_rows.old_counts,
+    "old_rows": old_rows.old_rows,
     "equity_history": equity.equity_history,
     **{name: partial(_of_confirmations, name) for name in ("confirmation_page", "statement_file")},
 }

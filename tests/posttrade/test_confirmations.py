@@ -389,7 +389,7 @@ def test_text_stays_text_in_both_forms(lab, name):
     lab.do(CommandKind.ENTER_ORDER, "B", 99, "B", name, *order)
     page = Page(lab.file("B", "2024-05", "html"))
     assert not page.tags & {"img", "script", "link"}
-    assert len(page.rows) == 9
+    assert len(page.rows) == 10
     _, trade, sums = page.rows["trades"]
     assert trade[1:8] == ["2024-05-20", "2024-05-21", "Buy", "ACME", "1,500", "10.00", "-15,000.00"]
     assert (trade[-1], sums[0], sums[7]) == (name, "Total", "-15,000.00")

@@ -11,7 +11,9 @@ from gateway.http.user_directory import UserDirectory
 from gateway.web.accounts import Accounts
 from gateway.web.journal import Journal
 from gateway.web.lookup import Lookup
+from gateway.web.old_lists import OldLists
 from gateway.web.order_entry import WebOrderEntry, new_name
+from gateway.web.post_trade import PostTrade
 from gateway.web.trading import OrderRequest, Trading
 from matching.types import BUY, DAY, LIMIT
 from oms.commands import AddUser, CommandKind, EnterOrder
@@ -54,7 +56,9 @@ class Gateway:
         users = UserDirectory(TO_WEB_GATEWAYS, Users(nodes.machine.state.users.rows()))
         self.entry.on_batches.append(users.on_batch)
         self.accounts = Accounts(self.entry, users)
-        self.lookup = Lookup(self.entry, self.accounts)
+        self.lookup = Lookup(
+            self.entry, self.accounts, OldLists(self.entry.journal, PostTrade(None, ""))
+        )
         self.trading = Trading(self.entry, self.lookup)
 
     async def start(self):

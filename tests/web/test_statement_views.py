@@ -78,6 +78,8 @@ async def test_every_view_shows_the_same_statement(tmp_path: Path) -> None:
         assert whole["positions"] == past["positions"] == {"AAPL": 60}
         assert (past["cash"], len(past["lines"])) == (whole["cash"], 2)
         cash = Decimal((await get("/v1/portfolio"))["cashBalance"])
+        total = Decimal((await get("/v1/portfolio"))["totalValue"])
+        assert (whole["total_value"], past["total_value"]) == (total * 10**4, None)
         rows = list(csv.DictReader(table.stdout.splitlines()))
         assert sum(Decimal(row["amount"]) for row in rows) == cash == Decimal(whole["cash"]) / 10**4
         assert rows[1]["note"] == "'=1+1"

@@ -9,7 +9,7 @@ from msgspec import Meta, Struct
 
 from gateway.dates import Dates
 from gateway.http.amounts import price_text
-from gateway.http.endpoint import Call, Route
+from gateway.http.endpoint import Answer, Call, Route
 from gateway.web.alpaca.ids import named_uuid, order_uuid, version_of
 from gateway.web.alpaca.models import STATUS_NAMES, side_name
 from gateway.web.alpaca.parameters import (
@@ -25,6 +25,7 @@ from gateway.web.alpaca.parameters import (
 from gateway.web.journal_queries import Fill, Span
 from gateway.web.journal_statements import shelf_of
 from gateway.web.lookup import Lookup
+from gateway.web.old_lists import plain_list
 from oms.accounts.statement import Line
 from oms.events import BookingReason
 from oms.local_time import time_text
@@ -96,7 +97,7 @@ class ActivityHandlers:
             for path in ("/v2/account/activities", "/v2/account/activities/{activity_type}")
         ]
 
-    async def activities(self, call: Call) -> list[Json]:
+    async def activities(self, call: Call) -> Answer:
         """GET /v2/account/activities[/TYPE]."""
         query: ActivityQuery = call.query
         types = _wanted_types(call.request.match_info.get("activity_type", ""), query)
@@ -104,14 +105,17 @@ class ActivityHandlers:
         await self._lookup.check_cursor(account, number and number % _NON_TRADE)
         of_fills, of_others = self._spans(query)
         found: list[tuple[tuple[int, bool], Json]] = []
+        incomplete = ""
         if "FILL" in types:
-            fills = (await self._lookup.fills(account, of_fills)).rows
-            found += [((fill.seq, False), _activity(account, fill)) for fill in fills]
+            fills = await self._lookup.fills(account, of_fills)
+            found += [((fill.seq, False), _activity(account, fill)) for fill in fills.rows]
+            incomplete = fills.incomplete
         if shelves := [shelf for shelf, name in _TYPE_OF_SHELF.items() if name in types]:
             lines = await self._lookup.bookings(account, of_others, shelves)
-            found += [((line.event_seq, True), self._non_trade(account, line)) for line in lines]
+            found += [((x.event_seq, True), self._non_trade(account, x)) for x in lines.rows]
+            incomplete = incomplete or lines.incomplete
         found.sort(key=itemgetter(0), reverse=query.direction != "asc")
-        return [activity for _, activity in found[: query.page_size]]
+        return plain_list([activity for _, activity in found[: query.page_size]], incomplete)
 
     def _spans(self, query: ActivityQuery) -> tuple[Span, Span]:
         """Those of the fills and of the other activities. The fee of a fill follows the fill."""

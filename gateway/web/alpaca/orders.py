@@ -24,6 +24,7 @@ from gateway.web.alpaca.models import (
 from gateway.web.alpaca.parameters import LAST_NS, Json, invalid, listed, time_of
 from gateway.web.alpaca.texts import in_alpacas_terms
 from gateway.web.journal_queries import ALL, CLOSED, OPEN, SYMBOLS_MAX, OrderFilter, Span
+from gateway.web.old_lists import plain_list
 from gateway.web.order_entry import NotKnown, new_name
 from gateway.web.orders import Order
 from gateway.web.portfolio import report_account
@@ -134,7 +135,7 @@ class OrderHandlers:
         is_short = report.account_type == AccountType.MARGIN and not is_long
         return sale._replace(side=int(Side.SELL_SHORT if is_short else Side.SELL), is_any_sale=True)
 
-    async def orders(self, call: Call) -> list[Json]:
+    async def orders(self, call: Call) -> Answer:
         """GET /v2/orders."""
         query: OrderQuery = call.query
         span = Span(
@@ -150,7 +151,7 @@ class OrderHandlers:
             bound = await self._version(call, query.before_order_id)
             span = span._replace(before_seq=bound.version_seq)
         if ASSET_CLASS not in (listed(query.asset_class) or [ASSET_CLASS]):
-            return []
+            return plain_list([], "")
         if len(symbols := listed(query.symbols)) > SYMBOLS_MAX:
             raise invalid(f"symbols may name at most {SYMBOLS_MAX} instruments")
         is_buy = query.side == "buy" if query.side else None
@@ -158,9 +159,9 @@ class OrderHandlers:
         if query.nested:
             return await self._nested(call.identity.user.account, wanted, span)
         page = await self._lookup.versions(call.identity.user.account, wanted, span)
-        return [order_answer(order) for order in page.rows]
+        return plain_list([order_answer(order) for order in page.rows], page.incomplete)
 
-    async def _nested(self, account: str, wanted: OrderFilter, span: Span) -> list[Json]:
+    async def _nested(self, account: str, wanted: OrderFilter, span: Span) -> Answer:
         """An exit has no row of its own if the filter selects the first order of its list."""
         found: list[Json] = []
         while True:
@@ -169,7 +170,7 @@ class OrderHandlers:
                 if not await self._is_rolled_up(order, wanted):
                     found.append(await self._with_legs(order))
             if len(found) >= span.limit or not page.has_more:
-                return found[: span.limit]
+                return plain_list(found[: span.limit], page.incomplete)
             if span.is_ascending:
                 span = span._replace(after_seq=page.rows[-1].version_seq)
             else:

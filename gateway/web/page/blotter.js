@@ -96,7 +96,7 @@ export function Blotter() {
  * The rows of a list, and a line that says what is missing.
  * @param {{list: import("./state.js").List<any>, view: Function, none: string, load?: () => void}} props
  */
-function List({ list: { rows, total, hasMore, problem, isAtLeast }, view, none, load }) {
+function List({ list: { rows, total, hasMore, problem, incomplete, isAtLeast }, view, none, load }) {
   const text = problem ? `The list is incomplete: ${problem}`
     : total === null ? "Loading …"
     : hasMore ? `The newest ${countText(rows.length)} of ${isAtLeast ? "these dates" : countText(total)}.`
@@ -108,6 +108,7 @@ function List({ list: { rows, total, hasMore, problem, isAtLeast }, view, none, 
         <button type="button" onClick=${load}>${problem ? "Try again" : "Show older"}</button>
       `}</p>
     `}
+    ${incomplete && !hasMore && html`<p class="incomplete">Note: ${incomplete}.</p>`}
   `;
 }
 

@@ -32,6 +32,8 @@ export class History {
     this._new = new Map();
     /** The pages and their total include all rows up to this event. */
     this._sequence = 0;
+    /** Which older rows the gateway may lack. */
+    this._incomplete = "";
     /** @type {number | null} */
     this._total = null;
     /** @type {string | null} */
@@ -49,7 +51,7 @@ export class History {
     const hasMore = this._cursor !== null;
     const isCounted = !periodQuery(this._period); // the gateway does not count the rows of a period
     const total = this._total === null ? null : isCounted ? this._total + this._new.size : rows.length;
-    return { rows, total, hasMore, problem: this._problem, isAtLeast: hasMore && !isCounted };
+    return { rows, total, hasMore, problem: this._problem, incomplete: this._incomplete, isAtLeast: hasMore && !isCounted };
   }
 
   /**
@@ -128,6 +130,7 @@ export class History {
       }
       for (const row of found.map(rowOf)) this._listed.set(keyOf(row), row);
       this._cursor = answer.nextCursor;
+      this._incomplete = answer.incomplete ?? "";
       this._problem = "";
     } catch (error) {
       if (loading !== this._loading) return;

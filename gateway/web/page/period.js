@@ -120,7 +120,7 @@ async function exportList(list, period, goesOn) {
   /** @param {any} row */
   const lineOf = (row) => csvLine(columns.map((name) => (row[name] && TIME_FIELDS.includes(name) ? offsetText(row[name], zone) : row[name])));
   const parts = [];
-  let [cursor, count] = ["", 0];
+  let [cursor, count, incomplete] = ["", 0, ""];
   do {
     const page = await request("GET", `${path}?limit=${PAGE_ROWS}${periodQuery(period)}${cursor && `&cursor=${cursor}`}`);
     count += page[field].length;
@@ -131,8 +131,9 @@ async function exportList(list, period, goesOn) {
     }
     parts.push(page[field].reverse().map(lineOf).join(""));
     cursor = page.nextCursor;
+    incomplete = page.incomplete ?? "";
   } while (cursor);
   const name = [list, user?.account, dates.from && `from-${dates.from}`, `to-${dates.to || today()}`].filter(Boolean).join("-");
   saveFile(`${name}.csv`, csvLine(columns), ...parts.reverse());
-  notify("good", `Exported ${countedText(count, noun)}`);
+  notify("good", `Exported ${countedText(count, noun)}${incomplete && `, but ${incomplete}`}`);
 }

@@ -42,7 +42,7 @@ import { savedTheme } from "./theme.js";
  * `total` counts the rows that are not loaded too; null: it is not known. With `isAtLeast` it
  * counts only the loaded ones.
  * @template T
- * @typedef {{rows: T[], total: number | null, hasMore: boolean, problem: string, isAtLeast?: boolean}} List
+ * @typedef {{rows: T[], total: number | null, hasMore: boolean, problem: string, incomplete?: string, isAtLeast?: boolean}} List
  */
 
 /**

@@ -95,7 +95,8 @@ class AccountHandlers:
         span = span_of(query.from_, query.to, query.cursor, query.limit)
         page = await self._lookup.fills(account, span)
         cursor = str(page.rows[-1].seq) if page.has_more else None
-        return TradeList([*map(trade_of, page.rows)], cursor, page.total, page.is_stale)
+        trades = [*map(trade_of, page.rows)]
+        return TradeList(trades, cursor, page.total, page.is_stale, page.incomplete)
 
 
 def _rates(initial_bps: int, maintenance_bps: int, short_bps: int, min_equity: int) -> MarginRates:

@@ -185,12 +185,13 @@ class OrderAnswer(Struct, omit_defaults=True, kw_only=True):
 class OrderList(Struct, omit_defaults=True):
     """Orders, the newest first. `nextCursor` continues the list; null: there are no more. `total`
     counts all pages; it is null if the request has `from` or `to`. `stale`: the gateway cannot
-    reach the exchange, and may be behind."""
+    reach the exchange, and may be behind. `incomplete` says which older rows may be missing."""
 
     orders: list[OrderAnswer]
     nextCursor: str | None
     total: int | None
     stale: bool = False
+    incomplete: str = ""
 
 
 class CanceledOrders(Struct, omit_defaults=True):
@@ -228,6 +229,7 @@ class TradeList(Struct, omit_defaults=True):
     nextCursor: str | None
     total: int | None
     stale: bool = False
+    incomplete: str = ""
 
 
 class Holding(Struct):

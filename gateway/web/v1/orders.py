@@ -175,7 +175,9 @@ class OrderHandlers:
             page = await self._lookup.orders(account, wanted, span)
         cursor = str(page.rows[-1].entered_seq) if page.has_more else None
         total = None if query.from_ or query.to else page.total or 0
-        return OrderList([*map(answer_of, page.rows)], cursor, total, page.is_stale)
+        return OrderList(
+            [*map(answer_of, page.rows)], cursor, total, page.is_stale, page.incomplete
+        )
 
     async def _few(self, account: str, query: OrderQuery) -> Sequence[Order]:
         """The order with a name, or the pending ones. Other gateways may have pending orders too,

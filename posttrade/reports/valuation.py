@@ -1,0 +1,138 @@
+"""The prices at which a statement values the positions that an account has after an event.
+
+Balances and prices must be those of one moment. So a closing price follows the corporate actions
+since its close, and gives way to a later trade. Each price says what it is.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Collection
+from enum import StrEnum
+from typing import NamedTuple
+
+from oms.accounts.entitlements import ActionKind, ActionTerms, payout
+from oms.events import Occasion
+from posttrade.reports.selection import Store, Where
+from posttrade.reports.statements import Account
+
+
+class Basis(StrEnum):
+    CLOSE = "close"
+    ADJUSTED = "adjusted"  # for a corporate action
+    IMPLIED = "implied"  # by the terms of the action that has distributed a new instrument
+    LAST_TRADE = "last_trade"
+    MARK = "mark"  # of opening balances
+    COST = "cost"
+
+
+class Price(NamedTuple):
+    """A price in 1/10,000, with the event and the date from which it stems."""
+
+    event_seq: int
+    date: int
+    price: int
+    basis: Basis
+
+
+class Valuation:
+    """The prices after the event `at`, which is the last one up to the date `last_day`."""
+
+    def __init__(self, store: Store, account: str, at: int, last_day: int) -> None:
+        self._store, self._name, self._at = store, account, at
+        self._close_seq, self._close_day = self._last_close(last_day)
+
+    def _last_close(self, last_day: int) -> tuple[int, int]:
+        """Its last event and its date. The close of a date may follow its midnight."""
+        store, select = self._store, "SELECT event_seq, trading_date FROM closes WHERE event_seq"
+        following = store.one(f"{select} > ? ORDER BY event_seq LIMIT 1", (self._at,))
+        if following is not None and following[1] <= last_day:
+            between = "WHERE event_seq > ? AND event_seq < ? LIMIT 1", (self._at, following[0])
+            tables = "executions", "busts", "corporate_actions"
+            if not any(store.one(f"SELECT 1 FROM {x} {between[0]}", between[1]) for x in tables):
+                return following[0], following[1]
+        last = store.one(f"{select} <= ? ORDER BY event_seq DESC LIMIT 1", (self._at,)) or (0, 0)
+        return last[0], last[1]
+
+    def prices(self, symbols: Collection[str]) -> dict[str, Price]:
+        """An instrument is left out if the store knows no price of it."""
+        found = self._stated(symbols)
+        days = [
+            day
+            for (day,) in self._store.rows(
+                "SELECT day FROM days WHERE day >= ? AND event_seq <= ? ORDER BY day DESC",
+                (self._close_day, self._at),
+            )
+        ]
+        for symbol in symbols if self._has_trades_since_the_close() else ():
+            trade = self._last_trade(symbol, days)
+            if trade is not None and trade.event_seq > found.get(symbol, (self._close_seq,))[0]:
+                found[symbol] = trade
+        self._follow_actions(found)
+        for symbol in symbols:
+            if symbol not in found and (price := self._last_resort(symbol)):
+                found[symbol] = price
+        return {symbol: found[symbol] for symbol in symbols if symbol in found}
+
+    def _stated(self, symbols: Collection[str]) -> dict[str, Price]:
+        """The prices of the latest balances: the account's own, or else those of any holder."""
+        store, account, found = self._store, Account(self._store, self._name), dict[str, Price]()
+        end = max(self._at, self._close_seq)
+        for stated in [each for each in account.stated() if each.event_seq <= end][-1:]:
+            is_close = stated.occasion == Occasion.CLOSING
+            sql = "SELECT day FROM balances WHERE account = ? AND event_seq = ?"
+            day = store.number(sql, self._name, stated.event_seq) or store.day_of(stated.time_ns)
+            basis = Basis.CLOSE if is_close else Basis.MARK
+            for symbol, _, _, mark in account.positions(stated):
+                found[symbol] = Price(stated.event_seq, day, mark, basis)
+        if missing := [symbol for symbol in symbols if symbol not in found]:
+            where = Where().add("day = ? AND event_seq <= ?", self._close_day, self._close_seq)
+            where.one_of("symbol", missing)
+            sql = f"SELECT symbol, event_seq, mark FROM positions WHERE {where}"
+            for symbol, seq, mark in store.rows(f"{sql} ORDER BY event_seq", where.parameters):
+                found[symbol] = Price(seq, self._close_day, mark, Basis.CLOSE)
+        return found
+
+    def _has_trades_since_the_close(self) -> bool:
+        sql = "SELECT 1 FROM executions WHERE event_seq > ? AND event_seq <= ? LIMIT 1"
+        return self._store.one(sql, (self._close_seq, self._at)) is not None
+
+    def _last_trade(self, symbol: str, days: list[int]) -> Price | None:
+        sql = (
+            "SELECT event_seq, price FROM trades AS t WHERE day = ? AND symbol = ? "
+            "AND event_seq <= ? AND (is_busted = 0 OR NOT EXISTS (SELECT 1 FROM busts AS b "
+            "WHERE b.match_number = t.match_number AND b.event_seq <= ?)) "
+            "ORDER BY match_number DESC LIMIT 1"
+        )
+        for day in days:
+            if row := self._store.one(sql, (day, symbol, self._at, self._at)):
+                return Price(row[0], day, row[1], Basis.LAST_TRADE)
+        return None
+
+    def _follow_actions(self, found: dict[str, Price]) -> None:
+        """Apply the actions that are later than a price. Those of rules 3 and 4 state none."""
+        sql = (
+            "SELECT event_seq, day, price_before, price_after, symbol, action, into_symbol, "
+            "new_shares, old_shares, cash_per_share FROM corporate_actions "
+            "WHERE event_seq <= ? AND day >= ? ORDER BY event_seq"
+        )
+        for seq, day, before, after, *fields in self._store.rows(sql, (self._at, self._close_day)):
+            terms = ActionTerms(*fields)
+            if seq < found.get(terms.symbol, (self._close_seq,))[0] or not before:
+                continue
+            kept = 0 if terms.ends_instrument else after
+            found[terms.symbol] = Price(seq, day, kept, Basis.ADJUSTED)
+            new, old, _ = terms.distribution
+            if new and terms.action != ActionKind.SPLIT and terms.into not in found:
+                value = max(before - kept - payout(terms, 0), 0)
+                found[terms.into] = Price(seq, day, (value * old + new // 2) // new, Basis.IMPLIED)
+
+    def _last_resort(self, symbol: str) -> Price | None:
+        """For shares that nobody had at the close: those of a delivery, or of another venue."""
+        account = Account(self._store, self._name)
+        where = account.during(0, self._store.state.time_ns + 1)
+        where.add("symbol = ? AND quantity > 0 AND event_seq <= ?", symbol, self._at)
+        for table, price in (("executions", "price"), ("bookings", "cost / quantity")):
+            sql = f"SELECT event_seq, day, {price} FROM {table} WHERE {where} AND {price} > 0"
+            if row := self._store.one(f"{sql} ORDER BY event_seq DESC LIMIT 1", where.parameters):
+                return Price(row[0], row[1], row[2], Basis.COST)
+        return None

@@ -1,0 +1,103 @@
+"""A statement values its balances at the prices of the same moment."""
+
+import csv
+import io
+
+import pytest
+from clearing_lab import money
+from papers_lab import MONDAY, TUESDAY, Papers
+
+from oms.accounts.entitlements import ActionKind
+from posttrade.store.database import Location
+
+DAY, MONTH = "2024-05-20", "2024-05"
+DIVIDEND = (ActionKind.DIVIDEND, 0, 1, "", "2")
+SPLIT = (ActionKind.SPLIT, 2, 1)
+
+
+@pytest.fixture
+def lab(tmp_path):
+    """B has 99,000.00 and 100 ACME, A is short 100 of them, and C has BOLT."""
+    lab = Papers(Location(tmp_path / "store.db"))
+    lab.give("C", 10, "BOLT")
+    lab.open(MONDAY)
+    lab.trade("A", "B", 100, "10.00")
+    return lab
+
+
+def valued(lab, account="B", period=DAY):
+    head, *rows = lab.ask("period_statement", account=account, period=period)
+    parts = {row["item"]: row["amount"] for row in rows if row["section"] == "value"}
+    positions = [row for row in rows if row["section"] == "positions" and row["quantity"]]
+    assert head["total_value"] == parts["total"]
+    if parts["total"] is not None:
+        assert parts["cash"] + sum(row["amount"] for row in positions) == parts["total"]
+    return parts["total"], {row["symbol"]: row["status"] for row in positions}
+
+
+def equity(lab, account):
+    return lab.machine.state.ledger.accounts[account].equity
+
+
+@pytest.mark.parametrize(
+    ("actions", "bases"),
+    [
+        ([], {"ACME": "close"}),
+        ([DIVIDEND], {"ACME": "adjusted"}),
+        ([(ActionKind.SPLIT, 1, 8)], {"ACME": "adjusted"}),
+        ([SPLIT, DIVIDEND], {"ACME": "adjusted"}),
+        ([(ActionKind.MERGER, 1, 3, "BOLT", "1")], {"BOLT": "close"}),
+        ([(ActionKind.SPIN_OFF, 1, 10, "BOLT")], {"ACME": "adjusted", "BOLT": "close"}),
+        ([(ActionKind.SPIN_OFF, 1, 2, "NEW")], {"ACME": "adjusted", "NEW": "implied"}),
+        ([(ActionKind.RIGHTS, 1, 4, "NEW", "5")], {"ACME": "adjusted", "NEW": "implied"}),
+        ([(ActionKind.EXPIRY, 0, 1, "", "12")], {}),
+        ([(ActionKind.MERGER, 10, 1, "NEW"), (*SPLIT, "", "0", "NEW")], {"NEW": "adjusted"}),
+    ],
+    ids=range(10),
+)
+def test_the_total_is_the_equity_after_the_actions_of_the_evening(lab, actions, bases):
+    lab.close()
+    lab.list("NEW", money(1))
+    for action in actions:
+        assert lab.action(*action)
+    expected = {account: (equity(lab, account), bases) for account in "AB"}
+    assert valued(lab, period=MONTH) == expected["B"]
+    lab.now_ns += 86_400 * 10**9
+    lab.open(TUESDAY)
+    lab.trade("C", "B", 10, "21.00", "BOLT")
+    assert {account: valued(lab, account) for account in "AB"} == expected
+
+
+def test_an_action_of_the_next_morning_changes_only_the_next_statement(lab):
+    lab.close()
+    lab.now_ns += 86_400 * 10**9
+    assert lab.action(*DIVIDEND)
+    assert valued(lab) == (money(100_000), {"ACME": "close"})
+    assert valued(lab, period="2024-05-21") == (money(100_000), {"ACME": "adjusted"})
+
+
+def test_before_the_close_the_last_trade_that_stands_is_the_price(lab):
+    number = lab.trade("A", "C", 1, "10.50")
+    assert valued(lab) == (money(100_050), {"ACME": "last_trade"})
+    assert lab.bust(number)
+    assert valued(lab) == (money(100_000), {"ACME": "last_trade"})
+
+
+def test_shares_that_arrive_in_the_evening_have_the_closing_price(lab):
+    lab.close()
+    lab.give("B", 5, "BOLT"), lab.give("B", 5, "ACME")
+    assert valued(lab) == (equity(lab, "B"), {"ACME": "close", "BOLT": "close"})
+
+
+def test_files_state_the_total(lab):
+    lab.close()
+    assert lab.action(*DIVIDEND)
+    rows = csv.DictReader(io.StringIO(lab.file("B", DAY, "csv")))
+    assert [(row["item"], row["amount"]) for row in rows if row["section"] == "value"] == [
+        ("cash", "99200.00"),
+        ("long_positions", "800.00"),
+        ("short_positions", "0.00"),
+        ("total", "100000.00"),
+    ]
+    total = '<tr class="total"><td>Total</td><td class="number">100,000.00</td></tr>'
+    assert total in lab.file("B", DAY, "html")
