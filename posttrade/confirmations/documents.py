@@ -159,9 +159,10 @@ def write_statement_html(file: BinaryIO, head: Row, rows: Iterable[Row]) -> None
 
 
 def write_statement_json(file: BinaryIO, head: Row, rows: Iterable[Row]) -> None:
-    """The head with `rows`, whose values are as in posttrade.tables.write_json."""
+    """The head with `rows`, whose values are as in posttrade.tables.write_json. The section
+    `value` is left out, because the head has the total."""
     file.write(f'{json.dumps(head)[:-1]}, "rows": ['.encode())
-    for place, row in enumerate(rows):
+    for place, row in enumerate(each for each in rows if each["section"] != "value"):
         values = {"time_ns" if name == "time" else name: value for name, value in row.items()}
         if values.get("price"):
             values["price"] = decimal_text(values["price"], 6)

@@ -12,7 +12,7 @@ from collections.abc import Iterator, Mapping, Sequence
 from itertools import groupby
 from typing import Any, Final
 
-from oms.events import BookingReason
+from oms.events import BookingReason, Occasion
 from oms.state.mark_rules import DEFAULT_MIN_VALUE
 from posttrade.reports.lists import both_sides
 from posttrade.reports.selection import NEVER_NS, Store, among
@@ -97,7 +97,16 @@ class _Valuation:
         self._store, self._name, self._present, self._marks = store, name, present, marks
         self.account = Account(store, name)
         self._stated = self.account.stated()
-        self._times = [each.time_ns for each in self._stated]
+        self._times = [*map(self._true_at, self._stated)]
+
+    def _true_at(self, stated: Stated) -> int:
+        """A close at midnight is stated just after it, and has the prices of the date before."""
+        midnight_ns, _ = self._store.calendar.bounds(self._store.day_of(stated.time_ns))
+        if stated.occasion != Occasion.CLOSING or stated.time_ns > midnight_ns + _MINUTE_NS:
+            return stated.time_ns
+        since = self.account.during(midnight_ns, stated.time_ns + 1)
+        has_moved = any(self.account.changes(since.add("event_seq < ?", stated.event_seq)))
+        return stated.time_ns if has_moved else midnight_ns - 1
 
     def equities(self, origin: Place, times: Sequence[int]) -> Iterator[int]:
         """The equity just before each of these ascending times, which follow the origin."""

@@ -8,6 +8,7 @@ from clearing_lab import money
 from papers_lab import MONDAY, TUESDAY, Papers
 
 from oms.accounts.entitlements import ActionKind
+from oms.commands import CommandKind
 from posttrade.store.database import Location
 
 DAY, MONTH = "2024-05-20", "2024-05"
@@ -81,6 +82,24 @@ def test_before_the_close_the_last_trade_that_stands_is_the_price(lab):
     assert valued(lab) == (money(100_050), {"ACME": "last_trade"})
     assert lab.bust(number)
     assert valued(lab) == (money(100_000), {"ACME": "last_trade"})
+
+
+def test_a_close_at_midnight_gives_its_prices_to_the_date_that_ends(lab):
+    day_ns = 86_400 * 10**9
+    midnight_ns = (lab.now_ns // day_ns + 1) * day_ns
+    lab.do(CommandKind.START_TRADE_DATE, "UTC", MONDAY, midnight_ns)
+    for _ in range(3):  # together they are large enough to count
+        lab.trade("A", "C", 40, "10.40")
+    lab.trade("A", "C", 1, "10.50")
+    lab.now_ns = midnight_ns + 1_000
+    lab.do(CommandKind.START_TRADE_DATE, "UTC", TUESDAY, midnight_ns + day_ns)
+    closing = equity(lab, "B")
+    lab.trade("A", "B", 200, "10.20")
+    assert valued(lab) == (closing, {"ACME": "close"})
+    present = {"event_seq": len(lab.log), "time_ns": lab.now_ns, "equity": 0, "marks": {}}
+    how = {"is_intraday": False, "wants_cash_flows": False, "present": present}
+    (history,) = lab.ask("equity_history", account="B", times=[midnight_ns], **how)
+    assert history["equity"] == [closing]
 
 
 def test_shares_that_arrive_in_the_evening_have_the_closing_price(lab):
