@@ -1,7 +1,8 @@
 """The prices at which a statement values the positions that an account has after an event.
 
 Balances and prices must be those of one moment. So a closing price follows the corporate actions
-since its close, and gives way to a later trade. Each price says what it is.
+since its close, and gives way to the last trade if the account has traded since. Each price
+says what it is.
 """
 
 from __future__ import annotations
@@ -12,7 +13,7 @@ from typing import NamedTuple
 
 from oms.accounts.entitlements import ActionKind, ActionTerms, payout
 from oms.events import Occasion
-from posttrade.reports.selection import Store, Where
+from posttrade.reports.selection import Store, Where, among
 from posttrade.reports.statements import Account
 
 
@@ -63,7 +64,8 @@ class Valuation:
                 (self._close_day, self._at),
             )
         ]
-        for symbol in symbols if self._has_trades_since_the_close() else ():
+        traded = self._traded_since_the_close(days)
+        for symbol in (each for each in symbols if each in traded or each not in found):
             trade = self._last_trade(symbol, days)
             if trade is not None and trade.event_seq > found.get(symbol, (self._close_seq,))[0]:
                 found[symbol] = trade
@@ -92,9 +94,11 @@ class Valuation:
                 found[symbol] = Price(seq, self._close_day, mark, Basis.CLOSE)
         return found
 
-    def _has_trades_since_the_close(self) -> bool:
-        sql = "SELECT 1 FROM executions WHERE event_seq > ? AND event_seq <= ? LIMIT 1"
-        return self._store.one(sql, (self._close_seq, self._at)) is not None
+    def _traded_since_the_close(self, days: list[int]) -> set[str]:
+        where = Where().add(f"{among('day', days or [0])} AND account = ?", self._name)
+        where.add("event_seq > ? AND event_seq <= ?", self._close_seq, self._at)
+        sql = f"SELECT DISTINCT symbol FROM executions WHERE {where}"
+        return {symbol for (symbol,) in self._store.rows(sql, where.parameters)}
 
     def _last_trade(self, symbol: str, days: list[int]) -> Price | None:
         sql = (

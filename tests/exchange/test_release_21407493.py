@@ -77,10 +77,12 @@ def read_folder(tmp_path: Path) -> tuple[Path, Any]:
     expected = json.loads((folder / "expected.json").read_text())
     # The verb shows the path from exchange.toml, which these tests name by its absolute path.
     expected["verbs"]["archive list --day 2025-03-03"]["archive"] = str(folder / "archive")
-    # The release gave no value to a position that was split after the last close.
+    # After the close, GOOG has paid a dividend, which the release counted twice. TSLA was split,
+    # and had no value.
+    adjusted = {"GOOG": ("166.75", 100 * 166_7500), "TSLA": ("168.00", 49 * 168_0000)}
     for row in expected["verbs"]["accounts statement ACC2 --day 2025-03-04"]["rows"]:
-        if (row["section"], row.get("symbol")) == ("positions", "TSLA"):
-            row |= {"price": "168.00", "amount": 49 * 168_0000}
+        if row["section"] == "positions" and row["symbol"] in adjusted:
+            row["price"], row["amount"] = adjusted[row["symbol"]]
     return folder, expected
 
 
