@@ -10,10 +10,11 @@ from oms.commands import Command, CommandKind, SellOut, StateDebts, StateLoans
 from oms.events import BookingReason, Event, EventKind
 from oms.events.clearing import OF_THE_LEDGER
 from oms.handlers.accounts import RefusedError, ledger_of, refuse_if
-from oms.handlers.clearing import book_close_out, check_close_out, digest_of
+from oms.handlers.clearing import book_close_out, check_close_out
 from oms.settlement_dates import is_date
 from oms.state.arrears import REFUSALS_KEPT, Debt
 from oms.state.exchange_state import ExchangeState
+from oms.trading.payments import digest_of
 
 PURCHASES_KEPT: Final = 1_000
 """Most instruments of one debt."""
