@@ -67,7 +67,7 @@ class BarSize(NamedTuple):
 
     def time_of(self, label_s: int, starts: CandleStarts) -> int:
         """The first second of a bar. That of a day is the exchange's midnight."""
-        return starts.seconds_of(label_s, self.stored_s).start
+        return starts.time_of(label_s, self.stored_s)
 
     def first_from(self, time_s: int, starts: CandleStarts) -> int:
         """The label of the first bar that starts at this second or later."""

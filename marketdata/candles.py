@@ -100,5 +100,11 @@ class CandleStarts:
         """The seconds that a candle covers."""
         if interval_s != DAY_S:
             return range(start_s, start_s + interval_s)
-        bounds_ns = self._calendar.bounds(as_number(_EPOCH + timedelta(days=start_s // DAY_S)))
-        return range(*(each // _NS_PER_S // MINUTE_S * MINUTE_S for each in bounds_ns))
+        return range(*(each // _NS_PER_S // MINUTE_S * MINUTE_S for each in self._bounds(start_s)))
+
+    def time_of(self, start_s: int, interval_s: int) -> int:
+        """The first whole second of a candle that has its date."""
+        return -(-self._bounds(start_s)[0] // _NS_PER_S) if interval_s == DAY_S else start_s
+
+    def _bounds(self, label_s: int) -> tuple[int, int]:
+        return self._calendar.bounds(as_number(_EPOCH + timedelta(days=label_s // DAY_S)))

@@ -24,7 +24,7 @@ AROUND_THE_CLOCK = {
     "continuous": "00:00:05",
     "close": "23:59:55",
 }
-ONE_DAY = timedelta(days=1)
+ONE_DAY, SECOND = timedelta(days=1), timedelta(seconds=1)
 
 
 def new_exchange(folder, zone, start, schedule=None):
@@ -246,16 +246,16 @@ CASES = [
 @pytest.mark.long_variants
 @pytest.mark.parametrize(("zone", "first_day", "has_schedule"), CASES)
 def test_every_view_gives_each_trade_the_same_date(tmp_path, zone, first_day, has_schedule):
-    margin = timedelta(seconds=8 if has_schedule else 2)
     schedule = AROUND_THE_CLOCK if has_schedule else None
     with new_exchange(tmp_path, zone, f"{first_day}T22:00", schedule) as exchange:
         views = Views(exchange, tmp_path)
         for day in (first_day + ONE_DAY, first_day + 2 * ONE_DAY):
-            exchange.jump_to(midnight(day, zone) - margin)
+            # A schedule closes at the first 23:59:55 of an evening that has two.
+            closing = datetime.combine(day - ONE_DAY, time(23, 59, 52), ZoneInfo(zone))
+            exchange.jump_to(closing if has_schedule else midnight(day, zone) - 2 * SECOND)
             views.trade(day - ONE_DAY)
-            assert exchange.now < midnight(day, zone), exchange.now
-            # Santiago's day without 00:00:05 opens with its first second.
-            exchange.jump_to(midnight(day, zone) + margin * has_schedule)
+            assert exchange.now < midnight(day, zone)
+            exchange.jump_to(midnight(day, zone) + 8 * SECOND * has_schedule)
             views.trade(day)
         assert [row["quantity"] for row in exchange.run("report trades")["trades"]] == [8]
         yesterday = exchange.run("clearing confirmations ACC1 --from yesterday --to yesterday")
@@ -291,6 +291,6 @@ def test_a_change_of_the_zone_leaves_each_trade_on_one_date(tmp_path, old, new, 
             views.trade(day)
         exchange.jump_to(midnight(days[-1] + ONE_DAY, new) + timedelta(minutes=1))
         assert views.differences() == {}, views.expected
-        for name in ("posttrade", "marketdata", "web-1"):
+        for name in ("posttrade", "marketdata", "gateway-web-1"):
             exchange.restart(name)
         assert views.differences() == {}, views.expected
