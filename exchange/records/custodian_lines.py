@@ -33,6 +33,7 @@ _EMPTY: Final = ("", "--", "---", "null")
 _NOT_APPLICABLE: Final = ("n/a", "na")
 """Only a line of cash may have this for a number."""
 _NUMBER: Final = re.compile(r"-?[0-9]{1,14}(\.[0-9]{1,14})?")
+_NOTHING: Final = re.compile(r"\$?0([.,]0+)?")
 _WITH_CENTS: Final = re.compile(r"[.,][0-9]{2}\)?$")
 _CASH: Final = re.compile(
     r"(?:([A-Z]{3}) )?\$?CASH(?:[ _:-]\(?([A-Z]{3})\)?| BALANCE| (?:&|AND) (?:CASH|MONEY) \w+)?"
@@ -257,6 +258,8 @@ def _line_of(place: str, table: Table, cells: Mapping[str, str], known: Names) -
     line = Line(*whose, names, "" if is_base else currency.upper(), level, lot, is_base)
     if (asset := known.asset_of(line)[0]) != CASH and asset not in known.symbols:
         line.is_sweep = _is_sweep(asset, description, cells)
+        if _NOTHING.fullmatch(cells.get("market_value", "")):  # a part of the account not in use
+            line.numbers["quantity"] = Decimal(0)
     line.sign = _sign_of(place, cells)
     return line
 

@@ -11,7 +11,7 @@ import csv
 import re
 from collections.abc import Collection, Iterable, Mapping, Sequence
 from dataclasses import dataclass, field
-from itertools import islice
+from itertools import islice, pairwise
 from pathlib import Path
 from typing import Final
 
@@ -66,7 +66,7 @@ _PAGE: Final = re.compile(r"\bpage:? ?\d+( ?(of|/) ?\d+)?|\(?\bcontinued\b\)?", 
 _LONG_SENTENCE: Final = re.compile(r"(\S+ ){5}")
 _FRAMES: Final = ("BOF", "BOA", "BOS", "EOS", "EOA", "EOF")
 """The lines with which a Flex query may start and end its file, accounts and sections."""
-_SECTION_LINES: Final = ("Header", "Data")
+_SECTION_LINES: Final = ("header", "data")
 _ENDING_CASH: Final = ("ending settled cash", "ending cash")
 
 
@@ -104,8 +104,12 @@ def read_tables(
         chosen = chosen_columns(columns, _KEYS)
         delimiter = max(DELIMITERS, key=lambda each: _most_keys(text, each, chosen))
         rows = [row for row in rows_in(text, delimiter) if has_data(row)]
-        is_in_sections = bool(rows) and rows[0].cell(1) == _SECTION_LINES[0]
-        tables = _sections(rows, note) if is_in_sections else _divide(rows, chosen, note)
+        kinds = [row.cell(1).casefold() for row in rows[:_HEADER_WITHIN]]
+        tables = (
+            _sections(rows, note)
+            if _SECTION_LINES in pairwise(kinds)
+            else _divide(rows, chosen, note)
+        )
         _check_choices(tables, chosen, numbers)
     except csv.Error as error:
         raise ConfigError(str(path), f"is no CSV file ({error})", _FILE_EXAMPLE) from error
@@ -279,10 +283,10 @@ def _sections(rows: list[Row], note: Warn) -> list[Table]:
 def _tables_of_sections(rows: Iterable[Row]) -> list[tuple[str, Table]]:
     found: list[tuple[str, Table]] = []
     for row in rows:
-        if row.cell(1) == _SECTION_LINES[0]:
+        if row.cell(1).casefold() == _SECTION_LINES[0]:
             found.append((row.cells[0], Table(Row(row.line, row.cells[2:]), [])))
-        elif row.cell(1) == _SECTION_LINES[1]:
-            if row.cells[0] != found[-1][0]:
+        elif row.cell(1).casefold() == _SECTION_LINES[1]:
+            if not found or row.cells[0].casefold() != found[-1][0].casefold():
                 raise HeaderError(f"line {row.line} has no header: download the file again")
             found[-1][1].rows.append(Row(row.line, row.cells[2:]))
     return found

@@ -123,9 +123,11 @@ Date;Text;Paid out;Paid in;Balance
     [
         *((text, HELD) for text in (SCHWAB, FIDELITY, VANGUARD, FLEX, ACTIVITY)),
         (f'"BOF","U417"\n"BOS","POST"\n{FLEX}"EOS","POST","5"\n"EOF"\n', HELD),
+        (f"Our broker\n\n{ACTIVITY}", HELD),
+        (f'{SCHWAB}"Futures Cash","--","--","--","$0.00"\n', HELD | {("ACC1", "Futures Cash"): 0}),
         *((text, CASH) for text in (CHASE, WITH_A_SUMMARY, IN_TWO_COLUMNS)),
     ],
-    ids=range(9),
+    ids=range(11),
 )
 def test_a_download_needs_only_the_name_of_its_account(read, text, balances):
     assert read(text, account="ACC1") == (DAY, balances)
