@@ -11,6 +11,7 @@ from typing import Final, NamedTuple
 
 from marketdata.instrument_facts import statistics_of_today
 from oms.state.exchange_state import ExchangeState
+from oms.trading.marks import closing_price
 
 PAGE_INSTRUMENTS: Final = 250
 
@@ -47,7 +48,7 @@ def details_page(state: ExchangeState, page: int, next_number: int) -> DetailsPa
             int(listing.trading_state),
             listing.symbol in state.ended,
             listing.last_price,
-            listing.previous_close,
+            closing_price(state, listing),
             statistics_of_today(state, listing).values(),
         )
         for listing in islice(state.listings.values(), first, first + PAGE_INSTRUMENTS)

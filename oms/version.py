@@ -77,6 +77,9 @@ class Rules:
         once, as it does after a restore, and not only when it trades or rests."""
         self.only_market_trades_move_marks = since_5
         """Trades within a firm, and small ones, do not move the price at which positions count."""
+        self.marks_follow_the_market = since_6
+        """Small trades move a mark together, and recent quotes bound it. The mark at the close is
+        the closing price for all readers."""
         self.credit_rises_in_steps = since_6
         """The values that give credit follow a favourable close by one limited step a date."""
         self.closing_passes_limits = since_5

@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+from collections.abc import Sequence
 from pathlib import Path
 from typing import Any
 
@@ -80,6 +81,7 @@ def status(config: Config) -> int:
         lines += [f"WARNING: {sentence}" for sentence in sentences]
         if sentence := zone_warning(config, node.get("time_zone")):
             lines.append(f"WARNING: {sentence}")
+        lines += _mark_warnings(**node.get("far_marks", {}))
     lines += hold_warnings(answering)
     lines += [
         f"WARNING: {node['signer_warning']}" for node in answering if "signer_warning" in node
@@ -110,6 +112,16 @@ def status(config: Config) -> int:
     if not answering:
         return EXIT_UNREACHABLE
     return EXIT_OK if facts["quorum"] else EXIT_NO_QUORUM
+
+
+def _mark_warnings(total: int = 0, symbols: Sequence[str] = ()) -> list[str]:
+    if not total:
+        return []
+    more = f" and {total - len(symbols):,} more" if total > len(symbols) else ""
+    return [
+        f"WARNING: the marks of {', '.join(symbols)}{more} are far from their last prices, so "
+        "accounts may count at wrong values: see `exchange risk marks`"
+    ]
 
 
 def _status(config: Config) -> dict[str, Any]:

@@ -200,7 +200,7 @@ class Session:
     def _positions(self) -> None:
         facts = self.desk.read("/v1/portfolio")
         columns = {"symbol": "symbol", "shares": "quantity", "average": "avgPrice"}
-        columns |= {"last": "lastPrice", "value": "value", "unrealized": "unrealizedPnL"}
+        columns |= {"mark": "lastPrice", "value": "value", "unrealized": "unrealizedPnL"}
         _table(f"Positions of {facts['account']}", facts["holdings"], columns)
         sums = {"cash": "cashBalance", "total": "totalValue", "today": "dayPnL"}
         sums["buying power"] = "buyingPower"

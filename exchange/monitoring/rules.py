@@ -373,6 +373,11 @@ ALERTS: Final = (
         "exchange_posttrade_debtors > 0",
     ),
     Alert(
+        "ExchangeMarksFarFromMarket", TICKET, "15m", "a-mark-is-far-from-the-market",
+        "The marks of {{ $value }} instruments are far from their last prices.",
+        "max by (exchange) (exchange_node_far_marks) > 0",
+    ),
+    Alert(
         "ExchangeChildWithoutAnswer", PAGE, "10s", "a-child-has-no-answer",
         "{{ $value }} child orders at other venues wait for an operator.",
         f"max by (exchange) (exchange_node_overdue_children {_ON_LEADER}) > 0",

@@ -45,6 +45,7 @@ from oms.state.work import JobKind
 from oms.state_machine import ExchangeStateMachine
 from oms.submissions import OPERATOR_COMMANDS, SUBMITTED_COMMANDS
 from oms.trading.dates import due_run
+from oms.trading.marks import far_marks
 from oms.trading.records import opening_commands, opening_is_due
 from oms.trading.renumbering import renumber
 from oms.version import OLDEST_RULES_VERSION, RULES, RULES_VERSION, SHARED_RULES_VERSION
@@ -56,6 +57,8 @@ _MANY_ACCOUNTS: Final = 500
 """The same for a corporate action on as many holders."""
 _CLOCK_TICK: Final = ClockTick(CommandKind.CLOCK_TICK)
 _CHANGE_DATE: Final = int(JobKind.CHANGE_DATE), ""
+
+_FAR_MARKS_NAMED: Final = 5
 
 
 class ExchangeService(Service):
@@ -130,8 +133,12 @@ class ExchangeService(Service):
 
     def status(self) -> Mapping[str, Any]:
         """The zone is "" on an exchange that has none yet, and None before the first entry."""
-        dates = self.state.dates
-        return {"time_zone": dates.zone if self.state.is_loaded else None, "trade_date": dates.date}
+        dates, far = self.state.dates, far_marks(self.state)
+        return {
+            "time_zone": dates.zone if self.state.is_loaded else None,
+            "trade_date": dates.date,
+            "far_marks": {"total": len(far), "symbols": far[:_FAR_MARKS_NAMED]},
+        }
 
     def follow_rules(self, version: int) -> None:
         self.state.rules = RULES[version]

@@ -186,9 +186,10 @@ static bool carry_out_all(Run *run, Reader *reader)
 static bool read_bounds(Run *run, PyObject *bounds)
 {
     Py_ssize_t closed_kept, few_orders, few_pegs, few_events;
-    int sweeps_plain_orders, counts_for_free;
-    if (!PyArg_ParseTuple(bounds, "nnnnnpp", &closed_kept, &few_orders, &few_pegs, &few_events,
-                          &run->most_waiting, &sweeps_plain_orders, &counts_for_free))
+    int sweeps_plain_orders, counts_for_free, sums_small_trades;
+    if (!PyArg_ParseTuple(bounds, "nnnnnppp", &closed_kept, &few_orders, &few_pegs, &few_events,
+                          &run->most_waiting, &sweeps_plain_orders, &counts_for_free,
+                          &sums_small_trades))
         return false;
     if (run->events->numbers || (closed_kept | few_orders | few_pegs | few_events) < 0)
         return PyErr_Format(PyExc_ValueError, "the events have numbers, or a bound is below 0");
@@ -198,6 +199,7 @@ static bool read_bounds(Run *run, PyObject *bounds)
     run->few_events = (size_t)few_events;
     run->sweeps_plain_orders = sweeps_plain_orders;
     run->counts_for_free = counts_for_free;
+    run->sums_small_trades = sums_small_trades;
     return true;
 }
 

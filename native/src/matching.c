@@ -182,6 +182,27 @@ static bool report_fill(Run *run, const Party *party, uint32_t quantity, uint32_
     return true;
 }
 
+/* Listing.count_small_trade */
+static bool count_small_trade(PyObject *listing, uint32_t quantity, uint32_t price, wide mark,
+                              wide min_value)
+{
+    bool fits = true;
+    wide shares = NUMBER(listing, Listing, small_shares) + quantity;
+    wide value = NUMBER(listing, Listing, small_value) + (wide)quantity * price;
+    wide tick = NUMBER(listing, Listing, tick_size);
+    if (!fits)
+        return returned(PyObject_CallMethod(listing, "count_small_trade", "IILL", quantity, price,
+                                            (long long)mark, (long long)min_value));
+    if (shares * mark >= min_value) {
+        wide average = value / shares;
+        SET_NUMBER(listing, Listing, kept_price, average < tick ? average : average / tick * tick);
+        shares = value = 0;
+    }
+    SET_NUMBER(listing, Listing, small_shares, shares);
+    SET_NUMBER(listing, Listing, small_value, value);
+    return true;
+}
+
 /* oms.trading.marks.note_trade, for parties with positions. */
 static bool note_trade(Run *run, const Party *incoming, const Party *resting, uint32_t quantity)
 {
@@ -191,16 +212,27 @@ static bool note_trade(Run *run, const Party *incoming, const Party *resting, ui
     PyObject *seller = (incoming->order->side == BUY ? resting : incoming)->position;
     uint32_t price = resting->order->price;
     /* A mark is a price, and a command has bounded the minimum, so both fit. */
-    wide value = quantity * Py_MIN(NUMBER(security, Security, mark), price);
-    if (value >= NUMBER(FIELD(run->state, ExchangeState, mark_rules), MarkRules, min_value) &&
-        FIELD(FIELD(incoming->position, Position, account), AccountState, firm) !=
-            FIELD(FIELD(resting->position, Position, account), AccountState, firm)) {
+    wide mark = NUMBER(security, Security, mark);
+    wide min_value = NUMBER(FIELD(run->state, ExchangeState, mark_rules), MarkRules, min_value);
+    bool has_two_firms = FIELD(FIELD(incoming->position, Position, account), AccountState, firm) !=
+                         FIELD(FIELD(resting->position, Position, account), AccountState, firm);
+    wide value = quantity * (run->sums_small_trades ? mark : Py_MIN(mark, price));
+    if (has_two_firms && value >= min_value) {
         SET_NUMBER(listing, Listing, kept_price, price);
-    } else if (NUMBER(listing, Listing, kept_price) == 0) {
-        PyObject *before = PyObject_GetAttrString(listing, "auction_reference");
-        if (before == NULL)
+        if (NUMBER(listing, Listing, small_shares)) {
+            SET_NUMBER(listing, Listing, small_shares, 0);
+            SET_NUMBER(listing, Listing, small_value, 0);
+        }
+    } else {
+        if (NUMBER(listing, Listing, kept_price) == 0) {
+            PyObject *before = PyObject_GetAttrString(listing, "auction_reference");
+            if (before == NULL)
+                return false;
+            Py_SETREF(FIELD(listing, Listing, kept_price), before);
+        }
+        if (has_two_firms && run->sums_small_trades &&
+            !count_small_trade(listing, quantity, price, mark, min_value))
             return false;
-        Py_SETREF(FIELD(listing, Listing, kept_price), before);
     }
     if (FIELD(security, Security, is_hard_to_borrow) == Py_False)
         return true;

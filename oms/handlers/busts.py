@@ -55,7 +55,7 @@ def bust_trade(state: ExchangeState, command: Command) -> list[Event]:
     _take_off_statistics(state, listing, sides[0])
     (counted,) = _surveyed(state) or _count(state, [_nothing_of(listing.symbol)])
     _correct_prices(state, listing, counted.prices)
-    return events + correct_past_prices(state, sides[:1]) + _reduce_exits(state, sides)
+    return events + correct_past_prices(state, sides) + _reduce_exits(state, sides)
 
 
 def bust_trades(state: ExchangeState, command: Command) -> list[Event]:
@@ -94,7 +94,7 @@ def bust_trades(state: ExchangeState, command: Command) -> list[Event]:
             _correct_prices(state, listing, kept.prices)
         elif all(0 <= price <= HIGHEST_PRICE for price in given.prices[1:]):
             _correct_prices(state, listing, day)
-    return events + correct_past_prices(state, busted[::2], earlier) + _reduce_exits(state, busted)
+    return events + correct_past_prices(state, busted, earlier) + _reduce_exits(state, busted)
 
 
 def _reduce_exits(state: ExchangeState, sides: Iterable[ExecutedSide]) -> list[Event]:

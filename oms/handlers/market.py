@@ -21,6 +21,7 @@ from oms.trading.cancels import cancel_for_everybody, expire_in_parts
 from oms.trading.indices import follow_delisting
 from oms.trading.kill_switch import unfreeze, unfreeze_is_due
 from oms.trading.liquidation import liquidate, liquidation_is_due
+from oms.trading.mark_quotes import quote_stages, quotes_are_due
 from oms.trading.market_changes import day_end, put
 from oms.trading.restatement import restate_positions
 from oms.trading.revaluation import revaluation_is_due, revalue
@@ -49,7 +50,7 @@ _NOTICE_UNITS: Final = 3
 Held: TypeAlias = tuple[int, str] | tuple[()]
 """The trading state and reason that override the schedule, or ()."""
 
-_TICK: Final = (*WATCH, stage(StageKind.WATCH_ACCOUNTS), stage(StageKind.INDICATE_ALL, 0))
+_AFTER_QUOTES: Final = (stage(StageKind.WATCH_ACCOUNTS), stage(StageKind.INDICATE_ALL, 0))
 
 
 def clock_tick(state: ExchangeState, command: Command) -> list[Event]:
@@ -67,7 +68,9 @@ def clock_tick(state: ExchangeState, command: Command) -> list[Event]:
         return events
     if not has(JobKind.FOLLOW_SCHEDULE) and not has(JobKind.END_DAY):
         events += expire_in_parts(state, state.last_time_ns)
-    return events if has(JobKind.TICK) else events + submit(state, JobKind.TICK, _TICK)
+    if has(JobKind.TICK):
+        return events
+    return events + submit(state, JobKind.TICK, (*WATCH, *quote_stages(state), *_AFTER_QUOTES))
 
 
 def _phase_is_due(state: ExchangeState, now_ns: int) -> bool:
@@ -134,7 +137,7 @@ def clock_is_due(state: ExchangeState, now_ns: int) -> bool:
         return True
     if state.expiries.is_due(now_ns):
         return True
-    duties = watch_is_due, revaluation_is_due, unfreeze_is_due, liquidation_is_due
+    duties = watch_is_due, revaluation_is_due, unfreeze_is_due, liquidation_is_due, quotes_are_due
     if any(is_due(state, now_ns) for is_due in duties):
         return True
     return any(_indication_is_due(each, now_ns, CURRENT_RULES) for each in state.listings.values())

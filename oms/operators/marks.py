@@ -1,4 +1,4 @@
-"""The operator command that sets which trades move marks."""
+"""The operator commands about marks and credit values. See docs/prices.md."""
 
 from __future__ import annotations
 
@@ -6,17 +6,28 @@ from collections.abc import Iterator
 from typing import Final
 
 from oms.accounts.limits import HIGHEST_VALUE
-from oms.commands import Command, CommandKind
+from oms.commands import Command, CommandKind, SetMark, SetPriceRules
 from oms.events import Event, EventKind
-from oms.handlers.accounts import RefusedError
+from oms.handlers.accounts import RefusedError, find
 from oms.operators.accounts import ledger_of
 from oms.operators.declaration import ByValues, OperatorCommand
-from oms.operators.settings import Field, Setting, never_safer, options_text, settings_at
-from oms.price import format_exactly
+from oms.operators.settings import (
+    Field,
+    Setting,
+    lower_is_safer,
+    never_safer,
+    options_text,
+    settings_at,
+)
+from oms.price import BASIS_POINTS, HIGHEST_PRICE, format_exactly, format_price
 from oms.state.exchange_state import ExchangeState
+from oms.trading.mark_quotes import QUOTE_S_MAX
+from oms.trading.marks import FAR_BPS
+from oms.trading.restatement import restate_positions
 
 # A lower value makes marks cheaper to move, and a higher one delays margin calls.
 _FIELDS: Final = (Field("min_value", never_safer, format_exactly),)
+_PRICE_FIELDS: Final = (Field("quote_s"), Field("credit_step_bps", lower_is_safer))
 
 
 def _check(state: ExchangeState, command: Command) -> None:
@@ -39,7 +50,91 @@ def _settings(state: ExchangeState, command: Command) -> Iterator[Setting]:
     return settings_at((1,), "marks", _FIELDS, (state.mark_rules.min_value,))
 
 
+def _checked_price_rules(state: ExchangeState, command: Command) -> tuple[int, int]:
+    ledger_of(state)
+    asked, rules = SetPriceRules(*command), state.mark_rules
+    quote_s = rules.quote_s if asked.quote_s is None else asked.quote_s
+    step_bps = rules.credit_step_bps if asked.credit_step_bps is None else asked.credit_step_bps
+    if not 0 <= quote_s <= QUOTE_S_MAX:
+        raise RefusedError(
+            f"quotes cannot count for {quote_s} seconds: give 1 to {QUOTE_S_MAX}, or 0 to let "
+            "trades alone set marks"
+        )
+    if not 0 < step_bps <= BASIS_POINTS:
+        raise RefusedError(
+            f"a step of {step_bps} basis points is impossible: give 1 to {BASIS_POINTS}, "
+            "such as 1000 for 10 % a day"
+        )
+    return quote_s, step_bps
+
+
+def _set_price_rules(state: ExchangeState, command: Command) -> list[Event]:
+    values = _checked_price_rules(state, command)
+    state.mark_rules.quote_s, state.mark_rules.credit_step_bps = values
+    return [(int(EventKind.PRICE_RULES_SET), "", *values)]
+
+
+def _price_settings(state: ExchangeState, command: Command) -> Iterator[Setting]:
+    rules = state.mark_rules
+    return settings_at((1,), "marks", _PRICE_FIELDS, (rules.quote_s, rules.credit_step_bps))
+
+
+def _check_mark(state: ExchangeState, command: Command) -> None:
+    _, symbol, price, force = SetMark(*command)
+    find("instrument", symbol, ledger_of(state).securities)
+    if not 0 < price <= HIGHEST_PRICE:
+        raise RefusedError(f"a mark is above 0 and at most {format_price(HIGHEST_PRICE)}")
+    last = state.listings[symbol].auction_reference
+    if abs(price - last) * BASIS_POINTS > last * FAR_BPS and not force:
+        raise RefusedError(
+            f"{format_price(price)} is more than {FAR_BPS // 100} % from the last price of "
+            f"{symbol}, {format_price(last)}. Check it, and add --force if it is right"
+        )
+
+
+def _set_mark(state: ExchangeState, command: Command) -> list[Event]:
+    """The change is a result of the day, like any move of the mark."""
+    _check_mark(state, command)
+    _, symbol, price, _ = SetMark(*command)
+    ledger = ledger_of(state)
+    security = ledger.securities[symbol]
+    state.listings[symbol].restart_mark(price)
+    ledger.keep_terms(security)
+    security.mark, security.marked_ns = price, state.last_time_ns
+    security.close = security.long_limit = security.short_limit = price
+    restate_positions(state)
+    return [(int(EventKind.MARK_SET), "", symbol, price)]
+
+
+def _mark_text(symbol: str, price: int, force: bool = False) -> str:
+    return f"risk set-mark {symbol} {format_exactly(price)}{' --force' if force else ''}"
+
+
+def _mark_rows(state: ExchangeState, command: Command) -> Iterator[str]:
+    symbol = command[1]
+    if state.ledger is not None and (each := state.ledger.securities.get(symbol)):
+        prices = state.listings[symbol].auction_reference, each.mark, each.long_value
+        last, mark, long, short = map(format_price, (*prices, each.short_value))
+        yield f"{symbol}: last price {last}, mark {mark}, credit values {long} and {short}"
+
+
 COMMANDS: Final = (
+    OperatorCommand(
+        kind=CommandKind.SET_PRICE_RULES,
+        handler=_set_price_rules,
+        text=lambda *values: "risk marks" + options_text(_PRICE_FIELDS, values),
+        alone=ByValues,
+        check=_checked_price_rules,
+        settings=_price_settings,
+    ),
+    OperatorCommand(
+        kind=CommandKind.SET_MARK,
+        handler=_set_mark,
+        text=_mark_text,
+        alone=False,
+        check=_check_mark,
+        rows=_mark_rows,
+    ),
     OperatorCommand(
         kind=CommandKind.SET_MARK_RULES,
         handler=_set_mark_rules,

@@ -41,6 +41,7 @@ _BY_KIND: Final[dict[int, Needs]] = {
     Kind.SET_MARGIN_RULES: Needs(_ALL),
     Kind.SET_MARGIN_RATES: Needs(_ALL),
     Kind.SET_ACCOUNT_MARGIN: Needs(_ALL),
+    Kind.SET_MARK: Needs(_ALL),
     Kind.SET_SECURITIES: Needs(_ALL),
     Kind.LOCATE_SHARES: Needs(_ALL),  # the close of the accounts clears the locates of its day
 }

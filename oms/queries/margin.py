@@ -12,6 +12,7 @@ from oms.accounts.limits import AccountType, clamped
 from oms.accounts.margin import OF_THE_EXCHANGE, OwnMargin
 from oms.state.exchange_state import ExchangeState
 from oms.trading.margin_calls import call_facts, credit_facts
+from oms.trading.marks import far_marks
 
 CALLS_PER_PAGE: Final = 200
 
@@ -33,13 +34,15 @@ def rate_facts(ledger: Ledger, account: AccountState) -> dict[str, Any]:
 
 
 def call_metrics(state: ExchangeState) -> list[tuple[str, str, str, int]]:
-    """(name, help, type, value) of the metrics about calls and long work."""
+    """(name, help, type, value) of the metrics about calls, marks and long work."""
     calls = Calls() if state.ledger is None else state.ledger.calls
     orders, waiting = calls.liquidation_orders, len(state.work.waiting) + len(state.cancels.waiting)
+    far = len(far_marks(state))
     return [
         ("open_calls", "Accounts that have a call", "gauge", len(calls.open)),
         ("calls_total", "Calls since the exchange started", "counter", calls.issued),
         ("liquidation_orders_total", "Orders sent for called accounts", "counter", orders),
+        ("far_marks", "Instruments whose mark is far from the last price", "gauge", far),
         ("waiting_jobs", "Tasks that continue in later log entries", "gauge", waiting),
         ("waiting_commands", "Commands of members that wait", "gauge", state.waiting.count),
     ]

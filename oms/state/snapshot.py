@@ -75,6 +75,7 @@ from oms.state.margin_snapshot import (
     restore_own_margins,
 )
 from oms.state.mark_rules import MarkRules
+from oms.state.marks import mark_rows, restore_marks
 from oms.state.order_parts import OrderLoader, indexes, order_parts
 from oms.state.parts import Part, batches, take
 from oms.state.payments import Payments
@@ -536,15 +537,20 @@ def _restore_records(
 
 
 def _sections(state: ExchangeState) -> dict[str, list[tuple[Any, ...]]]:
-    """The rows of the SECTIONS that have any."""
-    return {name: rows for name in SECTIONS if (rows := list(getattr(state, name).rows()))}
+    """The rows of the SECTIONS that have any, and those of the marks, which the listings hold."""
+    found = {name: getattr(state, name).rows() for name in SECTIONS}
+    found["marks"] = mark_rows(state.listings)
+    return {name: rows for name, each in found.items() if (rows := list(each))}
 
 
 def _restore_sections(state: ExchangeState, parts: Iterator[Part], lengths: Part) -> None:
     for name, count in lengths:
         rows = list(chain.from_iterable(take(parts, count)))
         assert all(isinstance(row, tuple | list) for row in rows), f"{name} has a wrong row"
-        setattr(state, name, SECTIONS[name](rows))
+        if name == "marks":
+            restore_marks(state.listings, rows)
+        else:
+            setattr(state, name, SECTIONS[name](rows))
 
 
 # --- accounts -------------------------------------------------------------------------------------

@@ -7,7 +7,7 @@ from collections.abc import Callable, Iterator, Sequence
 from dataclasses import InitVar, dataclass, field
 from functools import lru_cache
 from itertools import chain
-from typing import Final, Protocol, TypeAlias
+from typing import Final, NamedTuple, Protocol, TypeAlias
 
 from matching.instrument_books import FreeRange, InstrumentBooks
 from matching.order_book import OrderBook
@@ -61,6 +61,24 @@ def price_band(price: int, band_bps: int) -> tuple[int, int]:
     lowest = -(price * (band_bps - BASIS_POINTS) // BASIS_POINTS)  # rounds up
     highest = price * (BASIS_POINTS + band_bps) // BASIS_POINTS
     return max(lowest, 1), min(highest, HIGHEST_PRICE)
+
+
+def average_price(value: int, shares: int, tick: int) -> int:
+    """Round down to a tick, unless that would give 0."""
+    average = value // shares
+    return average // tick * tick or average
+
+
+NO_OFFER: Final = HIGHEST_PRICE + 1
+ANY_PRICE: Final = (0, NO_OFFER)
+
+
+class Quote(NamedTuple):
+    """A bid and an offer that count for the mark, from the tick that first saw them."""
+
+    since_ns: int = 0
+    bid: int = 0
+    offer: int = NO_OFFER
 
 
 class Orders(Protocol):
@@ -121,8 +139,12 @@ class Listing:
     held: tuple[int, str] | None = None  # the trading state and reason that override the schedule
     last_price: int = 0  # 0 before the first trade
     kept_price: int = 0
-    """The price of the last trade that moves marks (oms.trading.marks). 0: no trade has been
-    examined, so the last price counts."""
+    """The price of the last trades that count for the mark (oms.trading.marks). 0: no trade has
+    been examined, so the last price counts."""
+    small_shares: int = 0  # these two: the trades between firms since then, too small to count yet
+    small_value: int = 0
+    quotes: tuple[Quote, ...] = ()  # the recent ones, the oldest first
+    mark_range: tuple[int, int] = ANY_PRICE  # the marks that they allow
     band_low: int = 0  # inclusive bounds of limit prices, around the last or the reference price
     band_high: int = 0
     indicated_ns: int = 0  # the time of the last auction indication
@@ -131,7 +153,7 @@ class Listing:
     protection: PriceProtection | None = None
     """None without a limit-up-limit-down band or a volatility range."""
     phase_ends_ns: int = 0  # when the clock ends the state that a protection imposed, or 0
-    previous_close: int = 0  # the last price of the previous day, or the reference price
+    previous_close: int = 0  # the last trade of the day before, for price protection
     index_weight: int = 0  # in the circuit breaker index
     price_before: int = 0  # the last price at the start of market hours, or 0
     kept_before: int = 0  # `kept_price` at that time
@@ -400,10 +422,32 @@ class Listing:
         return self.last_price or self.instrument.reference_price
 
     @property
-    def mark_price(self) -> int:
-        """The price at which the next revaluation counts positions: that of the last trade that
-        moves marks, or the reference price if there is none."""
+    def traded_price(self) -> int:
+        """The price of the last trades that count for the mark, or else the reference price."""
         return self.kept_price or self.last_price or self.instrument.reference_price
+
+    @property
+    def mark_price(self) -> int:
+        """The price at which the next revaluation counts positions: `traded_price`, as far as the
+        recent quotes allow it."""
+        price = self.kept_price or self.last_price or self.instrument.reference_price
+        floor, ceiling = self.mark_range
+        return floor if price < floor else ceiling if price > ceiling else price
+
+    def count_small_trade(self, quantity: int, price: int, mark: int, min_value: int) -> None:
+        """Once small trades together are large enough, their average price counts."""
+        shares, value = self.small_shares + quantity, self.small_value + quantity * price
+        if shares * mark >= min_value:
+            self.kept_price = average_price(value, shares, self.tick_size)
+            shares = value = 0
+        self.small_shares, self.small_value = shares, value
+
+    def restart_mark(self, price: int = 0) -> None:
+        """Forget the small trades and the quotes. The mark stays, unless `price` replaces it."""
+        if price or self.mark_price != self.traded_price:
+            self.kept_price = price or self.mark_price
+        self.small_shares = self.small_value = 0
+        self.quotes, self.mark_range = (), ANY_PRICE
 
     @property
     def auction_collar(self) -> tuple[int, int]:

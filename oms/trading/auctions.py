@@ -20,7 +20,7 @@ from oms.state.trading_state import COLLECTING, TRADING, Listing
 from oms.trading import reports
 from oms.trading.auction_orders import at_once, displayed_qty, read_result, read_side
 from oms.trading.holds import hold_for_auction, is_held_again
-from oms.trading.marks import note_trade
+from oms.trading.marks import note_auction, note_trade
 from oms.trading.special_trading import SpecialTrading
 from oms.trading.stages import (
     Reader,
@@ -259,6 +259,8 @@ def _trade(turn: StageRun) -> Stages:
     price, (buys, sales) = auction.price, auction.sides
     buyers, sellers = _queue_of(turn, 0), _queue_of(turn, 1)
     liquidity = int(_LIQUIDITY.get(listing.trading_state, Liquidity.AUCTION))
+    if not auction.traded_qty and listing.trading_state != TRADING:  # a batch has no call
+        note_auction(state, listing, auction.paired_qty)
     most, count = turn.items(_TRADE_UNITS), 0
     while auction.traded_qty < auction.paired_qty and count < most:
         count += 1

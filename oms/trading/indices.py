@@ -23,6 +23,7 @@ from oms.state.indices import (
     StepKind,
     divisor_text,
 )
+from oms.trading.marks import has_marks
 
 SPECIAL_DIVIDEND_PARTS: Final = 4
 """A dividend of a quarter of the price or more returns capital, and lowers no index."""
@@ -57,6 +58,11 @@ def set_members(
 def record_index_closes(state: ExchangeState) -> None:
     for index in state.indices:
         _take(state, index, _new_step(state, index, StepKind.CLOSE, index.members))
+
+
+def closes_at_marks(state: ExchangeState, step: Step) -> bool:
+    """Whether a step takes the closing prices instead of the last prices."""
+    return step.kind == StepKind.CLOSE and state.rules.marks_follow_the_market and has_marks(state)
 
 
 def follow_delisting(state: ExchangeState, symbol: str) -> list[Event]:
@@ -144,10 +150,11 @@ def _new_step(
     """The step from the present members to these, at the present prices."""
     step = Step(int(kind), state.match_numbers.last, 0, 0, 0, index.scale)
     old, listings = index.members, state.listings
+    is_marked = closes_at_marks(state, step)
     for symbol in {**old, **members}:
         before = old[symbol].weight if symbol in old else 0
         after = members[symbol].weight if symbol in members else 0
-        price = listings[symbol].auction_reference
+        price = listings[symbol].mark_price if is_marked else listings[symbol].auction_reference
         step.before += price * before
         step.after += price * after
         if listings[symbol].last_price:

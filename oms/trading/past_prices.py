@@ -1,23 +1,25 @@
 """The prices that a busted trade has left behind: the closes, the prices at the start of market
-hours, and the mark. See docs/accounts.md, "Marks after a bust"."""
+hours, and the mark. See docs/prices.md, "After a bust"."""
 
 from __future__ import annotations
 
 from bisect import bisect_right
 from collections.abc import Iterable, Sequence
-from typing import Any
+from typing import Any, TypeAlias
 
 from oms.accounts.ledger import Ledger
 from oms.commands import EarlierTrade, ExecutedSide
-from oms.events import Event
+from oms.events import Event, OrderExecuted
 from oms.price import HIGHEST_PRICE
 from oms.state.closes import CLOSES_KEPT, Close, Prices
 from oms.state.exchange_state import ExchangeState
-from oms.state.trading_state import Listing
+from oms.state.trading_state import Listing, average_price
 from oms.trading.action_checks import price_after
-from oms.trading.indices import follow_bust, steps_with
-from oms.trading.marks import moves_mark
+from oms.trading.indices import closes_at_marks, follow_bust, steps_with
+from oms.trading.marks import state_closing_prices
 from oms.trading.restatement import restate_positions
+
+_Side: TypeAlias = ExecutedSide | OrderExecuted
 
 
 def record_close(state: ExchangeState) -> None:
@@ -35,20 +37,27 @@ def record_close(state: ExchangeState) -> None:
         for each in listings
         if each.last_price or each.kept_price
     }
+    if state.ledger is not None and state.rules.marks_follow_the_market:
+        for symbol, security in state.ledger.securities.items():  # trading may have gone on since
+            found = prices.get(symbol, Prices())
+            if found.mark(state.listings[symbol]) != security.close:
+                prices[symbol] = found._replace(kept=security.close)
     closes.recent.append(Close(state.match_numbers.last, prices))
     del closes.recent[:-CLOSES_KEPT]
     closes.ended = []
 
 
 def correct_past_prices(
-    state: ExchangeState, busted: Sequence[ExecutedSide], earlier: Iterable[Sequence[Any]] = ()
+    state: ExchangeState, sides: Sequence[ExecutedSide], earlier: Iterable[Sequence[Any]] = ()
 ) -> list[Event]:
-    """Take back each price that stems from a trade just busted. `earlier` are rows of EarlierTrade.
-    A corrected close reaches the accounts in pieces. Return the events of corrected indices."""
+    """Take back each price that stems from a trade just busted. `sides` are both of each in turn,
+    and `earlier` are rows of EarlierTrade. A corrected close reaches the accounts in pieces. Return
+    the events of corrected closes and indices."""
     if not state.rules.busts_correct_the_close:
         return []
     events: list[Event] = []
     told = [EarlierTrade(*row) for row in earlier]
+    busted = [_trade_of(*pair) for pair in zip(sides[::2], sides[1::2], strict=True)]
     corrections: dict[str, int] = {}
     for symbol in dict.fromkeys(trade.symbol for trade in busted):
         listing = state.listings[symbol]
@@ -60,11 +69,16 @@ def correct_past_prices(
         if state.ledger is not None and close and close != state.closes.mark_of(listing):
             corrections[symbol] = _restate_close(state, state.ledger, listing) - close
     restate_positions(state, corrections)
-    return events
+    return events + state_closing_prices(state, corrections)
+
+
+def _trade_of(one: _Side, other: _Side) -> EarlierTrade:
+    facts = one.match_number, one.last_qty, one.last_price, one.account, other.account
+    return EarlierTrade(one.symbol, *facts)
 
 
 def _correct_listing(
-    state: ExchangeState, listing: Listing, void: list[ExecutedSide], told: list[EarlierTrade]
+    state: ExchangeState, listing: Listing, void: list[EarlierTrade], told: list[EarlierTrade]
 ) -> None:
     """Correct the prices of each moment in turn, so that each can fall back on the one before."""
     symbol, closes = listing.symbol, state.closes.recent
@@ -72,22 +86,29 @@ def _correct_listing(
     opening = Close(state.trades.last_numbers[2], {symbol: at_opening})
     now = Close(state.match_numbers.last, {symbol: Prices(0, listing.kept_price)})
     last_at_close = closes[-1].prices.get(symbol, Prices()).last if closes else 0
-    trades: list[EarlierTrade] | None = None
-    start, before = 0, Prices()
+    trades = _standing_trades(state, symbol, told)
+    has_averages = state.ledger is not None and state.rules.marks_follow_the_market
+    start, before, uncorrected = 0, Prices(), Prices()
     for end, prices in sorted((*closes, opening, now), key=lambda each: each.last_match_number):
-        last, kept = prices.get(symbol, Prices())
+        last, kept = found = prices.get(symbol, Prices())
         wrong = {_price_now(state, each) for each in void if each.match_number <= end}
-        if last in wrong or kept in wrong:
-            trades = _standing_trades(state, symbol, told) if trades is None else trades
-            since = [each for each in trades if start < each.match_number <= end]
-            if last in wrong:
-                last = _price_now(state, since[-1]) if since else before.last
-            if kept in wrong:
-                kept = _mark_after(state, before.mark(listing), since)
+        since = [each for each in trades if start < each.match_number <= end]
+        if last in wrong:
+            last = _price_now(state, since[-1]) if since else before.last
+        made = sorted(since + [each for each in void if start < each.match_number <= end])
+        is_known = not (made and found.last) or _price_now(state, made[-1]) == found.last
+        if kept in wrong or (kept and wrong and has_averages and is_known):
+            # An average or a quote may have set the mark, so ask whether the bust matters to it.
+            without = _mark_after(state, listing, before.mark(listing), since)
+            with_them = _mark_after(state, listing, uncorrected.mark(listing), made)
+            kept = without if kept in wrong or without != with_them else kept
+        if (last, kept) != found:
             prices[symbol] = Prices(last, kept)
-        start, before = end, Prices(last, kept)
+        start, before, uncorrected = end, Prices(last, kept), found
 
-    listing.kept_price = now.prices[symbol].kept
+    listing.small_shares = listing.small_value = 0
+    if (kept := now.prices[symbol].kept) != listing.kept_price:
+        listing.restart_mark(kept)
     listing.price_before, listing.kept_before = opening.prices[symbol]
     if (
         listing.last_price == at_opening.last != listing.price_before
@@ -102,18 +123,23 @@ def _correct_listing(
 
 
 def _correct_indices(
-    state: ExchangeState, listing: Listing, void: list[ExecutedSide], told: list[EarlierTrade]
+    state: ExchangeState, listing: Listing, void: list[EarlierTrade], told: list[EarlierTrade]
 ) -> list[Event]:
     """Give each step of an index that has used a busted price the last price before that: of a
-    trade that stands, or else of a close, which is corrected by now."""
+    trade that stands, or else of a close, which is corrected by now. The close of an index gets
+    the corrected closing price."""
     symbol = listing.symbol
     wrong = [(each.match_number, _price_now(state, each)) for each in void]
-    steps = [
-        step
-        for step in steps_with(state, symbol)
-        if any(n <= step.last_match_number and p == step.parts[symbol].price for n, p in wrong)
-    ]
-    if not steps:
+    closes = {end: prices.get(symbol, Prices()) for end, prices in state.closes.recent}
+    steps, has_changed = [], False
+    for step in steps_with(state, symbol):
+        end, price = step.last_match_number, step.parts[symbol].price
+        if closes_at_marks(state, step) and end in closes:
+            step.correct(symbol, closes[end].mark(listing))
+            has_changed = True
+        elif any(number <= end and each == price for number, each in wrong):
+            steps.append(step)
+    if not (steps or has_changed):
         return []
     known = [(end, prices.get(symbol, Prices()).last) for end, prices in state.closes.recent]
     known.append((state.trades.last_numbers[2], listing.price_before))
@@ -141,25 +167,33 @@ def _standing_trades(
         and each.other_account in state.accounts
     }
     for one, other in state.trades.sides_of(symbol):
-        facts = one.match_number, one.last_qty, one.last_price, one.account, other.account
-        trades[one.match_number] = EarlierTrade(symbol, *facts)
+        trades[one.match_number] = _trade_of(one, other)
     return [trades[number] for number in sorted(trades)]
 
 
-def _mark_after(state: ExchangeState, mark: int, trades: list[EarlierTrade]) -> int:
+def _mark_after(
+    state: ExchangeState, listing: Listing, mark: int, trades: list[EarlierTrade]
+) -> int:
     """The mark price to which these trades lead from `mark`."""
     assert state.ledger is not None, "a trade has moved a mark without a ledger"
-    accounts = state.ledger.accounts
+    accounts, min_value = state.ledger.accounts, state.mark_rules.min_value
+    sums_up = state.rules.marks_follow_the_market
+    shares = value = 0
     for trade in trades:
+        if accounts[trade.account].firm is accounts[trade.other_account].firm:
+            continue
         price = _price_now(state, trade)
-        lower = trade.last_price * min(price, mark) // price  # for the shares of that time
-        parties = accounts[trade.account], accounts[trade.other_account]
-        if moves_mark(state, *parties, trade.last_qty, lower):
-            mark = price
+        counted = trade.last_price * (mark if sums_up else min(price, mark)) // price  # at its time
+        if trade.last_qty * counted >= min_value:
+            mark, shares, value = price, 0, 0
+        elif sums_up:
+            shares, value = shares + trade.last_qty, value + trade.last_qty * price
+            if shares * counted >= min_value:
+                mark, shares, value = average_price(value, shares, listing.tick_size), 0, 0
     return mark
 
 
-def _price_now(state: ExchangeState, trade: ExecutedSide | EarlierTrade) -> int:
+def _price_now(state: ExchangeState, trade: EarlierTrade) -> int:
     """The price of a trade after the corporate actions that followed it."""
     listing, price = state.listings[trade.symbol], trade.last_price
     for action in state.recent_actions.since(trade.match_number):

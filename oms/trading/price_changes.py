@@ -21,6 +21,7 @@ from oms.trading.kill_switch import put_status
 
 def change_prices(state: ExchangeState, listing: Listing, changed: Callable[[int], int]) -> None:
     """Adjust all reference prices of the next day. A price of 0 means none and stays 0."""
+    listing.restart_mark()
     price = changed(listing.instrument.reference_price)
     listing.instrument = listing.instrument._replace(reference_price=price)
     listing.last_price = listing.last_price and changed(listing.last_price)

@@ -18,6 +18,7 @@ from oms.state.exchange_state import ExchangeState
 from oms.state.work import Cursor, JobKind
 from oms.trading import receivables, settled_cash
 from oms.trading.dates import trading_date
+from oms.trading.marks import state_closing_prices
 from oms.trading.work import Piece, finish_job, spend, start_job, step_of
 
 ROWS_PER_EVENT = 200
@@ -121,7 +122,8 @@ def _state_some(state: ExchangeState, occasion: Occasion, cursor: Cursor, room: 
     ledger, is_opening = state.ledger, occasion == Occasion.OPENING
     names: list[str] = []
     sessions: list[str] = []
-    events: list[Event] = []
+    is_first = not (is_opening or done or rules_done)
+    events = state_closing_prices(state, state.listings) if is_first else []
     units = 0
     for name in islice(state.accounts if is_opening or ledger else (), done, None):
         if units >= room:

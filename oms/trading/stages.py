@@ -109,6 +109,7 @@ class StageKind(IntEnum):
     WATCH_ACCOUNTS = 67
     INDICATE_ALL = 68
     END_DAY_NOW = 69
+    WATCH_QUOTES = 75
     # The end of a day
     CLOSE_ALL = 80
     AWAIT_CLOSE = 81

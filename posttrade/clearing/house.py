@@ -62,6 +62,7 @@ KINDS: Final = frozenset(map(int, _INPUTS)) | frozenset(
     for name in (
         *("ORDER_EXECUTED", "EXECUTION_BUSTED", "ACCOUNT_BOOKED", "CORPORATE_ACTION_APPLIED"),
         *("BALANCES_STATED", "STATEMENT_ENDED", "ACCOUNTS_DEFINED", "DIVIDEND_CORRECTED"),
+        "CLOSING_PRICES_STATED",
         *("INSTRUMENT_ADDED", "INSTRUMENT_DAY_ENDED", "SHARES_ALLOCATED", "ORDER_EXECUTED_AWAY"),
         *("ACCOUNT_CALLED", "CALL_ENDED"),
     )
@@ -180,6 +181,9 @@ class ClearingHouse:
                 named.symbol
             ):
                 state.prices.put(Price(named.symbol, named.last_price))
+            case EventKind.CLOSING_PRICES_STATED:  # from rules 6 on it follows, before any run
+                for symbol, price, *_ in named.prices:
+                    state.prices.put(Price(symbol, price))
 
     def skip(self, event_seq: int, facts: Mapping[str, int]) -> None:
         """Continue behind this event without those before it. All open items stay. The next

@@ -141,6 +141,8 @@ MAY_SUBMIT: Final[dict[int, str | None]] = {
     CommandKind.ADD_TEAMS: "operator",
     CommandKind.CHANGE_ROUND: "operator",
     CommandKind.SET_MARK_RULES: "operator",
+    CommandKind.SET_PRICE_RULES: "operator",
+    CommandKind.SET_MARK: "operator",
     CommandKind.SET_ACCESS_RULES: "operator",
     CommandKind.SET_IDENTIFIERS: "operator",
     CommandKind.ADD_INDEX: "operator",

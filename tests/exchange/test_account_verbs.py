@@ -43,7 +43,9 @@ def reference_data_changes_one_by_one_and_from_files(operator: Operator) -> None
 
 def the_smallest_trade_that_moves_a_mark_is_a_setting(operator: Operator) -> None:
     shown = {"min_value": 1_000_0000, "firms": 3, "total": 0, "instruments": []}
-    assert operator("risk marks") == shown
+    assert operator("risk marks") == shown | {"quote_s": 10, "credit_step_bps": 1_000}
+    changed = operator("risk marks --quote-s 5 --credit-step-bps 500")
+    assert changed == shown | {"quote_s": 5, "credit_step_bps": 500}
     assert operator("risk marks --min-value 2500.50")["min_value"] == 2_500_5000
     assert operator("risk marks --min-value 0")["min_value"] == 0
 

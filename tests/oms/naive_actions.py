@@ -120,6 +120,7 @@ class NaiveActions:
         self.actions.append(action)
         ends = kind in (MERGER, EXPIRY)
         if not ends:
+            self.start_mark_again(instrument)
             for word in ("reference", "last", "last_before", "close", "counts", "counted"):
                 instrument[word] = self.after_action(instrument, action, instrument[word])
             for _, closing in self.evenings:

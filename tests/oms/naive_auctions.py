@@ -6,6 +6,8 @@ adding up everybody at each.
 
 from __future__ import annotations
 
+from naive_holds import LEAST_FOR_A_MARK
+
 
 class NaiveAuctions:
     """What a change of the trading state does; NaiveExchange has all the rest."""
@@ -184,6 +186,9 @@ class NaiveAuctions:
             for o in buys + sells
             if o["where"] == "book" and not self.is_hidden(o)
         }
+        is_large = price and traded and traded * instrument["mark"] >= LEAST_FOR_A_MARK
+        if is_large and instrument["state"] != 2:
+            self.start_mark_again(instrument)
         while price and left > 0:
             buyer = next(o for o in buys if due[o["id"]])
             seller = next(o for o in sells if due[o["id"]])

@@ -63,7 +63,7 @@ class NaiveBusts:
             instrument["last"] = self.after_actions(symbol, prices[-1], max(left))
         elif not instrument["trades"]:
             instrument["last"] = instrument["last_before"]
-        self.take_back_marks([(symbol, trade[1], match)])
+        self.take_back_marks([(symbol, trade[1], match, trade[0], sides[0][1][4], sides[1][1][4])])
         if not self.market_hours:
             self.note_close(instrument)
         return events
@@ -112,7 +112,7 @@ class NaiveBusts:
             ]
             events += self.declare_void(match, rows, why)
             self.busts.append((match, self.last_match))
-            void.append((both[0][5], both[0][16], match))
+            void.append((both[0][5], both[0][16], match, both[0][15], both[0][4], both[1][4]))
             if match >= self.firsts[2]:
                 self.instruments[both[0][5]]["trades"].remove(both[0][15:18])
         for symbol, *_ in prices:

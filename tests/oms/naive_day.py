@@ -27,6 +27,7 @@ class NaiveDay:
             events += self.begin_cancel(21, None, lambda order: self.is_due(order, now))
         self.note_limit_states()  # that of an instrument whose phase began just now, too
         events += self.watch()
+        self.look_at_quotes()
         events += self.end_pauses()
         if not self.awaits_all_accounts():
             self.take_marks(self.revalue or 1)
@@ -203,6 +204,9 @@ class NaiveDay:
             self.night = True
             if self.revalue is not None:
                 self.step_values()
+                for instrument in self.instruments.values():
+                    if self.mark_price(instrument) != self.traded_price(instrument):
+                        instrument["counts"] = self.mark_price(instrument)
             self.take_marks(0)
             self.note_equities()
             self.note_evening()

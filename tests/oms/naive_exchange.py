@@ -668,6 +668,9 @@ class NaiveExchange(
                 "last": 0,
                 "counts": 0,  # the last price that may move a mark
                 "counted": 0,  # the same, when market hours started
+                "small": [],  # (shares, price) of the trades that do not count yet
+                "seen": [],  # (time, bid, offer) of the looks at the book
+                "bounds": [],  # (is a floor, price) of the mark
                 "last_before": 0,  # market hours started
                 "extended": 0,
                 "told": 0,

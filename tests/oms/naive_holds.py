@@ -6,6 +6,8 @@ that it can afford is found by halving.
 
 from __future__ import annotations
 
+from itertools import pairwise
+
 COLLECTING = (3, 4, 5, 6)
 HIGHEST = 1_999_999_900
 NOT_COVERED, OVER_A_LIMIT = 35, 36
@@ -139,12 +141,63 @@ class NaiveHolds:
 
     # Trades
 
-    def mark_price(self, instrument):
+    def traded_price(self, instrument):
         return instrument["counts"] or instrument["last"] or instrument["reference"]
 
-    def moves_mark(self, instrument, accounts, quantity, price):
-        firms = {self.accounts[account]["firm"] for account in accounts}
-        return len(firms) == 2 and quantity * min(price, instrument["mark"]) >= LEAST_FOR_A_MARK
+    def mark_price(self, instrument):
+        price = self.traded_price(instrument)
+        for is_floor, bound in instrument["bounds"]:
+            price = max(price, bound) if is_floor else min(price, bound)
+        return price
+
+    def price_that_counts(self, instrument, small, trade, mark):
+        """The price that a trade between two firms gives, alone or with the `small` ones before it,
+        or None. `mark` is what each of its shares is worth."""
+        small.append(trade)
+        counted = [trade] if trade[0] * mark >= LEAST_FOR_A_MARK else list(small)
+        shares = sum(quantity for quantity, _ in counted)
+        if shares * mark < LEAST_FOR_A_MARK:
+            return None
+        small.clear()
+        average = sum(quantity * price for quantity, price in counted) // shares
+        return average if len(counted) == 1 else average - average % instrument["tick"]
+
+    def are_two_firms(self, *accounts):
+        return len({self.accounts[account]["firm"] for account in accounts}) == 2
+
+    def start_mark_again(self, instrument):
+        if instrument["bounds"] and self.mark_price(instrument) != self.traded_price(instrument):
+            instrument["counts"] = self.mark_price(instrument)
+        instrument.update(small=[], seen=[], bounds=[])
+
+    def quote_of(self, symbol, buys):
+        """The best price up to which the first ten levels are worth enough."""
+        book = [o for o in self.live if o["symbol"] == symbol and o["where"] == "book"]
+        side = [o for o in book if (o["side"] == 1) == buys and not self.is_hidden(o)]
+        prices = sorted({order["price"] for order in side}, reverse=buys)[:10]
+        for place, price in enumerate(prices):
+            shares = sum(self.leaves(o) for o in side if o["price"] in prices[: place + 1])
+            if shares * self.instruments[symbol]["mark"] >= LEAST_FOR_A_MARK:
+                return price
+        return None
+
+    def look_at_quotes(self):
+        """Each look counts until ten seconds after the next one."""
+        for symbol, instrument in self.instruments.items():
+            if self.revalue is None or instrument["state"] != 2:
+                continue
+            looks = instrument["seen"] = instrument["seen"] or [(0, None, None)]
+            looks.append((self.now, self.quote_of(symbol, True), self.quote_of(symbol, False)))
+            recent = [one for one, after in pairwise(looks) if after[0] > self.now - 10 * 10**9]
+            _, bids, offers = zip(*recent, looks[-1], strict=True)
+            mark, traded = instrument["mark"], self.traded_price(instrument)
+            bounds = [(True, min(bid, mark)) for bid in bids if bid]
+            bounds += [(False, max(offer, mark)) for offer in offers if offer]
+            if all(bids + offers):
+                reach = traded * instrument["bps"] // 10_000
+                bounds.append((True, min(*bids, traded + reach)))
+                bounds.append((False, max(*offers, traded - reach)))
+            instrument["bounds"] = bounds
 
     def note_for_marks(self, one, other, quantity, price):
         """Before the trade becomes the last price. Until its events are booked, a draft of its
@@ -155,11 +208,25 @@ class NaiveHolds:
                 size = {"buys": order["side"] == 1, "quantity": quantity, "value": quantity * price}
                 self.entries.append({"what": "trade", "is_draft": True, **whose, **size})
             instrument = self.instruments[one["symbol"]]
-            moves = self.moves_mark(instrument, (one["account"], other["account"]), quantity, price)
-            instrument["counts"] = price if moves else self.mark_price(instrument)
+            instrument["counts"] = self.traded_price(instrument)
+            if self.are_two_firms(one["account"], other["account"]):
+                facts = instrument["small"], (quantity, price), instrument["mark"]
+                found = self.price_that_counts(instrument, *facts)
+                instrument["counts"] = found or instrument["counts"]
+
+    def replayed_mark(self, symbol, prices, trades):
+        """`trades` lead from these closing prices to a mark."""
+        instrument, small = self.instruments[symbol], []
+        mark = prices[1] or prices[0] or instrument["reference"]
+        for match, (quantity, price, *accounts) in sorted(trades.items()):
+            if self.are_two_firms(*accounts):
+                now = self.after_actions(symbol, price, match)
+                facts = small, (quantity, now), price * mark // now
+                mark = self.price_that_counts(instrument, *facts) or mark
+        return mark
 
     def take_back_marks(self, void, earlier=()):
-        """`void` has symbol, price and match number of the trades that were just busted."""
+        """`void` has symbol, price, match number, shares and accounts of each busted trade."""
         gone = [match for match, _ in self.busts]
         for symbol in dict.fromkeys(row[0] for row in void):
             instrument = self.instruments[symbol]
@@ -173,25 +240,33 @@ class NaiveHolds:
             opening = [instrument["last_before"], instrument["counted"]]
             now = [0, instrument["counts"]]
             moments = [*closes, (self.firsts[2] - 1, opening), (self.last_match, now)]
-            start, before = 0, [0, 0]
+            start, before, was = 0, [0, 0], [0, 0]
+            mine = {r[2]: (r[3], r[1], *r[4:]) for r in void if r[0] == symbol}
             for end, prices in sorted(moments, key=lambda moment: moment[0]):
-                wrong = [self.after_actions(*r) for r in void if r[0] == symbol and r[2] <= end]
-                last, mark = before[0], before[1] or before[0] or instrument["reference"]
-                for match, (quantity, price, *accounts) in known.items():
-                    if start < match <= end:
-                        last = self.after_actions(symbol, price, match)
-                        firms = {self.accounts[account]["firm"] for account in accounts}
-                        value = quantity * (price * min(last, mark) // last)
-                        mark = last if len(firms) == 2 and value >= LEAST_FOR_A_MARK else mark
-                for place, right in enumerate((last, mark)):
-                    prices[place] = right if prices[place] in wrong else prices[place]
-                start, before = end, prices
+                wrong = [self.after_actions(symbol, r[1], n) for n, r in mine.items() if n <= end]
+                stand = {n: row for n, row in known.items() if start < n <= end}
+                made = stand | {n: row for n, row in mine.items() if start < n <= end}
+                lasts = [
+                    self.after_actions(symbol, each[max(each)][1], max(each)) if each else None
+                    for each in (stand, made)
+                ]
+                found = list(prices)
+                if prices[0] in wrong:
+                    prices[0] = lasts[0] or before[0]
+                if self.revalue is not None and prices[1] and wrong:
+                    mark = self.replayed_mark(symbol, before, stand)
+                    is_whole = not found[0] or lasts[1] in (None, found[0])
+                    matters = is_whole and mark != self.replayed_mark(symbol, was, made)
+                    prices[1] = mark if matters or prices[1] in wrong else prices[1]
+                start, before, was = end, prices, found
             is_stale = instrument["last"] == instrument["last_before"] != opening[0]
             if is_stale and not instrument["trades"]:
                 instrument["last"] = opening[0]
                 if not self.market_hours:
                     self.note_close(instrument)
-            instrument.update(last_before=opening[0], counted=opening[1], counts=now[1])
+            instrument.update(last_before=opening[0], counted=opening[1], small=[])
+            if now[1] != instrument["counts"]:
+                instrument.update(counts=now[1], seen=[], bounds=[])
             if self.market_hours and closes and closes[-1][1][0] != old_last:
                 instrument["close"] = closes[-1][1][0] or instrument["reference"]
             if self.revalue is not None and (mark := self.closing_mark(symbol)) != old_mark:

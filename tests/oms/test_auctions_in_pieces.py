@@ -23,6 +23,7 @@ OF_PIECES = (
     EventKind.SESSION_WAITS,
     EventKind.SESSION_CONTINUES,
     EventKind.STATEMENT_ENDED,
+    EventKind.CLOSING_PRICES_STATED,
     EventKind.BALANCES_STATED,
     EventKind.BALANCES_REPORTED,
 )

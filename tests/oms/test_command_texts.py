@@ -87,6 +87,8 @@ TEXTS: dict[int, tuple[tuple[Any, ...], str]] = {
     ),
     CommandKind.SET_ACCESS_RULES: (((("AAPL", 3, None),),), "fair-access set AAPL --delay-ms 3"),
     CommandKind.SET_MARK_RULES: ((5_000_0000,), "risk marks --min-value 5,000.00"),
+    CommandKind.SET_PRICE_RULES: ((None, 500), "risk marks --credit-step-bps 500"),
+    CommandKind.SET_MARK: (("AAPL", 165_0000, True), "risk set-mark AAPL 165.00 --force"),
     CommandKind.ADD_INDEX: (
         ("TECH", "Tech", 2, True, 1000_0000, (("AAPL", 5_000, 8_550),)),
         "indices add TECH AAPL=5000@85.5% --by value --level 1000.00 --total-return --title 'Tech'",

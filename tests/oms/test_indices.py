@@ -62,7 +62,7 @@ class Run:
     def trade(self) -> None:
         symbol = self.random.choice(self.living())
         price = max(self.price(symbol) // UNIT + self.random.choice((-1, 1, 2)), 1) * UNIT
-        self.lab.trade("X1", "M1", 1, f"{price / 10_000:.2f}", symbol)
+        self.lab.trade("X1", "M1", 1_000, f"{price / 10_000:.2f}", symbol)
         self.happened.append(("trade", self.lab.state.match_numbers.last, symbol, price))
 
     def change(self) -> None:

@@ -239,7 +239,7 @@ def test_a_liquidation_waits_for_a_market(obstacle):
         broker.do(CommandKind.SET_TRADING_STATE, "AAPL", TradingState.HALTED, "T1")
     elif obstacle == "kill switch":
         broker.say("status of firm F: HALTED")
-    assert not orders_sent(broker.wait(4_000))
+    assert not orders_sent(broker.wait(4_000) + broker.wait(10))  # the quotes have lasted by then
     assert not clock_is_due(broker.state, broker.now_ns + 10**10), "the log does not grow"
     broker.say("status of firm F: ACTIVE")
     broker.open()

@@ -3,13 +3,16 @@
 from __future__ import annotations
 
 import pytest
-from holds_lab import BUY, SELL, Holds, money
+from holds_lab import BUY, SELL, SHORT, Holds, money
+from support.driver import of_kind
 
 from oms.accounts.limits import AccountType
 from oms.commands import CommandKind as Kind
 from oms.events import EventKind, TradingState
+from oms.handlers.market import clock_is_due
+from oms.queries.indices import index_levels
 from oms.terms import Instruction
-from oms.trading.marks import mark_facts
+from oms.trading.marks import closing_price, far_marks, mark_facts
 
 
 def mark(lab) -> float:
@@ -25,13 +28,34 @@ def holder() -> Holds:
     return lab
 
 
-@pytest.mark.parametrize(
-    ("buyer", "seller", "quantity"),
-    [("B", "B", 1), ("B", "B", 10_000), ("X", "Y", 1), ("X", "Y", 9)],
-)
+def after(lab, seconds: int) -> float:
+    """The mark after a tick in each of so many seconds."""
+    return [mark(lab) for _ in range(seconds)][-1]
+
+
+def quote(lab, bid: float, offer: float, shares: int = 100, firm: str = "Y") -> None:
+    assert lab.order(firm, BUY, shares, bid) == lab.order(firm, SELL, shares, offer) == ""
+
+
+def closing_prices(events) -> list:
+    return [row[:2] for each in of_kind(events, "CLOSING_PRICES_STATED") for row in each.prices]
+
+
+@pytest.mark.parametrize("quantity", [1, 9])
+def test_a_walk_of_two_firms_in_small_trades_frees_one_step(quantity):
+    lab = holder()
+    lab.walk(10_000, "X", "Y", quantity)
+    lab.next_day()
+    assert lab.account.equity - lab.account.haircut == money(10_000 + 390 * 10)
+    (refused,) = lab.do(Kind.ADJUST_CASH, "A", -money(1))
+    assert refused.kind == EventKind.COMMAND_REFUSED
+
+
+@pytest.mark.parametrize(("buyer", "seller", "quantity"), [("B", "B", 1), ("B", "B", 10_000)])
 def test_a_walk_of_the_price_creates_no_equity(buyer, seller, quantity):
     lab = holder()
     lab.walk(10_000, buyer, seller, quantity)
+    assert far_marks(lab.state) == ["AAPL"]
     assert (mark(lab), lab.account.equity) == (100, money(10_000))
     lab.next_day()
     assert (mark(lab), lab.account.equity) == (100, money(10_000))
@@ -48,9 +72,9 @@ def test_a_trade_within_a_firm_moves_no_mark(buyer, seller):
 
 
 @pytest.mark.parametrize(
-    ("quantity", "price", "expected"), [(10, 105, 105), (9, 110, 100), (11, 91, 91), (10, 99, 100)]
+    ("quantity", "price", "expected"), [(10, 105, 105), (9, 110, 100), (10, 91, 91), (9, 91, 100)]
 )
-def test_shares_count_at_the_lower_of_price_and_mark(quantity, price, expected):
+def test_shares_count_at_the_mark(quantity, price, expected):
     lab = holder()
     lab.trade("X", "Y", quantity, price)
     assert mark(lab) == expected
@@ -82,6 +106,7 @@ def test_an_operator_sets_the_minimum():
     lab.trade("X", "Y", 499, 105)
     assert mark(lab) == 100
     row = {"symbol": "AAPL", "last_price": money(105), "mark_price": money(100)}
+    row |= dict.fromkeys(("closing_price", "long_value", "short_value"), money(100))
     assert mark_facts(lab.machine.state)["instruments"] == [row]
     lab.do(Kind.SET_MARK_RULES, 0)
     lab.trade("X", "Y", 1, 106)
@@ -122,3 +147,182 @@ def test_a_split_does_not_turn_a_last_price_into_a_mark():
     lab.do(Kind.END_DAY)
     lab.do(Kind.SPLIT_SHARES, "AAPL", 2, 1)
     assert (lab.listing.last_price, mark(lab), lab.account.equity) == (money(54), 50, money(10_000))
+
+
+# --- small trades ---------------------------------------------------------------------------------
+
+
+@pytest.mark.parametrize("terms", [{}, {"instructions": int(Instruction.HIDDEN)}])
+@pytest.mark.parametrize(("price", "expected"), [(109, 105.40), (91, 94.60)])
+def test_small_trades_count_together_at_their_average(price, expected, terms):
+    lab = holder()
+    lab.trade("X", "Y", 4, 100)
+    lab.trade("B", "B", 4, 100)
+    assert mark(lab) == 100
+    lab.order("Y", SELL, 6, price, **terms)
+    lab.order("X", BUY, 6, price)
+    assert mark(lab) == expected
+
+
+def test_a_large_trade_replaces_the_small_ones_before_it():
+    lab = holder()
+    for quantity, price in ((9, 95), (10, 104), (9, 110)):
+        lab.trade("X", "Y", quantity, price)
+    assert mark(lab) == 104
+
+
+@pytest.mark.parametrize(("side", "price"), [(BUY, 15.17), (SHORT, 660)])
+def test_a_market_of_small_trades_gives_no_credit_for_nothing(side, price):
+    """No trade is worth 1,000.00 at the lower of its price and the first mark."""
+    lab = Holds(AccountType.MARGIN, 10_000)
+    lab.walk(price, quantity=9)
+    for _ in range(3):
+        lab.trade(*(("A", "X", 65) if side == BUY else ("X", "A", 6)), price, SHORT)
+        mark(lab)
+    lab.next_day()
+    assert (mark(lab), lab.account.equity, far_marks(lab.state)) == (price, money(10_000), [])
+    (refused,) = lab.do(Kind.ADJUST_CASH, "A", -money(10_000))
+    assert refused.kind == EventKind.COMMAND_REFUSED
+
+
+def test_the_small_fills_of_an_auction_set_the_closing_price_despite_earlier_quotes():
+    lab = holder()
+    quote(lab, 99, 101, 10)
+    lab.trade("X", "Y", 9, 100)
+    after(lab, 2)
+    lab.put(TradingState.CLOSING_AUCTION)
+    for _ in range(5):
+        lab.order("Y", SELL, 4, 92)
+    lab.order("X", BUY, 10, 92)
+    assert closing_prices(lab.close()) == [("AAPL", money(92))]
+
+
+def test_a_bust_takes_a_small_trade_out_of_the_average():
+    lab = holder()
+    lab.trade("X", "Y", 5, 100)
+    wrong = lab.trade("X", "Y", 5, 110)
+    lab.trade("X", "Y", 5, 102)
+    assert closing_prices(lab.close()) == [("AAPL", money(105))]
+    assert closing_prices(lab.do(Kind.BUST_TRADE, wrong, "")) == [("AAPL", money(101))]
+    assert mark(lab) == 101
+
+
+# --- quotes ---------------------------------------------------------------------------------------
+
+
+@pytest.mark.parametrize(("side", "limit", "edge"), [(BUY, 109, 100.01), (SELL, 91, 100)])
+@pytest.mark.parametrize("seconds_without_quote", [0, 6])
+def test_one_order_that_overpays_sets_neither_mark_nor_close(
+    side, limit, edge, seconds_without_quote
+):
+    lab = Holds()
+    quote(lab, 100, 100.01, 800)
+    after(lab, 2)
+    lab.order("A", side, 820, limit)
+    assert {mark(lab) for _ in range(seconds_without_quote)} <= {edge}
+    lab.order("Y", BUY + SELL - side, 800, edge)
+    assert lab.listing.last_price == money(limit)
+    assert {mark(lab) for _ in range(15)} == {edge}
+    assert closing_prices(lab.close()) == [("AAPL", money(edge))]
+    lab.open()
+    assert (after(lab, 15), closing_price(lab.state, lab.listing)) == (edge, money(edge))
+
+
+def test_a_sweep_just_before_the_close_sets_no_closing_price_and_no_index():
+    lab = Holds()
+    lab.do(Kind.ADD_INDEX, "I", "", 1, False, money(1_000), (("AAPL", 0, 0),))
+    quote(lab, 99, 101)
+    lab.order("Y", SELL, 100, 110)
+    after(lab, 2)
+    lab.order("A", BUY, 200, 110)
+    assert closing_prices(lab.close()) == [("AAPL", money(101))]
+    (index,) = index_levels(lab.state).indices
+    assert (index.level, index.previous_close) == (money(1_100), money(1_010))
+
+
+def test_a_market_that_has_really_moved_is_followed_after_ten_seconds():
+    lab = holder()
+    quote(lab, 100, 101)
+    after(lab, 2)
+    lab.order("X", SELL, 100, 100)
+    lab.walk(70)
+    assert (after(lab, 10), mark(lab)) == (100, 70)
+    assert after(lab, 1) == 70
+    assert lab.account.is_called
+
+
+@pytest.mark.parametrize(("bid", "offer", "expected"), [(104, 105, 104), (92, 93, 93)])
+def test_a_bid_and_an_offer_that_have_lasted_move_the_mark(bid, offer, expected):
+    lab = holder()
+    quote(lab, bid, offer)
+    assert clock_is_due(lab.state, lab.now_ns)
+    assert (after(lab, 10), after(lab, 2)) == (100, expected)
+    assert not clock_is_due(lab.state, lab.now_ns + 10**12), "the log of a quiet market grows"
+
+
+@pytest.mark.parametrize(("side", "shares", "price"), [(BUY, 1_000, 109), (SELL, 1_000, 91)])
+def test_one_resting_order_moves_no_mark(side, shares, price):
+    lab = holder()
+    lab.order("B", side, shares, price)
+    assert after(lab, 15) == 100
+
+
+def test_quotes_below_the_minimum_value_count_only_together():
+    lab = holder()
+    quote(lab, 105, 106, 9)
+    assert after(lab, 15) == 100
+    quote(lab, 104, 107, 1)
+    assert after(lab, 15) == 104
+
+
+def test_the_quotes_of_one_firm_lead_the_mark_no_further_than_the_band():
+    lab = holder()
+    lab.walk(500, "B", "B")
+    quote(lab, 500, 501, firm="B")
+    assert after(lab, 30) == 110
+
+
+def test_an_operator_shortens_the_time_of_quotes_and_the_step():
+    lab = holder()
+    assert lab.do(Kind.SET_PRICE_RULES, 2, None)[0][2:] == (2, 1_000)
+    assert lab.do(Kind.SET_PRICE_RULES, None, 100)[0][2:] == (2, 100)
+    quote(lab, 104, 105)
+    assert after(lab, 3) == 104
+    (stated,) = of_kind(lab.close(), "CLOSING_PRICES_STATED")
+    assert stated.prices == (("AAPL", money(104), money(101), money(104)),)
+
+
+# --- an operator's mark ---------------------------------------------------------------------------
+
+
+def test_an_operator_sets_mark_and_credit_values_after_a_jump():
+    lab = holder()
+    lab.walk(200)
+    lab.next_day()
+    assert lab.account.equity - lab.account.haircut == money(13_900)
+    (event,) = of_kind(lab.do(Kind.SET_MARK, "AAPL", money(195), False), "MARK_SET")
+    assert (event.price, mark(lab), lab.account.haircut) == (money(195), 195, 0)
+    lab.trade("X", "Y", 100, 198)
+    assert mark(lab) == 198
+
+
+def test_a_mark_that_an_operator_lowers_causes_calls():
+    lab = holder()
+    assert of_kind(lab.do(Kind.SET_MARK, "AAPL", money(70), True), "ACCOUNT_CALLED")
+
+
+@pytest.mark.parametrize(
+    ("command", "cause"),
+    [
+        ((Kind.SET_MARK, "AAPL", money(1_000), False), "add --force"),
+        ((Kind.SET_MARK, "AAPL", 0, True), "above 0"),
+        ((Kind.SET_MARK, "AAPL", 2**40, True), "at most"),
+        ((Kind.SET_MARK, "", money(100), True), "instrument"),
+        ((Kind.SET_PRICE_RULES, 61, None), "1 to 60"),
+        ((Kind.SET_PRICE_RULES, None, 0), "1 to 10000"),
+    ],
+)
+def test_a_wrong_mark_or_setting_is_refused(command, cause):
+    (refused,) = holder().do(*command)
+    assert refused.kind == EventKind.COMMAND_REFUSED
+    assert cause in refused[-1]

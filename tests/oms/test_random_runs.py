@@ -390,7 +390,7 @@ def test_runs_meet_every_event_and_every_reason():
     never |= {"ACCESS_RULE_SET", "ORDER_DELAYED", "ORDER_RELEASED"}
     never |= {"canceled TRADING_STOPPED", "canceled TOO_MANY_WAITING"}
     never |= {"DIVIDEND_CORRECTED"}  # test_dividend_corrections.py has it
-    never |= {"MARK_RULES_SET"}  # test_marks.py has it
+    never |= {"MARK_RULES_SET", "PRICE_RULES_SET", "MARK_SET"}  # test_marks.py has them
     never |= {"INDEX_SET"}  # test_indices.py has it
     never |= {"IDENTIFIERS_SET"}  # test_identifiers.py has it
     never |= {"SHORT_DISKS_SET", "rejected DISK_NEARLY_FULL"}  # short_disks.txt has them

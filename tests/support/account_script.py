@@ -48,7 +48,7 @@ SECOND_NS = 1_000_000_000
 COUNTED = "accounts: "
 OF_STATEMENTS = {
     *(EventKind.ACCOUNT_BOOKED, EventKind.BOOKING_REPORTED, EventKind.STATEMENT_ENDED),
-    *(EventKind.BALANCES_STATED, EventKind.BALANCES_REPORTED),
+    *(EventKind.BALANCES_STATED, EventKind.BALANCES_REPORTED, EventKind.CLOSING_PRICES_STATED),
     *(EventKind.ACCOUNTS_DEFINED, EventKind.SESSIONS_DEFINED),
 }
 """Stories show these events only after the line `show bookings`, and the oracle does not make them.
@@ -314,6 +314,12 @@ ACCOUNT_DESCRIPTIONS = {
         f"{owner} {name} provoked: {problem or shares}"
     ),
     EventKind.MARK_RULES_SET: lambda _, value: f"marks move from {value}",
+    EventKind.PRICE_RULES_SET: lambda _, seconds, step: f"quotes count {seconds} s, step {step}",
+    EventKind.MARK_SET: lambda _, symbol, price: f"{symbol} is marked at {format_price(price)}",
+    EventKind.CLOSING_PRICES_STATED: lambda _, date, rows: (
+        f"closing prices of {date}: "
+        + ", ".join(f"{symbol} {format_price(price)}" for symbol, price, *_ in rows)
+    ),
     EventKind.INDEX_SET: lambda _, name, cause, symbol, level, divisor, members: (
         f"index {name}, {IndexCause(cause).name}{f' of {symbol}' if symbol else ''}: "
         f"level {format_price(level)}, divisor {divisor}, {members} members"

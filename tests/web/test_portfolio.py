@@ -20,7 +20,8 @@ async def test_a_purchase_moves_cash_into_shares(site: Site) -> None:
     (holding,) = after["holdings"]
     assert (holding["symbol"], holding["quantity"]) == ("AAPL", 200)
     assert (holding["avgPrice"], after["cashBalance"]) == ("100.10", "979980.00")
-    assert Decimal(holding["value"]) == 200 * Decimal(holding["lastPrice"])
+    assert Decimal(holding["value"]) == 200 * Decimal(holding["markPrice"])
+    assert holding["lastPrice"] == holding["markPrice"]
     value = Decimal(after["cashBalance"]) + Decimal(holding["value"])
     assert value == Decimal(after["totalValue"])
     assert Decimal(after["dayPnL"]) == value - 1_000_000

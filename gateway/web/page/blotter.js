@@ -198,9 +198,8 @@ function Fills({ rows }) {
 function Positions({ rows }) {
   /** @param {Holding} holding */
   const cells = (holding) => {
-    const { symbol, quantity, avgPrice } = holding;
-    /** @param {(last: number) => unknown} show */
-    const atLast = (show) => html`<${AtLastPrice} holding=${holding} show=${show} />`;
+    const { symbol, quantity, avgPrice, mark } = holding;
+    const result = quantity * (mark - avgPrice);
     const close = () => {
       closePosition(holding);
       focusTicket("send");
@@ -210,19 +209,20 @@ function Positions({ rows }) {
       html`<span class=${quantity > 0 ? "up" : "down"}>${quantity > 0 ? "Long" : "Short"}</span>`,
       countText(quantity).replace("-", "−"),
       priceText(avgPrice),
-      atLast(priceText),
-      atLast((last) => moneyText(quantity * last)),
-      atLast((last) => html`<span class=${direction(quantity * (last - avgPrice))}>${moneyText(quantity * (last - avgPrice), true)}</span>`),
+      html`<${LastPrice} symbol=${symbol} />`,
+      priceText(mark),
+      moneyText(quantity * mark),
+      html`<span class=${direction(result)}>${moneyText(result, true)}</span>`,
       mayTrade() && html`<span class="actions"><button type="button" aria-label=${`Close ${symbol}`} onClick=${once(close)}>Close</button></span>`,
     ];
   };
   return html`
-    <${Table} caption="Positions, valued at the last price" rows=${rows} cells=${cells} keyOf=${(/** @type {Holding} */ each) => each.symbol}
-      heads=${["Symbol", "~Side", "Quantity#", "Average cost#", "~Last#", "~Value#", "Unrealized P&L#", "#"]} />
+    <${Table} caption="Positions, valued at the exchange's marks" rows=${rows} cells=${cells} keyOf=${(/** @type {Holding} */ each) => each.symbol}
+      heads=${["Symbol", "~Side", "Quantity#", "Average cost#", "~Last#", "~Mark#", "~Value#", "Unrealized P&L#", "#"]} />
   `;
 }
 
-/** @param {{holding: Holding, show: (last: number) => unknown}} props */
-function AtLastPrice({ holding, show }) {
-  return show(useLastPrice(holding.symbol) ?? holding.lastPrice);
+/** @param {{symbol: string}} props */
+function LastPrice({ symbol }) {
+  return priceText(useLastPrice(symbol));
 }

@@ -7,7 +7,7 @@ import { useTicks } from "./market.js";
 import { openMarkets } from "./markets.js";
 import { NotificationsButton } from "./notifications.js";
 import { countText, direction, moneyText, percentText, priceText } from "./numbers.js";
-import { valueChange } from "./portfolio.js";
+import { AFTER_TRADES_MS, heldPrices, refreshPortfolio } from "./portfolio.js";
 import { useIsTeam } from "./ranking.js";
 import { logOut } from "./session.js";
 import { store } from "./state.js";
@@ -15,7 +15,7 @@ import { useStore } from "./store.js";
 import { otherTheme } from "./theme.js";
 import { shownTime, zoneText } from "./times.js";
 
-const HOLDINGS_FOLLOWED = 50; // smaller ones are valued with each portfolio
+const HOLDINGS_FOLLOWED = 50; // a trade in a smaller one does not reload the portfolio
 
 export function Header() {
   const user = useStore(store, (state) => state.user);
@@ -83,12 +83,15 @@ function Account() {
   const portfolio = useStore(store, (state) => state.portfolio);
   const account = useStore(store, (state) => state.user?.account);
   const isCounted = useStore(store, (state) => state.status?.isCounted);
-  const change = useStore(store, valueChange);
+  const prices = useStore(store, heldPrices);
+  useEffect(() => {
+    if (prices) refreshPortfolio(AFTER_TRADES_MS);
+  }, [prices]);
   useTicks(useMemo(() => [...(portfolio?.holdings ?? [])]
-    .sort((a, b) => Math.abs(b.quantity * b.lastPrice) - Math.abs(a.quantity * a.lastPrice))
+    .sort((a, b) => Math.abs(b.quantity * b.mark) - Math.abs(a.quantity * a.mark))
     .slice(0, HOLDINGS_FOLLOWED).map((each) => each.symbol), [portfolio]));
   const known = isCounted ? portfolio : null;
-  const [total, dayPnL] = known ? [known.totalValue + change, known.dayPnL + change] : [];
+  const [total, dayPnL] = [known?.totalValue, known?.dayPnL];
   return html`
     <dl class="facts account">
       <div class="wide"><dt>Account</dt><dd>${account}</dd></div>

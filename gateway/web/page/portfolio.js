@@ -6,6 +6,7 @@ import { store } from "./state.js";
 
 const REFRESH_MS = 15_000;
 const AFTER_CHANGE_MS = 300;
+export const AFTER_TRADES_MS = 3_000;
 const AFTER_FAILURE_MS = 2_000;
 
 let timer = 0;
@@ -31,7 +32,7 @@ async function load() {
     shown = number;
     const holdings = found.holdings.map((/** @type {any} */ each) => ({
       symbol: each.symbol, quantity: each.quantity, avgPrice: toAverage(each.avgPrice) ?? 0,
-      lastPrice: toUnits(each.lastPrice) ?? 0,
+      mark: toUnits(each.markPrice) ?? 0,
     }));
     store.set({ portfolio: {
       cash: toUnits(found.cashBalance) ?? 0,
@@ -48,12 +49,9 @@ async function load() {
 }
 
 /**
- * The change of the holdings' value since the portfolio was loaded, at the newest prices.
+ * The last prices of the holdings. When they change, the exchange may have new marks.
  * @param {import("./state.js").State} state
  */
-export function valueChange({ portfolio, quotes }) {
-  return (portfolio?.holdings ?? []).reduce(
-    (sum, { symbol, quantity, lastPrice }) => sum + quantity * ((quotes[symbol]?.last ?? lastPrice) - lastPrice),
-    0,
-  );
+export function heldPrices({ portfolio, quotes }) {
+  return (portfolio?.holdings ?? []).map(({ symbol }) => quotes[symbol]?.last).join();
 }

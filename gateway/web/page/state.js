@@ -25,7 +25,7 @@ import { savedTheme } from "./theme.js";
  * @typedef {{perShare: string, percentOfValue: string}} FeeRate
  * @typedef {{tier: string, rates: Record<string, FeeRate>, ratesBelowOne: Record<string, FeeRate>}} FeeSchedule
  * @typedef {{current: FeeSchedule, next: FeeSchedule | null, paidToday: string, paidTotal: string}} Fees
- * @typedef {{symbol: string, quantity: number, avgPrice: number, lastPrice: number}} Holding
+ * @typedef {{symbol: string, quantity: number, avgPrice: number, mark: number}} Holding
  * @typedef {{cash: number, totalValue: number, dayPnL: number, buyingPower: number | null,
  *   call: string | null, holdings: Holding[]}} Portfolio
  * @typedef {{scope: string, name: string, symbol: string, status: string}} Restriction

@@ -109,6 +109,7 @@ def _holdings(positions: Sequence[tuple[str, int, int, int, int, int, int, int]]
             symbol=symbol,
             quantity=quantity,
             avgPrice=average_text(abs(cost), abs(quantity)),
+            markPrice=price_text(mark),
             lastPrice=price_text(mark),
             value=money_text(quantity * mark),
             unrealizedPnL=money_text(quantity * mark - cost),

@@ -234,11 +234,13 @@ class TradeList(Struct, omit_defaults=True):
 
 class Holding(Struct):
     """Shares of one instrument. Below 0: sold short. `value` and `unrealizedPnL` count at
-    `lastPrice`."""
+    `markPrice`, the exchange's mark. `lastPrice` is another name for it, and is not the last
+    trade."""
 
     symbol: str
     quantity: int
     avgPrice: str
+    markPrice: str
     lastPrice: str
     value: str
     unrealizedPnL: str
