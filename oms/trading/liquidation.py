@@ -206,7 +206,7 @@ def _limit(state: ExchangeState, listing: Listing, side: int, mark: int, collar_
 
 
 def _band(listing: Listing) -> tuple[int, int]:
-    """The price band, around the last trade that moves marks. Otherwise a firm could keep the
+    """The price band, around the mark. Otherwise a firm could keep the
     band away from the bids with single shares."""
     if listing.has_luld:
         return listing.band_low, listing.band_high

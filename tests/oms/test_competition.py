@@ -241,3 +241,23 @@ def test_a_new_password_ends_the_logins_and_keeps_the_keys(contest):
     after = contest.state.users.get("t1")
     assert after == before._replace(password="another", generation=before.generation + 1)
     assert "there is no user t9" in refusal(contest.do(Kind.SET_PASSWORD, "t9", ("x",)))
+
+
+@pytest.mark.parametrize("seconds", [0, 1, 15])
+def test_a_team_that_overpays_loses_and_sets_no_price_for_the_next_round(contest, seconds):
+    def wait(count):
+        for _ in range(count):
+            contest.now_ns += SECOND_NS
+            contest.do(Kind.CLOCK_TICK)
+
+    contest.order("M1", BUY, 100, "100.00")
+    contest.order("M1", SELL, 400, "100.01")
+    wait(2)
+    contest.order("T1", BUY, 420, "109.00")
+    contest.order("M1", SELL, 400, "100.01")
+    wait(seconds)
+    contest.reset()
+    *_, (rank, team, result) = contest.ranking(1)
+    assert (rank, team) == (3, "T1")
+    assert -184 <= result <= -178.8
+    assert contest.state.ledger.accounts["T2"].positions["AAPL"].cost <= 10_001 * UNIT

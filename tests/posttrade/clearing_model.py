@@ -105,6 +105,9 @@ class Model:
         if event.trade_count:
             self.prices[event.symbol] = event.last_price
 
+    def on_ClosingPricesStated(self, event) -> None:
+        self.prices.update(row[:2] for row in event.prices)
+
     def on_OrderExecuted(self, event) -> None:
         bought = event.last_qty * (1 if event.side == 1 else -1)
         due = self.due[self.day, event.symbol]

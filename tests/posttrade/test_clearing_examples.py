@@ -24,9 +24,9 @@ def a_lab(**changes) -> Lab:
 
 
 def close_at(lab: Lab, price: str) -> None:
-    """Two other accounts trade a share there and back, which nets to nothing."""
-    lab.trade("X", "Y", 1, price)
-    lab.trade("Y", "X", 1, price)
+    """Two other accounts trade enough for a mark there and back, which nets to nothing."""
+    lab.trade("X", "Y", 1_000, price)
+    lab.trade("Y", "X", 1_000, price)
     lab.close()
 
 
@@ -378,3 +378,16 @@ def test_a_record_date_is_not_before_the_last_close_or_run(chain):
     chain.settle(WEDNESDAY)
     assert "choose 2027-01-06" in chain.apply(inputs.AnnounceDividend("ACME", TUESDAY, FRIDAY))
     chain.must(inputs.AnnounceDividend("ACME", WEDNESDAY, FRIDAY))
+
+
+@pytest.mark.parametrize(("seller", "buyer", "shares"), [("X", "Y", 1), ("B", "C", 1_000)])
+def test_a_run_marks_at_the_price_at_which_the_accounts_have_closed(seller, buyer, shares):
+    """Neither single shares nor a trade within a firm set that price."""
+    lab = a_lab()
+    lab.open(MONDAY)
+    lab.trade("A", "X", 100, "11")
+    lab.trade(seller, buyer, shares, "6")
+    lab.close()
+    assert lab.house.state.price("ACME") == lab.machine.state.ledger.securities["ACME"].close
+    assert lab.settle(TUESDAY)
+    assert lab.house.state.price("ACME") == money(11)
