@@ -485,6 +485,15 @@ groups:
         annotations:
           summary: "{{ $value }} accounts owe money from settlement that they cannot pay."
           runbook_url: "docs/runbooks.md#a-debt-is-not-covered"
+      - alert: ExchangeMarksFarFromMarket
+        expr: |-
+          max by (exchange) (exchange_node_far_marks) > 0
+        for: 15m
+        labels:
+          severity: ticket
+        annotations:
+          summary: "The marks of {{ $value }} instruments are far from their last prices."
+          runbook_url: "docs/runbooks.md#a-mark-is-far-from-the-market"
       - alert: ExchangeChildWithoutAnswer
         expr: |-
           max by (exchange) (exchange_node_overdue_children and on (exchange, process) exchange_node_is_leader == 1) > 0

@@ -22,8 +22,6 @@ UNIT = 10_000
 """1.00 in the amounts of the exchange."""
 CASH, MARGIN, HOUSE = map(int, (AccountType.CASH, AccountType.MARGIN, AccountType.HOUSE))
 ANY_VALUE = 10**15
-MARKET_TRADE = 1_000 * UNIT
-"""The least value of a trade between two firms whose price is a market price."""
 LEVERAGE = 4
 """No rule of the search lends more than 75 %."""
 PAYOUTS = (BookingReason.WITHDRAWAL, BookingReason.SHARES_OUT, BookingReason.TRANSFER)
@@ -78,6 +76,9 @@ class Broker:
         self._fees = 0
         self._from_outside: Holding = Counter()
         self._market_prices: dict[str, set[int]] = defaultdict(set)
+        self._locates: dict[str, int] = {}
+        self._buys: dict[int, bool] = {}  # by the reference number of a displayed order
+        self._quoted: dict[tuple[int, bool], set[int]] = defaultdict(set)  # by locate and side
         self._rebased: set[str] = (
             set()
         )  # a bust may have brought back a price from before an action
@@ -127,7 +128,7 @@ class Broker:
             price = ledger.securities[symbol].close
             if price == self.close[symbol]:
                 continue
-            if price not in self._market_prices[symbol] and symbol not in self._rebased:
+            if not self._is_of_the_market(symbol, price):
                 raise Objection("free money", f"{symbol} returns to {price}, which no market paid")
             self.seen["corrected closes"] += 1
             for account, held in self.held.items():
@@ -135,9 +136,27 @@ class Broker:
             self.close[symbol] = price
             self._market_prices[symbol].add(price)
 
+    def _is_of_the_market(self, symbol: str, price: int) -> bool:
+        """A close lies among the prices of trades between two firms. It is above them only up to a
+        displayed bid, and below them only down to a displayed offer."""
+        traded, locate = self._market_prices[symbol], self._locates.get(symbol, 0)
+        lowest, highest = traded | self._quoted[locate, False], traded | self._quoted[locate, True]
+        return min(lowest) <= price <= max(highest) or symbol in self._rebased
+
     # ---- orders and trades ----
 
+    def on_BookAdded(self, event: Any) -> None:
+        is_buy = self._buys[event.order_reference_number] = event.side == BUY
+        self._quoted[event.stock_locate, is_buy].add(event.price)
+
+    def on_BookReplaced(self, event: Any) -> None:
+        is_buy = self._buys[event.new_reference_number] = self._buys.pop(
+            event.original_reference_number
+        )
+        self._quoted[event.stock_locate, is_buy].add(event.price)
+
     def on_InstrumentAdded(self, event: Any) -> None:
+        self._locates[event.symbol] = event.stock_locate
         self.note_listing(event.symbol, event.reference_price)
 
     def note_listing(self, symbol: str, price: int) -> None:
@@ -173,8 +192,7 @@ class Broker:
         self.last[symbol] = price
         sides = self.trades[event.match_number]
         sides.append(Side(account, moved, opened, self.day))
-        is_of_two_firms = self._members[sides[0].account].firm != member.firm
-        if is_of_two_firms and event.last_qty * price >= MARKET_TRADE:
+        if self._members[sides[0].account].firm != member.firm:
             self._market_prices[symbol].add(price)
         self.seen[f"executions of type {event.order_type}"] += 1
         if event.link and Link(*event.link).role != LinkRole.ENTRY:
@@ -312,6 +330,8 @@ class Broker:
                         side.first_action_day = self.day
         self.close[event.symbol] = self.last[event.symbol] = event.price_after
         self._market_prices[event.symbol] = {event.price_after}
+        for is_buy in (True, False):
+            self._quoted.pop((self._locates.get(event.symbol, 0), is_buy), None)
         self._slack += UNIT // 100
 
     def on_ExecutionBusted(self, event: Any) -> None:
@@ -382,7 +402,7 @@ class Broker:
         self._stated.clear()
         for symbol, security in ledger.securities.items():
             price = self.close[symbol] = security.mark
-            if price not in self._market_prices[symbol] and symbol not in self._rebased:
+            if not self._is_of_the_market(symbol, price):
                 raise Objection("free money", f"{symbol} closes at {price}, which no market paid")
             self._market_prices[symbol].add(price)
         self._rebased.clear()

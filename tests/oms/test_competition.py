@@ -253,7 +253,7 @@ def test_a_team_that_overpays_loses_and_sets_no_price_for_the_next_round(contest
     contest.order("M1", BUY, 100, "100.00")
     contest.order("M1", SELL, 400, "100.01")
     wait(2)
-    contest.order("T1", BUY, 420, "109.00")
+    contest.order("web-T1", BUY, 420, "109.00")
     contest.order("M1", SELL, 400, "100.01")
     wait(seconds)
     contest.reset()

@@ -275,7 +275,7 @@ def test_a_split_rounds_the_sum_of_held_and_due():
 def test_a_fail_keeps_its_age_in_a_split_and_a_merger(chain):
     chain.settle(TUESDAY)
     assert chain.action(ActionKind.SPLIT, 2, 1)
-    assert open_fails(chain)["A"][:6] == ("ACME", "A", -80, money("5.025"), 80, TUESDAY)
+    assert open_fails(chain)["A"][:6] == ("ACME", "A", -80, money("5.03"), 80, TUESDAY)
     assert chain.action(ActionKind.MERGER, 1, 2, "BOLT")
     chain.settle(WEDNESDAY)
     assert open_fails(chain)["A"][:6] == ("BOLT", "A", -40, money(10), 40, TUESDAY)

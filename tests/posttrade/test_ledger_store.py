@@ -82,7 +82,7 @@ def failing() -> Lab:
     lab.open(MONDAY)
     for seller, buyer, quantity, price in (
         *(("A", "B", 100, "10.00"), ("B", "C", 100, "10.10")),
-        *(("X", "Y", 1, "10.05"), ("Y", "X", 1, "10.05")),
+        *(("X", "Y", 100, "10.05"), ("Y", "X", 100, "10.05")),
     ):
         lab.trade(seller, buyer, quantity, price)
     lab.close()
