@@ -72,6 +72,7 @@ def correct_some(state: ExchangeState, symbol: str, cursor: Cursor, room: int) -
         if units + (place - first) // ACCOUNTS_PER_UNIT >= room:
             break
         account, sweep.next_account = roster[place], place + 1
+        state.receivables.ahead.discard(account.name)  # a correction converts no open shares
         if (position := held.get(account.name)) is not None and not position.is_empty:
             position.take_terms()
             account.equity_before += position.quantity * (mark - mark_before)

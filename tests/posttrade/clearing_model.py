@@ -5,6 +5,7 @@ from __future__ import annotations
 
 from collections import Counter, defaultdict
 from copy import copy, deepcopy
+from dataclasses import replace
 from datetime import datetime, timedelta
 from fractions import Fraction
 from math import floor
@@ -155,10 +156,12 @@ class Model:
             wanted = event.symbol, int(event.note[-10:].replace("-", ""))
             unpaid = {(d["terms"].symbol, d["terms"].payment_date): d for d in self.dividends}
             dividend = unpaid[wanted]
-        cash = self.waiting[event.symbol] if event.reason in (14, 18) else self.settled[MONEY]
+        is_correction = event.reason == 9 and event.note.startswith("correction")
+        waits = is_correction or event.reason in (14, 18)
+        cash = self.waiting[event.symbol] if waits else self.settled[MONEY]
         (dividend["all"] if dividend else cash)[event.account] += event.amount
         if event.reason in (9, 10, 11, 12, 16):
-            cash[event.account] += self.waiting[""].pop(event.account, 0)
+            self.settled[MONEY][event.account] += self.waiting[""].pop(event.account, 0)
         self.settled[event.symbol][event.account] += event.quantity
         self.outside[MONEY] -= event.amount
         self.outside[event.symbol] -= event.quantity
@@ -220,6 +223,19 @@ class Model:
         if event.action == MERGER:
             for sums in (self.open_money, self.owed, self.collateral):
                 sums[into].update(sums.pop(symbol, {}))
+
+    def on_DividendCorrected(self, event) -> None:
+        self.paying.pop(event.symbol, None)
+        self.prices[event.symbol] += event.price_after - event.price_before
+        known = event.symbol, event.cash_before, event.payment_date_before
+        for each in reversed(self.dividends):
+            if (each["terms"].symbol, each["cash"], each["terms"].payment_date) == known:
+                dates = {"record_date": event.record_date, "payment_date": event.payment_date}
+                each["terms"], each["cash"] = replace(each["terms"], **dates), event.cash
+                for name, amount in (each["of record"] or {}).items():
+                    each["of record"][name] = int(Fraction(amount * event.cash, known[1] or 1))
+                self.paying[event.symbol] = each
+                break
 
     def add_cash(self, event, shares: dict, money: Counter) -> None:
         if event.action == RIGHTS:

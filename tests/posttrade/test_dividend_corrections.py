@@ -6,6 +6,8 @@ from decimal import Decimal
 
 import pytest
 from clearing_lab import CASH_ACCOUNT, HOUSE, Lab, money
+from clearing_play import Play
+from payout_lab import PayoutLab, refusal
 
 from cluster.codec import pack, unpack
 from oms.accounts.entitlements import ActionKind
@@ -14,6 +16,7 @@ from oms.commands import CommandKind as Command
 from oms.commands import SetClearingRules
 from oms.events import EventKind, TradingState
 from oms.queries.clearing import clearing_facts
+from oms.settlement_dates import plus_days
 from oms.state import dividends, work
 from oms.state_machine import ExchangeStateMachine
 from posttrade.clearing import inputs
@@ -205,3 +208,42 @@ def test_other_actions_are_offset_as_the_manual_says():
         market.give(name, held["ACME"])
         market.do(Command.ADJUST_CASH, name, -held["ACME"] * money(90), f"undo {name}")
     assert [market.as_traded(name) for name in "ABS"] == before
+
+
+def test_a_correction_frees_nothing_before_the_ledger_has_paid_it():
+    lab = PayoutLab({"A": (CASH_ACCOUNT, "10")}, {"ACME": "100"})
+    lab.give("A", 100)
+    lab.open(MON)
+    lab.close()
+    lab.must(inputs.AnnounceDividend("ACME", TUE, 2072_01_07))
+    lab.action(ActionKind.DIVIDEND, cash="1")
+    lab.confirm()
+    assert not refusal(lab.do(Command.CORRECT_DIVIDEND, "ACME", 1, 2 * 10**8, 0, WED, False))
+    free = [lab.withdrawable("A")]
+    for step in (lab.confirm, lambda: lab.settle(WED), lab.confirm):
+        step()
+        free.append(lab.withdrawable("A"))
+    assert free == [money(10)] * 3 + [money(210)]
+
+
+class Corrections(Play):
+    """Between the other moves, operators change the amounts and the dates of dividends."""
+
+    corrected = 0
+
+    def compare(self) -> None:
+        lab, random = self.lab, self.random
+        if (kept := list(lab.machine.state.dividends.kept.values())) and random.random() < 0.2:
+            one, cash = random.choice(kept[-3:]), random.choice((None, 0, 7_654_321, 10**8))
+            date = random.choice((0, plus_days(self.date, random.randint(0, 5))))
+            terms = one.symbol, one.number, cash, 0, date, True
+            self.corrected += not refusal(lab.do(Command.CORRECT_DIVIDEND, *terms))
+            lab.machine.check_invariants()
+        super().compare()
+
+
+@pytest.mark.parametrize("seed", range(16))
+def test_random_corrections_give_the_books_of_the_model(seed):
+    play = Corrections(seed)
+    play.run()
+    assert play.corrected > 0
