@@ -22,12 +22,11 @@ from posttrade.store import upkeep
 from posttrade.store.connect import NoStore, connect
 from posttrade.store.database import LOADING, WAS_EMPTY, Database, Location, Row, StoreState
 from posttrade.store.schema import (
-    GAPS,
     MIGRATIONS,
+    OF_NO_VERSION,
     STORE,
     TABLES,
     VERSION,
-    ZONES,
     Table,
     create_table,
 )
@@ -76,7 +75,7 @@ def save(location: Location, path: Path) -> None:
 def _creation(target: Database, state: StoreState, has_ledger: bool) -> Iterator[str]:
     for migration in MIGRATIONS[: state.version]:
         yield from migration(target.dialect)
-    for table in (GAPS, ZONES):
+    for table in OF_NO_VERSION:
         yield from create_table(table, target.dialect)
     if state.version == VERSION:  # else the writer creates them when it updates the schema
         yield from (f"CREATE VIEW {name} AS {sql}" for name, sql in views(target.dialect).items())

@@ -97,12 +97,14 @@ class Page(Struct, Generic[Item]):
 
 class Reach(NamedTuple):
     """The time and the event from which the journal has all lines of a statement, and the cash
-    after the last. `is_whole`: the statement has no earlier lines."""
+    after the last. `is_whole`: the statement has no earlier lines. `first_booking` is the number of
+    its first line, if that is a booking."""
 
     since_ns: int
     cash: int
     first_seq: int
     is_whole: bool
+    first_booking: int = 0
 
 
 class Use(NamedTuple):
@@ -276,9 +278,10 @@ def reach(connection: sqlite3.Connection, account: str) -> Reach | None:
     text = "SELECT sum FROM statement_sums WHERE account = ? AND symbol = ?"
     (cash,) = connection.execute(text, (account, CASH)).fetchone() or (0,)
     is_whole = head.is_whole and kept_seq <= head.first_seq
-    return Reach(
-        since_ns, head.opening.get(CASH, 0) + cash, max(head.first_seq, kept_seq), is_whole
-    )
+    first_seq = max(head.first_seq, kept_seq)
+    first = statement(connection, account, Span(is_ascending=True, limit=1)).rows
+    booking = first[0][0].booking if first else 0
+    return Reach(since_ns, head.opening.get(CASH, 0) + cash, first_seq, is_whole, booking)
 
 
 def statement(

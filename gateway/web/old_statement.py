@@ -36,7 +36,7 @@ async def continued(
         "from_ns": span.after_ns + 1,
         "to_ns": span.until_ns,
         "before_seq": min(span.before_seq, reach.first_seq),
-        "limit": 0 if page.has_more else room + 1,
+        "limit": 0 if page.has_more else room + 2,
         "at_least": reach.first_seq - 1,
     }
     try:
@@ -51,6 +51,8 @@ async def continued(
         return reach, page
     if stored.since_ns is None or stored.since_ns >= reach.since_ns:
         return reach, page
-    page.rows += stored.lines[:room]
-    page.has_more = page.has_more or len(stored.lines) > room
+    # The journal may start with the copy of a booking whose own event is the store's last.
+    older = [each for each in stored.lines if not 0 < reach.first_booking == each[0].booking]
+    page.rows += older[:room]
+    page.has_more = page.has_more or len(older) > room
     return reach._replace(since_ns=stored.since_ns), page

@@ -76,7 +76,8 @@ class Valuation:
         return {symbol: found[symbol] for symbol in symbols if symbol in found}
 
     def _stated(self, symbols: Collection[str]) -> dict[str, Price]:
-        """The prices of the latest balances: the account's own, or else those of any holder."""
+        """The closing prices, which a bust may have corrected. Rules 5 state them only in the
+        balances: the account's own, or else those of any holder."""
         store, account, found = self._store, Account(self._store, self._name), dict[str, Price]()
         end = max(self._at, self._close_seq)
         for stated in [each for each in account.stated() if each.event_seq <= end][-1:]:
@@ -86,6 +87,11 @@ class Valuation:
             basis = Basis.CLOSE if is_close else Basis.MARK
             for symbol, _, _, mark in account.positions(stated):
                 found[symbol] = Price(stated.event_seq, day, mark, basis)
+        sql = "SELECT event_seq, day, price FROM closing_prices WHERE symbol = ? AND event_seq <= ?"
+        for symbol in symbols if store.database.has_table("closing_prices") else ():
+            row = store.one(f"{sql} ORDER BY event_seq DESC LIMIT 1", (symbol, end))
+            if row is not None and row[1] >= self._close_day:
+                found[symbol] = Price(row[0], row[1], row[2], Basis.CLOSE)
         if missing := [symbol for symbol in symbols if symbol not in found]:
             where = Where().add("day = ? AND event_seq <= ?", self._close_day, self._close_seq)
             where.one_of("symbol", missing)

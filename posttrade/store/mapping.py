@@ -16,7 +16,7 @@ from oms.accounts.limits import clamped
 from oms.attribution import FIX_MEMO
 from oms.calendar import Calendar
 from oms.events import BookingReason, Event, EventKind, Liquidity, OrdStatus
-from oms.events.marks import MarkRulesSet
+from oms.events.marks import ClosingPricesStated, MarkRulesSet
 from oms.events.routing import ChildEnded, ChildRecalled, OrderRouted, VenueReportRefused
 from oms.events.table import EVENT_TYPES, FILLS
 from oms.sources import EXCHANGE, source_of
@@ -478,6 +478,11 @@ class Mapper:
     def _mark_rules_set(self, at: Row, event: MarkRulesSet) -> None:
         self._add(tables.MARK_RULES, *at, event.min_value)
 
+    def _closing_prices_stated(self, at: Row, event: ClosingPricesStated) -> None:
+        seq, _, time_ns = at
+        for symbol, price, *_ in event.prices:
+            self._add(tables.CLOSING_PRICES, seq, event.date, time_ns, symbol, price)
+
     def _identifiers_set(self, at: Row, event: e.IdentifiersSet) -> None:
         for key, value in {tuple(row[:3]): row[3] for row in event.rows}.items():
             self._add(tables.IDENTIFIERS, *at, event.date, *key, value)
@@ -526,6 +531,7 @@ _OTHERS: Final[dict[int, Callable[[Mapper, Row, Any], None]]] = {
     EventKind.SESSIONS_DEFINED: Mapper._sessions_defined,
     EventKind.SESSION_OPENED: Mapper._session_opened,
     EventKind.MARK_RULES_SET: Mapper._mark_rules_set,
+    EventKind.CLOSING_PRICES_STATED: Mapper._closing_prices_stated,
     EventKind.IDENTIFIERS_SET: Mapper._identifiers_set,
     EventKind.TRADING_ACTION: Mapper._trading_action,
     EventKind.AUCTION_INDICATED: Mapper._auction_indicated,

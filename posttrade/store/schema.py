@@ -193,6 +193,10 @@ GAPS: Final = _table("gaps", "event_seq first_event_seq from_ns to_ns is_mended"
 """No version requires it, so the previous release can still open a store that has it."""
 ZONES: Final = _table("zones", "number since_ns first_date time_zone", "number")
 """The ZoneChanges of oms/calendar.py. Like `gaps`, it belongs to no version."""
+CLOSING_PRICES: Final = _table(
+    "closing_prices", "event_seq day time_ns symbol price", "symbol event_seq"
+)
+OF_NO_VERSION: Final = (GAPS, ZONES, CLOSING_PRICES)
 UNKNOWN_STATUS: Final = -1
 """The `ord_status` of an order that has ended in a gap."""
 
@@ -204,7 +208,7 @@ OF_EVENTS: Final = (
     *(ORDER_DAYS, EPOCHS, SESSIONS, MARK_RULES),
     *_OF_VERSION_2,
     *_OF_VERSION_3,
-    *(ROUTES, ALLOCATIONS, GAPS),
+    *(ROUTES, ALLOCATIONS, GAPS, CLOSING_PRICES),
 )
 """The tables whose rows come from events. Each has the column event_seq."""
 TABLES: Final = (STORE, CODES, ZONES, *OF_EVENTS)
@@ -236,7 +240,7 @@ def _first_tables(dialect: Dialect) -> Iterator[str]:
     for table in TABLES:
         if table is EXECUTIONS:
             yield from create_table(replace(table, columns=table.columns[:-1]), dialect)
-        elif table not in (*_OF_VERSION_2, *_OF_VERSION_3, ROUTES, ALLOCATIONS, GAPS, ZONES):
+        elif table not in (*_OF_VERSION_2, *_OF_VERSION_3, ROUTES, ALLOCATIONS, *OF_NO_VERSION):
             yield from create_table(table, dialect)
 
 

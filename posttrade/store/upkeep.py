@@ -14,7 +14,7 @@ def prepare(database: Database, time_zone: str) -> StoreState:
     """Create the store in an empty database, or bring its schema up to date."""
     state = database.state()
     version = state.version if state else 0
-    for table in (tables.GAPS, tables.ZONES):
+    for table in tables.OF_NO_VERSION:
         if not database.has_table(table.name):
             for statement in tables.create_table(table, database.dialect):
                 database.execute(statement)

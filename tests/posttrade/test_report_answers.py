@@ -24,6 +24,7 @@ from oms.accounts.fee_rates import parse_rate
 from oms.accounts.statement import KINDS, Line, Statement
 from oms.calendar import Calendar
 from oms.commands import CommandKind
+from oms.events import BookingReason
 from oms.queries.public_facts import Hours, WeeklyHours
 from posttrade import retention
 from posttrade.reports import lists, questions, sums, tiers
@@ -356,6 +357,15 @@ async def test_the_pages_of_a_statement_continue_where_the_journal_starts(log, l
     assert found == events
 
 
+async def test_a_booking_whose_copy_starts_the_journal_is_listed_once(log):
+    (lines, _), *_ = await statements(log, uses_store=False)
+    place, deposit = next(each for each in enumerate(lines) if each[1].reason == "deposit")
+    copy = deposit._replace(event_seq=deposit.event_seq + 1)
+    start = Reach(copy.time_ns, 0, copy.event_seq, False, copy.booking)
+    _, page = await continued(PostTrade(log), "ACC1", Span(), start, Page([[copy]], False))
+    assert [line for event in page.rows[::-1] for line in event] == [*lines[:place], copy]
+
+
 async def test_a_statement_keeps_the_trading_day_that_closes_on_the_first_kept_day(unstored):
     log = unstored.store()
     (lines, _), *_ = await statements(log, uses_store=False)
@@ -365,6 +375,26 @@ async def test_a_statement_keeps_the_trading_day_that_closes_on_the_first_kept_d
     found = [Line(*line) for event in page["lines"][::-1] for line in event]
     assert (found[0].reason, found[0].cash) == ("opening_balance", lines[0].cash)
     assert (found[1:], page["since_ns"]) == (lines[1:], found[0].time_ns)
+
+
+def test_the_old_rows_of_a_list_and_what_the_removal_of_a_day_takes(unstored):
+    log, asked = unstored.store(), {"account": "ACC1", "journal_seq": NEVER_NS}
+
+    def rows(name, column, **filters):
+        _, found = log.answer("old_rows", name=name, limit=99, **asked, **filters)
+        return [row[column] for row in found["rows"]]
+
+    assert rows("fills", 6) == [20, 80, 30, 60]
+    assert rows("fills", 6, is_ascending=True, from_ns=ns("2030-01-03")) == [80, 20]
+    assert rows("orders", 4, symbols=["AAPL"], is_buy=False) == ["A1"]
+    kinds = [(BookingReason.DEPOSIT, 0), (BookingReason.FEE, 0)]
+    assert rows("bookings", 3, kinds=kinds) == [400, 1_600, 500_0000, 600, 1_200]
+    _, counts = log.answer("old_counts", **asked)
+    assert (counts["fills"], counts["orders"], counts["since_ns"]) == (4, len(rows("orders", 0)), 0)
+    list(retention.removal(log.location, 20300104))
+    _, counts = log.answer("old_counts", **asked)
+    assert counts["fills"] < 4
+    assert counts["since_ns"] >= ns("2030-01-03")
 
 
 # --- portfolio history ---

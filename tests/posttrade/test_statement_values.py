@@ -102,6 +102,21 @@ def test_a_close_at_midnight_gives_its_prices_to_the_date_that_ends(lab):
     assert history["equity"] == [closing]
 
 
+def test_a_bust_in_the_evening_corrects_the_price_with_the_balances(lab):
+    number = lab.trade("A", "C", 200, "10.50")
+    lab.close()
+    assert valued(lab) == (money(100_050), {"ACME": "close"})
+    assert lab.bust(number)
+    assert valued(lab) == (money(100_000), {"ACME": "close"})
+
+
+def test_an_instrument_that_nobody_held_at_the_close_has_its_closing_price(lab):
+    lab.list("NEW", money(4))
+    lab.close()
+    assert lab.action(ActionKind.MERGER, 3, 1, "NEW")
+    assert valued(lab) == (money(100_200), {"NEW": "close"})
+
+
 def test_shares_that_arrive_in_the_evening_have_the_closing_price(lab):
     lab.close()
     lab.give("B", 5, "BOLT"), lab.give("B", 5, "ACME")

@@ -369,6 +369,7 @@ def test_a_store_of_version_1_gets_the_later_tables(new_store):
         for change in (
             *("DROP VIEW routes_view", "DROP VIEW executions_view"),
             *(f"DROP TABLE {name}" for name in (*later, "routes", "allocations", "gaps", "zones")),
+            "DROP TABLE closing_prices",
             *("ALTER TABLE executions DROP COLUMN venue", "UPDATE store SET version = 1"),
         ):
             database.execute(change)
