@@ -97,7 +97,9 @@ def refusal_of_payout(state: ExchangeState, account: AccountState, amount: int) 
     assert ledger is not None, "nobody counts"
     free = withdrawable(ledger, account, rules)
     unsettled = unsettled_cash(state, account)
-    if (settled := settled_part(account, free, unsettled)) < min(amount, free):
+    settled = settled_part(account, free, unsettled)
+    is_all_cash = rules.pays_out_at_cost and unsettled and settled == account.cash - unsettled
+    if settled < (amount if is_all_cash else min(amount, free)):
         return refusal_of_cash(state, account, amount, settled)
     if amount <= free:
         return _refusal_by_the_firm(ledger, account, amount, rules)

@@ -218,6 +218,7 @@ MAY_ASK: Final = {
     "index": WITH_A_ROLE | {"node"},
     "stock_locates": WITH_A_ROLE | {"node"},
     "calendar": WITH_A_ROLE | {"node"},
+    "takes_receivables": WITH_A_ROLE | {"node"},
     "adjustments": WITH_A_ROLE | {"node"},
     "trading_day": WITH_A_ROLE | {"node"},
     "restored_s": WITH_A_ROLE | {"node"},
