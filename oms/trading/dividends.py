@@ -33,12 +33,13 @@ def keep_dividend(state: ExchangeState, action: AppliedAction) -> None:
     if terms.action != ActionKind.DIVIDEND or not state.rules.keeps_dividends:
         return
     action.dividend, symbol = dividends.last_number + 1, terms.symbol
-    dates = dividends.record_dates.pop(symbol, 0), action.payment_date
     rights = [name for name, each in state.recent_actions.rights.items() if each.symbol == symbol]
     adjustment = len(state.adjustments.of(symbol)) - 1
     effects = action.prices.before, adjustment, state.clearing.switches.settled_cash, rights
-    date = current_date(state)
-    dividends.add(Dividend(action.dividend, symbol, date, terms.cash, *dates, *effects))
+    head = action.dividend, symbol, current_date(state), terms.cash
+    dates = dividends.record_dates.pop(symbol, 0), action.payment_date
+    fields = *head, *dates, *effects
+    dividends.add(Dividend(*fields))
 
 
 def doubts_about_dates(today: int, record_date: int, payment_date: int) -> list[str]:

@@ -2,8 +2,6 @@
 
 from __future__ import annotations
 
-import json
-
 import pytest
 from operator_lab import DAY_NS, MILLION, Operators
 from support.driver import of_kind
@@ -12,6 +10,7 @@ from oms.accounts.limits import HIGHEST_VALUE
 from oms.commands import CommandKind as Kind
 from oms.state import payments
 from oms.trading.payments import NOTHING_NEW, payment_facts
+from posttrade.reconciliation.notes import break_text
 
 
 def cash(amount, *guards, account="LONG"):
@@ -28,7 +27,7 @@ def delivery(shares, *guards, account="LONG"):
 
 
 def correction(amount, asset="", note="bank charge"):
-    text = json.dumps({"type": "break", "note": note}, separators=(",", ":"))
+    text = break_text(("bank", "LONG", asset), "", note)
     return Kind.NOTE_CLEARING, "a break", (text,), "LONG", asset, amount, "0f" * 20
 
 
