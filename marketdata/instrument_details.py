@@ -11,7 +11,6 @@ from typing import Final, NamedTuple
 
 from marketdata.instrument_facts import statistics_of_today
 from oms.state.exchange_state import ExchangeState
-from oms.trading.marks import closing_price
 
 PAGE_INSTRUMENTS: Final = 250
 
@@ -48,7 +47,7 @@ def details_page(state: ExchangeState, page: int, next_number: int) -> DetailsPa
             int(listing.trading_state),
             listing.symbol in state.ended,
             listing.last_price,
-            closing_price(state, listing),
+            state.closing_price(listing),
             statistics_of_today(state, listing).values(),
         )
         for listing in islice(state.listings.values(), first, first + PAGE_INSTRUMENTS)

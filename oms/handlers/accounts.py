@@ -42,7 +42,6 @@ from oms.trading.kill_switch import put_status
 from oms.trading.loss_watch import follow_loss_limit
 from oms.trading.margin_calls import credit_facts
 from oms.trading.margin_checks import need_of
-from oms.trading.marks import closing_price
 from oms.trading.payouts import refusal_of_cash_out, refusal_of_deliveries, refusal_of_type
 from oms.trading.records import define_accounts
 from oms.trading.restatement import restate_positions
@@ -382,7 +381,7 @@ def query_positions(state: ExchangeState, command: Command) -> list[Event]:
     events: list[Event] = [(*head, kind, "", 0, 0, 0, 0, total, total, *omitted)]
     for place, name in enumerate(held, 1):
         position = of_account.positions[name]
-        prices = (position.mark, closing_price(state, state.listings[name]))
+        prices = (position.mark, state.closing_price(state.listings[name]))
         facts = (name, clamped(position.quantity), clamped(position.cost), *prices)
         events.append((*head, kind, *facts, total, total - place))
     return events

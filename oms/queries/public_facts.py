@@ -15,8 +15,7 @@ from oms.events import TradingState
 
 if TYPE_CHECKING:  # only a node needs the state, which takes long to load
     from oms.state.exchange_state import ExchangeState
-    from oms.trading.marks import closing_price
-from oms.state.trading_state import Listing
+    from oms.state.trading_state import Listing
 
 LISTINGS_PER_ANSWER: Final = 500
 LOCATES_PER_ANSWER: Final = 2_000
@@ -130,7 +129,7 @@ def _facts(state: ExchangeState, listing: Listing) -> ListingFacts:
         state.statuses.of(Party(int(Scope.EVERYBODY), "", symbol)),
         None if security is None else security.rate_bps,
         security is not None and security.is_hard_to_borrow,
-        closing_price(state, listing),
+        state.closing_price(listing),
         adjustments[-1].last_match_number if adjustments else 0,
         None if security is None else security.rates.initial_long_bps,
         None if security is None else security.rates.initial_short_bps,

@@ -289,6 +289,17 @@ class ExchangeState:
             security.has_ended = listing.symbol in self.ended
             security.rates = security.derived_rates()
 
+    @property
+    def has_marks(self) -> bool:
+        """Whether trades can move marks. Otherwise the public closing price is the last price."""
+        return self.ledger is not None and len(self.ledger.accounts_of) > 1
+
+    def closing_price(self, listing: Listing) -> int:
+        """The price of the last close, after the busts and corporate actions since."""
+        if self.rules.marks_follow_the_market and self.closes.recent and self.has_marks:
+            return self.closes.mark_of(listing)
+        return listing.previous_close
+
     def set_ended(self, symbol: str, has_ended: bool) -> None:
         """End an instrument, so that it gives no credit and does not open, or list it again.
         `restate_positions` must follow."""

@@ -23,7 +23,6 @@ from oms.state.indices import (
     StepKind,
     divisor_text,
 )
-from oms.trading.marks import has_marks
 
 SPECIAL_DIVIDEND_PARTS: Final = 4
 """A dividend of a quarter of the price or more returns capital, and lowers no index."""
@@ -62,7 +61,7 @@ def record_index_closes(state: ExchangeState) -> None:
 
 def closes_at_marks(state: ExchangeState, step: Step) -> bool:
     """Whether a step takes the closing prices instead of the last prices."""
-    return step.kind == StepKind.CLOSE and state.rules.marks_follow_the_market and has_marks(state)
+    return step.kind == StepKind.CLOSE and state.rules.marks_follow_the_market and state.has_marks
 
 
 def follow_delisting(state: ExchangeState, symbol: str) -> list[Event]:

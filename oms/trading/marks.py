@@ -62,18 +62,6 @@ def note_auction(state: ExchangeState, listing: Listing, shares: int) -> None:
             listing.restart_mark()
 
 
-def has_marks(state: ExchangeState) -> bool:
-    """Whether trades can move marks. Otherwise the public closing price is the last price."""
-    return state.ledger is not None and len(state.ledger.accounts_of) > 1
-
-
-def closing_price(state: ExchangeState, listing: Listing) -> int:
-    """The price of the last close, after the busts and corporate actions since."""
-    if state.rules.marks_follow_the_market and state.closes.recent and has_marks(state):
-        return state.closes.mark_of(listing)
-    return listing.previous_close
-
-
 def state_closing_prices(state: ExchangeState, symbols: Iterable[str]) -> list[Event]:
     """The events that give readers the prices at which the accounts have closed."""
     if state.ledger is None or not state.rules.marks_follow_the_market or not state.closes.recent:
@@ -127,7 +115,7 @@ def mark_facts(state: ExchangeState) -> dict[str, Any]:
             "symbol": symbol,
             "last_price": state.listings[symbol].auction_reference,
             "mark_price": state.listings[symbol].mark_price,
-            "closing_price": closing_price(state, state.listings[symbol]),
+            "closing_price": state.closing_price(state.listings[symbol]),
             "long_value": securities[symbol].long_value,
             "short_value": securities[symbol].short_value,
         }

@@ -12,7 +12,7 @@ from oms.events import EventKind, TradingState
 from oms.handlers.market import clock_is_due
 from oms.queries.indices import index_levels
 from oms.terms import Instruction
-from oms.trading.marks import closing_price, far_marks, mark_facts
+from oms.trading.marks import far_marks, mark_facts
 
 
 def mark(lab) -> float:
@@ -225,7 +225,7 @@ def test_one_order_that_overpays_sets_neither_mark_nor_close(
     assert {mark(lab) for _ in range(15)} == {edge}
     assert closing_prices(lab.close()) == [("AAPL", money(edge))]
     lab.open()
-    assert (after(lab, 15), closing_price(lab.state, lab.listing)) == (edge, money(edge))
+    assert (after(lab, 15), lab.state.closing_price(lab.listing)) == (edge, money(edge))
 
 
 def test_a_sweep_just_before_the_close_sets_no_closing_price_and_no_index():
