@@ -5,8 +5,10 @@ from __future__ import annotations
 from contextlib import suppress
 from itertools import groupby
 from random import Random
+from types import SimpleNamespace
 from typing import Any
 
+from cluster.node import Node
 from harness.whole.broker import Broker, Member
 from harness.whole.client import Client, Rows
 from harness.whole.draw import Draw
@@ -15,7 +17,8 @@ from harness.whole.registry import clients, operation, settings, tally, view
 from harness.whole.world import ACCOUNTS, Refused, World
 from oms import events as e
 from oms.accounts.limits import AccountType
-from oms.events.table import decode
+from oms.events import EventKind
+from oms.events.table import FILLS, decode
 
 
 class Books(Client):
@@ -41,13 +44,30 @@ class Books(Client):
             self._broker.note_listing(symbol, security.close)
         for time_ns, group in groupby(events[self._taken :], lambda each: each[1]):
             entry = list(group)
-            self._broker.take(entry[0][0], time_ns, [values for *_, values in entry], ledger)
+            closes = any(values[0] == EventKind.STATEMENT_ENDED for *_, values in entry)
+            claims = _at_the_close(leader, entry[-1][0]) if closes else ledger
+            self._broker.take(entry[0][0], time_ns, [values for *_, values in entry], claims)
         self._taken = len(events)
 
     async def told(self) -> Rows:
         """The nodes have the cash that the broker has counted."""
         seen = [(await self.world.ask_nodes("account", name))["cash"] for name in ACCOUNTS]
         return seen, [self._broker.held[name][MONEY] for name in ACCOUNTS]
+
+
+def _at_the_close(leader: Node, last_seq: int) -> Any:
+    """The leader's fees and prices as they were at this event. Trading goes on after midnight."""
+    ledger, charged = leader.state.ledger, 0
+    for batch in leader.events.read_from(last_seq):
+        for seq, values in enumerate(batch.events, batch.first_event_seq):
+            if seq > last_seq and values[0] in (*FILLS, EventKind.EXECUTION_BUSTED):
+                charged += decode(values).fee * (1 if values[0] in FILLS else -1)
+    prices = {
+        symbol: SimpleNamespace(mark=each.close, close=each.close)
+        for symbol, each in ledger.securities.items()
+    }
+    fees = SimpleNamespace(balance=ledger.fees.balance - charged)
+    return SimpleNamespace(fees=fees, securities=prices)
 
 
 @settings
