@@ -12,7 +12,6 @@ import pytest
 from support.web_lab import web_lab
 
 from cluster import system
-from exchange.records.store_location import store_zone
 from harness.local import WITH_POST_TRADE, wait_for
 from oms.commands import CommandKind as Kind
 from replicated_exchange.clients.fix_client import FixClient, new_order_single
@@ -122,7 +121,7 @@ async def test_an_allocation_is_booked_once_and_settles(firm):
 
 
 def month_of(firm):
-    return f"{system.now(store_zone(firm.lab.exchange.config)):%Y-%m}"
+    return f"{system.now(firm.lab.exchange.config.trading_day.time_zone):%Y-%m}"
 
 
 async def test_a_member_and_an_operator_get_the_same_statement(firm):
@@ -165,7 +164,7 @@ async def test_the_page_lists_confirmations_and_saves_statements(firm):
         await expect(page.locator("#list")).to_have_text("No confirmations.")
         await page.locator("#tab-statement").click()
         await page.get_by_role("button", name="Month", exact=True).click()
-        await expect(page.locator(".period .dates")).to_contain_text("UTC")
+        await expect(page.locator(".period .dates")).to_contain_text("America/New_York")
         async with page.expect_download() as saved:
             await page.get_by_role("button", name="Save HTML").click()
         text = await asyncio.to_thread((await (await saved.value).path()).read_text)
