@@ -691,12 +691,27 @@ def test_an_average_with_many_decimals_is_shown_and_counted(
         for quantity, price in zip(quantities, ("100.00", "100.01"), strict=True):
             await desk.enter(desk.bob, "SELL", quantity, price, symbol=symbol)
         await desk.enter(desk.ann, "BUY", sum(quantities), "100.01", symbol=symbol)
+        await desk.lab.verb("risk", "set-mark", symbol, "100.01")
         row = desk.rows.filter(has_text=symbol)
         await desk.page.locator("#tab-positions").click()
         await expect(row).to_contain_text(average)
         await expect(row).to_contain_text(gain)
         await desk.page.locator("#tab-all").click()
         await expect(row).to_contain_text(average)
+
+    desk.run(run)
+
+
+def test_the_account_counts_at_the_mark_and_not_at_the_last_trade(desk: Desk) -> None:
+    async def run() -> None:
+        for quantity, price in ((200, "100.00"), (9, "99.00")):
+            await desk.enter(desk.bob, "SELL", quantity, price, symbol="AMZN")
+            await desk.enter(desk.ann, "BUY", quantity, price, symbol="AMZN")
+        await desk.page.locator("#tab-positions").click()
+        row = desk.rows.filter(has_text="AMZN")
+        await expect(row).to_contain_text("99.00100.0020,900.00+9.00")  # last, mark, value, result
+        total = float((await desk.get("/v1/portfolio"))["totalValue"])
+        await expect(desk.page.locator(".top .account")).to_contain_text(f"{total:,.2f}")
 
     desk.run(run)
 
