@@ -72,6 +72,12 @@ class ActionTerms(NamedTuple):
         is_split = self.action == ActionKind.SPLIT
         return shares * self.new_shares // self.old_shares if is_split else shares
 
+    def implied_price(self, before: int, after: int) -> int:
+        """The price of the shares that holders receive, from the instrument's own two prices."""
+        new, old, cash = self.distribution
+        value = before - (0 if self.ends_instrument else after) - cash // CASH_PER_UNIT
+        return max(value * old // new, 1)
+
     def describe(self) -> str:
         """What a holder gets, for the note of a booking."""
         new, old, cash = self.distribution

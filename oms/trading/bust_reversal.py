@@ -151,8 +151,12 @@ class Reversal:
         self._account = account = position.account
         self._symbol = position.security.symbol
         self._revision = revision = _Revision(position, edit, state.closes.ended)
+        self._roundings = 0
+        """The ledger rounds the trade and not the position, so each may leave a share more due."""
         for action in state.recent_actions.since(number):
             revision.pass_action(action)
+            if action.terms.old_shares > 1 and action.terms.symbol in revision.differences:
+                self._roundings += 1
             if then := action.holdings.get((account.name, action.terms.symbol)):
                 state.dividends.note_holder(action.dividend, account.name, then.quantity)
         self.revised: dict[Position, Holding] = {}
@@ -176,7 +180,7 @@ class Reversal:
         events: list[Event] = []
         for position, holding in self.revised.items():
             symbol, more_cost = position.security.symbol, holding.cost - position.cost
-            moved = holding.quantity - position.quantity, 0
+            moved = holding.quantity - position.quantity + self._roundings, 0
             receivables.note_bust(state, position, match_number, self._symbol, moved)
             events += book(
                 state,

@@ -9,7 +9,7 @@ trade does no work for this: it is the change of a position that no booking expl
 from __future__ import annotations
 
 from collections import Counter
-from collections.abc import Iterator
+from collections.abc import Iterable, Iterator
 from typing import Final
 
 from oms.accounts.entitlements import CASH_PER_UNIT, ActionKind, ActionTerms
@@ -153,15 +153,20 @@ def note_run(state: ExchangeState, date: int) -> None:
     """O(instruments)."""
     if follows_ledger(state):
         state.receivables.reach(date)
-        state.receivables.prices = {name: _price(state, name) for name in state.listings}
+        state.receivables.prices = _prices(state, state.listings)
         _ask_ledger(state)
 
 
-def _price(state: ExchangeState, symbol: str) -> int:
-    """At least the closing price, at which the ledger marks. An operator's mark replaces one of the
-    two, and a corporate action adjusts them in different ways."""
+def _prices(state: ExchangeState, symbols: Iterable[str]) -> dict[str, int]:
+    """At least the closing prices, at which the ledger marks. An operator's mark replaces only one
+    of the nodes' two, and an instrument without a close has the price that an action implies."""
     assert state.ledger is not None, "nobody counts"
-    return max(state.listings[symbol].previous_close, state.ledger.securities[symbol].close)
+    listings, securities = state.listings, state.ledger.securities
+    prices = {each: max(listings[each].previous_close, securities[each].close) for each in symbols}
+    for action in state.recent_actions.applied:
+        if (into := action.terms.into) in prices and action.terms.distribution[0]:
+            prices[into] = max(prices[into], action.terms.implied_price(*action.prices[:2]))
+    return prices
 
 
 def note_loan(state: ExchangeState, lender: str, borrower: str, symbol: str, shares: int) -> None:
@@ -170,7 +175,7 @@ def note_loan(state: ExchangeState, lender: str, borrower: str, symbol: str, sha
         receivables = state.receivables
         _await_ledger(state, lender, symbol, shares)
         receivables.add(borrower, receivables.batch_for(REACHED), BORROWED, symbol, -shares)
-        receivables.prices[symbol] = _price(state, symbol)
+        receivables.prices |= _prices(state, [symbol])
         _ask_ledger(state)
 
 
@@ -202,7 +207,7 @@ def note_booking(
         note_bust(state, account.positions[symbol], trade or of_its_day, symbol, (shares, amount))
         return
     if reason in (BookingReason.BUY_IN, BookingReason.SELL_OUT):  # each marks the instrument
-        state.receivables.prices[symbol] = _price(state, symbol)
+        state.receivables.prices |= _prices(state, [symbol])
     _await_ledger(state, account.name, CASH, amount)
     _await_ledger(state, account.name, symbol, shares)
     _ask_ledger(state)
@@ -228,7 +233,7 @@ def convert(state: ExchangeState, account: AccountState, action: AppliedAction) 
         return 0
     _keep_marks(receivables, account)
     _, after, of_into = action.prices
-    price = max(of_into, _price(state, terms.into)) if terms.into else after
+    price = max(of_into, *_prices(state, [terms.into]).values()) if terms.into else after
     freed = _convert(receivables.due.get(name, {}), terms, price)
     freed += _convert({} if is_ahead else receivables.stated.get(name, {}), terms, price)
     if receivables.confirmation.awaited_seq:

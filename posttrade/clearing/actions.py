@@ -120,10 +120,8 @@ def _carry_fails(state: State, terms: ActionTerms, accounts: list[str]) -> None:
 def _change_prices(state: State, terms: ActionTerms, before: int, after: int) -> None:
     """An instrument that was listed at night has no event before the next day. Until its first
     close it counts at the price that the terms imply."""
-    new, old, cash = terms.distribution
-    if terms.into and new and not state.price(terms.into):
-        value = before - (0 if terms.ends_instrument else after) - cash // CASH_PER_UNIT
-        state.prices.put(Price(terms.into, max(value * old // new, 1)))
+    if terms.into and terms.distribution[0] and not state.price(terms.into):
+        state.prices.put(Price(terms.into, terms.implied_price(before, after)))
     if not terms.ends_instrument:
         close = state.price(terms.symbol) or before
         state.prices.put(Price(terms.symbol, max(close * after // before, 1)))

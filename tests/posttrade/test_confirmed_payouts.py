@@ -231,6 +231,22 @@ def test_the_refund_of_a_bust_waits_until_the_seller_has_paid_it_back():
     assert (lab.as_traded("B")[""], lab.withdrawable("B")) == (money(10_000), money(4_000))
 
 
+def test_a_bust_after_a_split_with_fractions_frees_no_share_that_is_still_due():
+    lab = opened(cycles=(("", 0, 2),))
+    lab.give("B", 1)
+    busted = lab.trade("S", "B", 3, "60")
+    lab.trade("S", "B", 2, "60")
+    lab.close()
+    assert lab.action(ActionKind.SPLIT, 3, 2)
+    assert lab.bust(busted)
+    lab.settle(TUESDAY)
+    lab.confirm()
+    assert lab.removable("B") <= lab.held("B", "ACME")
+    lab.settle(WEDNESDAY)
+    lab.confirm()
+    assert lab.removable("B") == lab.held("B", "ACME") == 4
+
+
 def test_a_borrower_keeps_the_proceeds_as_collateral():
     lab = sold(seller=(HOUSE, 0), shares=0)
     lab.give("M", 100)

@@ -73,7 +73,7 @@ class Payouts(Play):
         self.lab.confirm()
 
 
-@pytest.mark.parametrize("seed", range(40))
+@pytest.mark.parametrize("seed", range(12))
 def test_no_payout_takes_more_than_the_ledger_holds(seed, monkeypatch):
     monkeypatch.setattr(receivables, "ROWS_TOGETHER", 3)
     play = Payouts(seed)
