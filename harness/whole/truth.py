@@ -171,9 +171,9 @@ class Truth:
         """In the order of their entry."""
         return [order for order in self.orders.values() if order.now.account == account]
 
-    def fills(self, account: str, since: int = 0) -> list[Record]:
+    def fills(self, account: str) -> list[Record]:
         """The executions of an account that are not busted."""
-        found = self.records_of(e.OrderExecuted, e.OrderExecutedAway, account=account, since=since)
+        found = self.records_of(e.OrderExecuted, e.OrderExecutedAway, account=account)
         return [each for each in found if each.event.match_number not in self.busted]
 
     def displayed(self) -> list[Any]:

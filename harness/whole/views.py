@@ -45,10 +45,8 @@ class Gateway:
         return reply.body
 
     def orders(self, account: str) -> list[Order]:
-        """The orders that it must know, the newest first: all that it has had an event of, and all
-        that are open."""
-        orders = self.world.truth.orders_of(account)[::-1]
-        return [one for one in orders if one.states[-1].seq >= self.since or one.now.leaves_qty]
+        """The newest first. The store has those of which the gateway has had no event."""
+        return self.world.truth.orders_of(account)[::-1]
 
     def comparable(self, seen: list[Any], expected: list[Any]) -> Rows:
         """A gateway without the first events cannot know when the older orders were entered."""

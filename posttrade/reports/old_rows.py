@@ -14,16 +14,30 @@ from typing import Any, Final, NamedTuple
 from matching.types import BUY
 from oms.accounts.statement import trade_note
 from oms.events import BookingReason, OrdStatus, RejectReason
+from oms.linked_orders import LinkRole, OrderClass
+from oms.state.users import web_session
 from posttrade.reports.selection import NEVER_NS, Store, Where, among
 from posttrade.store.database import Row
 from posttrade.store.values import terms_in
 
 _CLOSED: Final = [each for each in OrdStatus if each > OrdStatus.PARTIALLY_FILLED]
+_FIRST_OF_A_LIST: Final = (
+    f'%"role":{LinkRole.ENTRY:d},%',
+    f'%"order_class":{OrderClass.OCO:d},"role":{LinkRole.TAKE_PROFIT:d},%',
+)
 _OF_ORDERS: Final = (
-    "event_seq, time_ns, order_id, session, cl_ord_id, symbol, side, order_type, time_in_force, "
+    "event_seq, own_ns, order_id, session, cl_ord_id, symbol, side, order_type, time_in_force, "
     "quantity, price, cum_qty, leaves_qty, cum_value, ord_status, reason, last_event_seq, "
     "last_time_ns, is_whole, terms"
 )
+_OWN_TIMES: Final = """
+    SELECT order_id, at_ns + 1000 * (
+        place + max(at_ns / 1000 - place) OVER (ORDER BY place) - at_ns / 1000
+    ) AS own_ns FROM (
+        SELECT order_id, time_ns AS at_ns, row_number() OVER (ORDER BY event_seq) AS place
+        FROM orders WHERE day = ? AND account = ? AND event_seq < ?
+    ) AS numbered"""
+"""As in the journal, each order gets the next free microsecond, because clients page by time."""
 _OF_FILLS: Final = (
     "event_seq, time_ns, order_id, cl_ord_id, symbol, side, quantity, price, match_number, "
     "liquidity, fee"
@@ -60,6 +74,12 @@ class Wanted(NamedTuple):
             where.add(among("ord_status", [*{*self.statuses} & {*_CLOSED}] or [-2]))
             where.add("last_event_seq < ?", self.journal_seq).equal(order_id=self.order_id)
             where.add(f"(order_id > 0 OR reason <> {RejectReason.DUPLICATE_CL_ORD_ID:d})")
+            # A list of the web session is one request, and has the rejection of its first order.
+            is_first = "terms NOT LIKE ? OR terms LIKE ? OR terms LIKE ?"
+            where.add(
+                f"(order_id > 0 OR session <> ? OR {is_first})",
+                *(web_session(self.account), '%"link":%', *_FIRST_OF_A_LIST),
+            )
             if self.is_buy is not None:
                 where.add(f"side {'=' if self.is_buy else '<>'} {BUY:d}")
         return where
@@ -109,17 +129,26 @@ def _select(
 ) -> Iterator[Row]:
     where = wanted.where(table).add(condition)
     end = f"ORDER BY event_seq {'ASC' if wanted.is_ascending else 'DESC'} LIMIT {limit:d}"
-    is_daily = table != "bookings" and not wanted.order_id
-    for day in [f"day = {day:d}" for day in wanted.days(store)] if is_daily else ["1 = 1"]:
+    days = ["1 = 1"] if table == "bookings" else [f"day = {day:d}" for day in wanted.days(store)]
+    for day in days:
         sql = f"SELECT {columns} FROM {table} WHERE {day} AND {where} {end}"
         yield from list(store.rows(sql, where.parameters))
 
 
 def _orders(store: Store, wanted: Wanted, limit: int) -> Iterator[Row]:
     """The columns _OF_ORDERS, with the fields of Terms and of Link in place of the last."""
-    for *row, text in _select(store, wanted, limit, "orders", _OF_ORDERS):
-        terms, link = terms_in(text)
-        yield (*row, terms if text else (), link or ())
+    where = wanted._replace(from_ns=0, to_ns=NEVER_NS).where("orders")
+    where.add("own_ns >= ? AND own_ns < ?", wanted.from_ns, wanted.to_ns)
+    end = f"ORDER BY event_seq {'ASC' if wanted.is_ascending else 'DESC'} LIMIT {limit:d}"
+    days = wanted.days(store)
+    if wanted.order_id:
+        days = [store.number("SELECT day FROM orders WHERE order_id = ?", wanted.order_id)]
+    for day in days:
+        sql = f"SELECT {_OF_ORDERS} FROM orders JOIN ({_OWN_TIMES}) AS t USING (order_id)"
+        asked = day, wanted.account, wanted.before_seq, *where.parameters
+        for *row, text in list(store.rows(f"{sql} WHERE day = {day:d} AND {where} {end}", asked)):
+            terms, link = terms_in(text)
+            yield (*row, terms if text else (), link or ())
 
 
 def _fills(store: Store, wanted: Wanted, limit: int) -> Iterator[Row]:

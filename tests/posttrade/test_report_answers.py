@@ -377,8 +377,8 @@ async def test_a_statement_keeps_the_trading_day_that_closes_on_the_first_kept_d
     assert (found[1:], page["since_ns"]) == (lines[1:], found[0].time_ns)
 
 
-def test_the_old_rows_of_a_list_and_what_the_removal_of_a_day_takes(unstored):
-    log, asked = unstored.store(), {"account": "ACC1", "journal_seq": NEVER_NS}
+def test_the_old_rows_of_a_list(log):
+    asked = {"account": "ACC1", "journal_seq": NEVER_NS}
 
     def rows(name, column, **filters):
         _, found = log.answer("old_rows", name=name, limit=99, **asked, **filters)
@@ -387,12 +387,19 @@ def test_the_old_rows_of_a_list_and_what_the_removal_of_a_day_takes(unstored):
     assert rows("fills", 6) == [20, 80, 30, 60]
     assert rows("fills", 6, is_ascending=True, from_ns=ns("2030-01-03")) == [80, 20]
     assert rows("orders", 4, symbols=["AAPL"], is_buy=False) == ["A1"]
+    times = rows("orders", 1, is_ascending=True)
+    assert [each // 1_000 for each in times] == sorted({each // 1_000 for each in times})
+    assert rows("orders", 1, to_ns=times[2]) == times[1::-1]
     kinds = [(BookingReason.DEPOSIT, 0), (BookingReason.FEE, 0)]
     assert rows("bookings", 3, kinds=kinds) == [400, 1_600, 500_0000, 600, 1_200]
     _, counts = log.answer("old_counts", **asked)
     assert (counts["fills"], counts["orders"], counts["since_ns"]) == (4, len(rows("orders", 0)), 0)
+
+
+def test_a_list_starts_late_after_the_removal_of_a_day(unstored):
+    log = unstored.store()
     list(retention.removal(log.location, 20300104))
-    _, counts = log.answer("old_counts", **asked)
+    _, counts = log.answer("old_counts", account="ACC1", journal_seq=NEVER_NS)
     assert counts["fills"] < 4
     assert counts["since_ns"] >= ns("2030-01-03")
 

@@ -265,7 +265,7 @@ async def v1_filled_orders_of_a_symbol(gateway: Gateway, account: str) -> Rows:
 @web_view
 async def v1_rejected_orders(gateway: Gateway, account: str) -> Rows:
     rows = await v1_pages(gateway, account, "/v1/orders?status=REJECTED", "orders")
-    records = gateway.world.truth.records_of(e.OrderRejected, account=account, since=gateway.since)
+    records = gateway.world.truth.records_of(e.OrderRejected, account=account)
     return [(row["sequence"], row["clientOrderId"], row["reason"]) for row in rows], [
         (seq, event.cl_ord_id, e.RejectReason(event.reason).name)
         for seq, _, _, event in reversed(records)
@@ -297,7 +297,7 @@ async def v1_trades(gateway: Gateway, account: str) -> Rows:
             money(one.fee),
             getattr(one, "venue", ""),
         )
-        for seq, _, _, one in reversed(gateway.world.truth.fills(account, gateway.since))
+        for seq, _, _, one in reversed(gateway.world.truth.fills(account))
     ]
 
 

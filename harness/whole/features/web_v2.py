@@ -147,7 +147,7 @@ async def v2_fills(gateway: Gateway, account: str) -> Rows:
     names = ("qty", "price", "cum_qty", "leaves_qty")
     return [(row["symbol"], *(number(row[name]) for name in names)) for row in rows], [
         (one.symbol, one.last_qty, money(one.last_price), one.cum_qty, one.leaves_qty)
-        for *_, one in reversed(gateway.world.truth.fills(account, gateway.since))
+        for *_, one in reversed(gateway.world.truth.fills(account))
     ]
 
 
