@@ -3,10 +3,11 @@
 from __future__ import annotations
 
 import pytest
-from holds_lab import BUY, SHORT, Holds, money
+from holds_lab import BUY, SELL, SHORT, Holds, money
 
 from oms.accounts.limits import AccountType
 from oms.commands import CommandKind as Kind
+from oms.commands import SetMarginRules
 from oms.events import EventKind
 
 DAY_NS = 86_400 * 10**9
@@ -91,3 +92,35 @@ def test_a_bust_of_the_closing_trade_corrects_the_values():
     assert values(lab) == (110, 114)
     lab.do(Kind.BUST_TRADE, wrong, "")
     assert values(lab) == (104, 104)
+
+
+def listed_at(price: float) -> Holds:
+    """A is a margin account with 10,000.00, and the initial rate is 50 %."""
+    lab = Holds(AccountType.MARGIN, 10_000)
+    lab.do(*SetMarginRules(Kind.SET_MARGIN_RULES, initial_bps=5_000))
+    lab.walk(price, quantity=1_000)
+    lab.do(Kind.SET_MARK, "AAPL", money(price), False)
+    next_date(lab)
+    return lab
+
+
+def test_shares_that_are_bought_after_a_fall_in_small_trades_are_worth_their_price():
+    lab = listed_at(24)
+    lab.walk(3.64, quantity=40)
+    lab.order("Y", SELL, 50_000, 3.64)
+    for _ in range(3):
+        lab.order("A", BUY, 270, 3.64)
+    next_date(lab)
+    assert (values(lab)[0], lab.account.equity) == (3.64, money(10_000))
+    assert not is_paid(lab, 10_000)
+
+
+def test_ten_false_closes_give_ten_steps_and_no_payout():
+    lab = listed_at(10)
+    lab.trade("A", "X", 1_400, 10)
+    lab.walk(79.16)
+    for dates in range(1, 11):
+        next_date(lab)
+        credit = (lab.account.equity - lab.account.haircut) / 10_000
+        assert credit == pytest.approx(14_000 * 1.1**dates - 4_000, abs=2)
+        assert not is_paid(lab, 1)
