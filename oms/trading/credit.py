@@ -52,16 +52,20 @@ def withdrawable(ledger: Ledger, account: AccountState, rules: Rules) -> int:
         return 0
     free, at_cost = available_cash(account, rules), rules.pays_out_at_cost
     held = account.positions.values()
-    if account.account_type == _HOUSE:  # it may spend freely, but can withdraw only its cash
-        free = max(min(account.cash, worth_of(account)) if at_cost else account.cash, 0)
+    is_house = account.account_type == _HOUSE
+    if is_house:  # it may spend freely, but can withdraw only its cash
+        free = max(account.cash, 0)
     if account.account_type != _MARGIN:
         if not rules.withholds_gains:
             return free
-        equity = _cautious_equity(account)
-        if account.account_type != _HOUSE:  # after a bust it may owe shares, which its cash covers
-            owed = (each for each in held if each.quantity < 0)
-            free += sum(value_of(each) if at_cost else each.quantity * each.high for each in owed)
-        return max(free - max(equity - account.equity_before, 0), 0)
+        gain = max(_cautious_equity(account) - account.equity_before, 0)
+        if is_house:
+            most = min(worth_of(account), account.equity_before) if at_cost else free
+        else:  # after a bust it may owe shares, which its cash covers
+            owed = [each for each in held if each.quantity < 0]
+            most = free + sum(map(value_of, owed)) if at_cost else free
+            free += sum(each.quantity * each.high for each in owed)
+        return max(min(free - gain, most), 0)
     credit = credit_of(account, rules)
     if at_cost:
         needed = account.need + account.held_fees() + sum(map(credit_beyond_cost, held))

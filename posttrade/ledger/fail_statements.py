@@ -204,7 +204,8 @@ class StatingFollower:
         if statement == self._confirmed or self._connect is None:
             return True
         if not self._takes_receivables:
-            with suppress(ValueError):  # the program of an earlier release lacks the query
+            # The program of an earlier release lacks the query, and with roles it denies it.
+            with suppress(ClientRefused, NoQuorum, Unreachable, TimeoutError, ValueError):
                 async with asyncio.timeout(_PATIENCE_S):
                     _, self._takes_receivables = await self._ask("takes_receivables")
         if self._takes_receivables:

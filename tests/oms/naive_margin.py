@@ -226,10 +226,11 @@ class NaiveMargin:
             most = max(credit - max(self.own(account)[3], 0), unborrowed, 0)
             at_cost = max(self.equity_at_cost(account) - self.margin(account), 0)
             return 0 if account in self.calls else min(self.available(account), most, at_cost)
-        free = self.available(account)
-        if kind == HOUSE:
-            free = min(self.cash(account), self.counted_worth(account))
-        return max(free - max(self.cautious_equity(account) - self.equities[account], 0), 0)
+        gain = max(self.cautious_equity(account) - self.equities[account], 0)
+        if kind != HOUSE:
+            return max(self.available(account) - gain, 0)
+        limits = self.cash(account) - gain, self.counted_worth(account), self.equities[account]
+        return max(min(limits), 0)
 
     def may_pay_out(self, account, amount):
         return amount <= self.withdrawable(account) and not self.is_kept(account, amount)
