@@ -92,8 +92,10 @@ static inline __attribute__((always_inline)) Weight outcome(Weighed *it, bool is
         return (Weight){0, loss};
     wide above = larger(value - shares * it->mark, 0);
     wide exposure = after * it->mark + (held < 0 && above ? above * after / shares : above);
-    wide need = is_buy ? part_of(exposure, rate_bps) : of_short(it, after, exposure, rate_bps);
-    return (Weight){exposure, need + loss};
+    if (is_buy)
+        return (Weight){exposure, part_of(exposure, rate_bps) + loss};
+    wide least = after * NUMBER(position, Position, least_owed); /* 0 or `high`, so it fits */
+    return (Weight){exposure, of_short(it, after, larger(exposure, least), rate_bps) + loss};
 }
 
 static wide sum_of_sector(PyObject *account, PyObject *sector, bool *fits)

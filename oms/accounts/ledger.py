@@ -274,10 +274,11 @@ class AccountState(DaySums):
         """The position in an instrument, created if necessary."""
         position = self.positions.get(security.symbol)
         if position is None:
-            mark, _, rates, sector = security.values_for(self)
+            mark, close, rates, sector = security.values_for(self)
             long, short = security.credit_values_for(self)
             position = Position(self, security, rates, sector)
             position.mark, position.low, position.high = mark, min(mark, long), max(mark, short)
+            position.least_owed = position.high if short > close else 0
             self.positions[security.symbol] = security.positions[self.name] = position
         return position
 
@@ -369,6 +370,9 @@ class Position:
     mark: int = 0  # the price at which it counts in the equity
     low: int = 0  # the lower of mark and long value, at which held shares give credit
     high: int = 0  # the higher of mark and short value, at which owed shares take credit
+    least_owed: int = (
+        0  # while the short value lags above the close: `high`, for the initial margin
+    )
     need: int = 0  # from here to `sell_loss`: 0 unless the account tracks margin
     maintenance: int = 0
     haircut: int = 0
@@ -538,6 +542,7 @@ class Position:
         low, high = (mark, close) if mark < close else (close, mark)
         self.low = low if low < security.long_limit else security.long_limit
         self.high = high if high > security.short_limit else security.short_limit
+        self.least_owed = self.high if security.short_limit > close else 0
         if account.has_loss_limit:
             account.touched.append(account)
         if prices := self.worst_prices:
@@ -620,9 +625,12 @@ class Position:
         above = value - shares * self.mark
         if above > 0:
             exposure += above * after // shares if held < 0 else above
-        rates = self.rates
-        need = rates.initial_long(exposure) if is_buy else rates.initial_short(after, exposure)
-        return exposure, need + loss
+        if is_buy:
+            return exposure, self.rates.initial_long(exposure) + loss
+        least = after * self.least_owed
+        return exposure, self.rates.initial_short(
+            after, least if least > exposure else exposure
+        ) + loss
 
     def weights(self) -> tuple[int, int, int, int]:
         """What `exposure`, `need`, `maintenance` and `haircut` must be."""

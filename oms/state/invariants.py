@@ -229,11 +229,12 @@ def _check_weights(position: Position, worst_prices: Counter[int]) -> None:
     """Assert that margin and exposure are current, or 0 if the account does not track them."""
     account, security = position.account, position.security
     where = f"{account.name} in {security.symbol}"
-    mark, _, rates, sector = security.values_for(account)
+    mark, close, rates, sector = security.values_for(account)
     long, short = security.credit_values_for(account)
     assert (position.rates, position.sector) == (rates, sector), f"{where} has other terms"
     prices = position.mark, position.low, position.high
     assert prices == (mark, min(mark, long), max(mark, short)), f"{where} counts at {prices}"
+    assert position.least_owed == (short > close) * position.high, f"{where} owes at another price"
     assert position.worst_prices == worst_prices, f"{where}: orders at {position.worst_prices}"
     losses = [0, 0]
     for price, shares in worst_prices.items():

@@ -32,6 +32,6 @@ def credit_beyond_cost(position: Position) -> int:
     if position.quantity > 0:
         more_margin = rates.initial_long(shares * position.mark) - rates.initial_long(value)
     else:
-        at_the_mark = rates.initial_short(shares, shares * position.mark)
-        more_margin = at_the_mark - rates.initial_short(shares, -value)
+        margin = rates.initial_short(shares, shares * max(position.mark, position.least_owed))
+        more_margin = margin - rates.initial_short(shares, -value)
     return max(gain - more_margin, 0)

@@ -129,7 +129,12 @@ class NaiveMargin:
         above = max(sum(n * (price - instrument["mark"]) for n, price, _ in rows), 0)
         value = max(held + ordered, 0) * instrument["mark"]
         value += above * (ordered - closing) // ordered if ordered else 0
-        return value, rounded_up(value, self.rate_of(account, instrument, buys, True)) + loss
+        base = value if buys else max(value, (held + ordered) * self.lagging_price(symbol))
+        return value, rounded_up(base, self.rate_of(account, instrument, buys, True)) + loss
+
+    def lagging_price(self, symbol):
+        lags = self.credit_values(symbol)[1] > self.closes[symbol]
+        return self.low_and_high(symbol)[1] if lags else 0
 
     def weight(self, account, symbol):
         """The worse value and the worse margin of the two sides."""
@@ -210,7 +215,9 @@ class NaiveMargin:
         value = min(shares * price for price in self.low_and_high(symbol))
         counted = self.counted(account, symbol)
         rate = self.rate_of(account, each, shares > 0, True)
-        now = value - rounded_up(abs(shares) * each["mark"], rate)
+        now = value - rounded_up(
+            max(abs(shares) * each["mark"], -shares * self.lagging_price(symbol)), rate
+        )
         at_cost = counted - rounded_up(abs(counted), rate)
         return max(now - at_cost, 0) if counted < value else 0
 
