@@ -55,7 +55,7 @@ def check_exercise(state: ExchangeState, command: Command) -> tuple[Ledger, str,
         refuse_if(refusal_of_shares(state, account.positions[symbol], quantity))
         is_house = account.account_type == AccountType.HOUSE
         free = account.cash if is_house else available_cash(account)
-        spare = settled_part(account, free, unsettled_cash(state, account))
+        spare = settled_part(state, account, free, unsettled_cash(state, account))
         if spare < min(price, free):
             raise RefusedError(refusal_of_cash(state, account, price, spare))
     return state.ledger, rights.symbol, shares, price

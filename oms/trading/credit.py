@@ -14,6 +14,7 @@ from oms.state.exchange_state import ExchangeState
 from oms.trading.account_checks import available_cash
 from oms.trading.margin_checks import credit_of
 from oms.trading.payout_values import credit_beyond_cost, value_of, worth_of
+from oms.trading.receivables import credit_of_awaited_shares
 from oms.trading.unsettled import refusal_of_cash, refusal_of_shares, unsettled_cash
 from oms.version import Rules
 
@@ -76,10 +77,13 @@ def withdrawable(ledger: Ledger, account: AccountState, rules: Rules) -> int:
     return min(free, max(above_minimum, own, 0))
 
 
-def settled_part(account: AccountState, free: int, unsettled: int) -> int:
+def settled_part(state: ExchangeState, account: AccountState, free: int, unsettled: int) -> int:
     """The part of `withdrawable` that remains without the money that has not settled. A margin
-    account may borrow beyond its cash, but not against that money."""
-    return min(free, max(max(account.cash, free) - unsettled, 0))
+    account may borrow beyond its cash, but not against that money or what it awaits for nothing."""
+    means = account.cash
+    if free > means:
+        means = max(means, free - credit_of_awaited_shares(state, account))
+    return min(free, max(means - unsettled, 0))
 
 
 def _has_margin_call(account: AccountState) -> bool:
@@ -101,7 +105,7 @@ def refusal_of_payout(state: ExchangeState, account: AccountState, amount: int) 
     assert ledger is not None, "nobody counts"
     free = withdrawable(ledger, account, rules)
     unsettled = unsettled_cash(state, account)
-    settled = settled_part(account, free, unsettled)
+    settled = settled_part(state, account, free, unsettled)
     is_all_cash = rules.pays_out_at_cost and unsettled and settled == account.cash - unsettled
     if settled < (amount if is_all_cash else min(amount, free)):
         return refusal_of_cash(state, account, amount, settled)
@@ -170,7 +174,7 @@ def refusal_of_removal(
             f"without {shares:,} {symbol}, {account.name} lacks {format_due(-spare)}, because its "
             "positions count at no more than their cost: move fewer shares, or deposit that"
         )
-    means = max(account.cash, min(spare, credit - need))
+    means = max(account.cash, min(spare, credit - need) - credit_of_awaited_shares(state, account))
     problem = _refusal_until_paid(state, account, means) if is_margin else ""
     return problem or _refusal_by_the_firm(ledger, account, value, rules)
 

@@ -87,6 +87,20 @@ def awaited(state: ExchangeState, account: AccountState, asset: str) -> Counter[
     return +found
 
 
+def credit_of_awaited_shares(state: ExchangeState, account: AccountState) -> int:
+    """What shares that have not arrived give in credit, beyond the money that is still to be paid
+    for them. If they never arrive, nothing covers that amount."""
+    amounts = _amounts(state.receivables, account) if follows_ledger(state) else {}
+    credit = Counter[tuple[int, str]]()
+    for (batch, symbol, asset), amount in amounts.items():
+        if asset == CASH:
+            credit[batch, symbol] += min(amount, 0)
+        elif amount > 0 and (position := account.positions.get(asset)) is not None:
+            value = min(amount, max(position.quantity, 0)) * position.low
+            credit[batch, symbol] += max(value - position.rates.initial_long(value), 0)
+    return (+credit).total()
+
+
 # --- what adds to them ----------------------------------------------------------------------------
 
 

@@ -30,7 +30,12 @@ def refusal_of_cash(state: ExchangeState, account: AccountState, amount: int, sp
     clearing, name = state.clearing, account.name
     dates = (date for date, due in clearing.unsettled.items() if due.get(name, 0) > 0)
     if follows_ledger(state):
-        advice = _until_when(state, name, awaited(state, account, CASH))
+        if not (proceeds := awaited(state, account, CASH)):
+            return (
+                f"{name} has {format_exactly(spare)} to spare without the credit of shares that "
+                f"have not arrived: {format_exactly(amount)} cannot be withdrawn until they settle"
+            )
+        advice = _until_when(state, name, proceeds)
     elif (last := max(dates, default=NEXT_RUN)) > max(clearing.due_dates, default=NEXT_RUN):
         advice = f"Some of them settle in the run of {date_text(last)}"  # a dividend
     else:

@@ -15,7 +15,7 @@ from oms.state import work
 from oms.state.clearing import DATES_KEPT
 from oms.trading.renumbering import renumber
 from posttrade.clearing.inputs import AnnounceDividend, Lend
-from posttrade.clearing.ledger import Kind
+from posttrade.clearing.ledger import CASH, Kind
 from posttrade.ledger import receivables
 from replicated_exchange import CommandFailed, Exchange
 
@@ -173,16 +173,28 @@ def test_an_announced_dividend_waits_for_the_confirmed_run_of_its_payment_date()
     assert lab.withdrawable("S") == money(150)
 
 
-def test_a_seller_keeps_the_cash_that_an_unconfirmed_mark_has_taken():
+def test_a_seller_keeps_the_cash_that_an_unconfirmed_mark_may_take():
     lab = opened(seller=(CASH_ACCOUNT, 1_000), buyer=(HOUSE, 0))
     lab.trade("S", "B", 100, "60")
     lab.trade("X", "B", 100, "66")
     run(lab)
-    assert lab.withdrawable("S") == money(400) <= lab.held("S") < money(1_000)
+    assert lab.withdrawable("S") == money(400)
+    assert lab.held("S") + lab.book(Kind.CLAIM, CASH)["S"] == money(400)
     lab.open(TUESDAY)
     lab.trade("X", "B", 100, "60")
     lab.close()
     assert lab.withdrawable("S") == money(400)
+
+
+def test_a_margin_account_cannot_borrow_against_shares_that_a_partner_only_promises():
+    lab = opened(seller=(MARGIN, 10_000), buyer=(HOUSE, 0), shares=0)
+    lab.trade("B", "S", 200, "45")
+    lab.trade("S", "B", 150, "60")
+    lab.close()
+    assert lab.as_traded("S") == {CASH: money(10_000), "ACME": 50}
+    assert lab.withdrawable("S") == money(10_000)
+    events = lab.do(CommandKind.ADJUST_CASH, "S", money(-10_001))
+    assert "the credit of shares that have not arrived" in refusal(events)
 
 
 def test_a_margin_account_cannot_borrow_against_what_unpaid_proceeds_have_bought():
