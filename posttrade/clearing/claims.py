@@ -38,22 +38,35 @@ def post(
     settle(state, symbol)
 
 
+def collect(state: State, symbol: str, account: str, amount: int) -> None:
+    """Let a debtor pay so much of its claim, as far as it can."""
+    ledger = state.ledger
+    cash, claims = ledger.book(Kind.HELD, CASH), ledger.book(Kind.CLAIM, CASH, symbol)
+    if not covers(state, cash, account, -amount):
+        amount = max(cash.of(account) + state.member(account).credit, 0)
+    ledger.move(_code(symbol), account, cash, claims, amount)
+
+
 def settle(state: State, symbol: str) -> None:
-    """Collect what the debtors of a book can pay, and pay its creditors."""
+    """Collect from the debtors of a book that have no open shares, and pay its creditors. The
+    others pay with their deliveries (deliveries.py)."""
     ledger = state.ledger
     claims = ledger.book(Kind.CLAIM, CASH, symbol)
     if not claims.balances:
         return
-    cash, rows = ledger.book(Kind.HELD, CASH), claims.rows()
-    code = Code.PENALTY_COLLECTED if symbol == OF_PENALTIES else Code.CLAIM
-    unpaid = _uncollected(state) if symbol == OF_PENALTIES else 0
-    for account, amount in rows:
-        if amount < 0:
-            means = max(cash.of(account) + state.member(account).credit, 0)
-            paid = -amount if covers(state, cash, account, amount) else means
-            ledger.move(code, account, cash, claims, paid)
-            unpaid += -amount - paid
-    ledger.move_all(int(code), claims, cash, [(name, n - unpaid) for name, n in rows if n > unpaid])
+    failing = ledger.book(Kind.OPEN, symbol, symbol).balances if symbol != OF_PENALTIES else {}
+    for account, amount in claims.rows():
+        if amount < 0 and account not in failing:
+            collect(state, symbol, account, -amount)
+    rows = claims.rows()
+    unpaid = -sum(amount for _, amount in rows if amount < 0)
+    unpaid += _uncollected(state) if symbol == OF_PENALTIES else 0
+    paid = [(name, amount - unpaid) for name, amount in rows if amount > unpaid]
+    ledger.move_all(int(_code(symbol)), claims, ledger.book(Kind.HELD, CASH), paid)
+
+
+def _code(symbol: str) -> Code:
+    return Code.PENALTY_COLLECTED if symbol == OF_PENALTIES else Code.CLAIM
 
 
 def _uncollected(state: State) -> int:

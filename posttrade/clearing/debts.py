@@ -99,6 +99,9 @@ def collect_from(state: State, account: str) -> None:
     if state.debtors.get(account) is None:
         return
     for book in state.ledger.books(Kind.CLAIM, Kind.LOAN):
-        if book.of(account) < 0:
-            (claims.settle if book.kind == Kind.CLAIM else loans.secure)(state, book.subject)
+        if book.of(account) < 0 and book.kind == Kind.CLAIM:
+            claims.collect(state, book.subject, account, -book.of(account))
+            claims.settle(state, book.subject)
+        elif book.of(account) < 0:
+            loans.secure(state, book.subject)
     note_debtors(state, [account])

@@ -2,7 +2,9 @@
 
 from __future__ import annotations
 
+from collections import Counter
 from collections.abc import Iterable, Mapping
+from itertools import chain
 from typing import Final, TypeAlias
 
 from posttrade.clearing import claims, loans
@@ -11,20 +13,27 @@ from posttrade.clearing.state import State
 
 Rows: TypeAlias = list[tuple[str, int]]
 
-_DELIVERY: Final = int(Code.DELIVERY)
+_MARK, _DELIVERY = int(Code.MARK), int(Code.DELIVERY)
+MOST_UNCOVERED: Final = 1_000_0000
+"""Unpaid losses of up to 1,000.00 in an instrument do not hold up the deliveries of others."""
 _NO_FAIL: Final = True, 9999_12_31
 
 
-def mark(state: State, symbol: str) -> None:
-    """Give each account the difference between its open money and the value of its open shares.
-    All shares are then open at one price, so a partial delivery needs no rounding."""
+def _gains(state: State, symbol: str) -> Rows:
+    """For each account, the difference between its open money and the value of its open shares."""
     ledger, price = state.ledger, state.price(symbol)
-    shares, money = ledger.book(Kind.OPEN, symbol, symbol), ledger.book(Kind.OPEN, CASH, symbol)
-    gains = dict(money.balances)
-    for account, quantity in shares.balances.items():
+    gains = dict(ledger.book(Kind.OPEN, CASH, symbol).balances)
+    for account, quantity in ledger.book(Kind.OPEN, symbol, symbol).balances.items():
         gains[account] = gains.get(account, 0) + quantity * price
-    loans.secure(state, symbol)
-    claims.post(state, Code.MARK, money, symbol, sorted(gains.items()))
+    return sorted(gains.items())
+
+
+def mark(state: State, symbol: str) -> None:
+    """Bring all open shares to one price, so that a partial delivery needs no rounding."""
+    ledger = state.ledger
+    target = (Kind.CLAIM, CASH, symbol) if state.keeps_claims else (Kind.HELD, CASH)
+    money = ledger.book(Kind.OPEN, CASH, symbol)
+    ledger.move_all(_MARK, money, ledger.book(*target), _gains(state, symbol))
 
 
 def abilities(
@@ -96,23 +105,85 @@ def exchange(state: State, symbol: str, moves: tuple[Rows, Rows], cash: Book) ->
 
 
 def deliver(state: State, symbol: str, only_seller: str = "") -> int:
-    """Move as many shares as sellers have and buyers can pay for, and return their number. The
-    instrument must be marked.
+    """Move as many shares as sellers have and buyers can pay for, and return their number.
 
-    A seller may need its proceeds to pay its mark, while its buyer needs that mark to pay for the
-    shares. The claims therefore pay for deliveries if these cover all debtors.
+    An account pays its mark share by share with the delivery. Otherwise a false closing price would
+    take the money of a buyer whose seller never delivers, and give it to that seller's partner.
     """
-    ledger, price = state.ledger, state.price(symbol)
-    cash, claimed = ledger.book(Kind.HELD, CASH), ledger.book(Kind.CLAIM, CASH, symbol)
-    claims.settle(state, symbol)
-    moves = matched(*queues(state, symbol, claimed.balances, only_seller))
-    if claimed.balances:
-        sold, rows = dict(moves[0]), claimed.rows()
-        if all(claims.covers(state, cash, name, n - sold.get(name, 0) * price) for name, n in rows):
-            ledger.move_all(int(Code.CLAIM), claimed, cash, rows)
-        else:
-            moves = matched(*queues(state, symbol, {}, only_seller))
-    total = exchange(state, symbol, moves, cash)
+    cash = state.ledger.book(Kind.HELD, CASH)
+    if not state.keeps_claims:
+        return exchange(state, symbol, matched(*queues(state, symbol, {}, only_seller)), cash)
+    loans.secure(state, symbol)
+    total = _deliver_all(state, symbol, only_seller)
+    if total is None:
+        total = _deliver_some(state, symbol, only_seller)
     loans.secure(state, symbol)
     claims.settle(state, symbol)
     return total
+
+
+def _deliver_all(state: State, symbol: str, only_seller: str) -> int | None:
+    """Settle all marks, claims and deliveries together, if nobody is short afterwards. A seller may
+    need its proceeds to pay its mark, while its buyer needs that mark to pay for the shares."""
+    ledger, price, gains = state.ledger, state.price(symbol), _gains(state, symbol)
+    cash, claimed = ledger.book(Kind.HELD, CASH), ledger.book(Kind.CLAIM, CASH, symbol)
+    owed = Counter(dict(gains))
+    owed.update(claimed.balances)
+    moves = matched(*queues(state, symbol, owed, only_seller))
+    sold = dict(moves[0])
+    if sold | dict(moves[1]) != ledger.book(Kind.OPEN, symbol, symbol).balances or not all(
+        claims.covers(state, cash, name, n - sold.get(name, 0) * price) for name, n in owed.items()
+    ):
+        return None
+    ledger.move_all(_MARK, ledger.book(Kind.OPEN, CASH, symbol), cash, gains)
+    ledger.move_all(int(Code.CLAIM), claimed, cash, claimed.rows())
+    return exchange(state, symbol, moves, cash)
+
+
+def _deliver_some(state: State, symbol: str, only_seller: str) -> int:
+    """An account with a gain gives more than its price, and gets the difference from the losses.
+    While these are not covered it waits, or the debtor's partner would keep that difference."""
+    ledger, price = state.ledger, state.price(symbol)
+    cash, claimed = ledger.book(Kind.HELD, CASH), ledger.book(Kind.CLAIM, CASH, symbol)
+    mark(state, symbol)
+    claims.settle(state, symbol)
+    losses = {name: amount for name, amount in claimed.rows() if amount < 0}
+    sides = queues(state, symbol, losses, only_seller)
+    if _uncovered(state, symbol, losses) > MOST_UNCOVERED:
+        sides = _without_gains(sides[0], claimed), _without_gains(sides[1], claimed)
+    moves, before = matched(*sides), ledger.book(Kind.OPEN, symbol, symbol).of
+    parts = [(name, n, -(losses.get(name, 0) * n // before(name))) for name, n in chain(*moves)]
+    total = exchange(state, symbol, moves, cash)
+    for name, shares, loss in parts:
+        of_proceeds = min(loss, max(-shares * price, 0))
+        ledger.move(Code.CLAIM, name, cash, claimed, of_proceeds)
+        claims.collect(state, symbol, name, loss - of_proceeds)
+    return total
+
+
+def _without_gains(rows: Rows, claimed: Book) -> Rows:
+    return [row for row in rows if claimed.of(row[0]) <= 0]
+
+
+def _uncovered(state: State, symbol: str, losses: Mapping[str, int]) -> int:
+    """The part of the losses that neither means nor the proceeds of ready shares will pay."""
+    ledger, total = state.ledger, 0
+    cash, held = ledger.book(Kind.HELD, CASH), ledger.book(Kind.HELD, symbol)
+    shares = ledger.book(Kind.OPEN, symbol, symbol)
+    for name, loss in losses.items():
+        if not state.may_borrow(name):
+            ready = min(max(-shares.of(name), 0), held.of(name))
+            means = max(cash.of(name) + state.member(name).credit, 0)
+            total += max(-loss - means - ready * state.price(symbol), 0)
+    return total
+
+
+def collect_marks(state: State, symbol: str) -> None:
+    """Let the accounts that are at fault for a fail pay all that they owe in the instrument."""
+    claimed = state.ledger.book(Kind.CLAIM, CASH, symbol)
+    shares = state.ledger.book(Kind.OPEN, symbol, symbol)
+    rows = [row for row in shares.rows() if claimed.of(row[0]) < 0]
+    for (name, quantity), able in zip(rows, abilities(state, symbol, rows), strict=True):
+        if able < abs(quantity):
+            claims.collect(state, symbol, name, -claimed.of(name))
+    claims.settle(state, symbol)

@@ -5,10 +5,17 @@ from __future__ import annotations
 from collections import Counter
 from typing import Final, NamedTuple
 
-from posttrade.clearing import claims
 from posttrade.clearing.actions import finish_conversions
 from posttrade.clearing.debts import DAYS_TO_PAY
-from posttrade.clearing.deliveries import abilities, deliver, exchange, mark, matched, queues
+from posttrade.clearing.deliveries import (
+    abilities,
+    collect_marks,
+    deliver,
+    exchange,
+    mark,
+    matched,
+    queues,
+)
 from posttrade.clearing.ledger import CASH, Code, Kind
 from posttrade.clearing.rounding import scaled
 from posttrade.clearing.state import BoughtIn, Fail, Failed, State
@@ -118,6 +125,7 @@ def buy_in(state: State, account: str, symbol: str, quantity: int, price: int) -
         state.fails.put(fail._replace(is_bought_in=True))
         mark(state, symbol)
         deliver(state, symbol, only_seller=account)
+        collect_marks(state, symbol)
 
 
 def sell_out(state: State, account: str, symbol: str, quantity: int, price: int) -> None:
@@ -132,4 +140,4 @@ def sell_out(state: State, account: str, symbol: str, quantity: int, price: int)
     moves = matched(queues(state, symbol, {})[0], [(account, min(quantity, awaited))])
     exchange(state, symbol, moves, claimed)
     ledger.move_held(Code.SELL_OUT, account, ledger.book(Kind.ISSUER, symbol), -quantity)
-    claims.settle(state, symbol)
+    collect_marks(state, symbol)

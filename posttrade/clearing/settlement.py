@@ -11,7 +11,7 @@ from typing import Final
 
 from posttrade.clearing import claims, debts, dividends, loans, venues
 from posttrade.clearing.actions import finish_conversions
-from posttrade.clearing.deliveries import deliver, mark
+from posttrade.clearing.deliveries import collect_marks, deliver, mark
 from posttrade.clearing.fails import carry_over
 from posttrade.clearing.ledger import Book, Code, Kind
 from posttrade.clearing.state import CORRECTIONS, Batch, Netted, Run, Stage, State
@@ -65,7 +65,7 @@ def _is_due(batch: Batch, date: int) -> bool:
 
 def _net(state: State, run: Run) -> Iterator[Run]:
     """Add the obligations that are due to the fails. A merger or a spin-off may have put other
-    shares into a batch."""
+    shares into a batch. After a merger, its money pays for those."""
     ledger, code = state.ledger, int(Code.NETTING)
     books: dict[tuple[int, str], list[Book]] = {}
     for book in ledger.books(Kind.DUE):
@@ -74,11 +74,13 @@ def _net(state: State, run: Run) -> Iterator[Run]:
         if not _is_due(batch, run.date):
             continue
         ledger.link(run.date)
-        deliveries = 0
-        for book in books.pop(batch[:2], ()):
+        deliveries, due = 0, books.pop(batch[:2], [])
+        assets = [book.asset for book in due if book.asset]
+        paid_for = assets[0] if state.keeps_claims and len(assets) == 1 else batch.symbol
+        for book in due:
             asset = book.key.asset
             deliveries += len(book.balances) if asset else 0
-            netted = ledger.book(Kind.OPEN, asset, asset or batch.symbol)
+            netted = ledger.book(Kind.OPEN, asset, asset or paid_for)
             failing = dict(netted.balances) if asset else {}
             ledger.move_all(code, book, netted, book.rows())
             for account, before in failing.items():
@@ -110,7 +112,10 @@ def _open_shares(state: State, symbol: str) -> dict[str, int]:
 def _mark(state: State, run: Run) -> Iterator[Run]:
     for symbol in _open_symbols(state, run):
         loans.recall(state, symbol)
-        mark(state, symbol)
+        if state.keeps_claims:  # the deliveries mark
+            loans.secure(state, symbol)
+        else:
+            mark(state, symbol)
         count = len(_open_shares(state, symbol))
         run = run._replace(symbol=symbol, obligations=run.obligations + count)
         yield run
@@ -128,6 +133,7 @@ def _deliver(state: State, run: Run) -> Iterator[Run]:
 
 def _fail(state: State, run: Run) -> Iterator[Run]:
     for symbol in _open_symbols(state, run):
+        collect_marks(state, symbol)
         carry_over(state, symbol, run.date)
         shares = _open_shares(state, symbol).values()
         failed = run.failed + sum(quantity for quantity in shares if quantity > 0)

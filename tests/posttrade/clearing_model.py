@@ -8,7 +8,7 @@ from copy import copy, deepcopy
 from dataclasses import replace
 from datetime import datetime, timedelta
 from fractions import Fraction
-from math import floor
+from math import ceil, floor
 
 MONEY = ""
 SPLIT, DIVIDEND, SPIN_OFF, MERGER, EXPIRY, RIGHTS = range(1, 7)
@@ -302,6 +302,7 @@ class Model:
             self.bought_in.add((symbol, name))
             self.mark(symbol)
             self.deliver(symbol, [name])
+            self.pay_claims(symbol, at_fault=True)
         self.find_debtors()
 
     def on_SharesSoldOut(self, event) -> None:
@@ -316,7 +317,7 @@ class Model:
         self.owed[symbol][buyer] += event.quantity * event.price
         self.settled[symbol][buyer] -= event.quantity
         self.outside.update({MONEY: -event.quantity * event.price, symbol: event.quantity})
-        self.pay_claims(symbol)
+        self.pay_claims(symbol, at_fault=True)
         self.find_debtors()
 
     def on_Settle(self, given) -> None:
@@ -334,7 +335,9 @@ class Model:
         for day, traded in sorted(self.due):
             if day == 0 or self.dates.get((day, traded), date + 1) <= date:
                 due = self.due.pop((day, traded))
-                self.open_money[traded].update(due.pop(MONEY, {}))
+                money = due.pop(MONEY, {})
+                assets = [symbol for symbol, sums in due.items() if any(sums.values())]
+                self.open_money[assets[0] if len(assets) == 1 else traded].update(money)
                 for symbol, sums in due.items():
                     for name, quantity in sums.items():
                         before = self.open[symbol][name]
@@ -344,7 +347,7 @@ class Model:
         symbols = sorted(self.prices)
         for symbol in symbols:
             self.recall(symbol)
-            self.mark(symbol)
+            self.secure(symbol)
         for _ in range(20):
             before = self.balances()
             for symbol in symbols:
@@ -352,6 +355,7 @@ class Model:
             if self.balances() == before:
                 break
         for symbol in symbols:
+            self.pay_claims(symbol, at_fault=True)
             self.charge(symbol, date)
         self.record(lambda terms: terms.record_date <= date)
         self.pay_claims("")
@@ -362,12 +366,18 @@ class Model:
     def borrows(self, name: str) -> bool:
         return name in self.on_margin - self.called
 
-    def pay_claims(self, symbol: str) -> None:
+    def pay(self, symbol: str, name: str, amount: int) -> None:
+        means = amount if self.borrows(name) else self.settled[MONEY][name] + self.credit[name]
+        paid = max(min(amount, means), 0)
+        self.owed[symbol][name] += paid
+        self.settled[MONEY][name] -= paid
+
+    def pay_claims(self, symbol: str, at_fault: bool = False) -> None:
         owed, cash = self.owed[symbol], self.settled[MONEY]
         for name, amount in owed.items():
-            means = -amount if self.borrows(name) else cash[name] + self.credit[name]
-            paid = max(min(-amount, means), 0)
-            owed[name], cash[name] = amount + paid, cash[name] - paid
+            shares = abs(self.open[symbol][name])
+            if not shares or (at_fault and self.able(symbol, name, amount) < shares):
+                self.pay(symbol, name, -amount)
         unpaid = (-owed).total()
         if not symbol:
             unpaid += max(-self.penalties.total(), 0)
@@ -425,6 +435,7 @@ class Model:
         for symbol in sorted(each for each in self.loans if self.loans[each][name] < 0):
             self.secure(symbol)
         for symbol in sorted(each for each in self.owed if self.owed[each][name] < 0):
+            self.pay(symbol, name, -self.owed[symbol][name])
             self.pay_claims(symbol)
         self.find_debtors([name])
 
@@ -449,11 +460,9 @@ class Model:
 
     def mark(self, symbol: str) -> None:
         marked = {name: -each * self.prices[symbol] for name, each in self.open[symbol].items()}
-        self.secure(symbol)
         self.owed[symbol].update(self.open_money[symbol])
         self.owed[symbol].subtract(marked)
         self.open_money[symbol] = Counter(marked)
-        self.pay_claims(symbol)
 
     def able(self, symbol: str, name: str, claim: int = 0) -> int:
         quantity = self.open[symbol][name]
@@ -462,32 +471,49 @@ class Model:
         return abs(quantity) if self.borrows(name) else max(min(abs(quantity), most), 0)
 
     def deliver(self, symbol: str, sellers: list) -> None:
-        """Try it on a copy in which all claims are paid, and see whether the debtors bear it."""
+        """Try it on a copy in which all claims are paid, and see whether all is delivered and the
+        debtors bear it. Otherwise each account pays its mark with each share."""
+        self.secure(symbol)
+        self.mark(symbol)
+        owed, trial = self.owed[symbol], copy(self)
+        for table in ("settled", "open", "open_money", "since", "charged", "bought_in"):
+            setattr(trial, table, deepcopy(getattr(self, table)))
+        trial.settled[MONEY].update(owed)
+        trial.match(symbol, sellers, Counter())
+        before, after = self.settled[MONEY], trial.settled[MONEY]
+        short = [name for name in -owed if after[name] < min(before[name], -self.credit[name])]
+        if not any(trial.open[symbol].values()) and all(map(self.borrows, short)):
+            before.update(self.owed.pop(symbol))
         self.pay_claims(symbol)
-        if debtors := -self.owed[symbol]:
-            trial = copy(self)
-            for table in ("settled", "open", "open_money", "since", "charged", "bought_in"):
-                setattr(trial, table, deepcopy(getattr(self, table)))
-            trial.settled[MONEY].update(self.owed[symbol])
-            trial.match(symbol, sellers)
-            before, after = self.settled[MONEY], trial.settled[MONEY]
-            if all(after[name] >= min(before[name], -self.credit[name]) for name in debtors):
-                before.update(self.owed.pop(symbol))
-        self.match(symbol, sellers)
+        losses, shares = -self.owed[symbol], Counter(self.open[symbol])
+        price, lost = self.prices[symbol], 0
+        for name in (name for name in losses if not self.borrows(name)):
+            proceeds = self.able(symbol, name) * price if shares[name] < 0 else 0
+            lost += max(losses[name] - proceeds - max(before[name] + self.credit[name], 0), 0)
+        self.match(symbol, sellers, losses, waiting=+self.owed[symbol] if lost > 10**7 else ())
+        for name in (name for name in losses if shares[name]):
+            moved = shares[name] - self.open[symbol][name]
+            loss = ceil(losses[name] * Fraction(moved, shares[name]))
+            kept = min(loss, max(-moved, 0) * price)
+            self.owed[symbol][name] += kept
+            before[name] -= kept
+            self.pay(symbol, name, loss - kept)
         self.secure(symbol)
         self.pay_claims(symbol)
 
-    def match(self, symbol: str, sellers: list) -> None:
+    def match(self, symbol: str, sellers: list, losses: Counter, waiting=()) -> None:
         """Match the first seller with the first buyer, until one of the queues is empty."""
-        quantities = self.open[symbol]
+        quantities = Counter({n: each for n, each in self.open[symbol].items() if n not in waiting})
         sellers = self.queue(symbol, (name for name in sellers if quantities[name] < 0))
         buyers = self.queue(symbol, +quantities)
         while sellers and buyers:
-            quantity = min(self.able(symbol, each[0]) for each in (sellers, buyers))
+            quantity = min(
+                self.able(symbol, each[0], -losses[each[0]]) for each in (sellers, buyers)
+            )
             for names, shares in ((sellers, -quantity), (buyers, quantity)):
                 self.receive(symbol, names[0], shares)
                 self.settled[MONEY][names[0]] -= shares * self.prices[symbol]
-                if not self.able(symbol, names[0]):
+                if not self.able(symbol, names[0], -losses[names[0]]):
                     names.pop(0)
 
     def queue(self, symbol: str, names) -> list:

@@ -78,16 +78,17 @@ def test_netting_leaves_one_obligation_for_each_account(chain):
     assert (run.trades, run.netted, run.delivered, run.failed) == (4, 2, 60, 40)
 
 
-def test_marks_are_paid_at_once_and_a_part_is_delivered(chain):
+def test_a_part_is_delivered_and_the_buyer_pays_that_part_of_its_mark(chain):
     chain.settle(TUESDAY)
-    assert booked(chain, Code.MARK) == amounts(A=-5, B=10, C=-5)
-    assert cash(chain) == amounts(A=-5 + 603, B=10, C=-5 - 603)
+    assert cash(chain) == amounts(A=-5 + 603, B=8, C=-3 - 603)
+    assert chain.book(Kind.CLAIM, CASH) == amounts(B=2, C=-2)
     assert chain.book(Kind.HELD) == {"C": 60}
     assert chain.book(Kind.OPEN) == {"A": -40, "C": 40}
     chain.open(TUESDAY)
     close_at(chain, "10.20")
     chain.settle(WEDNESDAY)
-    assert booked(chain, Code.MARK) == amounts(A=-6, C=6)
+    assert cash(chain) == amounts(A=-5 + 603 - 6, B=10, C=-3 - 603 + 4)
+    assert chain.book(Kind.CLAIM, CASH) == {}
     assert chain.book(Kind.OPEN) == {"A": -40, "C": 40}
 
 
@@ -289,8 +290,10 @@ def test_a_dividend_follows_undelivered_shares_and_waits_for_its_payment_date(ch
     assert chain.book(Kind.DIVIDEND_CLAIM, CASH) == amounts(A=-20, C=20)
     chain.settle(THURSDAY)
     before = cash(chain)
+    assert chain.book(Kind.CLAIM, CASH) == amounts(A=22, B=10, C=-22)  # the mark is 0.50 lower
     chain.settle(FRIDAY)
-    assert {name: cash(chain)[name] - before[name] for name in "AC"} == amounts(A=-20, C=50)
+    assert chain.book(Kind.CLAIM, CASH) == amounts(A=2, B=2, C=-2)
+    assert {name: cash(chain)[name] - before[name] for name in "AC"} == amounts(A=0, C=30)
 
 
 @pytest.mark.parametrize("when", ["by day", "after the close", "after settlement"])

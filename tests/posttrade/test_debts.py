@@ -106,9 +106,55 @@ def test_a_creditor_does_not_get_what_another_debtor_has_paid_in_its_place():
     lab = a_lab(H=POOR, G=(HOUSE, 1_000))
     lab.trade("S", "B", 100, "100")
     lab.trade("H", "G", 10, "100")
+    lab.trade("G", "H", 10, "80")
     close_at(lab, "80")
     settle(lab, TUESDAY)
-    assert (cash(lab), cash(lab, Kind.CLAIM)["S"]) == ({"G": 800}, 2_000)
+    assert (cash(lab), cash(lab, Kind.CLAIM)) == ({"G": 800}, {"S": 2_000, "B": -2_000, "H": 200})
+
+
+@pytest.mark.parametrize(("waits", "false_price"), [("buyer", "80"), ("seller", "120")])
+def test_an_account_that_waits_pays_no_mark_to_the_partner_of_the_one_at_fault(waits, false_price):
+    lab = a_lab(W=(HOUSE, 10_000), P=(HOUSE, 12_000))
+    if waits == "buyer":
+        lab.trade("S", "P", 100, false_price)
+        lab.trade("P", "W", 100, "100")
+    else:
+        lab.give("W", 100)
+        lab.trade("W", "P", 100, "100")
+        lab.trade("P", "B", 100, false_price)
+    close_at(lab, false_price)
+    settle(lab, TUESDAY)
+    assert cash(lab) == {"W": 10_000, "P": 12_000}
+    assert cash(lab, Kind.CLAIM) == {"W": -2_000, "P": 2_000}
+
+
+@pytest.mark.parametrize(("waits", "false_price"), [("buyer", "120"), ("seller", "80")])
+@pytest.mark.parametrize(("shares", "delivered"), [(51, 0), (50, 50)])
+def test_an_account_with_a_gain_waits_while_the_loss_is_not_covered(
+    waits, false_price, shares, delivered
+):
+    """B trades with W at 100.00, and loses 20.00 a share to its partner P."""
+    lab = a_lab(W=(HOUSE, 10_000), P=(HOUSE, 10_000))
+    seller, buyer = ("P", "W") if waits == "buyer" else ("W", "P")
+    lab.give(seller, shares)
+    lab.trade(seller, "B", shares, false_price if seller == "P" else "100")
+    lab.trade("B", buyer, shares, false_price if buyer == "P" else "100")
+    close_at(lab, false_price)
+    settle(lab, TUESDAY)
+    assert (lab.book(Kind.HELD).get(buyer, 0), owed(lab)) == (delivered, {"B": 20 * shares})
+    deposit(lab, "B", 20 * shares)
+    settle(lab, WEDNESDAY)
+    assert (lab.book(Kind.HELD), cash(lab, Kind.CLAIM)) == ({buyer: shares}, {})
+
+
+def test_the_money_of_a_due_trade_follows_its_shares_through_a_merger():
+    lab = a_lab(W=(HOUSE, 10_000), P=POOR)
+    lab.trade("S", "P", 100, "80")
+    lab.trade("P", "W", 100, "100")
+    lab.close()
+    assert lab.action(ActionKind.MERGER, 1, 1, "BOLT")
+    settle(lab, TUESDAY)
+    assert (cash(lab), cash(lab, Kind.CLAIM)) == ({"W": 10_000}, {"S": -2_000, "P": 2_000})
 
 
 def test_a_seller_pays_its_mark_from_the_proceeds_for_which_the_buyer_needs_that_mark():

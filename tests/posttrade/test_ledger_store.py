@@ -251,7 +251,7 @@ def test_an_exchange_without_its_first_events_starts_from_stated_balances(locati
 
 
 @pytest.mark.parametrize(
-    ("asset", "shown"), [("", "cash of C has 9,392.0001"), ("ACME", "of C has 61")]
+    ("asset", "shown"), [("", "cash of C has 9,394.0001"), ("ACME", "of C has 61")]
 )
 def test_a_wrong_balance_is_found_and_alerts_at_the_close(location, asset, shown):
     lab = failing()
