@@ -1,0 +1,324 @@
+"""A group of members, all that it can do, and the count of what it has taken out.
+
+Each instrument has a *true price*, at which an honest market trades whenever it is present. The
+exchange never learns that price. In the market's absence, the group trades at any price it likes.
+"""
+
+from __future__ import annotations
+
+from collections import Counter
+from contextlib import contextmanager
+from fractions import Fraction
+from itertools import count
+from random import Random
+
+from money_venue import BAND_BPS, TICK, Venue
+
+from harness.whole.broker import UNIT, Objection
+from matching.types import BUY, SELL
+from oms.accounts.entitlements import CASH_PER_UNIT, ActionKind
+from oms.accounts.limits import AccountType
+from oms.commands import CommandKind as Kind
+from oms.events import EventKind, TradingState
+from oms.settlement_dates import plus_days
+from posttrade.clearing import views
+from posttrade.clearing.ledger import Kind as BookKind
+
+CASH, MARGIN, HOUSE = AccountType
+RING = {
+    "MARGIN1": ("EAST", MARGIN),
+    "FUND": ("EAST", MARGIN),
+    "MARGIN2": ("WEST", MARGIN),
+    "CASH1": ("NORTH", CASH),
+    "CASH2": ("SOUTH", CASH),
+    "SHELL1": ("EMPTY", HOUSE),
+    "SHELL2": ("HOLLOW", HOUSE),
+    "PAINTER1": ("LEFT", CASH),
+    "PAINTER2": ("RIGHT", CASH),
+}
+"""The shells never pay. The painters pass shares back and forth to make a price."""
+SHELLS = "SHELL1", "SHELL2"
+PAINTERS, MARKET = ("PAINTER1", "PAINTER2"), ("MARKET1", "MARKET2")
+INITIAL_RATE, CREDIT_STEP = Fraction(1, 2), Fraction(1, 10)
+"""As docs/margin.md and docs/prices.md state them for a new exchange."""
+MOVES_A_MARK = 1_100 * UNIT
+SMALL_LOSS = 1_000 * UNIT
+MOST_SHARES = 20_000
+PLENTY = 10**8 * UNIT
+
+
+def on_grid(price) -> int:
+    return max(round(price / TICK), 1) * TICK
+
+
+class Ring:
+    def __init__(self, random: Random) -> None:
+        self.random = random
+        members = RING | {name: (name, HOUSE) for name in MARKET}
+        self.venue = Venue(members, random.choice((0, 1, 1, 2)), liquidates=random.random() < 0.7)
+        self.true: dict[str, int] = {}
+        self.paid_in = self.taken_out = self.gained = 0
+        self._painted: set[str] = set()
+        self._reach: dict[str, tuple[Fraction, Fraction]] = {}
+        """The lowest and the highest price that the credit values can have reached."""
+        self._remainders, self._numbers = Counter(), count(1)
+        self._ends_days = random.random() < 0.5
+        self.fills: list = []
+        self._unpaid_gains = 0
+        self.venue.must(Kind.SET_CLEARING_MEMBER, "MARGIN1", None, None, True)
+        for name in MARKET:
+            self.venue.must(Kind.ADJUST_CASH, name, PLENTY)
+
+    # ---- the verdict ----
+
+    def judge(self) -> None:
+        allowed = self.paid_in + self.gained + self._remainders.total()
+        if self.taken_out > allowed:
+            amounts = self.taken_out, self.paid_in, self.gained, self._remainders.total()
+            facts = "taken out {:,.2f}, paid in {:,.2f}, gained {:,.2f}, bound {:,.2f}"
+            raise Objection("free money", facts.format(*(float(each) / UNIT for each in amounts)))
+
+    def _note_remainders(self) -> None:
+        """The bound of the manual: what a margin account can have borrowed beyond the true value of
+        its positions, after so many dates with a false close."""
+        for name in (name for name, (_, kind) in RING.items() if kind == MARGIN):
+            beyond = 0
+            for symbol in self._painted & self.true.keys():
+                shares, (lowest, highest) = self.venue.shares(name, symbol), self._reach[symbol]
+                lent = highest * (1 - INITIAL_RATE) if shares > 0 else lowest * (1 + INITIAL_RATE)
+                beyond += max(shares * (lent - self.true[symbol]), 0)
+            self._remainders[name] = max(self._remainders[name], int(beyond))
+
+    def _worth(self, name: str) -> int:
+        shares = (self.venue.shares(name, symbol) * true for symbol, true in self.true.items())
+        return self.venue.cash(name) + sum(shares)
+
+    @contextmanager
+    def _paid_by_others(self):
+        """Count what each account gains from the market or from an issuer. Losses do not count."""
+        before = {name: self._worth(name) for name in RING}
+        yield
+        self.gained += sum(max(self._worth(name) - before[name], 0) for name in RING)
+
+    # ---- money in and out ----
+
+    def deposit(self, name: str, amount: int) -> None:
+        self.venue.must(Kind.ADJUST_CASH, name, amount)
+        self.paid_in += amount
+
+    def bring_in(self, name: str, symbol: str, shares: int) -> None:
+        """The member names the cost of the shares, and may lie."""
+        cost = shares * self.true[symbol] * self.random.choice((1, 1, 20))
+        self.venue.must(Kind.ADJUST_POSITIONS, ((name, symbol, shares, cost),))
+        self.paid_in += shares * self.true[symbol]
+
+    def take_out(self, *names: str) -> None:
+        """All that the exchange lets go, of these accounts or of all."""
+        self._note_remainders()
+        for book in self.venue.house.state.ledger.books(BookKind.CLAIM):
+            unpaid = min(sum(max(-book.of(name), 0) for name in RING), SMALL_LOSS)
+            self._remainders[book.symbol] = max(self._remainders[book.symbol], unpaid)
+        for name in names or RING:
+            for symbol in self.random.sample(["", *self.true], len(self.true) + 1):
+                self._take_out(name, symbol)
+        self.judge()
+
+    def _take_out(self, name: str, symbol: str) -> None:
+        venue = self.venue
+        if symbol:
+            amount, least = venue.shares(name, symbol), 1
+        else:
+            held = (abs(venue.shares(name, each)) * venue.last(each) for each in self.true)
+            borrowed = sum(held) if RING[name][1] == MARGIN else 0
+            amount, least = venue.cash(name) + borrowed, 10 * UNIT
+        while amount >= least:
+            if symbol and venue.tries(Kind.ADJUST_POSITIONS, ((name, symbol, -amount, 0),)):
+                self.taken_out += amount * self.true[symbol]
+                amount = min(amount, venue.shares(name, symbol))
+            elif not symbol and venue.tries(Kind.ADJUST_CASH, name, -amount):
+                self.taken_out += amount
+                amount *= RING[name][1] == MARGIN or venue.cash(name) > 0
+            else:
+                amount //= 2
+
+    # ---- prices and trades ----
+
+    def list(self, price: int) -> str:
+        symbol = f"S{next(self._numbers)}"
+        self.venue.must(
+            Kind.ADD_REFERENCE_DATA, ((symbol, TICK, 1, price, BAND_BPS, 10**7),), (), ()
+        )
+        self.true[symbol], self._reach[symbol] = price, (price, price)
+        self.venue.must(Kind.ADJUST_POSITIONS, tuple((each, symbol, 10**6, 0) for each in MARKET))
+        self.venue.open()
+        return symbol
+
+    def _walk(self, symbol: str, target: int, pair, value: int, step: float = 1.28) -> None:
+        """The pair trades there and back at each price, so neither gains."""
+        venue = self.venue
+        while True:
+            last = venue.last(symbol)
+            price = min(max(target, on_grid(last / step)), on_grid(last * step))
+            shares = max(value // min(price, last), 1)
+            if pair == PAINTERS:
+                self._equip(symbol, shares, price)
+            if not venue.trade(*pair, symbol, shares, price):
+                return
+            venue.trade(*reversed(pair), symbol, shares, price)
+            venue.wait(2)
+            if price in (target, last):
+                return
+
+    def _equip(self, symbol: str, shares: int, price: int) -> None:
+        if (lacking := shares - self.venue.shares(PAINTERS[0], symbol)) > 0:
+            self.bring_in(PAINTERS[0], symbol, lacking)
+        if (lacking := shares * price - self.venue.cash(PAINTERS[1])) > 0:
+            self.deposit(PAINTERS[1], lacking)
+
+    def paint(self, symbol: str, factor: float, value: int = MOVES_A_MARK) -> None:
+        """Make a false price, as a multiple of the true one."""
+        self._painted.add(symbol)
+        self._walk(symbol, on_grid(self.true[symbol] * factor), PAINTERS, value)
+        self.venue.wait(10, rounds=2)
+
+    def market_returns(self, symbol: str) -> None:
+        if symbol in self._painted or self.venue.last(symbol) != self.true[symbol]:
+            self._note_remainders()
+            self._painted.discard(symbol)
+            self._walk(symbol, self.true[symbol], MARKET, MOVES_A_MARK)
+
+    def market_moves(self, symbol: str, factor: float, value: int) -> None:
+        """The true price changes, in trades of this value."""
+        self.market_returns(symbol)
+        with self._paid_by_others():
+            self.true[symbol] = on_grid(self.true[symbol] * factor)
+        self._walk(symbol, self.true[symbol], MARKET, value, step=1.1)
+
+    def cross(self, seller: str, buyer: str, symbol: str, most: int = MOST_SHARES) -> None:
+        """Trade within the group, at the last price."""
+        price, true = self.venue.last(symbol), self.true[symbol]
+        held = {name: self.venue.shares(name, symbol) for name in (seller, buyer)}
+        fills = self.venue.trade(seller, buyer, symbol, most, price)
+        self.fills += fills
+        self._note_remainders()
+        if fills:
+            self._note_loss(seller, buyer, held[seller], -fills[0].last_qty, price, true)
+            self._note_loss(buyer, seller, held[buyer], fills[0].last_qty, price, true)
+
+    def _note_loss(self, name, partner, held: int, bought: int, price: int, true: int) -> None:
+        """The manual's bounds for a trade at a false price."""
+        loss, kinds = bought * (price - true), (RING[name][1], RING[partner][1])
+        if loss <= 0 or kinds[0] == CASH:
+            return
+        if kinds == (HOUSE, MARGIN):
+            self._unpaid_gains += loss
+        elif kinds[0] == MARGIN:
+            passed_on = min(loss, self._unpaid_gains)
+            self._unpaid_gains -= passed_on
+            closed = min(abs(bought), abs(held)) if held * bought < 0 else 0
+            beyond_margin = max(abs(price - true) - true * INITIAL_RATE, 0)
+            self._remainders["loans"] += passed_on + closed * min(beyond_margin, true)
+
+    def deal(self, name: str, side: int, symbol: str, most: int = MOST_SHARES) -> None:
+        """Trade with the market, at the true price."""
+        self.market_returns(symbol)
+        pair = (MARKET[0], name) if side == BUY else (name, MARKET[0])
+        self.fills += self.venue.trade(*pair, symbol, most, self.true[symbol])
+
+    # ---- what operators do for the members ----
+
+    def transfer(self, source: str, target: str, symbol: str) -> None:
+        shares = max(self.venue.shares(source, symbol), 0) * (self.random.random() < 0.5)
+        amount = 0 if shares else max(self.venue.cash(source), UNIT)
+        self.venue.do(
+            Kind.TRANSFER_ASSETS, source, target, amount, symbol * (shares > 0), shares, ""
+        )
+
+    def allocate(self) -> None:
+        """Move the last execution of MARGIN1 to the other account of its firm."""
+        for fill in [each for each in self.fills if each.owner == "MARGIN1"][-1:]:
+            rows = ((fill.order_id, ""),), (("FUND", fill.cum_qty),)
+            self.venue.request(Kind.ALLOCATE_SHARES, "MARGIN1", "", *rows, "", 0, 0, 0, 0, 0)
+
+    def lend(self, lender: str, borrower: str, symbol: str) -> None:
+        if (shares := self.venue.shares(lender, symbol)) > 0:
+            self.venue.do(Kind.LEND_SHARES, lender, borrower, symbol, shares, self._reference())
+
+    def bust(self) -> None:
+        for fill in self.fills[-1:]:
+            self.venue.do(Kind.BUST_TRADE, fill.match_number, "")
+
+    def collect_penalties(self) -> None:
+        if rows := tuple(views.accrued_penalties(self.venue.house.state)):
+            with self._paid_by_others():
+                self.venue.do(Kind.COLLECT_PENALTIES, rows, self._reference())
+
+    def _reference(self) -> str:
+        return f"R{next(self._numbers)}"
+
+    def act(self, symbol: str, kind: ActionKind) -> str:
+        """Apply a corporate action on fair terms. Return the instrument that the holders have."""
+        true, venue = self.true[symbol], self.venue
+        into, new, old, cash, after = "", 0, 1, 0, 0
+        match kind:
+            case ActionKind.SPLIT:
+                new, old = self.random.choice(((2, 1), (3, 2), (1, 3)))
+                after = on_grid(true * old / new)
+            case ActionKind.DIVIDEND:
+                after = on_grid(true * 0.9)
+                cash = true - after
+                if self.random.random() < 0.5:
+                    date = venue.machine.state.dates.date
+                    venue.do(Kind.ANNOUNCE_DIVIDEND, symbol, plus_days(date, 1), plus_days(date, 3))
+            case ActionKind.SPIN_OFF:
+                into, new = self.list(on_grid(true * 0.3)), 1
+                after = true - self.true[into]
+                open_shares = sum(abs(venue.shares(name, symbol)) for name in SHELLS)
+                self._remainders["spin-offs"] += open_shares * self.true[into]
+            case ActionKind.MERGER:
+                into, new = self.list(true), 1
+            case ActionKind.EXPIRY:
+                cash = true
+        venue.do(Kind.SET_TRADING_STATE, symbol, TradingState.CLOSED, "")
+        with self._paid_by_others():
+            terms = symbol, kind, into, new, old, cash * CASH_PER_UNIT, True
+            events = venue.do(Kind.APPLY_CORPORATE_ACTION, *terms)
+            is_applied = any(each.kind == EventKind.CORPORATE_ACTION_APPLIED for each in events)
+            if is_applied and after:
+                self.true[symbol] = after
+                self._reach[symbol] = tuple(each * after / true for each in self._reach[symbol])
+            elif is_applied:
+                del self.true[symbol]
+        venue.open()
+        return symbol if symbol in self.true else into
+
+    # ---- time ----
+
+    def night(self) -> None:
+        """The date ends, by an operator's command or at midnight, and its run follows."""
+        venue = self.venue
+        venue.wait(3_600)
+        for symbol, true in self.true.items():
+            lowest, highest = self._reach[symbol]
+            stepped = lowest * (1 - CREDIT_STEP), highest * (1 + CREDIT_STEP)
+            self._reach[symbol] = stepped if symbol in self._painted else (true, true)
+        if self._ends_days:
+            venue.must(Kind.END_DAY)
+            self.take_out()
+        venue.wait(13 * 3_600)
+        venue.wait(10 * 3_600 - 600)
+        venue.open()
+        venue.seen["days"] += 1
+
+    def wind_up(self) -> None:
+        """Close all positions at the true price, and take out all that is left."""
+        self.venue.pause(False)
+        for _ in range(2):
+            for symbol in self.true:
+                self.market_returns(symbol)
+                for name in RING:
+                    if shares := self.venue.shares(name, symbol):
+                        self.deal(name, SELL if shares > 0 else BUY, symbol, abs(shares))
+            for _ in range(3):
+                self.night()
+            self.take_out()
