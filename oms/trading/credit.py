@@ -14,7 +14,7 @@ from oms.state.exchange_state import ExchangeState
 from oms.trading.account_checks import available_cash
 from oms.trading.margin_checks import credit_of
 from oms.trading.payout_values import credit_beyond_cost, value_of, worth_of
-from oms.trading.receivables import credit_of_awaited_shares
+from oms.trading.receivables import credit_of_awaited_shares, follows_ledger
 from oms.trading.unsettled import refusal_of_cash, refusal_of_shares, unsettled_cash
 from oms.version import Rules
 
@@ -80,10 +80,18 @@ def withdrawable(ledger: Ledger, account: AccountState, rules: Rules) -> int:
 def settled_part(state: ExchangeState, account: AccountState, free: int, unsettled: int) -> int:
     """The part of `withdrawable` that remains without the money that has not settled. A margin
     account may borrow beyond its cash, but not against that money or what it awaits for nothing."""
-    means = account.cash
+    means = _own_cash(state, account)
     if free > means:
         means = max(means, free - credit_of_awaited_shares(state, account))
     return min(free, max(means - unsettled, 0))
+
+
+def _own_cash(state: ExchangeState, account: AccountState) -> int:
+    """The cash of a margin account beyond the shares that it owes. Otherwise a receivable could
+    secure its short positions, while their proceeds leave."""
+    if account.account_type != _MARGIN or not follows_ledger(state):
+        return account.cash
+    return account.cash + sum(min(value_of(each), 0) for each in account.positions.values())
 
 
 def _has_margin_call(account: AccountState) -> bool:
@@ -174,7 +182,8 @@ def refusal_of_removal(
             f"without {shares:,} {symbol}, {account.name} lacks {format_due(-spare)}, because its "
             "positions count at no more than their cost: move fewer shares, or deposit that"
         )
-    means = max(account.cash, min(spare, credit - need) - credit_of_awaited_shares(state, account))
+    lent = min(spare, credit - need) - credit_of_awaited_shares(state, account)
+    means = max(_own_cash(state, account), lent)
     problem = _refusal_until_paid(state, account, means) if is_margin else ""
     return problem or _refusal_by_the_firm(ledger, account, value, rules)
 

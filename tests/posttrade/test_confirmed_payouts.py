@@ -197,6 +197,20 @@ def test_a_margin_account_cannot_borrow_against_shares_that_a_partner_only_promi
     assert "the credit of shares that have not arrived" in refusal(events)
 
 
+def test_an_unpaid_claim_does_not_secure_a_short_sale_whose_proceeds_leave():
+    lab = opened(seller=(MARGIN, 0), buyer=(HOUSE, 0), shares=0)
+    lab.do(CommandKind.ADJUST_CASH, "S", money(20_000))
+    lab.trade("B", "S", 200, "45")
+    lab.trade("S", "B", 200, "60")
+    run(lab)
+    lab.confirm()
+    lab.open(TUESDAY)
+    lab.trade("S", "X", 20, "60", "BOLT")
+    run(lab, WEDNESDAY)
+    lab.confirm()
+    assert (lab.held("S"), lab.withdrawable("S")) == (money(21_200), money(20_000))
+
+
 def test_a_margin_account_cannot_borrow_against_what_unpaid_proceeds_have_bought():
     lab = opened(seller=(MARGIN, 0), buyer=(HOUSE, 0))
     lab.give("S", 10, "BOLT")
