@@ -93,3 +93,28 @@ def test_no_payout_takes_more_than_the_ledger_holds(seed, monkeypatch):
             waiting = awaited(state, account, asset)
             assert waiting.keys() <= {SETTLED}
             assert name in is_open or not waiting
+
+
+class Corrections(Payouts):
+    """Operators also change the amounts and the dates of dividends. The model does not follow."""
+
+    def compare(self) -> None:
+        lab, random = self.lab, self.random
+        if (kept := list(lab.machine.state.dividends.kept.values())) and random.random() < 0.2:
+            one, cash = random.choice(kept[-3:]), random.choice((None, 0, 7_654_321, 10**8))
+            date = random.choice((0, plus_days(self.date, random.randint(0, 5))))
+            terms = one.symbol, one.number, cash, 0, date, True
+            self.counts["corrected"] += not refusal(lab.do(CommandKind.CORRECT_DIVIDEND, *terms))
+            lab.check()
+            lab.machine.check_invariants()
+        super().compare()
+
+
+@pytest.mark.parametrize("seed", range(12))
+def test_the_correction_of_a_dividend_frees_no_more_either(seed):
+    play = Corrections(seed)
+    play.run()
+    play.settle_all()
+    assert play.counts["corrected"] > 0
+    assert list(play.lab.house.state.dividends) == []
+    assert play.lab.book(Kind.DIVIDEND_CLAIM, CASH) == {}
