@@ -241,6 +241,7 @@ RECORDS: Final[dict[Topic, dict[str, Fields]]] = {
             "number", "", "symbol", cash_before=_decimal(8), cash=_decimal(8)
         ),
         "SystemEvent": {"code": _code(codes.SystemEventCode)},
+        "TradeDateStarted": _fields("date", continues_day=_FLAG),
         "CircuitBreakersSet": _fields("level_1 level_2 level_3"),
         "CircuitBreakerTripped": _fields("level index_ppm"),
         "ExchangeRestored": _RESTORED,
