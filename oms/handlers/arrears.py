@@ -6,7 +6,7 @@ from __future__ import annotations
 from typing import Final
 
 from oms.accounts.limits import HIGHEST_VALUE
-from oms.commands import Command, CommandKind, SellOut, StateDebts, StateLoans
+from oms.commands import Command, CommandKind, SellOut
 from oms.events import BookingReason, Event, EventKind
 from oms.events.clearing import OF_THE_LEDGER
 from oms.handlers.accounts import RefusedError, ledger_of, refuse_if
@@ -23,18 +23,17 @@ _LONGEST_CAUSE: Final = 300
 
 def state_debts(state: ExchangeState, command: Command) -> list[Event]:
     """A statement that is older than the last one has no effect, and neither has an invalid row."""
-    stated, arrears, ledger = StateDebts(*command), state.arrears, state.ledger
-    is_outdated = stated.event_seq < max(arrears.stated_seq, 1)
-    if stated.session != OF_THE_LEDGER or ledger is None or is_outdated:
+    _, session, event_seq, run_date, first, end, debts = command
+    arrears, ledger = state.arrears, state.ledger
+    if session != OF_THE_LEDGER or ledger is None or event_seq < max(arrears.stated_seq, 1):
         return []
-    arrears.stated_seq = stated.event_seq
-    first, end = stated.first_account, stated.end_account
+    arrears.stated_seq = event_seq
     if not end:
-        arrears.run_date = stated.run_date
+        arrears.run_date = run_date
     for name in [each for each in arrears.debts if first <= each and (not end or each < end)]:
         del arrears.debts[name]
         ledger.accounts[name].review()
-    for name, amount, date, purchases in stated.debts:
+    for name, amount, date, purchases in debts:
         if name in ledger.accounts and 0 < amount <= HIGHEST_VALUE and is_date(date):
             arrears.debts[name] = Debt(amount, date, dict(purchases[:PURCHASES_KEPT]))
             ledger.accounts[name].review()
@@ -42,11 +41,11 @@ def state_debts(state: ExchangeState, command: Command) -> list[Event]:
 
 
 def state_loans(state: ExchangeState, command: Command) -> list[Event]:
-    stated, arrears = StateLoans(*command), state.arrears
-    if stated.session != OF_THE_LEDGER or not arrears.judged_ns < stated.time_ns:
+    (_, session, time_ns, refused), arrears = command, state.arrears
+    if session != OF_THE_LEDGER or not arrears.judged_ns < time_ns:
         return []
     events: list[Event] = []
-    for row in stated.refused[-REFUSALS_KEPT:]:
+    for row in refused[-REFUSALS_KEPT:]:
         if row[0] > arrears.judged_ns:
             arrears.refused_loans[row[:5]] = cause = row[5][:_LONGEST_CAUSE]
             events.append((int(EventKind.LOAN_REFUSED), "", *row[:5], cause))
@@ -54,7 +53,7 @@ def state_loans(state: ExchangeState, command: Command) -> list[Event]:
         del arrears.refused_loans[loan]
     if events:
         _allow_again(state, {digest_of(int(CommandKind.LEND_SHARES), *one[3:7]) for one in events})
-    arrears.judged_ns = stated.time_ns
+    arrears.judged_ns = time_ns
     return events
 
 

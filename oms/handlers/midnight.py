@@ -12,7 +12,7 @@ from __future__ import annotations
 from typing import Final
 
 from oms.calendar import ZoneChange
-from oms.commands import Command, CommandKind, Settle, StartTradeDate
+from oms.commands import Command, CommandKind, Settle
 from oms.events import Event, EventKind
 from oms.handlers.accounts import RefusedError
 from oms.handlers.clearing import settle
@@ -51,7 +51,7 @@ def set_time_zone(state: ExchangeState, command: Command) -> list[Event]:
 
 
 def start_trade_date(state: ExchangeState, command: Command) -> list[Event]:
-    _, zone, date, ends_ns = StartTradeDate(*command)
+    _, zone, date, ends_ns = command
     dates = state.dates
     if state.work.has(JobKind.CHANGE_DATE):
         return []

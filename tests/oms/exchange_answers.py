@@ -421,6 +421,9 @@ DESCRIPTIONS = {
     ),
     EventKind.TRADING_DAY_STARTED: lambda owner: f"{owner} has another trading day",
     EventKind.TRADING_DAY_ENDED: lambda owner: f"{owner} has had its trading day",
+    EventKind.TRADE_DATE_STARTED: lambda _, date, __, changes, *___: (
+        f"the trade date is {date} in {changes[-1][2]}"
+    ),
     EventKind.EXCHANGE_RESTORED: lambda _, is_rescue, event, order, match: (
         f"the exchange is {'rescued' if is_rescue else 'restored'} after event {event},"
         f" order {order}, match {match}"

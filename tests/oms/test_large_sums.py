@@ -65,7 +65,10 @@ class LargeSums(Driver):
 
 def test_transfers_of_many_cheap_shares():
     exchange = LargeSums(1)
-    exchange.do(CommandKind.ADJUST_POSITIONS, (("A", "X", -(10**16), 0),) * 1_000)
+    transfers = CommandKind.ADJUST_POSITIONS, (("A", "X", -(10**16), 0),) * 1_000
+    assert "which the ledger cannot hold" in exchange.do(*transfers)[0][2]
+    exchange.machine.state.rules = RULES[5]
+    exchange.do(*transfers)
     assert exchange.shares() == (-(2**63), -(2**63))
     assert exchange.machine.state.ledger.accounts["A"].positions["X"].quantity == -(10**19)
 

@@ -390,6 +390,7 @@ def test_runs_meet_every_event_and_every_reason():
     never |= {"ACCESS_RULE_SET", "ORDER_DELAYED", "ORDER_RELEASED"}
     never |= {"canceled TRADING_STOPPED", "canceled TOO_MANY_WAITING"}
     never |= {"DIVIDEND_CORRECTED"}  # test_dividend_corrections.py has it
+    never |= {"SHARES_SOLD_OUT", "LOAN_REFUSED"}  # test_debts_of_an_exchange.py has them
     never |= {"MARK_RULES_SET", "PRICE_RULES_SET", "MARK_SET"}  # test_marks.py has them
     never |= {"INDEX_SET"}  # test_indices.py has it
     never |= {"IDENTIFIERS_SET"}  # test_identifiers.py has it

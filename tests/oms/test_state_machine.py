@@ -41,6 +41,7 @@ def test_a_handler_takes_exactly_the_fields_of_its_command(kind):
     # cancel one may say its number.
     may_end_with = {1: 2, 2: 2, 3: 1, 5: 1, 6: 1, 22: 2, 23: 2, 36: 1, 42: 1, 60: 1, 122: 2}
     may_end_with |= {10: 1, 27: 1}  # the source of orders
+    may_end_with |= {47: 2, 48: 3, 95: 2}  # the reference of a payment, and what follows it
     may_end_with[180] = 1  # whether the list is reported
     extra = (0,) * (1 + may_end_with.get(kind, 0))
     # The last field of a schedule is younger than the others.
@@ -51,7 +52,7 @@ def test_a_handler_takes_exactly_the_fields_of_its_command(kind):
                 open_exchange().apply(wrong, 3)
 
 
-@pytest.mark.parametrize("kind", [-1, 0, 39, 99, "1", None])
+@pytest.mark.parametrize("kind", [-1, 0, 39, 255, "1", None])
 def test_an_unknown_kind_of_command_stops_the_node(kind):
     with pytest.raises(ValueError, match="no command has the kind"):
         open_exchange().apply((kind, "S1"), 3)
@@ -89,7 +90,7 @@ def test_the_time_is_part_of_the_state():
         - {200}  # test_fair_access.py spoils its table
         - {230, 231}  # the next test spoils their tables
         - {175}  # test_identifiers.py spoils its table
-        - {141, 146, 147, 148, 150, 170}  # they have tables, which the next test spoils
+        - {141, 146, 147, 148, 150, 156, 157, 158, 170}  # the next test spoils their tables
         - {45, 46, 51, 105}  # test_wrong_operator_commands.py has these
     ),
 )
@@ -116,6 +117,7 @@ def test_no_value_of_one_field_stops_the_exchange(kind):
         *(38, *range(45, 59), 80, 86, 95, 96, 97, 112, 113, 114, 75, *range(140, 149), 150, 170),
         *(180, 181, 182, 183),
         *(230, 231),
+        *(81, 82, 87, 99, 102, 103, *range(155, 160), 161),
     ],
 )
 def test_no_value_in_a_command_about_accounts_stops_an_exchange_that_counts(kind):

@@ -290,6 +290,10 @@ ACCOUNT_DESCRIPTIONS = {
     EventKind.DIVIDEND_ANNOUNCED: lambda _, symbol, *dates: f"the dividend of {symbol} has {dates}",
     EventKind.SHARES_LENT: lambda _, a, b, symbol, n: f"{a} lends {n} {symbol} to {b}",
     EventKind.SHARES_BOUGHT_IN: lambda _, name, symbol, n, __: f"{name} buys in {n} {symbol}",
+    EventKind.SHARES_SOLD_OUT: lambda _, name, symbol, n, __: f"{name} sells out {n} {symbol}",
+    EventKind.LOAN_REFUSED: lambda _, __, lender, borrower, symbol, n, problem: (
+        f"{lender} has not lent {n} {symbol} to {borrower}: {problem}"
+    ),
     EventKind.PENALTY_COLLECTED: lambda _, name, n: f"{name} gets {format_amount(n)} of penalties",
     EventKind.SHARES_ALLOCATED: lambda _, alloc_id, name, *__: f"{name} allocates {alloc_id}",
     EventKind.ALLOCATION_ANSWERED: lambda owner, alloc_id, _, text, *__: (
@@ -370,6 +374,9 @@ ACCOUNT_DESCRIPTIONS = {
     EventKind.COMMAND_REFUSED: lambda _, problem: f"refused: {problem}",
     EventKind.SHARES_CONVERTED: describe_converted,
     EventKind.CORPORATE_ACTION_APPLIED: describe_action,
+    EventKind.DIVIDEND_CORRECTED: lambda _, symbol, number, *rest: (
+        f"dividend {number} of {symbol} is corrected by {format_amount(rest[-1])}"
+    ),
     EventKind.RIGHTS_EXERCISED: describe_exercise,
     EventKind.CHANGE_PROPOSED: lambda _, number, operator: (
         f"change {number} of {operator} waits for another operator"
