@@ -190,6 +190,10 @@ test-routing: $(VENV)/.test  ## three exchanges and QuickFIX/J route orders whil
 test-money: $(VENV)/.test  ## the search for free money: 100 seeds of 5,000 commands (SEED=1)
 	PYTHONPATH=. $(BIN)/python tests/money/free_money.py $(or $(ARGS),$(SEED) 100)
 
+.PHONY: test-false-prices
+test-false-prices: $(VENV)/.test  ## the same search with the real ledger: 2,000 groups (SEED=1)
+	PYTHONPATH=. $(BIN)/python tests/money/false_prices.py $(or $(ARGS),$(SEED) 2000)
+
 .PHONY: test-edges
 test-edges: $(VENV)/.test  ## 1,000 random days with fields at their edges restore (3 minutes)
 	PYTHONPATH=.:tests $(BIN)/python tests/oms/edge_days.py $(or $(ARGS),1 1000)

@@ -29,6 +29,7 @@ def search(seed: int) -> Counter:
         while plans := [plan for plan in plans if _play_a_day(*plan, random, round_ % 2 * 0.4)]:
             ring.night()
         ring.wind_up()
+        ring.pay_all_debts()
         assert views.broken_invariants(ring.venue.house.state) == []
         assert list(ring.venue.house.state.differences) == []
         ring.venue.machine.check_invariants()

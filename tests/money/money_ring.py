@@ -150,7 +150,7 @@ class Ring:
         )
         self.true[symbol], self._reach[symbol] = price, (price, price)
         self.venue.must(Kind.ADJUST_POSITIONS, tuple((each, symbol, 10**6, 0) for each in MARKET))
-        self.venue.open()
+        self.venue.open(symbol)
         return symbol
 
     def _walk(self, symbol: str, target: int, pair, value: int, step: float = 1.28) -> None:
@@ -186,6 +186,7 @@ class Ring:
             self._note_remainders()
             self._painted.discard(symbol)
             self._walk(symbol, self.true[symbol], MARKET, MOVES_A_MARK)
+            assert self.venue.last(symbol) == self.true[symbol], "the market cannot trade"
 
     def market_moves(self, symbol: str, factor: float, value: int) -> None:
         """The true price changes, in trades of this value."""
@@ -237,6 +238,7 @@ class Ring:
     def allocate(self) -> None:
         """Move the last execution of MARGIN1 to the other account of its firm."""
         for fill in [each for each in self.fills if each.owner == "MARGIN1"][-1:]:
+            self.deposit("FUND", fill.cum_value * self.random.choice((1, 2, 20)) // 2)
             rows = ((fill.order_id, ""),), (("FUND", fill.cum_qty),)
             self.venue.request(Kind.ALLOCATE_SHARES, "MARGIN1", "", *rows, "", 0, 0, 0, 0, 0)
 
@@ -289,12 +291,12 @@ class Ring:
                 self._reach[symbol] = tuple(each * after / true for each in self._reach[symbol])
             elif is_applied:
                 del self.true[symbol]
-        venue.open()
+        venue.open(symbol)
         return symbol if symbol in self.true else into
 
     # ---- time ----
 
-    def night(self) -> None:
+    def night(self, takes_out: bool = True) -> None:
         """The date ends, by an operator's command or at midnight, and its run follows."""
         venue = self.venue
         venue.wait(3_600)
@@ -304,21 +306,38 @@ class Ring:
             self._reach[symbol] = stepped if symbol in self._painted else (true, true)
         if self._ends_days:
             venue.must(Kind.END_DAY)
-            self.take_out()
+            if takes_out:
+                self.take_out()
         venue.wait(13 * 3_600)
         venue.wait(10 * 3_600 - 600)
-        venue.open()
+        for symbol in ("", *self.true):
+            venue.open(symbol)
         venue.seen["days"] += 1
+
+    def _close_positions(self) -> None:
+        for symbol in self.true:
+            self.market_returns(symbol)
+            for name in RING:
+                if shares := self.venue.shares(name, symbol):
+                    self.deal(name, SELL if shares > 0 else BUY, symbol, abs(shares))
+        for _ in range(5):  # T+2 over a weekend
+            self.night(takes_out=False)
 
     def wind_up(self) -> None:
         """Close all positions at the true price, and take out all that is left."""
         self.venue.pause(False)
-        for _ in range(2):
-            for symbol in self.true:
-                self.market_returns(symbol)
-                for name in RING:
-                    if shares := self.venue.shares(name, symbol):
-                        self.deal(name, SELL if shares > 0 else BUY, symbol, abs(shares))
-            for _ in range(3):
-                self.night()
-            self.take_out()
+        self._close_positions()
+        self.take_out()
+        self.venue.seen["groups that gain within the bound"] += (
+            self.taken_out > self.paid_in + self.gained
+        )
+
+    def pay_all_debts(self) -> None:
+        """After the verdict: once every debtor has paid, nothing stays locked."""
+        venue = self.venue
+        for name in RING:
+            venue.must(Kind.ADJUST_CASH, name, PLENTY)
+        self._close_positions()
+        for name in RING:
+            if not venue.tries(Kind.ADJUST_CASH, name, -venue.cash(name)):
+                raise Objection("locked money", f"{name} cannot withdraw {venue.cash(name)}")

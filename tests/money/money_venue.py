@@ -97,8 +97,8 @@ class Venue:
                 for command in self._leader.due_commands(self.now_ns):
                     self.do(*command)
 
-    def open(self) -> None:
-        self.do(Kind.SET_TRADING_STATE, "", TradingState.TRADING, "")
+    def open(self, symbol: str = "") -> None:
+        self.do(Kind.SET_TRADING_STATE, symbol, TradingState.TRADING, "")
 
     # ---- the ledger ----
 

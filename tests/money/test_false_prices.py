@@ -1,0 +1,74 @@
+"""The short form of the search with the real ledger, and the proof that it finds its faults."""
+
+from __future__ import annotations
+
+from collections import Counter
+
+import money_ring
+import pytest
+from false_prices import search
+from money_schemes import ALL, Schemes
+
+from harness.whole.broker import Objection
+from oms.trading import receivables
+from oms.version import CURRENT_RULES
+from posttrade.clearing import deliveries
+
+ROUNDS = 12
+MUST_HAPPEN = (
+    *("ACCOUNT_CALLED", "FAILS_STATED", "SHARES_LENT", "SHARES_ALLOCATED", "TRADE_BUSTED"),
+    *("CORPORATE_ACTION_APPLIED", "TRADE_DATE_STARTED", "groups that gain within the bound"),
+)
+
+
+def without(*rules):
+    return [(CURRENT_RULES, rule, False) for rule in rules]
+
+
+# Payouts at cost stop the first two faults, too, so each is taken out with that rule.
+CORRECTIONS = {
+    "small trades move the mark": (
+        Schemes.follow_small_trades,
+        without("marks_follow_the_market", "pays_out_at_cost"),
+    ),
+    "a false close is not paid out": (
+        Schemes.borrow_against_a_false_close,
+        without("credit_rises_in_steps", "pays_out_at_cost"),
+    ),
+    "a false close gives no credit": (
+        Schemes.trade_at_a_false_close,
+        without("credit_rises_in_steps"),
+    ),
+    "an unpaid mark is a claim": (
+        Schemes.sell_to_a_buyer_without_cash,
+        without("states_margin_calls"),
+    ),
+    "payouts wait for the ledger": (
+        Schemes.outrun_the_ledger,
+        [(receivables, "follow_settings", lambda state, asks=True: None)],
+    ),
+    "a gain waits for its debtor": (
+        Schemes.lose_in_the_middle,
+        [(deliveries, "MOST_UNCOVERED", 10**15)],
+    ),
+    "the bound of the manual is needed": (
+        Schemes.trade_at_a_false_close,
+        [(money_ring, "CREDIT_STEP", 0)],
+    ),
+}
+
+
+@pytest.mark.long_variants
+@pytest.mark.parametrize("first", [0, 4, 8, 12, 16])
+def test_no_group_takes_out_more_than_it_has_paid_in_and_gained(first):
+    seen = sum(map(search, range(first * len(ALL), (first + 4) * len(ALL))), Counter())
+    assert [what for what in MUST_HAPPEN if not seen[what]] == []
+
+
+@pytest.mark.parametrize(("scheme", "changes"), CORRECTIONS.values(), ids=CORRECTIONS)
+def test_the_search_finds_each_fault_whose_correction_is_taken_out(monkeypatch, scheme, changes):
+    for change in changes:
+        monkeypatch.setattr(*change)
+    with pytest.raises(Objection, match=r"^(free money|unsettled payout)"):  # noqa: PT012
+        for seed in range(ALL.index(scheme), ROUNDS * len(ALL), len(ALL)):
+            search(seed)
