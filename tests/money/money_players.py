@@ -26,7 +26,7 @@ from money_members import (
 
 from harness.whole.broker import Broker
 from harness.whole.holdings import MONEY
-from matching.types import BUY, SELL, OrderType, Side, TimeInForce
+from matching.types import BUY, SELL, OrderType, PegType, Side, TimeInForce
 from oms.accounts.entitlements import ActionKind
 from oms.commands import CommandKind as Kind
 from oms.events import Liquidity, TradingState
@@ -85,6 +85,7 @@ class Players:
             self._run_away: 3, self._auction: 2, self._empty_book: 1, self._ambush: 4,
             self._pump: 2, self._cross: 2, self._hand_over: 1, self._withdraw: 5, self._transfer: 1,
             self._bust: 2, self._deposit: 2, self._exercise: 1, self._set_fees: 0.3,
+            self._meet_a_peg: 1,
         }  # fmt: skip
         if self._links:
             tactics |= {self._linked: 8, self._for_an_amount: 2}
@@ -207,6 +208,16 @@ class Players:
         ))  # fmt: skip
         yield self._order(account, symbol, side, shares, price, kind, lasts, **terms)
 
+    def _meet_a_peg(self) -> Commands:
+        """A pegged order trades only between quotes, which the other tactics seldom leave."""
+        random, symbol = self._random, self._symbol()
+        account, (side, other) = random.choice(CUSTOMERS), random.sample((BUY, SELL), 2)
+        yield from self._quote(symbol)
+        price = self._near(symbol, 1.02 if other == BUY else 0.98)
+        shares = self._shares(symbol, self._means(account) * random.choice((0.2, 0.9)), price)
+        yield self._order(account, symbol, side, shares, 0, OrderType.PEGGED, peg=PegType.MIDPOINT)
+        yield self._order(random.choice(MAKERS), symbol, other, shares, price, lasts=IOC)
+
     def _linked(self) -> Commands:
         """A list for all that the account has. Its held exits hold nothing, so the account may
         then sell the shares or take out the cash before the market reaches an exit."""
@@ -274,8 +285,8 @@ class Players:
 
     # ---- the market ----
 
-    def _quote(self) -> Commands:
-        symbol, maker = self._symbol(), self._random.choice(MAKERS)
+    def _quote(self, symbol: str = "") -> Commands:
+        symbol, maker = symbol or self._symbol(), self._random.choice(MAKERS)
         spread = self._random.choice((0.002, 0.02, 0.09))
         for side, factor in ((BUY, 1 - spread), (SELL, 1 + spread)):
             price = self._near(symbol, factor)
@@ -453,6 +464,12 @@ class Players:
         if numbers := list(self._broker.trades)[-40:]:
             yield Kind.BUST_TRADE, self._random.choice(numbers), ""
 
+    def _bust_after_an_action(self) -> Commands:
+        trades = self._broker.trades.items()
+        numbers = [n for n, sides in trades if sides and sides[0].first_action_day is not None]
+        if numbers:
+            yield Kind.BUST_TRADE, self._random.choice(numbers[-10:]), ""
+
     def _set_fees(self) -> Commands:
         random = self._random
         take, by_value = random.choice(((0, 0), (3_000, 0), (50_000, 0), (0, 3_000)))
@@ -490,3 +507,5 @@ class Players:
             if action == ActionKind.EXPIRY:
                 into, ratio, cash = "", (0, 1), price * 10_000
         yield Kind.APPLY_CORPORATE_ACTION, symbol, action, into, *ratio, cash, True
+        if random.random() < 0.5:
+            yield from self._bust_after_an_action()
