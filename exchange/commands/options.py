@@ -7,7 +7,7 @@ import copy
 import difflib
 import pkgutil
 import sys
-from collections.abc import Callable, Iterable, Iterator, Sequence
+from collections.abc import Callable, Iterable, Iterator, Mapping, Sequence
 from functools import cache, partial, wraps
 from importlib import import_module
 from pathlib import Path
@@ -197,6 +197,18 @@ def _name_exchange_first(command: click.Command) -> None:
     command.callback = checked
 
 
+class _ConfigOption(click.Option):
+    """It is read first, because the options that take a date need it. --help needs no file."""
+
+    def handle_parse_result(
+        self, ctx: click.Context, opts: Mapping[str, Any], args: list[str]
+    ) -> tuple[Any, list[str]]:
+        help_option = ctx.command.get_help_option(ctx)
+        if help_option and opts.get(help_option.name or "") is True:
+            return None, args
+        return super().handle_parse_result(ctx, opts, args)
+
+
 _json = partial(click.option, "--json", "as_json", is_flag=True, help="Print JSON on stdout.")
 json_option = _json(callback=_note_json)
 """--json, given to the function as `as_json`."""
@@ -204,13 +216,13 @@ report_option = _json(callback=_note_json, expose_value=False)
 """--json for a verb that prints its result with `report`."""
 config_option = click.option(
     "--config",
+    cls=_ConfigOption,
     type=PATH,
     default=None,
     callback=lambda _, __, path: load(path),
     help=CONFIG_HELP,
     is_eager=True,
 )
-"""It is read first, because the options that take a date need it."""
 yes_option = click.option("--yes", is_flag=True, help="Do not ask for confirmation.")
 column_option = click.option(
     "--column",
