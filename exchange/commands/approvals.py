@@ -9,6 +9,7 @@ import click
 from cluster import admin
 from cluster.access import Role
 from exchange.commands.clearing_reader import refusal_by_the_ledger
+from exchange.commands.dates import local_calendar
 from exchange.commands.nodes import act, act_or_fail, ask, on_nodes
 from exchange.commands.options import Failed, acting_verb, cli, config_verb, yes_option
 from exchange.commands.payments import ask_about
@@ -44,7 +45,7 @@ def list_waiting(config: Config, numbers: tuple[int, ...]) -> None:
         raise Failed(f"no change {listed(unknown)} waits: without a number, all are shown")
     found = (_whole(config, waiting[number]) for number in dict.fromkeys(numbers or waiting))
     facts["waiting"] = [one for one in found if one is not None]
-    zone = config.trading_day.time_zone
+    zone = local_calendar(config).zone
     rows = [
         one | {"time": time_text(one["time_ns"], zone), "change": one["command"]}
         for one in facts["waiting"]

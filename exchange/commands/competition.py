@@ -18,6 +18,7 @@ from cluster.server.admission.passwords import hash_password
 from cluster.server.plain_text import no_formula
 from exchange.commands import options
 from exchange.commands.accounts import accounts, amount_of, check_counted
+from exchange.commands.dates import local_calendar
 from exchange.commands.nodes import act, act_or_fail, ask, ask_all, end_if_waiting, proposals_in
 from exchange.commands.options import FILE, Failed, acting_verb, cli, config_verb
 from exchange.commands.users import user_rows
@@ -356,7 +357,7 @@ def _ranking(config: Config, number: int) -> tuple[dict[str, Any], Table]:
             f"there is no round {number}: the exchange has rounds {first} to {last}, and keeps the "
             f"last {ROUNDS_KEPT}"
         )
-    rows, zone = ranked(found["standings"]), config.trading_day.time_zone
+    rows, zone = ranked(found["standings"]), local_calendar(config).zone
     started = time_text(found["started_ns"], zone)
     ended = found["ended_ns"] and time_text(found["ended_ns"], zone)
     title = f"round {found['round']}, " + (f"final as of {ended}" if ended else f"since {started}")

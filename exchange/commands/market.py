@@ -10,6 +10,7 @@ from typing import Any, Final
 import click
 
 from cluster import admin, system
+from exchange.commands.dates import local_calendar
 from exchange.commands.nodes import act_or_fail, ask, on_nodes
 from exchange.commands.options import (
     Failed,
@@ -347,7 +348,7 @@ def status(config: Config, symbols: tuple[str, ...]) -> None:
     halted by an operator, T5 and LUDP paused for its price, MWC1 to MWC3 halted with the whole
     market.
     """
-    facts, zone = ask(config, "market"), config.trading_day.time_zone
+    facts, zone = ask(config, "market"), local_calendar(config).zone
     known = _by_symbol(facts)
     for symbol in symbols:
         check_symbol(symbol, list(known))

@@ -6,6 +6,7 @@ from typing import Any, Final
 
 import click
 
+from exchange.commands.dates import local_calendar
 from exchange.commands.options import Failed, cli, config_verb, confirm, reraised
 from exchange.config.file import Config
 from exchange.config.keys import ConfigError
@@ -64,6 +65,6 @@ def _described(config: Config, gap: dict[str, Any]) -> str:
 
     missed = Missed(*(gap[name] for name in Missed._fields))
     first, last = missed.first_event_seq, missed.event_seq
-    period = f", {missed.period(config.trading_day.time_zone)}" if missed.from_ns else ""
+    period = f", {missed.period(local_calendar(config).zone)}" if missed.from_ns else ""
     effect = _EFFECTS[gap["part"]].format(next=last + 1)
     return f"{gap['part']} misses the events {first} to {last}{period}. {effect}"

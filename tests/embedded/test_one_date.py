@@ -285,6 +285,10 @@ def test_a_change_of_the_zone_leaves_each_trade_on_one_date(tmp_path, old, new, 
         path.write_text(text.replace(old, new))
         exchange.run("market time-zone")
         path.write_text(text)
+        (tmp_path / "teams.csv").write_text("team\nRed\n")
+        exchange.run(f"competition teams {tmp_path}/teams.csv --cash 1 --keys {tmp_path}/keys.csv")
+        started = datetime.fromisoformat(exchange.run("accounts ranking")["started"])
+        assert started.utcoffset() == started.astimezone(ZoneInfo(new)).utcoffset()
         views.trade(days[1])
         for hours, day in zip((6, 18, 30), days[2:], strict=True):
             exchange.jump_to(start + timedelta(hours=hours))
