@@ -9,7 +9,7 @@ from contextlib import suppress
 from datetime import datetime
 from decimal import Decimal
 from pathlib import Path
-from typing import Final, Self, TypeVar, Unpack
+from typing import Any, Final, Self, TypeVar, Unpack
 from urllib.parse import quote
 
 from cluster import system
@@ -345,11 +345,11 @@ class AsyncTrader:
         """The same as `watch_quotes`, for the best 20 prices of each side."""
         return self._watch("books", self._stream.books, symbols, timeout)
 
-    async def get(self, path: str, /, **query: str | int) -> Json:
-        """The JSON of any other GET of the API, such as `get("/v1/fees")`."""
+    async def get(self, path: str, /, **query: str | int) -> Any:
+        """The JSON of any other GET of the API, such as `get("/v1/fees")`. It may be a list."""
         if not str(path).startswith("/"):
             raise ValueError(f'path is {path!r}: give one of the API, such as "/v1/fees"')
-        return await self._gateways.ask("GET", path, query)
+        return await self._gateways.read(path, query)
 
     # ---- internal ----
 

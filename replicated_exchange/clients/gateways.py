@@ -7,7 +7,7 @@ import json
 import ssl
 from collections.abc import Awaitable, Callable, Iterator, Mapping, Sequence
 from pathlib import Path
-from typing import Final
+from typing import Any, Final
 from urllib.parse import urlsplit
 
 from cluster import system
@@ -32,6 +32,14 @@ def pauses() -> Iterator[float]:
     while True:
         yield system.uniform(pause_s / 2, pause_s)
         pause_s = min(2 * pause_s, _LONGEST_PAUSE_S)
+
+
+class _NoObject(ExchangeError):
+    """A successful answer that is no JSON object. Only `read` expects one."""
+
+    def __init__(self, problem: str, data: bytes) -> None:
+        super().__init__(problem)
+        self.data = data
 
 
 class _Again(Exception):
@@ -155,6 +163,17 @@ class Gateways:
         advice = f"repeat it with client_order_id={name!r}" if name else "repeat it"
         raise OutcomeUnknown(f"the request may still take effect: {advice} ({problem})", name)
 
+    async def read(self, path: str, query: Mapping[str, str | int]) -> Any:
+        """The JSON of any GET. It may be a list."""
+        try:
+            return await self.ask("GET", path, query)
+        except _NoObject as answer:
+            try:
+                return json.loads(answer.data)
+            except ValueError:
+                advice = "download it with an HTTP client"
+                raise ExchangeError(f"the answer of {path} is not JSON: {advice}") from None
+
     async def _attempt(
         self,
         url: str,
@@ -184,7 +203,8 @@ class Gateways:
         if _SEQUENCE in response.headers:
             self.note(url, int(response.headers[_SEQUENCE]))
         found = _json_object(data)
-        text = found.get("detail") or f"status {status}, {data[:100].decode(errors='replace')!r}"
+        text = found.get("detail") or found.get("message")  # of /v1, and of /v2
+        text = text or f"status {status}, {data[:100].decode(errors='replace')!r}"
         if status == 202 or found.get("stale"):
             raise _Again("the exchange has not answered the gateway", is_in_doubt=True)
         if status in (200, 201) and found:
@@ -195,7 +215,8 @@ class Gateways:
         if status >= 500:
             raise _Again(text, is_in_doubt=found.get("code") not in _CHANGED_NOTHING)
         if "code" not in found:
-            raise ExchangeError(f"{url} does not answer as a web gateway ({text}): check the URL")
+            problem = f"{url} does not answer as a web gateway ({text}): check the URL"
+            raise _NoObject(problem, data) if status == 200 else ExchangeError(problem)
         raise Rejected(text, found["code"], found.get("reason", ""), found.get("orderId", ""))
 
 

@@ -6,7 +6,7 @@ from itertools import islice
 
 import pytest
 
-from replicated_exchange import Exchange, Rejected
+from replicated_exchange import Exchange, ExchangeError, Rejected
 from replicated_exchange.clients import async_trader, stream
 
 
@@ -32,6 +32,18 @@ def test_an_order_has_its_fills_and_stays_up_to_date(ann, bob):
     assert bob.cash() == 1_000_000 - Decimal("1500.50")
     assert bob.positions()["AAPL"].average_price == Decimal("100.033333")
     assert ann.order(sale.id) is ann.order(client_order_id=sale.client_order_id) is sale
+
+
+def test_get_gives_any_json_and_names_the_cause_of_a_refusal(exchange, ann, bob):
+    assert ann.get("/v2/positions") == []
+    bob.sell("AAPL", 10, "100.00")
+    ann.buy("AAPL", 10, "100.00")
+    (fill,) = ann.get("/v2/account/activities", activity_types="FILL")
+    assert (fill["symbol"], fill["qty"]) == ("AAPL", "10")
+    with pytest.raises(Rejected, match=r"^[^{]*position"):
+        ann.get("/v2/positions/MSFT")
+    with pytest.raises(ExchangeError, match="the answer of / is not JSON"):
+        ann.get("/")
 
 
 def test_each_type_and_option_reaches_the_exchange(exchange, ann, bob):
