@@ -249,6 +249,10 @@ bench-surveillance: $(VENV)/.runtime  ## speed and memory of surveillance while 
 trading-pictures: $(VENV)/.browser  ## take docs/images/trading-page*.png and index.png again, in the demo's market
 	$(BIN)/python tests/take_trading_pictures.py
 
+.PHONY: statement-picture
+statement-picture: $(VENV)/.browser  ## take the manual's picture of a monthly statement
+	PYTHONPATH=.:tests/posttrade $(BIN)/python tests/take_statement_picture.py
+
 .PHONY: top-picture
 top-picture: $(VENV)/.test  ## take the manual's picture of `exchange top`
 	$(BIN)/python tests/take_top_picture.py 30 80 24

@@ -71,7 +71,8 @@ SECTIONS: Final = {
     ),
     "settled_cash_changes": _section(
         *("Changes of the settled cash", "item=Reason, amount", "amount"),
-        "Deliveries are paid at the last close. Marks are the difference to the traded prices.",
+        "Deliveries are paid at the last close. The difference to the traded prices is a mark. "
+        "Marks and other money between accounts are paid as claims.",
     ),
     "positions": _section(
         "Positions",
