@@ -40,7 +40,7 @@ class Trader(Client):
     """A subclass has `enter`, `replace`, `cancel` and `told`."""
 
     trades = True
-    pause_s, burst = 0.6, 1
+    pause_s, burst = 0.4, 1
     """The longest pause between two steps, and the most requests of one."""
     kinds: tuple[str, ...] = ("day",) * 5 + ("gtc", "gtc", "ioc", "market")
 
