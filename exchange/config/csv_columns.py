@@ -10,6 +10,7 @@ from __future__ import annotations
 import difflib
 import re
 from collections.abc import Collection, Mapping, Sequence
+from functools import cache
 from typing import Final
 
 SKIP: Final = "skip"
@@ -91,6 +92,16 @@ def spelled(heading: str) -> str:
     return re.sub(r"[\s-]+", "_", heading.strip().casefold())
 
 
+def unspaced(heading: str) -> str:
+    """The same for all of `Running Balance`, `RunningBalance` and `running_balance`."""
+    return spelled(heading).replace("_", "")
+
+
+@cache
+def _unspaced_headings(key: str) -> frozenset[str]:
+    return frozenset(map(unspaced, (key, *_USUAL.get(key, ()))))
+
+
 def chosen_columns(columns: Sequence[str], known: Collection[str]) -> dict[str, str]:
     """The key of each heading, from texts of the form KEY=HEADING. Raises HeaderError."""
     chosen: dict[str, str] = {}
@@ -109,10 +120,11 @@ def candidates(
     header: Sequence[str], known: Collection[str], chosen: Mapping[str, str]
 ) -> dict[str, list[int]]:
     """The places of the columns that may have each key. The user's choice comes first, then the key
-    itself, then usual headings."""
+    itself, then usual headings, and last those with other blanks."""
     names = [spelled(cell) for cell in header]
     free = [(place, name) for place, name in enumerate(names) if name and name not in chosen]
     short = [(place, _CURRENCY_AT_END.sub("", name).replace(".", "")) for place, name in free]
+    joined = [(place, unspaced(name)) for place, name in short]
     found = {}
     for key in known:
         usual = _USUAL.get(key, ())
@@ -120,6 +132,7 @@ def candidates(
             [place for place, name in enumerate(names) if chosen.get(name) == key]
             or [place for place, name in free if name == key and key not in usual]
             or [place for place, name in short if name == key or name in usual]
+            or [place for place, name in joined if name in _unspaced_headings(key)]
         )
         if places:
             found[key] = places
@@ -153,9 +166,10 @@ def places_of_keys(
     taken = {place for places in found.values() for place in places}
     guarded = known if guarded is None else guarded
     missing = [key for key in guarded if key not in found and key not in _ONLY_SHOWN]
-    explained = {*chosen, *(usual for key in found for usual in _USUAL.get(key, ()))}
+    explained = {*map(unspaced, (*chosen, *_OF_OTHERS))}.union(*map(_unspaced_headings, found))
     for place, name in enumerate(names):
-        if place not in taken and name not in explained and (near := _near_key(name, missing)):
+        is_known = place in taken or unspaced(name) in explained
+        if not is_known and (near := _near_key(name, missing)):
             read, skip = (option.format(f"{each}={header[place]}") for each in (near, SKIP))
             raise HeaderError(
                 f"has the unknown column {name!r}, which resembles {near!r}: rename it, read it "
@@ -166,7 +180,7 @@ def places_of_keys(
 
 def _near_key(name: str, keys: Sequence[str]) -> str | None:
     """The key that a heading misspells, shortens or extends, if there is one."""
-    if name in _OF_OTHERS or not _SHORTEST_START <= len(name) <= _LONGEST_HEADING:
+    if not _SHORTEST_START <= len(name) <= _LONGEST_HEADING:
         return None
     words = re.sub(r"[\W_]+", "_", name).strip("_")
     for key in keys:

@@ -41,10 +41,13 @@ Reader: TypeAlias = Callable[[Any], Any]
 
 
 class ConfigError(Exception):
-    """An invalid key. The text names it, the value found, what is allowed, and an example."""
+    """An invalid key. The text names it, the value found, what is allowed, and an example
+    if one helps."""
 
-    def __init__(self, key: str, problem: str, example: str) -> None:
-        super().__init__(f"{key}: {problem}; example: {example}")
+    def __init__(self, key: str, problem: str, example: str = "") -> None:
+        super().__init__(
+            f"{key}: {problem}; example: {example}" if example else f"{key}: {problem}"
+        )
 
 
 class _WrongItem(ValueError):

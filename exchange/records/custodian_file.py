@@ -16,7 +16,7 @@ from exchange.config.csv_file import COLUMN_OPTION, Warn, read_csv_members
 from exchange.config.file import read_table
 from exchange.config.keys import LABEL, ConfigError, several
 from exchange.records.custodian_lines import Line, Names, read_lines
-from exchange.records.custodian_tables import ASSETS, EXAMPLE, QUANTITIES, Table, read_tables
+from exchange.records.custodian_tables import ASSETS, QUANTITIES, Table, read_tables
 from exchange.records.running_balances import Movement, calendars_of, closing_line
 from oms.settlement_dates import as_date, as_number
 from posttrade.clearing.ledger import CASH
@@ -29,6 +29,8 @@ _DATE_IN_TITLE: Final = re.compile(
     f"({IN_A_TEXT})"
 )
 _TIME_IN_TITLE: Final = re.compile(r"\d\d?:\d\d(:\d\d)? ?([ap]m)?( [a-z]{2,3},)?")
+_RECENT_DAYS: Final = 31
+"""A list whose last movement is older may be a download of another period."""
 _SUMS: Final = ("summary", "total", "position")
 """In the column `level`."""
 _NO_SINGLE_LOT: Final = ("", "various", "multiple", "total", "summary")
@@ -124,7 +126,7 @@ def read_statement(
     for key, group in _by_account_and_asset(path, lines, known, warn).items():
         total = _sum_of(key, group, adds_lines, warn) * (_UNIT if key[1] == CASH else 1)
         if abs(total) > _HIGHEST:
-            raise ConfigError(group[-1].place, "makes a balance that no account can hold", EXAMPLE)
+            raise ConfigError(group[-1].place, "makes a balance that no account can hold")
         if key[1] == CASH and total != round(total):
             warn(f"{group[0].place}: the cash is rounded to four decimals")
         balances[key] = round(total) if key[1] == CASH or total == int(total) else total
@@ -142,7 +144,7 @@ def _name_accounts(
     """Give each line its account: that of its column, of the operator, or of its table's title."""
     for line in lines:
         if line.table.has("account") and not line.account:
-            raise ConfigError(line.place, "has no account: fill it in on each line", EXAMPLE)
+            raise ConfigError(line.place, "has no account: fill it in on each line")
         line.account = known.account(line.account)
     unnamed = [table for table in tables if not table.has("account")]
     of_title = {table.number: known.accounts_in(table.titles) for table in unnamed}
@@ -155,20 +157,20 @@ def _name_accounts(
                 f"names {several(sorted(others))}, and --account is for a file of {account} alone: "
                 "leave it out, and translate the file's names with --accounts"
             )
-            raise ConfigError(str(path), problem, EXAMPLE)
+            raise ConfigError(str(path), problem)
         if len(alike := [t for t in unnamed if t.header.cells == unnamed[0].header.cells]) > 1:
             problem = (
                 f"{alike[0]} and {alike[1]} may be of two accounts: choose one with --table, or "
                 "leave --account out and list a name from each title in --accounts"
             )
-            raise ConfigError(str(path), problem, EXAMPLE)
+            raise ConfigError(str(path), problem)
     for table in () if account else unnamed:
         if len(names := of_title[table.number]) != 1:
             problem = (
                 "no column names the account, and no title names exactly one: name it with "
                 f"--account NAME, or its column with {COLUMN_OPTION.format('account=HEADING')}"
             )
-            raise ConfigError(f"{path.name}, line {table.header.line}", problem, EXAMPLE)
+            raise ConfigError(f"{path.name}, line {table.header.line}", problem)
         warn(f"{path.name}: the title of {table} names its account, {min(names)}")
     for line in lines:
         line.account = account or line.account or min(of_title[line.table.number])
@@ -199,7 +201,8 @@ def _of_one_date(
 ) -> tuple[date, list[Line]]:
     """The date of the statement, and the lines that have its balances."""
     dated = {line.table.number for line in lines if line.date}
-    moved = [line for line in lines if line.table.has_movements]
+    # A pending movement may have neither a date nor a balance.
+    moved = [x for x in lines if x.table.has_movements and (x.date or "balance" in x.numbers)]
     stated = [line for line in lines if not line.table.has_movements]
     kept = [line for line in stated if line.table.number not in dated]
     if stated := [line for line in stated if line.table.number in dated]:
@@ -212,9 +215,16 @@ def _of_one_date(
             warn(f"{path.name}: the title gives the date, {wanted}")
     lists: defaultdict[tuple[int, str, str], dict[Movement, Line]] = defaultdict(dict)
     for line in moved:
+        of_list = lists[line.table.number, line.account, line.currency]
+        if of_list and line.table.number not in dated:
+            problem = (
+                "is a second movement without a date, so the balance of no date is known: choose "
+                f"the column with {COLUMN_OPTION.format('date=HEADING')}, or keep one line with "
+                "the closing balance"
+            )
+            raise ConfigError(line.place, problem)
         cell = line.date if line.table.number in dated else str(wanted or today)
-        movement = Movement(line.place, cell, line.moved, line.numbers.get("balance"))
-        lists[line.table.number, line.account, line.currency][movement] = line
+        of_list[Movement(line.place, cell, line.moved, line.numbers.get("balance"))] = line
     movements = [each for of_list in lists.values() for each in of_list]
     calendars = calendars_of(movements, wanted, today)
     if wanted is None and dated:
@@ -224,10 +234,19 @@ def _of_one_date(
         wanted = min(last)
     if wanted is None:
         problem = "has no dates: name the date of the statement with --date"
-        raise ConfigError(str(path), problem, EXAMPLE)
+        raise ConfigError(str(path), problem, "2027-01-05")
+    if not (stated or kept or lists):
+        raise ConfigError(str(path), "has only pending movements: download a longer period")
     for of_list in lists.values():
         closing = closing_line(list(of_list), calendars, wanted)
-        warn(f"{closing.place} has the last running balance up to {wanted}, {closing.balance}")
+        found = f"{closing.balance}" + f"; it is of {closing.date}" * bool(of_list[closing].date)
+        warn(f"{closing.place} has the last running balance up to {wanted}, {found}")
+        end = max(dates[each.date] for dates in calendars for each in of_list)
+        if (age := (wanted - end).days) > _RECENT_DAYS:
+            warn(
+                f"{closing.place}: the movements end on {end}, {age:,} days before the statement's "
+                "date: check that the download reaches that date"
+            )
         kept.append(of_list[closing])
     return wanted, stated + kept
 
@@ -247,7 +266,7 @@ def _stated_on(
     cells = [cell for cell, dates in readings.items() if wanted in dates]
     if not cells:
         problem = f"has no line of {wanted}, only of {several(list(readings))}: check the date"
-        raise ConfigError(str(path), problem, EXAMPLE)
+        raise ConfigError(str(path), problem)
     doubtful = [cell for cell in cells if len(readings[cell]) > 1]
     if len({tuple(map(int, re.findall("[0-9]+", cell)[:2])) for cell in doubtful}) > 1:
         problem = f"both {doubtful[0]!r} and {doubtful[-1]!r} may be {wanted}: write YYYY-MM-DD"
@@ -295,7 +314,7 @@ def _by_account_and_asset(
         if len(currencies) > 1:
             first = " in ".join(next(iter(currencies.items())))
             problem = f"has cash in {currency}, after {first}. An exchange has one currency"
-            raise ConfigError(line.place, f"{problem}: remove the lines of the other", EXAMPLE)
+            raise ConfigError(line.place, f"{problem}: remove the lines of the other")
         groups[line.account, asset].append(line)
     for currency in currencies.keys() - {"USD"}:
         warn(f"{path.name} has cash in {currency}, which is compared with the ledger unconverted")
@@ -312,14 +331,14 @@ def _sum_of(key: Key, lines: list[Line], adds_lines: bool, warn: Warn) -> Decima
             f"has a balance of {what}, and so has {first.table}: choose the tables that count "
             f"with --table {first.table.number} or --table {other.table.number}"
         )
-        raise ConfigError(other.place, problem, EXAMPLE)
+        raise ConfigError(other.place, problem)
     parts = [line for line in amounts if not line.is_sweep]
     if len(parts) > 1 and not first.table.has(*QUANTITIES):
         problem = (
             f"is a second balance of {what}, and running balances must not be added: keep one line "
             "with the closing balance"
         )
-        raise ConfigError(parts[1].place, problem, EXAMPLE)
+        raise ConfigError(parts[1].place, problem)
     lots = [line for line in lines if _is_lot(line)]
     sums = [line for line in lines if not _is_lot(line)]
     of_lots, of_sums = (sum((amounts[line] for line in each), Decimal(0)) for each in (lots, sums))
@@ -327,18 +346,19 @@ def _sum_of(key: Key, lines: list[Line], adds_lines: bool, warn: Warn) -> Decima
     if lots and sums and (is_marked or (of_lots == of_sums and not adds_lines)):
         if of_lots != of_sums:
             problem = f"has {of_sums} for {what}, and its lots {of_lots}: remove the wrong lines"
-            raise ConfigError(sums[0].place, problem, EXAMPLE)
+            raise ConfigError(sums[0].place, problem)
         lines, lots = sums, []
     total = sum((amounts[line] for line in lines), Decimal(0))
     if len(lines) > 1 and total:
         are_lots = len({(each.tax_lot or each.place) for each in lots}) == len(lines)
+        are_apart = len({each.subaccount for each in lines} - {""}) == len(lines)
         doubtful = next((line for line in lines if 2 * amounts[line] == total), None)
-        if doubtful is not None and not (adds_lines or are_lots):
+        if doubtful is not None and not (adds_lines or are_lots or are_apart):
             problem = (
                 f"has as much of {what} as the other lines together, so it may be their sum or a "
                 "copy: remove it, or say with --add-lines that each line is a lot of its own"
             )
-            raise ConfigError(doubtful.place, problem, EXAMPLE)
+            raise ConfigError(doubtful.place, problem)
         later = several([line.place.rpartition(", ")[2] for line in lines[1:]])
         warn(f"{lines[0].place}: {later}: added to this line of {what}")
     return total

@@ -10,7 +10,7 @@ from decimal import Decimal
 from pathlib import Path
 from typing import Final
 
-from exchange.config.csv_columns import spelled
+from exchange.config.csv_columns import spelled, unspaced
 from exchange.config.csv_file import COLUMN_OPTION, Row, Warn
 from exchange.config.csv_numbers import CURRENCY_CODES, Notation, Number, Unit, number_in
 from exchange.config.keys import LABEL, ConfigError
@@ -18,7 +18,6 @@ from exchange.config.text_file import UNREADABLE
 from exchange.records.custodian_tables import (
     ASSETS,
     BALANCES,
-    EXAMPLE,
     MOVEMENTS,
     QUANTITIES,
     Table,
@@ -40,6 +39,9 @@ _CASH: Final = re.compile(
 )
 _SWEEP: Final = re.compile(r"money (market|mkt)|\bsweep|settlement fund", re.IGNORECASE)
 _PENDING: Final = re.compile(r"pending( activity| transactions?)?", re.IGNORECASE)
+_TYPE_HEADINGS: Final = ("type", "accounttype", "accttype", "subaccount", "subaccounttype")
+_SUBACCOUNTS: Final = ("cash", "margin", "short")
+"""A broker keeps these parts of an account apart, each with its own line for an instrument."""
 _BASE_CURRENCY: Final = ("base_summary", "base_currency_summary")
 _SUM: Final = r"(?:(?:grand |sub[- ]?|account |positions |portfolio )?totals?|sum|summe|gesamt)"
 _TOTAL: Final = re.compile(rf"{_SUM}\b:?(?: for| of)?(?: account)? ?(.*?):?|(.*) {_SUM}:?")
@@ -61,6 +63,7 @@ class Line:
     is_in_base_currency: bool
     is_sweep: bool = False
     sign: int = 0
+    subaccount: str = ""
     numbers: dict[str, Decimal] = field(default_factory=dict)
 
     @property
@@ -90,7 +93,7 @@ class Line:
                     f"has the quantity {number} and the balance {self.numbers[other]}, and either "
                     "may be the cash: leave one out with --column skip=HEADING"
                 )
-                raise ConfigError(self.place, problem, EXAMPLE)
+                raise ConfigError(self.place, problem)
             if not number or other == "balance":
                 key, number = other, self.numbers.get(other)
         if number is None:
@@ -149,8 +152,11 @@ def read_lines(
     rows: dict[Line, Row] = {}
     for table in tables:
         _drop_empty_columns(path, table)
+        types = [at for heading, at in table.unread.items() if unspaced(heading) in _TYPE_HEADINGS]
         for place, row, cells in _without_sums(path, table, known, warn):
             line = _line_of(place, table, cells, known)
+            words = (row.cell(at).casefold() for at in types)
+            line.subaccount = next((each for each in words if each in _SUBACCOUNTS), "")
             lines.append(line)
             rows[line], is_cash = row, known.asset_of(line)[0] == CASH
             for key in (*QUANTITIES, *BALANCES, *MOVEMENTS, "market_value"):
@@ -162,7 +168,7 @@ def read_lines(
                 elif _WITH_CENTS.search(number.cell):
                     values.append(number._replace(currency=""))
     if not lines:
-        raise ConfigError(str(path), "has no balance of an account: check its lines", EXAMPLE)
+        raise ConfigError(str(path), "has no balance of an account: check its lines")
     notation = Notation([*(number for _, _, number in numbers), *values], delimiter)
     for line, key, number in numbers:
         if not _NUMBER.fullmatch(text := notation.plain(number) or ""):
@@ -197,7 +203,7 @@ def _drop_empty_columns(path: Path, table: Table) -> None:
             "has quantities, but names no asset: choose the column with --column asset=HEADING, "
             "or with --column balance=HEADING if they are cash. --table chooses other tables"
         )
-        raise ConfigError(f"{path.name}, line {table.header.line}", problem, EXAMPLE)
+        raise ConfigError(f"{path.name}, line {table.header.line}", problem)
 
 
 def _summed(text: str) -> str | None:
@@ -244,12 +250,12 @@ def _line_of(place: str, table: Table, cells: Mapping[str, str], known: Names) -
     texts = {key: cells[key] for key in ("account", *ASSETS, "currency", "date") if key in cells}
     if table.has(*ASSETS) and cells.keys().isdisjoint((*ASSETS, "currency")):
         if not description:
-            raise ConfigError(place, "has no asset: write a symbol, or CASH", EXAMPLE)
+            raise ConfigError(place, "has no asset: write a symbol, or CASH")
         texts["asset"] = description
     for key, text in texts.items():
         if UNREADABLE in text:
             problem = f"{text!r} is not UTF-8; save the file as UTF-8 in your editor"
-            raise ConfigError(f"{place}.{key}", problem, EXAMPLE)
+            raise ConfigError(f"{place}.{key}", problem)
         texts[key] = LABEL.value_of(f"{place}.{key}", text)
     is_base = spelled(currency) in _BASE_CURRENCY
     names = tuple(texts[key] for key in ASSETS if key in texts)
@@ -303,4 +309,4 @@ def _check_for_unread_signs(path: Path, table: Table, rows: Mapping[Line, Row]) 
                 f"the column {heading!r} has {negative[-1]!r}, which may be the sign of a balance: "
                 f"read it with {read}, or leave it out with {skip}"
             )
-            raise ConfigError(str(path), problem, EXAMPLE)
+            raise ConfigError(str(path), problem)

@@ -22,7 +22,9 @@ from exchange.config.csv_columns import (
     chosen_columns,
     places_of_keys,
     spelled,
+    unspaced,
 )
+from exchange.config.csv_dates import readings_of
 from exchange.config.csv_file import (
     COLUMN_OPTION,
     COLUMNS_MAX,
@@ -38,8 +40,7 @@ from exchange.config.csv_file import (
 from exchange.config.keys import ConfigError, several
 from exchange.config.text_file import read_text_file
 
-EXAMPLE: Final = "2027-01-05,ACC1,AAPL,100"
-_FILE_EXAMPLE: Final = f'a first line "date,account,asset,quantity", then "{EXAMPLE}"'
+_FILE_EXAMPLE: Final = 'a first line "date,account,asset,quantity", then "2027-01-05,ACC1,AAPL,100"'
 ASSETS: Final = ("asset", "isin", "cusip")
 QUANTITIES: Final = ("settled_quantity", "quantity")
 BALANCES: Final = ("settled_cash", "balance")
@@ -58,7 +59,7 @@ _OF_MOVEMENTS: Final = frozenset(
     """.split()  # noqa: SIM905
 )
 """Headings, without their blanks, that only a list of movements has."""
-_BESIDE_A_BALANCE: Final = ("account_name", "name", "bank", "bank_name", "iban", "opening_balance")
+_BESIDE_A_BALANCE: Final = ("accountname", "name", "bank", "bankname", "iban", "openingbalance")
 _HEADER_WITHIN: Final = 200
 _NUMBER: Final = re.compile(r"[^\w]{0,4}(?:[A-Z]{3} ?)?\d[\d\W]*(?:[A-Z]{2,3})?")
 """Also a date or a time."""
@@ -123,20 +124,20 @@ def read_tables(
         try:
             lack = _find_columns(table, chosen, note)
         except HeaderError as error:
-            raise ConfigError(where, str(error), _FILE_EXAMPLE) from error
+            raise ConfigError(where, str(error)) from error
         if lack:
             lacks.append((table, where, lack))
         else:
             kept.append(table)
     for table, where, lack in lacks:
         if not kept:
-            raise ConfigError(where, lack, _FILE_EXAMPLE)
+            raise ConfigError(where, lack)
         note(f"skipped {table}, which {lack.partition(':')[0]}")
     for table in kept:
         skipped = set(range(len(table.header.cells))) - set(table.places.values())
         for row in table.rows:
             if fault := row_problem(table.header.cells, row.cells, skipped, delimiter):
-                raise ConfigError(f"{path.name}, line {row.line}", fault, _FILE_EXAMPLE)
+                raise ConfigError(f"{path.name}, line {row.line}", fault)
     notes = (column_notes(each.header.cells, each.places, each.rows) for each in kept)
     for sentence in dict.fromkeys(sentence for each in notes for sentence in each):
         note(sentence)
@@ -304,7 +305,7 @@ def _find_columns(table: Table, choices: Mapping[str, str], note: Warn) -> str:
     marks = [
         heading
         for heading, name in zip(header, names, strict=True)
-        if name.replace("_", "") in _OF_MOVEMENTS and chosen.get(name) not in (SKIP, "tax_lot")
+        if unspaced(name) in _OF_MOVEMENTS and chosen.get(name) not in (SKIP, "tax_lot")
     ]
     has_assets, has_balance = (not found.keys().isdisjoint(each) for each in (ASSETS, BALANCES))
     moved = [header[found[key][0]] for key in MOVEMENTS if key in found]
@@ -321,12 +322,13 @@ def _find_columns(table: Table, choices: Mapping[str, str], note: Warn) -> str:
             "has no quantity and no closing balance of an account: check its lines, or choose the "
             f"column with {COLUMN_OPTION.format('balance=HEADING')}"
         )
-    if len(found.get("account", ())) > 1 and "account_name" in names:
-        chosen["account_name"] = SKIP
+    written = {unspaced(name): name for name in names}
+    if len(found.get("account", ())) > 1 and "accountname" in written:
+        chosen[written["accountname"]] = SKIP
     if "posting_date" in found and "date" not in chosen.values():
         chosen |= {names[place]: SKIP for place in found.get("date", ())}
-    elif "date" not in found and "transaction_date" in names:
-        chosen.setdefault("transaction_date", "date")
+    elif "date" not in found and "transactiondate" in written:
+        chosen.setdefault(written["transactiondate"], "date")
     # The other columns of a download are too many to be taken for misspellings.
     guarded = QUANTITIES if "quantity" in found else (*QUANTITIES, "balance") * (not marks)
     cells = [row.cells for row in table.rows]
@@ -339,11 +341,13 @@ def _find_columns(table: Table, choices: Mapping[str, str], note: Warn) -> str:
     }
     if "posting_date" in places:
         places.setdefault("date", places.pop("posting_date"))
+    elif marks and "date" not in choices.values() and "todate" not in written:  # a period's end
+        _check_for_other_dates(table)
     if "movement" in places and not has_balance:
         heading = header[places["movement"]]
         if not has_assets and not table.has(*QUANTITIES):
             read = COLUMN_OPTION.format(f"balance={heading}")
-            others = set(map(spelled, table.unread)) - {"", *_BESIDE_A_BALANCE}
+            others = set(map(unspaced, table.unread)) - {"", *_BESIDE_A_BALANCE}
             if others or table.has("description") or "movement" in chosen.values():
                 return (
                     f"has no balance, and {heading!r} may be movements, which are never added up: "
@@ -354,3 +358,24 @@ def _find_columns(table: Table, choices: Mapping[str, str], note: Warn) -> str:
     for key in () if marks else MOVEMENTS:
         places.pop(key, None)
     return ""
+
+
+def _check_for_other_dates(table: Table) -> None:
+    """A balance changes on the posting date, and only a heading or the user can say which column
+    has it. Raises HeaderError."""
+    place = table.places.get("date")
+    read = [set() if place is None else readings_of(row.cell(place)) for row in table.rows]
+    others = []
+    for heading, at in table.unread.items():
+        days = [readings_of(row.cell(at)) for row in table.rows]
+        filled = sum(bool(row.cell(at)) for row in table.rows)
+        differs = any(one and one != other for one, other in zip(days, read, strict=True))
+        if differs and 2 * sum(map(bool, days)) > filled:
+            others.append(heading)
+    if others:
+        headings = [*(() if place is None else [table.header.cells[place]]), *others]
+        choice = COLUMN_OPTION.format(f"date={others[-1]}")
+        raise HeaderError(
+            f"the dates of the movements may be in {' or '.join(map(repr, headings))}: choose the "
+            f"date on which the balance changes, as with {choice}"
+        )

@@ -61,7 +61,7 @@ def closing_line(
     first, last = found[0], found[-1]
     if first is None and last is None:
         problem = f"starts a list without a balance up to {wanted}: download an earlier period"
-        raise ConfigError(lines[0].place, problem, str(wanted))
+        raise ConfigError(lines[0].place, problem)
     if first is None or last is None or first.balance != last.balance:
         line = next(each for each in lines if len(readings_of(each.date)) > 1)
         one, other = sorted(readings_of(line.date))
@@ -91,7 +91,7 @@ def _closing_line(
             f"the movements of {day} {cause}, so the last one is not known: download a longer "
             "period without a filter, or keep one line with the closing balance"
         )
-        raise ConfigError(of_day[0].place, problem, str(day))
+        raise ConfigError(of_day[0].place, problem)
     return ends[0]
 
 

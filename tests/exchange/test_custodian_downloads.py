@@ -283,3 +283,72 @@ def test_the_sign_of_a_movement_is_not_that_of_its_balance(read):
 def test_a_wrong_last_line_is_no_footer_and_no_header(read, line):
     with pytest.raises(ConfigError, match=r"s.csv, line [34]"):
         read(f"Account,Symbol,Quantity\nACC1,AAPL,5\n{line}\n")
+
+
+def movements(*headings, blank=False):
+    """The second movement is completed after DAY. `headings` are those of the columns of dates."""
+    dates = [("2027-03-01 10:00:00",) * 2, ("2027-03-04 23:00:00", "2027-03-05 11:00:05")]
+    rows = (["" if blank else day for day in each[2 - len(headings) :]] for each in dates)
+    amounts = "200.00,12500.75", "300.00,12800.75"
+    lines = (",".join([*row, each]) for row, each in zip(rows, amounts, strict=True))
+    return "\n".join([",".join([*headings, "Amount,Balance"]), *lines, ""])
+
+
+@pytest.mark.parametrize(
+    "headings",
+    [
+        ("Started Date", "Completed Date"),
+        ("Transaction Date", "Settlement Date"),
+        ("Date", "Cleared"),
+        ("Buchungstag",),
+    ],
+)
+def test_movements_count_only_by_a_date_that_is_known_to_be_theirs(read, headings):
+    text, choice = movements(*headings), f"date={headings[-1]}"
+    with pytest.raises(ConfigError, match=f'--column "{choice}"$'):
+        read(text, account="ACC1")
+    pending = "," * len(headings) + "5.00,\n"
+    assert read(text + pending, account="ACC1", columns=[choice]) == (DAY, CASH)
+
+
+@pytest.mark.parametrize("text", [movements(), movements("Date", blank=True)])
+def test_movements_without_dates_are_refused(read, text):
+    with pytest.raises(ConfigError, match=r"line 3: is a second movement without a date"):
+        read(text, account="ACC1")
+
+
+@pytest.mark.parametrize(
+    ("days", "is_old"),
+    [(["2026-03-04"], True), (["2027-02-20"], False), (["2026-03-04", "2027-03-05"], False)],
+)
+def test_the_date_of_the_running_balance_is_named_and_an_old_one_is_doubted(read, days, is_old):
+    text, said = "Date,Amount,Balance\n" + "".join(f"{day},0.00,12500.75\n" for day in days), []
+    assert read(text, account="ACC1", warn=said.append) == (DAY, CASH)
+    assert any(each.endswith(f"it is of {days[0]}") for each in said)
+    assert any("365 days before" in each for each in said) is is_old
+
+
+@pytest.mark.parametrize(
+    "text",
+    [
+        "Date,Withdrawal,Deposit,RunningBalance\n2027-03-04,$3.00,,$12500.75\n",
+        "TransactionDate,MoneyIn,LedgerBalance\n2027-03-04,1,12500.75\n2027-03-05,1,12501.75\n",
+        "AccountNumber,AsOfDate,OpeningBalance,ClosingBalance\n17,2027-03-04,1.00,12500.75\n",
+    ],
+)
+def test_headings_need_no_blanks(read, text):
+    assert read(text, account="ACC1") == (DAY, CASH)
+
+
+def test_equal_lots_are_added_only_if_they_are_in_different_parts_of_the_account(read):
+    equal = FIDELITY.replace("INC,70", "INC,50").replace("INC,30", "INC,50")
+    assert read(equal, account="ACC1") == (DAY, HELD)
+    for other in ("Cash", "Equity", ""):
+        with pytest.raises(ConfigError, match=r"each line is a lot of its own$"):
+            read(equal.replace("Margin", other), account="ACC1")
+
+
+def test_a_refusal_about_the_order_of_movements_has_no_example_of_a_date(read):
+    text = "Date,Amount,Balance\n2027-03-04,-3.00,1.00\n2027-03-04,3.00,4.00\n"
+    with pytest.raises(ConfigError, match=r"both directions.*the closing balance$"):
+        read(text, account="ACC1")

@@ -99,7 +99,7 @@ def test_a_bare_list_is_read_with_a_word_about_its_prices(listed, text):
 @pytest.mark.parametrize(
     ("text", "said"),
     [
-        ("symbol,ticksize\nA,1", "'ticksize', which resembles 'tick_size'"),
+        ("symbol,tiksize\nA,1", "'tiksize', which resembles 'tick_size'"),
         ("symbol,Referance Price\nA,1", "resembles 'reference_price'"),
         ("symbol,Price Band\nA,1", "resembles 'price_band_bps'"),
         ("symbol,Last,Close\nA,1,2", "both 'Last' and 'Close' may be the column 'reference_price'"),
