@@ -65,7 +65,12 @@ _MAY_END_WITH: Final[dict[int, tuple[tuple[str, Any, Any], ...]]] = {
     CommandKind.ADD_REFERENCE_DATA: (("funds", _FUNDS, ()),),
     CommandKind.ADJUST_CASH: (_REFERENCE, ("force", bool, False)),
     CommandKind.TRANSFER_ASSETS: (_REFERENCE, ("force", bool, False)),
-    CommandKind.ADJUST_POSITIONS: (_REFERENCE, ("part", int, 0), ("whole", _NAME, "")),
+    CommandKind.ADJUST_POSITIONS: (
+        _REFERENCE,
+        ("part", int, 0),
+        ("whole", _NAME, ""),
+        ("force", bool, False),
+    ),
     CommandKind.BUST_TRADES: (("earlier", _EARLIER, ()),),
     CommandKind.ADD_USER: (("firm", Annotated[str, _LONGEST], ""),),
     CommandKind.REPLACE_NUMBERED_ORDER: (("terms", _CHANGE, ()),),

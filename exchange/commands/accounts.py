@@ -21,7 +21,14 @@ from exchange.commands.nodes import (
     proposals_in,
 )
 from exchange.commands.options import COUNT, FILE, Failed, acting_verb, cli, config_verb
-from exchange.commands.payments import pay, payment_options, reference_option, repetition_in
+from exchange.commands.payments import (
+    ask_about,
+    pay,
+    payment_facts,
+    payment_limit_of,
+    payment_options,
+    repetition_in,
+)
 from exchange.config.csv_file import read_csv_members
 from exchange.config.file import Config, read_table
 from exchange.config.keys import ConfigError, keys_of
@@ -42,13 +49,12 @@ from oms.price import (
     format_exactly,
     parse_amount,
 )
-from oms.trading.payments import digest_of
+from oms.trading.payments import DELIVERIES_TOGETHER, digest_of
 
 Position: TypeAlias = tuple[str, str, int, int]
 """Account, symbol, quantity, cost."""
 
-_TOGETHER: Final = 200
-"""Positions in one command: orders of others must not wait for 100,000."""
+_TOGETHER: Final = DELIVERIES_TOGETHER
 _FORMATS: Final = {
     "available": format_amount,
     "buying_power": format_amount,
@@ -99,7 +105,7 @@ def show(config: Config, account: str) -> None:
         | {name.replace("_", " "): f"{one[name]:,}" for name in counts}
         for one in positions
     ]
-    shown = {name: _text(name, value) for name, value in found.items()}
+    shown = {name: _text(name, value) for name, value in found.items() if name != "raised_from"}
     tables = Table.of_values(account, shown), Table("positions", rows)
     report(found | {"positions": positions}, *tables)
 
@@ -199,23 +205,39 @@ def locate(config: Config, account: str, symbol: str, shares: int) -> None:
 @acting_verb(accounts, "import-positions", "exchange accounts import-positions positions.csv")
 @click.argument("file", type=FILE)
 @options.column_option
-@reference_option
-@options.yes_option
+@payment_options
 def import_positions(
-    config: Config, file: Path, columns: tuple[str, ...], reference: str, yes: bool
+    config: Config, file: Path, columns: tuple[str, ...], reference: str, force: bool, yes: bool
 ) -> None:
     """Book shares that accounts bring from elsewhere.
 
     FILE is CSV as spreadsheets save it, with the columns account, symbol, quantity and price
     (what a share has cost on average). Cash stays as it is. Without --reference, the command
-    asks before it books a row a second time.
+    asks before it books a row a second time. A row above the payment limit needs --force.
     """
     check_counted(config)
     rows = known_positions(config, file, columns)
+    _check_guards(config, rows, reference, force=force, yes=yes)
     if not (yes or reference):
         _ask_about_repeats(config, file, rows)
-    booked = book_positions(config, rows, reference)
+    booked = book_positions(config, rows, reference, force=force)
     report({"positions": booked}, f"{counted(booked, 'position', 'is', 'are')} booked")
+
+
+def _check_guards(
+    config: Config, rows: list[Position], reference: str, *, force: bool, yes: bool
+) -> None:
+    """Ask about all rows before the first is booked, so that the limit never divides a file. Raises
+    ExitWith."""
+    warnings: dict[str, None] = {}
+    for first in range(0, len(rows), _TOGETHER):
+        cells = (cell for row in rows[first : first + _TOGETHER] for cell in row[:3])
+        facts = payment_facts(config, (CommandKind.ADJUST_POSITIONS, *cells), reference)
+        if facts["by_limit"] and not force:
+            raise Failed(f"{facts['by_limit']}. Nothing was booked")
+        warnings |= dict.fromkeys(facts["warnings"])
+    question = "Book the file all the same?"
+    ask_about(list(warnings), question, "nothing was booked", yes=yes or force)
 
 
 def _ask_about_repeats(config: Config, file: Path, rows: list[Position]) -> None:
@@ -263,7 +285,7 @@ _add_payment("withdraw", -1, "Take cash out that no open order and no position n
 def payment_limit(config: Config, amount: str | None) -> None:
     """Show or set the value above which a payment needs --force.
 
-    It applies to deposits, withdrawals and transfers. 0 removes the limit.
+    It applies to deposits, withdrawals, transfers and each row of an import. 0 removes the limit.
     """
     if amount is not None:
         units = amount_of(amount, may_be_zero=True)
@@ -333,15 +355,18 @@ def known_positions(config: Config, file: Path, columns: Sequence[str]) -> list[
     return list(rows.values())
 
 
-def book_positions(config: Config, rows: list[Position], reference: str = "") -> int:
+def book_positions(
+    config: Config, rows: list[Position], reference: str = "", *, force: bool = False
+) -> int:
     """Book positions, and return how many are new. With a reference, a second call books only the
     parts that the first has not reached. Raises ExitWith, also when they wait for an operator."""
     whole, parts = digest_of(rows).hex(), count()
     answers: list[str] = []
+    forced = (True,) if force and rows and payment_limit_of(config) else ()
 
     def command(some: tuple[Position, ...]) -> Command:
         plain = commands.AdjustPositions(CommandKind.ADJUST_POSITIONS, some)
-        return (*plain, reference, next(parts), whole) if reference else plain
+        return (*plain, reference, next(parts), whole, *forced) if reference or forced else plain
 
     def is_repeated(events: list[Event]) -> bool:
         answers.append(repetition_in(events))

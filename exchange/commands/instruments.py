@@ -23,6 +23,7 @@ from exchange.commands.nodes import (
     proposals_in,
 )
 from exchange.commands.options import COUNT, FILE, Failed, Function, acting_verb, check_symbol, cli
+from exchange.commands.rates import BasisPoints, ask_about_rates
 from exchange.commands.reference import field_options, set_rows, take_rows
 from exchange.commands.risk import check_restrictable, set_restricted
 from exchange.config.csv_file import read_csv_members
@@ -78,12 +79,12 @@ def _with_values(function: Function) -> Function:
     values = (
         option("--tick-size", help="Prices are multiples of it."),
         option("--lot-size", type=quantity, help="Quantities are multiples of it."),
-        option("--price-band-bps", type=click.IntRange(1, 1_000_000), help="See [[instruments]]."),
+        option("--price-band-bps", type=BasisPoints(1, 1_000_000), help="See [[instruments]]."),
         option("--max-quantity", type=quantity, help="Largest quantity of one order."),
         option("--sector", help="For limits on a sector."),
-        option("--margin-bps", type=click.IntRange(0, 1_000_000), help="Margin in 1/100 percent."),
-        option("--initial-bps", type=click.IntRange(0, 1_000_000), help="0: that of the exchange."),
-        option("--short-bps", type=click.IntRange(0, 1_000_000), help="0: that of the exchange."),
+        option("--margin-bps", type=BasisPoints(0, 1_000_000), help="Margin in 1/100 percent."),
+        option("--initial-bps", type=BasisPoints(0, 1_000_000), help="0: that of the exchange."),
+        option("--short-bps", type=BasisPoints(0, 1_000_000), help="0: that of the exchange."),
         option("--average-volume", type=COUNT, help="Shares a day; 0: unknown."),
         option("--hard-to-borrow/--easy-to-borrow", help="Whether short sales need a locate."),
         option(
@@ -110,7 +111,8 @@ def _given(said: dict[str, Any]) -> tuple[dict[str, Any], dict[str, Any]]:
 @click.option("--reference-price", required=True, help="Middle of the first price band.")
 @_with_values
 @field_options("instrument")
-def add(config: Config, symbol: str, reference_price: str, **said: Any) -> None:
+@options.yes_option
+def add(config: Config, symbol: str, reference_price: str, yes: bool, **said: Any) -> None:
     """List an instrument while the exchange trades.
 
     It is closed until the schedule or `exchange market open SYMBOL` opens it. Many at once come
@@ -125,7 +127,7 @@ def add(config: Config, symbol: str, reference_price: str, **said: Any) -> None:
         raise Failed(f"{symbol} is listed already: `exchange instruments change` changes it")
     if len(known) >= HIGHEST_STOCK_LOCATE:
         raise Failed(f"the feed cannot number more than {len(known):,} symbols")
-    _check_terms(config, {symbol: terms})
+    _check_terms(config, {symbol: terms}, yes=yes)
     prices = (new.tick_size, new.lot_size, new.reference_price)
     row = (symbol, *prices, new.price_band_bps, new.max_quantity)
     command = commands.AddReferenceData(CommandKind.ADD_REFERENCE_DATA, (row,), (), ())
@@ -145,7 +147,8 @@ def add(config: Config, symbol: str, reference_price: str, **said: Any) -> None:
 @click.argument("symbol")
 @_with_values
 @field_options("instrument")
-def change(config: Config, symbol: str, **said: Any) -> None:
+@options.yes_option
+def change(config: Config, symbol: str, yes: bool, **said: Any) -> None:
     """Change the values of an instrument; those that are not named stay.
 
     Tick size, lot size, price band and largest quantity change only while it is closed, and
@@ -157,7 +160,7 @@ def change(config: Config, symbol: str, **said: Any) -> None:
         raise click.UsageError("name a value, such as --tick-size 0.05 or --margin-bps 5000")
     known = _by_symbol(config)
     check_symbol(symbol, list(known))
-    _check_terms(config, {symbol: terms})
+    _check_terms(config, {symbol: terms}, yes=yes)
     waiting = []
     if rules:
         row: Any = (symbol, *map(rules.get, INSTRUMENT_RULES))
@@ -174,13 +177,14 @@ def change(config: Config, symbol: str, **said: Any) -> None:
         report(now, f"{symbol} is changed{hint}")
 
 
-def _check_terms(config: Config, wanted: dict[str, dict[str, Any]]) -> None:
+def _check_terms(config: Config, wanted: dict[str, dict[str, Any]], *, yes: bool) -> None:
     """Raise ExitWith for terms that mean nothing to an exchange that does not count, or that cannot
-    take effect."""
+    take effect. Ask about a margin rate that is probably mistyped."""
     if restricted := _restrictions(wanted):
         check_restrictable(config, Scope.EVERYBODY, "", restricted)
     if any(name in terms for terms in wanted.values() for name in (*_TERMS, *_RATES)):
         check_counted(config)
+    ask_about_rates(wanted, yes=yes)
 
 
 def _set_terms(
@@ -241,7 +245,8 @@ def price_of(said: str, *, may_be_zero: bool = False) -> int:
 @acting_verb(instruments, "import-risk", "exchange instruments import-risk securities.csv")
 @click.argument("file", type=FILE)
 @options.column_option
-def import_risk(config: Config, file: Path, columns: tuple[str, ...]) -> None:
+@options.yes_option
+def import_risk(config: Config, file: Path, columns: tuple[str, ...], yes: bool) -> None:
     """Set sector, margin and average volume of instruments.
 
     FILE is CSV as spreadsheets save it, with the column symbol and any of sector, margin_bps,
@@ -252,7 +257,7 @@ def import_risk(config: Config, file: Path, columns: tuple[str, ...]) -> None:
     for symbol, (place, _) in lines.items():
         check_known(place, "instrument", symbol, known)
     wanted = {symbol: terms for symbol, (_, terms) in lines.items()}
-    _check_terms(config, wanted)
+    _check_terms(config, wanted, yes=yes)
     end_if_waiting(_set_terms(config, known, wanted))
     report({"instruments": len(lines)}, f"{counted(len(lines), 'instrument', 'is', 'are')} set")
 

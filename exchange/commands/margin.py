@@ -13,7 +13,8 @@ from exchange.commands.accounts import accounts, amount_of
 from exchange.commands.breaches import reporting_calls
 from exchange.commands.instruments import price_of
 from exchange.commands.nodes import act, ask, ask_all, end_if_waiting, proposals_in
-from exchange.commands.options import Failed, acting_verb, config_verb
+from exchange.commands.options import Failed, acting_verb, config_verb, yes_option
+from exchange.commands.rates import BasisPoints, ask_about_rates, doubts_about_rates
 from exchange.commands.risk import risk
 from exchange.config.file import Config
 from exchange.output import Table, report, say
@@ -30,7 +31,7 @@ from oms.commands import CommandKind, SetAccountMargin, SetMarginRules
 from oms.handlers.accounts import NOT_COUNTED, no_such
 from oms.price import format_cents, format_due
 
-_RATE: Final = click.IntRange(0, HIGHEST_RATE_BPS)
+_RATE: Final = BasisPoints(0, HIGHEST_RATE_BPS)
 _US_RATES: Final = MarginRules._fields[: MarginRules._fields.index("liquidates")]
 
 
@@ -48,7 +49,8 @@ _US_RATES: Final = MarginRules._fields[: MarginRules._fields.index("liquidates")
 )
 @click.option("--call-deadline-s", type=click.IntRange(0), help="Time from a call to liquidation.")
 @click.option("--collar-bps", type=_RATE, help="Distance of a liquidation's limit from the mark.")
-def margin(config: Config, us: bool, liquidate: str | None, **said: Any) -> None:
+@yes_option
+def margin(config: Config, us: bool, liquidate: str | None, yes: bool, **said: Any) -> None:
     """Show the margin rules, or change those that are named.
 
     No rate of an instrument is below its own --margin-bps, so 0 leaves that one rate. For the
@@ -59,6 +61,7 @@ def margin(config: Config, us: bool, liquidate: str | None, **said: Any) -> None
     changes |= {name: _units(name, value) for name, value in said.items() if value is not None}
     if liquidate is not None:
         changes["liquidates"] = int(liquidate == "yes")
+    ask_about_rates({"the exchange": changes}, yes=yes)
     if changes:
         command = SetMarginRules(CommandKind.SET_MARGIN_RULES, **changes)
         with reporting_calls(config) as waiting:
@@ -86,7 +89,7 @@ def _own_value(context: click.Context, option: click.Parameter, said: str | None
         return OF_THE_EXCHANGE
     if option.name == "min_equity":
         return amount_of(said, may_be_zero=True)
-    rate_bps: int = click.IntRange(1, HIGHEST_RATE_BPS)(said, option, context)
+    rate_bps: int = BasisPoints(1, HIGHEST_RATE_BPS)(said, option, context)
     return rate_bps
 
 
@@ -101,8 +104,9 @@ _own_option = partial(click.option, callback=_own_value, metavar="N|exchange")
 @_own_option("--maintenance-bps", help="To keep a long position, in 1/100 percent.")
 @_own_option("--short-bps", help="To keep a short position, in 1/100 percent.")
 @_own_option("--min-equity", help="Least equity with which the account can borrow.")
+@click.option("--force", is_flag=True, help="Also a rate below 5 %.")
 def account_margin(
-    config: Config, account: str, portfolio: bool, reset: bool, **said: int | None
+    config: Config, account: str, portfolio: bool, reset: bool, force: bool, **said: int | None
 ) -> None:
     """Show the margin rates of an account, or give it rates of its own.
 
@@ -116,6 +120,8 @@ def account_margin(
         (PORTFOLIO_MARGIN if portfolio else OwnMargin())._asdict() if portfolio or reset else {}
     )
     changes |= {name: value for name, value in said.items() if value is not None}
+    if not force and (doubts := doubts_about_rates(changes, account)):
+        raise Failed(f"{'. '.join(doubts)}. Nothing was changed: add --force if that is right")
     if changes:
         command = SetAccountMargin(CommandKind.SET_ACCOUNT_MARGIN, account, **changes)
         with reporting_calls(config) as waiting:
@@ -129,17 +135,25 @@ def account_margin(
         report({"account": account}, f"{account} is a {found['type']} account, which has no margin")
         return
     rows = [
-        {"name": name, "value": rule_text(name, found[name])}
-        | {"of": "account" if name in found["own_rates"] else "exchange"}
+        {"name": name, "value": rule_text(name, found[name]), "of": _source_of(name, found)}
         for name in OwnMargin._fields
     ]
-    facts = {name: found[name] for name in ("account", *OwnMargin._fields, "own_rates")}
+    facts = {
+        name: found[name] for name in ("account", *OwnMargin._fields, "own_rates", "raised_from")
+    }
     report(facts, Table(f"margin of {account}", rows))
     if changes and found["equity"] < found["min_equity"]:
         say(
             f"{account} has {format_cents(found['equity'])} of equity, less than its minimum: it "
             "can buy only with its own cash, and cannot sell short"
         )
+
+
+def _source_of(name: str, found: dict[str, Any]) -> str:
+    setter = "account" if name in found["own_rates"] else "exchange"
+    if (lower := found["raised_from"].get(name)) is None:
+        return setter
+    return f"maintenance_bps; the {setter} has {lower}"
 
 
 @config_verb(risk, "calls", "exchange risk calls")

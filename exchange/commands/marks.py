@@ -8,6 +8,7 @@ from exchange.commands.accounts import amount_of
 from exchange.commands.instruments import price_of
 from exchange.commands.nodes import act_or_fail, ask
 from exchange.commands.options import Failed, acting_verb
+from exchange.commands.rates import BasisPoints
 from exchange.commands.risk import risk
 from exchange.config.file import Config
 from exchange.output import Table, report
@@ -26,7 +27,7 @@ from oms.trading.mark_quotes import QUOTE_S_MAX
 )
 @click.option(
     "--credit-step-bps",
-    type=click.IntRange(1, BASIS_POINTS),
+    type=BasisPoints(1, BASIS_POINTS),
     help="Most by which a credit value improves on one date, in 1/100 percent.",
 )
 def marks(

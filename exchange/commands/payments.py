@@ -13,7 +13,7 @@ from cluster.errors import Unreachable
 from exchange.commands.nodes import act, ask, end_if_waiting, proposals_in
 from exchange.commands.options import Function, confirm, yes_option
 from exchange.config.file import Config
-from exchange.output import say, warn
+from exchange.output import LONGEST_LIST, say, warn
 from oms.commands import Command, CommandKind
 from oms.events import Event
 from oms.operators.outcomes import result_of
@@ -50,8 +50,10 @@ def is_terminal() -> bool:
 
 def ask_about(warnings: Sequence[str], question: str, otherwise: str, *, yes: bool) -> None:
     """Print warnings. At a terminal, raise ExitWith unless the operator wants to continue."""
-    for each in warnings:
+    for each in warnings[:LONGEST_LIST]:
         warn(each)
+    if len(warnings) > LONGEST_LIST:
+        warn(f"{len(warnings) - LONGEST_LIST:,} more warnings are not shown")
     if warnings and is_terminal():
         confirm(yes, question, otherwise)
 
@@ -70,15 +72,28 @@ def await_confirmation(config: Config) -> None:
         system.sleep(_POLL_S)
 
 
+def payment_facts(config: Config, command: Command, reference: str) -> Any:
+    """The nodes' `warnings` about a payment or a delivery, and its refusal `by_limit`."""
+    try:
+        return ask(config, "payment", int(command[0]), *command[1:], reference)
+    except Unreachable:  # the nodes of release 21407493 have no such query, and no limit
+        return {"warnings": [], "by_limit": ""}
+
+
+def payment_limit_of(config: Config) -> int:
+    """The limit, or 0. Only nodes that have one accept `force` with certainty."""
+    try:
+        return int(ask(config, "payment_limit"))
+    except Unreachable:  # as above
+        return 0
+
+
 def pay(config: Config, command: Command, *, reference: str, force: bool, yes: bool) -> list[Any]:
     """Give an AdjustCash or a TransferAssets, and return its events; none if its reference is
     booked already. Raises ExitWith as `act_or_fail` does."""
     if command[0] == CommandKind.TRANSFER_ASSETS or command[2] < 0:
         await_confirmation(config)
-    try:
-        facts = ask(config, "payment", int(command[0]), *command[1:], reference)
-    except Unreachable:  # the nodes of release 21407493 have no such query, and no limit
-        facts = {"warnings": [], "by_limit": ""}
+    facts = payment_facts(config, command, reference)
     if force or not facts["by_limit"]:  # otherwise the nodes refuse it
         question, otherwise = "Book it all the same?", "nothing was booked"
         ask_about(facts["warnings"], question, otherwise, yes=yes or force)

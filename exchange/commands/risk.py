@@ -11,6 +11,7 @@ from exchange.commands import options
 from exchange.commands.accounts import amount_of, book_positions, is_counted, known_positions
 from exchange.commands.nodes import act, act_or_fail, ask, ask_all, end_if_waiting, proposals_in
 from exchange.commands.options import COUNT, FILE, Failed, Function, acting_verb, cli, config_verb
+from exchange.commands.rates import BasisPoints
 from exchange.config.file import Config
 from exchange.config.members import AccountSection
 from exchange.config.risk import ledger_command, margin_commands
@@ -108,7 +109,8 @@ def _quotes(rules: dict[str, Any]) -> dict[str, Any]:
 
 def _limit_options(function: Function) -> Function:
     for limit, text in reversed(_HELP.items()):
-        kind = str if limit in IN_MONEY else COUNT
+        number = BasisPoints(COUNT.min, COUNT.max) if limit.endswith("_bps") else COUNT
+        kind = str if limit in IN_MONEY else number
         function = click.option(f"--{limit.replace('_', '-')}", type=kind, help=text)(function)
     return function
 
@@ -185,7 +187,7 @@ def start(config: Config, positions: Path | None, columns: tuple[str, ...]) -> N
     act_or_fail(config, ledger_command(config.risk, [*config.accounts, *others]), then)
     for command in margin_commands(config.risk):
         act_or_fail(config, command)
-    book_positions(config, rows)
+    book_positions(config, rows, force=True)  # opening balances are no payments
     lines = [f"counted from now on; {counted(len(rows), 'position')}"]
     if names := [each.account for each in others]:
         lines.append(

@@ -14,6 +14,7 @@ from exchange.commands.clearing import clearing
 from exchange.commands.dates import DATE
 from exchange.commands.nodes import ask_all
 from exchange.commands.options import Failed, column_option, config_verb
+from exchange.commands.rates import BasisPoints
 from exchange.commands.report import TABLE_ROWS, Reading
 from exchange.config.file import Config
 from exchange.output import counted, listed, say, tell, wants_json, warn
@@ -78,7 +79,7 @@ _CENT: Final = 100
 @column_option
 @click.option(
     "--stress-bps",
-    type=click.IntRange(1, HIGHEST_RATE_BPS),
+    type=BasisPoints(1, HIGHEST_RATE_BPS),
     help=f"Least move of a stress loss, in 1/100 percent.  [default: {STRESS_BPS}]",
 )
 @click.option("--all", "wants_all", is_flag=True, help=f"More than {TABLE_ROWS} rows in a table.")

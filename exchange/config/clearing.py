@@ -6,6 +6,7 @@ from __future__ import annotations
 import re
 from collections.abc import Container, Iterator, Sequence
 from dataclasses import dataclass
+from decimal import Decimal
 from typing import Annotated, Any, Final, TypeAlias
 
 from exchange.config.csv_dates import readings_of
@@ -41,8 +42,11 @@ def read_cycle(value: Any) -> int:
 
 
 def read_penalty(value: Any) -> int:
-    """Read basis points with at most two decimals, as millionths."""
-    found = re.fullmatch(r"([0-9]{1,3})(?:\.([0-9]{1,2}))?", str(value))
+    """Read basis points with at most two decimals, or a percentage, as millionths."""
+    text = str(value)
+    if percent := re.fullmatch(r"([0-9]{1,2}(?:\.[0-9]{1,4})?) ?%", text):
+        text = f"{Decimal(percent[1]) * 100:.2f}"
+    found = re.fullmatch(r"([0-9]{1,3})(?:\.([0-9]{1,2}))?", text)
     if found is None:
         raise ValueError
     ppm = int(found[1]) * _PPM_PER_BPS + int((found[2] or "").ljust(2, "0"))

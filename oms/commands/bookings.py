@@ -32,8 +32,8 @@ class ReverseBooking(NamedTuple):
 
 
 class SetPaymentLimit(NamedTuple):
-    """Operator command: set the value above which a deposit, a withdrawal or a transfer needs
-    `force`, in 1/10,000. 0 is no limit."""
+    """Operator command: set the value above which a deposit, a withdrawal, a transfer or a delivery
+    needs `force`, in 1/10,000. 0 is no limit."""
 
     kind: int
     limit: int

@@ -170,6 +170,11 @@ def check_reference(state: ExchangeState, command: Command) -> None:
     refuse_if(payments.refusal_by_reference(state, command))
 
 
+def check_import(state: ExchangeState, command: Command) -> None:
+    check_reference(state, command)
+    refuse_if(payments.refusal_by_limit(state, command))
+
+
 def check_payment(state: ExchangeState, command: Command) -> AccountState:
     """The account of an AdjustCash that can be booked now, or RefusedError."""
     _, name, amount, *_ = command

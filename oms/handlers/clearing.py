@@ -40,7 +40,7 @@ from oms.trading.account_descriptions import report_positions
 from oms.trading.bookings import book, book_like_a_trade, book_reversibly
 from oms.trading.dates import current_date, next_run_date, refusal_of_dates, refusal_of_run
 from oms.trading.fails import note_buy_in
-from oms.trading.payments import digest_of, note_problem, refusal_by_total
+from oms.trading.payments import digest_of, note_problem, refusal_by_total, remember_correction
 from oms.trading.payouts import refusal_by_block, refusal_of_deliveries
 from oms.trading.settled_cash import note_loan
 
@@ -369,6 +369,8 @@ def note_clearing(state: ExchangeState, command: Command) -> list[Event]:
     is_reversible = state.rules.guards_payments
     words = _words_in(note.text[0]) if is_reversible else note.reference
     book_it = partial(book_reversibly, state, account, reason, note=words, is_kept=is_reversible)
+    if is_reversible:
+        remember_correction(state, account.name, note.asset, note.amount)
     if security is None:
         return [noted, *book_it(note.amount, correction=key)]
     position = account.position_in(security)

@@ -88,6 +88,11 @@ def doubts_about(state: ExchangeState, command: Command) -> list[str]:
     doubts = []
     if asked.record_date or asked.payment_date:
         doubts += doubts_about_dates(current_date(state), new.record_date, new.payment_date)
+    if new.cash and not old.cash and old.record_date and not asked.payment_date:
+        doubts.append(
+            f"the reversal of dividend {old.number} has ended its payment date, so it is paid at "
+            "once; a new dividend after `exchange clearing announce` has dates again"
+        )
     if new.cash != old.cash and 4 * new.cash >= old.price_before * CASH_PER_UNIT:
         price = format_price(old.price_before)
         doubts.append(f"the dividend is a quarter or more of the price before it, {price}")

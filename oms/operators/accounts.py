@@ -65,8 +65,9 @@ def _payment_text(account: str, amount: int, *guards: Any) -> str:
     return f"accounts {verb} {account} {money_text(abs(amount))}{guards_text(*guards)}"
 
 
-def _import_text(rows: Any, reference: str = "", *_: Any) -> str:
-    return table_text("accounts import-positions", rows, _position_text) + guards_text(reference)
+def _import_text(rows: Any, reference: str = "", *others: Any) -> str:
+    guards = guards_text(reference, *others[2:])
+    return table_text("accounts import-positions", rows, _position_text) + guards
 
 
 def _position_text(account: str, symbol: str, quantity: int, cost: int) -> str:
@@ -127,7 +128,7 @@ COMMANDS: Final = (
         handler=handlers.adjust_positions,
         text=_import_text,
         alone=False,
-        check=handlers.check_reference,
+        check=handlers.check_import,
         rows=lambda state, command: (_position_text(*row) for row in command[1]),
         overtakes=lambda done, waiting: (
             has_same_reference(done, waiting)

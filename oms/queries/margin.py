@@ -25,12 +25,16 @@ def payout_facts(state: ExchangeState, account: AccountState) -> dict[str, int]:
 
 
 def rate_facts(ledger: Ledger, account: AccountState) -> dict[str, Any]:
-    """The rates of a margin account, and the names of those that it has of its own."""
+    """The rates of a margin account, and the names of those that it has of its own.
+    `raised_from` has the value as it was set, of each rate that the maintenance rate overrides."""
     if account.account_type != AccountType.MARGIN:
         return {}
     own = (account.own_margin or OwnMargin())._asdict()
     names = [name for name, value in own.items() if value != OF_THE_EXCHANGE]
-    return ledger.usual_rates(account).of_account._asdict() | {"own_rates": names}
+    rates = ledger.usual_rates(account).of_account._asdict()
+    as_set = ledger.margin_rules._asdict() | {name: own[name] for name in names}
+    lower = {name: as_set[name] for name in rates if as_set.get(name, rates[name]) < rates[name]}
+    return rates | {"own_rates": names, "raised_from": lower}
 
 
 def call_metrics(state: ExchangeState) -> list[tuple[str, str, str, int]]:

@@ -9,8 +9,8 @@ from oms.accounts.limits import stored
 
 REFERENCES_KEPT = 250_000
 """The latest references of payments are recognized when they are sent again."""
-RECENT_KEPT = 10_000
-"""The latest payments with which a new one is compared."""
+RECENT_KEPT = 20_000
+"""The keys with which a new payment is compared: up to two for each of the latest ones."""
 
 
 class Payments:
@@ -25,7 +25,8 @@ class Payments:
         self.references: dict[bytes, tuple[bytes, int]] = {}
         """By reference: the digest of the command's values, and the number of its booking."""
         self.recent: dict[bytes, tuple[int, int]] = {}
-        """By accounts, asset and amount: the time and the number of the latest such booking."""
+        """By accounts, asset and amount, or by a reference in small letters: the time and the
+        number of the latest such booking."""
         self.totals: dict[str, int] = {}
         """By symbol, and "" for cash: the sum over all accounts, as far as bookings change it."""
         for name, key, *values in rows:

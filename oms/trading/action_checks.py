@@ -161,11 +161,25 @@ def doubts_about(state: ExchangeState, terms: ActionTerms, holders: Holders) -> 
     doubts = [_doubt_about_value(state, terms, holders)]
     if any(_is_same(each.terms, terms) for each in state.recent_actions.applied):
         doubts.append(f"{terms.symbol} has had the same action on this trading day or the last")
+    if terms.action == ActionKind.DIVIDEND:
+        doubts.append(_doubt_about_used_dates(state, terms.symbol))
     if terms.into in state.ended:
         doubts.append(f"nobody can trade {terms.into}, which has ended")
     elif terms.into and state.statuses.of(Party(Scope.EVERYBODY, "", terms.into)) == Status.HALTED:
         doubts.append(f"nobody can trade {terms.into}")
     return [doubt for doubt in doubts if doubt]
+
+
+def _doubt_about_used_dates(state: ExchangeState, symbol: str) -> str:
+    """A dividend that replaces a reversed one would be paid before its payment date."""
+    kept = reversed(state.dividends.kept.values())
+    last = next((each for each in kept if each.symbol == symbol), None)
+    if last is None or last.cash or not last.record_date or symbol in state.clearing.announced:
+        return ""
+    return (
+        f"the reversed dividend {last.number} has used up the announced dates, so this one is "
+        "paid at once unless `exchange clearing announce` gives them again"
+    )
 
 
 def _is_same(one: ActionTerms, other: ActionTerms) -> bool:

@@ -5,6 +5,7 @@ from __future__ import annotations
 
 import hashlib
 import json
+from collections.abc import Iterable, Sequence
 from typing import Any, Final, NamedTuple
 
 from oms.accounts.limits import HIGHEST_VALUE
@@ -16,10 +17,14 @@ LONGEST_NOTE: Final = 80
 NOTHING_NEW: Final = "nothing new was booked"
 """The end of the refusal of a repeated payment, which is no error for its sender."""
 EQUAL_DAYS: Final = 5
+CORRECTION_DAYS: Final = 60
 PLAUSIBLE_FACTOR: Final = 10
 PLAUSIBLE_VALUE: Final = 100_000_0000
 """A payment of up to 100,000.00 is plausible for every account."""
+DELIVERIES_TOGETHER: Final = 200
+"""Rows of an import in one command or query: orders of others must not wait for 100,000."""
 
+_CORRECTION: Final = "correction"
 _HOUR_NS: Final = 3_600 * 10**9
 _REFERENCE_AT: Final[dict[int, int]] = {
     CommandKind.ADJUST_CASH: 3,
@@ -127,8 +132,23 @@ def remember(state: ExchangeState, command: Command) -> None:
     number = state.bookings.last_number + 1
     if reference_in(command):
         state.payments.keep_reference(*_identity(command), number)
+        state.payments.keep_recent(_without_case(command), state.last_time_ns, number)
     if state.rules.guards_payments and (payment := payment_in(command)) is not None:
         state.payments.keep_recent(digest_of(*payment), state.last_time_ns, number)
+
+
+def remember_correction(state: ExchangeState, account: str, symbol: str, amount: int) -> None:
+    """Call it just before the booking that closes a break."""
+    key = digest_of(_CORRECTION, *Payment(account, "", symbol, amount))
+    state.payments.keep_recent(key, state.last_time_ns, state.bookings.last_number + 1)
+
+
+def _without_case(command: Command) -> bytes:
+    return digest_of(reference_in(command).casefold())
+
+
+def _deliveries(rows: Iterable[Sequence[Any]]) -> list[Payment]:
+    return [Payment(account, "", symbol, quantity) for account, symbol, quantity, *_ in rows]
 
 
 def _value_of(state: ExchangeState, payment: Payment) -> int:
@@ -138,15 +158,17 @@ def _value_of(state: ExchangeState, payment: Payment) -> int:
 
 def refusal_by_limit(state: ExchangeState, command: Command) -> str:
     """Check this last, because `force` lifts no other refusal."""
-    if (payment := payment_in(command)) is None or any(command[_REFERENCE_AT[command[0]] + 1 :]):
+    payment, limit = payment_in(command), state.payments.limit
+    if not limit or any(command[_REFERENCE_AT[command[0]] + (1 if payment else 3) :]):
         return ""
-    value, limit = _value_of(state, payment), state.payments.limit
-    if not 0 < limit < value:
-        return ""
-    return (
-        f"the payment of {format_exactly(value)} is above this exchange's limit of "
-        f"{format_exactly(limit)}: check the amount, and add --force if it is right"
-    )
+    for each in [payment] if payment else _deliveries(command[1]):
+        if (value := _value_of(state, each)) > limit:
+            shares = "" if payment else f" ({each.amount:,} {each.symbol} for {each.account})"
+            return (
+                f"the payment of {format_exactly(value)}{shares} is above this exchange's limit of "
+                f"{format_exactly(limit)}: check the amount, and add --force if it is right"
+            )
+    return ""
 
 
 def total_of(state: ExchangeState, asset: str) -> int:
@@ -187,6 +209,7 @@ def warnings_about(state: ExchangeState, payment: Payment, command: Command) -> 
     if account is None or refusal_by_reference(state, command):
         return []
     warnings = [] if reference_in(command) else _equal_payments(state, payment, command)
+    warnings += _similar_references(state, command) + _equal_corrections(state, [payment])
     value = _value_of(state, payment)
     if value > max(PLAUSIBLE_VALUE, PLAUSIBLE_FACTOR * abs(account.equity)):
         warnings.append(
@@ -196,11 +219,39 @@ def warnings_about(state: ExchangeState, payment: Payment, command: Command) -> 
     return warnings
 
 
+def _recent_booking(state: ExchangeState, key: bytes, days: int) -> int:
+    """The number of the latest such booking, or 0 if it is older or reversed."""
+    time_ns, number = state.payments.recent.get(key, (0, 0))
+    is_recent = state.last_time_ns - time_ns < days * 24 * _HOUR_NS
+    return number if is_recent and not _reversal_of(state, number) else 0
+
+
+def _equal_corrections(state: ExchangeState, payments: Iterable[Payment]) -> list[str]:
+    """A correction has no reference of the bank, so the payment that it stands for looks new."""
+    return [
+        f"booking {number} has closed a break of {each.account} with the same amount, so it may "
+        "be this payment"
+        for each in payments
+        if (number := _recent_booking(state, digest_of(_CORRECTION, *each), CORRECTION_DAYS))
+    ]
+
+
+def _similar_references(state: ExchangeState, command: Command) -> list[str]:
+    """For a command whose own reference is not booked."""
+    if not (reference := reference_in(command)):
+        return []
+    booked = state.payments.recent.get(_without_case(command))
+    others = [f"booking {booked[1]}"] if booked else []
+    for number, proposal in state.proposals.pending(state.last_time_ns):
+        waiting = reference_in(proposal.command)
+        if waiting != reference and waiting.casefold() == reference.casefold():
+            others.append(f"change {number}")
+    return [f"the reference of {each} differs from {reference!r} only by case" for each in others]
+
+
 def _equal_payments(state: ExchangeState, payment: Payment, command: Command) -> list[str]:
     warnings = []
-    time_ns, number = state.payments.recent.get(digest_of(*payment), (0, 0))
-    is_recent = state.last_time_ns - time_ns < EQUAL_DAYS * 24 * _HOUR_NS
-    if number and is_recent and not _reversal_of(state, number):
+    if number := _recent_booking(state, digest_of(*payment), EQUAL_DAYS):
         warnings.append(f"booking {number} is an equal payment of the last {EQUAL_DAYS} days")
     for number, proposal in state.proposals.pending(state.last_time_ns):
         if proposal.command is not command and payment_in(proposal.command) == payment:
@@ -210,7 +261,10 @@ def _equal_payments(state: ExchangeState, payment: Payment, command: Command) ->
 
 def payment_facts(state: ExchangeState, *fields: Any) -> dict[str, Any]:
     """The answer to a query with the fields of an AdjustCash or a TransferAssets up to its
-    reference: its `warnings`, and its refusal `by_limit`."""
+    reference: its `warnings`, and its refusal `by_limit`. For an AdjustPositions, the fields are
+    the account, the symbol and the quantity of each row in turn."""
+    if len(fields) > 1 and fields[0] == CommandKind.ADJUST_POSITIONS:
+        return _delivery_facts(state, fields[1:-1], fields[-1])
     shapes = (int, str, int, str), (int, str, str, int, str, int, str, str)
     payment = payment_in(fields) if tuple(map(type, fields)) in shapes else None
     if payment is None or len(fields) != _REFERENCE_AT[fields[0]] + 1:
@@ -220,3 +274,14 @@ def payment_facts(state: ExchangeState, *fields: Any) -> dict[str, Any]:
         "warnings": warnings_about(state, payment, fields),
         "by_limit": refusal_by_limit(state, fields) if is_new else "",
     }
+
+
+def _delivery_facts(state: ExchangeState, cells: Sequence[Any], reference: Any) -> dict[str, Any]:
+    count = min(len(cells) // 3, DELIVERIES_TOGETHER)
+    if [*map(type, cells), type(reference)] != [str, str, int] * count + [str]:
+        raise ValueError(f"the values must be up to {DELIVERIES_TOGETHER} rows and a reference")
+    rows = [cells[first : first + 3] for first in range(0, len(cells), 3)]
+    command = int(CommandKind.ADJUST_POSITIONS), rows, reference
+    is_started = bool(reference) and _identity(command)[0] in state.payments.references
+    doubts = _similar_references(state, command) + _equal_corrections(state, _deliveries(rows))
+    return {"warnings": [] if is_started else doubts, "by_limit": refusal_by_limit(state, command)}

@@ -23,6 +23,7 @@ from exchange.commands.nodes import (
     on_nodes,
     proposals_in,
 )
+from exchange.commands.payments import payment_limit_of
 from exchange.commands.sessions import reload_lines
 from exchange.config import simulated_traders
 from exchange.config.file import Config
@@ -158,8 +159,9 @@ def _give_shares(
         for name in accounts
         for each in instruments
     ]
+    forced = ("", 0, "", True) if rows and payment_limit_of(config) else ()
     command = partial(AdjustPositions, CommandKind.ADJUST_POSITIONS)
-    waiting = act_in_parts(config, rows, _STOCKED_MAX, command)
+    waiting = act_in_parts(config, rows, _STOCKED_MAX, lambda some: (*command(some), *forced))
     if rows and not waiting:
         say(f"each has {SHARES:,} shares of {counted(len(instruments), 'instrument')} to deliver")
     return waiting

@@ -1,0 +1,47 @@
+"""Options in basis points, and the guard against a percentage that is typed as such."""
+
+from __future__ import annotations
+
+import re
+from collections.abc import Mapping
+from typing import Any, Final
+
+import click
+
+from exchange.commands.payments import ask_about
+
+LEAST_PLAUSIBLE_BPS: Final = 500
+"""A third of the rate of portfolio margin."""
+_MARGIN_RATES: Final = ("margin_bps", "initial_bps", "maintenance_bps", "short_bps")
+_PERCENT: Final = re.compile(r"([0-9]{1,15})(?:\.([0-9]{1,2})0*)? ?%")
+
+
+class BasisPoints(click.IntRange):
+    """A whole number of 1/100 percent, or a percentage such as 12.5%."""
+
+    name = "bps|percent%"
+
+    def convert(self, value: Any, param: click.Parameter | None, ctx: click.Context | None) -> Any:
+        if found := _PERCENT.fullmatch(str(value).strip()):
+            value = int(found[1] + (found[2] or "").ljust(2, "0"))
+        try:
+            int(value)
+        except ValueError:
+            problem = "is neither whole basis points, such as 1250, nor a percentage, such as 12.5%"
+            self.fail(f"{value!r} {problem}", param, ctx)
+        return super().convert(value, param, ctx)
+
+
+def doubts_about_rates(values: Mapping[str, Any], whose: str) -> list[str]:
+    """One sentence for each margin rate among `values` that is probably meant as a percentage."""
+    return [
+        f"{name} {rate} of {whose} is only {rate / 100:g} %; for {rate} %, write {rate}%"
+        for name in _MARGIN_RATES
+        if 0 < (rate := values.get(name) or 0) < LEAST_PLAUSIBLE_BPS
+    ]
+
+
+def ask_about_rates(values_of: Mapping[str, Mapping[str, Any]], *, yes: bool) -> None:
+    """Warn of such rates. At a terminal, raise ExitWith unless the operator wants them."""
+    doubts = [each for whose in values_of for each in doubts_about_rates(values_of[whose], whose)]
+    ask_about(doubts, "Set it all the same?", "nothing was changed", yes=yes)
