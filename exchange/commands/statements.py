@@ -115,9 +115,9 @@ def statement(
     if lines:
         remarks.insert(0, f"balance at the end: {format_exactly(cash)} in cash{shares}")
     if lines and excerpt.total_value is not None:
-        remarks.insert(
-            1, f"total value at the present marks: {format_exactly(excerpt.total_value)}"
-        )
+        is_past = last and stop_ns <= system.time_ns()
+        prices = f"closing prices of {date_text(last or 0)}" if is_past else "present marks"
+        remarks.insert(1, f"total value at the {prices}: {format_exactly(excerpt.total_value)}")
     facts = {
         "account": account,
         "since_ns": excerpt.since_ns,
@@ -141,6 +141,10 @@ async def _read(config: Config, excerpt: Excerpt, *, uses_store: bool) -> None:
         raise Failed(NOT_COUNTED)
     if system.time_ns() in excerpt.period:
         excerpt.total_value = balances.get("equity")  # the previous release does not send it
+    elif uses_store and excerpt.period.stop <= system.time_ns():
+        ending = {"account": name, "to_ns": excerpt.period.stop}
+        found = await StoreReader(config, on_away=warn).ask("closing_value", ending)
+        excerpt.total_value = found[1]["total_value"] if found else None
     reader = event_reader(config, None, ("", *balances["sessions"]), kinds=KINDS)
     asked = {"account": name, "from_ns": excerpt.period.start}
     with closing(StoreReader(config).answer("account_events", asked)) as stored:

@@ -23,7 +23,7 @@ class Excerpt:
     period: range
     kept_from_ns: int = 0  # the time of the oldest event that is kept
     gaps: list[Missed] = field(default_factory=list)
-    total_value: int | None = None  # at the marks, if the period reaches the present
+    total_value: int | None = None  # at the marks, or at the closing prices of a past period
     _before: dict[str, int] = field(default_factory=dict)
     _lines: list[Line] = field(default_factory=list)
 

@@ -23,6 +23,10 @@ class _Stored(msgspec.Struct):
     has_more: bool
 
 
+class _Valued(msgspec.Struct):
+    total_value: int | None
+
+
 async def continued(
     post_trade: PostTrade, account: str, span: Span, reach: Reach, page: Page[list[Line]]
 ) -> tuple[Reach, Page[list[Line]]]:
@@ -56,3 +60,14 @@ async def continued(
     page.rows += older[:room]
     page.has_more = page.has_more or len(older) > room
     return reach._replace(since_ns=stored.since_ns), page
+
+
+async def closing_value(post_trade: PostTrade, account: str, to_ns: int) -> int | None:
+    """The value of an account at the end of the date that ends at `to_ns`, if the store has it."""
+    try:
+        async with asyncio.timeout(_PATIENCE_S):
+            asked = {"account": account, "to_ns": to_ns}
+            body = await post_trade.call("POST", "/reports/closing_value", body=asked)
+    except (ApiError, TimeoutError):
+        return None
+    return msgspec.json.decode(body, type=_Valued).total_value

@@ -245,7 +245,7 @@ class WebSite:
             *OrderHandlers(trading, sources).routes(),
             *login_routes(logins),
             *AccountHandlers(self.entry, trading.lookup).routes(),
-            *StatementHandlers(trading.lookup, self._post_trade, dates).routes(),
+            *StatementHandlers(self.entry, trading.lookup, self._post_trade, dates).routes(),
             *AllocationHandlers(self.entry).routes(),
             *ConfirmationHandlers(self.entry, self._post_trade).routes(),
             *FeeHandlers(self.entry).routes(),

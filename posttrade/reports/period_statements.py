@@ -10,6 +10,7 @@ import json
 import re
 from collections import Counter
 from collections.abc import Iterable, Iterator
+from contextlib import suppress
 from datetime import date, timedelta
 from typing import Any, Final, NamedTuple, TypeAlias
 
@@ -200,6 +201,10 @@ class PeriodStatement:
             for row in rows:
                 yield {"section": section} | row
 
+    def final_value(self) -> int | None:
+        """The total value, once the records reach beyond the period."""
+        return self._values()["total"] if self._is_final else None
+
     def _cash(self) -> Iterator[Row]:
         for item, moment in (("opening", self._opening), ("closing", self._closing)):
             yield {
@@ -347,6 +352,16 @@ class PeriodStatement:
                 "settlement_date": _date(fail.since),
                 "reference": fail.event_seq,
             }
+
+
+def closing_value(store: Store, account: str, to_ns: int) -> Iterator[Row]:
+    """One item: the `total_value` of the daily statement of the date that ends at `to_ns`. It is
+    None if no date ends then, and if the store has no final statement of it."""
+    day, value = store.day_of(to_ns - 1), None
+    if day != store.day_of(to_ns):
+        with suppress(ValueError):
+            value = PeriodStatement(store, account, Period.of(date_text(day))).final_value()
+    yield {"total_value": value}
 
 
 def _item(record: Confirmation) -> str:

@@ -29,8 +29,15 @@ def _of_confirmations(name: str, store: Store, /, **values: Any) -> Iterable[Any
     return ask(store, **values)
 
 
+def _of_module(module: str, name: str, store: Store, /, **values: Any) -> Iterable[Any]:
+    """Most processes never ask these questions, so they do not load their modules."""
+    ask: Callable[..., Iterable[Any]] = getattr(import_module(f"posttrade.{module}"), name)
+    return ask(store, **values)
+
+
 OF_ONE_ACCOUNT: Final[dict[str, Callable[..., Iterable[Any]]]] = {
     "statement_page": statements.statement_page,
+    "closing_value": partial(_of_module, "reports.period_statements", "closing_value"),
     "old_counts": old_rows.old_counts,
     "old_rows": old_rows.old_rows,
     "equity_history": equity.equity_history,
@@ -68,12 +75,6 @@ QUESTIONS.update(
         *("transfers", "objection", "outcome", "as_traded", "check", "stated", "debts", "loan"),
     )
 )
-
-
-def _of_module(module: str, name: str, store: Store, /, **values: Any) -> Iterable[Any]:
-    """Most processes never ask these questions, so they do not load their modules."""
-    ask: Callable[..., Iterable[Any]] = getattr(import_module(f"posttrade.{module}"), name)
-    return ask(store, **values)
 
 
 QUESTIONS.update(

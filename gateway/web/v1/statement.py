@@ -2,17 +2,23 @@
 
 from __future__ import annotations
 
+import asyncio
 import re
+from contextlib import suppress
 from datetime import date
 from typing import Final
 
 from msgspec import Struct
 
+from cluster import system
 from gateway.dates import Dates
 from gateway.http.amounts import parse_time, price_text
 from gateway.http.endpoint import Call, Route
+from gateway.http.errors import ApiError
 from gateway.web.lookup import Lookup
-from gateway.web.old_statement import continued
+from gateway.web.old_statement import closing_value, continued
+from gateway.web.order_entry import WebOrderEntry
+from gateway.web.portfolio import report_account
 from gateway.web.post_trade import PostTrade
 from gateway.web.v1.account import HistoryQuery, span_of
 from gateway.web.v1.models import TimeText
@@ -22,6 +28,8 @@ from oms.local_time import time_text
 from oms.price import money_text
 from oms.settlement_dates import as_number
 
+_PATIENCE_S: Final = 2.0
+"""How long the lines wait for the present value."""
 _DATE: Final = re.compile(r"[0-9]{4}-[0-9]{2}-[0-9]{2}")
 
 
@@ -55,11 +63,13 @@ class StatementLine(Struct):
 class AccountStatement(Struct, omit_defaults=True):
     """Lines, the newest first. `limit` counts their events. The gateway has all lines from `since`
     on, and `cashBalance` is the cash after the newest one. Both are null while the exchange does
-    not count cash and positions."""
+    not count cash and positions. The first page has the `totalValue` of the account: at the present
+    marks, or at the closing prices if `to` ends a past date. It is null where it is not known."""
 
     account: str
     since: TimeText | None
     cashBalance: str | None
+    totalValue: str | None
     lines: list[StatementLine]
     nextCursor: str | None
     stale: bool = False
@@ -68,7 +78,10 @@ class AccountStatement(Struct, omit_defaults=True):
 class StatementHandlers:
     """Trades, fees, busts and all other bookings, with running balances."""
 
-    def __init__(self, lookup: Lookup, post_trade: PostTrade, dates: Dates) -> None:
+    def __init__(
+        self, entry: WebOrderEntry, lookup: Lookup, post_trade: PostTrade, dates: Dates
+    ) -> None:
+        self._entry = entry
         self._lookup = lookup
         self._post_trade = post_trade
         self._dates = dates
@@ -88,14 +101,27 @@ class StatementHandlers:
         reach, page = await self._lookup.statement(account, span)
         if reach is not None:
             reach, page = await continued(self._post_trade, account, span, reach, page)
+        has_value = reach is not None and call.query.cursor is None
+        value = await self._value(account, span.until_ns) if has_value else None
         return AccountStatement(
             account=account,
             since=None if reach is None else time_text(reach.since_ns),
             cashBalance=None if reach is None else money_text(reach.cash),
+            totalValue=None if value is None else money_text(value),
             lines=[_line(line) for lines in page.rows for line in reversed(lines)],
             nextCursor=str(page.rows[-1][0].event_seq) if page.has_more else None,
             stale=page.is_stale,
         )
+
+    async def _value(self, account: str, until_ns: int) -> int | None:
+        """The lines stay readable without a majority, and without the store."""
+        if until_ns <= system.time_ns():
+            return await closing_value(self._post_trade, account, until_ns)
+        if self._entry.is_current:
+            with suppress(ApiError, TimeoutError):
+                async with asyncio.timeout(_PATIENCE_S):
+                    return (await report_account(self._entry, account)).equity
+        return None
 
 
 def start_of_day(text: str | None, days_later: int, calendar: Calendar) -> str | None:
