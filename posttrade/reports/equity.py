@@ -13,10 +13,10 @@ from itertools import groupby
 from typing import Any, Final
 
 from oms.events import BookingReason, Occasion
-from oms.state.mark_rules import DEFAULT_MIN_VALUE
 from posttrade.reports.lists import both_sides
 from posttrade.reports.selection import NEVER_NS, Store, among
 from posttrade.reports.statements import Account, Place, Stated
+from posttrade.reports.valuation import OF_TWO_FIRMS, least_value_for_marks
 
 _MINUTE_NS: Final = 60 * 1_000_000_000
 _LOOK_BACK_NS: Final = 7 * 1_440 * _MINUTE_NS
@@ -35,9 +35,7 @@ class _Marks:
     def __init__(self, store: Store, *, by_minute: bool) -> None:
         self._store, self._by_minute = store, by_minute
         self._days = store.days(0, NEVER_NS)
-        self._rules = list(
-            store.rows("SELECT time_ns, min_value FROM mark_rules ORDER BY event_seq")
-        )
+        self._least = least_value_for_marks(store)
         self._actions: dict[str, list[tuple[int, int]]] = {}
         sql = "SELECT symbol, time_ns, price_after FROM corporate_actions WHERE price_after > 0"
         for symbol, time_ns, price in store.rows(f"{sql} ORDER BY event_seq"):
@@ -81,12 +79,9 @@ class _Marks:
 
     def _moving(self, day: int) -> str:
         """The trades `t` of a day that move the mark of the symbol in the parameter."""
-        later = " ".join(f"WHEN t.time_ns >= {at} THEN {least}" for at, least in self._rules[::-1])
-        least = f"CASE {later} ELSE {DEFAULT_MIN_VALUE} END" if later else DEFAULT_MIN_VALUE
         return (
             f"trades AS t {both_sides(self._store, day)} WHERE t.day = {day:d} AND t.symbol = ? "
-            f"AND t.is_busted = 0 AND t.quantity * t.price >= {least} "
-            "AND (b.firm != s.firm OR (b.firm = '' AND b.account != s.account))"
+            f"AND t.is_busted = 0 AND t.quantity * t.price >= {self._least} AND {OF_TWO_FIRMS}"
         )
 
 

@@ -1,20 +1,32 @@
 """The prices at which a statement values the positions that an account has after an event.
 
 Balances and prices must be those of one moment. So a closing price follows the corporate actions
-since its close, and gives way to the last trade if the account has traded since. Each price
-says what it is.
+since its close, and gives way to the last trade that counts for the mark if the account has traded
+since. Each price says what it is.
 """
 
 from __future__ import annotations
 
 from collections.abc import Collection
 from enum import StrEnum
-from typing import NamedTuple
+from typing import Final, NamedTuple
 
 from oms.accounts.entitlements import ActionKind, ActionTerms, payout
 from oms.events import Occasion
+from oms.state.mark_rules import DEFAULT_MIN_VALUE
+from posttrade.reports.lists import both_sides
 from posttrade.reports.selection import Store, Where, among
 from posttrade.reports.statements import Account
+
+OF_TWO_FIRMS: Final = "(b.firm != s.firm OR (b.firm = '' AND b.account != s.account))"
+"""SQL for the sides of a trade that `both_sides` has joined."""
+
+
+def least_value_for_marks(store: Store) -> str:
+    """SQL for the smallest value with which the trade `t` counts for a mark."""
+    rules = store.rows("SELECT time_ns, min_value FROM mark_rules ORDER BY event_seq DESC")
+    later = " ".join(f"WHEN t.time_ns >= {at} THEN {least}" for at, least in rules)
+    return f"CASE {later} ELSE {DEFAULT_MIN_VALUE} END" if later else str(DEFAULT_MIN_VALUE)
 
 
 class Basis(StrEnum):
@@ -66,7 +78,7 @@ class Valuation:
         ]
         traded = self._traded_since_the_close(days)
         for symbol in (each for each in symbols if each in traded or each not in found):
-            trade = self._last_trade(symbol, days)
+            trade = self._last_trade(symbol, days, found.get(symbol))
             if trade is not None and trade.event_seq > found.get(symbol, (self._close_seq,))[0]:
                 found[symbol] = trade
         self._follow_actions(found)
@@ -106,14 +118,20 @@ class Valuation:
         sql = f"SELECT DISTINCT symbol FROM executions WHERE {where}"
         return {symbol for (symbol,) in self._store.rows(sql, where.parameters)}
 
-    def _last_trade(self, symbol: str, days: list[int]) -> Price | None:
-        sql = (
-            "SELECT event_seq, price FROM trades AS t WHERE day = ? AND symbol = ? "
-            "AND event_seq <= ? AND (is_busted = 0 OR NOT EXISTS (SELECT 1 FROM busts AS b "
-            "WHERE b.match_number = t.match_number AND b.event_seq <= ?)) "
-            "ORDER BY match_number DESC LIMIT 1"
-        )
+    def _last_trade(self, symbol: str, days: list[int], before: Price | None) -> Price | None:
+        """The last one between two firms that is large enough, also at the price `before`."""
+        least = least_value_for_marks(self._store)
+        is_large = f"t.quantity * t.price >= {least}"
+        if before is not None and before.price:
+            is_large += f" AND t.quantity > ({least} - 1) / {before.price:d}"
         for day in days:
+            sql = (
+                f"SELECT t.event_seq, t.price FROM trades AS t {both_sides(self._store, day)} "
+                f"WHERE t.day = ? AND t.symbol = ? AND {is_large} AND {OF_TWO_FIRMS} "
+                "AND t.event_seq <= ? AND (t.is_busted = 0 OR NOT EXISTS (SELECT 1 FROM busts AS u "
+                "WHERE u.match_number = t.match_number AND u.event_seq <= ?)) "
+                "ORDER BY t.match_number DESC LIMIT 1"
+            )
             if row := self._store.one(sql, (day, symbol, self._at, self._at)):
                 return Price(row[0], day, row[1], Basis.LAST_TRADE)
         return None
@@ -137,12 +155,19 @@ class Valuation:
                 found[terms.into] = Price(seq, day, (value * old + new // 2) // new, Basis.IMPLIED)
 
     def _last_resort(self, symbol: str) -> Price | None:
-        """For shares that nobody had at the close: those of a delivery, or of another venue."""
+        """For shares that nobody had at the close: the price of the account's largest execution or
+        delivery."""
         account = Account(self._store, self._name)
         where = account.during(0, self._store.state.time_ns + 1)
         where.add("symbol = ? AND quantity > 0 AND event_seq <= ?", symbol, self._at)
+        rows = []
         for table, price in (("executions", "price"), ("bookings", "cost / quantity")):
-            sql = f"SELECT event_seq, day, {price} FROM {table} WHERE {where} AND {price} > 0"
-            if row := self._store.one(f"{sql} ORDER BY event_seq DESC LIMIT 1", where.parameters):
-                return Price(row[0], row[1], row[2], Basis.COST)
-        return None
+            sql = (
+                f"SELECT quantity, event_seq, day, {price} FROM {table} WHERE {where} "
+                f"AND {price} > 0 ORDER BY quantity DESC, event_seq DESC LIMIT 1"
+            )
+            rows += map(tuple, self._store.rows(sql, where.parameters))
+        if not rows:
+            return None
+        _, seq, day, paid = max(rows)
+        return Price(seq, day, paid, Basis.COST)

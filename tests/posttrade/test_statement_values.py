@@ -78,10 +78,19 @@ def test_an_action_of_the_next_morning_changes_only_the_next_statement(lab):
 
 
 def test_before_the_close_the_last_trade_that_stands_is_the_price(lab):
-    number = lab.trade("A", "C", 1, "10.50")
+    number = lab.trade("A", "C", 100, "10.50")
     assert valued(lab) == (money(100_050), {"ACME": "last_trade"})
     assert lab.bust(number)
     assert valued(lab) == (money(100_000), {"ACME": "last_trade"})
+
+
+@pytest.mark.parametrize(
+    ("seller", "quantity", "total"), [("A", 1, "99999.10"), ("B", 100, 100_000)]
+)
+def test_neither_one_share_nor_a_trade_with_oneself_prices_a_position(lab, seller, quantity, total):
+    lab.trade(seller, "B", quantity, "10.90")
+    assert valued(lab) == (money(total), {"ACME": "last_trade"})
+    assert equity(lab, "B") == money(total)
 
 
 def test_a_close_at_midnight_gives_its_prices_to_the_date_that_ends(lab):
