@@ -106,17 +106,34 @@ def _action_of(state: ExchangeState, dividend: Dividend) -> AppliedAction | None
 
 
 def moves_prices(state: ExchangeState, old: Dividend, new: Dividend) -> bool:
-    """Whether the prices are still those that the dividend has set, and must follow its amount.
-    Once the instrument has traded, the market has made them."""
+    """Whether the prices are still those that the dividend and the later actions have set, and must
+    follow its amount. Once the instrument has traded, the market has made them."""
     action, listing = _action_of(state, old), state.listings[old.symbol]
     if action is None or old.symbol in state.ended:
         return False
     trades = action.trades_before if action.last_match_number > state.trades.last_numbers[2] else 0
-    return (
-        listing.mark_price == action.prices.after != _price_after(state, new)
-        and listing.day.trade_count <= trades
-        and len(state.adjustments.of(old.symbol)) == old.adjustment + 1
-    )
+    price, corrected = (_price_now(state, old, _price_after(state, each)) for each in (old, new))
+    return listing.mark_price == price != corrected and listing.day.trade_count <= trades
+
+
+def _later_actions(state: ExchangeState, dividend: Dividend) -> list[AppliedAction]:
+    """Those of its instrument. The dividend must have a record for busts."""
+    own = [each for each in state.recent_actions.applied if each.terms.symbol == dividend.symbol]
+    return own[[each.dividend for each in own].index(dividend.number) + 1 :]
+
+
+def _price_now(state: ExchangeState, dividend: Dividend, price: int) -> int:
+    """What the later actions make of a price from just after the dividend."""
+    for each in _later_actions(state, dividend):
+        price = price_after(state.listings[dividend.symbol], each.terms, each.prices.into, price)
+    return price
+
+
+def _per_present_share(state: ExchangeState, dividend: Dividend, cash: int) -> int:
+    for later in state.adjustments.of(dividend.symbol)[dividend.adjustment :]:
+        if later.kind == AdjustmentKind.SPLIT:
+            cash = cash * later.after // later.before
+    return cash
 
 
 def _price_after(state: ExchangeState, dividend: Dividend) -> int:
@@ -154,7 +171,7 @@ def correct_dividend(state: ExchangeState, command: Command) -> list[Event]:
     symbol, listing = old.symbol, state.listings[old.symbol]
     mark_before, of_indices, fall = listing.mark_price, [], 0
     if moves_prices(state, old, new):
-        fall = mark_before - _price_after(state, new)
+        fall = mark_before - _price_now(state, old, _price_after(state, new))
         of_indices = _change_prices(state, old, new)
     if (action := _action_of(state, old)) is not None:
         action.terms, action.payment_date = _terms(symbol, new.cash), new.payment_date
@@ -173,10 +190,13 @@ def correct_dividend(state: ExchangeState, command: Command) -> list[Event]:
 def _change_prices(state: ExchangeState, old: Dividend, new: Dividend) -> list[Event]:
     """Take the old dividend back, and apply the new one. An index may follow only one of them."""
     symbol, listing = old.symbol, state.listings[old.symbol]
-    rise = old.price_before - listing.mark_price
-    same_part = old.cash * listing.mark_price // old.price_before
+    whole = _price_now(state, old, old.price_before)
+    rise = whole - listing.mark_price
+    fall = whole - _price_now(state, old, _price_after(state, new))
+    old_cash, new_cash = (_per_present_share(state, old, each.cash) for each in (old, new))
+    same_part = old_cash * listing.mark_price // whole
     events: list[Event] = []
-    for cash, for_indices in ((-rise * CASH_PER_UNIT, same_part), (new.cash, new.cash)):
+    for cash, for_indices in ((-rise * CASH_PER_UNIT, same_part), (fall * CASH_PER_UNIT, new_cash)):
         if cash:
             last_price = listing.auction_reference
             changed = partial(price_after, listing, _terms(symbol, cash), 0)
@@ -190,10 +210,7 @@ def _correct_records(state: ExchangeState, old: Dividend, new: Dividend) -> None
     symbol, outstanding = old.symbol, state.recent_actions.rights
     after = old.price_before - payout(_terms(symbol, new.cash), 0)
     state.adjustments.correct(symbol, old.adjustment, after)
-    more = old.cash - new.cash
-    for later in state.adjustments.of(symbol)[old.adjustment :]:
-        if later.kind == AdjustmentKind.SPLIT:
-            more = more * later.after // later.before
+    more = _per_present_share(state, old, old.cash - new.cash)
     for name in old.rights:
         if (rights := outstanding.get(name)) is not None:
             outstanding[name] = rights._replace(price=max(rights.price + more, 0))

@@ -126,7 +126,31 @@ def test_a_correction_follows_an_earlier_bust_and_a_later_split():
     assert market.action(ActionKind.SPLIT, 2, 1)
     assert market.correct("0") == ""
     assert [market.as_traded(name)[CASH] for name in "ABS"] == [money(10), *[money(9000)] * 2]
-    assert market.machine.state.listings["ACME"].mark_price == money(49)
+    assert market.machine.state.listings["ACME"].mark_price == money(50)
+
+
+@pytest.mark.parametrize("amounts", [["2"], ["0", "22", "2"]])
+@pytest.mark.parametrize(
+    "later",
+    [[(ActionKind.SPLIT, 2, 1)], [(ActionKind.DIVIDEND, 0, 1, "", "1"), (ActionKind.SPLIT, 4, 1)]],
+)
+def test_prices_follow_a_correction_through_later_actions(later, amounts):
+    def prices(market):
+        state = market.machine.state
+        listing, security = state.listings["ACME"], state.ledger.securities["ACME"]
+        accounts = [(each.equity, each.day_result) for each in state.ledger.roster]
+        band = listing.band_low, listing.band_high, listing.previous_close
+        return band, security.mark, security.long_value, state.closing_price(listing), accounts
+
+    wrong, twin = Market(), Market()
+    for market, cash in ((wrong, "20"), (twin, "2")):
+        market.pay(cash)
+        assert all(market.action(*terms) for terms in later)
+    assert [wrong.correct(cash, number=1) for cash in amounts] == [""] * len(amounts)
+    assert prices(wrong) == prices(twin)
+    for date in (TUE, THU):
+        wrong.day(date), twin.day(date)
+    assert wrong.money() == twin.money()
 
 
 def test_a_holder_who_has_withdrawn_the_dividend_gets_a_call():
