@@ -72,7 +72,7 @@ def set_mark(config: Config, symbol: str, price: str, force: bool) -> None:
     """Set the mark and both credit values of an instrument, after a real jump or a listing.
 
     All positions count at this price at once, so accounts may get margin calls. The next trades
-    and quotes move the mark as usual.
+    move the mark as usual.
     """
     asked = SetMark(CommandKind.SET_MARK, symbol, price_of(price), force)
     act_or_fail(config, asked)

@@ -76,9 +76,6 @@ class Broker:
         self._fees = 0
         self._from_outside: Holding = Counter()
         self._market_prices: dict[str, set[int]] = defaultdict(set)
-        self._locates: dict[str, int] = {}
-        self._buys: dict[int, bool] = {}  # by the reference number of a displayed order
-        self._quoted: dict[tuple[int, bool], set[int]] = defaultdict(set)  # by locate and side
         self._rebased: set[str] = (
             set()
         )  # a bust may have brought back a price from before an action
@@ -137,26 +134,13 @@ class Broker:
             self._market_prices[symbol].add(price)
 
     def _is_of_the_market(self, symbol: str, price: int) -> bool:
-        """A close lies among the prices of trades between two firms. It is above them only up to a
-        displayed bid, and below them only down to a displayed offer."""
-        traded, locate = self._market_prices[symbol], self._locates.get(symbol, 0)
-        lowest, highest = traded | self._quoted[locate, False], traded | self._quoted[locate, True]
-        return min(lowest) <= price <= max(highest) or symbol in self._rebased
+        """A close lies among the prices of trades between two firms, wherever the quotes are."""
+        traded = self._market_prices[symbol]
+        return min(traded) <= price <= max(traded) or symbol in self._rebased
 
     # ---- orders and trades ----
 
-    def on_BookAdded(self, event: Any) -> None:
-        is_buy = self._buys[event.order_reference_number] = event.side == BUY
-        self._quoted[event.stock_locate, is_buy].add(event.price)
-
-    def on_BookReplaced(self, event: Any) -> None:
-        is_buy = self._buys[event.new_reference_number] = self._buys.pop(
-            event.original_reference_number
-        )
-        self._quoted[event.stock_locate, is_buy].add(event.price)
-
     def on_InstrumentAdded(self, event: Any) -> None:
-        self._locates[event.symbol] = event.stock_locate
         self.note_listing(event.symbol, event.reference_price)
 
     def note_listing(self, symbol: str, price: int) -> None:
@@ -330,8 +314,6 @@ class Broker:
                         side.first_action_day = self.day
         self.close[event.symbol] = self.last[event.symbol] = event.price_after
         self._market_prices[event.symbol] = {event.price_after}
-        for is_buy in (True, False):
-            self._quoted.pop((self._locates.get(event.symbol, 0), is_buy), None)
         self._slack += UNIT // 100
 
     def on_ExecutionBusted(self, event: Any) -> None:

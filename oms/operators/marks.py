@@ -97,8 +97,9 @@ def _set_mark(state: ExchangeState, command: Command) -> list[Event]:
     _check_mark(state, command)
     _, symbol, price, _ = SetMark(*command)
     ledger = ledger_of(state)
-    security = ledger.securities[symbol]
-    state.listings[symbol].restart_mark(price)
+    security, listing = ledger.securities[symbol], state.listings[symbol]
+    listing.restart_mark(price)
+    listing.replaced_close = listing.replaced_close or security.close
     ledger.keep_terms(security)
     security.mark, security.marked_ns = price, state.last_time_ns
     security.close = security.long_limit = security.short_limit = price

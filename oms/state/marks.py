@@ -1,4 +1,4 @@
-"""The section of a snapshot with the small trades and the quotes that marks are waiting for."""
+"""The section of a snapshot with the small trades, quotes and moves that marks are waiting for."""
 
 from __future__ import annotations
 
@@ -6,18 +6,20 @@ from collections.abc import Iterable, Iterator, Mapping, Sequence
 from typing import Any
 
 from oms.accounts.limits import stored
-from oms.state.trading_state import ANY_PRICE, Listing, Quote
+from oms.state.trading_state import ANY_PRICE, Listing, Move, Quote
 
 
 def mark_rows(listings: Mapping[str, Listing]) -> Iterator[tuple[Any, ...]]:
     for symbol, each in listings.items():
-        if each.small_shares or each.quotes or each.mark_range != ANY_PRICE:
+        if each.small_shares or each.quotes or each.replaced_close or each.mark_range != ANY_PRICE:
             small = stored(each.small_shares), stored(each.small_value)
-            yield symbol, *small, *each.mark_range, *map(tuple, each.quotes)
+            bounds = *each.mark_range, tuple(each.move or ())
+            yield symbol, *small, each.replaced_close, *bounds, *map(tuple, each.quotes)
 
 
 def restore_marks(listings: Mapping[str, Listing], rows: Iterable[Sequence[Any]]) -> None:
-    for symbol, shares, value, floor, ceiling, *quotes in rows:
+    for symbol, shares, value, replaced_close, floor, ceiling, move, *quotes in rows:
         listing = listings[symbol]
         listing.small_shares, listing.small_value = int(shares), int(value)
         listing.quotes, listing.mark_range = tuple(map(Quote._make, quotes)), (floor, ceiling)
+        listing.move, listing.replaced_close = Move(*move) if move else None, replaced_close

@@ -81,6 +81,15 @@ class Quote(NamedTuple):
     offer: int = NO_OFFER
 
 
+class Move(NamedTuple):
+    """How far further trading has confirmed the move of a mark. See oms.trading.mark_quotes."""
+
+    confirmed: int  # the mark stays within one step of this price
+    claimed: int  # the price of the trade that awaits confirmation
+    since_ns: int  # when a tick first saw that trade
+    stepped: int  # `traded_price` as the last tick left it, so any other is that of a new trade
+
+
 class Orders(Protocol):
     """A collection of orders in a sequence that the log determines."""
 
@@ -144,7 +153,9 @@ class Listing:
     small_shares: int = 0  # these two: the trades between firms since then, too small to count yet
     small_value: int = 0
     quotes: tuple[Quote, ...] = ()  # the recent ones, the oldest first
-    mark_range: tuple[int, int] = ANY_PRICE  # the marks that they allow
+    move: Move | None = None  # None until quotes have lasted
+    mark_range: tuple[int, int] = ANY_PRICE  # the marks that these two allow
+    replaced_close: int = 0  # the close that an operator's mark has replaced since, or 0
     band_low: int = 0  # inclusive bounds of limit prices, around the last or the reference price
     band_high: int = 0
     indicated_ns: int = 0  # the time of the last auction indication
@@ -429,7 +440,7 @@ class Listing:
     @property
     def mark_price(self) -> int:
         """The price at which the next revaluation counts positions: `traded_price`, as far as the
-        recent quotes allow it."""
+        recent quotes and the step allow it."""
         price = self.kept_price or self.last_price or self.instrument.reference_price
         floor, ceiling = self.mark_range
         return floor if price < floor else ceiling if price > ceiling else price
@@ -447,7 +458,15 @@ class Listing:
         if price or self.mark_price != self.traded_price:
             self.kept_price = price or self.mark_price
         self.small_shares = self.small_value = 0
-        self.quotes, self.mark_range = (), ANY_PRICE
+        self.quotes, self.move, self.mark_range = (), None, ANY_PRICE
+
+    def close_mark(self) -> None:
+        """Make the mark final: the part of a move that was held back until the close is spent."""
+        price, self.replaced_close = self.mark_price, 0
+        if price != self.traded_price:
+            self.kept_price = price
+        if self.move is not None:
+            self.move = self.move._replace(confirmed=price, stepped=price)
 
     @property
     def auction_collar(self) -> tuple[int, int]:

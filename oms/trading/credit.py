@@ -47,8 +47,20 @@ def _cautious_equity(account: AccountState) -> int:
     return account.equity - sum(each.unconfirmed_gain() for each in account.positions.values())
 
 
-def withdrawable(ledger: Ledger, account: AccountState, rules: Rules) -> int:
+def _gain_of_the_day(state: ExchangeState, account: AccountState) -> int:
+    """The gain that an account without margin must keep. A rise of held shares is no part of it,
+    whether trades have caused it or an operator's mark. O(positions)."""
+    gain = _cautious_equity(account) - account.equity_before
+    for symbol, each in account.positions.items():
+        if each.quantity > 0 and (close := state.listings[symbol].replaced_close):
+            gain -= each.quantity * max(each.low - close, 0)
+    return max(gain, 0)
+
+
+def withdrawable(state: ExchangeState, account: AccountState) -> int:
     """The cash that an account does not need, and has not gained today. O(positions)."""
+    ledger, rules = state.ledger, state.rules
+    assert ledger is not None, "nobody counts"
     if _has_margin_call(account):
         return 0
     free, at_cost = available_cash(account, rules), rules.pays_out_at_cost
@@ -59,7 +71,7 @@ def withdrawable(ledger: Ledger, account: AccountState, rules: Rules) -> int:
     if account.account_type != _MARGIN:
         if not rules.withholds_gains:
             return free
-        gain = max(_cautious_equity(account) - account.equity_before, 0)
+        gain = _gain_of_the_day(state, account)
         if is_house:
             most = min(worth_of(account), account.equity_before) if at_cost else free
         else:  # after a bust it may owe shares, which its cash covers
@@ -111,7 +123,7 @@ def refusal_of_payout(state: ExchangeState, account: AccountState, amount: int) 
     """Return why `amount`, which is above 0, cannot leave an account, or ""."""
     ledger, rules = state.ledger, state.rules
     assert ledger is not None, "nobody counts"
-    free = withdrawable(ledger, account, rules)
+    free = withdrawable(state, account)
     unsettled = unsettled_cash(state, account)
     settled = settled_part(state, account, free, unsettled)
     is_all_cash = rules.pays_out_at_cost and unsettled and settled == account.cash - unsettled
@@ -126,13 +138,24 @@ def refusal_of_payout(state: ExchangeState, account: AccountState, amount: int) 
         f"{account.name} has {text(free)} that no open order and no position needs: "
         f"{text(amount)} cannot be withdrawn"
     )
-    if rules.pays_out_at_cost and worth_of(account) < _cautious_equity(account):
+    if rules.pays_out_at_cost and _is_held_by_cost(account, amount):
         return f"{problem}. A position counts at its cost until it is closed"
-    if rules.withholds_gains and account.equity > min(
-        _cautious_equity(account), account.equity_before
-    ):
+    has_gain = account.equity > min(_cautious_equity(account), account.equity_before)
+    if rules.pays_out_at_cost and account.account_type != _MARGIN:
+        has_gain = _gain_of_the_day(state, account) > 0
+    if rules.withholds_gains and has_gain:
         return f"{problem}. Gains of the day can be withdrawn after the close"
     return problem
+
+
+def _is_held_by_cost(account: AccountState, amount: int) -> bool:
+    """Whether counting positions at their cost is a cause for which `amount` cannot leave."""
+    if account.account_type == _MARGIN:
+        return worth_of(account) < _cautious_equity(account)
+    if account.account_type == _HOUSE:
+        return worth_of(account) < min(amount, account.cash, _cautious_equity(account))
+    owed = (each for each in account.positions.values() if each.quantity < 0)
+    return any(value_of(each) < each.quantity * each.high for each in owed)
 
 
 def _refusal_until_paid(state: ExchangeState, account: AccountState, means: int) -> str:

@@ -24,6 +24,7 @@ from oms.state.trading_state import TRADING, Listing, price_band
 from oms.state.work import Cursor, JobKind
 from oms.trading.cancels import start_cancel
 from oms.trading.fails import has_come
+from oms.trading.mark_quotes import without_confirmation
 from oms.trading.routing import has_protected_offer
 from oms.trading.special_trading import SpecialTrading
 from oms.trading.work import Piece, spend, start_job, step_of
@@ -243,4 +244,5 @@ def _close(state: ExchangeState, ledger: Ledger, closing: Closing) -> list[Event
     facts = account, name, number, symbol, side, quantity, price
     ordered: list[Event] = [(int(EventKind.LIQUIDATION_ORDERED), session.name, *facts)]
     trading = SpecialTrading(state, state.listings[symbol])
-    return ordered + trading.accept(order, None, may_wait=False)
+    with without_confirmation(state.listings[symbol]):
+        return ordered + trading.accept(order, None, may_wait=False)

@@ -195,7 +195,7 @@ def credit_facts(state: ExchangeState, account: AccountState) -> tuple[Any, ...]
         clamped(account.maintenance if is_margin else 0),
         clamped(buying_power(ledger, account, rules)),
         rates.initial_long_bps if is_margin else BASIS_POINTS,
-        clamped(settled_part(state, account, withdrawable(ledger, account, rules), unsettled)),
+        clamped(settled_part(state, account, withdrawable(state, account), unsettled)),
         call_facts(state, account),
         *optional,
     )

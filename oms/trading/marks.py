@@ -88,7 +88,7 @@ def far_marks(state: ExchangeState) -> list[str]:
     return [
         symbol
         for symbol, each in state.listings.items()
-        if (each.kept_price != each.last_price or each.quotes)
+        if (each.kept_price != each.last_price or each.quotes or each.move)
         and _distance_bps(each) > FAR_BPS
         and symbol not in state.ended
     ]

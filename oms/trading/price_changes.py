@@ -26,6 +26,7 @@ def change_prices(state: ExchangeState, listing: Listing, changed: Callable[[int
     listing.instrument = listing.instrument._replace(reference_price=price)
     listing.last_price = listing.last_price and changed(listing.last_price)
     listing.kept_price = listing.kept_price and changed(listing.kept_price)
+    listing.replaced_close = listing.replaced_close and changed(listing.replaced_close)
     listing.kept_before = listing.kept_before and changed(listing.kept_before)
     listing.price_before = listing.price_before and changed(listing.price_before)
     for _, prices in state.closes.recent:

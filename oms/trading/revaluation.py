@@ -115,9 +115,8 @@ def close_some_accounts(state: ExchangeState, ledger: Ledger, room: int) -> bool
     """Perform a piece of the day's last revaluation, whose marks become the previous close. Return
     whether it was the last piece."""
     if ledger.sweep is None:
-        for listing in state.listings.values():  # a trade that the quotes have overruled is spent
-            if listing.quotes and listing.mark_price != listing.traded_price:
-                listing.kept_price = listing.mark_price
+        for listing in state.listings.values():
+            listing.close_mark()
         closing = (
             (each, state.listings[name].mark_price) for name, each in ledger.securities.items()
         )

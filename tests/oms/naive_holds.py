@@ -168,7 +168,7 @@ class NaiveHolds:
     def start_mark_again(self, instrument):
         if instrument["bounds"] and self.mark_price(instrument) != self.traded_price(instrument):
             instrument["counts"] = self.mark_price(instrument)
-        instrument.update(small=[], seen=[], bounds=[])
+        instrument.update(small=[], seen=[], bounds=[], sure=0)
 
     def quote_of(self, symbol, buys):
         """The best price up to which the first ten levels are worth enough."""
@@ -190,14 +190,47 @@ class NaiveHolds:
             looks.append((self.now, self.quote_of(symbol, True), self.quote_of(symbol, False)))
             recent = [one for one, after in pairwise(looks) if after[0] > self.now - 10 * 10**9]
             _, bids, offers = zip(*recent, looks[-1], strict=True)
-            mark, traded = instrument["mark"], self.traded_price(instrument)
-            bounds = [(True, min(bid, mark)) for bid in bids if bid]
-            bounds += [(False, max(offer, mark)) for offer in offers if offer]
-            if all(bids + offers):
-                reach = traded * instrument["bps"] // 10_000
-                bounds.append((True, min(*bids, traded + reach)))
-                bounds.append((False, max(*offers, traded - reach)))
-            instrument["bounds"] = bounds
+            bids, offers = ([price for price in side if price] for side in (bids, offers))
+            mark = instrument["mark"]
+            if not instrument.get("sure"):
+                instrument["bounds"] = [(True, min(bid, mark)) for bid in bids]
+                instrument["bounds"] += [(False, max(offer, mark)) for offer in offers]
+                if len(recent) + 1 not in (len(bids), len(offers)):
+                    continue
+                start = self.mark_price(instrument)
+                instrument.update(sure=start, claim=(start, self.now), left=start)
+            if self.traded_price(instrument) != instrument["left"]:
+                self.weigh_trade(instrument, bids, offers)
+            sure = instrument["sure"]
+            low, high = self.one_step(instrument)
+            floor = min(max([low] + [min(bid, max(mark, sure)) for bid in bids]), high)
+            ceiling = max(min([high] + [max(offer, min(mark, sure)) for offer in offers]), low)
+            if floor > ceiling:
+                floor = ceiling = min(max(sure, ceiling), floor)
+            instrument["bounds"] = [(True, floor), (False, ceiling)]
+
+    def one_step(self, instrument):
+        sure, tick = instrument["sure"], instrument["tick"]
+        step = sure // 50 - sure // 50 % tick or tick
+        return max(sure - step, 1), sure + step
+
+    def weigh_trade(self, instrument, bids, offers):
+        """Two trades on one side of the sure price agree on the nearer of their prices."""
+        price, sure = self.traded_price(instrument), instrument["sure"]
+        claim, claimed_at = instrument["claim"]
+        agreed = max(min(price, claim), sure) if price > sure else min(max(price, claim), sure)
+        low, high = self.one_step(instrument)
+        if low <= agreed <= high or self.now - claimed_at >= 10 * 10**9:
+            if agreed > sure:
+                instrument["sure"] = max(min([agreed, *offers]), sure)
+            else:
+                instrument["sure"] = min(max([agreed, *bids]), sure)
+            if instrument["sure"] == agreed:
+                instrument["claim"] = price, self.now
+        low, high = self.one_step(instrument)
+        instrument["left"] = min(max(price, low), high)
+        if instrument["left"] != price:
+            instrument["counts"] = instrument["left"]
 
     def note_for_marks(self, one, other, quantity, price):
         """Before the trade becomes the last price. Until its events are booked, a draft of its
@@ -266,7 +299,7 @@ class NaiveHolds:
                     self.note_close(instrument)
             instrument.update(last_before=opening[0], counted=opening[1], small=[])
             if now[1] != instrument["counts"]:
-                instrument.update(counts=now[1], seen=[], bounds=[])
+                instrument.update(counts=now[1], seen=[], bounds=[], sure=0)
             if self.market_hours and closes and closes[-1][1][0] != old_last:
                 instrument["close"] = closes[-1][1][0] or instrument["reference"]
             if self.revalue is not None and (mark := self.closing_mark(symbol)) != old_mark:

@@ -46,7 +46,7 @@ class Desk(Actions):
 
     def withdrawable(self) -> int:
         ledger = self.state.ledger
-        return withdrawable(ledger, ledger.accounts["A"], self.state.rules)
+        return withdrawable(self.state, ledger.accounts["A"])
 
     def close_instrument(self) -> None:
         self.do(CommandKind.SET_TRADING_STATE, "AAPL", TradingState.CLOSED, "")

@@ -33,7 +33,7 @@ def delist(exchange):
 
 def free(exchange):
     state = exchange.state
-    return withdrawable(state.ledger, state.ledger.accounts["A"], state.rules)
+    return withdrawable(state, state.ledger.accounts["A"])
 
 
 @pytest.mark.parametrize(

@@ -8,6 +8,7 @@ from support.driver import of_kind
 
 from oms.accounts.limits import AccountType
 from oms.commands import CommandKind as Kind
+from oms.commands import SetMarginRules
 from oms.events import EventKind, TradingState
 from oms.handlers.market import clock_is_due
 from oms.queries.indices import index_levels
@@ -31,6 +32,13 @@ def holder() -> Holds:
 def after(lab, seconds: int) -> float:
     """The mark after a tick in each of so many seconds."""
     return [mark(lab) for _ in range(seconds)][-1]
+
+
+def later(lab, seconds: int = 12) -> float:
+    """The mark after so many seconds in which nothing happens."""
+    mark(lab)
+    lab.now_ns += (seconds - 2) * 10**9
+    return mark(lab)
 
 
 def quote(lab, bid: float, offer: float, shares: int = 100, firm: str = "Y") -> None:
@@ -240,24 +248,110 @@ def test_a_sweep_just_before_the_close_sets_no_closing_price_and_no_index():
     assert (index.level, index.previous_close) == (money(1_100), money(1_010))
 
 
-def test_a_market_that_has_really_moved_is_followed_after_ten_seconds():
+@pytest.mark.parametrize(("side", "edge", "price"), [(SELL, 100, 70), (BUY, 101, 140)])
+def test_a_market_that_has_really_moved_is_followed_after_ten_seconds(side, edge, price):
     lab = holder()
     quote(lab, 100, 101)
-    after(lab, 2)
-    lab.order("X", SELL, 100, 100)
-    lab.walk(70)
-    assert (after(lab, 10), mark(lab)) == (100, 70)
-    assert after(lab, 1) == 70
-    assert lab.account.is_called
+    later(lab)
+    lab.order("X", side, 100, edge)
+    lab.walk(price)
+    assert later(lab, 10) == (100 if side == SELL else 101)
+    lab.trade("X", "Y", 10, price)
+    assert after(lab, 2) == price
+    assert lab.account.is_called == (side == SELL)
 
 
-@pytest.mark.parametrize(("bid", "offer", "expected"), [(104, 105, 104), (92, 93, 93)])
-def test_a_bid_and_an_offer_that_have_lasted_move_the_mark(bid, offer, expected):
+def test_a_steady_fall_is_followed():
+    lab = holder()
+    lab.order("Y", SELL, 100, 101)
+    later(lab)
+    for price in range(99, 79, -1):
+        lab.trade("X", "Y", 20, price)
+        assert mark(lab) == price
+
+
+@pytest.mark.parametrize(("bid", "offer"), [(104, 105), (91, 91.01)])
+def test_a_bid_and_an_offer_move_neither_mark_nor_close(bid, offer):
     lab = holder()
     quote(lab, bid, offer)
     assert clock_is_due(lab.state, lab.now_ns)
-    assert (after(lab, 10), after(lab, 2)) == (100, expected)
+    assert {mark(lab) for _ in range(15)} == {100}
     assert not clock_is_due(lab.state, lab.now_ns + 10**12), "the log of a quiet market grows"
+    assert closing_prices(lab.close()) == [("AAPL", money(100))]
+
+
+def test_one_firm_cannot_walk_the_close_from_day_to_day():
+    lab = holder()
+    for price in (91, 83, 76):
+        lab.trade("B", "B", 1, price)
+        quote(lab, price, price + 0.01, 30, "B")
+        later(lab)
+        assert closing_prices(lab.close()) == [("AAPL", money(100))]
+        lab.open()
+
+
+def wide_book() -> Holds:
+    lab = holder()
+    quote(lab, 91, 109, 1_000)
+    later(lab)
+    return lab
+
+
+@pytest.mark.parametrize("seconds", [0, 13])
+@pytest.mark.parametrize(("side", "price", "expected"), [(SELL, 91, 98), (BUY, 109, 102)])
+def test_one_order_in_a_wide_book_moves_mark_and_close_by_one_step(side, price, expected, seconds):
+    lab = wide_book()
+    lab.order("X", side, 500, price)
+    assert {mark(lab) for _ in range(seconds)} <= {expected}
+    assert closing_prices(lab.close()) == [("AAPL", money(expected))]
+
+
+@pytest.mark.parametrize(
+    ("seconds", "seller", "quantity", "price", "expected"),
+    [
+        (10, "B", 11, 92, 92),
+        (10, "B", 11, 95, 95),
+        (10, "B", 11, 101, 101),
+        (9, "B", 11, 92, 98),
+        (10, "X", 11, 92, 98),
+        (10, "B", 1, 92, 98),
+    ],
+)
+def test_only_a_later_trade_that_counts_confirms_a_move(seconds, seller, quantity, price, expected):
+    lab = wide_book()
+    lab.trade("X", "B", 11, 92)
+    assert after(lab, 1) == 98
+    lab.now_ns += (seconds - 3) * 10**9  # the two orders and the tick take a second each
+    if price > 100:
+        lab.walk(100, "B", "B", 1)
+    lab.trade("X", seller, quantity, price)
+    assert later(lab) == expected
+
+
+def test_a_book_that_returns_late_takes_back_the_step_of_a_sweep():
+    lab = Holds()
+    quote(lab, 100, 100.01, 800)
+    lab.order("Y", SELL, 20, 109)
+    later(lab)
+    lab.order("A", BUY, 820, 109)
+    assert later(lab, 30) == 102
+    lab.order("Y", SELL, 800, 100.01)
+    assert mark(lab) == 100.01
+    assert closing_prices(lab.close()) == [("AAPL", money(100.01))]
+
+
+def test_a_liquidation_does_not_confirm_the_mark_that_has_caused_it():
+    lab = holder()
+    lab.do(*SetMarginRules(Kind.SET_MARGIN_RULES, liquidates=1))
+    lab.walk(80)
+    quote(lab, 77, 85, 1_000)
+    later(lab)
+    lab.order("X", SELL, 20, 77)
+    after(lab, 3)
+    assert lab.account.is_called
+    lab.now_ns = lab.state.ledger.calls.open["A"].deadline_ns + 10**10
+    assert after(lab, 5) == 78.40
+    assert {price for _, price in lab.fills()[1:]} == {77}
 
 
 @pytest.mark.parametrize(("side", "shares", "price"), [(BUY, 1_000, 109), (SELL, 1_000, 91)])
@@ -267,27 +361,27 @@ def test_one_resting_order_moves_no_mark(side, shares, price):
     assert after(lab, 15) == 100
 
 
-def test_quotes_below_the_minimum_value_count_only_together():
+@pytest.mark.parametrize(("shares", "expected"), [(0, 105), (1, 102)])
+def test_quotes_below_the_minimum_value_count_only_together(shares, expected):
     lab = holder()
-    quote(lab, 105, 106, 9)
-    assert after(lab, 15) == 100
-    quote(lab, 104, 107, 1)
-    assert after(lab, 15) == 104
-
-
-def test_the_quotes_of_one_firm_lead_the_mark_no_further_than_the_band():
-    lab = holder()
-    lab.walk(500, "B", "B")
-    quote(lab, 500, 501, firm="B")
-    assert after(lab, 30) == 110
+    lab.order("Y", SELL, 9, 101)
+    if shares:
+        lab.order("Y", SELL, shares, 102)
+    mark(lab)
+    lab.order("Y", SELL, 10, 105)
+    lab.order("X", BUY, 19 + shares, 105)
+    assert mark(lab) == expected
 
 
 def test_an_operator_shortens_the_time_of_quotes_and_the_step():
     lab = holder()
     assert lab.do(Kind.SET_PRICE_RULES, 2, None)[0][2:] == (2, 1_000)
     assert lab.do(Kind.SET_PRICE_RULES, None, 100)[0][2:] == (2, 100)
-    quote(lab, 104, 105)
-    assert after(lab, 3) == 104
+    lab.order("Y", SELL, 100, 105)
+    after(lab, 3)
+    for expected in (102, 104):
+        lab.trade("X", "Y", 10, 104)
+        assert mark(lab) == expected
     (stated,) = of_kind(lab.close(), "CLOSING_PRICES_STATED")
     assert stated.prices == (("AAPL", money(104), money(101), money(104)),)
 
@@ -304,6 +398,31 @@ def test_an_operator_sets_mark_and_credit_values_after_a_jump():
     assert (event.price, mark(lab), lab.account.haircut) == (money(195), 195, 0)
     lab.trade("X", "Y", 100, 198)
     assert mark(lab) == 198
+
+
+@pytest.mark.parametrize("kind", [AccountType.CASH, AccountType.HOUSE])
+@pytest.mark.parametrize("days", [0, 1])
+def test_deposits_stay_free_after_an_operator_has_raised_the_mark(kind, days):
+    lab = Holds(kind, 1_000)
+    lab.give(1_000)
+    for _ in range(days):
+        lab.next_day()
+    for price in (102, 105):
+        lab.do(Kind.SET_MARK, "AAPL", money(price), False)
+    lab.do(Kind.ADJUST_CASH, "A", money(500))
+    (refused,) = lab.do(Kind.ADJUST_CASH, "A", -money(1_501))
+    assert refused[-1].endswith("1,501.00 cannot be withdrawn")
+    assert of_kind(lab.do(Kind.ADJUST_CASH, "A", -money(1_500)), "ACCOUNT_BOOKED")
+
+
+def test_a_gain_from_a_sale_at_the_new_mark_stays_until_the_close():
+    lab = Holds(AccountType.CASH)
+    lab.give(1_000)
+    lab.do(Kind.SET_MARK, "AAPL", money(105), False)
+    lab.trade("X", "A", 100, 105)
+    (refused,) = lab.do(Kind.ADJUST_CASH, "A", -money(10_001))
+    assert refused[-1].endswith("Gains of the day can be withdrawn after the close")
+    assert of_kind(lab.do(Kind.ADJUST_CASH, "A", -money(10_000)), "ACCOUNT_BOOKED")
 
 
 def test_a_mark_that_an_operator_lowers_causes_calls():
