@@ -160,7 +160,7 @@ class Valuation:
         account = Account(self._store, self._name)
         where = account.during(0, self._store.state.time_ns + 1)
         where.add("symbol = ? AND quantity > 0 AND event_seq <= ?", symbol, self._at)
-        rows = []
+        rows: list[tuple[int, ...]] = []
         for table, price in (("executions", "price"), ("bookings", "cost / quantity")):
             sql = (
                 f"SELECT quantity, event_seq, day, {price} FROM {table} WHERE {where} "
