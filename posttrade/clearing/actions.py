@@ -131,5 +131,5 @@ def finish_conversions(ledger: Ledger, symbol: str = "") -> None:
     """Move what is left in the CONVERSION books to `held`: after a bust, the difference between
     rounding one trade and the whole position, and the cash of accounts that had no booking."""
     for book in ledger.books(Kind.CONVERSION, shares=symbol):
-        for account, quantity in book.rows():
+        for account, quantity in () if book.serial else book.rows():  # that waits for its trade
             ledger.move_held(Code.CONVERSION, account, book, quantity)

@@ -10,7 +10,8 @@ from posttrade.clearing.claims import waiting
 from posttrade.clearing.debts import collect_from
 from posttrade.clearing.dividends import claims_for
 from posttrade.clearing.ledger import CASH, Code, Kind
-from posttrade.clearing.state import Difference, Price, State, Stated
+from posttrade.clearing.state import CORRECTIONS, Difference, Price, State, Stated
+from posttrade.clearing.trades import day_of
 
 _CONVERTING: Final = frozenset(
     BookingReason[name]
@@ -45,7 +46,9 @@ def take_booking(state: State, booked: AccountBooked) -> None:
     source = ledger.book(Kind.FEES if reason == BookingReason.FEE else payer, CASH)
     claims, cash = claims_for(state, booked), ledger.book(Kind.HELD, CASH)
     if state.keeps_claims and reason in _FROM_AN_ACCOUNT:
-        claims = claims or waiting(state, symbol)
+        is_of_a_trade = reason == BookingReason.BUST_ADJUSTMENT
+        day = day_of(state, booked.reference) if is_of_a_trade else CORRECTIONS
+        claims = claims or waiting(state, symbol, day)
     ledger.move(code, account, source, claims or cash, booked.amount)
     if reason in _OF_AN_ACTION:
         placed = ledger.book(Kind.CONVERSION, CASH)

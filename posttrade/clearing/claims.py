@@ -12,7 +12,7 @@ from collections.abc import Sequence
 from typing import Final
 
 from posttrade.clearing.ledger import CASH, Book, Code, Kind
-from posttrade.clearing.state import State
+from posttrade.clearing.state import CORRECTIONS, State
 
 OF_PENALTIES: Final = ""
 """In place of a symbol."""
@@ -84,14 +84,16 @@ def collect_penalty(state: State, account: str, amount: int) -> None:
     settle(state, OF_PENALTIES)
 
 
-def waiting(state: State, symbol: str) -> Book:
-    """The book for a booking whose other side is a later one. The next run makes claims of both."""
-    return state.ledger.book(Kind.CONVERSION, CASH, symbol)
+def waiting(state: State, symbol: str, day: int = CORRECTIONS) -> Book:
+    """The book for a booking whose other side is a later one. The next run makes claims of both, or
+    else the run that nets the trades of `day`."""
+    return state.ledger.book(Kind.CONVERSION, CASH, symbol, day)
 
 
-def admit_waiting(state: State) -> None:
+def admit_waiting(state: State, date: int) -> None:
     ledger = state.ledger
     for book in ledger.books(Kind.CONVERSION):
-        if book.asset == CASH and book.symbol:
+        batch = state.batches.get(book.serial, book.symbol)
+        if book.asset == CASH and book.symbol and (batch is None or batch.is_due(date)):
             claims = ledger.book(Kind.CLAIM, CASH, book.symbol)
             ledger.move_all(int(Code.CONVERSION), book, claims, book.rows())

@@ -14,14 +14,14 @@ from posttrade.clearing.actions import finish_conversions
 from posttrade.clearing.deliveries import collect_marks, deliver, mark
 from posttrade.clearing.fails import carry_over
 from posttrade.clearing.ledger import Book, Code, Kind
-from posttrade.clearing.state import CORRECTIONS, Batch, Netted, Run, Stage, State
+from posttrade.clearing.state import Batch, Netted, Run, Stage, State
 
 MOST_PASSES: Final = 20
 """Two buyers who pay each other with the same little cash would need one pass for each share."""
 
 
 def start(state: State, event_seq: int, date: int) -> None:
-    claims.admit_waiting(state)
+    claims.admit_waiting(state, date)
     finish_conversions(state.ledger)
     state.runs.put(Run(event_seq, date))
     state.last_run = event_seq
@@ -59,24 +59,31 @@ def _pay(state: State, run: Run) -> Iterator[Run]:
         yield run
 
 
-def _is_due(batch: Batch, date: int) -> bool:
-    return batch.day == CORRECTIONS or 0 < batch.date <= date
+def _paid_for(state: State, batch: Batch, due: list[Book]) -> str:
+    """The instrument for which the money of a batch pays. After a merger it is the most valuable
+    one of those that the shares have become."""
+    values = {
+        book.asset: state.price(book.asset) * sum(map(abs, book.balances.values()))
+        for book in due
+        if book.asset
+    }
+    is_merged = state.keeps_claims and values and batch.symbol not in values
+    return max(values, key=values.__getitem__) if is_merged else batch.symbol
 
 
 def _net(state: State, run: Run) -> Iterator[Run]:
     """Add the obligations that are due to the fails. A merger or a spin-off may have put other
-    shares into a batch. After a merger, its money pays for those."""
+    shares into a batch."""
     ledger, code = state.ledger, int(Code.NETTING)
     books: dict[tuple[int, str], list[Book]] = {}
     for book in ledger.books(Kind.DUE):
         books.setdefault((book.key.serial, book.key.symbol), []).append(book)
     for batch in state.batches:
-        if not _is_due(batch, run.date):
+        if not batch.is_due(run.date):
             continue
         ledger.link(run.date)
         deliveries, due = 0, books.pop(batch[:2], [])
-        assets = [book.asset for book in due if book.asset]
-        paid_for = assets[0] if state.keeps_claims and len(assets) == 1 else batch.symbol
+        paid_for = _paid_for(state, batch, due)
         for book in due:
             asset = book.key.asset
             deliveries += len(book.balances) if asset else 0

@@ -115,6 +115,9 @@ class Batch(NamedTuple):
     date: int
     trades: int
 
+    def is_due(self, date: int) -> bool:
+        return self.day == CORRECTIONS or 0 < self.date <= date
+
 
 class Action(NamedTuple):
     """A corporate action that a bust may still have to reverse."""

@@ -77,7 +77,7 @@ def _bust(state: State, sides: tuple[Side, Side]) -> None:
 
 def batch_of_bust(state: State, match_number: int, symbol: str) -> Batch:
     """The batch of a trade, or that of the corrections if it is netted already."""
-    day = _day_of(state, match_number)
+    day = day_of(state, match_number)
     if day == CORRECTIONS or (batch := state.batches.get(day, symbol)) is None:
         state.batches.put(batch := Batch(CORRECTIONS, symbol, 0, 0))
     return batch
@@ -103,7 +103,7 @@ def take_back(
     move(code, account, taken_from, book(Kind.CCP, symbol), quantity)
 
 
-def _day_of(state: State, match_number: int) -> int:
+def day_of(state: State, match_number: int) -> int:
     """The trading day of a trade. One from before the start of clearing counts as settled."""
     for day in range(state.day, 0, -1):
         before = state.days.get(day - 1)

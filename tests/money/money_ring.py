@@ -270,6 +270,8 @@ class Ring:
                 after = on_grid(true * 0.9)
                 cash = true - after
                 if self.random.random() < 0.5:
+                    owed = sum(max(-venue.shares(name, symbol), 0) for name in SHELLS)
+                    self._remainders["dividends"] += owed * cash
                     date = venue.machine.state.dates.date
                     venue.do(Kind.ANNOUNCE_DIVIDEND, symbol, plus_days(date, 1), plus_days(date, 3))
             case ActionKind.SPIN_OFF:

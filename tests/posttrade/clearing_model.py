@@ -66,6 +66,7 @@ class Model:
         self.dividends, self.called = [], set()
         # These have a Counter of accounts for each instrument, and for "" that of no instrument.
         self.owed, self.collateral, self.waiting = (defaultdict(Counter) for _ in range(3))
+        self.of_busts = defaultdict(Counter)  # by the trade's day and the instrument
         self.debtors, self.last_run = {}, 0
         self.day, self.dates, self.prices = 1, {}, {}
         self.trades = {}  # day, and the shares that the trade has become
@@ -159,6 +160,8 @@ class Model:
         is_correction = event.reason == 9 and event.note.startswith("correction")
         waits = is_correction or event.reason in (14, 18)
         cash = self.waiting[event.symbol] if waits else self.settled[MONEY]
+        if event.reason == 14:
+            cash = self.of_busts[self.trades[event.reference][0], event.symbol]
         (dividend["all"] if dividend else cash)[event.account] += event.amount
         if event.reason in (9, 10, 11, 12, 16):
             self.settled[MONEY][event.account] += self.waiting[""].pop(event.account, 0)
@@ -322,6 +325,9 @@ class Model:
 
     def on_Settle(self, given) -> None:
         date = self.last_run = given.date
+        for key in list(self.of_busts):
+            if key not in self.due or self.dates.get(key, date + 1) <= date:
+                self.waiting[key[1]].update(self.of_busts.pop(key))
         for symbol in list(self.waiting):
             (self.owed[symbol] if symbol else self.settled[MONEY]).update(self.waiting.pop(symbol))
         self.record(lambda terms: terms.record_date < date)
@@ -336,8 +342,9 @@ class Model:
             if day == 0 or self.dates.get((day, traded), date + 1) <= date:
                 due = self.due.pop((day, traded))
                 money = due.pop(MONEY, {})
-                assets = [symbol for symbol, sums in due.items() if any(sums.values())]
-                self.open_money[assets[0] if len(assets) == 1 else traded].update(money)
+                assets = sorted(symbol for symbol, sums in due.items() if any(sums.values()))
+                assets.sort(key=lambda each: -(+due[each]).total() * self.prices[each])
+                self.open_money[traded if traded in assets else [*assets, traded][0]].update(money)
                 for symbol, sums in due.items():
                     for name, quantity in sums.items():
                         before = self.open[symbol][name]
@@ -571,6 +578,8 @@ class Model:
         for book in ("owed", "collateral", "waiting"):
             for symbol, amounts in getattr(self, book).items():
                 add((book, MONEY, symbol, 0), amounts)
+        for (_, symbol), amounts in self.of_busts.items():
+            add(("waiting", MONEY, symbol, 0), amounts)
         add(("penalty", MONEY, "", 0), self.penalties)
         for each in self.dividends:
             symbol, of_record = each["terms"].symbol, each["of record"] or {}

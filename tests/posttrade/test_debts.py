@@ -157,6 +157,20 @@ def test_the_money_of_a_due_trade_follows_its_shares_through_a_merger():
     assert (cash(lab), cash(lab, Kind.CLAIM)) == ({"W": 10_000}, {"S": -2_000, "P": 2_000})
 
 
+def test_the_cash_that_a_bust_moves_waits_for_the_run_of_its_trade():
+    lab = a_lab(W=(HOUSE, 10_000), P=POOR)
+    lab.must(inputs.SetCycle("", MONDAY, 2))
+    lab.trade("S", "P", 100, "80")
+    sale = lab.trade("P", "W", 100, "100")
+    lab.close()
+    assert lab.action(ActionKind.EXPIRY, cash="100")
+    assert lab.bust(sale)
+    for date in (TUESDAY, WEDNESDAY):
+        settle(lab, date)
+        assert cash(lab) == {"W": 10_000}
+    assert cash(lab, Kind.CLAIM) == {"S": -2_000, "P": 2_000}
+
+
 def test_a_seller_pays_its_mark_from_the_proceeds_for_which_the_buyer_needs_that_mark():
     lab = a_lab(B=(CASH_ACCOUNT, 100))
     lab.give("S", 1)
