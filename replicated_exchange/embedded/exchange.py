@@ -192,7 +192,7 @@ class Exchange:
     def _book(self, positions: Mapping[str, Mapping[str, int]]) -> None:
         try:
             path = write_positions(self._config, positions)
-            self.run("accounts import-positions", path)
+            self.run("accounts import-positions --force", path)
         except CommandFailed as error:
             raise ValueError(f"positions: {error.stderr.strip()}") from None
 

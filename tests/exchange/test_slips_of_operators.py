@@ -142,3 +142,11 @@ def test_a_running_statement_has_the_value_at_the_end_of_its_last_date(tmp_path)
         assert buyer.get("/v1/statement")["totalValue"] == f"{start + 1_000}.00"
         for unknown in ("2027-02-01", "2027-03-02T13:00:00Z"):
             assert buyer.get("/v1/statement", to=unknown)["totalValue"] is None
+
+
+@pytest.mark.long
+def test_the_first_positions_of_an_embedded_exchange_pass_the_limit():
+    large = {"ACC1": {"XYZ": 1_000_000}}
+    with Exchange(instruments=["XYZ"], positions=large, start="2027-03-01T12:00:00Z") as exchange:
+        assert exchange.run("accounts payment-limit")["payment_limit"] < 100_000_000_0000
+        assert exchange.run("accounts show ACC1")["positions"][0]["quantity"] == 1_000_000

@@ -74,7 +74,7 @@ def the_second_operator_reads_every_row(ann: Proposer, bob: Proposer) -> None:
     file = ann.source.with_name("positions.csv")
     rows = "ACC1,MSFT,1,50.00\n" * 600 + "ACC2,MSFT,999999,0.01\n"
     file.write_text(f"account,symbol,quantity,price\n{rows}")
-    numbers = ann.proposes(f"accounts import-positions {file}")
+    numbers = ann.proposes(f"accounts import-positions {file} --force")
     details = [line for one in bob("approvals list")["waiting"] for line in one["details"]]
     assert len(details) == 601
     assert "ACC2 999,999 MSFT" in bob.run("approvals list").stdout

@@ -160,7 +160,7 @@ async def gives_shares(operator, folder):
     symbols = [each.symbol for each in operator.config.instruments if each.symbol != "AAPL"]
     lines = [f"{name},{symbol},1000000,100\n" for name in SELLERS for symbol in symbols]
     (folder / "shares.csv").write_text("account,symbol,quantity,price\n" + "".join(lines))
-    await operator.types("accounts", "import-positions", folder / "shares.csv")
+    await operator.types("accounts", "import-positions", folder / "shares.csv", "--force")
 
 
 async def closes_out(operator):
