@@ -123,7 +123,8 @@ class Rules:
         self.pays_out_at_cost = since_6
         """A payout counts no position above its cost, and no proceeds of a short position. That
         also holds for a house account, and for the debts of a firm. Shares from a corporate action
-        are as unsettled as the old ones, and the nodes take the ledger's receivables."""
+        are as unsettled as the old ones, and the nodes take the ledger's receivables. A delivery
+        that adds to a short position is a payout."""
         self.states_margin_calls = since_6
         """A statement of all balances names the accounts below their margin. From the first such
         statement on, the ledger of clearing pays creditors only what debtors have covered."""

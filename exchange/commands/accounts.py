@@ -25,9 +25,9 @@ from exchange.commands.payments import (
     ask_about,
     pay,
     payment_facts,
-    payment_limit_of,
     payment_options,
     repetition_in,
+    takes_force,
 )
 from exchange.config.csv_file import read_csv_members
 from exchange.config.file import Config, read_table
@@ -213,7 +213,8 @@ def import_positions(
 
     FILE is CSV as spreadsheets save it, with the columns account, symbol, quantity and price
     (what a share has cost on average). Cash stays as it is. Without --reference, the command
-    asks before it books a row a second time. A row above the payment limit needs --force.
+    asks before it books a row a second time. A row above the payment limit needs --force. After the
+    exchange's first trade, so does a short position that its account cannot cover.
     """
     check_counted(config)
     rows = known_positions(config, file, columns)
@@ -362,7 +363,7 @@ def book_positions(
     parts that the first has not reached. Raises ExitWith, also when they wait for an operator."""
     whole, parts = digest_of(rows).hex(), count()
     answers: list[str] = []
-    forced = (True,) if force and rows and payment_limit_of(config) else ()
+    forced = (True,) if force and rows and takes_force(config) else ()
 
     def command(some: tuple[Position, ...]) -> Command:
         plain = commands.AdjustPositions(CommandKind.ADJUST_POSITIONS, some)

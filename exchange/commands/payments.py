@@ -88,6 +88,15 @@ def payment_limit_of(config: Config) -> int:
         return 0
 
 
+def takes_force(config: Config) -> bool:
+    """Whether the active rules know the `force` of an import. Earlier ones have no check that it
+    would lift."""
+    try:
+        return bool(ask(config, "takes_receivables"))
+    except Unreachable:  # as above
+        return False
+
+
 def pay(config: Config, command: Command, *, reference: str, force: bool, yes: bool) -> list[Any]:
     """Give an AdjustCash or a TransferAssets, and return its events; none if its reference is
     booked already. Raises ExitWith as `act_or_fail` does."""

@@ -68,7 +68,8 @@ bool more_passes(PyObject *position, int side, wide shares, wide value)
         if (NUMBER(firm, DaySums, gross_value) + value > NUMBER(firm, DaySums, most_gross_value))
             return false;
         if (side == BUY && account_type == CASH_ACCOUNT &&
-            NUMBER(account, AccountState, held_buys) + value > NUMBER(account, AccountState, cash))
+            NUMBER(account, AccountState, held_buys) + value >
+                NUMBER(account, AccountState, cash) - NUMBER(account, AccountState, late_cash))
             return false;
     }
     if (side == BUY && account_type == CASH_ACCOUNT && pays_fees(account) &&
@@ -91,6 +92,14 @@ bool more_passes(PyObject *position, int side, wide shares, wide value)
     }
     return fits &&
            (!IS_TRUE(account, AccountState, is_measured) || share_passes(position, shares));
+}
+
+/* With several cycles, Python finds the cash that arrives in time for a purchase (late_cash.py). */
+static bool depends_on_dates(PyObject *guard, int side)
+{
+    bool fits = true;
+    return IS_TRUE(FIELD(guard, SessionGuard, ledger), Ledger, has_cycles) && side == BUY &&
+           NUMBER(FIELD(guard, SessionGuard, account), AccountState, account_type) == CASH_ACCOUNT;
 }
 
 /* _refusal_of_rate. `*free_ns` is the guard's next one, 0 if the rate has no limit. */
@@ -134,6 +143,7 @@ bool entry_passes(PyObject *guard, PyObject *position, PyObject *symbol, int sid
     PyObject *firm = FIELD(account, AccountState, firm);
     if (NUMBER(account, DaySums, order_count) >= NUMBER(account, DaySums, most_orders) ||
         NUMBER(firm, DaySums, order_count) >= NUMBER(firm, DaySums, most_orders) || !fits ||
+        depends_on_dates(guard, side) ||
         !more_passes(position, side, quantity, quantity * held_price))
         return false;
     if (!IS_TRUE(account, AccountState, is_paced))
@@ -167,7 +177,7 @@ bool replace_passes(PyObject *guard, PyObject *position, int side, int64_t more_
         return false;
     wide free_ns;
     if (!fits || !rate_passes(guard, FIELD(account, DaySums, limits), now_ns, &free_ns) ||
-        !more_passes(position, side, more_shares, more_value))
+        depends_on_dates(guard, side) || !more_passes(position, side, more_shares, more_value))
         return false;
     if (free_ns)
         SET_NUMBER(guard, SessionGuard, free_ns, free_ns);

@@ -31,8 +31,8 @@ bool fees_are_covered(PyObject *account, wide shares, wide value)
     bool fits = true;
     wide held = NUMBER(account, AccountState, held_buys);
     wide needed = held + value + held_fees(account, shares, value, &fits);
-    bool is_covered = needed <= NUMBER(account, AccountState, cash) ||
-                      needed <= held + held_fees(account, 0, 0, &fits);
+    wide cash = NUMBER(account, AccountState, cash) - NUMBER(account, AccountState, late_cash);
+    bool is_covered = needed <= cash || needed <= held + held_fees(account, 0, 0, &fits);
     return is_covered && fits;
 }
 

@@ -21,6 +21,7 @@
     X(AccountState, firm) X(AccountState, held_buys) X(AccountState, is_measured)                  \
     X(AccountState, is_paced) X(AccountState, most_long) X(AccountState, most_short)               \
     X(AccountState, need) X(AccountState, positions) X(AccountState, quotes)                       \
+    X(AccountState, late_cash) X(Ledger, has_cycles)                                               \
     X(AccountState, sectors) X(AccountState, touched) X(AccountState, tracks_margin)                      \
     X(AccountState, fees) X(AccountState, fees_paid) X(AccountState, open_buy)                     \
     X(AccountState, tariff) X(Fees, balance) X(Tariff, held_per_share) X(Tariff, held_per_value)   \
@@ -88,7 +89,7 @@
     X(Session, is_short_of_disk)                                                                   \
     X(Session, order_entry_enabled) X(Session, statuses) X(Session, takes_orders)                  \
     X(SessionGuard, account) X(SessionGuard, free_ns) X(SessionGuard, last_order)                  \
-    X(SessionGuard, repeated_ns) X(SessionGuard, repeats)                                          \
+    X(SessionGuard, repeated_ns) X(SessionGuard, repeats) X(SessionGuard, ledger)                  \
     X(SpecialOrder, _stop_price) X(SpecialOrder, _wanted_qty) X(SpecialOrder, display_qty)         \
     X(SpecialOrder, has_minimum_qty) X(SpecialOrder, is_hidden) X(SpecialOrder, is_triggered)         \
     X(SpecialOrder, limit) X(SpecialOrder, self_trade_action) X(SpecialOrder, self_trade_group)    \

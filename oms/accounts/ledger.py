@@ -214,6 +214,7 @@ class AccountState(DaySums):
     is_in_doubt: bool = False  # it has a call, or had an unconfirmed one at its last review
     lacks_prices: bool = False  # its open orders are not yet in the positions' `worst_prices`
     held_buys: int = 0  # the value of open buy orders
+    late_cash: int = 0  # a copy of its amount in Receivables.late
     positions: dict[str, Position] = field(default_factory=dict)
     quotes: dict[str, QuoteGuard] = field(default_factory=dict)  # by symbol ("": all)
     sectors: dict[str, int] = field(default_factory=dict)
@@ -700,6 +701,8 @@ class Ledger:
     roster: list[AccountState] = field(default_factory=list)  # in the order of definition
     sweep: Sweep | None = None
     stepped_date: int = 0  # the last date whose close has allowed the credit values a step
+    has_cycles: bool = False
+    """Proceeds may settle after a new purchase. It is False unless payouts wait for the ledger."""
     changing: list[Security] = field(default_factory=list)
     """The instruments for which the current command has called `keep_terms`."""
 

@@ -44,7 +44,7 @@ class AdjustPositions(NamedTuple):
     quantity, cost). Cash is unchanged. Answered by PositionsAdjusted or CommandRefused; one invalid
     row rejects all rows. It may end with a `reference` as AdjustCash. The commands of one file then
     end with the number of their `part`, from 0 on, and with a digest of the `whole` file. Last
-    comes `force`, for a row above the limit of payments."""
+    comes `force`, for a row above the limit of payments, or a short position without cover."""
 
     kind: int
     positions: tuple[tuple[str, str, int, int], ...]

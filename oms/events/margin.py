@@ -13,6 +13,8 @@ class AccountCalled(NamedTuple):
     `reason` is 1 (equity below the maintenance margin), 2 (a cash account lacks cash), 3 (it
     lacks shares) or 4 (a debt from settlement). `amount` is the deposit that ends the call. From
     `deadline_ns` on the exchange closes positions; it is 0 if the exchange does not liquidate.
+    Only a debt has the last two fields: its `close_out_date` as YYYYMMDD, before which the exchange
+    sells nothing, and `is_covered` if sales or payments under way will pay it.
     """
 
     kind: int
@@ -24,6 +26,8 @@ class AccountCalled(NamedTuple):
     amount: int
     since_ns: int
     deadline_ns: int
+    close_out_date: int = 0
+    is_covered: bool = False
 
 
 class CallEnded(NamedTuple):

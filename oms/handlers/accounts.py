@@ -34,7 +34,7 @@ from oms.state.exchange_state import ExchangeState
 from oms.state.reference_data import Account
 from oms.state.trading_state import CLOSED_STATES
 from oms.trading import payments
-from oms.trading.account_checks import available_cash
+from oms.trading.account_checks import available_to_buy
 from oms.trading.account_descriptions import describe_account, report_accounts, report_positions
 from oms.trading.bookings import book, book_reversibly
 from oms.trading.holds import is_held_again
@@ -42,7 +42,12 @@ from oms.trading.kill_switch import put_status
 from oms.trading.loss_watch import follow_loss_limit
 from oms.trading.margin_calls import credit_facts
 from oms.trading.margin_checks import need_of
-from oms.trading.payouts import refusal_of_cash_out, refusal_of_deliveries, refusal_of_type
+from oms.trading.payouts import (
+    refusal_of_cash_out,
+    refusal_of_deliveries,
+    refusal_of_shorts,
+    refusal_of_type,
+)
 from oms.trading.records import define_accounts
 from oms.trading.restatement import restate_positions
 from oms.trading.risk import price_to_hold
@@ -219,6 +224,9 @@ def adjust_positions(state: ExchangeState, command: Command) -> list[Event]:
         problem := refusal_of_deliveries(state, (row[:3] for row in rows))
     ):
         raise RefusedError(problem)
+    is_forced = any(command[5:])
+    if state.rules.pays_out_at_cost and not is_forced:
+        refuse_if(refusal_of_shorts(state, (change[:2] for change in changes)))
     payments.remember(state, command)
     booked: list[Event] = []
     for position, quantity, cost in changes:
@@ -397,7 +405,7 @@ def _account_report(
 ) -> list[Event]:
     # Exposure limits also compute an account's need, but only this account type must cover it.
     margin = need_of(account, state.rules) if account.account_type == AccountType.MARGIN else 0
-    available = available_cash(account, state.rules)
+    available = available_to_buy(state, account)
     money = account.cash, available, account.equity, account.equity_before, margin
     sums = map(clamped, (*money, account.bought_value, account.sold_value))
     rows = []

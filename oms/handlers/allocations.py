@@ -22,7 +22,7 @@ from oms.state.clearing import Allocation, Member
 from oms.state.exchange_state import ExchangeState
 from oms.state.order_state import Order
 from oms.state.sessions import Session
-from oms.trading.account_checks import available_cash, only_closes, refusal_of_more
+from oms.trading.account_checks import available_to_buy, only_closes, refusal_of_more
 from oms.trading.allocations import Rows, at_average_price, book_allocation, changes
 from oms.trading.dates import current_date
 from oms.trading.fails import refusal_by_fail
@@ -263,7 +263,7 @@ def _refusal_of_change(
     if status != Status.ACTIVE and not may_close:
         return f"{party.describe()} is {Status(status).name.lower()}"
     refusal = refusal_by_fail(state, account, symbol, side, quantity)
-    refusal = refusal or refusal_of_more(position, side, quantity, value, rules)
+    refusal = refusal or refusal_of_more(state, position, side, quantity, value)
     if refusal is None and account.tracks_margin:
         loss = max(-cash - shares * (position.low if is_buy else position.high), 0)
         refusal = refusal_of_margin(position, side, quantity, value, loss, rules)
@@ -273,7 +273,7 @@ def _refusal_of_change(
     if reason == RejectReason.SHORT_SALE_NOT_MARKED:
         return _lacks_shares(position, quantity)
     if reason == RejectReason.BUYING_POWER and not is_margin:
-        free = format_exactly(available_cash(account, rules))
+        free = format_exactly(available_to_buy(state, account, symbol))
         facts = f"has {free} that no open order holds, and must pay {format_exactly(value)}"
         return f"account {account.name} {facts}: give it fewer shares, or deposit the rest"
     words = RejectReason(reason).name.lower().replace("_", " ")

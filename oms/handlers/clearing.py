@@ -183,6 +183,7 @@ def set_rules(state: ExchangeState, command: Command) -> list[Event]:
         for name in state.arrears.debts:
             ledger_of(state).accounts[name].review()
         events.append(_follow_switches(state))
+    receivables.note_cycles(state)
     return events
 
 

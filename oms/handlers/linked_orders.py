@@ -187,7 +187,7 @@ def _refusal_of_orders(
         order.position, price = first.position, price_to_hold(order, listing, state.rules)
         order.held_price = price
         if not order.link.is_held:
-            refusal = refusal_of_funds(first.position, order, price, listing, state.rules)
+            refusal = refusal_of_funds(state, first.position, order, price, listing)
     return refusal
 
 

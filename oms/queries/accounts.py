@@ -27,7 +27,7 @@ from oms.queries.margin import payout_facts, rate_facts
 from oms.state.exchange_state import ExchangeState
 from oms.state.reference_data import Account, Instrument
 from oms.state.steps import Steps, Stepwise, mapped
-from oms.trading.account_checks import available_cash
+from oms.trading.account_checks import available_to_buy
 from oms.trading.payouts import are_payouts_blocked
 
 ACCOUNTS_PER_PAGE: Final = 500
@@ -120,7 +120,7 @@ def account_row(state: ExchangeState, account: Account) -> dict[str, Any]:
     if (kyc_state := state.kyc.of(account.account).state) != KycState.ACTIVE:
         row["kyc"] = KycState(kyc_state).name
     if state.ledger is not None:
-        row |= _fitting(_sums(state.ledger.accounts[account.account]))
+        row |= _fitting(_sums(state, state.ledger.accounts[account.account]))
     return row
 
 
@@ -155,11 +155,11 @@ def _instrument_row(state: ExchangeState, instrument: Instrument) -> dict[str, A
     return row
 
 
-def _sums(account: AccountState) -> dict[str, Any]:
+def _sums(state: ExchangeState, account: AccountState) -> dict[str, Any]:
     return {
         "type": AccountType(account.account_type).name.lower(),
         "cash": account.cash,
-        "available": available_cash(account),
+        "available": available_to_buy(state, account),
         "equity": account.equity,
         "day_result": account.equity - account.equity_before,
         "margin": account.need,

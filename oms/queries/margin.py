@@ -65,7 +65,7 @@ def calls_page(state: ExchangeState, first: int) -> dict[str, Any]:
     rows = []
     for name in islice(ledger.calls.open, max(first, 0), max(first, 0) + CALLS_PER_PAGE):
         account = ledger.accounts[name]
-        reason, equity, maintenance, amount, since_ns, deadline_ns = call_facts(state, account)
+        reason, equity, maintenance, amount, since_ns, deadline_ns, *_ = call_facts(state, account)
         has_positions = any(each.quantity for each in account.positions.values())
         rows.append(
             {

@@ -64,6 +64,9 @@ class Receivables:
         """The prices at which the ledger has marked open shares since its last confirmation."""
         self.marked: dict[str, int] = {}
         """By account: the most cash that earlier ones of these marks can have left unpaid."""
+        self.late: dict[str, int] = {}
+        """By account: the cash in `stated`, and the dividends with dates that were booked since."""
+        self._had_cycles = False
         self._traded: list[tuple[Any, ...]] = []
         for name, *values in rows:
             self._restore(name, as_tuples(values))
@@ -76,6 +79,8 @@ class Receivables:
                 self.today, self.last_batch, *self.days = values
             case "confirmation":
                 self.confirmation = Confirmation(*values)
+            case "has_cycles":
+                self._had_cycles = True
             case "ahead":
                 self.ahead.add(values[0])
             case "traded":
@@ -85,7 +90,7 @@ class Receivables:
             case "due" | "stated":
                 getattr(self, name).setdefault(values[0], {})[values[1:4]] = values[4]
             case _:
-                assert name in ("prices", "marked"), f"the receivables have no table {name}"
+                assert name in ("prices", "marked", "late"), f"the receivables have no table {name}"
                 getattr(self, name)[values[0]] = values[1]
 
     def rows(self) -> Iterator[tuple[Any, ...]]:
@@ -95,10 +100,12 @@ class Receivables:
             return
         yield "batches", self.today, self.last_batch, *self.days
         yield "confirmation", *self.confirmation
+        if self.accounts.has_cycles:
+            yield ("has_cycles",)
         yield from (("ahead", name) for name in sorted(self.ahead))
         for batch, dates in self.dates.items():
             yield from (("dates", batch, *row) for row in dates.items())
-        for name in ("prices", "marked"):
+        for name in ("prices", "marked", "late"):
             yield from ((name, *row) for row in getattr(self, name).items())
         for name in ("due", "stated"):
             for account, amounts in getattr(self, name).items():
@@ -112,14 +119,36 @@ class Receivables:
         """Let the positions count their trades from the restored values on. O(positions)."""
         if accounts is None or not self.today:
             return
-        self.accounts = accounts
+        self.accounts, accounts.has_cycles = accounts, self._had_cycles
         for account in accounts.roster:
+            account.late_cash = self.late.get(account.name, 0)
             for position in account.positions.values():
                 position.record()
         for name, symbol, shares, money in self._traded:
             position = accounts.accounts[name].position_in(accounts.securities[symbol])
             position.leave_out(-int(shares), int(money))
         self._traded = []
+
+    def detach(self) -> None:
+        """Let the accounts buy with all their cash again. O(accounts with late cash)."""
+        if self.accounts is not None:
+            self.accounts.has_cycles = False
+            for name in list(self.late):
+                self.set_late(name, 0)
+
+    def set_late(self, name: str, amount: int) -> None:
+        """If the amount rises, the cash may no longer cover the account's open purchases."""
+        if self.accounts is None:
+            return
+        account, amount = self.accounts.accounts[name], clamped(max(amount, 0))
+        if amount > account.late_cash and account.held_buys:
+            account.review()
+        account.late_cash = self.late[name] = amount
+        if not amount:
+            del self.late[name]
+
+    def add_late(self, name: str, amount: int) -> None:
+        self.set_late(name, self.late.get(name, 0) + amount)
 
     # --- batches ----------------------------------------------------------------------------------
 

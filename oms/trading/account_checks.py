@@ -21,8 +21,9 @@ from oms.state.order_state import Order
 from oms.state.protection_rules import SECOND_NS
 from oms.state.sessions import Session
 from oms.state.trading_state import Listing
-from oms.trading.charges import refusal_of_fees
+from oms.trading.charges import late_text, refusal_of_fees
 from oms.trading.fails import refusal_by_fail
+from oms.trading.late_cash import late_cash, late_for_purchase
 from oms.trading.margin_checks import credit_of, loss_of_order, need_of, refusal_of_margin
 from oms.trading.risk import Refusal, price_to_hold
 from oms.version import CURRENT_RULES, Rules
@@ -113,7 +114,7 @@ def refusal_of_entry_by_account(
     ):
         refusal = _refusal_of_number(state, guard, order, position)
     if refusal is None:
-        refusal = refusal_of_more(position, side, quantity, quantity * price, rules)
+        refusal = refusal_of_more(state, position, side, quantity, quantity * price)
     if refusal is None and account.tracks_margin:
         loss = loss_of_order(position, order, quantity, price, listing)
         refusal = refusal_of_margin(position, side, quantity, quantity * price, loss, rules)
@@ -124,11 +125,11 @@ def refusal_of_entry_by_account(
 
 
 def refusal_of_funds(
-    position: Position, order: Order, price: int, listing: Listing, rules: Rules
+    state: ExchangeState, position: Position, order: Order, price: int, listing: Listing
 ) -> Refusal | None:
     """Check that an account can hold the rest of an order, which holds nothing, at this price."""
-    quantity, side = order.leaves_qty, order.side
-    refusal = refusal_of_more(position, side, quantity, quantity * price, rules)
+    quantity, side, rules = order.leaves_qty, order.side, state.rules
+    refusal = refusal_of_more(state, position, side, quantity, quantity * price)
     if refusal is None and position.account.tracks_margin:
         loss = loss_of_order(position, order, quantity, price, listing)
         refusal = refusal_of_margin(position, side, quantity, quantity * price, loss, rules)
@@ -153,7 +154,7 @@ def refusal_of_replace_by_account(
     refusal = None
     if more > 0 and rules.closing_passes_limits and not only_closes(position, changed.side, more):
         refusal = _refusal_of_count(account, 0)  # the order may have been let in to close
-    refusal = refusal or refusal_of_more(position, changed.side, more, more_value, rules)
+    refusal = refusal or refusal_of_more(state, position, changed.side, more, more_value)
     if refusal is None and account.tracks_margin:
         loss = loss_of_order(position, changed, quantity, price, listing)
         loss -= order.held_qty * position.loss_per_share(order.worst_price)
@@ -173,25 +174,29 @@ def refusal_of_mark(order: Order, side: int, more: int) -> Refusal | None:
 
 
 def refusal_of_more(
-    position: Position, side: int, shares: int, value: int, rules: Rules
+    state: ExchangeState, position: Position, side: int, shares: int, value: int
 ) -> Refusal | None:
     """Check a signed change in the shares and value of open orders. Changes nothing."""
-    account = position.account
+    account, rules = position.account, state.rules
     firm = account.firm
     if (
         account.gross_value + value > account.most_gross_value
         or firm.gross_value + value > firm.most_gross_value
     ) and (refusal := _refusal_of_gross_value(position, side, shares, value, rules)):
         return refusal
-    if value > 0:
-        pays = side == BUY and account.account_type == _CASH
-        if pays and account.held_buys + value > account.cash:
+    if side == BUY and account.account_type == _CASH:
+        late, ledger = account.late_cash, state.ledger
+        if late or (ledger is not None and ledger.has_cycles):
+            late = late_for_purchase(state, position, shares)
+        if value > 0 and account.held_buys + value > account.cash - late:
             facts = f"{format_amount(account.held_buys)} held for open orders"
-            found = f"{account.name}: {facts}, {format_amount(value)} more"
-            return RejectReason.BUYING_POWER, found, format_amount(account.cash)
-    is_charged = account.tariff is not None and side == BUY and account.account_type == _CASH
-    if is_charged and (refusal := refusal_of_fees(account, shares, value)):
-        return refusal
+            found = f"{account.name}: {facts}, {format_amount(value)} more{late_text(late)}"
+            cash = max(account.cash - late, 0) if late else account.cash
+            return RejectReason.BUYING_POWER, found, format_amount(cash)
+        if account.tariff is not None and (
+            refusal := refusal_of_fees(account, shares, value, late)
+        ):
+            return refusal
     if shares <= 0:
         return None
     if side == BUY:
@@ -330,3 +335,11 @@ def available_cash(account: AccountState, rules: Rules = CURRENT_RULES) -> int:
     if account.account_type == _MARGIN:
         return max(credit_of(account, rules) - need_of(account, rules) - account.held_fees(), 0)
     return -1
+
+
+def available_to_buy(state: ExchangeState, account: AccountState, *symbols: str) -> int:
+    """The part of `available_cash` that pays for a purchase of these instruments, or of any."""
+    available = available_cash(account, state.rules)
+    if account.account_type != _CASH:
+        return available
+    return max(available - late_cash(state, account, symbols), 0)

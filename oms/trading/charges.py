@@ -6,7 +6,7 @@ from typing import Final
 
 from oms.accounts.ledger import AccountState
 from oms.events import Event, OrderExecuted, RejectReason
-from oms.price import format_price
+from oms.price import format_exactly, format_price
 from oms.state.order_state import Order
 from oms.trading.reports import with_fee
 from oms.trading.risk import Refusal
@@ -26,13 +26,18 @@ def charged(executed: Event, order: Order) -> Event:
     return with_fee(executed, fee)
 
 
-def refusal_of_fees(account: AccountState, shares: int, value: int) -> Refusal | None:
+def late_text(late: int) -> str:
+    """The addition to the facts of a rejection for the cash that a purchase cannot use."""
+    return f" ({format_exactly(late)} of the cash will not have settled in time)" if late else ""
+
+
+def refusal_of_fees(account: AccountState, shares: int, value: int, late: int) -> Refusal | None:
     """Reject a signed change in the open purchases of a cash account if it raises their cost with
-    the highest fees above the cash. More shares for less value can do so, too."""
+    the highest fees above the cash that is not `late`. More shares for less value can, too."""
     fees = account.held_fees(shares, value)
     cost = account.held_buys + value + fees
-    if cost <= account.cash or cost <= account.held_buys + account.held_fees():
+    if cost <= account.cash - late or cost <= account.held_buys + account.held_fees():
         return None
     facts = f"{format_price(cost - fees)} and up to {format_price(fees)} in fees"
-    found = f"{account.name}: open purchases with this one cost {facts}"
-    return RejectReason.BUYING_POWER, found, format_price(max(account.cash, 0))
+    found = f"{account.name}: open purchases with this one cost {facts}{late_text(late)}"
+    return RejectReason.BUYING_POWER, found, format_price(max(account.cash - late, 0))

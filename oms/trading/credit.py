@@ -11,22 +11,25 @@ from oms.accounts.ledger import AccountState, Ledger, Position
 from oms.accounts.limits import AccountType
 from oms.price import BASIS_POINTS, format_amount, format_due, format_exactly
 from oms.state.exchange_state import ExchangeState
-from oms.trading.account_checks import available_cash
+from oms.trading.account_checks import available_cash, available_to_buy
 from oms.trading.margin_checks import credit_of
 from oms.trading.payout_values import credit_beyond_cost, value_of, worth_of
 from oms.trading.receivables import credit_of_awaited_shares, follows_ledger
 from oms.trading.unsettled import refusal_of_cash, refusal_of_shares, unsettled_cash
 from oms.version import Rules
 
+_CASH: Final = int(AccountType.CASH)
 _MARGIN: Final = int(AccountType.MARGIN)
 _HOUSE: Final = int(AccountType.HOUSE)
 
 
-def buying_power(ledger: Ledger, account: AccountState, rules: Rules) -> int:
+def buying_power(state: ExchangeState, account: AccountState) -> int:
     """The value that an account can buy at the usual rate; -1 if it is not checked."""
+    ledger, rules = state.ledger, state.rules
+    assert ledger is not None, "nobody counts"
     if _has_margin_call(account):
         return 0
-    available = available_cash(account, rules)
+    available = available_to_buy(state, account)
     if account.account_type != _MARGIN:
         return available
     rates = ledger.usual_rates(account)
@@ -92,6 +95,8 @@ def withdrawable(state: ExchangeState, account: AccountState) -> int:
 def settled_part(state: ExchangeState, account: AccountState, free: int, unsettled: int) -> int:
     """The part of `withdrawable` that remains without the money that has not settled. A margin
     account may borrow beyond its cash, but not against that money or what it awaits for nothing."""
+    if account.account_type == _CASH and account.held_buys:  # they need cash that is in time
+        free = min(free, available_to_buy(state, account))
     means = _own_cash(state, account)
     if free > means:
         means = max(means, free - credit_of_awaited_shares(state, account))

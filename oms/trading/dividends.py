@@ -106,8 +106,11 @@ def _book_difference(
     assert state.ledger is not None, "nobody counts"
     (cash_before, date_before), shares = before, dividend.shares[account.name]
     if dividend.is_held and state.clearing.switches.settled_cash:
+        late = 0
         for date, cash in ((date_before, -cash_before), (dividend.payment_date, dividend.cash)):
             state.clearing.add_unsettled(date, account.name, difference_for(shares, 0, cash))
+            late += difference_for(shares, 0, cash) if date else 0
+        state.receivables.add_late(account.name, late)
     if not (amount := difference_for(shares, cash_before, dividend.cash)):
         return []
     old, new = (decimal_text(each, CASH_DECIMALS) for each in (cash_before, dividend.cash))

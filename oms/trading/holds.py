@@ -137,7 +137,7 @@ def _objection(state: ExchangeState, order: Order, price: int) -> int:
     if position is None:
         return 0
     more_value = quantity * (price - order.held_price)
-    refusal = refusal_of_more(position, order.side, 0, more_value, state.rules)
+    refusal = refusal_of_more(state, position, order.side, 0, more_value)
     if refusal is None and position.account.tracks_margin:
         loss = 0
         if order.side == BUY:

@@ -53,7 +53,7 @@ def start_holding(state: ExchangeState, order: LinkedOrder) -> int:
     change nothing and return the CancelReason."""
     if order.position is not None:
         listing = state.listings[order.symbol]
-        refusal = refusal_of_funds(order.position, order, order.held_price, listing, state.rules)
+        refusal = refusal_of_funds(state, order.position, order, order.held_price, listing)
         if refusal is not None:
             lacks_cash = refusal[0] == RejectReason.BUYING_POWER
             return int(CancelReason.BUYING_POWER if lacks_cash else CancelReason.RISK_LIMIT)

@@ -24,6 +24,7 @@ from oms.state.trading_state import TRADING, Listing, price_band
 from oms.state.work import Cursor, JobKind
 from oms.trading.cancels import start_cancel
 from oms.trading.fails import has_come
+from oms.trading.late_cash import unpaid_debt
 from oms.trading.mark_quotes import without_confirmation
 from oms.trading.routing import has_protected_offer
 from oms.trading.special_trading import SpecialTrading
@@ -125,7 +126,8 @@ def _next_closing(
         held.sort(key=lambda each: (each.quantity > 0, -abs(_value(each)), each.security.symbol))
     if debt:
         held.sort(key=lambda each: each.security.symbol not in debt.purchases)
-    collar_bps, unpaid = ledger.margin_rules.collar_bps, _unpaid(state, account) if debt else None
+    collar_bps = ledger.margin_rules.collar_bps
+    unpaid = unpaid_debt(state, account) if debt else None
     for position in held:
         listing = state.listings[position.security.symbol]
         side = BUY if position.quantity < 0 else SELL
@@ -157,14 +159,6 @@ def _parent_of(state: ExchangeState, child: Child) -> Order:
 
 def _value(position: Position) -> int:
     return position.quantity * position.mark
-
-
-def _unpaid(state: ExchangeState, account: AccountState) -> int:
-    """The money that a debtor still lacks when all its trades have settled. A sale lowers it at
-    once, while the debt lasts until the run."""
-    member = state.clearing.members.get(account.name)
-    owed = sum(_value(each) for each in account.positions.values() if each.quantity < 0)
-    return max(-account.cash - owed - (member.credit if member else 0), 0)
 
 
 def _shares_needed(account: AccountState, position: Position, unpaid: int | None) -> int:

@@ -28,6 +28,7 @@ from oms.trading.credit import (
     withdrawable,
     worth_at_the_close,
 )
+from oms.trading.late_cash import late_for_open_purchases, unpaid_debt
 from oms.trading.unsettled import unsettled_cash
 from oms.trading.work import CANCEL_UNITS, Piece, spend, start_job, step_of
 
@@ -88,7 +89,9 @@ def call_facts(state: ExchangeState, account: AccountState) -> tuple[int, ...]:
     due = 0 if call.reason == CallReason.DEBT else _amount_due(account)
     sums = map(clamped, (account.equity, maintenance, max(due, debt_of(state, account.name))))
     deadline_ns = call.deadline_ns if ledger.margin_rules.liquidates else 0
-    return call.reason, *sums, call.since_ns, deadline_ns
+    facts = call.reason, *sums, call.since_ns, deadline_ns
+    debt = state.arrears.debts.get(account.name) if call.reason == CallReason.DEBT else None
+    return (*facts, debt.close_out_date, not unpaid_debt(state, account)) if debt else facts
 
 
 def _broken_rule(state: ExchangeState, account: AccountState) -> int:
@@ -106,7 +109,8 @@ def _broken_rule(state: ExchangeState, account: AccountState) -> int:
         return int(CallReason.SHARES)
     is_spared = state.work.has(JobKind.COVER_FEES) and not account.is_called
     fees = 0 if is_spared else account.held_fees()
-    return int(CallReason.CASH) if account.held_buys + fees > account.cash else 0
+    cash = account.cash - late_for_open_purchases(state, account)
+    return int(CallReason.CASH) if account.held_buys + fees > cash else 0
 
 
 def _amount_due(account: AccountState) -> int:
@@ -184,7 +188,7 @@ def _cancel_some(state: ExchangeState, name: str, cursor: Cursor, room: int) -> 
 
 def credit_facts(state: ExchangeState, account: AccountState) -> tuple[Any, ...]:
     """The fields of AccountReported from `maintenance` on."""
-    ledger, rules = state.ledger, state.rules
+    ledger = state.ledger
     assert ledger is not None, "nobody counts"
     is_margin = account.account_type == AccountType.MARGIN
     unsettled, rates = unsettled_cash(state, account), ledger.usual_rates(account)
@@ -193,7 +197,7 @@ def credit_facts(state: ExchangeState, account: AccountState) -> tuple[Any, ...]
         optional = [*(optional or [-1]), tuple(rates.of_account)]
     return (
         clamped(account.maintenance if is_margin else 0),
-        clamped(buying_power(ledger, account, rules)),
+        clamped(buying_power(state, account)),
         rates.initial_long_bps if is_margin else BASIS_POINTS,
         clamped(settled_part(state, account, withdrawable(state, account), unsettled)),
         call_facts(state, account),

@@ -3,10 +3,11 @@ returns the problem, or "". oms/trading/credit.py decides what an account can sp
 
 from __future__ import annotations
 
+from collections import Counter
 from collections.abc import Iterable
 from typing import Final
 
-from oms.accounts.ledger import AccountState
+from oms.accounts.ledger import AccountState, Position
 from oms.accounts.limits import AccountType
 from oms.price import format_amount, format_due
 from oms.state.exchange_state import ExchangeState
@@ -60,6 +61,31 @@ def refusal_of_deliveries(state: ExchangeState, rows: Iterable[tuple[str, str, i
             if name in pledged:  # each check counts on the shares of the other instruments
                 return f"{name} is a margin account: take out one instrument with each command"
             pledged.add(name)
+    return ""
+
+
+def refusal_of_shorts(state: ExchangeState, rows: Iterable[tuple[Position, int]]) -> str:
+    """Check the deliveries that add to a short position: the account must be able to withdraw their
+    value and their margin. Before the first trade, no account has any money of another one."""
+    if not state.match_numbers.last:
+        return ""
+    changes = Counter[Position]()
+    for position, quantity in rows:
+        changes[position] += quantity
+    needs, shorts = Counter[AccountState](), dict[AccountState, str]()
+    for position, quantity in changes.items():
+        account = position.account
+        needs[account] += max(-quantity, 0) * position.high  # no share that leaves covers another
+        if (short := -quantity - max(position.quantity, 0)) > 0:
+            shorts.setdefault(account, f"{short:,} {position.security.symbol}")
+            if account.account_type == AccountType.MARGIN:
+                needs[account] += position.rates.initial_short(short, short * position.high)
+    for account, shares in shorts.items():
+        if problem := refusal_of_cash_out(state, account, needs[account]):
+            return (
+                f"{account.name} would deliver {shares} that it does not have, which counts as a "
+                f"withdrawal: {problem}. If the short position exists already, add --force"
+            )
     return ""
 
 

@@ -18,6 +18,7 @@ from oms.accounts.limits import clamped
 from oms.commands import Command
 from oms.events import BookingReason, Event
 from oms.events.clearing import OF_THE_LEDGER, is_from_outside
+from oms.settlement_dates import MOST_DAYS_AHEAD, plus_days
 from oms.state.clearing import NEXT_RUN, SETTLED, UNNUMBERED
 from oms.state.exchange_state import ExchangeState
 from oms.state.receivables import (
@@ -33,7 +34,8 @@ from oms.state.receivables import (
 )
 from oms.state.recent_actions import AppliedAction
 from oms.state.work import JobKind
-from oms.trading.settled_cash import dates_of_the_day, shares_of_the_day
+from oms.trading.dates import current_date
+from oms.trading.settled_cash import dates_of_the_day, settlement_dates, shares_of_the_day
 
 _AMOUNTS_PER_UNIT: Final = 2
 
@@ -45,7 +47,7 @@ def follows_ledger(state: ExchangeState) -> bool:
 # --- what waits -----------------------------------------------------------------------------------
 
 
-def _amounts(receivables: Receivables, account: AccountState) -> Counter[tuple[int, str, str]]:
+def open_amounts(receivables: Receivables, account: AccountState) -> Counter[tuple[int, str, str]]:
     """All that is open for an account. O(its positions + its obligations)."""
     found = Counter(receivables.stated.get(account.name, {}))
     for key, amount in receivables.due.get(account.name, {}).items():
@@ -76,7 +78,7 @@ def awaited(state: ExchangeState, account: AccountState, asset: str) -> Counter[
     """The receivables of an account in one asset, by settlement date. Those under REACHED wait only
     for the ledger, and those under SETTLED are open in its last statement."""
     receivables, date_of_today = state.receivables, dates_of_the_day(state)
-    amounts, found = _amounts(receivables, account), Counter[int]()
+    amounts, found = open_amounts(receivables, account), Counter[int]()
     for (batch, symbol, its_asset), amount in amounts.items():
         if its_asset == asset and amount > 0:
             date = receivables.date_of(batch, symbol)
@@ -90,7 +92,7 @@ def awaited(state: ExchangeState, account: AccountState, asset: str) -> Counter[
 def credit_of_awaited_shares(state: ExchangeState, account: AccountState) -> int:
     """What shares that have not arrived give in credit, beyond the money that is still to be paid
     for them. If they never arrive, nothing covers that amount."""
-    amounts = _amounts(state.receivables, account) if follows_ledger(state) else {}
+    amounts = open_amounts(state.receivables, account) if follows_ledger(state) else {}
     credit = Counter[tuple[int, str]]()
     for (batch, symbol, asset), amount in amounts.items():
         if asset == CASH:
@@ -130,7 +132,7 @@ def _record(receivables: Receivables, position: Position) -> None:
 
 def _keep_marks(receivables: Receivables, account: AccountState) -> None:
     """Call it before prices or shares change while a mark is not confirmed."""
-    amounts = _amounts(receivables, account) if receivables.prices else {}
+    amounts = open_amounts(receivables, account) if receivables.prices else {}
     if unpaid := _unpaid_by_marks(receivables, amounts):
         marked = receivables.marked
         marked[account.name] = clamped(max(unpaid, marked.get(account.name, 0)))
@@ -161,6 +163,24 @@ def end_day(state: ExchangeState) -> None:
     """Call it when the day's trades have got their settlement dates."""
     if follows_ledger(state):
         state.receivables.end_day(state.match_numbers.last, state.clearing.ended_day)
+        note_cycles(state)
+
+
+def note_cycles(state: ExchangeState) -> None:
+    """Find out whether proceeds can settle after a purchase that is made before the next close.
+    O(batches x instruments with their own cycle)."""
+    receivables, clearing = state.receivables, state.clearing
+    if receivables.accounts is None:
+        return
+    today = current_date(state)
+    soon = plus_days(today, MOST_DAYS_AHEAD)
+    cycles = {clearing.cycle(symbol, today) for symbol in ("", *clearing.cycles)}
+    for changes in clearing.cycles.values():
+        cycles.update(days for date, days in changes.items() if today < date <= soon)
+    of_today = settlement_dates(state, today)("")
+    earlier = (date for dates in receivables.dates.values() for date in dates.values())
+    has_later = any(of_today < date < UNDATED for date in earlier)
+    receivables.accounts.has_cycles = len(cycles) > 1 or has_later
 
 
 def note_run(state: ExchangeState, date: int) -> None:
@@ -294,8 +314,10 @@ def state_receivables(state: ExchangeState, command: Command) -> list[Event]:
     is_outdated = event_seq < max(awaited_seq, stated_seq) or kept < event_seq < returned
     if receivables.accounts is None or is_outdated:
         return []
-    for name in [name for name in receivables.stated if first <= name and (not end or name < end)]:
-        del receivables.stated[name]
+    known = receivables.stated | receivables.late
+    late = {name: 0 for name in known if first <= name and (not end or name < end)}
+    for name in late:
+        receivables.stated.pop(name, None)
     sweep = state.ledger.sweep
     is_converting = state.work.has(JobKind.APPLY_ACTION, state.tasks.adjusted)
     for name, symbol, asset, amount in rows:
@@ -303,6 +325,10 @@ def state_receivables(state: ExchangeState, command: Command) -> list[Event]:
             receivables.stated.setdefault(name, {})[STATED, symbol, asset] = amount
             if is_converting and sweep is not None and accounts[name].number >= sweep.next_account:
                 receivables.ahead.add(name)
+            if asset == CASH and amount > 0:
+                late[name] = late.get(name, 0) + amount
+    for name in sorted(late.keys() - receivables.ahead):  # the others lack the action's cash
+        receivables.set_late(name, late[name])
     receivables.confirmation = receivables.confirmation._replace(stated_seq=event_seq)
     if not end:
         receivables.confirm()
@@ -321,6 +347,7 @@ def follow_settings(state: ExchangeState, *, asks: bool = True) -> None:
     is_wanted = bool(runs) and clearing.switches.settled_cash and state.ledger is not None
     if is_wanted == follows_ledger(state):
         return
+    state.receivables.detach()
     receivables = state.receivables = Receivables()
     receivables.ledger_runs = runs
     if not is_wanted:
@@ -331,6 +358,7 @@ def follow_settings(state: ExchangeState, *, asks: bool = True) -> None:
     for date, name, asset, amount in _unsettled_so_far(state):
         if amount > 0 and date != SETTLED:
             receivables.add(name, receivables.batch_for(date), OTHER, asset, amount)
+    note_cycles(state)
     if asks:
         _ask_ledger(state)
     elif (run_seq := clearing.progress.unconfirmed_seq) > 0:

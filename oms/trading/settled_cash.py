@@ -27,7 +27,7 @@ _ROWS_PER_UNIT: Final = 8
 _ACCOUNT_UNITS: Final = 8
 
 
-def _settlement_dates(state: ExchangeState, trade_date: int) -> Callable[[str], int]:
+def settlement_dates(state: ExchangeState, trade_date: int) -> Callable[[str], int]:
     """A function from a symbol to the date on which its trades of this date settle."""
     clearing = state.clearing
     after = cache(lambda days: clearing.calendar.after(trade_date, days))
@@ -39,7 +39,7 @@ def dates_of_the_day(state: ExchangeState) -> Callable[[str], int]:
     ended = state.clearing.ended_day
     if ended:
         return lambda symbol: ended.get(symbol, ended[""])
-    return _settlement_dates(state, current_date(state))
+    return settlement_dates(state, current_date(state))
 
 
 def _money_of_the_day(
@@ -152,7 +152,7 @@ def end_day(state: ExchangeState, date: int) -> None:
     """Give the day's trades their dates, as the ledger does. O(instruments)."""
     if state.ledger is None:
         return
-    clearing, date_of = state.clearing, _settlement_dates(state, date)
+    clearing, date_of = state.clearing, settlement_dates(state, date)
     clearing.ended_day = {symbol: date_of(symbol) for symbol in ("", *clearing.cycles)}
     traded = {name for name, listing in state.listings.items() if listing.day.trade_count}
     own = traded & clearing.cycles.keys()
@@ -280,3 +280,5 @@ def note_entitlement(
     clearing = state.clearing
     if clearing.switches.settled_cash:
         clearing.add_unsettled(action.payment_date, account, amount)
+        if action.payment_date:
+            state.receivables.add_late(account, amount)

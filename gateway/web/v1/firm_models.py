@@ -260,7 +260,7 @@ def account_of(row: dict[str, Any]) -> FirmAccount:
         cash=money("cash"),
         equity=money("equity"),
         dayPnL=money("day_result"),
-        call=_call_of(*row["call"]) if row["call"] else None,
+        call=_call_of(*row["call"][:6]) if row["call"] else None,
         limits=limits_of(row["limits"], row.get("day_result", 0)),
         statuses=statuses_of(row["statuses"]),
         sessions=[FirmSession(*each) for each in row["sessions"]],
