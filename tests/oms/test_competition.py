@@ -243,8 +243,8 @@ def test_a_new_password_ends_the_logins_and_keeps_the_keys(contest):
     assert "there is no user t9" in refusal(contest.do(Kind.SET_PASSWORD, "t9", ("x",)))
 
 
-@pytest.mark.parametrize("seconds", [0, 1, 15])
-def test_a_team_that_overpays_loses_and_sets_no_price_for_the_next_round(contest, seconds):
+@pytest.mark.parametrize(("away_s", "seconds"), [(0, 0), (0, 1), (0, 15), (20, 1)])
+def test_a_team_that_overpays_loses_and_sets_no_price_for_the_next_round(contest, away_s, seconds):
     def wait(count):
         for _ in range(count):
             contest.now_ns += SECOND_NS
@@ -254,6 +254,7 @@ def test_a_team_that_overpays_loses_and_sets_no_price_for_the_next_round(contest
     contest.order("M1", SELL, 400, "100.01")
     wait(2)
     contest.order("web-T1", BUY, 420, "109.00")
+    wait(away_s)
     contest.order("M1", SELL, 400, "100.01")
     wait(seconds)
     contest.reset()
