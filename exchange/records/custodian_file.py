@@ -356,7 +356,7 @@ def _sum_of(key: Key, lines: list[Line], adds_lines: bool, warn: Warn) -> Decima
         if doubtful is not None and not (adds_lines or are_lots or are_apart):
             problem = (
                 f"has as much of {what} as the other lines together, so it may be their sum or a "
-                "copy: remove it, or say with --add-lines that each line is a lot of its own"
+                "copy: remove that line, or say with --add-lines that each line is a lot of its own"
             )
             raise ConfigError(doubtful.place, problem)
         later = several([line.place.rpartition(", ")[2] for line in lines[1:]])
