@@ -19,7 +19,11 @@ from exchange.config.keys import ConfigError
 )
 def test_a_run_beyond_the_next_due_date_needs_force(date, due_dates, needs_force):
     rules = {"today": 2027_01_04, "last_run": 2027_01_05, "next_run": 2027_01_05}
-    assert ("--force" in doubt_about_run(date, rules | {"due_dates": due_dates})) == needs_force
+    rules |= {"due_dates": due_dates, "has_schedule": False}
+    for facts in (rules, rules | {"may_run_ahead": True}):  # of older nodes, and of these
+        assert ("--force" in doubt_about_run(date, facts)) == needs_force
+    for facts in (rules | {"has_schedule": True}, rules | {"may_run_ahead": False}):
+        assert ("--force" in doubt_about_run(date, facts)) == (date > rules["last_run"])
 
 
 @pytest.mark.parametrize("cell", ["2027-12-24", "12/24/2027", "24.12.2027", "24-Dec-27"])
