@@ -220,13 +220,15 @@ async def test_an_order_expires_though_nobody_trades_and_a_quiet_exchange_writes
     buyer = day.ledgers[0]
     try:
         await day.open()
-        expires_ns = system.time_ns() + 6 * SECOND_NS
+        quote_s = (await exchange.verb("risk", "marks"))["quote_s"]
+        expires_ns = system.time_ns() + (quote_s + 8) * SECOND_NS
         order = [
             *new_order_single("GTD", "AAPL", "1", 10, "99.00", time_in_force="6"),
             (126, format_utc_timestamp(expires_ns)),
         ]
         day.clients[0].send("D", order)
         await wait_for(lambda: day.reports("GTD", "0"), "the order is accepted", 20.0)
+        await asyncio.sleep(quote_s + 2)  # one tick notes the new bid, and one that it has lasted
         await exchange.wait_until_level()
         before = await exchange.statuses()
         await asyncio.sleep(1.5)
