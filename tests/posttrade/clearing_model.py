@@ -333,9 +333,8 @@ class Model:
         self.record(lambda terms: terms.record_date < date)
         for dividend in [each for each in self.dividends if each["terms"].payment_date <= date]:
             self.settled[MONEY].update(dividend["of record"])
-            self.owed[dividend["terms"].symbol].update(dividend["all"])
-            self.owed[dividend["terms"].symbol].subtract(dividend["of record"])
-            self.pay_claims(dividend["terms"].symbol)
+            dividend["all"].subtract(dividend["of record"])
+            self.pass_on(dividend["terms"].symbol, dividend["all"])
             self.dividends = [each for each in self.dividends if each is not dividend]
             self.paying = {key: each for key, each in self.paying.items() if each is not dividend}
         for day, traded in sorted(self.due):
@@ -378,6 +377,14 @@ class Model:
         paid = max(min(amount, means), 0)
         self.owed[symbol][name] += paid
         self.settled[MONEY][name] -= paid
+
+    def pass_on(self, symbol: str, amounts: Counter) -> None:
+        """A dividend on undelivered shares is paid at once if nothing else is owed, and all can."""
+        cash = self.settled[MONEY]
+        short = [name for name, n in (-amounts).items() if cash[name] + self.credit[name] < n]
+        is_paid = not any(self.owed[symbol].values()) and all(map(self.borrows, short))
+        (cash if is_paid else self.owed[symbol]).update(amounts)
+        self.pay_claims(symbol)
 
     def pay_claims(self, symbol: str, at_fault: bool = False) -> None:
         owed, cash = self.owed[symbol], self.settled[MONEY]
