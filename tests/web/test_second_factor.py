@@ -151,7 +151,7 @@ async def test_a_large_account_can_only_enrol_and_an_operator_resets_its_factor(
     key = await lab.web.add_user("rita", "ACC2")
     rita = Person(lab, "rita", key.password)
     assert "pending" not in (await rita.log_in())[1]
-    await lab.web.act((CommandKind.ADJUST_CASH, "ACC2", 500_000_000_0000))
+    await lab.web.act((CommandKind.ADJUST_CASH, "ACC2", 500_000_000_0000, "", True))  # with force
     assert (await rita.log_in())[1]["pending"] == "enrolment"
     for request in (
         ("POST", "/v1/orders", ORDER),
