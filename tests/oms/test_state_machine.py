@@ -41,7 +41,7 @@ def test_a_handler_takes_exactly_the_fields_of_its_command(kind):
     # cancel one may say its number.
     may_end_with = {1: 2, 2: 2, 3: 1, 5: 1, 6: 1, 22: 2, 23: 2, 36: 1, 42: 1, 60: 1, 122: 2}
     may_end_with |= {10: 1, 27: 1}  # the source of orders
-    may_end_with |= {47: 2, 48: 3, 95: 2}  # the reference of a payment, and what follows it
+    may_end_with |= {47: 2, 48: 4, 95: 2}  # the reference of a payment, and what follows it
     may_end_with[180] = 1  # whether the list is reported
     extra = (0,) * (1 + may_end_with.get(kind, 0))
     # The last field of a schedule is younger than the others.

@@ -31,7 +31,9 @@ def test_no_value_stops_an_exchange_with_two_operators(kind):
         assert len(proposal_facts(service.state)["waiting"]) == (record.outcome == "proposed")
         if record.outcome == "proposed":
             record = give(service, "bob", (CommandKind.APPROVE_CHANGE, record.change, True))
-        assert record.outcome in ("carried out", "refused")
+        # A loan counts as carried out only when the ledger has booked it.
+        taken = "under way" if kind == CommandKind.LEND_SHARES else "carried out"
+        assert record.outcome in (taken, "refused")
         assert bool(record.problem) == (record.outcome == "refused")
         restored = ExchangeService.restore(service.snapshot_parts())
         assert restored.state_hash() == service.state_hash()
