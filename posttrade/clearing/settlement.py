@@ -13,7 +13,7 @@ from posttrade.clearing import claims, debts, dividends, loans, venues
 from posttrade.clearing.actions import finish_conversions
 from posttrade.clearing.deliveries import collect_marks, deliver, mark
 from posttrade.clearing.fails import carry_over
-from posttrade.clearing.ledger import Book, Code, Kind
+from posttrade.clearing.ledger import CASH, Book, Code, Kind
 from posttrade.clearing.state import Batch, Netted, Run, Stage, State
 
 MOST_PASSES: Final = 20
@@ -83,7 +83,9 @@ def _net(state: State, run: Run) -> Iterator[Run]:
             continue
         ledger.link(run.date)
         deliveries, due = 0, books.pop(batch[:2], [])
-        paid_for = _paid_for(state, batch, due)
+        if (paid_for := _paid_for(state, batch, due)) != batch.symbol:
+            old, new = (ledger.book(Kind.CLAIM, CASH, each) for each in (batch.symbol, paid_for))
+            ledger.move_all(int(Code.CONVERSION), old, new, old.rows())
         for book in due:
             asset = book.key.asset
             deliveries += len(book.balances) if asset else 0

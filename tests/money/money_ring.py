@@ -39,6 +39,7 @@ RING = {
 """The shells never pay. The painters pass shares back and forth to make a price."""
 SHELLS = "SHELL1", "SHELL2"
 PAINTERS, MARKET = ("PAINTER1", "PAINTER2"), ("MARKET1", "MARKET2")
+TRADERS = [name for name in RING if name not in PAINTERS]
 INITIAL_RATE, CREDIT_STEP = Fraction(1, 2), Fraction(1, 10)
 """As docs/margin.md and docs/prices.md state them for a new exchange."""
 MOVES_A_MARK = 1_100 * UNIT
@@ -277,7 +278,7 @@ class Ring:
             case ActionKind.SPIN_OFF:
                 into, new = self.list(on_grid(true * 0.3)), 1
                 after = true - self.true[into]
-                open_shares = sum(abs(venue.shares(name, symbol)) for name in SHELLS)
+                open_shares = sum(abs(venue.shares(name, symbol)) for name in TRADERS)
                 self._remainders["spin-offs"] += open_shares * self.true[into]
             case ActionKind.MERGER:
                 into, new = self.list(true), 1

@@ -6,7 +6,7 @@ for the next date. Its instrument may have become another one when it goes on.
 
 from __future__ import annotations
 
-from money_ring import MOVES_A_MARK, RING, Ring
+from money_ring import MOVES_A_MARK, TRADERS, Ring
 
 from harness.whole.broker import UNIT
 from matching.types import BUY, SELL
@@ -212,7 +212,7 @@ class Schemes:
     def anything(self) -> None:
         """One move at random, by any members."""
         ring, random, symbol = self._ring, self._random, self._symbol
-        one, other = random.sample(list(RING)[:7], 2)
+        one, other = random.sample(TRADERS, 2)
         random.choice((
             lambda: ring.cross(one, other, symbol, random.choice((100, 5_000))),
             lambda: ring.deal(one, random.choice((BUY, SELL)), symbol, random.choice((100, 1_000))),

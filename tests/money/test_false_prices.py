@@ -65,6 +65,11 @@ def test_no_group_takes_out_more_than_it_has_paid_in_and_gained(first):
     assert [what for what in MUST_HAPPEN if not seen[what]] == []
 
 
+@pytest.mark.parametrize("seed", [949, 3065])
+def test_seeds_in_which_a_trade_meets_a_merger_and_another_change(seed):
+    assert search(seed)["ACCOUNT_CALLED"]
+
+
 @pytest.mark.parametrize(("scheme", "changes"), CORRECTIONS.values(), ids=CORRECTIONS)
 def test_the_search_finds_each_fault_whose_correction_is_taken_out(monkeypatch, scheme, changes):
     for change in changes:

@@ -343,7 +343,10 @@ class Model:
                 money = due.pop(MONEY, {})
                 assets = sorted(symbol for symbol, sums in due.items() if any(sums.values()))
                 assets.sort(key=lambda each: -(+due[each]).total() * self.prices[each])
-                self.open_money[traded if traded in assets else [*assets, traded][0]].update(money)
+                paid_for = traded if traded in assets else [*assets, traded][0]
+                self.open_money[paid_for].update(money)
+                claims = self.owed.pop(traded, {})
+                self.owed[paid_for].update(claims)
                 for symbol, sums in due.items():
                     for name, quantity in sums.items():
                         before = self.open[symbol][name]
