@@ -2,6 +2,8 @@
 
 from __future__ import annotations
 
+from typing import Any
+
 from msgspec import Struct
 
 from oms.accounts.call_texts import call_text
@@ -46,4 +48,5 @@ def call_of(called: AccountCalled) -> MarginCall:
 def call_in(report: AccountReported) -> MarginCall | None:
     if not report.call:
         return None
-    return call_of(AccountCalled(EventKind.ACCOUNT_CALLED, "", report.account, *report.call))
+    fields: tuple[Any, ...] = report.call
+    return call_of(AccountCalled(EventKind.ACCOUNT_CALLED, "", report.account, *fields))
