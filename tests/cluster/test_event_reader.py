@@ -29,7 +29,7 @@ EXECUTED = (int(EventKind.ORDER_EXECUTED), "B", b"bytes", (1, (2,)))
 ADDED = (int(EventKind.BOOK_ADDED), "", 1)
 LISTED = (int(EventKind.ORDER_LISTED), "A", 2)
 SECRET = (int(EventKind.USERS_REPORTED), "web=users", "hash")
-OF_NO_CATEGORY = (127, "A", "hash")
+OF_NO_CATEGORY = (max(EventKind) + 1, "A", "hash")
 ALL = (ACCEPTED, EXECUTED, ADDED, LISTED, SECRET, OF_NO_CATEGORY)
 
 

@@ -41,9 +41,9 @@ def written(path: Path, messages: list[bytes]) -> str:
 
 
 def again(messages: list[bytes]) -> bytes:
-    """A start of market hours, after the one that there was."""
+    """A start of system hours, after the one that there was."""
     now_ns = itch50.decode(messages[-1]).timestamp
-    return itch50.encode(SystemEvent(0, 0, now_ns, "Q"))
+    return itch50.encode(SystemEvent(0, 0, now_ns, "S"))
 
 
 def test_a_sound_capture_is_valid(tmp_path: Path, messages: list[bytes]) -> None:
@@ -61,7 +61,7 @@ def test_each_finding_is_a_line_and_the_exit_code_is_1(
     code, output, _ = tape("--validate", path)
     assert code == 1
     first, title, *_ = output.splitlines()
-    assert first == f"{len(messages) + 1} system-event: System Event Q comes after Q."
+    assert first == f"{len(messages) + 1} system-event: System Event S comes after Q."
     assert title.startswith("NOT VALID")
 
 
@@ -71,7 +71,7 @@ def test_json_has_a_line_for_each_finding_and_one_for_the_counts(
     path = written(tmp_path / "day.itch", [*messages, again(messages)])
     code, output, _ = tape("--validate", "--json", path)
     finding, last = map(json.loads, output.splitlines())
-    text = "System Event Q comes after Q."
+    text = "System Event S comes after Q."
     assert finding == {"sequence": len(messages) + 1, "check": "system-event", "text": text}
     assert last["summary"]["messages"] == len(messages) + 1
     assert (code, last["summary"]["findings"]) == (1, 1)
