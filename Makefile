@@ -175,7 +175,7 @@ test-sanitized: .sanitized  ## the core's tests with checks of memory, arithmeti
 	$(SANITIZED) -m pytest $(WORKERS) -o pythonpath= --core=$(SANITIZED_CORE) --capture=sys -k compiled $(TWINNED) $(ARGS)
 
 test-views: $(VENV)/.test  ## one long seed of the whole exchange (ROUNDS=20, SEED=1)
-	$(BIN)/exchange simulate --whole --seed $(SEED) --seeds 1 --rounds $(ROUNDS) $(ARGS)
+	$(BIN)/exchange dev simulate --whole --seed $(SEED) --seeds 1 --rounds $(ROUNDS) $(ARGS)
 
 test-backups: $(VENV)/.test  ## backups under load, and every view of each (BACKUPS=20, SEED=1)
 	VIEWS_BACKUPS=$(BACKUPS) VIEWS_SEED=$(SEED) $(PYTEST) -s tests/views/test_restored_views.py $(ARGS)
@@ -274,38 +274,38 @@ check: $(VENV)/.dev  ## ruff, mypy --strict, warnings of cc, the layer rules: se
 	$(PYTEST) -q tests/test_layers.py
 
 bench: $(VENV)/.runtime  ## every measurement, and a line in HISTORY (TRIALS=20)
-	$(BIN)/exchange bench all --seconds $(BENCH_SECONDS) --trials $(TRIALS) --history $(HISTORY) $(ARGS)
+	$(BIN)/exchange dev bench all --seconds $(BENCH_SECONDS) --trials $(TRIALS) --history $(HISTORY) $(ARGS)
 
 bench-report: $(VENV)/.bench  ## the last run of HISTORY as a page with plots: bench.html
-	$(BIN)/exchange bench report $(HISTORY) --html bench.html
+	$(BIN)/exchange dev bench report $(HISTORY) --html bench.html
 
 bench-smoke: $(VENV)/.runtime  ## a second over each protocol, and each expensive command: is anything lost?
-	$(BIN)/exchange bench all --smoke
-	$(BIN)/exchange bench growth --orders 100
-	$(BIN)/exchange bench stalls --orders 10000 --limit-ms 250
+	$(BIN)/exchange dev bench all --smoke
+	$(BIN)/exchange dev bench growth --orders 100
+	$(BIN)/exchange dev bench stalls --orders 10000 --limit-ms 250
 
 bench-guard: $(VENV)/.runtime  ## each flow at full load: is anything lost, in Python, or waiting?
-	$(BIN)/exchange bench guard $(ARGS)
+	$(BIN)/exchange dev bench guard $(ARGS)
 
 bench-stalls: $(VENV)/.runtime  ## a million open orders: no command may make others wait for 25 ms
-	$(BIN)/exchange bench stalls $(ARGS)
+	$(BIN)/exchange dev bench stalls $(ARGS)
 
 bench-peers: $(VENV)/.peers  ## Aeron, QuickFIX/J, etcd, NATS ... for the same work
 	$(BIN)/python -m bench.peers --seconds $(BENCH_SECONDS) $(ARGS)
 
 simulate: $(VENV)/.runtime  ## the cluster under simulated faults (SEEDS=2000, SEED=1)
-	$(BIN)/exchange simulate --seed $(SEED) --seeds $(SEEDS)
+	$(BIN)/exchange dev simulate --seed $(SEED) --seeds $(SEEDS)
 
 .PHONY: simulate-whole
 simulate-whole: $(VENV)/.runtime  ## all services under simulated faults: 100 seeds (SEED=1)
-	$(BIN)/exchange simulate --whole --seed $(SEED) --seeds 100 $(ARGS)
+	$(BIN)/exchange dev simulate --whole --seed $(SEED) --seeds 100 $(ARGS)
 
 .PHONY: simulate-slips
 simulate-slips: $(VENV)/.runtime  ## operators who empty disks, or promote and restore wrongly: 100 seeds (SEED=1)
-	$(BIN)/exchange simulate --whole --slips --seed $(SEED) --seeds 100 $(ARGS)
+	$(BIN)/exchange dev simulate --whole --slips --seed $(SEED) --seeds 100 $(ARGS)
 
 mutation: $(VENV)/.runtime  ## each safety rule taken out: is it noticed? (minutes)
-	$(BIN)/exchange simulate --mutations --seeds 10000
+	$(BIN)/exchange dev simulate --mutations --seeds 10000
 
 chaos: $(VENV)/.test  ## processes, cables, disks broken under load (CHAOS_SECONDS=90)
 	CHAOS_SECONDS=$(CHAOS_SECONDS) $(PYTEST) -m chaos -v tests/chaos $(ARGS)
@@ -316,7 +316,7 @@ site-drill: $(VENV)/.test  ## lose one of two sites that are 30 ms apart (TRIALS
 	SITE_TRIALS=$(TRIALS) $(PYTEST) -s -m "processes and not services" tests/sites/test_site_drill.py $(ARGS)
 
 soak: $(VENV)/.runtime  ## full load, no fault, no election (SOAK_SECONDS=1800)
-	$(BIN)/exchange bench soak --seconds $(SOAK_SECONDS) --json
+	$(BIN)/exchange dev bench soak --seconds $(SOAK_SECONDS) --json
 
 docker-test: $(VENV)/.test  ## containers: leader killed, paused, cut off (needs Docker)
 	BUILD_NETWORK=$${BUILD_NETWORK:-host} $(PYTEST) $(SLOWEST) -m "docker$(AND_MARKS)" $(IN_SHARE) tests/docker $(ARGS)

@@ -7,9 +7,9 @@
 #   ITCH over SoupBinTCP at 127.0.0.1:5301 and GLIMPSE at 127.0.0.1:5201, user GLIMPS, password "password"
 #   Page at http://localhost:8080 for: docker compose exec cli exchange users add ann --account ACC1
 #   Operations at http://localhost:8090 for: docker compose exec cli exchange users add eve --role operator
-#   Simulated traders, with simulated money (docs/traders.md): docker compose --profile traders up -d --build
-#   The store in PostgreSQL (docs/guides/containers.md): docker compose --profile postgres up -d --build
-#   Prometheus, Alertmanager and Grafana at http://localhost:3000 (docs/monitoring.md): docker compose --profile monitoring up -d --build
+#   Simulated traders, with simulated money (docs/reference/traders.md): docker compose --profile traders up -d --build
+#   The store in PostgreSQL (docs/operate/docker-compose.md): docker compose --profile postgres up -d --build
+#   Prometheus, Alertmanager and Grafana at http://localhost:3000 (docs/reference/monitoring.md): docker compose --profile monitoring up -d --build
 #   docker compose kill the leader's service: trading goes on. docker compose start brings it back.
 #   If only the host reaches the package index: BUILD_NETWORK=host docker compose build
 #
@@ -200,7 +200,7 @@ services:
     healthcheck: {disable: true}  # it has no port
     volumes: ["gateway-ouch:/data", "operator-tls:/etc/exchange/tls:ro", *configuration]
 
-  kafka:  # one broker for trials (docs/kafka.md), for [kafka] brokers = ["kafka:19092"]
+  kafka:  # one broker for trials (docs/reference/kafka.md), for [kafka] brokers = ["kafka:19092"]
     image: apache/kafka:4.1.2
     profiles: [kafka]
     restart: unless-stopped

@@ -1,4 +1,5 @@
-"""Builds the compiled core (docs/compiled-core.md). pyproject.toml has the rest of the package.
+"""Builds the compiled core (docs/internals/compiled-core.md). pyproject.toml has the rest of the
+package.
 
 Without a C compiler the core is left out, and the exchange runs as plain Python. With
 EXCHANGE_COMPILED=1 that is an error instead.

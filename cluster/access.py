@@ -1,8 +1,8 @@
 """Authorization on the client port: one role for each name in a certificate. Pure.
 
-Grants are replicated: exchange.toml provides the first set, and `exchange access` changes it while
-the exchange runs. A name without a grant is denied. Grants apply only with TLS and tls.roles,
-because without a certificate a name is only a claim.
+Grants are replicated: exchange.toml provides the first set, and `exchange cluster access` changes
+it while the exchange runs. A name without a grant is denied. Grants apply only with TLS and
+tls.roles, because without a certificate a name is only a claim.
 """
 
 from __future__ import annotations
@@ -124,7 +124,8 @@ def check_introduction(
     if grant.role == Role.NOBODY and client_id.startswith(TOOL_PREFIX):
         raise Denied(
             "the certificate is not an operator's: tls.operator in exchange.toml names the "
-            "certificate in use, and exchange access grant NAME --role operator makes an operator"
+            "certificate in use, and exchange cluster access grant NAME --role operator makes "
+            "an operator"
         )
     if grant.role == Role.NOBODY:
         raise _without_role(client_id)
@@ -139,8 +140,8 @@ def check_introduction(
         if grant.role not in (Role.GATEWAY, Role.READER, Role.RECORDER):
             raise Denied(f"{refusal} events of session {owner}: its users have no such session")
         raise Denied(
-            f"{refusal} events of session {owner}: exchange access grant {client_id} --role "
-            f"{grant.role}, with --session for each of its sessions, allows it"
+            f"{refusal} events of session {owner}: exchange cluster access grant {client_id} "
+            f"--role {grant.role}, with --session for each of its sessions, allows it"
         )
 
 
@@ -306,6 +307,6 @@ def _records_all(grant: Grant) -> bool:
 
 def _without_role(name: str) -> Denied:
     return Denied(
-        f"{name} has no role on this exchange: exchange access grant {name} --role ROLE gives it "
-        "one"
+        f"{name} has no role on this exchange: exchange cluster access grant {name} --role ROLE "
+        "gives it one"
     )

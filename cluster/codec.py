@@ -325,7 +325,8 @@ def _of_another_program(what: str, found: Any, known: int) -> CodecError:
     advice = "update this node"
     if type(found) is int and found < known:
         advice = (
-            "apply it with the program that wrote it, up to a snapshot (docs/runbooks.md, Upgrade)"
+            "apply it with the program that wrote it, up to "
+            "a snapshot (docs/operate/runbooks.md, Upgrade)"
         )
     return CodecError(
         f"log entry with {what} {safe_repr(found)}; this program has {known}: {advice}"
@@ -383,7 +384,7 @@ class Refusal(StrEnum):
 
 OLDER_PROGRAM: Final = (
     "the node runs an older program, which does not know this request: upgrade it "
-    "(docs/runbooks.md, Upgrade)"
+    "(docs/operate/runbooks.md, Upgrade)"
 )
 """The text of Refusal.OLD_NODE."""
 
@@ -396,7 +397,7 @@ _CODES_BY_WORDS: Final = {
     NOT_YET: Refusal.NOT_YET,
     TAKEN_OVER: Refusal.TAKEN_OVER,
     "or make another node the leader": Refusal.UNREADABLE,
-    "exchange access grant": Refusal.DENIED,
+    "exchange cluster access grant": Refusal.DENIED,
     "this is a node of exchange": Refusal.OTHER_EXCHANGE,
     "with fields of types": Refusal.OLD_NODE,
 }

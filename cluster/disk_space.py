@@ -2,7 +2,7 @@
 
 Each node measures its own disk and tells its peers whether it is short of room. The leader puts the
 list of such nodes into the log whenever it differs from the replicated one, so all nodes refuse the
-same commands, and a new leader continues from there. docs/capacity.md gives the reasons.
+same commands, and a new leader continues from there. docs/reference/capacity.md gives the reasons.
 """
 
 from __future__ import annotations

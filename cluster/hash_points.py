@@ -1,4 +1,4 @@
-"""State hashes at marks: the comparison of replicas behind `exchange hash`.
+"""State hashes at marks: the comparison of replicas behind `exchange cluster hash`.
 
 A mark is a command that changes nothing. Each node forks where it applies one, and the child
 computes the hash while the node continues. The hashes are not part of the replicated state.

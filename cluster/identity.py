@@ -226,7 +226,7 @@ class Introductions:
             raise PeerMismatch(
                 f"it has another log entry {index} than this node, of term {term}, here of term "
                 f"{our_term}: one of the two folders belongs to another exchange, or is a copy "
-                "that was traded on. `exchange verify` on both shows where they diverge"
+                "that was traded on. `exchange recovery verify` on both shows where they diverge"
             )
 
     def has_other_history(self, peer_id: int) -> bool:
@@ -283,7 +283,8 @@ def check_identity(known: Identity, configured: Identity, where: object) -> str 
             f"{where} belongs to a cluster of nodes {listed(known.members)}, and exchange.toml "
             f"names nodes {listed(configured.members)} (addresses.node_raft). Nothing was changed. "
             "The file keeps the nodes with which the exchange has started, because two majorities "
-            "could lose orders otherwise: change them with `exchange nodes` (docs/nodes.md)"
+            "could lose orders otherwise: change them with `exchange cluster nodes` "
+            "(docs/reference/nodes.md)"
         )
     return None
 

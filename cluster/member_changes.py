@@ -117,7 +117,7 @@ class MemberChanges:
         counted = {each.id for each in new.observers if current.find(each.id) is None}
         unborn = dict.fromkeys(
             counted - {*new.joining, *new.wanted},
-            "would count before it has started, until `exchange upgrade --finish`",
+            "would count before it has started, until `exchange cluster upgrade --finish`",
         )
         if problem := site.change_problem(new, self.all_faults() | unborn):
             raise ValueError(problem)

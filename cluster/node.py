@@ -238,7 +238,7 @@ class Node:
         wal = Path(self.settings.data_dir) / "wal"
         text = (
             f"node {self.node_id} stops at log index {index}: {type(error).__name__}: {error}. "
-            f"The journal is kept in {wal}; check it with: exchange verify {wal.parent}"
+            f"The journal is kept in {wal}; check it with: exchange recovery verify {wal.parent}"
         )
         logger.critical(text, exc_info=error)
         if not self._stopped.done():

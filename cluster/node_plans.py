@@ -53,8 +53,8 @@ def planned(
         return _canceled(current)
     if current.is_changing:
         raise ValueError(
-            "another change of the nodes is under way: `exchange nodes list` shows what it waits "
-            "for, and `exchange nodes cancel` ends it"
+            "another change of the nodes is under way: `exchange cluster nodes list` shows "
+            "what it waits for, and `exchange cluster nodes cancel` ends it"
         )
     if unknown := sorted(node for node in removed if current.find(node) is None):
         ids = tuple(member.id for member in current.nodes)
@@ -62,7 +62,9 @@ def planned(
     _check_added(current, added)
     wanted = sorted({*current.voter_ids, *(each.id for each in added if vote)} - {*removed})
     if not VOTERS_MIN <= len(wanted) <= VOTERS_MAX:
-        remedy = "`exchange nodes replace` exchanges a node" if removed else "remove nodes first"
+        remedy = (
+            "`exchange cluster nodes replace` exchanges a node" if removed else "remove nodes first"
+        )
         raise ValueError(
             f"{len(wanted)} nodes would vote; {VOTERS_MIN} to {VOTERS_MAX} are allowed: {remedy}"
         )

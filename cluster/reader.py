@@ -2,7 +2,7 @@
 
 A reader has no record in the log and submits nothing. It reads from a follower, and continues at
 another node when that one dies, is silent, falls behind or becomes the leader. It uses the leader
-only while no follower can serve it. docs/events.md is the guide.
+only while no follower can serve it. docs/connect/events.md is the guide.
 """
 
 from __future__ import annotations

@@ -19,7 +19,7 @@ The term also makes the first leader skip all numbers that the lost disks may ha
 (new_history.py).
 
 Nothing here prevents a majority of OLD disks from being started on its own. It knows nothing of the
-rescue and forms a working cluster: see docs/runbooks.md.
+rescue and forms a working cluster: see docs/operate/runbooks.md.
 """
 
 from __future__ import annotations
@@ -113,9 +113,10 @@ def inspect(service: type[Service], folder: Path) -> Survivor:
     if problems := verify(service, [folder]).problems:
         first = problems[0]
         raise RescueError(
-            f"{first.file} at byte {first.offset}: {first.what} (`exchange verify {folder}` shows "
+            f"{first.file} at byte {first.offset}: {first.what} (`exchange recovery verify "
+            f"{folder}` shows "
             "all problems). Use another survivor. If this is a snapshot and an older one is "
-            "beside it, take the damaged one out with `exchange set-aside FILE` and repeat"
+            "beside it, take the damaged one out with `exchange recovery set-aside FILE` and repeat"
         )
     return replayed(service, folder)
 
@@ -180,12 +181,12 @@ def check_target(target: Path) -> None:
     if target.exists():
         raise RescueError(
             f"{target}: exists already; nothing is ever overwritten. It may be a better survivor: "
-            f"`exchange set-aside {target.name}` shows what it has, and keeps it"
+            f"`exchange recovery set-aside {target.name}` shows what it has, and keeps it"
         )
     if (partial := partial_of(target)).exists():
         raise RescueError(
             f"{partial}: left by a rescue that was interrupted, and only a partial copy. Run "
-            f"`exchange set-aside {partial.name}`, and repeat"
+            f"`exchange recovery set-aside {partial.name}`, and repeat"
         )
 
 

@@ -39,7 +39,8 @@ class Text(NamedTuple):
 
 
 class Durability(StrEnum):
-    """The guarantee of an acknowledgement; docs/consensus.md lists what each mode survives."""
+    """The guarantee of an acknowledgement; docs/internals/consensus.md lists what each mode
+    survives."""
 
     MAJORITY_DISK = "majority-disk"
     LEADER_DISK = "leader-disk"
@@ -90,7 +91,8 @@ class ReplicationSettings:
     replays up to this much; memory and disk hold up to three times as much."""
     replay_check_interval_s: Annotated[int, Meta(ge=0, le=31 * 86_400)] = 3_600
     """How often each node replays its journal in a second process and compares the result with its
-    state. The nodes take turns, and a node that differs stops. 0: only for `exchange snapshot
+    state. The nodes take turns, and a node that differs stops. 0: only for `exchange cluster
+    snapshot
     --check`."""
     day_files_bytes: Annotated[int, Meta(ge=1 << 28, le=1 << 44)] = 16 << 30
     """Events that a node keeps on disk, and as many bytes again of ITCH messages. The oldest are
@@ -118,7 +120,7 @@ class SiteRules:
     wait_for_disk: WaitForDisk = WaitForDisk.NEVER
     """Whether an order is also on the disks of the second site before it is acknowledged: never,
     always (trading stops while that site does not answer), while-connected (trading continues
-    without it after a second). This is the first value; `exchange sites set` changes it."""
+    without it after a second). This is the first value; `exchange site set` changes it."""
 
 
 @dataclass(frozen=True, kw_only=True)

@@ -108,6 +108,6 @@ class Upgrades:
         if new.substitute is None or command[0] == OPERATE:
             raise TooNew(
                 f"the command needs rules {new.since}, and the exchange runs under rules {rules}: "
-                "run `exchange upgrade --finish` first"
+                "run `exchange cluster upgrade --finish` first"
             )
         return new.substitute(command)

@@ -27,7 +27,7 @@ RUN python -m pip install --require-hashes -r deploy/build-requirements.txt \
  && python -m venv --without-pip /opt/exchange \
  && python -m pip --python /opt/exchange/bin/python install --no-index --no-deps /wheels/*.whl
 
-# With the compiled core (docs/compiled-core.md) if a C compiler can be had; with --build-arg COMPILED= none is
+# With the compiled core (docs/internals/compiled-core.md) if a C compiler can be had; with --build-arg COMPILED= none is
 # fetched.
 FROM packages AS build
 

@@ -1,7 +1,7 @@
 """Every kind of file in the data folder, with its treatment in backup, restore, rescue and reset.
 
-These commands and `exchange verify` act by this table, and docs/backups.md shows it. A process that
-writes a new kind of file needs a row here.
+These commands and `exchange recovery verify` act by this table, and docs/reference/backups.md shows
+it. A process that writes a new kind of file needs a row here.
 """
 
 from __future__ import annotations
@@ -75,7 +75,8 @@ class Reset(Enum):
 
 
 class Format(Enum):
-    """Selects the function that opens a file for `exchange verify` (backups/contents.py)."""
+    """Selects the function that opens a file for `exchange recovery verify`
+    (backups/contents.py)."""
 
     UNCHECKED = auto()
     """No process relies on its content, or it is opened together with another file."""

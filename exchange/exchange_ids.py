@@ -90,9 +90,9 @@ def local_log(config: Config, node_id: int) -> str:
     remedy = "Bring back the nodes' folders, or restore a backup"
     if any(each.match("node-*") for each in known):
         remedy = (
-            "Keep these folders: they may be the only copy. If `exchange nodes` has replaced this "
-            f"node, copy {NODES_FILE} from the folder of a present node or from another machine "
-            f"into {data}, and start again"
+            "Keep these folders: they may be the only copy. If `exchange cluster nodes` has "
+            f"replaced this node, copy {NODES_FILE} from the folder of a present node or from "
+            f"another machine into {data}, and start again"
         )
     names = (each.name if each.parent == data else str(each) for each in known)
     return f"the machine of {data} has {', '.join(names)} of its earlier log. {remedy}"
@@ -139,7 +139,7 @@ def exchange_of_gateway(config: Config, name: str) -> str:
     if configured and noted and configured != noted:
         problem = (
             f"{folder} belongs to exchange {noted}, but this is exchange {configured}: put the "
-            f"right folder there, after `exchange set-aside {name}`, which keeps this one"
+            f"right folder there, after `exchange recovery set-aside {name}`, which keeps this one"
         )
         raise ConfigError("cluster.id", problem, f'"{noted}"')
     return configured or noted

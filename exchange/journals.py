@@ -65,8 +65,8 @@ def replay_journal(folder: Path, last_index: int) -> ReplayedJournal:
 
 
 def describe(rebuilt: Rebuilt) -> dict[str, Any]:
-    """The output of `exchange replay`: plain values, for JSON and for a table. Prices are in
-    ten-thousandths; a book is [symbol, bids, asks, best bid, best ask], orders counted."""
+    """The output of `exchange recovery replay`: plain values, for JSON and for a table. Prices are
+    in ten-thousandths; a book is [symbol, bids, asks, best bid, best ask], orders counted."""
     service = rebuilt.replica.service
     state = service.state
     return {

@@ -81,7 +81,7 @@ def operator_text(config: Config, name: str) -> str:
     config = dataclasses.replace(config, base_port=0, data_dir=Config().data_dir, tls=tls)
     lines = [
         f"# Configuration of operator {name}. It contains no passwords of members.\n",
-        "# `exchange check-config --process operator` checks it.\n",
+        "# `exchange config check --process operator` checks it.\n",
     ]
     lines += _keys(config)
     for table in TABLES:

@@ -1,4 +1,4 @@
-"""The personal data of the owners of accounts, outside the log (docs/kyc.md).
+"""The personal data of the owners of accounts, outside the log (docs/reference/kyc.md).
 
 Each account has a record, encrypted with a key of its own. The data folder and each mirror hold
 both. Backups get only the records, so the destruction of a key also erases the record in every
@@ -26,7 +26,7 @@ RECORDS: Final = "personal-data"
 KEYS: Final = "personal-keys"
 FORMAT: Final = 1
 _NONCE_BYTES: Final = 12
-_REPAIR: Final = "`exchange kyc repair` copies it from the other folders"
+_REPAIR: Final = "`exchange compliance kyc repair` copies it from the other folders"
 
 
 class PersonalDataError(Exception):
@@ -201,7 +201,7 @@ class PersonalData:
                     continue
                 count += bool(person and person.fields)
                 for path, wanted in self._differing(name, key, record):
-                    remedy = _REPAIR if wanted else "`exchange kyc repair` removes it"
+                    remedy = _REPAIR if wanted else "`exchange compliance kyc repair` removes it"
                     finding = "missing, damaged or outdated" if wanted else "left by an erasure"
                     problems.append(f"{path} of {key.account}: {finding}. {remedy}")
             return count, problems
@@ -226,7 +226,8 @@ class PersonalData:
         if record is not None and (key is None or key.generation < record.generation):
             raise PersonalDataError(
                 f"the key of {record.account} is in none of the folders, and no backup has it: "
-                f"bring back a mirror or a copy of {KEYS}, or use `exchange kyc store --replace`"
+                f"bring back a mirror or a copy of {KEYS}, or use `exchange compliance kyc "
+                "store --replace`"
             )
         if key is None:
             return None
@@ -235,7 +236,8 @@ class PersonalData:
         if record is None or record.generation < key.generation:
             raise PersonalDataError(
                 f"the record of {key.account} is in none of the folders: `exchange restore BACKUP "
-                f"--process {RECORDS}` brings it back. Or use `exchange kyc store --replace`"
+                f"--process {RECORDS}` brings it back. Or use `exchange compliance kyc store "
+                "--replace`"
             )
         return Person(_opened(key, record))
 
@@ -292,7 +294,8 @@ class PersonalData:
         """The empty mount point of a disk must not pass for that disk."""
         present = self._present()
         return [
-            f"{each / KEYS} is missing. Mount its disk, or after its loss run `exchange kyc repair`"
+            f"{each / KEYS} is missing. Mount its disk, or after its loss run `exchange "
+            "compliance kyc repair`"
             for each in self.folders
             if each not in present
         ]
@@ -324,5 +327,5 @@ class PersonalData:
 def _not_usable(error: OSError) -> PersonalDataError:
     return PersonalDataError(
         f"{error.filename}: {error.strerror}. Check its disk and its permissions, then repeat the "
-        "command, and run `exchange kyc check`"
+        "command, and run `exchange compliance kyc check`"
     )

@@ -94,7 +94,10 @@ class Supervisor:
                         control.serving(self._config.data_dir, self._roll)
                     )
                 except OSError as error:  # some file systems have no sockets
-                    print(f"`exchange roll` cannot reach this process: {error}", file=sys.stderr)
+                    print(
+                        f"`exchange cluster roll` cannot reach this process: {error}",
+                        file=sys.stderr,
+                    )
                 adding = asyncio.create_task(self._start_new_nodes())
                 try:
                     code = await self._until_stopped()
@@ -118,8 +121,8 @@ class Supervisor:
         return [program, *line[len(run_module("exchange")) :]] if program else line
 
     async def _roll(self, name: str, program: str) -> int:
-        """Restart a child for `exchange roll`, and return its pid. `program` is the command that
-        runs it from now on; "": the same as before. Raises Refused."""
+        """Restart a child for `exchange cluster roll`, and return its pid. `program` is the command
+        that runs it from now on; "": the same as before. Raises Refused."""
         async with self._rolling:
             if name not in self._lines or name == TRADERS:
                 raise Refused("it is no child of this `exchange up`: restart it where it runs")
@@ -176,7 +179,8 @@ class Supervisor:
             emit({"event": "restarted", "process": name, "pid": pid, "restarts": count})
 
     def _was_removed(self, name: str) -> bool:
-        """Whether this child is a node that `exchange nodes` has removed. It is then forgotten."""
+        """Whether this child is a node that `exchange cluster nodes` has removed. It is then
+        forgotten."""
         if not is_node_name(name):
             return False
         self._config = with_learned(self._config)
@@ -187,8 +191,8 @@ class Supervisor:
         return True
 
     def _is_here(self, process: Process) -> bool:
-        """False for a node that `exchange nodes add` has placed on another machine, and for the
-        processes of the other site."""
+        """False for a node that `exchange cluster nodes add` has placed on another machine, and for
+        the processes of the other site."""
         if self._config.sites.of_nodes and process not in self._config.local_processes():
             return False
         hosts = {address.host for address in self._config.addresses.node_http}
@@ -233,7 +237,7 @@ class Supervisor:
 
     async def _wait_for_lost_events(self) -> None:
         """If a node has learned that the other site was promoted, give the other nodes time to
-        learn it too: `exchange lost` needs the files of most of them."""
+        learn it too: `exchange site lost` needs the files of most of them."""
         nodes = [each.name for each in self._processes if each.kind is NODE]
         files = [self._config.data_dir / name / losses.FILE_NAME for name in nodes]
         deadline_s = time.monotonic() + _LOST_EVENTS_S

@@ -1,5 +1,5 @@
 """The two files of a competition: the list of teams, and the file of their credentials. See
-docs/competitions.md."""
+docs/use/competition.md."""
 
 from __future__ import annotations
 

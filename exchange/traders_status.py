@@ -1,4 +1,5 @@
-"""What `exchange up` and `exchange status` know about the simulated traders (docs/traders.md)."""
+"""What `exchange up` and `exchange status` know about the simulated traders
+(docs/reference/traders.md)."""
 
 from __future__ import annotations
 

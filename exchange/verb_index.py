@@ -58,7 +58,7 @@ _STOP = (
 )
 _LOGS = "Each process writes data/log/NAME.log. For who changed what: `exchange audit list`."
 _CANCEL = (
-    "`exchange kill-switch --account ACCOUNT` cancels the orders of an account and blocks new "
+    "`exchange risk kill-switch --account ACCOUNT` cancels the orders of an account and blocks new "
     "ones. Members cancel over FIX, OUCH, REST or the trading page."
 )
 _ORDER = (
@@ -67,7 +67,9 @@ _ORDER = (
 )
 _ADVICE: Final = {
     "down stop shutdown quit exit": _STOP,
-    "restart": f"`exchange roll` restarts the nodes while trading continues. To stop all: {_STOP}",
+    "restart": (
+        f"`exchange cluster roll` restarts the nodes while trading continues. To stop all: {_STOP}"
+    ),
     "log logs": _LOGS,
     "cancel cancel-all": _CANCEL,
     "buy sell": _ORDER,

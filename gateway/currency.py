@@ -1,4 +1,4 @@
-"""The currency of the exchange, which `exchange reference exchange --currency` sets."""
+"""The currency of the exchange, which `exchange compliance reference exchange --currency` sets."""
 
 from __future__ import annotations
 

@@ -283,15 +283,15 @@ class GatewayProcess(ABC, Generic[Settings]):
         elif code is Refusal.OTHER_HISTORY:
             advice = (
                 f" {self.settings.data_dir} is newer than the data of the nodes, and has reports "
-                "that a restore, a rescue or a promotion has undone: run `exchange set-aside "
-                f"{self.settings.data_dir.name}`, and start this gateway again; FIX clients log on "
-                "with ResetSeqNumFlag(141)=Y"
+                "that a restore, a rescue or a promotion has undone: run `exchange recovery "
+                f"set-aside {self.settings.data_dir.name}`, and start this gateway again; FIX "
+                "clients log on with ResetSeqNumFlag(141)=Y"
             )
         elif code is Refusal.NOT_YET:
             advice = (
                 f" {self.settings.data_dir} is newer than the data of the nodes, which show no "
                 "restore, rescue or promotion. Keep it: the NODES may be the wrong ones, and may "
-                "have lost their log. See docs/runbooks.md, The voters have another history"
+                "have lost their log. See docs/operate/runbooks.md, The voters have another history"
             )
         return advice
 

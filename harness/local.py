@@ -302,7 +302,8 @@ class LocalExchange(WatchedExchange):
         return child
 
     async def start_traders(self, *words: str) -> asyncio.subprocess.Process:
-        """Start `exchange traders WORDS`, and wait until it trades. Raises LocalExchangeError."""
+        """Start `exchange sim traders WORDS`, and wait until it trades. Raises
+        LocalExchangeError."""
         child = self._children[TRADERS] = await asyncio.create_subprocess_exec(
             *traders_line(self.config, *words),
             stdin=asyncio.subprocess.DEVNULL,

@@ -1,4 +1,4 @@
-"""When the market-data process has applied recent messages, for `exchange trace`.
+"""When the market-data process has applied recent messages, for `exchange cluster trace`.
 
 The feed does not show which orders are sampled, so every delivery is noted, in 16 bytes.
 """

@@ -135,7 +135,8 @@ class GlimpseSettings:
     glimpse_password: Annotated[str, Text(10, "secret"), SECRET] = "password"
     """Password of the GLIMPSE login, in clear."""
     glimpse_password_hash: Annotated[PasswordHash | None, CASELESS, SECRET] = None
-    """Its hash, as `exchange hash-password --ouch` prints it; it replaces `glimpse_password`."""
+    """Its hash, as `exchange config hash-password --ouch` prints it; it replaces
+    `glimpse_password`."""
     glimpse_allowed_addresses: tuple[Network, ...] = ()
     """Networks or addresses that GLIMPSE clients may connect from; []: any."""
     glimpse_tls_certificate: Path | None = None
@@ -181,4 +182,4 @@ class MarketDataSettings(GlimpseSettings, ServerSettings):
     time_zone: tzinfo = UTC
     """The zone of daily candles until the exchange has a zone of its own."""
     notes_arrivals: bool = False
-    """Whether the times of recent messages are kept for `exchange trace`."""
+    """Whether the times of recent messages are kept for `exchange cluster trace`."""

@@ -1,4 +1,4 @@
-"""The compiled core, if this installation has it (docs/compiled-core.md).
+"""The compiled core, if this installation has it (docs/internals/compiled-core.md).
 
 Code that can use it asks `IS_COMPILED` first, and has a way in Python that gives the same result.
 """

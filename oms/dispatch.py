@@ -2,7 +2,8 @@
 
 Commands run in the order of the log, with two exceptions that keep one client's large work from
 delaying the others. A command for a busy instrument waits in that instrument's line. A session that
-has caused more than its share of the work waits for a later entry. See docs/state-machine.md,
+has caused more than its share of the work waits for a later entry. See
+docs/internals/state-machine.md,
 "Long work". A command that would change a delayed order waits in the same way, in a line of that
 order.
 """

@@ -1,7 +1,7 @@
 """The faults that an operator can make a FIX session meet on a test exchange.
 
 The state machine keeps none of them. It checks a Provoke and passes it to the session's gateway,
-which decides whether this is a test exchange. See docs/test-exchange.md.
+which decides whether this is a test exchange. See docs/reference/test-exchange.md.
 """
 
 from __future__ import annotations
@@ -28,7 +28,7 @@ REQUESTS: Final = {"order": "D", "cancel": "F", "replace": "G"}
 
 
 class FaultName(StrEnum):
-    """The verbs of `exchange provoke`."""
+    """The verbs of `exchange sim provoke`."""
 
     REJECT = "reject"
     DELAY = "delay"
@@ -102,7 +102,7 @@ def fault_problem(fault: Fault) -> str:
         return f"there is no fault {fault.name!r}: use one of {', '.join(_FORMS)}"
     is_subject = form.subjects is None or fault.subject in form.subjects
     if fault.variant not in form.variants or not is_subject or (fault.text and not form.has_text):
-        return f"`exchange provoke {fault.name} --help` lists the options of this fault"
+        return f"`exchange sim provoke {fault.name} --help` lists the options of this fault"
     if not 1 <= fault.times <= form.times_max:
         return f"--count {fault.times} is not between 1 and {form.times_max:,}"
     if fault.amount not in form.amounts:
@@ -114,7 +114,7 @@ def fault_problem(fault: Fault) -> str:
 
 
 def fault_text(session: str, fault: Fault) -> str:
-    """A valid fault as it is typed after `exchange provoke`."""
+    """A valid fault as it is typed after `exchange sim provoke`."""
     form, words = _FORMS[fault.name], [fault.name, session]
     if fault.subject and form.subjects is None:
         words += ["--order", fault.subject]

@@ -1,4 +1,5 @@
-"""How the orders of a bracket, an OCO or an OTO belong together. See docs/linked-orders.md."""
+"""How the orders of a bracket, an OCO or an OTO belong together. See
+docs/reference/linked-orders.md."""
 
 from __future__ import annotations
 

@@ -66,7 +66,7 @@ class Consumer(ABC):
 
 
 class SkippingConsumer(Consumer):
-    """A consumer that `exchange skip-gap` can lead over deleted events."""
+    """A consumer that `exchange recovery skip-gap` can lead over deleted events."""
 
     @abstractmethod
     def skip(self, missed: Missed) -> None:

@@ -1,4 +1,5 @@
-"""Reads the SQLite files of store, history and surveillance for `exchange verify` and for backups.
+"""Reads the SQLite files of store, history and surveillance for `exchange recovery verify` and for
+backups.
 
 Each function raises sqlite3.Error, with sqlite3.DatabaseError itself for damage.
 """

@@ -22,8 +22,8 @@ STUCK_S: Final = 20.0
 """A consumer that has not returned for this long is reported."""
 _LOST_HISTORY: Final = (Refusal.OTHER_HISTORY, Refusal.NOT_YET)
 _OVER_A_GAP: Final = (
-    "Configure the archive that has these events, or run `exchange skip-gap`, which shows what is "
-    "missing and how to continue without it"
+    "Configure the archive that has these events, or run `exchange recovery skip-gap`, which "
+    "shows what is missing and how to continue without it"
 )
 
 _Result = TypeVar("_Result")

@@ -117,7 +117,9 @@ async def _check_certificate(admission: Certificates, request: web.Request) -> N
     found, route = ", ".join(sorted(names)), request.match_info.route.resource
     if (route.canonical if route else request.path).startswith(FOR_OPERATORS):
         if not await admission.is_operator(names):
-            raise Refusal(401, f"{found} is not an operator: `exchange access grant` makes one")
+            raise Refusal(
+                401, f"{found} is not an operator: `exchange cluster access grant` makes one"
+            )
     elif not admission.gateways & names:
         raise Refusal(401, f"{found} is not the name of a web gateway in exchange.toml")
     elif admission.roles is not None:
@@ -125,7 +127,9 @@ async def _check_certificate(admission: Certificates, request: web.Request) -> N
         if is_allowed is None:
             raise Refusal(503, "the post-trade process cannot reach the exchange: try again")
         if not is_allowed:
-            raise Refusal(401, "this certificate lacks the role web: `exchange access list`")
+            raise Refusal(
+                401, "this certificate lacks the role web: `exchange cluster access list`"
+            )
 
 
 def _refused(status: int, sentence: str) -> web.Response:

@@ -1,4 +1,4 @@
-"""Whether the certificate of a web gateway still has a role (`exchange access`)."""
+"""Whether the certificate of a web gateway still has a role (`exchange cluster access`)."""
 
 from __future__ import annotations
 

@@ -18,8 +18,9 @@ from posttrade.consumer import Unavailable
 _COMPARED_EVENTS: Final = 200
 """A reader does not get every event, so the check looks at several."""
 UNLESS_RESET: Final = (
-    "Without a reset the NODES may be the wrong ones: see docs/runbooks.md, The voters have "
-    "another history. After one, `exchange store rebuild --force` sets all its rows aside"
+    "Without a reset the NODES may be the wrong ones: see docs/operate/runbooks.md, The voters "
+    "have another history. After one, `exchange records store rebuild --force` sets all its "
+    "rows aside"
 )
 AFTER_A_JUMP: Final = 10**13
 """Event numbers above this one come from the jump of a restore (cluster/gaps.py)."""
@@ -30,7 +31,8 @@ async def check_store(nodes: EventReader, store: object, event_seq: int, time_ns
     if (await nodes.gaps()).around(event_seq):
         raise Unavailable(
             f"{store} has events that a restore or a rescue has lost. The post-trade process sets "
-            "them aside, in PostgreSQL only after `exchange confirm-restore`: see `exchange status`"
+            "them aside, in PostgreSQL only after `exchange recovery confirm-restore`: see "
+            "`exchange status`"
         )
     if event_seq > max((await nodes.extent()).end.number, AFTER_A_JUMP):
         raise of_a_copy(store)

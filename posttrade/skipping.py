@@ -1,4 +1,5 @@
-"""The routes of `exchange skip-gap`: which events each part misses, and the order to pass them.
+"""The routes of `exchange recovery skip-gap`: which events each part misses, and the order to pass
+them.
 
 An answer has the form that posttrade/reports/remote.py reads.
 """

@@ -80,7 +80,7 @@ class LaterEvents(NamedTuple):
                 f"ANOTHER EXCHANGE has written there{again}, and this one waits. If this is the "
                 "real exchange, stop the other one, and then run"
             )
-        return f"{self.describe()}. {state} `exchange confirm-restore`. {otherwise}"
+        return f"{self.describe()}. {state} `exchange recovery confirm-restore`. {otherwise}"
 
 
 class Takeover:

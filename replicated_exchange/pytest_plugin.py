@@ -1,5 +1,5 @@
-"""The fixture `exchange` (docs/embedded.md). pytest loads this file in every run, so it imports the
-exchange only for a test that asks for one."""
+"""The fixture `exchange` (docs/use/python-tests.md). pytest loads this file in every run, so it
+imports the exchange only for a test that asks for one."""
 
 from __future__ import annotations
 

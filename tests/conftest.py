@@ -1,4 +1,4 @@
-"""What all tests share: markers, checks of child processes, stories (docs/testing.md)."""
+"""What all tests share: markers, checks of child processes, stories (docs/internals/testing.md)."""
 
 from __future__ import annotations
 

@@ -16,7 +16,7 @@ PAGES = sorted(
     for page in (*ROOT.glob("*.md"), *ROOT.glob("[!.]*/**/*.md"))
     if page.relative_to(ROOT).parts[0] not in BUILT
 )
-INTERFACES = ("fix.md", "market-data.md", "ouch.md", "web.md")
+INTERFACES = ("fix.md", "market-data.md", "ouch.md", "rest.md")
 _CODE = re.compile(r"`[^`\n]+`")
 _LINK = re.compile(r"\]\(([^)\s]+)\)")
 
@@ -34,7 +34,7 @@ def test_links_lead_somewhere(page):
 
 @pytest.mark.parametrize("name", INTERFACES)
 def test_settings_exist(name):
-    named = re.findall(r"`(\w+)\.(\w+)`", prose(ROOT / "docs" / name))
+    named = re.findall(r"`(\w+)\.(\w+)`", prose(ROOT / "docs/reference" / name))
     assert named
     for table, setting in named:
         assert setting in {field.name for field in fields(TABLES[table])}, f"{table}.{setting}"

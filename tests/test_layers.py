@@ -1,4 +1,5 @@
-"""The rules of the house that can be read off the imports (docs/architecture.md, "Packages")."""
+"""The rules of the house that can be read off the imports (docs/internals/architecture.md,
+"Packages")."""
 
 from __future__ import annotations
 

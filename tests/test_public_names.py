@@ -1,5 +1,5 @@
-"""The Python names that programs of users may rely on (docs/python.md). Add to these lists, but
-never remove from them: a name that moves keeps an alias."""
+"""The Python names that programs of users may rely on (docs/reference/python-api.md). Add to these
+lists, but never remove from them: a name that moves keeps an alias."""
 
 from __future__ import annotations
 
@@ -179,5 +179,5 @@ def test_instances_have_their_attributes():
 
 
 def test_the_manual_names_every_public_module():
-    page = (Path(__file__).parents[1] / "docs" / "python.md").read_text()
+    page = (Path(__file__).parents[1] / "docs/reference/python-api.md").read_text()
     assert [module for module in NAMES if f"`{module}" not in page] == []

@@ -1,4 +1,4 @@
-"""FIX acceptors under the FIX load of `exchange bench`: this exchange, and QuickFIX/J."""
+"""FIX acceptors under the FIX load of `exchange dev bench`: this exchange, and QuickFIX/J."""
 
 from __future__ import annotations
 

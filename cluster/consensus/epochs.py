@@ -1,4 +1,5 @@
-"""Takes a node from one set of voters to the next. docs/consensus.md describes the method.
+"""Takes a node from one set of voters to the next. docs/internals/consensus.md describes the
+method.
 
 1. The leader commits a stop entry, and nothing after it (`RaftCore.advance`).
 2. A node that has applied it enters the next epoch (`_enter`). The new voters elect a leader.

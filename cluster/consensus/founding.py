@@ -113,17 +113,19 @@ class Founding:
         return (
             f"the voters' folders {state}, and they wait for {' and '.join(self._silent)}, which "
             "may know more of this exchange. Start them, and check the links. If they cannot know "
-            "more, `exchange bootstrap` starts without them"
+            "more, `exchange cluster bootstrap` starts without them"
         )
 
     def _remedy(self, holders: Collection[int]) -> str:
         sites = {each.id: each.site for each in self._members.current.nodes}
         own_site = sites.get(self._settings.node_id, "")
-        way = "`exchange rescue` (docs/runbooks.md, Quorum lost permanently)"
+        way = "`exchange recovery rescue` (docs/operate/runbooks.md, Quorum lost permanently)"
         if others := {sites.get(node, "") for node in holders} - {"", own_site}:
-            way = f"`exchange promote` at site {min(others)}"
+            way = f"`exchange site promote` at site {min(others)}"
         elif self._settings.sites:
-            way = "`exchange promote` at the site with the longer log, with --force at this one"
+            way = (
+                "`exchange site promote` at the site with the longer log, with --force at this one"
+            )
         return (
             "Keep those folders: they may be the only copy. Unless most voters get their disks "
             f"back, continue with {way}"

@@ -267,13 +267,13 @@ class Observer:
             return
         advice = (
             "Nothing shows a restore or a rescue, so keep this folder: it may be the only copy of "
-            "the exchange. See docs/runbooks.md, The voters have another history"
+            "the exchange. See docs/operate/runbooks.md, The voters have another history"
         )
         if term - (own or 0) >= TERM_STEP:
             advice = (
                 "Its term shows a restore or a rescue. If that was intended, run "
-                "`exchange set-aside` for this observer's folder, which has the events that were "
-                "lost, and start it again"
+                "`exchange recovery set-aside` for this observer's folder, which has the "
+                "events that were lost, and start it again"
             )
         raise SafetyViolation(
             f"entry {index} is committed with term {own} here, and with term {term} on node "

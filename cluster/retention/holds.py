@@ -126,7 +126,7 @@ class Holds:
             return (
                 f"the disk is nearly full, so the node has deleted the events up to "
                 f"{holder.lost_through}, which {name} has not reported. {_LOOK}. If no archive has "
-                "these events, `exchange skip-gap` continues without them"
+                "these events, `exchange recovery skip-gap` continues without them"
             )
         backlog, room = files.bytes_from(holder.event_seq), max(self._room_bytes, 0)
         silent_s = self._runtime.time() - holder.heard_s

@@ -169,7 +169,9 @@ class Keeper:
             remedy = "Start the post-trade process, or read the problem in its /status"
         elif backlog * SHARE_OF_ROOM > backlog + room:
             cause = "the archive is far behind for this disk"
-            remedy = "Run `exchange archive flush`, lower archive.part_bytes or enlarge the disk"
+            remedy = (
+                "Run `exchange records archive flush`, lower archive.part_bytes or enlarge the disk"
+            )
         else:
             return None
         return (

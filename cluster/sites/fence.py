@@ -67,7 +67,9 @@ class SmallFile(Generic[T]):
             data = disk.read(path)
         except OSError as error:
             raise JournalError(f"{path}: cannot be read: {error}") from error
-        damaged = JournalError(f"{path}: damaged. See docs/second-site.md, A lost fence")
+        damaged = JournalError(
+            f"{path}: damaged. See docs/reference/disaster-recovery.md, A lost fence"
+        )
         if len(data) < _HEAD.size:
             raise damaged
         (magic, version, crc), body = _HEAD.unpack_from(data), data[_HEAD.size :]

@@ -54,8 +54,9 @@ class Loss(NamedTuple):
     def sentence(self) -> str:
         return (
             f"site {self.by.site} was promoted in epoch {self.by.epoch}, and has this node's "
-            f"history up to event {self.by.kept_event_seq}. `exchange lost` lists the later "
-            "events. `exchange rejoin` then sets this folder aside, and makes the node an observer"
+            f"history up to event {self.by.kept_event_seq}. `exchange site lost` lists the later "
+            "events. `exchange site rejoin` then sets this folder aside, and makes the node an "
+            "observer"
         )
 
 
@@ -138,8 +139,8 @@ def read_loss(disk: Disk, folder: Path) -> tuple[Loss, Iterable[LostEvent]] | No
     except OSError as error:
         raise JournalError(f"{path}: cannot be read: {error}") from error
     damaged = JournalError(
-        f"{path}: damaged. Run `exchange set-aside {path}`, and start the node, which writes it "
-        "again"
+        f"{path}: damaged. Run `exchange recovery set-aside {path}`, and start the node, which "
+        "writes it again"
     )
     body = data[:-_CRC_BYTES]
     if not body or crc32c(body).to_bytes(_CRC_BYTES, "little") != data[-_CRC_BYTES:]:

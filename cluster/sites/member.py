@@ -1,4 +1,5 @@
-"""A node's part in an exchange with two sites. docs/second-site.md describes the whole.
+"""A node's part in an exchange with two sites. docs/reference/disaster-recovery.md describes the
+whole.
 
 * A voter renews its lease, and leads only while it has one (fence.py).
 * An observer of the second site grants leases, until a promotion seals it (promotion.py).
@@ -622,11 +623,13 @@ class SiteMember:
             raise ValueError(f"site {question.site} is active already, or has too few nodes")
         current = core.members.current
         if current.is_changing:
-            raise ValueError("a change of the nodes is under way: see `exchange nodes list`")
+            raise ValueError(
+                "a change of the nodes is under way: see `exchange cluster nodes list`"
+            )
         if WITNESS in self.safety.witnesses and WITNESS not in self.heard:
             raise ValueError(
                 "the witness does not answer, and must store the hand-over. Start it, or replace "
-                "it with `exchange sites set`. Nothing was changed"
+                "it with `exchange site set`. Nothing was changed"
             )
         new = current.with_voters(ids, site=question.site, site_epoch=current.epoch + 1)
         try:
@@ -685,7 +688,7 @@ class SiteMember:
         if self._core.raft.is_leader and self._has_lease() and (found := self._lacks_events()):
             return (
                 f"{found}. The voters' disks may have been put back, so they take no orders. Bring "
-                "back their newer disks, or run `exchange promote` at the other site"
+                "back their newer disks, or run `exchange site promote` at the other site"
             )
         return ""
 
@@ -719,7 +722,7 @@ class SiteMember:
             fence = self.grantor.fence
             found.append(
                 f"this node waits for the log of site {fence.site} in epoch {fence.epoch}. If "
-                "`exchange promote` was interrupted, run it again"
+                "`exchange site promote` was interrupted, run it again"
             )
         if not self._is_voter or later_site(self._position(), self._fences):
             return found
@@ -734,7 +737,7 @@ class SiteMember:
             if self.disks.is_stalled:
                 found.append(
                     "the other site does not store the log (sites.wait_for_disk). To trade without "
-                    "it: exchange sites set --wait-for-disk while-connected --force"
+                    "it: exchange site set --wait-for-disk while-connected --force"
                 )
             elif not self.disks.is_awaited:
                 found.append("orders do not wait for the other site, because it is behind")

@@ -1,4 +1,5 @@
-"""The questions between the sites, the witness and `exchange promote`, and their one answer. Pure.
+"""The questions between the sites, the witness and `exchange site promote`, and their one answer.
+Pure.
 
 They travel as queries of the client protocol, to the sink "site".
 """

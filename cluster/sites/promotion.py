@@ -1,4 +1,4 @@
-"""The steps of `exchange promote` after a disaster. Pure: the caller asks and waits.
+"""The steps of `exchange site promote` after a disaster. Pure: the caller asks and waits.
 
 1. Look. Nothing changes unless the witness and a majority of the site's nodes answer, and no node
    of the other site is seen to take orders. Nobody may know a later change of the active site.
@@ -27,7 +27,7 @@ from cluster.sites.messages import Facts, HandOver, Look, Promote, Question, Sea
 _POLL_S: Final = 0.1
 _LEADER_POLLS: Final = 300
 _POLLS_PER_REPORT: Final = 30
-_AGAIN: Final = "Run `exchange promote` again"
+_AGAIN: Final = "Run `exchange site promote` again"
 
 Step: TypeAlias = Mapping[int, Question] | float
 """Questions by target, whose answers the caller sends back, or seconds to wait."""
@@ -213,7 +213,7 @@ def _check_start(request: Request, seen: Answers, own: Collection[int]) -> None:
     if leaders and not request.forces:
         raise NotPromoted(
             f"site {request.sites[leaders[0]]} takes orders: node {leaders[0]} leads. {unchanged}. "
-            "`exchange promote --planned` hands over without loss"
+            "`exchange site promote --planned` hands over without loss"
         )
     if not _has_majority(logs):
         raise NotPromoted(
@@ -240,7 +240,7 @@ def _check_start(request: Request, seen: Answers, own: Collection[int]) -> None:
     if request.has_witness and (problem := _problems(seen, [WITNESS])):
         raise NotPromoted(
             f"{problem}. {unchanged}. Without the witness the other site may still take orders: "
-            "if it is lost too, `exchange sites set --no-witness --force` permits the promotion"
+            "if it is lost too, `exchange site set --no-witness --force` permits the promotion"
         )
     if (later := _later_history(best, others)) and not request.forces:
         raise NotPromoted(

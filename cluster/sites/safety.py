@@ -84,7 +84,7 @@ def difference_text(whose: str, file: Safety, logged: Safety) -> str:
         return ""
     return (
         f"{whose} has {'; '.join(found)}. The log decides: correct the file, or change the log "
-        "with `exchange sites set`"
+        "with `exchange site set`"
     )
 
 
@@ -92,5 +92,5 @@ def rival_text(site: str, epoch: int) -> str:
     """Return why no change is possible, not even by force."""
     return (
         f"site {site} has been promoted in epoch {epoch}, or is being promoted, so this site must "
-        "not take orders: see docs/second-site.md, The old site returns"
+        "not take orders: see docs/reference/disaster-recovery.md, The old site returns"
     )

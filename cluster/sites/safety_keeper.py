@@ -23,8 +23,8 @@ from cluster.sites.messages import Facts, SetSafety
 from cluster.sites.second_disks import SecondDisks
 
 _UNDER_OLD_RULES: Final = (
-    "exchange.toml decides until `exchange upgrade --finish`: change the files of both sites and "
-    "of the witness, and restart their processes"
+    "exchange.toml decides until `exchange cluster upgrade --finish`: change the files of both "
+    "sites and of the witness, and restart their processes"
 )
 
 logger = logging.getLogger(__name__)
@@ -126,7 +126,7 @@ class SafetyKeeper:
         if not core.raft.is_leader:
             raise ValueError(f"it {NOT_LEADING}")
         if self.wanted.plain not in (question.before.plain, new):
-            raise ValueError("the settings have changed meanwhile: see `exchange sites show`")
+            raise ValueError("the settings have changed meanwhile: see `exchange site show`")
         if (rival := self._site.rival()) is not None:
             raise ValueError(safety.rival_text(rival.fence_site, rival.fence_epoch))
         if core.raft.applied_index == core.raft.journal.last_index and core.waits_for:
@@ -280,7 +280,8 @@ class SafetyKeeper:
             found = "; ".join(f"{theirs}, but this node has {ours}" for theirs, ours in pairs)
             yield (
                 f"{whose} has {found}, so both sites could take orders. Give all nodes the same "
-                "values. After `exchange upgrade --finish`, `exchange sites set` changes them"
+                "values. After `exchange cluster upgrade --finish`, `exchange site set` "
+                "changes them"
             )
         own_id, written = self._core.node_id, self._core.settings.sites
         logged = {one.id: one.site for one in self._core.members.current.nodes if one.site}
@@ -290,5 +291,5 @@ class SafetyKeeper:
             yield (
                 f"the exchange.toml of node {own_id} has other sites.of_nodes than the log, which "
                 f"has the nodes {sites}. The log decides: correct the file, or change the nodes "
-                "with `exchange nodes`"
+                "with `exchange cluster nodes`"
             )

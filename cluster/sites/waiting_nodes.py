@@ -34,14 +34,14 @@ def change_problem(
     if not after:
         return (
             "the waiting site would have no nodes, but leases or orders depend on it. First run "
-            "`exchange sites set --no-witness --wait-for-disk never`"
+            "`exchange site set --no-witness --wait-for-disk never`"
             if is_needed
             else None
         )
     if not VOTERS_MIN <= len(after) <= VOTERS_MAX:
         return (
             f"the waiting site would have {len(after)} nodes; a promotion needs {VOTERS_MIN} to "
-            f"{VOTERS_MAX}: `exchange nodes replace` exchanges a node"
+            f"{VOTERS_MAX}: `exchange cluster nodes replace` exchanges a node"
         )
     keeps_working_nodes = all(node in after or node in faults for node in before)
     if (reasons := absence(after, faults)) and not (

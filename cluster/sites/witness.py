@@ -74,7 +74,7 @@ class Witness:
             self._has_warned = True
             logger.warning(
                 "exchange.toml has sites.lease_s = %g, but the log has %g. The log decides: "
-                "correct the file, or change the log with `exchange sites set`",
+                "correct the file, or change the log with `exchange site set`",
                 self._written_s,
                 lease_s,
             )

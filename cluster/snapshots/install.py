@@ -83,8 +83,8 @@ def encode_marker(index: int, files: list[OfferedFile]) -> bytes:
 def _decode_marker(data: bytes, path: Path) -> tuple[int, list[OfferedFile]]:
     if len(data) < 4 or checked(data[4:]) != data:
         raise JournalError(
-            f"{path}: damaged; run `exchange set-aside {path.parent}` and start the node again: "
-            "it fetches the snapshot again"
+            f"{path}: damaged; run `exchange recovery set-aside {path.parent}` and start the "
+            "node again: it fetches the snapshot again"
         )
     index, files = unpack(data[4:])
     return index, [OfferedFile(*file) for file in files]

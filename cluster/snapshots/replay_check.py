@@ -153,7 +153,7 @@ class ReplayCheck:
             f"at entry {ours.log_index} (event {ours.event_seq}) this node's state was "
             f"{ours.state_hash}, a replay of its journal gives {replayed.state_hash}. This node's "
             "state cannot be trusted: keep its folder for analysis and follow the runbook "
-            "'State hashes differ' in docs/runbooks.md"
+            "'State hashes differ' in docs/operate/runbooks.md"
         )
         snapshots, base_index = self.storage.snapshots, replayed.base_index
         try:

@@ -39,7 +39,7 @@ CREATE TABLE IF NOT EXISTS log_position (
 )"""
 _EMPTY: Final = (
     "%s is empty, so it gets only the history that the nodes still keep. For the rest, stop this "
-    "process, keep its folder with `exchange set-aside`, and run "
+    "process, keep its folder with `exchange recovery set-aside`, and run "
     "`exchange restore BACKUP --process %s`"
 )
 
@@ -62,7 +62,7 @@ class DamagedDatabase(OSError, JournalError):
     def __init__(self, path: Path, finding: str) -> None:
         super().__init__(
             f"{path} is damaged ({finding}). Stop this process, and run "
-            f"`exchange set-aside {path.parent.name}`. To keep "
+            f"`exchange recovery set-aside {path.parent.name}`. To keep "
             f"the history, run `exchange restore BACKUP --process {path.parent.name}`. Then start "
             "the process: it reads what the nodes still keep"
         )

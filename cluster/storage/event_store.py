@@ -114,8 +114,8 @@ class EventStore:
         except OSError as error:
             raise EventStoreError(
                 f"{directory}: cannot be opened: {error}. Repair the folder, or run "
-                f"`exchange set-aside {directory}`: the node then starts without these events. "
-                "`exchange events range` shows whether other nodes still have them"
+                f"`exchange recovery set-aside {directory}`: the node then starts without these "
+                "events. `exchange records events range` shows whether other nodes still have them"
             ) from error
 
     @property

@@ -52,7 +52,7 @@ def find_marker(disk: Disk, directory: Path) -> Marker | None:
         raise JournalError(f"{path}: cannot be read: {error}") from error
     damaged = JournalError(
         f"{path}: damaged. If the other nodes hold the data, and while all of them are up, run "
-        f"`exchange set-aside {directory.parent}` and start this node again"
+        f"`exchange recovery set-aside {directory.parent}` and start this node again"
     )
     if len(data) < _HEAD.size or data[: len(_MAGIC)] != _MAGIC:
         raise damaged

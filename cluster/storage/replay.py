@@ -116,8 +116,9 @@ def rebuild_advice(folder: Path) -> str:
     """Return the operator's steps for a damaged folder."""
     return (
         "Nothing was changed on disk. The other nodes hold the data: while all of them are up, "
-        f"run `exchange set-aside {folder}`, start this node again, and wait until "
-        "`exchange status` shows that it has caught up (docs/runbooks.md, A file is damaged)"
+        f"run `exchange recovery set-aside {folder}`, start this node again, and wait until "
+        "`exchange status` shows that it has caught up (docs/operate/runbooks.md, A file is "
+        "damaged)"
     )
 
 

@@ -1,4 +1,4 @@
-# `exchange monitoring` replaces this file each time. Do not edit it.
+# `exchange cluster monitoring` replaces this file each time. Do not edit it.
 groups:
   - name: exchange
     interval: 5s
@@ -78,7 +78,7 @@ groups:
           severity: page
         annotations:
           summary: "Only {{ $value }} of the voters answer, which is no majority."
-          runbook_url: "docs/runbooks.md#quorum-lost-temporarily"
+          runbook_url: "docs/operate/runbooks.md#quorum-lost-temporarily"
       - alert: ExchangeNoLeader
         expr: |-
           max by (exchange) (exchange_node_has_leader) == 0
@@ -87,7 +87,7 @@ groups:
           severity: page
         annotations:
           summary: "No node has a leader, so no order is acknowledged."
-          runbook_url: "docs/runbooks.md#quorum-lost-temporarily"
+          runbook_url: "docs/operate/runbooks.md#quorum-lost-temporarily"
       - alert: ExchangeOneFailureFromOutage
         expr: |-
           exchange:spare_nodes:count == 0 and exchange:nodes:count > 2
@@ -96,7 +96,7 @@ groups:
           severity: page
         annotations:
           summary: "The loss of one more node would stop trading."
-          runbook_url: "docs/runbooks.md#a-node-or-its-disk-is-lost"
+          runbook_url: "docs/operate/runbooks.md#a-node-or-its-disk-is-lost"
       - alert: ExchangeNodeDown
         expr: |-
           up{job="exchange", kind="node"} == 0
@@ -105,7 +105,7 @@ groups:
           severity: ticket
         annotations:
           summary: "{{ $labels.process }} does not answer."
-          runbook_url: "docs/runbooks.md#a-node-or-its-disk-is-lost"
+          runbook_url: "docs/operate/runbooks.md#a-node-or-its-disk-is-lost"
       - alert: ExchangeStateHashesDiffer
         expr: |-
           count by (exchange) (count_values by (exchange) ("hash", exchange_node_state_hash > 0)) > 1
@@ -117,7 +117,7 @@ groups:
           severity: page
         annotations:
           summary: "Nodes have different states after the same event."
-          runbook_url: "docs/runbooks.md#state-hashes-differ"
+          runbook_url: "docs/operate/runbooks.md#state-hashes-differ"
       - alert: ExchangeLeaderChangesOften
         expr: |-
           round(max by (exchange) (increase(exchange_node_leader_changes_total[15m]))) >= 4
@@ -126,7 +126,7 @@ groups:
           severity: ticket
         annotations:
           summary: "The leader has changed {{ $value | humanize }} times in 15 minutes."
-          runbook_url: "docs/runbooks.md#the-leader-changes-often"
+          runbook_url: "docs/operate/runbooks.md#the-leader-changes-often"
       - alert: ExchangeFollowerLags
         expr: |-
           max by (exchange, peer) (exchange_node_peer_lag_entries) > 1000
@@ -135,7 +135,7 @@ groups:
           severity: ticket
         annotations:
           summary: "Node {{ $labels.peer }} lacks {{ $value }} log entries."
-          runbook_url: "docs/runbooks.md#a-disk-is-slow-or-hangs"
+          runbook_url: "docs/operate/runbooks.md#a-disk-is-slow-or-hangs"
       - alert: ExchangeClockWrong
         expr: |-
           abs(exchange_node_clock_error_seconds) > 0.001
@@ -144,7 +144,7 @@ groups:
           severity: page
         annotations:
           summary: "The clock of {{ $labels.process }} is {{ $value | humanizeDuration }} off."
-          runbook_url: "docs/runbooks.md#a-clock-is-wrong"
+          runbook_url: "docs/operate/runbooks.md#a-clock-is-wrong"
       - alert: ExchangeSnapshotDoesNotLoad
         expr: |-
           exchange_node_snapshot_unloadable == 1
@@ -153,7 +153,7 @@ groups:
           severity: page
         annotations:
           summary: "A snapshot of {{ $labels.process }} does not load, so its journal grows."
-          runbook_url: "docs/runbooks.md#a-snapshot-does-not-load"
+          runbook_url: "docs/operate/runbooks.md#a-snapshot-does-not-load"
       - alert: ExchangeSnapshotsFail
         expr: |-
           increase(exchange_node_snapshot_failures_total[1h]) > 0
@@ -163,7 +163,7 @@ groups:
           severity: ticket
         annotations:
           summary: "{{ $labels.process }} could not take a snapshot or finish a replay check."
-          runbook_url: "docs/runbooks.md#snapshots-or-checks-fail"
+          runbook_url: "docs/operate/runbooks.md#snapshots-or-checks-fail"
       - alert: ExchangeSignerWaits
         expr: |-
           exchange_node_signer_waits == 1
@@ -172,7 +172,7 @@ groups:
           severity: ticket
         annotations:
           summary: "{{ $labels.process }} signs no checkpoints."
-          runbook_url: "docs/runbooks.md#snapshots-or-checks-fail"
+          runbook_url: "docs/operate/runbooks.md#snapshots-or-checks-fail"
       - alert: ExchangeObserverLags
         expr: |-
           max by (exchange, peer) (
@@ -185,7 +185,7 @@ groups:
           severity: ticket
         annotations:
           summary: "Observer {{ $labels.peer }} is not connected, or lacks entries older than 5 s."
-          runbook_url: "docs/runbooks.md#an-observer-or-the-second-site-is-behind"
+          runbook_url: "docs/operate/runbooks.md#an-observer-or-the-second-site-is-behind"
       - alert: ExchangeSecondSiteLags
         expr: |-
           max by (exchange, site) (exchange_node_site_lag_seconds and on (exchange, process) exchange_node_is_leader == 1) > 5
@@ -194,7 +194,7 @@ groups:
           severity: page
         annotations:
           summary: "A promotion of site {{ $labels.site }} would lose {{ $value | humanizeDuration }}."
-          runbook_url: "docs/runbooks.md#an-observer-or-the-second-site-is-behind"
+          runbook_url: "docs/operate/runbooks.md#an-observer-or-the-second-site-is-behind"
       - alert: ExchangeSecondSiteCutOff
         expr: |-
           max by (exchange, site) (exchange_node_site_connected_nodes) == 0
@@ -203,7 +203,7 @@ groups:
           severity: page
         annotations:
           summary: "No node of site {{ $labels.site }} reaches a voter."
-          runbook_url: "docs/runbooks.md#an-observer-or-the-second-site-is-behind"
+          runbook_url: "docs/operate/runbooks.md#an-observer-or-the-second-site-is-behind"
       - alert: ExchangeWitnessSilent
         expr: |-
           max by (exchange) (exchange_node_witness_reachable and on (exchange, process) exchange_node_is_leader == 1) == 0
@@ -212,7 +212,7 @@ groups:
           severity: page
         annotations:
           summary: "The witness does not answer the leader, so trading depends on the link between the sites."
-          runbook_url: "docs/runbooks.md#the-witness-does-not-answer"
+          runbook_url: "docs/operate/runbooks.md#the-witness-does-not-answer"
       - alert: ExchangeNoSiteServes
         expr: |-
           group by (exchange) (up{job="exchange", site!=""})
@@ -222,7 +222,7 @@ groups:
           severity: page
         annotations:
           summary: "No site that Prometheus watches has a gateway that serves clients."
-          runbook_url: "docs/runbooks.md#no-site-or-both-sites-serve"
+          runbook_url: "docs/operate/runbooks.md#no-site-or-both-sites-serve"
       - alert: ExchangeBothSitesServe
         expr: |-
           count by (exchange) (group by (exchange, site) (exchange_gateway_ready{site!=""} == 1)) > 1
@@ -231,7 +231,7 @@ groups:
           severity: page
         annotations:
           summary: "Gateways of both sites serve clients."
-          runbook_url: "docs/runbooks.md#no-site-or-both-sites-serve"
+          runbook_url: "docs/operate/runbooks.md#no-site-or-both-sites-serve"
       - alert: ExchangeWaitingProcessDown
         expr: |-
           up{job="exchange"} == 0 and on (exchange, site) exchange:site_active:max == 0
@@ -240,7 +240,7 @@ groups:
           severity: ticket
         annotations:
           summary: "{{ $labels.process }}{{ with $labels.site }} at site {{ . }}{{ end }} does not answer, so it would be missing after a promotion."
-          runbook_url: "docs/runbooks.md#a-process-is-down-or-not-ready"
+          runbook_url: "docs/operate/runbooks.md#a-process-is-down-or-not-ready"
       - alert: ExchangeSiteNotWatched
         expr: |-
           exchange:site_active:max unless on (exchange, site) up{job="exchange"}
@@ -249,7 +249,7 @@ groups:
           severity: ticket
         annotations:
           summary: "Prometheus has no gateway of site {{ $labels.site }} as a target."
-          runbook_url: "docs/runbooks.md#no-site-or-both-sites-serve"
+          runbook_url: "docs/operate/runbooks.md#no-site-or-both-sites-serve"
       - alert: ExchangeEpochsDiffer
         expr: |-
           exchange_node_epoch < on (exchange) group_left () max by (exchange) (exchange_node_epoch)
@@ -258,7 +258,7 @@ groups:
           severity: ticket
         annotations:
           summary: "{{ $labels.process }} is still in epoch {{ $value }}."
-          runbook_url: "docs/runbooks.md#a-node-is-in-an-old-epoch"
+          runbook_url: "docs/operate/runbooks.md#a-node-is-in-an-old-epoch"
       - alert: ExchangeOrdersRefused
         expr: |-
           max by (exchange) (exchange_node_short_disks) > 0
@@ -267,7 +267,7 @@ groups:
           severity: page
         annotations:
           summary: "New orders are refused, because the disk of a node is nearly full."
-          runbook_url: "docs/runbooks.md#a-disk-is-full"
+          runbook_url: "docs/operate/runbooks.md#a-disk-is-full"
       - alert: ExchangeDiskLow
         expr: |-
           exchange_node_disk_free_bytes < 2 * exchange_node_disk_reserve_bytes
@@ -277,7 +277,7 @@ groups:
           severity: page
         annotations:
           summary: "The disk of {{ $labels.process }} has only {{ $value | humanize1024 }}B free."
-          runbook_url: "docs/runbooks.md#a-disk-is-full"
+          runbook_url: "docs/operate/runbooks.md#a-disk-is-full"
       - alert: ExchangeDiskFills
         expr: |-
           predict_linear(exchange_node_disk_free_bytes[1h], 4 * 3600)
@@ -288,7 +288,7 @@ groups:
           severity: page
         annotations:
           summary: "At the rate of the last hour, {{ $labels.process }} refuses orders within 4 hours."
-          runbook_url: "docs/runbooks.md#a-disk-is-full"
+          runbook_url: "docs/operate/runbooks.md#a-disk-is-full"
       - alert: ExchangeDiskSlow
         expr: |-
           histogram_quantile(0.99, rate(exchange_node_fsync_duration_seconds_bucket[5m])) > 0.02
@@ -297,7 +297,7 @@ groups:
           severity: ticket
         annotations:
           summary: "One journal write in 100 of {{ $labels.process }} takes {{ $value | humanizeDuration }}."
-          runbook_url: "docs/runbooks.md#a-disk-is-slow-or-hangs"
+          runbook_url: "docs/operate/runbooks.md#a-disk-is-slow-or-hangs"
       - alert: ExchangeAnswersSlow
         expr: |-
           exchange:late_answers:ratio_rate5m > 14 * 0.01
@@ -308,7 +308,7 @@ groups:
           severity: page
         annotations:
           summary: "{{ $value | humanizePercentage }} of the answers take more than 10 ms."
-          runbook_url: "docs/runbooks.md#answers-are-slow"
+          runbook_url: "docs/operate/runbooks.md#answers-are-slow"
       - alert: ExchangeAnswerBudgetBurns
         expr: |-
           exchange:late_answers:ratio_rate30m > 6 * 0.01
@@ -319,7 +319,7 @@ groups:
           severity: ticket
         annotations:
           summary: "{{ $value | humanizePercentage }} of the answers take more than 10 ms."
-          runbook_url: "docs/runbooks.md#answers-are-slow"
+          runbook_url: "docs/operate/runbooks.md#answers-are-slow"
       - alert: ExchangeFailoverSlow
         expr: |-
           max by (exchange) (
@@ -331,7 +331,7 @@ groups:
           severity: ticket
         annotations:
           summary: "A gateway was without a leader for more than 1 s."
-          runbook_url: "docs/runbooks.md#the-leader-changes-often"
+          runbook_url: "docs/operate/runbooks.md#the-leader-changes-often"
       - alert: ExchangeProcessDown
         expr: |-
           up{job="exchange", kind!~"node|posttrade"} == 0 unless on (exchange, site) exchange:site_active:max == 0
@@ -340,7 +340,7 @@ groups:
           severity: page
         annotations:
           summary: "{{ $labels.process }}{{ with $labels.site }} at site {{ . }}{{ end }} does not answer."
-          runbook_url: "docs/runbooks.md#a-process-is-down-or-not-ready"
+          runbook_url: "docs/operate/runbooks.md#a-process-is-down-or-not-ready"
       - alert: ExchangeProcessNotReady
         expr: |-
           (exchange_gateway_ready == 0 or exchange_marketdata_ready == 0 or exchange_process_waits)
@@ -351,7 +351,7 @@ groups:
           severity: page
         annotations:
           summary: "{{ $labels.process }}{{ with $labels.site }} at site {{ . }}{{ end }} runs, but serves no clients."
-          runbook_url: "docs/runbooks.md#a-process-is-down-or-not-ready"
+          runbook_url: "docs/operate/runbooks.md#a-process-is-down-or-not-ready"
       - alert: ExchangeFeedLineSilent
         expr: |-
           rate(exchange_marketdata_line_datagrams_total[1m]) == 0
@@ -362,7 +362,7 @@ groups:
           severity: ticket
         annotations:
           summary: "The market-data process receives nothing on line {{ $labels.line }}."
-          runbook_url: "docs/runbooks.md#a-feed-line-is-silent"
+          runbook_url: "docs/operate/runbooks.md#a-feed-line-is-silent"
       - alert: ExchangeReaderDown
         expr: |-
           up{job="exchange", kind="posttrade"} == 0 unless on (exchange, site) exchange:site_active:max == 0
@@ -371,7 +371,7 @@ groups:
           severity: page
         annotations:
           summary: "The post-trade process does not answer, so its records fall behind."
-          runbook_url: "docs/runbooks.md#a-reader-is-stopped-or-behind"
+          runbook_url: "docs/operate/runbooks.md#a-reader-is-stopped-or-behind"
       - alert: ExchangeReaderWaits
         expr: |-
           exchange_posttrade_waits == 1 and on (exchange) max by (exchange) (exchange_node_has_leader) == 1
@@ -380,7 +380,7 @@ groups:
           severity: page
         annotations:
           summary: "The part {{ $labels.part }} of the post-trade process cannot write."
-          runbook_url: "docs/runbooks.md#a-reader-is-stopped-or-behind"
+          runbook_url: "docs/operate/runbooks.md#a-reader-is-stopped-or-behind"
       - alert: ExchangeReaderLags
         expr: |-
           exchange_posttrade_event_seq{part!="archive"}
@@ -390,7 +390,7 @@ groups:
           severity: page
         annotations:
           summary: "The part {{ $labels.part }} of the post-trade process is more than a minute behind."
-          runbook_url: "docs/runbooks.md#a-reader-is-stopped-or-behind"
+          runbook_url: "docs/operate/runbooks.md#a-reader-is-stopped-or-behind"
       - alert: ExchangeArchiveWaits
         expr: |-
           max by (exchange) (exchange_node_archive_warning) == 1
@@ -399,7 +399,7 @@ groups:
           severity: ticket
         annotations:
           summary: "The nodes keep events that the archive lacks, so their disks fill."
-          runbook_url: "docs/runbooks.md#the-archive-waits"
+          runbook_url: "docs/operate/runbooks.md#the-archive-waits"
       - alert: ExchangeEventsAreHeld
         expr: |-
           max by (exchange, part) (exchange_node_hold_warning) == 1
@@ -408,7 +408,7 @@ groups:
           severity: ticket
         annotations:
           summary: "The nodes keep or have deleted events that the part {{ $labels.part }} lacks."
-          runbook_url: "docs/runbooks.md#the-nodes-hold-events-for-the-store"
+          runbook_url: "docs/operate/runbooks.md#the-nodes-hold-events-for-the-store"
       - alert: ExchangeLedgerDiffers
         expr: |-
           exchange_posttrade_differences > 0
@@ -417,7 +417,7 @@ groups:
           severity: page
         annotations:
           summary: "The ledger of clearing differs from the accounts in {{ $value }} balances."
-          runbook_url: "docs/runbooks.md#the-ledger-differs"
+          runbook_url: "docs/operate/runbooks.md#the-ledger-differs"
       - alert: ExchangeLedgerIncomplete
         expr: |-
           exchange_posttrade_is_incomplete == 1
@@ -426,7 +426,7 @@ groups:
           severity: page
         annotations:
           summary: "The ledger of clearing lacks events, so it does not know all fails and loans."
-          runbook_url: "docs/runbooks.md#the-ledger-lacks-events"
+          runbook_url: "docs/operate/runbooks.md#the-ledger-lacks-events"
       - alert: ExchangeDeadLetters
         expr: |-
           delta(exchange_posttrade_dead_letters[1h]) > 0
@@ -435,7 +435,7 @@ groups:
           severity: ticket
         annotations:
           summary: "The bridge to Kafka has published events as dead letters."
-          runbook_url: "docs/runbooks.md#messages-were-not-delivered"
+          runbook_url: "docs/operate/runbooks.md#messages-were-not-delivered"
       - alert: ExchangeNotificationsFail
         expr: |-
           increase(exchange_posttrade_given_up_total[1h]) > 0
@@ -444,7 +444,7 @@ groups:
           severity: ticket
         annotations:
           summary: "Notifications were given up after their last attempt."
-          runbook_url: "docs/runbooks.md#messages-were-not-delivered"
+          runbook_url: "docs/operate/runbooks.md#messages-were-not-delivered"
       - alert: ExchangeNoFills
         expr: |-
           sum by (exchange) (increase(exchange_orders_total{outcome="accepted"}[5m])) > 100
@@ -455,7 +455,7 @@ groups:
           severity: ticket
         annotations:
           summary: "Orders arrive in continuous trading, but none trades."
-          runbook_url: "docs/runbooks.md#orders-are-rejected-or-do-not-trade"
+          runbook_url: "docs/operate/runbooks.md#orders-are-rejected-or-do-not-trade"
       - alert: ExchangeManyRejections
         expr: |-
           sum by (exchange) (rate(exchange_orders_total{outcome="rejected"}[5m]))
@@ -466,7 +466,7 @@ groups:
           severity: ticket
         annotations:
           summary: "{{ $value | humanizePercentage }} of the new orders are rejected."
-          runbook_url: "docs/runbooks.md#orders-are-rejected-or-do-not-trade"
+          runbook_url: "docs/operate/runbooks.md#orders-are-rejected-or-do-not-trade"
       - alert: ExchangeMarginCallsOpen
         expr: |-
           max by (exchange) (exchange_node_open_calls) > 0
@@ -475,7 +475,7 @@ groups:
           severity: ticket
         annotations:
           summary: "Margin calls have been open for an hour; now there are {{ $value }}."
-          runbook_url: "docs/runbooks.md#margin-calls-stay-open"
+          runbook_url: "docs/operate/runbooks.md#margin-calls-stay-open"
       - alert: ExchangeDebtsNotCovered
         expr: |-
           exchange_posttrade_debtors > 0
@@ -484,7 +484,7 @@ groups:
           severity: ticket
         annotations:
           summary: "{{ $value }} accounts owe money from settlement that they cannot pay."
-          runbook_url: "docs/runbooks.md#a-debt-is-not-covered"
+          runbook_url: "docs/operate/runbooks.md#a-debt-is-not-covered"
       - alert: ExchangeMarksFarFromMarket
         expr: |-
           max by (exchange) (exchange_node_far_marks) > 0
@@ -493,7 +493,7 @@ groups:
           severity: ticket
         annotations:
           summary: "The marks of {{ $value }} instruments are far from their last prices."
-          runbook_url: "docs/runbooks.md#a-mark-is-far-from-the-market"
+          runbook_url: "docs/operate/runbooks.md#a-mark-is-far-from-the-market"
       - alert: ExchangeChildWithoutAnswer
         expr: |-
           max by (exchange) (exchange_node_overdue_children and on (exchange, process) exchange_node_is_leader == 1) > 0
@@ -502,7 +502,7 @@ groups:
           severity: page
         annotations:
           summary: "{{ $value }} child orders at other venues wait for an operator."
-          runbook_url: "docs/runbooks.md#a-child-has-no-answer"
+          runbook_url: "docs/operate/runbooks.md#a-child-has-no-answer"
       - alert: ExchangeVenueReportRefused
         expr: |-
           max by (exchange) (exchange_node_refused_venue_reports_total)
@@ -514,7 +514,7 @@ groups:
           severity: page
         annotations:
           summary: "A venue has reported a fill that is not booked."
-          runbook_url: "docs/runbooks.md#a-child-has-no-answer"
+          runbook_url: "docs/operate/runbooks.md#a-child-has-no-answer"
       - alert: ExchangeVenueAway
         expr: |-
           max by (exchange) (exchange_node_unusable_venues and on (exchange, process) exchange_node_is_leader == 1) > 0
@@ -523,7 +523,7 @@ groups:
           severity: ticket
         annotations:
           summary: "The prices of {{ $value }} other venues do not count."
-          runbook_url: "docs/runbooks.md#a-child-has-no-answer"
+          runbook_url: "docs/operate/runbooks.md#a-child-has-no-answer"
       - alert: ExchangeCertificateExpires
         expr: |-
           min by (exchange, file) (exchange_certificate_expiry_timestamp_seconds) - time()
@@ -533,7 +533,7 @@ groups:
           severity: ticket
         annotations:
           summary: "{{ $labels.file }} expires in {{ $value | humanizeDuration }}."
-          runbook_url: "docs/runbooks.md#certificates-expire"
+          runbook_url: "docs/operate/runbooks.md#certificates-expire"
       - alert: ExchangeCertificateExpiresSoon
         expr: |-
           min by (exchange, file) (exchange_certificate_expiry_timestamp_seconds) - time()
@@ -543,7 +543,7 @@ groups:
           severity: page
         annotations:
           summary: "{{ $labels.file }} expires in {{ $value | humanizeDuration }}."
-          runbook_url: "docs/runbooks.md#certificates-expire"
+          runbook_url: "docs/operate/runbooks.md#certificates-expire"
       - alert: ExchangeVersionsDiffer
         expr: |-
           count by (exchange) (count by (exchange, version, rules) (exchange_build_info)) > 1
@@ -552,7 +552,7 @@ groups:
           severity: ticket
         annotations:
           summary: "The processes run {{ $value }} different versions."
-          runbook_url: "docs/runbooks.md#upgrade"
+          runbook_url: "docs/operate/runbooks.md#upgrade"
       - alert: ExchangeUpgradeUnfinished
         expr: |-
           min by (exchange) (exchange_node_newest_rules)
@@ -562,7 +562,7 @@ groups:
           severity: ticket
         annotations:
           summary: "All nodes know rules {{ $value }}, and the exchange still runs under older ones."
-          runbook_url: "docs/runbooks.md#upgrade"
+          runbook_url: "docs/operate/runbooks.md#upgrade"
       - alert: ExchangeNotWatched
         expr: |-
           absent(up{job="exchange"})
@@ -571,4 +571,4 @@ groups:
           severity: page
         annotations:
           summary: "Prometheus has no target of an exchange, so no other alert can fire."
-          runbook_url: "docs/runbooks.md#prometheus-has-no-targets"
+          runbook_url: "docs/operate/runbooks.md#prometheus-has-no-targets"

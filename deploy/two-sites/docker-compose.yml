@@ -1,4 +1,4 @@
-# Two sites and a witness on one machine, for the drill of docs/guides/second-site.md.
+# Two sites and a witness on one machine, for the drill of docs/operate/disaster-recovery.md.
 #
 #   docker compose -f deploy/two-sites/docker-compose.yml up -d --build
 #   FIX client to 127.0.0.1:9001 (east) or 127.0.0.1:9011 (west), SenderCompID CLIENT1, TargetCompID EXCH

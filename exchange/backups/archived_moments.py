@@ -20,7 +20,7 @@ from posttrade.archive.manifest import CHECKSUMS, EVENTS, Damaged, number_in
 from posttrade.archive.reading import Archive
 from posttrade.archive.replay import NEVER
 
-_VERIFY = "`exchange archive verify` shows what is missing or changed"
+_VERIFY = "`exchange records archive verify` shows what is missing or changed"
 
 
 class Changes(NamedTuple):
@@ -82,7 +82,8 @@ class ArchivedMoments:
                 return Span(part, event_seq)
         raise BackupError(
             f"{self._place} has no event {event_seq}. It ends with event "
-            f"{self.parts[-1].last_event}, and `exchange archive list` shows each day's numbers"
+            f"{self.parts[-1].last_event}, and `exchange records archive list` shows each day's "
+            "numbers"
         )
 
     def at_time(self, time_ns: int, text: str) -> Span:

@@ -1,4 +1,5 @@
-"""`exchange verify`: opens each file with the code that its process reads it with. Changes nothing.
+"""`exchange recovery verify`: opens each file with the code that its process reads it with. Changes
+nothing.
 
 The journals and snapshots of nodes are checked by cluster/verify.py.
 """

@@ -67,14 +67,14 @@ def read_keys(path: Path) -> Keys:
     if SECRET_PREFIX in str(path).upper():
         raise BackupError(
             "--key takes the name of a file, not a key. Other users may have seen this key in the "
-            "list of processes: make a new one with `exchange backup-key FILE`"
+            "list of processes: make a new one with `exchange config backup-key FILE`"
         )
     try:
         with path.open("rb") as file:
             lines = file.read(_KEY_FILE_BYTES_MAX).decode("utf-8-sig", "replace").splitlines()
     except OSError as error:
         raise BackupError(f"{path}: cannot be read: {error.strerror}") from error
-    keys, remedy = Keys(path, [], []), "`exchange backup-key FILE` makes a key"
+    keys, remedy = Keys(path, [], []), "`exchange config backup-key FILE` makes a key"
     for number, line in enumerate(map(str.strip, lines), 1):
         try:
             if line.startswith(SECRET_PREFIX):

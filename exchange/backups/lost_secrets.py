@@ -36,7 +36,7 @@ def lost_secrets(state: ExchangeState, time_ns: int) -> list[LostSecret]:
             lost.append(LostSecret(user.name, "second factor", (reset,)))
     for number, proposal in state.proposals.pending(time_ns):
         if _has_stand_in(proposal.command):
-            withdraw = f"exchange approvals withdraw {number}"
+            withdraw = f"exchange compliance approvals withdraw {number}"
             lost.append(LostSecret("", f"credentials in proposal {number}", (withdraw,)))
     for number, task in state.tasks.open.items():
         if _has_stand_in(task.command):

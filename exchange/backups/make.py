@@ -366,7 +366,7 @@ class _Copier:
             except Unusable as error:
                 raise BackupError(
                     f"{name} {error}: it is of another history. `exchange status` shows what its "
-                    "process needs. Leave its part out, or run `exchange set-aside` for it"
+                    "process needs. Leave its part out, or run `exchange recovery set-aside` for it"
                 ) from error
         for source, path, name, form in self._of_processes(Backup.DATABASE_CUT_BACK):
             is_current = path.name == file_name(manifest.feed_session)
@@ -566,8 +566,8 @@ async def _take_snapshot(config: Config, node_id: int) -> int:
         raise BackupError(f"node {node_id} has not caught up: `exchange status` shows its lag")
     if len({each for each in hashes.values() if each is not None}) > 1:
         raise BackupError(
-            "the nodes have different states (`exchange hash`): see 'State hashes differ' in "
-            "docs/runbooks.md"
+            "the nodes have different states (`exchange cluster hash`): see 'State hashes "
+            "differ' in docs/operate/runbooks.md"
         )
     status = functools.partial(
         admin.status, addresses[node_id], _LATE_ANSWER_S, node_id=node_id, tls=tls

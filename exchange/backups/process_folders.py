@@ -57,7 +57,7 @@ _NO_LEDGER: Final = (
     "WARNING: this backup has NO LEDGER and no store. The post-trade process continues with the "
     "store that it finds. Without one it knows only the events of the backup and of the archive, "
     "and lacks all earlier trades, fails, penalties and loans: see 'The ledger lacks events' in "
-    "docs/runbooks.md"
+    "docs/operate/runbooks.md"
 )
 
 
@@ -74,7 +74,9 @@ def restored_folders(
         elif notice := _notice_of_replacing(config, name):
             say(notice)
     if PERSONAL_DATA in names:
-        say("no backup has the keys of personal data: `exchange kyc repair` fetches them")
+        say(
+            "no backup has the keys of personal data: `exchange compliance kyc repair` fetches them"
+        )
     return names
 
 
@@ -267,7 +269,8 @@ def check_processes(
             raise BackupError(f"{process_of(name)}: still running. Stop it first")
         if not _is_replaced(name) and folder.exists():
             raise BackupError(
-                f"{folder}: already exists and is not overwritten. `exchange set-aside {name}` "
+                f"{folder}: already exists and is not overwritten. `exchange recovery set-aside "
+                f"{name}` "
                 "shows what it has, and keeps it"
             )
 
@@ -337,7 +340,7 @@ def folders_ahead(data: Path, event_seq: int) -> Iterator[str]:
                     found.setdefault(name, f"has an unusable file, {path.name} ({error})")
     for name, finding in sorted(found.items()):
         yield (
-            f"{data / name} {finding}. Run `exchange set-aside {name}`, which keeps it. "
+            f"{data / name} {finding}. Run `exchange recovery set-aside {name}`, which keeps it. "
             f"`exchange restore BACKUP --process {name}` brings back its history."
         )
 

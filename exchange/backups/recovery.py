@@ -225,7 +225,7 @@ class _Replay:
     def _mismatch(self, part: archived.Manifest, event_seq: int) -> BackupError:
         return BackupError(
             f"the replay of part {part.number} of {self._archive.location} does not give the "
-            f"archived event {event_seq}. Check the archive with `exchange archive verify "
+            f"archived event {event_seq}. Check the archive with `exchange records archive verify "
             f"--replay`. The last moment that agrees is --at {self._events.next_event_seq - 1}"
         )
 

@@ -21,8 +21,8 @@ _NUMBERS: Final = (
 )
 _NOTIFICATIONS: Final = (
     "Notifications return to the backup, too: deleted or paused webhooks and mail addresses get "
-    "them again, and renewed secrets are the old ones. Check `exchange notifications list` BEFORE "
-    "the post-trade process starts."
+    "them again, and renewed secrets are the old ones. Check `exchange users notifications "
+    "list` BEFORE the post-trade process starts."
 )
 
 
@@ -36,7 +36,7 @@ def undone_warning(since: str, runbook: str, folders: Collection[str] = ()) -> s
     `folders` are those that a restore creates."""
     controls = (
         f"UNDONE since {since}: {'; '.join(UNDONE.values())}. Repeat them BEFORE trading resumes: "
-        f'start only the nodes, and follow "{runbook}" in docs/runbooks.md.'
+        f'start only the nodes, and follow "{runbook}" in docs/operate/runbooks.md.'
     )
     return "\n".join([controls, *warnings_of(folders), _NUMBERS])
 

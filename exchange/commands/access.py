@@ -21,7 +21,7 @@ from exchange.output import Table, listed, program, report, say
 ROLES = [str(role) for role in Role if role is not Role.NOBODY]
 
 
-@cli.group(epilog="Example: exchange access list")
+@cli.group(epilog="Example: exchange cluster access list")
 def access() -> None:
     """Show or change what each client certificate permits.
 
@@ -30,7 +30,7 @@ def access() -> None:
     """
 
 
-@config_verb(access, "list", "exchange access list")
+@config_verb(access, "list", "exchange cluster access list")
 def list_grants(config: Config) -> None:
     """Show each name, its role and its sessions.
 
@@ -43,7 +43,7 @@ def list_grants(config: Config) -> None:
     report(grants, Table("access", rows))
 
 
-@acting_verb(access, "add", "exchange access add ann --reason 'joins the desk'")
+@acting_verb(access, "add", "exchange cluster access add ann --reason 'joins the desk'")
 @click.argument("name")
 def add(config: Config, name: str) -> None:
     """Make NAME an operator with a personal certificate.
@@ -66,7 +66,7 @@ def add(config: Config, name: str) -> None:
         raise Failed(
             f"the role of {name} was revoked, and this would make the old certificate valid "
             f"again: choose another name, such as {name}-2. If only {name} has that certificate: "
-            f"exchange access grant {name} --role operator"
+            f"exchange cluster access grant {name} --role operator"
         )
     if role != Role.OPERATOR:
         raise Failed(f"{name} already has the role {role}: choose another name")
@@ -84,7 +84,9 @@ def add(config: Config, name: str) -> None:
     )
 
 
-@acting_verb(access, "grant", "exchange access grant fix-2 --role gateway --session CLIENT7")
+@acting_verb(
+    access, "grant", "exchange cluster access grant fix-2 --role gateway --session CLIENT7"
+)
 @click.argument("name")
 @click.option("--role", type=click.Choice(ROLES), required=True, help="The role of NAME.")
 @click.option(
@@ -124,13 +126,13 @@ def grant(
     report({"name": name, "role": role, "sessions": sessions}, f"{name} is {role}{of}")
 
 
-@acting_verb(access, "revoke", "exchange access revoke alice")
+@acting_verb(access, "revoke", "exchange cluster access revoke alice")
 @click.argument("name")
 def revoke(config: Config, name: str) -> None:
     """Revoke the role of NAME and close its connections."""
     grants = on_nodes(config, admin.grants)
     if name not in grants:
-        raise Failed(f"{name} has no role: `exchange access list` shows all roles")
+        raise Failed(f"{name} has no role: `exchange cluster access list` shows all roles")
     _check_operator_left(grants, name)
     act_or_fail(config, (GRANT, name, str(Role.NOBODY), ()))
     facts = {"name": name, "role": Role.NOBODY, "sessions": []}
@@ -141,7 +143,7 @@ def _check_operator_left(grants: dict[str, dict[str, Any]], name: str) -> None:
     if [each for each, one in grants.items() if one["role"] == Role.OPERATOR] == [name]:
         raise Failed(
             f"{name} is the only operator, so no roles could be granted afterwards. Add another "
-            "operator first: exchange access grant NAME --role operator"
+            "operator first: exchange cluster access grant NAME --role operator"
         )
 
 
@@ -154,6 +156,6 @@ def _making_certificate(name: str) -> Iterator[None]:
         if isinstance(error, FileNotFoundError):
             problem += (
                 f". Sign a certificate for the DNS name {client_name(name)} with the authority's "
-                f"key, then run: exchange access grant {name} --role operator"
+                f"key, then run: exchange cluster access grant {name} --role operator"
             )
         raise Failed(problem) from error

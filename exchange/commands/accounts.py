@@ -135,7 +135,7 @@ def add(
     """Open an account while the exchange trades.
 
     `exchange users add` gives it a user of the web. FIX and OUCH sessions, and many accounts
-    at once, come from exchange.toml: `exchange apply`.
+    at once, come from exchange.toml: `exchange config apply`.
     """
     section = read_table("accounts add", AccountSection, {"account": account, "firm": firm})
     units = amount_of(cash, may_be_zero=True, decimals=PAYMENT_DECIMALS)

@@ -49,7 +49,7 @@ _COLUMNS: Final = ("id", "time", "symbol", "accounts", "summary")
 _rule_option = partial(click.option, "--rule", type=click.Choice(RULES), metavar="RULE")
 
 
-@cli.group(epilog="Example: exchange alerts list")
+@cli.group(epilog="Example: exchange compliance alerts list")
 def alerts() -> None:
     """List and close the alerts about market abuse and money laundering."""
 
@@ -103,7 +103,9 @@ def _ask(config: Config, question: str, **values: Any) -> dict[str, Any]:
 def _alert(config: Config, alert_id: str) -> dict[str, Any]:
     alert: dict[str, Any] | None = _ask(config, "show", id=alert_id)["alert"]
     if alert is None:
-        raise Failed(f"there is no alert {alert_id!r}: `exchange alerts list --all` lists all")
+        raise Failed(
+            f"there is no alert {alert_id!r}: `exchange compliance alerts list --all` lists all"
+        )
     return alert
 
 
@@ -112,7 +114,7 @@ def _row(alert: Mapping[str, Any], zone: tzinfo) -> dict[str, Any]:
     return {**alert, "time": time, "accounts": " ".join(alert["accounts"])}
 
 
-@config_verb(alerts, "list", "exchange alerts list --rule layering --from 2030-01-31")
+@config_verb(alerts, "list", "exchange compliance alerts list --rule layering --from 2030-01-31")
 @click.option("--closed", "status", flag_value="closed", help="List the closed ones instead.")
 @click.option("--all", "status", flag_value="all", help="List the open and the closed ones.")
 @_rule_option(help=f"Only those of one rule: {', '.join(RULES)}.")
@@ -145,7 +147,7 @@ def list_alerts(
     report(found, Table(title, (_row(each, zone) for each in found["alerts"]), columns))
 
 
-@config_verb(alerts, "show", "exchange alerts show layering-4711")
+@config_verb(alerts, "show", "exchange compliance alerts show layering-4711")
 @click.argument("alert_id", metavar="ALERT")
 def show(config: Config, alert_id: str) -> None:
     """Show an alert with its parameters, its evidence, and the book before and after."""
@@ -203,7 +205,9 @@ def _book(name: str, book: Mapping[str, Any], zone: tzinfo) -> Table:
     return Table(f"book {name}, {_clock(book['time_ns'], zone)}", rows, columns)
 
 
-@acting_verb(alerts, "close", "exchange alerts close layering-4711 --reason 'reported as case 17'")
+@acting_verb(
+    alerts, "close", "exchange compliance alerts close layering-4711 --reason 'reported as case 17'"
+)
 @click.argument("alert_ids", metavar="ALERT...", nargs=-1, required=True)
 def close(config: Config, alert_ids: Sequence[str]) -> None:
     """Close alerts with a reason.
@@ -248,7 +252,7 @@ def _changes(words: Sequence[str]) -> dict[str, str]:
     return changes
 
 
-@config_verb(alerts, "settings", "exchange alerts settings --rule layering")
+@config_verb(alerts, "settings", "exchange compliance alerts settings --rule layering")
 @_rule_option(help="Only the parameters of this rule.")
 def show_settings(config: Config, rule: str | None) -> None:
     """Show the parameters of the rules, the related accounts and the omnibus accounts."""
@@ -265,12 +269,12 @@ def show_settings(config: Config, rule: str | None) -> None:
     report(facts, Table("parameters", rows), Table("related accounts", groups), omnibus)
 
 
-@acting_verb(alerts, "set", "exchange alerts set layering.orders=4 layering.window_s=10")
+@acting_verb(alerts, "set", "exchange compliance alerts set layering.orders=4 layering.window_s=10")
 @click.argument("words", metavar="RULE.NAME=VALUE...", nargs=-1, required=True)
 def set_parameters(config: Config, words: Sequence[str]) -> None:
     """Change parameters of the rules from now on.
 
-    `exchange alerts run --set` shows first what they would have found.
+    `exchange compliance alerts run --set` shows first what they would have found.
     """
     changes = _changes(words)
     _submit(config, [notes.setting(name, value) for name, value in changes.items()])
@@ -278,7 +282,7 @@ def set_parameters(config: Config, words: Sequence[str]) -> None:
     report({"parameters": facts}, *(f"{name} is {value:,}" for name, value in facts.items()))
 
 
-@acting_verb(alerts, "relate", "exchange alerts relate SMITH ACC1 ACC2")
+@acting_verb(alerts, "relate", "exchange compliance alerts relate SMITH ACC1 ACC2")
 @click.argument("group")
 @click.argument("accounts", nargs=-1)
 @click.option("--remove", is_flag=True, help="End the group.")
@@ -290,7 +294,9 @@ def relate(config: Config, group: str, accounts: Sequence[str], remove: bool) ->
     if remove == bool(accounts):
         raise click.UsageError("name the accounts of the group, or else give --remove")
     if remove and group not in _ask(config, "settings")["related"]:
-        raise Failed(f"there is no group {group!r}: `exchange alerts settings` lists all")
+        raise Failed(
+            f"there is no group {group!r}: `exchange compliance alerts settings` lists all"
+        )
     with _as_usage():
         command = notes.relating(group, accounts)
     act_or_fail(config, command)
@@ -298,7 +304,7 @@ def relate(config: Config, group: str, accounts: Sequence[str], remove: bool) ->
     report({"group": group, "accounts": command.text.split()}, said)
 
 
-@acting_verb(alerts, "omnibus", "exchange alerts omnibus BROKER1")
+@acting_verb(alerts, "omnibus", "exchange compliance alerts omnibus BROKER1")
 @click.argument("account")
 @click.option("--remove", is_flag=True, help="Treat it as one party again.")
 def omnibus(config: Config, account: str, remove: bool) -> None:
@@ -322,7 +328,9 @@ def _present_settings(config: Config) -> notes.Settings | None:
         return None
 
 
-@config_verb(alerts, "run", "exchange alerts run --from 2030-01-28 --set layering.orders=2")
+@config_verb(
+    alerts, "run", "exchange compliance alerts run --from 2030-01-28 --set layering.orders=2"
+)
 @location_argument
 @click.option("--from", "start", type=LOCAL_DATE, required=True, help="The first day.")
 @click.option("--to", "end", type=LOCAL_DATE, help="The last day.  [default: the first]")
@@ -363,8 +371,9 @@ def run(
     with opened(config, location, key) as archive, ExitStack() as stack:
         if not (spans := alert_runs.counting_spans(archive, *days)):
             raise Failed(
-                f"{archive.location} has no day from {days[0]} to {days[1]}: `exchange archive "
-                "list` shows its days, and `exchange archive flush` adds the latest events"
+                f"{archive.location} has no day from {days[0]} to {days[1]}: `exchange records "
+                "archive list` shows its days, and `exchange records archive flush` adds the "
+                "latest events"
             )
         stack.enter_context(reraised(OSError, Failed))
         file = stack.enter_context(output.open("w", encoding="utf-8")) if output else None

@@ -59,7 +59,7 @@ _KYC_TEXTS: Final = (
 """For each rule of [kyc], while it is off and while it is on."""
 
 
-@acting_verb(cli, "apply", "exchange apply --reason 'NEWCO is listed'")
+@acting_verb(cli, "apply", "exchange config apply --reason 'NEWCO is listed'")
 @click.option(
     "--changes",
     is_flag=True,
@@ -102,7 +102,7 @@ def apply(config: Config, changes: bool) -> None:
     facts: dict[str, Any] = removal.facts | moves.facts
     if config.tls.roles:
         waiting += _let_gateways_serve(config)
-    end_if_waiting(waiting, "; then type exchange apply again", **facts)
+    end_if_waiting(waiting, "; then type exchange config apply again", **facts)
     if any(new.values()):
         _check_taken(config, wanted)
     names = {what: [row[0] for row in rows] for what, rows in done.items()}
@@ -229,5 +229,5 @@ def _check_taken(config: Config, wanted: dict[str, Any]) -> None:
     deadline_s = system.monotonic() + admin.TIMEOUT_S
     while left := [row[0] for rows in _missing(wanted, _held(config)).values() for row in rows]:
         if system.monotonic() > deadline_s:
-            raise Failed(f"the exchange has not taken {listed(left)}: see `exchange check-config`")
+            raise Failed(f"the exchange has not taken {listed(left)}: see `exchange config check`")
         system.sleep(_AGAIN_S)

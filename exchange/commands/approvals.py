@@ -22,7 +22,7 @@ from oms.operators.outcomes import Outcome, result_of
 _NUMBER = click.IntRange(1, 2**63 - 1)
 
 
-@cli.group(epilog="Example: exchange approvals approve 7")
+@cli.group(epilog="Example: exchange compliance approvals approve 7")
 def approvals() -> None:
     """Let changes take two operators.
 
@@ -31,7 +31,7 @@ def approvals() -> None:
     """
 
 
-@config_verb(approvals, "list", "exchange approvals list")
+@config_verb(approvals, "list", "exchange compliance approvals list")
 @click.argument("numbers", type=_NUMBER, nargs=-1, metavar="[NUMBER]...")
 def list_waiting(config: Config, numbers: tuple[int, ...]) -> None:
     """Show the changes that wait for a second operator.
@@ -67,7 +67,7 @@ def _detail_lines(change: dict[str, Any]) -> list[str]:
     return [f"change {change['number']}:", *(f"  {line}" for line in lines)] if lines else []
 
 
-@acting_verb(approvals, "require", "exchange approvals require 2")
+@acting_verb(approvals, "require", "exchange compliance approvals require 2")
 @click.argument("operators", type=click.IntRange(1, 2))
 def require(config: Config, operators: int) -> None:
     """Set how many operators a change takes."""
@@ -92,11 +92,13 @@ def warn_of_one_person(config: Config) -> None:
             "then guards against mistakes only"
         )
     elif sum(one["role"] == Role.OPERATOR for one in on_nodes(config, admin.grants).values()) < 2:
-        say("there is only one operator: `exchange access add NAME` adds the second at once")
+        say(
+            "there is only one operator: `exchange cluster access add NAME` adds the second at once"
+        )
 
 
 def _add_answer(name: str, is_approved: bool, help_text: str) -> None:
-    @acting_verb(approvals, name, f"exchange approvals {name} 7", help_text)
+    @acting_verb(approvals, name, f"exchange compliance approvals {name} 7", help_text)
     @click.argument("numbers", type=_NUMBER, nargs=-1, required=True)
     def answer(config: Config, numbers: tuple[int, ...], yes: bool = False) -> None:
         outcomes = []

@@ -1,4 +1,5 @@
-"""archive: list, verify and complete the archive. Also the work of `exchange replay ARCHIVE`."""
+"""archive: list, verify and complete the archive. Also the work of `exchange recovery replay
+ARCHIVE`."""
 
 from __future__ import annotations
 
@@ -68,7 +69,7 @@ def opened(config: Config | None, location: str, key: Path | None) -> Iterator[A
         if (found := open_archive(config, location, key)) is None:
             raise click.UsageError(
                 "no archive is configured: name a folder or s3://BUCKET/PREFIX, or add [archive] "
-                "to exchange.toml (docs/archive.md)"
+                "to exchange.toml (docs/reference/archive.md)"
             )
         yield found
 
@@ -81,7 +82,7 @@ def zone_of(part: Manifest) -> tzinfo:
     return zone_named(part.time_zone)
 
 
-@cli.group(epilog="Example: exchange archive list")
+@cli.group(epilog="Example: exchange records archive list")
 def archive() -> None:
     """List and check the archived days."""
 
@@ -89,7 +90,7 @@ def archive() -> None:
 # --- list -----------------------------------------------------------------------------------------
 
 
-@config_verb(archive, "list", "exchange archive list /mnt/archive --day 2030-01-31")
+@config_verb(archive, "list", "exchange records archive list /mnt/archive --day 2030-01-31")
 @location_argument
 @click.option("--day", type=LOCAL_DATE, help="Show the parts of this day, or of today.")
 def list_days(config: Config, location: str, day: int | None) -> None:
@@ -106,7 +107,8 @@ def list_days(config: Config, location: str, day: int | None) -> None:
     days = [_day_facts(one, ends) for one in days_of(parts) if _is_of(one.date, day, day)]
     if day and not days:
         raise Failed(
-            f"{found.location} has no day {date_text(day)}: `exchange archive list` shows all"
+            f"{found.location} has no day {date_text(day)}: `exchange records archive list` "
+            "shows all"
         )
     facts = {
         "archive": found.location,
@@ -116,7 +118,9 @@ def list_days(config: Config, location: str, day: int | None) -> None:
     }
     rows = [_row("part", one["number"], one) for each in days for one in each["parts"]]
     rows = rows if day else [_row("day", each["day"], each) for each in days]
-    empty = f"{found.location} has no day yet; `exchange archive flush` archives all events now"
+    empty = (
+        f"{found.location} has no day yet; `exchange records archive flush` archives all events now"
+    )
     report(facts, Table(found.location, rows) if days else empty)
 
 
@@ -179,7 +183,7 @@ def _row(title: str, name: object, facts: dict[str, Any]) -> dict[str, Any]:
 # --- verify ---------------------------------------------------------------------------------------
 
 
-@config_verb(archive, "verify", "exchange archive verify /mnt/archive --replay")
+@config_verb(archive, "verify", "exchange records archive verify /mnt/archive --replay")
 @location_argument
 @click.option("--from", "first", type=LOCAL_DATE, help="Read files from this day on.")
 @click.option("--to", "last", type=LOCAL_DATE, help="Read files up to this day.")
@@ -267,7 +271,7 @@ def _check_signed(found: Archive, verifier: Verifier, lists: list[list[Key]], ne
 # --- flush ----------------------------------------------------------------------------------------
 
 
-@changing_verb(archive, "flush", "exchange archive flush")
+@changing_verb(archive, "flush", "exchange records archive flush")
 @click.option(
     "--timeout",
     type=click.IntRange(1),
@@ -334,7 +338,8 @@ async def _flush(config: Config, timeout_s: int | None) -> int:
 
 
 def replayed(found: Archive, at: int | None, moment: str | None) -> dict[str, Any]:
-    """The facts of `exchange replay` at an event, at a time, or else at the archive's end."""
+    """The facts of `exchange recovery replay` at an event, at a time, or else at the archive's
+    end."""
     from exchange.journals import describe
     from exchange.service.replicated import ExchangeService
     from posttrade.archive.history import counting
@@ -367,7 +372,8 @@ def _parts_up_to_event(parts: Sequence[Manifest], event_seq: int) -> int:
             return count
     raise Failed(
         f"the archive has no event {event_seq}. It reaches from event {parts[0].first_event} to "
-        f"event {parts[-1].last_event}, and `exchange archive list` shows each day's numbers"
+        f"event {parts[-1].last_event}, and `exchange records archive list` shows each day's "
+        "numbers"
     )
 
 

@@ -74,8 +74,9 @@ def backup(
 
     Creates DIR with the state, events and feed messages of one node, the store with the ledger, and
     the files of the other processes on this machine. It contains everything acknowledged before
-    the command started. `exchange verify DIR` checks it and `exchange restore DIR` restores it.
-    Exit 1 if a database was left out or cannot catch up. See docs/backups.md.
+    the command started. `exchange recovery verify DIR` checks it and `exchange restore
+    DIR` restores it.
+    Exit 1 if a database was left out or cannot catch up. See docs/reference/backups.md.
     """
     from exchange.backups.make import make_backup
     from exchange.backups.manifest import BackupError
@@ -84,7 +85,9 @@ def backup(
     if no_node and node is not None:
         raise click.UsageError("--node and --no-node exclude each other")
     if encrypt and key is None:
-        raise click.UsageError("--encrypt needs --key FILE. `exchange backup-key FILE` makes a key")
+        raise click.UsageError(
+            "--encrypt needs --key FILE. `exchange config backup-key FILE` makes a key"
+        )
     if key is not None and not encrypt:
         raise click.UsageError(
             "a key is named, but --encrypt is missing: nothing would be encrypted"
@@ -103,12 +106,13 @@ def backup(
     facts |= {"elsewhere": made.elsewhere}
     size = f"{len(manifest.files)} files, {manifest.size:,} bytes"
     report(facts, f"{target}: {manifest.describe()}; {size}, {seconds:.1f} s")
-    if made.damaged:
-        remedy = "Everything else can be restored. See 'A database is damaged' in docs/backups.md"
+    if
+    made.damaged:
+        remedy = "Everything else can be restored. See 'A database is damaged' in docs/reference/backups.md"
         raise Failed(". ".join([*made.damaged, remedy]))
 
 
-@options.verb(cli, "backup-key", "exchange backup-key backup.key")
+@options.verb(cli, "backup-key", "exchange config backup-key backup.key")
 @click.argument("path", metavar="FILE", type=PATH)
 @options.report_option
 def backup_key(path: Path) -> None:
@@ -172,7 +176,7 @@ def restore_backup(
     DIR is a backup. Stop every process, and set the old folders aside with
     `exchange reset --for-restore`: nothing is overwritten. Everything after the backup is lost,
     also revocations, kill switches and lowered limits. exchange.toml sets the number of nodes,
-    which may differ from the backup's. Read "Restore a backup" in docs/runbooks.md first.
+    which may differ from the backup's. Read "Restore a backup" in docs/operate/runbooks.md first.
 
     With --time or --at, the archived commands continue the backup up to that moment, and only what
     follows it is lost. `--time latest` is the end of the archive.
@@ -247,7 +251,7 @@ def _steps_of_sites(config: Config) -> list[str]:
     return [
         f"Site {first} is the active one in a restored log. To trade at site {here}, reset site "
         f"{first} and the witness, start the witness and these nodes, and run "
-        "`exchange promote --halt` here"
+        "`exchange site promote --halt` here"
     ]
 
 
@@ -310,7 +314,7 @@ def reset(config: Config, for_restore: bool, yes: bool) -> None:
 
     Moves the folders of all processes on this machine, and the keys of logins, into a new folder
     below DATA/aside. An archive beside exchange.toml gets a new name. Nothing is deleted. Read
-    "Reset the exchange" in docs/runbooks.md first.
+    "Reset the exchange" in docs/operate/runbooks.md first.
     """
     from exchange.backups.later_history import extent_of_reset
     from exchange.backups.process_folders import (

@@ -311,7 +311,7 @@ def reset(
     statuses = ask(config, "statuses")
     stopped = sorted({row["name"] for row in statuses if row["scope"] != "session"} & own)
     if stopped:
-        warn(f"{listed(stopped)} keep a status from before: see `exchange kill-switch --list`")
+        warn(f"{listed(stopped)} keep a status from before: see `exchange risk kill-switch --list`")
     sentence = f"round {number + 1} has started, and each team has {start_text(*start)}"
     report(facts | {"next_round": number + 1}, table, sentence)
 

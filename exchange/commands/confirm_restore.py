@@ -28,7 +28,7 @@ _OUTSIDE: Final = ("store", "clearing", "kafka", "archive", "notifications")
 Parts = dict[str, dict[str, Any]]
 
 
-@acting_verb(cli, "confirm-restore", "exchange confirm-restore")
+@acting_verb(cli, "confirm-restore", "exchange recovery confirm-restore")
 @yes_option
 def confirm_restore(config: Config, yes: bool) -> None:
     """Confirm the loss of later events after a restore or a rescue.
@@ -36,7 +36,7 @@ def confirm_restore(config: Config, yes: bool) -> None:
     Until then the post-trade process writes nothing to PostgreSQL, Kafka, the archive, webhooks
     and mail. This command shows what each destination would lose, and lets all of them continue.
     It refuses while another exchange writes there. Run it only on the real exchange, never in a
-    rehearsal. See docs/restores.md.
+    rehearsal. See docs/reference/restores.md.
     """
     _check_site(config)
     with reraised(ClientRefused, Failed):
@@ -92,7 +92,7 @@ def _check_site(config: Config) -> None:
         raise Failed(
             f"site {active} is the active one, and only its post-trade process writes to the "
             f"destinations: run this command there. To trade at site {here}, first run "
-            "`exchange promote` here. Nothing was confirmed"
+            "`exchange site promote` here. Nothing was confirmed"
         )
 
 

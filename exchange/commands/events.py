@@ -32,7 +32,7 @@ _name_option = click.option(
 )
 
 
-@cli.group(epilog="Example: exchange events read --follow")
+@cli.group(epilog="Example: exchange records events read --follow")
 def events() -> None:
     """Read the events of the log."""
 
@@ -46,7 +46,12 @@ def _first_event(text: str) -> int:
     return int(text)
 
 
-@verb(events, "read", "exchange events read --from 4711 --session CLIENT1", shared=[config_option])
+@verb(
+    events,
+    "read",
+    "exchange records events read --from 4711 --session CLIENT1",
+    shared=[config_option],
+)
 @click.option(
     "--from",
     "first",
@@ -79,8 +84,8 @@ def read(
 ) -> None:
     """Print events as JSON, one on each line.
 
-    A line has event_seq, epoch, log_index, time_ns and the event, which `exchange events schema`
-    describes. A follower sends the events, and another node continues if it fails.
+    A line has event_seq, epoch, log_index, time_ns and the event, which `exchange records events
+    schema` describes. A follower sends the events, and another node continues if it fails.
     """
     reader = event_reader(config, name, sessions or None, categories or tuple(sorted(RECORDED)))
 
@@ -110,7 +115,7 @@ def _lines(batch: ReadBatch) -> str:
     return "".join(f"{_encode(row)}\n" for row in rows)
 
 
-@config_verb(events, "range", "exchange events range --json")
+@config_verb(events, "range", "exchange records events range --json")
 @_name_option
 def show_range(config: Config, name: str | None) -> None:
     """Show the numbers of the oldest event that a node keeps and of the newest one."""
@@ -120,7 +125,7 @@ def show_range(config: Config, name: str | None) -> None:
     report(facts, f"events {first} to {end.number}, epoch {end.epoch}")
 
 
-@verb(events, "schema", "exchange events schema > events.schema.json")
+@verb(events, "schema", "exchange records events schema > events.schema.json")
 @click.option(
     "--topic",
     type=click.Choice(("orders", "trades", "ticks", "dead-letters")),
@@ -134,7 +139,7 @@ def schema(topic: str | None) -> None:
     click.echo(json.dumps(found, indent=2))
 
 
-@verb(events, "reference", "exchange events reference > docs/event-reference.md")
+@verb(events, "reference", "exchange records events reference > docs/reference/event-types.md")
 def reference() -> None:
     """Print all events, their fields and their codes in Markdown."""
     click.echo(reference_page(), nl=False)

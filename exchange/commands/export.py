@@ -31,12 +31,14 @@ from posttrade.exports.rts24 import NO_ISIN, NO_MIC, Rts24
 
 _PIECE_BYTES: Final = 1 << 20
 _REMEDIES: Final = {
-    NO_MIC: "the exchange has no MIC on {}: run `exchange reference exchange --mic MIC`",
-    NO_ISIN: "there is no ISIN of {}: run `exchange reference instrument SYMBOL --isin ISIN`",
+    NO_MIC: "the exchange has no MIC on {}: run `exchange compliance reference exchange --mic MIC`",
+    NO_ISIN: (
+        "there is no ISIN of {}: run `exchange compliance reference instrument SYMBOL --isin ISIN`"
+    ),
 }
 
 
-@cli.group(epilog="Example: exchange export rts24 --day 2030-01-31 --output orders.xml")
+@cli.group(epilog="Example: exchange compliance export rts24 --day 2030-01-31 --output orders.xml")
 def export() -> None:
     """Write the order records of a period for a regulator.
 
@@ -138,7 +140,9 @@ def _spool(lines: Iterable[str], body: IO[bytes], is_compressed: bool) -> None:
         body.writelines(line.encode() for line in lines)
 
 
-@config_verb(export, "rts24", "exchange export rts24 --day 2030-01-31 --output orders.xml")
+@config_verb(
+    export, "rts24", "exchange compliance export rts24 --day 2030-01-31 --output orders.xml"
+)
 @_options
 @register_option
 @click.option("--incomplete", is_flag=True, help="Leave out the records that have no ISIN or MIC.")
@@ -169,7 +173,7 @@ def rts24(config: Config, register: Path | None, incomplete: bool, **options: An
     job.end(file.count, file.gaps, sha256)
 
 
-@config_verb(export, "cat", "exchange export cat --day 2030-01-31 --output events.json")
+@config_verb(export, "cat", "exchange compliance export cat --day 2030-01-31 --output events.json")
 @_options
 def cat(config: Config, **options: Any) -> None:
     """Write order events in the form of the US Consolidated Audit Trail.

@@ -24,12 +24,12 @@ _TIME: Final = click.IntRange(1, LONGEST_WAIT_MS)
 _SYMBOLS_MAX: Final = 200
 
 
-@cli.group("fair-access", epilog="Example: exchange fair-access set AAPL --delay-ms 3")
+@cli.group("fair-access", epilog="Example: exchange market fair-access set AAPL --delay-ms 3")
 def fair_access() -> None:
     """Delay or batch the orders that could trade on arrival."""
 
 
-@acting_verb(fair_access, "set", "exchange fair-access set AAPL MSFT --delay-ms 3")
+@acting_verb(fair_access, "set", "exchange market fair-access set AAPL MSFT --delay-ms 3")
 @click.argument("symbols", nargs=-1, required=True)
 @click.option("--delay-ms", type=_TIME, help="Each such order waits this long.")
 @click.option("--batch-ms", type=_TIME, help="Such orders form batches of this length.")
@@ -47,7 +47,7 @@ def set_rule(
     if len(symbols) > _SYMBOLS_MAX:
         raise click.UsageError(
             f"name at most {_SYMBOLS_MAX} instruments, or set the rules in exchange.toml and use "
-            "`exchange apply --changes`"
+            "`exchange config apply --changes`"
         )
     rules = tuple(AccessRule(each, delay_ms or 0, batch_ms or 0) for each in dict.fromkeys(symbols))
     act_or_fail(config, SetAccessRules(CommandKind.SET_ACCESS_RULES, rules))
@@ -55,7 +55,7 @@ def set_rule(
     report({"instruments": [rule._asdict() for rule in rules]}, *lines)
 
 
-@config_verb(fair_access, "show", "exchange fair-access show")
+@config_verb(fair_access, "show", "exchange market fair-access show")
 def show(config: Config) -> None:
     """List the instruments with a delay or batches, and the orders that wait now."""
     rows = ask(config, "fair_access")
@@ -63,7 +63,7 @@ def show(config: Config) -> None:
     report({"instruments": rows}, shown)
 
 
-@config_verb(fair_access, "report", "exchange fair-access report --minutes 60 --symbol AAPL")
+@config_verb(fair_access, "report", "exchange market fair-access report --minutes 60 --symbol AAPL")
 @click.option("--symbol", default="", help="Only this instrument.")
 @click.option("--minutes", type=click.IntRange(1), help="Only the last so many minutes.")
 @click.option(
@@ -97,7 +97,9 @@ def show_report(config: Config, symbol: str, minutes: int | None, first: int | N
         system.run(read())
     facts = races.facts()
     if not facts["instruments"]:
-        report(facts, "no such order has waited: `exchange fair-access show` lists the rules")
+        report(
+            facts, "no such order has waited: `exchange market fair-access show` lists the rules"
+        )
         return
     tables = (Table(f"{name}; times in ms", list(map(_shown, facts[name]))) for name in facts)
     report(facts, *tables)

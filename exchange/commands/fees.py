@@ -148,7 +148,9 @@ def set_fees(
 def _whole_file(config: Config) -> SetFees:
     """The command that replaces the whole schedule by that of the file."""
     if not config.fees:
-        raise click.UsageError(f"{FILE_NAME} has no [[fees]]; `exchange settings fees` shows them")
+        raise click.UsageError(
+            f"{FILE_NAME} has no [[fees]]; `exchange config keys fees` shows them"
+        )
     command, facts = fees_command(config.fees), ask(config, "fees", "")
     named = dict(command.tiers)
     others = tuple(

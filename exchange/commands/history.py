@@ -53,7 +53,7 @@ _Result = TypeVar("_Result")
 _Verb = TypeVar("_Verb", bound=Callable[..., Any])
 
 
-@cli.group(epilog="Example: exchange history list")
+@cli.group(epilog="Example: exchange records history list")
 def history() -> None:
     """Download and replay the market data of past days."""
 
@@ -75,7 +75,7 @@ def _run(config: Config, work: Coroutine[None, None, _Result]) -> _Result:
     except (aiohttp.ClientError, TimeoutError) as error:
         sentence = (
             f"the post-trade process at {config.addresses.posttrade} does not answer: start it "
-            "with `exchange up` or `exchange posttrade`, and repeat this command"
+            "with `exchange up` or `exchange run posttrade`, and repeat this command"
         )
         raise ExitWith(EXIT_UNREACHABLE, sentence) from error
     except OSError as error:
@@ -88,7 +88,7 @@ def _warn_of_gaps(days: dict[str, Any]) -> None:
         warn(f"the history is incomplete from {gap['from']} to {end}, because events were skipped")
 
 
-@config_verb(history, "list", "exchange history list --from 2030-01-01")
+@config_verb(history, "list", "exchange records history list --from 2030-01-01")
 @click.option("--from", "first", type=LOCAL_DATE, help="The oldest date.")
 @click.option("--to", "last", type=LOCAL_DATE, help="The newest date.")
 def list_verb(config: Config, first: int | None, last: int | None) -> int:
@@ -114,7 +114,9 @@ def list_verb(config: Config, first: int | None, last: int | None) -> int:
     return EXIT_OK
 
 
-@config_verb(history, "download", "exchange history download 2030-01-31 --only trades --to days")
+@config_verb(
+    history, "download", "exchange records history download 2030-01-31 --only trades --to days"
+)
 @click.argument("day", metavar="DATE", type=LOCAL_DATE)
 @click.option(
     "--only",
@@ -196,7 +198,9 @@ def _udp_option(name: str, text: str, default: Address) -> Callable[[_Verb], _Ve
     return click.option(name, metavar="HOST:PORT", callback=_udp, help=text)
 
 
-@config_verb(history, "replay", "exchange history replay 2030-01-31 --from 15:50 --speed 10")
+@config_verb(
+    history, "replay", "exchange records history replay 2030-01-31 --from 15:50 --speed 10"
+)
 @click.argument("source", metavar="DATE|FILE")
 @click.option(
     "--speed",
@@ -244,7 +248,7 @@ def replay(
 ) -> int:
     """Send a past day over MoldUDP64, under another session name.
 
-    The source is a date of `exchange history list`, or an ITCH file, which needs no running
+    The source is a date of `exchange records history list`, or an ITCH file, which needs no running
     exchange. The replay answers re-requests, and ends with End of Session. It refuses the session
     and the addresses of the live feed, and changes nothing in the exchange.
     """
@@ -276,7 +280,9 @@ def replay(
         )
         try:
             if (first := next(messages, None)) is None:
-                raise Failed(f"{source} has no message in that time: see `exchange history list`")
+                raise Failed(
+                    f"{source} has no message in that time: see `exchange records history list`"
+                )
             played = chain([first], messages)
             facts = system.run(_replay(config, lines, rerequest, folder, played, speed, wait_s))
         except ValueError as error:

@@ -33,7 +33,7 @@ _title_option: Final = click.option(
 )
 
 
-@cli.group(epilog="Example: exchange indices add TECH AAPL MSFT --by price")
+@cli.group(epilog="Example: exchange market indices add TECH AAPL MSFT --by price")
 def indices() -> None:
     """Add, change and show indices.
 
@@ -90,7 +90,7 @@ def _act(config: Config, command: Command, sentence: str) -> None:
 _STANDS: Final = "{name} stands at {level} with {members}; its divisor is {divisor}"
 
 
-@acting_verb(indices, "add", "exchange indices add TECH --by value --file members.csv")
+@acting_verb(indices, "add", "exchange market indices add TECH --by value --file members.csv")
 @click.argument("name")
 @_members_argument
 @click.option(
@@ -127,7 +127,9 @@ def add(
     _act(config, AddIndex(CommandKind.ADD_INDEX, name, *terms, rows), _STANDS)
 
 
-@acting_verb(indices, "change", "exchange indices change TECH NVDA=2400000@96% --remove INTC")
+@acting_verb(
+    indices, "change", "exchange market indices change TECH NVDA=2400000@96% --remove INTC"
+)
 @click.argument("name")
 @_members_argument
 @click.option("--remove", multiple=True, metavar="SYMBOL", help="A member that leaves.")
@@ -162,7 +164,7 @@ def change(
     _act(config, ChangeIndex(CommandKind.CHANGE_INDEX, name, *changes), _STANDS)
 
 
-@acting_verb(indices, "remove", "exchange indices remove TECH")
+@acting_verb(indices, "remove", "exchange market indices remove TECH")
 @click.argument("name")
 def remove_index(config: Config, name: str) -> None:
     """End an index. Its levels and candles are no longer served."""
@@ -172,7 +174,7 @@ def remove_index(config: Config, name: str) -> None:
 def _composition(config: Config, name: str) -> tuple[IndexFacts, list[MemberFacts]]:
     for facts, members in ask(config, "index", name):
         return IndexFacts(*facts), [MemberFacts(*each) for each in members]
-    raise Failed(f"there is no index {name[:40]!r}: `exchange indices show` lists all")
+    raise Failed(f"there is no index {name[:40]!r}: `exchange market indices show` lists all")
 
 
 def _as_json(facts: IndexFacts) -> dict[str, Any]:
@@ -193,13 +195,13 @@ def _shown(facts: IndexFacts) -> dict[str, Any]:
     }
 
 
-@config_verb(indices, "show", "exchange indices show TECH")
+@config_verb(indices, "show", "exchange market indices show TECH")
 @click.argument("name", default="")
 def show(config: Config, name: str) -> None:
     """Show all indices, or one with its members."""
     if not name:
         every = [IndexFacts(*each) for each in ask(config, "indices")[1]]
-        none = "there is no index: `exchange indices add` starts one"
+        none = "there is no index: `exchange market indices add` starts one"
         table = Table("indices", map(_shown, every)) if every else none
         report({"indices": [_as_json(each) for each in every]}, table)
         return

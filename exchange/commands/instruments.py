@@ -54,7 +54,7 @@ _RATES: Final = ("initial_bps", "short_bps")
 def instruments() -> None:
     """Show and change what is listed; corporate actions.
 
-    Many new ones come from exchange.toml: exchange apply. Corporate actions are for closed
+    Many new ones come from exchange.toml: exchange config apply. Corporate actions are for closed
     instruments, between two trading days.
     """
 
@@ -116,7 +116,7 @@ def add(config: Config, symbol: str, reference_price: str, yes: bool, **said: An
     """List an instrument while the exchange trades.
 
     It is closed until the schedule or `exchange market open SYMBOL` opens it. Many at once come
-    from exchange.toml: `exchange apply`.
+    from exchange.toml: `exchange config apply`.
     """
     identifiers = take_rows("instrument", symbol, said)
     rules, terms = _given(said)

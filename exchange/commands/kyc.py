@@ -62,7 +62,7 @@ class _State(click.Choice):  # type: ignore[type-arg,unused-ignore]
 _STATE: Final = _State(list(_STATES))
 
 
-@cli.group(epilog="Example: exchange kyc set ACC1 active --reason 'passport checked'")
+@cli.group(epilog="Example: exchange compliance kyc set ACC1 active --reason 'passport checked'")
 def kyc() -> None:
     """Show or set whose owner is verified; keep and erase personal data.
 
@@ -85,11 +85,11 @@ def _table(title: str, rows: list[dict[str, Any]]) -> Table:
 def _facts_of(config: Config, account: str) -> dict[str, Any]:
     facts: dict[str, Any] | None = ask(config, "kyc_of", account) if account.isascii() else None
     if facts is None:
-        raise Failed(f"there is no account {account!r}: `exchange kyc list` shows them")
+        raise Failed(f"there is no account {account!r}: `exchange compliance kyc list` shows them")
     return facts
 
 
-@config_verb(kyc, "list", "exchange kyc list --state submitted --state approval-pending")
+@config_verb(kyc, "list", "exchange compliance kyc list --state submitted --state approval-pending")
 @click.option("--state", "states", type=_STATE, multiple=True, help="Only this state. Repeatable.")
 def list_states(config: Config, states: tuple[int, ...]) -> None:
     """Show the KYC state of each account."""
@@ -99,7 +99,7 @@ def list_states(config: Config, states: tuple[int, ...]) -> None:
     report(facts, _table(f"new accounts start as {first}; {setters} states", facts["kyc"]))
 
 
-@config_verb(kyc, "show", "exchange kyc show ACC1")
+@config_verb(kyc, "show", "exchange compliance kyc show ACC1")
 @click.argument("account")
 def show(config: Config, account: str) -> None:
     """Show the KYC state of ACCOUNT, and who has set it."""
@@ -113,7 +113,7 @@ def show(config: Config, account: str) -> None:
     report(facts, _table("KYC state", [facts]), *lines)
 
 
-@acting_verb(kyc, "set", "exchange kyc set ACC1 ACC2 active --reason 'case 2027-114'")
+@acting_verb(kyc, "set", "exchange compliance kyc set ACC1 ACC2 active --reason 'case 2027-114'")
 @click.argument("accounts", nargs=-1, required=True)
 @click.argument("state", type=_STATE, metavar="STATE")
 def set_state(config: Config, accounts: tuple[str, ...], state: int) -> None:
@@ -135,7 +135,7 @@ def set_state(config: Config, accounts: tuple[str, ...], state: int) -> None:
     report({"accounts": names, "state": name, "orders": orders}, sentence)
 
 
-@verb(kyc, "secret", "exchange kyc secret kyc.secret", shared=(report_option,))
+@verb(kyc, "secret", "exchange compliance kyc secret kyc.secret", shared=(report_option,))
 @click.argument("file", type=PATH)
 def make_secret(file: Path) -> None:
     """Write a new secret for the provider's webhook to FILE."""
@@ -183,7 +183,7 @@ def _fields_in(file: BinaryIO) -> dict[str, str]:
     return fields
 
 
-@acting_verb(kyc, "store", "exchange kyc store ACC1 person.json")
+@acting_verb(kyc, "store", "exchange compliance kyc store ACC1 person.json")
 @click.argument("account")
 @click.argument("file", type=click.File("rb"))
 @click.option("--replace", is_flag=True, help="Erase the earlier fields, also in all backups.")
@@ -203,7 +203,7 @@ def store(config: Config, account: str, file: BinaryIO, replace: bool) -> None:
     report({"account": account, "fields": fields, "copies": len(data.folders)}, sentence)
 
 
-@config_verb(kyc, "person", "exchange kyc person ACC1 --json")
+@config_verb(kyc, "person", "exchange compliance kyc person ACC1 --json")
 @click.argument("account")
 def person(config: Config, account: str) -> None:
     """Show the personal data of the owner of ACCOUNT."""
@@ -217,7 +217,7 @@ def person(config: Config, account: str) -> None:
     report({"account": account, **found._asdict()}, shown)
 
 
-@acting_verb(kyc, "erase", "exchange kyc erase ACC1 --reason 'case 2027-114'")
+@acting_verb(kyc, "erase", "exchange compliance kyc erase ACC1 --reason 'case 2027-114'")
 @click.argument("account")
 @yes_option
 def erase(config: Config, account: str, yes: bool) -> None:
@@ -230,7 +230,7 @@ def erase(config: Config, account: str, yes: bool) -> None:
     if facts is not None and facts["state"] not in _ENDED:
         raise Failed(
             f"{account} is {facts['state']}, and its owner must stay known: "
-            f"`exchange kyc set {account} account-closed` comes first"
+            f"`exchange compliance kyc set {account} account-closed` comes first"
         )
     confirm(yes, f"Erase the personal data of {account} for good?", "nothing was erased")
     announce = partial(_note, config, account, DataChange.ERASE)
@@ -250,14 +250,14 @@ def _report_check(data: PersonalData, *lines: str, **facts: int) -> None:
         raise Failed(f"the personal data has {counted(len(problems), 'problem')}")
 
 
-@config_verb(kyc, "check", "exchange kyc check")
+@config_verb(kyc, "check", "exchange compliance kyc check")
 def check(config: Config) -> None:
     """Open all personal data, and compare its copies. Exits with 1 for a problem."""
     with _personal_data(config) as data:
         _report_check(data)
 
 
-@config_verb(kyc, "repair", "exchange kyc repair")
+@config_verb(kyc, "repair", "exchange compliance kyc repair")
 def repair(config: Config) -> None:
     """Copy personal data to a new or damaged folder, and complete erasures there."""
     with _personal_data(config) as data:

@@ -321,7 +321,10 @@ def protect(config: Config) -> None:
     held, named = on_nodes(config, configuration), config.by_name("instruments")
     others = [row for row in held.instrument_protections if row.symbol not in named] if held else []
     if held and (unlisted := sorted(named.keys() - {row.symbol for row in held.instruments})):
-        say(f"not listed, and so not protected: {listed(unlisted)}; type `exchange apply` first")
+        say(
+            f"not listed, and so not protected: {listed(unlisted)}; type `exchange config "
+            "apply` first"
+        )
     events = act_or_fail(
         config, protection_command(config.protection, [*config.instruments, *others])
     )

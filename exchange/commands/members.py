@@ -45,7 +45,8 @@ def move(config: Config, account: str, firm: str, new_firm: bool) -> None:
     events = act_or_fail(config, MoveAccount(CommandKind.MOVE_ACCOUNT, account, firm, new_firm))
     moved = _moved_in(events, account)
     remedy = (
-        "put the firm into exchange.toml and type `exchange apply`: drop copies follow the file"
+        "put the firm into exchange.toml and type `exchange "
+        "config apply`: drop copies follow the file"
     )
     report(_move_facts(moved), *_move_lines(config, moved), remedy)
 
@@ -75,7 +76,8 @@ def remove_clients(config: Config, held: ReplicatedConfiguration, *, is_trusted:
         step.facts["sessions_not_removed"] = names
         step.print(
             f"not removed, because this file is not beside the exchange's data and may be an old "
-            f"copy: {listed(names)}; they can trade until `exchange apply --changes` removes them"
+            f"copy: {listed(names)}; they can trade until `exchange config apply --changes` "
+            "removes them"
         )
     elif names:
         orders = 0
@@ -116,7 +118,9 @@ def move_accounts(config: Config, held: ReplicatedConfiguration, *, is_wanted: b
     if moving and not is_wanted:
         step.facts["accounts_not_moved"] = [each.account for each in moving]
         where = [f"{each.account} ({firms[each.account]}, not {each.firm})" for each in moving]
-        step.print(f"in their firms until `exchange apply --changes` moves them: {listed(where)}")
+        step.print(
+            f"in their firms until `exchange config apply --changes` moves them: {listed(where)}"
+        )
         return step
     for each in moving:
         events = act(config, MoveAccount(CommandKind.MOVE_ACCOUNT, each.account, each.firm, True))

@@ -35,7 +35,9 @@ from oms.commands import ChangeNodes, CommandKind
 _POLL_S: Final = 0.05
 _PROGRESS_S: Final = 3.0
 _RECORD_S: Final = 5.0
-_HOW_TO_GO_ON: Final = "`exchange nodes list` shows it, and `exchange nodes cancel` ends it"
+_HOW_TO_GO_ON: Final = (
+    "`exchange cluster nodes list` shows it, and `exchange cluster nodes cancel` ends it"
+)
 
 _wait_option = click.option(
     "--wait",
@@ -47,17 +49,17 @@ _wait_option = click.option(
 )
 
 
-@cli.group(epilog="Example: exchange nodes list")
+@cli.group(epilog="Example: exchange cluster nodes list")
 def nodes() -> None:
     """Show, add, remove or replace nodes while the exchange trades.
 
     The log holds the nodes from the first change on: leave exchange.toml as it is. Gateways and
     tools learn the new addresses by themselves. Where changes take two operators, a change waits
-    for the second. See docs/nodes.md.
+    for the second. See docs/reference/nodes.md.
     """
 
 
-@config_verb(nodes, "list", "exchange nodes list")
+@config_verb(nodes, "list", "exchange cluster nodes list")
 def list_nodes(config: Config) -> None:
     """Show the voters and observers, and what a change waits for."""
     with reraised(ValueError, Failed):
@@ -66,7 +68,9 @@ def list_nodes(config: Config) -> None:
     _report(facts)
 
 
-@acting_verb(nodes, "add", "exchange nodes add host-4 host-5 --reason 'survive two failures'")
+@acting_verb(
+    nodes, "add", "exchange cluster nodes add host-4 host-5 --reason 'survive two failures'"
+)
 @click.argument("places", metavar="HOST[:PORT,PORT,PORT]...", nargs=-1, required=True)
 @click.option("--observer", is_flag=True, help="The new nodes follow the log without a vote.")
 @click.option(
@@ -97,7 +101,7 @@ def add(
     _change(config, places, (), wait_s, vote=not observer, site=site, may_repeat=yes)
 
 
-@acting_verb(nodes, "remove", "exchange nodes remove 4 5")
+@acting_verb(nodes, "remove", "exchange cluster nodes remove 4 5")
 @click.argument("node_ids", metavar="NODE...", type=int, nargs=-1, required=True)
 @_wait_option
 def remove(config: Config, node_ids: tuple[int, ...], wait_s: float) -> None:
@@ -110,7 +114,7 @@ def remove(config: Config, node_ids: tuple[int, ...], wait_s: float) -> None:
     _change(config, (), node_ids, wait_s)
 
 
-@acting_verb(nodes, "replace", "exchange nodes replace 3 host-4")
+@acting_verb(nodes, "replace", "exchange cluster nodes replace 3 host-4")
 @click.argument("node_id", metavar="NODE", type=int)
 @click.argument("place", metavar="HOST[:PORT,PORT,PORT]")
 @_wait_option
@@ -122,7 +126,7 @@ def replace(config: Config, node_id: int, place: str, wait_s: float) -> None:
     _change(config, (place,), (node_id,), wait_s)
 
 
-@acting_verb(nodes, "cancel", "exchange nodes cancel")
+@acting_verb(nodes, "cancel", "exchange cluster nodes cancel")
 def cancel(config: Config) -> None:
     """End a change that waits: the present nodes stay, and the joining nodes are removed."""
     _change(config, (), (), _RECORD_S)

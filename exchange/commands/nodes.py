@@ -141,5 +141,5 @@ def end_if_waiting(numbers: Sequence[int], then: str = "", **facts: Any) -> None
     waits = f"change {numbers[0]} has not taken effect: it waits"
     if len(numbers) > 1:
         waits = f"{len(numbers):,} changes have not taken effect: they wait"
-    command = f"exchange approvals approve {' '.join(map(str, numbers))}"
+    command = f"exchange compliance approvals approve {' '.join(map(str, numbers))}"
     raise ExitWith(EXIT_OK, f"{waits} for a second operator, who types: {command}{then}")

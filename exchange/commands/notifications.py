@@ -20,7 +20,7 @@ if TYPE_CHECKING:
 _user_option = click.option("--user", help="Only those of this user.")
 
 
-@cli.group(epilog="Example: exchange notifications failures --user ann")
+@cli.group(epilog="Example: exchange users notifications failures --user ann")
 def notifications() -> None:
     """Show the webhooks, mail addresses and price alerts of users.
 
@@ -60,7 +60,7 @@ def _table(title: str, facts: list[dict[str, Any]], columns: str) -> Table:
     return Table(title, ({name: cell(each[name]) for name in names} for each in facts), names)
 
 
-@config_verb(notifications, "list", "exchange notifications list --user ann")
+@config_verb(notifications, "list", "exchange users notifications list --user ann")
 @_user_option
 def list_destinations(config: Config, user: str | None) -> None:
     """Show each destination, and how many notifications wait for it or have failed."""
@@ -73,7 +73,7 @@ def list_destinations(config: Config, user: str | None) -> None:
     report(facts, _table("destinations", facts, columns))
 
 
-@config_verb(notifications, "alerts", "exchange notifications alerts --user ann")
+@config_verb(notifications, "alerts", "exchange users notifications alerts --user ann")
 @_user_option
 def list_alerts(config: Config, user: str | None) -> None:
     """Show the price alerts."""
@@ -85,7 +85,7 @@ def list_alerts(config: Config, user: str | None) -> None:
     report(facts, _table("price alerts", facts, "user symbol direction price status tradePrice"))
 
 
-@config_verb(notifications, "failures", "exchange notifications failures --json")
+@config_verb(notifications, "failures", "exchange users notifications failures --json")
 @_user_option
 @click.option(
     "--limit", type=click.IntRange(1, 10**6), default=100, show_default=True, help="Rows."
@@ -111,11 +111,13 @@ def _of_owner(config: Config, db: sqlite3.Connection, destination: str) -> Subsc
     known = destination if destination.isascii() else ""
     row = db.execute("SELECT user FROM destinations WHERE id = ?", (known,)).fetchone()
     if row is None:
-        raise Failed(f"there is no destination {destination!r}: see `exchange notifications list`")
+        raise Failed(
+            f"there is no destination {destination!r}: see `exchange users notifications list`"
+        )
     return Subscriptions(db, config.notifications, row[0], now_ms())
 
 
-@config_verb(notifications, "resend", "exchange notifications resend 9f2c41d07be3a655")
+@config_verb(notifications, "resend", "exchange users notifications resend 9f2c41d07be3a655")
 @click.argument("destination")
 def resend(config: Config, destination: str) -> None:
     """Send the failed notifications of a destination again."""
@@ -127,7 +129,7 @@ def resend(config: Config, destination: str) -> None:
     report(facts, f"{counted(facts['queued'], 'notification', 'is', 'are')} queued again{left}")
 
 
-@config_verb(notifications, "remove", "exchange notifications remove 9f2c41d07be3a655")
+@config_verb(notifications, "remove", "exchange users notifications remove 9f2c41d07be3a655")
 @click.argument("destination")
 def remove(config: Config, destination: str) -> None:
     """Erase a destination with its address, its secret and its notifications."""
@@ -136,7 +138,7 @@ def remove(config: Config, destination: str) -> None:
     report({"removed": destination}, f"destination {destination} is erased")
 
 
-@config_verb(notifications, "skip", "exchange notifications skip")
+@config_verb(notifications, "skip", "exchange users notifications skip")
 @yes_option
 def skip(config: Config, yes: bool) -> None:
     """Continue with new events, if the nodes no longer have the next one.

@@ -48,12 +48,14 @@ _UNDONE = "the survivor's last entry", "Quorum lost permanently"
 KILL_TIMEOUT_S = 2.0
 
 
-@cli.group(epilog="Example: exchange kill leader")
+@cli.group(epilog="Example: exchange cluster kill-leader leader")
 def kill() -> None:
     """Kill the leader's process, to try a failover."""
 
 
-@changing_verb(kill, "leader", "exchange kill leader --config my-exchange/exchange.toml")
+@changing_verb(
+    kill, "leader", "exchange cluster kill-leader leader --config my-exchange/exchange.toml"
+)
 def kill_leader(config: Config) -> None:
     """Send SIGKILL to the leader of a local `exchange up`."""
     found = system.run(node_statuses(config.node_addresses("node_http")))
@@ -85,7 +87,7 @@ def kill_leader(config: Config) -> None:
     report({"killed": name, "pid": pid}, f"killed {name} (pid {pid}); start it again with:", again)
 
 
-@changing_verb(cli, "transfer", "exchange transfer --to 2")
+@changing_verb(cli, "transfer", "exchange cluster transfer-leader --to 2")
 @click.option("--to", type=int, help="The new leader; default: the most up-to-date follower.")
 @click.option("--from", "from_id", type=int, help="Do nothing unless this node leads.")
 def transfer(config: Config, to: int | None, from_id: int | None) -> None:
@@ -104,7 +106,7 @@ def transfer(config: Config, to: int | None, from_id: int | None) -> None:
     report({"from": old, "to": new, "ms": round(1000 * seconds, 1)}, sentence)
 
 
-@changing_verb(cli, "snapshot", "exchange snapshot --node 2")
+@changing_verb(cli, "snapshot", "exchange cluster snapshot --node 2")
 @click.option("--node", type=int, help="Only this node; default: all, in turn.")
 @click.option("--check", is_flag=True, help="First check each state against its journal.")
 def snapshot(config: Config, node: int | None, check: bool) -> None:
@@ -143,7 +145,9 @@ async def _take_snapshots(config: Config, nodes: list[int], check: bool) -> list
             facts |= await admin.take_snapshot(addresses[node], node, tls=tls)
         except admin.CommonCause as error:
             found.append({"node": node, "problem": str(error)})
-            text = f"skipped because of node {node}; after the repair run: exchange snapshot"
+            text = (
+                f"skipped because of node {node}; after the repair run: exchange cluster snapshot"
+            )
             return found + [{"node": other, "problem": text} for other in nodes[place + 1 :]]
         except (ValueError, admin.Unreachable) as error:
             facts = {"problem": str(error), "is_reached": isinstance(error, ValueError)}
@@ -151,7 +155,7 @@ async def _take_snapshots(config: Config, nodes: list[int], check: bool) -> list
     return found
 
 
-@config_verb(cli, "rescue", "exchange rescue data/node-1 --as 2")
+@config_verb(cli, "rescue", "exchange recovery rescue data/node-1 --as 2")
 @click.argument("folder", metavar="DIR", type=FOLDER)
 @click.option("--as", "node_id", type=int, required=True, help="The node that the copy becomes.")
 @click.option("--to", type=PATH, help="Folder to create.  [default: node-N in the data folder]")
@@ -165,7 +169,7 @@ def rescue(
     Use it when a majority of the disks is destroyed. DIR is the folder of a surviving, stopped
     node. It is checked and copied as the folder of another node; it is not changed, and no folder
     is overwritten. Data that existed only on destroyed disks is lost. Read "Quorum lost
-    permanently" in docs/runbooks.md first.
+    permanently" in docs/operate/runbooks.md first.
     """
     from cluster.rescue import RescueError, check_target, inspect, make_member, stopped
     from exchange.backups.later_history import better_than, told_by_witness
@@ -234,9 +238,9 @@ def _advice_on_gateway(survivor: Survivor, passed: int | None) -> str:
         return f"{start}: all reports that it sent are in the log. Keep its folder."
     if passed <= survivor.event_seq:
         unsure = "The log has as many events, but the last ones may differ"
-        return f"{start}. {unsure}: keep its folder with `exchange set-aside`."
+        return f"{start}. {unsure}: keep its folder with `exchange recovery set-aside`."
     lost = f"{passed - survivor.event_seq} events that may have been reported to clients are LOST"
-    return f"{start}: {lost}. Keep its folder with `exchange set-aside`."
+    return f"{start}: {lost}. Keep its folder with `exchange recovery set-aside`."
 
 
 def _last_events(folder: Path) -> Iterator[int]:
@@ -256,5 +260,5 @@ def _last_events(folder: Path) -> Iterator[int]:
                 store.close()
                 yield store.last_event_seq
         except OSError as error:
-            remedy = f"Run `exchange set-aside {folder.name}`, which keeps it, and repeat"
+            remedy = f"Run `exchange recovery set-aside {folder.name}`, which keeps it, and repeat"
             raise Failed(f"{folder} cannot be read: {error}. {remedy}") from error

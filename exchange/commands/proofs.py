@@ -136,7 +136,7 @@ def prove(
     if facts["event"] is None:
         raise Failed(
             f"event {event_seq} is secret or the answer to a query, and the tree has only its "
-            "number. `exchange events read` lists the events that can be proved"
+            "number. `exchange records events read` lists the events that can be proved"
         )
     owner = facts["event"]["owner"]
     what = facts["event"]["type"] + (f" of {owner}" if owner else "")

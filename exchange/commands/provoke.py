@@ -56,7 +56,7 @@ def _count(what: str) -> Callable[[Function], Function]:
     return click.option("--count", type=numbers, default=1, show_default=True, help=what)
 
 
-@cli.group(epilog="Example: exchange provoke fill CLIENT1 --quantity 40")
+@cli.group(epilog="Example: exchange sim provoke fill CLIENT1 --quantity 40")
 def provoke() -> None:
     """Make a FIX session of a test exchange meet a fault.
 
@@ -65,7 +65,9 @@ def provoke() -> None:
     """
 
 
-@acting_verb(provoke, "reject", "exchange provoke reject CLIENT1 --code 3 --text 'Over the limit'")
+@acting_verb(
+    provoke, "reject", "exchange sim provoke reject CLIENT1 --code 3 --text 'Over the limit'"
+)
 @_session
 @click.option(
     "--of",
@@ -107,7 +109,7 @@ def reject(
     _provoke(config, session, Fault(FaultName.REJECT, variant, count, amount, of, text))
 
 
-@acting_verb(provoke, "delay", "exchange provoke delay CLIENT1 --ms 2000")
+@acting_verb(provoke, "delay", "exchange sim provoke delay CLIENT1 --ms 2000")
 @_session
 @click.option("--ms", type=click.IntRange(1, DELAY_MAX_MS), required=True, help="Milliseconds.")
 @_count("Requests to delay.")
@@ -119,7 +121,7 @@ def delay(config: Config, session: str, ms: int, count: int) -> None:
     _provoke(config, session, Fault(FaultName.DELAY, times=count, amount=ms))
 
 
-@acting_verb(provoke, "gap", "exchange provoke gap CLIENT1 --reports")
+@acting_verb(provoke, "gap", "exchange sim provoke gap CLIENT1 --reports")
 @_session
 @click.option("--reports", is_flag=True, help="Lose the next reports instead of heartbeats.")
 @_count("Messages to lose.")
@@ -128,7 +130,7 @@ def gap(config: Config, session: str, reports: bool, count: int) -> None:
     _provoke(config, session, Fault(FaultName.GAP, "reports" * reports, count))
 
 
-@acting_verb(provoke, "resend-request", "exchange provoke resend-request CLIENT1")
+@acting_verb(provoke, "resend-request", "exchange sim provoke resend-request CLIENT1")
 @_session
 @click.option("--received", is_flag=True, help="Ask now for the latest messages that have arrived.")
 @_count("Messages to ask for.")
@@ -137,7 +139,7 @@ def resend_request(config: Config, session: str, received: bool, count: int) -> 
     _provoke(config, session, Fault(FaultName.RESEND_REQUEST, "received" * received, count))
 
 
-@acting_verb(provoke, "disconnect", "exchange provoke disconnect CLIENT1 --after-order")
+@acting_verb(provoke, "disconnect", "exchange sim provoke disconnect CLIENT1 --after-order")
 @_session
 @click.option("--logout", is_flag=True, help="Send a Logout first.")
 @click.option("--after-order", is_flag=True, help="Wait for the next order, and do not answer it.")
@@ -150,7 +152,7 @@ def disconnect(config: Config, session: str, logout: bool, after_order: bool, te
     _provoke(config, session, Fault(FaultName.DISCONNECT, variant, subject=subject, text=text))
 
 
-@acting_verb(provoke, "fill", "exchange provoke fill CLIENT1 --quantity 40")
+@acting_verb(provoke, "fill", "exchange sim provoke fill CLIENT1 --quantity 40")
 @_session
 @_order
 @click.option("--next", "is_next", is_flag=True, help="Wait for the next order.")
@@ -169,7 +171,7 @@ def fill(config: Config, session: str, order: str, is_next: bool, quantity: int 
     _provoke(config, session, fault)
 
 
-@acting_verb(provoke, "cancel", "exchange provoke cancel CLIENT1 --order A17")
+@acting_verb(provoke, "cancel", "exchange sim provoke cancel CLIENT1 --order A17")
 @_session
 @_order
 def cancel(config: Config, session: str, order: str) -> None:
@@ -177,7 +179,7 @@ def cancel(config: Config, session: str, order: str) -> None:
     _provoke(config, session, Fault(FaultName.CANCEL, subject=order))
 
 
-@acting_verb(provoke, "duplicate", "exchange provoke duplicate CLIENT1")
+@acting_verb(provoke, "duplicate", "exchange sim provoke duplicate CLIENT1")
 @_session
 @click.option("--poss-resend", is_flag=True, help="Use a new number and PossResend(97) instead.")
 @_count("Reports to send twice.")
@@ -186,7 +188,7 @@ def duplicate(config: Config, session: str, poss_resend: bool, count: int) -> No
     _provoke(config, session, Fault(FaultName.DUPLICATE, "poss-resend" * poss_resend, count))
 
 
-@acting_verb(provoke, "garble", "exchange provoke garble CLIENT1")
+@acting_verb(provoke, "garble", "exchange sim provoke garble CLIENT1")
 @_session
 @_count("Reports to garble.")
 def garble(config: Config, session: str, count: int) -> None:
@@ -194,7 +196,7 @@ def garble(config: Config, session: str, count: int) -> None:
     _provoke(config, session, Fault(FaultName.GARBLE, times=count))
 
 
-@acting_verb(provoke, "silence", "exchange provoke silence CLIENT1 --seconds 90")
+@acting_verb(provoke, "silence", "exchange sim provoke silence CLIENT1 --seconds 90")
 @_session
 @click.option(
     "--seconds",
@@ -208,21 +210,21 @@ def silence(config: Config, session: str, seconds: int) -> None:
     _provoke(config, session, Fault(FaultName.SILENCE, amount=seconds))
 
 
-@acting_verb(provoke, "test-request", "exchange provoke test-request CLIENT1")
+@acting_verb(provoke, "test-request", "exchange sim provoke test-request CLIENT1")
 @_session
 def send_test_request(config: Config, session: str) -> None:
     """Send a TestRequest, which the client must answer."""
     _provoke(config, session, Fault(FaultName.TEST_REQUEST))
 
 
-@acting_verb(provoke, "clear", "exchange provoke clear CLIENT1")
+@acting_verb(provoke, "clear", "exchange sim provoke clear CLIENT1")
 @_session
 def clear(config: Config, session: str) -> None:
     """Remove the pending faults, and process delayed requests now."""
     _provoke(config, session, Fault(FaultName.CLEAR))
 
 
-@config_verb(provoke, "list", "exchange provoke list CLIENT1")
+@config_verb(provoke, "list", "exchange sim provoke list CLIENT1")
 @click.argument("session", required=False)
 def list_faults(config: Config, session: str | None) -> None:
     """Show the pending faults, and the last 20 of each session that have ended."""
@@ -268,7 +270,7 @@ async def _taken(config: Config, session: str, fault: Fault, after: int) -> Row:
         await asyncio.sleep(_POLL_S)
     raise Failed(
         f"the gateway of {session} has not reported the fault within {_ANSWER_S:.0f} s: see "
-        "`exchange provoke list`"
+        "`exchange sim provoke list`"
     )
 
 

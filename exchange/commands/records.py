@@ -249,7 +249,7 @@ def _show_orders(config: Config, order_id: int, name: str, options: Row) -> None
         raise Failed(f"no order has the {what}{whose}{kept}{other}")
     remarks = [
         f"the history of order {row['order_id']} is incomplete: its start is deleted, or it is too "
-        "long. `exchange events read` prints all events that the nodes keep"
+        "long. `exchange records events read` prints all events that the nodes keep"
         for row in found.rows
         if not row["is_history_whole"]
     ]
@@ -305,7 +305,7 @@ def _short(moment: str) -> str:
 def trades(
     config: Config, match: int | None, start: str | None, end: str | None, **options: Any
 ) -> None:
-    """List trades, the newest first, with the match numbers that `exchange bust` takes.
+    """List trades, the newest first, with the match numbers that `exchange market bust` takes.
 
     MATCH selects one trade. TIME is a date, a date with a time, or a time of today, in
     the exchange's time zone unless it names an offset. Trades are found as long as the reporting

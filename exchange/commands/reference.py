@@ -98,7 +98,7 @@ def identifiers_of_nodes(config: Config) -> Identifiers:
     return Identifiers((*key, *dated) for *key, values in fields for dated in values)
 
 
-@cli.group(epilog="Example: exchange reference instrument AAPL --isin US0378331005")
+@cli.group(epilog="Example: exchange compliance reference instrument AAPL --isin US0378331005")
 def reference() -> None:
     """Show and set ISINs, LEIs, the MIC and the currency.
 
@@ -146,7 +146,9 @@ def _warn_of_later_values(known: Identifiers, rows: Sequence[Row], date: int) ->
                 break
 
 
-@acting_verb(reference, "exchange", "exchange reference exchange --mic XMPL --currency EUR")
+@acting_verb(
+    reference, "exchange", "exchange compliance reference exchange --mic XMPL --currency EUR"
+)
 @field_options("exchange")
 @from_option
 def of_exchange(config: Config, start: int, **said: Any) -> None:
@@ -154,7 +156,9 @@ def of_exchange(config: Config, start: int, **said: Any) -> None:
     _set(config, "exchange", "", start, said)
 
 
-@acting_verb(reference, "instrument", "exchange reference instrument AAPL --isin US0378331005")
+@acting_verb(
+    reference, "instrument", "exchange compliance reference instrument AAPL --isin US0378331005"
+)
 @click.argument("symbol")
 @field_options("instrument")
 @from_option
@@ -163,7 +167,9 @@ def of_instrument(config: Config, symbol: str, start: int, **said: Any) -> None:
     _set(config, "instrument", symbol, start, said)
 
 
-@acting_verb(reference, "firm", "exchange reference firm FIRM1 --lei 00000000000FIRM00132")
+@acting_verb(
+    reference, "firm", "exchange compliance reference firm FIRM1 --lei 00000000000FIRM00132"
+)
 @click.argument("firm")
 @field_options("firm")
 @from_option
@@ -172,7 +178,9 @@ def of_firm(config: Config, firm: str, start: int, **said: Any) -> None:
     _set(config, "firm", firm, start, said)
 
 
-@acting_verb(reference, "session", "exchange reference session OUCH1 --client 0 --execution 77")
+@acting_verb(
+    reference, "session", "exchange compliance reference session OUCH1 --client 0 --execution 77"
+)
 @click.argument("session")
 @field_options("session")
 @from_option
@@ -184,7 +192,7 @@ def of_session(config: Config, session: str, start: int, **said: Any) -> None:
     _set(config, "session", session, start, said)
 
 
-@acting_verb(reference, "import", "exchange reference import instruments.csv")
+@acting_verb(reference, "import", "exchange compliance reference import instruments.csv")
 @click.argument("file", type=FILE)
 @from_option
 @options.column_option
@@ -216,7 +224,7 @@ def import_instruments(config: Config, file: Path, start: int, columns: tuple[st
     report({"instruments": len(lines), "new_values": len(new)}, sentence)
 
 
-@config_verb(reference, "list", "exchange reference list --day 2030-01-31")
+@config_verb(reference, "list", "exchange compliance reference list --day 2030-01-31")
 @click.option(
     "--day", default="today", type=DATE_OF_RULES, help="The values of this day.  [default: today]"
 )

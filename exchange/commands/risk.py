@@ -215,7 +215,7 @@ def restrict(config: Config, name: str, scope: Scope, symbols: tuple[str, ...], 
     if lift and not set(symbols) & set(before):
         raise Failed(
             f"the restricted list of {name} does not have {listed(symbols)}, so nothing is lifted: "
-            "`exchange kill-switch --list` shows all that is stopped"
+            "`exchange risk kill-switch --list` shows all that is stopped"
         )
     end_if_waiting(set_restricted(config, scope, name, wanted))
     now = _restricted(config, scope, name)
@@ -247,7 +247,7 @@ def check_restrictable(config: Config, scope: Scope, name: str, wanted: dict[str
         raise Failed(
             f"nothing is changed, because the kill switch stops {name or 'everybody'} in "
             f"{listed(halted)}, and a party has one status in an instrument. To replace it by the "
-            f"restriction: exchange kill-switch {whom} --symbol {halted[0]} --status suspended"
+            f"restriction: exchange risk kill-switch {whom} --symbol {halted[0]} --status suspended"
         )
 
 
@@ -312,7 +312,9 @@ _setter_option = click.option(
 )
 
 
-@acting_verb(cli, "kill-switch", "exchange kill-switch --firm FIRM1 --reason 'runaway algorithm'")
+@acting_verb(
+    cli, "kill-switch", "exchange risk kill-switch --firm FIRM1 --reason 'runaway algorithm'"
+)
 @click.option("--firm", help="Stop all accounts of a firm.")
 @click.option("--account", help="Stop an account.")
 @click.option("--session", help="Stop a FIX session, OUCH user or web account.")
@@ -340,7 +342,7 @@ def kill_switch(
 
     Order entry is blocked first, then open orders are canceled; none of them trades any more,
     except with a large order or in an auction that is already trading.
-    Only `exchange reinstate` or --status active ends it, on any day and after any restart.
+    Only `exchange risk reinstate` or --status active ends it, on any day and after any restart.
     """
     if lists:
         rows = ask(config, "statuses")
@@ -350,7 +352,9 @@ def kill_switch(
     _set_status(config, named | {"everybody": "" if everybody else None}, symbol, status, setter)
 
 
-@acting_verb(cli, "reinstate", "exchange reinstate --firm FIRM1 --reason 'algorithm is mended'")
+@acting_verb(
+    cli, "reinstate", "exchange risk reinstate --firm FIRM1 --reason 'algorithm is mended'"
+)
 @click.option("--firm", help="All accounts of a firm.")
 @click.option("--account", help="An account.")
 @click.option("--session", help="A FIX session, OUCH user or web account.")
@@ -362,8 +366,8 @@ def reinstate(
 ) -> None:
     """End a kill switch.
 
-    Name whom the kill switch has named; `exchange kill-switch --list` shows that. Canceled orders
-    do not return.
+    Name whom the kill switch has named; `exchange risk kill-switch --list` shows that. Canceled
+    orders do not return.
     """
     _set_status(config, named | {"everybody": "" if everybody else None}, symbol, "active", setter)
 

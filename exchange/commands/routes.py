@@ -16,7 +16,7 @@ from oms.events.routing import OF_THE_ROUTER
 from oms.price import format_price, parse_price
 
 
-@cli.group("routes", epilog="Example: exchange routes show", invoke_without_command=True)
+@cli.group("routes", epilog="Example: exchange market routes show", invoke_without_command=True)
 def routes() -> None:
     """Other venues: their prices and the open children."""
     context = click.get_current_context()
@@ -25,7 +25,7 @@ def routes() -> None:
             show.invoke(of_show)
 
 
-@config_verb(routes, "show", "exchange routes show AAPL")
+@config_verb(routes, "show", "exchange market routes show AAPL")
 @click.argument("symbol", default="")
 def show(config: Config, symbol: str) -> None:
     """Show the venues, their best prices, and the children without a final report.
@@ -40,7 +40,7 @@ def show(config: Config, symbol: str) -> None:
         after = page[-1]["child_id"]
     children = [each for each in children if symbol in ("", each["symbol"])]
     if not facts["venues"]:
-        advice = "add [[venues]] to exchange.toml, and type `exchange apply --changes`"
+        advice = "add [[venues]] to exchange.toml, and type `exchange config apply --changes`"
         report(facts | {"children": []}, f"routing is off: {advice}")
         return
     tables = {
@@ -85,7 +85,7 @@ def _child_row(child: dict[str, Any]) -> dict[str, Any]:
     }
 
 
-@acting_verb(routes, "resolve", "exchange routes resolve 4711 --filled 50 --price 10.01")
+@acting_verb(routes, "resolve", "exchange market routes resolve 4711 --filled 50 --price 10.01")
 @click.argument("child", type=click.IntRange(1, 2**63 - 1))
 @click.option(
     "--filled",

@@ -46,7 +46,7 @@ _supervised_option = click.option("--supervised", type=int, default=None, hidden
 @click.option(
     "--traders",
     is_flag=True,
-    help="Also run `exchange traders`: a moving market, with simulated money. For tests only.",
+    help="Also run `exchange sim traders`: a moving market, with simulated money. For tests only.",
 )
 @click.option(
     "--restart",
@@ -66,7 +66,8 @@ def up(
     Prints {"event":"ready",...} when orders are accepted. Its "not_ready" lists slower processes;
     {"event":"process_ready",...} follows for each. Prints {"event":"exited",...} when a process
     ends, and with --restart {"event":"restarted",...} when it is started again. A restart by
-    `exchange roll` prints {"event":"rolled",...}, and `exchange nodes` causes "added" and
+    `exchange cluster roll` prints {"event":"rolled",...}, and `exchange cluster nodes` causes
+    "added" and
     "removed". SIGTERM or Ctrl-C stops all processes; the last line is {"event":"stopped",...}.
 
     With [sites] it runs the processes of sites.here. While the other site takes the orders, it
@@ -110,7 +111,7 @@ def _check_traders(config: Config) -> None:
         raise ExitWith(EXIT_USAGE, f"start it without --traders: {guard}")
 
 
-@verb(cli, "process", "exchange process node-1")
+@verb(cli, "process", "exchange run process node-1")
 @click.argument("name")
 @config_option
 def process(name: str, config: Config) -> None:
@@ -129,7 +130,7 @@ def process(name: str, config: Config) -> None:
     os.execve(line[0], line, environment_of(config.tuning, found))
 
 
-@cli.group(epilog="Example: exchange gateway fix")
+@cli.group(epilog="Example: exchange run gateway fix")
 def gateway() -> None:
     """Run a gateway."""
 
@@ -161,7 +162,7 @@ for each in PROCESSES:
     _add_process(each)
 
 
-@verb(cli, "healthcheck", "exchange healthcheck http://127.0.0.1:7201/healthz")
+@verb(cli, "healthcheck", "exchange run healthcheck http://127.0.0.1:7201/healthz")
 @click.argument("url")
 @click.option("--timeout", "timeout_s", type=float, default=2.0, show_default=True)
 def healthcheck(url: str, timeout_s: float) -> None:

@@ -148,7 +148,7 @@ def accept_gap(config: Config, yes: bool) -> None:
     The balances that the ledger has found after its gap then count as settled, and the nodes
     release the money and the shares that they withhold for earlier fails and loans. The command
     lists these first. Where changes take two operators, it waits for the second. Read "The ledger
-    lacks events" in docs/runbooks.md.
+    lacks events" in docs/operate/runbooks.md.
     """
     from oms.operators.clearing import GAP_WAITS_SINCE
     from posttrade.ledger.fail_statements import releases, withheld
@@ -164,8 +164,8 @@ def accept_gap(config: Config, yes: bool) -> None:
     is_old = ask(config, "status").get("active_rules", 0) < GAP_WAITS_SINCE
     if is_old and ask(config, "proposals")["approvals"] > 1:
         raise Failed(
-            "this takes two operators, which the active rules cannot ensure: run `exchange upgrade "
-            "--finish` first. Nothing was changed"
+            "this takes two operators, which the active rules cannot ensure: run `exchange "
+            "cluster upgrade --finish` first. Nothing was changed"
         )
     with options.reraised(ClientRefused, Failed), options.reraised(ValueError, Failed):
         theirs = system.run(withheld(reader.nodes(patience_s=3).ask))

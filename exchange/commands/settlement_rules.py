@@ -180,7 +180,7 @@ def set_switches(config: Config, from_file: bool, **switches: Any) -> None:
         known = {each[key] for each in ask_all(config, what)[what]} if names else set()
         if unknown := [name for name in names if name not in known]:
             problem = f"the exchange does not have {listed(unknown)} yet"
-            raise ConfigError("clearing", problem, "exchange apply")
+            raise ConfigError("clearing", problem, "exchange config apply")
     _change(config, clearing_commands(section, has_ledger=config.has_store, is_new=False))
 
 

@@ -59,7 +59,8 @@ from protocols.fix import NS_PER_SECOND
     "--symbols",
     type=click.Path(path_type=Path, dir_okay=False),
     help="CSV file of instruments, copied to DIR/symbols.csv. Its columns are the keys of "
-    "[[instruments]], such as symbol and reference_price, or usual headings (docs/files.md).",
+    "[[instruments]], such as symbol and reference_price, or usual headings "
+    "(docs/reference/files.md).",
 )
 @options.column_option
 @click.option(
@@ -135,7 +136,7 @@ def _instruments_line(config: Config) -> str:
     return counted(len(config.instruments), "instrument") + rules
 
 
-@config_verb(cli, "check-config", "exchange check-config --config my-exchange/exchange.toml")
+@config_verb(cli, "check-config", "exchange config check --config my-exchange/exchange.toml")
 @click.option(
     "--process",
     "processes",
@@ -192,7 +193,7 @@ def _differences(config: Config) -> list[str]:
     return [] if held is None else [f"{DIFFERS}: {each}" for each in differences(config, held)]
 
 
-@verb(cli, "settings", "exchange settings trading_day")
+@verb(cli, "settings", "exchange config keys trading_day")
 @click.argument("table", type=click.Choice([*TABLES, *LISTS]), required=False)
 def settings(table: str | None) -> None:
     """Describe the keys of exchange.toml: all, or those of TABLE."""
@@ -201,7 +202,7 @@ def settings(table: str | None) -> None:
     click.echo(part_on(table) if table else reference_page(), nl=False)
 
 
-@verb(cli, "hash-password", "exchange hash-password --ouch")
+@verb(cli, "hash-password", "exchange config hash-password --ouch")
 @click.option(
     "--ouch",
     is_flag=True,

@@ -41,14 +41,17 @@ class _Line:
 
 @contextmanager
 def opened_register(config: Config, path: Path | None, *, writes: bool) -> Iterator[ShortCodes]:
-    """Raises ExitWith. It makes no data folder, which would change what `exchange apply` does."""
+    """Raises ExitWith. It makes no data folder, which would change what `exchange config apply`
+    does."""
     if path is None and writes and not config.data_dir.is_dir():
         raise Failed(
             f"the data folder {config.data_dir} is not on this machine: name the register with "
-            "--short-codes FILE, here and in `exchange export rts24`"
+            "--short-codes FILE, here and in `exchange compliance export rts24`"
         )
     if path is not None and not writes and not path.exists():
-        raise Failed(f"there is no register {path}: `exchange short-codes import` makes one")
+        raise Failed(
+            f"there is no register {path}: `exchange compliance short-codes import` makes one"
+        )
     own = config.data_dir / FILE_NAME
     is_shared = bool(config.sites.of_nodes) and (path or own).resolve() == own.resolve()
     if config.sites.of_nodes and writes and not (is_shared and config.processes(POST_TRADE)):
@@ -60,16 +63,17 @@ def opened_register(config: Config, path: Path | None, *, writes: bool) -> Itera
         yield register
 
 
-@cli.group("short-codes", epilog="Example: exchange short-codes import FIRM1 codes.csv")
+@cli.group("short-codes", epilog="Example: exchange compliance short-codes import FIRM1 codes.csv")
 def short_codes() -> None:
     """Keep the identities behind the members' short codes.
 
     Orders name clients, traders and algorithms by codes. The identities are personal data: they
-    stay in a file of this machine and of a second site. Only `exchange export rts24` reads them.
+    stay in a file of this machine and of a second site. Only `exchange compliance export rts24`
+    reads them.
     """
 
 
-@config_verb(short_codes, "add", "exchange short-codes add FIRM1 77 algorithm VWAP-2")
+@config_verb(short_codes, "add", "exchange compliance short-codes add FIRM1 77 algorithm VWAP-2")
 @click.argument("firm")
 @click.argument("code")
 @click.argument("kind", type=click.Choice(KINDS), metavar="KIND")
@@ -96,7 +100,7 @@ def add(
     _add(config, register, [entry])
 
 
-@config_verb(short_codes, "import", "exchange short-codes import FIRM1 codes.csv")
+@config_verb(short_codes, "import", "exchange compliance short-codes import FIRM1 codes.csv")
 @click.argument("firm")
 @click.argument("file", type=FILE)
 @from_option
@@ -134,7 +138,7 @@ def _add(config: Config, path: Path | None, entries: list[Entry]) -> None:
     report({"firm": firm, "codes": len(entries), "from": date}, sentence)
 
 
-@config_verb(short_codes, "list", "exchange short-codes list FIRM1")
+@config_verb(short_codes, "list", "exchange compliance short-codes list FIRM1")
 @click.argument("firm", default="")
 @click.argument("code", default="")
 @register_option
@@ -148,7 +152,7 @@ def list_codes(config: Config, firm: str, code: str, register: Path | None) -> N
     report(rows, Table("short codes", rows))
 
 
-@config_verb(short_codes, "erase", "exchange short-codes erase FIRM1 4711")
+@config_verb(short_codes, "erase", "exchange compliance short-codes erase FIRM1 4711")
 @click.argument("firm")
 @click.argument("code")
 @register_option
@@ -160,7 +164,9 @@ def erase(config: Config, firm: str, code: str, register: Path | None, yes: bool
     """
     with opened_register(config, register, writes=False) as codes:
         if not firm or not code or not list(codes.entries(firm, code)):
-            raise Failed(f"{firm} has no short code {code}: see `exchange short-codes list`")
+            raise Failed(
+                f"{firm} has no short code {code}: see `exchange compliance short-codes list`"
+            )
     if not yes:
         click.confirm(f"Erase short code {code} of {firm} for all days?", abort=True, err=True)
     with opened_register(config, register, writes=True) as codes:

@@ -31,18 +31,19 @@ _POLL_S: Final = 0.2
 _ELECTION_S: Final = 5.0
 _CHANGE_S: Final = 20.0
 _UNCHANGED: Final = "Nothing was changed"
-_MAY_GO_ON: Final = "the change may still take effect: see `exchange sites show`, or repeat it"
+_MAY_GO_ON: Final = "the change may still take effect: see `exchange site show`, or repeat it"
 
 
-@cli.group(epilog="Example: exchange sites show")
+@cli.group(epilog="Example: exchange site show")
 def sites() -> None:
     """Show or change the witness, the lease and the wait for the second site.
 
-    The log holds these settings. exchange.toml gives their first values. See docs/second-site.md.
+    The log holds these settings. exchange.toml gives their first values. See
+    docs/reference/disaster-recovery.md.
     """
 
 
-@config_verb(sites, "show", "exchange sites show")
+@config_verb(sites, "show", "exchange site show")
 def show(config: Config) -> None:
     """Show the settings in force, and the files that differ from them."""
     _report(config, _look(config))
@@ -57,7 +58,7 @@ def _address(ctx: click.Context, param: click.Parameter, text: str | None) -> Ad
     return Address(found[1], int(found[2]))
 
 
-@acting_verb(sites, "set", "exchange sites set --wait-for-disk while-connected")
+@acting_verb(sites, "set", "exchange site set --wait-for-disk while-connected")
 @click.option("--witness", metavar="HOST:PORT", callback=_address, help="A witness that runs.")
 @click.option("--no-witness", is_flag=True, help="Continue without a witness.")
 @click.option("--lease-s", type=click.IntRange(1, 3_600), help="As sites.lease_s.")
@@ -146,7 +147,7 @@ def _look(config: Config) -> _Seen:
     answers = system.run(_ask(config, node_addresses(config)))
     seen = _seen(config, answers)
     if not seen.nodes and not config.sites.of_nodes:
-        problem = "is not set, so this exchange has one site (docs/second-site.md)"
+        problem = "is not set, so this exchange has one site (docs/reference/disaster-recovery.md)"
         raise ConfigError("sites.of_nodes", problem, '["east", "east", "east", "west", ...]')
     if not seen.nodes:
         raise Unreachable(f"no node answers: {'; '.join(map(str, answers.values()))}")
@@ -218,7 +219,7 @@ def _set_for_promotion(
     former = witnesses.get(FORMER_WITNESS)
     if former is None or isinstance(former, Facts) or before[1:] != after[1:]:
         raise NoQuorum(
-            "no node of the active site answers. If that site is lost, run `exchange promote` "
+            "no node of the active site answers. If that site is lost, run `exchange site promote` "
             "first. Before that, only a witness that is lost too can be removed or replaced. "
             f"{_UNCHANGED}"
         )
@@ -235,8 +236,8 @@ def _set_for_promotion(
     report(
         safety.facts_of(after) | {"in_log": False, "for_promotion": True},
         f"for the promotion: {after}",
-        "`exchange promote --other-site-is-off` writes this into the log. A node forgets it when "
-        "it restarts, or when the active site returns",
+        "`exchange site promote --other-site-is-off` writes this into the log. A node forgets "
+        "it when it restarts, or when the active site returns",
     )
 
 

@@ -72,8 +72,8 @@ _CHANGE_S: Final = 30.0
 """A node that starts the new history first applies the rest of its log."""
 _PROGRESS_S: Final = 3.0
 _LIST_AGAIN: Final = (
-    "If that site takes orders, run `exchange set-aside` for these files and start the old nodes, "
-    "which write them again"
+    "If that site takes orders, run `exchange recovery set-aside` for these files and start "
+    "the old nodes, which write them again"
 )
 _SHOWN: Final = {
     EventKind.ORDER_ACCEPTED: "order",
@@ -86,13 +86,13 @@ _SHOWN: Final = {
 
 def _own_site(config: Config) -> str:
     if not config.sites.of_nodes:
-        problem = "is not set, so this exchange has one site (docs/second-site.md)"
+        problem = "is not set, so this exchange has one site (docs/reference/disaster-recovery.md)"
         raise ConfigError("sites.of_nodes", problem, '["east", "east", "east", "west", ...]')
     check_here(config.sites)
     return config.sites.here
 
 
-@acting_verb(cli, "promote", "exchange promote --planned")
+@acting_verb(cli, "promote", "exchange site promote --planned")
 @click.option("--planned", is_flag=True, help="Take over from a working site, without loss.")
 @click.option("--site", metavar="NAME", help="The site to promote.  [default: sites.here]")
 @click.option("--halt", is_flag=True, help="Halt the market instead of reopening it by an auction.")
@@ -120,7 +120,7 @@ def promote(
     Without --planned this is for a disaster: what the site has not received is lost, and an auction
     reopens the market. The command first says what the witness and the other site know of that
     loss. With --planned it asks only if the files of the sites differ. It is safe to repeat it.
-    See docs/second-site.md.
+    See docs/reference/disaster-recovery.md.
     """
     sites = config.sites
     site = site or _own_site(config)
@@ -195,7 +195,8 @@ def promote(
         report(
             facts,
             f"site {site} takes orders {leads} ({seconds:.1f} s)",
-            f"Events after {kept} are lost; `exchange lost` lists them at the other site. {market}",
+            f"Events after {kept} are lost; `exchange site lost` lists them at the other site. "
+            f"{market}",
         )
 
 
@@ -277,7 +278,7 @@ def _node_folders(config: Config) -> list[Path]:
     return [config.data_dir / each.name for each in config.processes(NODE)]
 
 
-@verb(cli, "lost", "exchange lost --json > lost.jsonl", shared=[config_option, json_option])
+@verb(cli, "lost", "exchange site lost --json > lost.jsonl", shared=[config_option, json_option])
 @click.argument("folders", metavar="[DIR]...", type=FOLDER, nargs=-1)
 def lost(config: Config, folders: Sequence[Path], as_json: bool) -> None:
     """List what the promotion of the other site has lost.
@@ -285,14 +286,14 @@ def lost(config: Config, folders: Sequence[Path], as_json: bool) -> None:
     A node of the old site writes its part when it learns of the promotion. Each DIR is the folder
     of such a node, or any folder with a copy of its file lost-events; the default is all nodes in
     the data folder. The list is complete with most of the old voters. --json prints every event,
-    one on each line, as `exchange events read` does.
+    one on each line, as `exchange records events read` does.
     """
     found = _losses(folders or _node_folders(config))
     if not found:
         raise Failed(
             "no node here has learned of a promotion. Start the nodes of the old site while they "
-            "can reach the other one, or name their folders. After `exchange rejoin` these are in "
-            f"{config.data_dir / 'aside'}. If their disks are lost, no list exists"
+            "can reach the other one, or name their folders. After `exchange site rejoin` "
+            f"these are in {config.data_dir / 'aside'}. If their disks are lost, no list exists"
         )
     losses = [loss for loss, _ in found.values()]
     if len({(loss.cluster_id, loss.by) for loss in losses}) > 1:
@@ -361,9 +362,9 @@ def _require_complete_list(data: Path, losses: Sequence[Loss]) -> None:
         problem = _why_incomplete([*losses, *(e for e in earlier if (e.cluster_id, e.by) == same)])
     if problem:
         raise Failed(
-            f"`exchange lost` has no complete list here: {problem}. Start the old nodes that have "
-            "not learned of the promotion. If you have the list from several machines, or it "
-            "cannot be completed, repeat with --force. Nothing was changed"
+            f"`exchange site lost` has no complete list here: {problem}. Start the old nodes "
+            "that have not learned of the promotion. If you have the list from several "
+            "machines, or it cannot be completed, repeat with --force. Nothing was changed"
         )
 
 
@@ -441,7 +442,8 @@ def _check_promoted_site(by: Promotion, nodes: Collection[Facts], *, forces: boo
         raise Failed(
             f"the nodes of site {by.site} that answer no longer have the log of its promotion, so "
             "the folders here may be the only copy of the exchange. Nothing was changed. See "
-            "docs/second-site.md, The promoted site is lost too; --force sets them aside anyway"
+            "docs/reference/disaster-recovery.md, The promoted site is lost too; --force sets "
+            "them aside anyway"
         )
 
 
@@ -470,11 +472,11 @@ def _is_replaced(site: str, losses: Collection[Loss], nodes: Collection[Facts]) 
     return any(each.site != site for each in promotions)
 
 
-@config_verb(cli, "rejoin", "exchange rejoin")
+@config_verb(cli, "rejoin", "exchange site rejoin")
 @click.option(
     "--force",
     is_flag=True,
-    help="Also if `exchange lost` has no complete list here, or the promoted site has no log.",
+    help="Also if `exchange site lost` has no complete list here, or the promoted site has no log.",
 )
 @yes_option
 def rejoin(config: Config, force: bool, yes: bool) -> None:

@@ -23,11 +23,11 @@ _EFFECTS: Final = {
     "surveillance": "That period gets no alerts",
     "history": "The history continues at the start of the next trading day",
     "kafka": "Set kafka.first_event = {next} in exchange.toml, and restart the post-trade process",
-    "notifications": "Run `exchange notifications skip`",
+    "notifications": "Run `exchange users notifications skip`",
 }
 
 
-@config_verb(cli, "skip-gap", "exchange skip-gap")
+@config_verb(cli, "skip-gap", "exchange recovery skip-gap")
 @click.option("--yes", is_flag=True, help="Do not ask for confirmation.")
 def skip_gap(config: Config, yes: bool) -> None:
     """Continue the records without events that are gone.

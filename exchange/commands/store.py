@@ -25,7 +25,7 @@ _CAUSES_SHOWN = 5
 _yes_option = click.option("--yes", is_flag=True, help="Do not ask for confirmation.")
 
 
-@cli.group(epilog="Example: exchange store status")
+@cli.group(epilog="Example: exchange records store status")
 def store() -> None:
     """Look after the database of orders and trades."""
 
@@ -38,7 +38,7 @@ def _location(config: Config) -> Location:
     return store_location(config)
 
 
-@config_verb(store, "status", "exchange store status")
+@config_verb(store, "status", "exchange records store status")
 def status(config: Config) -> None:
     """Show where the store is, and which events and days it has.
 
@@ -74,7 +74,7 @@ def status(config: Config) -> None:
     report(facts, Table.of_values("The store", shown) if state.event_seq else empty, *marks)
 
 
-@config_verb(store, "rebuild", "exchange store rebuild")
+@config_verb(store, "rebuild", "exchange records store rebuild")
 @click.option("--force", is_flag=True, help="Also if some rows cannot be written again.")
 @_yes_option
 def rebuild(config: Config, force: bool, yes: bool) -> None:
@@ -129,7 +129,10 @@ def announce_loss(config: Config, location: Location, *, force: bool, of_ledger:
     except (ExitWith, Unreachable) as error:
         loss = _loss(config, location, of_ledger=of_ledger)
         if not force:
-            remedy = f"`exchange skip-gap` keeps all rows; --force sets {what} aside all the same"
+            remedy = (
+                "`exchange recovery skip-gap` keeps all rows; "
+                f"--force sets {what} aside all the same"
+            )
             ending = Failed if isinstance(error, ExitWith) else Unreachable
             raise ending(f"{error}. {loss}. {remedy}") from None
         warn(f"{error}. {loss}")
@@ -182,7 +185,7 @@ async def _check_readable(config: Config, first_seq: int, what: str) -> None:
         raise Unreachable(f"{problem}, so the exchange may be down") from None
 
 
-@config_verb(store, "prune", "exchange store prune --before 2026-10-01")
+@config_verb(store, "prune", "exchange records store prune --before 2026-10-01")
 @click.option(
     "--before",
     type=DATE,

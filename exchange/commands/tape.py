@@ -41,7 +41,7 @@ Messages = AsyncGenerator[tuple[int, bytes], None]
 PROGRESS_EVERY_S = 5.0
 
 
-@config_verb(cli, "tape", "exchange tape --from-start --json")
+@config_verb(cli, "tape", "exchange market tape --from-start --json")
 @click.argument(
     "source", metavar="[FILE]", required=False, type=click.Path(exists=True, path_type=Path)
 )
@@ -125,7 +125,7 @@ def tape(
             else:
                 with contextlib.suppress(KeyboardInterrupt):
                     system.run(_show_live(read_live(first, on_gap), count, take))
-    except BrokenPipeError:  # as in `exchange tape | head`
+    except BrokenPipeError:  # as in `exchange market tape | head`
         raise
     except (OSError, ValueError, StreamError) as error:  # ItchError, BinaryFileError, DayFileError
         if validation is not None:

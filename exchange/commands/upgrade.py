@@ -24,15 +24,16 @@ _POLL_S: Final = 0.05
 Row = dict[str, Any]
 
 
-@acting_verb(cli, "upgrade", "exchange upgrade --finish")
+@acting_verb(cli, "upgrade", "exchange cluster upgrade --finish")
 @click.option("--finish", is_flag=True, help="Switch to the newest rules. There is no way back.")
 @yes_option
 def upgrade(config: Config, finish: bool, yes: bool) -> None:
     """Show which program each process runs, or finish an upgrade.
 
-    After `exchange roll` onto a release with new rules, the exchange continues under the old ones,
-    and every process can go back. --finish makes the new rules active while trading continues. It
-    is refused unless all voters and observers, and all other processes that answer, know them.
+    After `exchange cluster roll` onto a release with new rules, the exchange continues under the
+    old ones, and every process can go back. --finish makes the new rules active while trading
+    continues. It is refused unless all voters and observers, and all other processes that answer,
+    know them.
     """
     active, rows = _survey(config)
     newest = max((row["newest_rules"] or 0 for row in rows if row["role"]), default=0)
@@ -101,13 +102,15 @@ def _obstacles(rows: list[Row], rules: int) -> list[str]:
 
 def _verdict(active: int | None, newest: int, obstacles: list[str]) -> str:
     if active is None:
-        return "the nodes run release d73f73d or an earlier one: see docs/runbooks.md, Upgrade"
+        return (
+            "the nodes run release d73f73d or an earlier one: see docs/operate/runbooks.md, Upgrade"
+        )
     runs = f"the exchange runs under rules {active}"
     if newest <= active:
         return f"{runs}, and no node knows newer ones: there is nothing to finish"
     if obstacles:
         return f"{runs}; rules {newest} cannot start yet, because {', and '.join(obstacles)}"
-    return f"{runs}; `exchange upgrade --finish` switches to rules {newest}"
+    return f"{runs}; `exchange cluster upgrade --finish` switches to rules {newest}"
 
 
 async def _finish(config: Config, rules: int) -> int:
@@ -128,6 +131,6 @@ async def _finish(config: Config, rules: int) -> int:
         if system.monotonic() > deadline_s:
             raise admin.NoQuorum(
                 f"the finish is not confirmed after {_FINISH_S:g} s ({problem}); "
-                "`exchange upgrade` shows the active rules"
+                "`exchange cluster upgrade` shows the active rules"
             )
         await asyncio.sleep(_POLL_S)

@@ -51,8 +51,8 @@ class ArchiveSection:
     retention_days: Annotated[int, Meta(ge=1, le=36_525)] = 2_557
     """The term for which each part must be kept: seven years. The exchange deletes no part."""
     key: Path | None = None
-    """File of `exchange backup-key` with which the parts are encrypted; "": they are not. Writing
-    needs only the public key."""
+    """File of `exchange config backup-key` with which the parts are encrypted; "": they are not.
+    Writing needs only the public key."""
     part_bytes: Annotated[int, Meta(ge=1 << 12, le=4 << 30)] = 256 << 20
     """A part of a day is archived when its events have this size before compression."""
     part_after_s: Annotated[int, Meta(ge=1, le=86_400)] = 21_600

@@ -1,4 +1,4 @@
-"""Dates as banks and spreadsheets write them. See docs/files.md."""
+"""Dates as banks and spreadsheets write them. See docs/reference/files.md."""
 
 from __future__ import annotations
 

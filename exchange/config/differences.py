@@ -24,8 +24,8 @@ from oms.state.users import web_session
 
 DIFFERS: Final = f"{FILE_NAME} differs from the configuration in the cluster"
 _NEW_CLUSTER: Final = "this key applies only to a new cluster with empty data folders"
-_APPLY: Final = "`exchange apply` adds what is new in the file"
-_CHANGE: Final = "`exchange apply --changes` applies the file"
+_APPLY: Final = "`exchange config apply` adds what is new in the file"
+_CHANGE: Final = "`exchange config apply --changes` applies the file"
 _PROTECT: Final = "`exchange market protect` applies the file"
 _TEXTS: Final[dict[str, Callable[[int], str]]] = {
     "tick_size": format_price,
@@ -57,7 +57,7 @@ def differences(config: Config, held: ReplicatedConfiguration) -> list[str]:
     if left := sessions_left(config, held):
         found.append(
             f"sessions of the exchange that the file does not have: {several(left)}: they can "
-            "trade until `exchange apply` logs them out and cancels their orders"
+            "trade until `exchange config apply` logs them out and cancels their orders"
         )
     found += _of_fair_access(config, held)
     if has_other_routing(config, held):

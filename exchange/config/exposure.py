@@ -1,7 +1,7 @@
 """Finds ports and files that expose the exchange to others.
 
 A process refuses to start while a finding is unsafe, and logs the other findings. `exchange up` and
-`exchange check-config` do the same for all processes. On loopback, or with
+`exchange config check` do the same for all processes. On loopback, or with
 allow_plaintext_on_network = true, no finding prevents a start.
 """
 
@@ -146,7 +146,9 @@ def _at_client_port(config: Config, server: _Server) -> Iterator[Finding]:
     if not server.is_in_network and config.tls.authority is None:
         return  # without TLS at the nodes, local users need no password anyway
     clients = clients_of(config, server.process)
-    hashed_by = "exchange hash-password --ouch" if kind is OUCH else "exchange hash-password"
+    hashed_by = (
+        "exchange config hash-password --ouch" if kind is OUCH else "exchange config hash-password"
+    )
     open_to_all = [name for name, client in clients.items() if not _has_proof(client)]
     has_certificates = tls is not None and tls.client_authority is not None
     published = [name for name, client in clients.items() if _has_known_password(client)]
@@ -236,7 +238,7 @@ def _at_other_ports(config: Config, servers: list[_Server]) -> Iterator[Finding]
         if server.key in ("glimpse", "itch") and server.is_in_network and is_known:
             yield Finding(
                 f"{server} accepts the default password, which the manual publishes: set "
-                "marketdata.glimpse_password_hash (exchange hash-password --ouch)",
+                "marketdata.glimpse_password_hash (exchange config hash-password --ouch)",
                 is_unsafe=True,
             )
     pages = [each for each in servers if each.key in OPERATORS_HTTP and each.is_in_network]

@@ -277,9 +277,9 @@ class Config:
         if kind is NODE and self.learned is not None:
             state = "has been removed"
             if not self.learned.has_removed(number):
-                state = "is unknown here (`exchange nodes add` adds a node)"
+                state = "is unknown here (`exchange cluster nodes add` adds a node)"
             problem = f"node {number} {state}: the nodes are {listed(self.node_ids)}"
-            raise ConfigError("--id", problem, f"exchange node --id {self.node_ids[0]}")
+            raise ConfigError("--id", problem, f"exchange run node --id {self.node_ids[0]}")
         if not found and kind.runs_without_clients:
             example = ", ".join(
                 f'{key} = ["127.0.0.1:{port}"]' for port, key in enumerate(kind.ports, 8090)
@@ -518,10 +518,12 @@ def _unknown_key(name: str, known: Collection[str]) -> ConfigError:
     table, _, short = name.rpartition(".")
     if table and short in _TOP_LEVEL:
         problem = f"{short} is a top-level key: put it above the first [table]"
-        return ConfigError(name, problem, "`exchange settings` shows the table of each key")
+        return ConfigError(name, problem, "`exchange config keys` shows the table of each key")
     nearest = difflib.get_close_matches(short, known, n=1, cutoff=0.5)
     hint = f"did you mean {nearest[0]}?" if nearest else f"valid keys: {', '.join(sorted(known))}"
-    return ConfigError(name, f"there is no such key; {hint}", "`exchange settings` lists every key")
+    return ConfigError(
+        name, f"there is no such key; {hint}", "`exchange config keys` lists every key"
+    )
 
 
 def _read_list(

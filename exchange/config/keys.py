@@ -1,10 +1,10 @@
 """The kinds of values in exchange.toml, and ConfigError.
 
 Each key is declared once, as a dataclass field: its type, its default, and below it the text for
-docs/configuration.md. The type defines the allowed values, alone or as `Annotated[int, Meta(ge=1,
-le=60)]` or `Annotated[int, PRICE]`. The reader, `exchange init`, the error messages and the
-reference page all use that declaration. The settings classes of other packages declare keys, too,
-with the annotations of cluster/settings.py.
+docs/reference/configuration.md. The type defines the allowed values, alone or as `Annotated[int,
+Meta(ge=1, le=60)]` or `Annotated[int, PRICE]`. The reader, `exchange init`, the error messages and
+the reference page all use that declaration. The settings classes of other packages declare keys,
+too, with the annotations of cluster/settings.py.
 """
 
 from __future__ import annotations
@@ -338,12 +338,12 @@ HOST_NAMES = Kind(
 
 PASSWORD_HASH = Kind(
     or_nothing(_read_hash),
-    'the output of `exchange hash-password`, or ""',
+    'the output of `exchange config hash-password`, or ""',
     '"scrypt$16384$8$1$2f...$9c..."',
 )
 CASELESS_HASH = Kind(
     or_nothing(_read_caseless_hash),
-    'the output of `exchange hash-password --ouch`, or ""',
+    'the output of `exchange config hash-password --ouch`, or ""',
     '"scrypt-caseless$16384$8$1$2f...$9c..."',
 )
 DATABASE_URL = Kind(

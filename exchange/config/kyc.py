@@ -21,8 +21,8 @@ _FOLDERS: Final = Kind(
 
 @dataclass(frozen=True, slots=True)
 class KycSection:
-    """The [verification of customers](kyc.md). `exchange apply` gives the first two keys to an
-    exchange that trades already."""
+    """The [verification of customers](kyc.md). `exchange config apply` gives the first two keys to
+    an exchange that trades already."""
 
     required: bool = False
     """Whether new accounts start as SUBMITTED, and cannot trade until they are ACTIVE."""

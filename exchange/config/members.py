@@ -27,8 +27,8 @@ _QUANTITY = Meta(ge=1, le=LARGEST_QUANTITY, examples=[100_000])
 @dataclass(frozen=True, slots=True)
 class InstrumentSection:
     """Instruments that can be traded. A new exchange takes its instruments, its accounts, and the
-    names and accounts of its sessions from the file. `exchange apply` adds what is new in it later,
-    and with `--changes` takes over other rules and limits. `exchange check-config` lists all
+    names and accounts of its sessions from the file. `exchange config apply` adds what is new in it
+    later, and with `--changes` takes over other rules and limits. `exchange config check` lists all
     differences."""
 
     symbol: Annotated[str, SYMBOL] = ""

@@ -1,4 +1,5 @@
-"""Generates docs/configuration.md from the declarations: each key, its default, text and range."""
+"""Generates docs/reference/configuration.md from the declarations: each key, its default, text and
+range."""
 
 from __future__ import annotations
 
@@ -16,8 +17,8 @@ from exchange.config.keys import Key, Kind, keys_of
 _HEADER: Final = """\
 # Configuration
 
-All keys of exchange.toml, with their defaults. `exchange settings` prints this page,
-`exchange settings fix` each key of `[fix]`, and `exchange check-config` the values in use.
+All keys of exchange.toml, with their defaults. `exchange config keys` prints this page,
+`exchange config keys fix` each key of `[fix]`, and `exchange config check` the values in use.
 
 Numbers are integers; (1..600) is their range. Texts are printable ASCII without `=`. An address is
 `"host:port"`. A path is absolute or relative to exchange.toml. Networks are `"address/bits"` or
@@ -31,7 +32,7 @@ _DESCRIBED_ELSEWHERE: Final = (
 
 
 def reference_page() -> str:
-    """The text of docs/configuration.md."""
+    """The text of docs/reference/configuration.md."""
     seen: dict[str, str] = {}
     return "\n".join([_HEADER, *(part_on(name, seen) for name in ["", *TABLES, *LISTS])])
 

@@ -59,7 +59,8 @@ class Operators:
 
     approvals: Annotated[int, Meta(ge=1, le=2, examples=[2])] = 1
     """How many operators a change takes, unless it only lowers the risk. A new exchange starts with
-    it, and `exchange apply` raises it. Only `exchange approvals require 1` lowers it."""
+    it, and `exchange config apply` raises it. Only `exchange compliance approvals require 1` lowers
+    it."""
 
 
 @dataclass(frozen=True, slots=True)

@@ -34,8 +34,8 @@ _NO_FEE: Final = Rate()
 
 @dataclass(frozen=True, slots=True)
 class RoutingSection:
-    """[Routing](routing.md) to the venues of [[venues]]. `exchange apply --changes` gives both to
-    an exchange that trades already."""
+    """[Routing](routing.md) to the venues of [[venues]]. `exchange config apply --changes` gives
+    both to an exchange that trades already."""
 
     protection: bool = False
     """true: no order trades here at a worse price than the best round lot of a venue, unless it is

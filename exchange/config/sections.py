@@ -106,8 +106,8 @@ class Addresses:
     """Where the post-trade process answers web gateways; "": they offer nothing that needs it.
     `exchange init` writes "127.0.0.1:8096"."""
     witness: Address | None = None
-    """The witness of a [second site](second-site.md); "": there is none. This is the first
-    value; `exchange sites set` changes it."""
+    """The witness of a [second site](disaster-recovery.md); "": there is none. This is the first
+    value; `exchange site set` changes it."""
     witness_http: Address | None = None
     """HTTP of the witness, for operators."""
     line_a: Annotated[Address, keys.GROUP] = feed.LINE_A
@@ -125,7 +125,7 @@ class Addresses:
     fix_market_data_feed: Annotated[tuple[Address, ...], keys.GATEWAY_RECEIVERS] = ()
     """The same for the market-data gateways; []: they join the multicast groups."""
     feed_receivers: Annotated[tuple[Address, ...], keys.RECEIVERS] = ()
-    """Further receivers that get both lines by unicast, such as members or `exchange tape
+    """Further receivers that get both lines by unicast, such as members or `exchange market tape
     --listen`."""
     rerequest: Address = feed.REREQUEST
     """MoldUDP64 re-requests (UDP)."""
@@ -172,7 +172,7 @@ class Tls:
     """The operator commands of `exchange` use the certificate client-NAME.pem; this is NAME."""
     roles: bool = False
     """true: a client certificate permits only what its role needs, and nothing without a role
-    (`exchange access list`). false: every client certificate permits everything."""
+    (`exchange cluster access list`). false: every client certificate permits everything."""
 
 
 @dataclass(frozen=True)
@@ -285,7 +285,7 @@ class Store:
 
 @dataclass(frozen=True, slots=True)
 class History:
-    """The [market data of past days](history.md), which the post-trade process records."""
+    """The [market data of past days](historical-data.md), which the post-trade process records."""
 
     enabled: bool = True
     """false: the post-trade process records and serves no history."""
@@ -299,7 +299,7 @@ class History:
 @dataclass(frozen=True, slots=True)
 class Surveillance:
     """[Alerts](surveillance.md) about market abuse and money laundering. The parameters of the
-    rules are in the log: `exchange alerts set` changes them."""
+    rules are in the log: `exchange compliance alerts set` changes them."""
 
     enabled: bool = False
     """true: the post-trade process looks for the patterns. `exchange init` writes true."""
@@ -329,7 +329,7 @@ class MarketData(GlimpseSettings, ServerSettings):
 
     feed_session: Annotated[str, keys.SESSION] = feed.DEFAULT_SESSION
     """MoldUDP64 session. It identifies the feed's message numbers, which start with the cluster and
-    never restart. Change it only when docs/runbooks.md says so."""
+    never restart. Change it only when docs/operate/runbooks.md says so."""
     receive_buffer_bytes: Annotated[int, Meta(ge=1 << 16, le=1 << 30)] = (
         LineSettings.receive_buffer_bytes
     )

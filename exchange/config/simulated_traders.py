@@ -1,6 +1,7 @@
-"""The accounts and OUCH users of the simulated traders (docs/traders.md), and their password.
+"""The accounts and OUCH users of the simulated traders (docs/reference/traders.md), and their
+password.
 
-They are not in exchange.toml. `exchange traders` adds them to the exchange, and then puts a
+They are not in exchange.toml. `exchange sim traders` adds them to the exchange, and then puts a
 password into the folder of each OUCH gateway on its machine. Only a gateway with that file serves
 them.
 """
@@ -55,7 +56,7 @@ def write_password(gateway_folder: Path, password: str) -> None:
 
 
 def read_password(gateway_folder: Path) -> str | None:
-    """None if the file is missing or damaged; `exchange traders` then writes a new one."""
+    """None if the file is missing or damaged; `exchange sim traders` then writes a new one."""
     try:
         with (gateway_folder / PASSWORD_FILE).open("rb") as file:
             found = _LINE.fullmatch(file.read(64))

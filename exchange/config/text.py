@@ -1,6 +1,6 @@
 """The exchange.toml of a new exchange: what an operator decides, with a short comment on each.
 
-All other keys have their defaults, and docs/configuration.md describes them.
+All other keys have their defaults, and docs/reference/configuration.md describes them.
 """
 
 from __future__ import annotations
@@ -11,9 +11,9 @@ from exchange.config.file import LISTS, TABLES, Config
 from exchange.config.keys import ConfigError, keys_of, toml_text
 
 _HEADER: Final = """\
-# Configuration of one exchange: what an operator decides. `exchange settings` and
-# docs/configuration.md describe every other key; a key that is not here has its default.
-# `exchange check-config` checks the file and prints each value. Processes read it when they start.
+# Configuration of one exchange: what an operator decides. `exchange config keys` and
+# docs/reference/configuration.md describe every other key; a key that is not here has its default.
+# `exchange config check` checks the file and prints each value. Processes read it when they start.
 # Ports on addresses other than loopback need certificates and passwords: exchange init --tls.
 """
 _SHOWN: Final[dict[str, dict[str, str]]] = {
@@ -84,7 +84,7 @@ _RETENTIONS: Final = {
 }
 """Comments of keys that are written only for a new exchange."""
 _NEW_EXCHANGE: Final = """
-# A new exchange starts with these; `exchange apply` adds later entries.
+# A new exchange starts with these; `exchange config apply` adds later entries.
 """
 _OTHERS: Final = """
 # The other instruments, accounts and clients. Omitted keys have their defaults.

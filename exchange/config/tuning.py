@@ -67,7 +67,7 @@ class Tuning:
     `cores` if any remain."""
     huge_pages: Annotated[tuple[str, ...], _NAMES] = ()
     """The processes whose heap uses transparent huge pages, however they are started. `exchange up`
-    and `exchange process` give them to the nodes in any case."""
+    and `exchange run process` give them to the nodes in any case."""
 
     @property
     def pins(self) -> dict[str, frozenset[int]]:

@@ -1,4 +1,4 @@
-"""The checks of `exchange check-config` for the processes of this machine, and expiry dates."""
+"""The checks of `exchange config check` for the processes of this machine, and expiry dates."""
 
 from __future__ import annotations
 
@@ -20,7 +20,7 @@ from exchange.wiring.running import WARN_DAYS
 def checks(machine: Machine) -> Iterator[Check]:
     """The group `configuration`."""
     names = [each.name for each in machine.processes]
-    remedy = "Change the keys as the finding says; `exchange check-config` shows all warnings."
+    remedy = "Change the keys as the finding says; `exchange config check` shows all warnings."
     unsafe = [Fault(one.text, remedy) for one in findings(machine.config, names) if one.is_unsafe]
     yield of_faults("configuration.exposure", unsafe, "no port or file is unsafe")
     yield of_faults("configuration.data", _data(machine), "the data folder fits the file")
@@ -32,7 +32,9 @@ def _data(machine: Machine) -> Iterator[Fault]:
         for node in machine.nodes:
             check_feed_session(machine.config, node.number)
     except (ConfigError, OSError) as error:
-        remedy = "Use the exchange.toml that belongs to this data folder (docs/runbooks.md)."
+        remedy = (
+            "Use the exchange.toml that belongs to this data folder (docs/operate/runbooks.md)."
+        )
         yield Fault(str(error), remedy)
 
 
@@ -42,7 +44,9 @@ def certificate_checks(machine: Machine) -> Iterator[Check]:
     if (files := tls_settings(config, OPERATOR)) and files.certificate.exists():
         names.append(OPERATOR)
     faults, found = [], set[Found]()
-    replace = "Replace the files, and restart one process after the other (docs/runbooks.md)."
+    replace = (
+        "Replace the files, and restart one process after the other (docs/operate/runbooks.md)."
+    )
     for name in names:
         try:
             for one in certificates_of(config, name):

@@ -129,7 +129,7 @@ def _misplaced(
 def _shared(machine: Machine, actual: Placement) -> Iterator[Fault]:
     remedy = (
         "Give each node a physical core in tuning.cores that no other entry and not "
-        "tuning.other_cores has (docs/tuning.md)."
+        "tuning.other_cores has (docs/reference/tuning.md)."
     )
     tuning = machine.config.tuning
     helpers = tuning.shared_cores(machine.cores_of("self"))

@@ -97,7 +97,10 @@ def _space(machine: Machine, disks: dict[int, Path]) -> Check:
         )
         found.append(text := f"{folder} has {size_text(free)} free and needs {size_text(need)}")
         if free < need:
-            remedy = "Enlarge the disk, or move backups and other files away (docs/capacity.md)."
+            remedy = (
+                "Enlarge the disk, or move backups and other "
+                "files away (docs/reference/capacity.md)."
+            )
             faults.append(Fault(text, remedy))
         if facts.f_files and facts.f_favail < _FREE_INODES_MIN:
             text = f"{folder} has room for only {facts.f_favail} more files"

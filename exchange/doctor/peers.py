@@ -158,7 +158,7 @@ def _nodes(seen: Seen) -> Iterator[Fault]:
 def _quorum(statuses: Statuses, count: int) -> Iterator[Fault]:
     voters = sum(status["may_vote"] for status in statuses.values())
     if leader_of(statuses) is None:
-        remedy = f"Bring {count // 2 + 1} connected nodes up (docs/runbooks.md)."
+        remedy = f"Bring {count // 2 + 1} connected nodes up (docs/operate/runbooks.md)."
         yield Fault("no node that answers is the leader", remedy)
     elif voters <= count // 2 + 1:
         remedy = "Start the missing nodes, and stop no other until `/readyz` of each answers 200."
@@ -169,7 +169,7 @@ def _observers(members: dict[str, Any]) -> Check:
     name, observers = "peers.observers", members["observers"]
     if all(each["connected"] is None for each in observers):
         return skipped(name, "no voter answers" if observers else "the exchange has none")
-    remedy = "Read its log, and check its disk and its link (docs/runbooks.md)."
+    remedy = "Read its log, and check its disk and its link (docs/operate/runbooks.md)."
     faults = [Fault(f"{title}. {text}", remedy) for title, text in problems(members)]
     return of_faults(name, faults, f"all are connected, and none lags by {LAG_S_MAX:g} s")
 
@@ -212,7 +212,9 @@ def _calendar(machine: Machine, leader: dict[str, Any]) -> Check:
 def _versions(seen: Seen) -> Check:
     name = "peers.versions"
     ours = {key: value for key, value in build_labels().items() if key != "compiled"}
-    remedy = "Run the same release everywhere: docs/runbooks.md has the steps of an upgrade."
+    remedy = (
+        "Run the same release everywhere: docs/operate/runbooks.md has the steps of an upgrade."
+    )
     faults = [
         Fault(f"{process} has {key} {build[key]}, and this command has {value}", remedy)
         for process, build in seen.builds.items()

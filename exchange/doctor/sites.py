@@ -68,7 +68,8 @@ def records(standby: dict[str, Any] | None) -> Check:
         return skipped(name, "this file has no post-trade process that waits for its site")
     lines = post_trade_lines(standby)
     remedy = (
-        "Mend that before a promotion: see 'Records at the waiting site' in docs/second-site.md."
+        "Mend that before a promotion: see 'Records at the waiting "
+        "site' in docs/reference/disaster-recovery.md."
     )
     faults = [
         Fault(each.removeprefix(_WARNING), remedy) for each in lines if each.startswith(_WARNING)
@@ -90,7 +91,9 @@ def _sites(machine: Machine, statuses: Statuses) -> Iterator[Fault]:
     names = sorted({status["active_site"] for status in statuses.values()})
     for name in names if len(names) > 1 else ():
         nodes = joined(node for node, status in statuses.items() if status["active_site"] == name)
-        remedy = "See 'No site or both sites serve' in docs/runbooks.md, and keep all folders."
+        remedy = (
+            "See 'No site or both sites serve' in docs/operate/runbooks.md, and keep all folders."
+        )
         yield Fault(f"site {name} is active for node {nodes}", remedy)
     if cut_off := [
         n for n, one in statuses.items() if not one.get("witness", {}).get("reachable", 1)
@@ -112,7 +115,7 @@ def _settings(machine: Machine, statuses: Statuses) -> Iterator[Fault]:
     """The nodes compare the files with which they have started. This file may be newer."""
     config = machine.config
     remedy = (
-        "Correct the file and restart its nodes, or change the exchange with `exchange sites set`."
+        "Correct the file and restart its nodes, or change the exchange with `exchange site set`."
     )
     witness = config.addresses.witness
     written = {

@@ -16,8 +16,10 @@ from exchange.monitoring.yaml_text import yaml_text
 
 RULES: Final = "exchange-rules.yml"
 DASHBOARDS: Final = "grafana/dashboards"
-_GENERATED: Final = "`exchange monitoring` replaces this file each time. Do not edit it."
-_OWN: Final = "`exchange monitoring` writes this file only if it is missing. Change it as you need."
+_GENERATED: Final = "`exchange cluster monitoring` replaces this file each time. Do not edit it."
+_OWN: Final = (
+    "`exchange cluster monitoring` writes this file only if it is missing. Change it as you need."
+)
 _RECEIVERS: Final = """
 The two receivers send nothing until you give them a destination, for example:
 

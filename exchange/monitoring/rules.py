@@ -13,7 +13,7 @@ from typing import Any, Final, NamedTuple
 
 from cluster.topology import LAG_S_MAX
 
-RUNBOOKS: Final = "docs/runbooks.md"
+RUNBOOKS: Final = "docs/operate/runbooks.md"
 PAGE, TICKET = "page", "ticket"
 _NODES: Final = 'up{job="exchange", kind="node"}'
 _LED: Final = "max by (exchange) (exchange_node_has_leader) == 1"
@@ -445,8 +445,8 @@ SUPERSEDED: Final = {
 
 
 def rule_file(runbooks: str = RUNBOOKS) -> dict[str, Any]:
-    """The content of the rule file. `runbooks` is the address of docs/runbooks.md. One group has
-    all rules, so an alert sees the recordings of the same moment."""
+    """The content of the rule file. `runbooks` is the address of docs/operate/runbooks.md. One
+    group has all rules, so an alert sees the recordings of the same moment."""
     rules: list[dict[str, Any]] = [
         {"record": name, "expr": _tidy(query)} for name, query in _recordings()
     ]

@@ -1,4 +1,5 @@
-"""How verbs and the operations page reach the alerts of surveillance (docs/surveillance.md)."""
+"""How verbs and the operations page reach the alerts of surveillance
+(docs/reference/surveillance.md)."""
 
 from __future__ import annotations
 

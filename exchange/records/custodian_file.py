@@ -1,4 +1,5 @@
-"""Reads the statement of a custodian or a bank from a CSV file. See docs/reconciliation.md."""
+"""Reads the statement of a custodian or a bank from a CSV file. See
+docs/reference/reconciliation.md."""
 
 from __future__ import annotations
 

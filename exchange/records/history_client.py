@@ -1,4 +1,4 @@
-"""Lists and downloads the days of the post-trade process, for `exchange history`."""
+"""Lists and downloads the days of the post-trade process, for `exchange records history`."""
 
 from __future__ import annotations
 

@@ -44,7 +44,7 @@ async def why_it_waits(config: Config) -> str:
         return ""
     return (
         f"the post-trade process {sentence}. Run this command at the active site, which "
-        "`exchange status` names, or first run `exchange promote` here"
+        "`exchange status` names, or first run `exchange site promote` here"
     )
 
 

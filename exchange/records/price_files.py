@@ -1,4 +1,4 @@
-"""Files of daily closing prices, as data vendors offer them. See docs/risk-report.md."""
+"""Files of daily closing prices, as data vendors offer them. See docs/reference/risk-report.md."""
 
 from __future__ import annotations
 

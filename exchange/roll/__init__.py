@@ -1,1 +1,1 @@
-"""`exchange roll`: restarts the processes of a running exchange one at a time."""
+"""`exchange cluster roll`: restarts the processes of a running exchange one at a time."""

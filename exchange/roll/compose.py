@@ -1,5 +1,5 @@
 """Docker Compose. The host has neither the certificates nor the network of the nodes, so the steps
-run as `exchange roll` in the container of a node that stays up."""
+run as `exchange cluster roll` in the container of a node that stays up."""
 
 from __future__ import annotations
 

@@ -39,7 +39,9 @@ async def serving(data_dir: Path, restart: Restart) -> AsyncIterator[None]:
         ended = (OSError, ValueError, LookupError, TypeError, asyncio.CancelledError)
         with contextlib.closing(writer), contextlib.suppress(*ended):
             if one_roll.locked():
-                writer.write(_line(problem="another `exchange roll` is running: wait for its end"))
+                writer.write(
+                    _line(problem="another `exchange cluster roll` is running: wait for its end")
+                )
                 return
             async with one_roll:
                 writer.write(_line())

@@ -106,7 +106,8 @@ class Steps:
             if "newest_rules" not in status:
                 raise RollStopped(
                     f"node {node} runs release d73f73d or an earlier one, whose nodes refuse those "
-                    "of later releases. Nothing was restarted: see docs/runbooks.md, Upgrade"
+                    "of later releases. Nothing was restarted: see docs/operate/runbooks.md, "
+                    "Upgrade"
                 )
         processes = self.config.local_processes() if self._is_local else self.config.processes()
         ordered = in_order(processes, statuses)
@@ -124,8 +125,8 @@ class Steps:
         if rules < SHARED_RULES_VERSION:
             raise RollStopped(
                 f"this program can join only an exchange under rules {SHARED_RULES_VERSION} or "
-                "later: finish the upgrade to the release before it, or see docs/runbooks.md, "
-                "Upgrade"
+                "later: finish the upgrade to the release before it, or see "
+                "docs/operate/runbooks.md, Upgrade"
             )
         return rules
 

@@ -1,1 +1,1 @@
-"""`exchange trace`: the time stamps of sampled orders, joined into spans."""
+"""`exchange cluster trace`: the time stamps of sampled orders, joined into spans."""

@@ -1,7 +1,7 @@
 """The post-trade processes of two sites exchange the files that the log cannot give again.
 
 They use notes at the nodes (cluster/notes.py), so they need no address of each other, and no secret
-reaches the log. The label of a note tells `exchange promote --planned` what has followed.
+reaches the log. The label of a note tells `exchange site promote --planned` what has followed.
 
 Notifications: the active site offers a recent copy, and the waiting site merges it. A site that
 starts to wait offers a final copy until the other one has merged that. The file is merged only

@@ -45,9 +45,9 @@ class FixGateway(SessionGateway[FixGatewaySettings]):
     metrics_prefix = "exchange_fix"
     keeps_packed = True
     if_events_are_gone = (
-        "Its clients have missed reports. Keep its folder with `exchange set-aside`, and start it "
-        "again; the clients then log on with ResetSeqNumFlag(141)=Y, get the reports that the "
-        "nodes still have, and query the status of their orders"
+        "Its clients have missed reports. Keep its folder with `exchange recovery set-aside`, "
+        "and start it again; the clients then log on with ResetSeqNumFlag(141)=Y, get the "
+        "reports that the nodes still have, and query the status of their orders"
     )
     _order_entry_class: type[OrderEntry] = OrderEntry
     _currency_query: asyncio.Task[None] | None = None

@@ -109,7 +109,7 @@ def read_or_make_key(path: Path) -> bytes:
     if len(key) != _KEY_BYTES:
         raise OSError(
             f"{path} does not hold 64 hexadecimal digits. Put a copy there, or run "
-            f"`exchange set-aside {path.name}`, which ends all logins or second factors of this "
-            "key. Then restart all processes that use it"
+            f"`exchange recovery set-aside {path.name}`, which ends all logins or second "
+            "factors of this key. Then restart all processes that use it"
         )
     return key

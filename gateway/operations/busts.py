@@ -1,4 +1,4 @@
-"""The bust of one trade, with the commands and the rules of `exchange bust`."""
+"""The bust of one trade, with the commands and the rules of `exchange market bust`."""
 
 from __future__ import annotations
 

@@ -1,5 +1,5 @@
 """Alerts and the orders of all days over HTTP, for compliance officers only. The rows are those of
-`exchange alerts` and `exchange report orders`."""
+`exchange compliance alerts` and `exchange report orders`."""
 
 from __future__ import annotations
 

@@ -326,5 +326,6 @@ async def _healthz(_: web.Request) -> web.Response:
 
 
 async def _metrics(_: web.Request) -> web.Response:
-    """`exchange upgrade` reads the build here. It needs no login, so it has no trading figures."""
+    """`exchange cluster upgrade` reads the build here. It needs no login, so it has no trading
+    figures."""
     return web.Response(body=process_metrics.page(), content_type="text/plain")

@@ -33,7 +33,7 @@ class OuchUserSettings:
     password: Annotated[str, Text(10, "password"), SECRET] = "password"
     """Password of the Login Request, in clear: only for tests on one machine."""
     password_hash: Annotated[PasswordHash | None, CASELESS, SECRET] = None
-    """Hash of the password, as `exchange hash-password --ouch` prints it; it replaces
+    """Hash of the password, as `exchange config hash-password --ouch` prints it; it replaces
     `password`."""
     allowed_addresses: tuple[Network, ...] = ()
     """Networks or addresses that the client may connect from; []: any."""

@@ -82,7 +82,8 @@ class Journal:
             raise OSError(str(error)) from error
         except sqlite3.DatabaseError as error:
             raise OSError(
-                f"{path} cannot be read ({error}). After `exchange set-aside {path.parent.name}` "
+                f"{path} cannot be read ({error}). After `exchange recovery set-aside "
+                f"{path.parent.name}` "
                 "the gateway has only the events that the nodes still keep. "
                 f"`exchange restore BACKUP --process {path.parent.name}` brings back the rest"
             ) from error

@@ -1,6 +1,7 @@
 """The client of the market-data process: requests over HTTP, ticks over one WebSocket.
 
-That process makes quotes, candles and books (docs/market-data.md); the gateway passes them on.
+That process makes quotes, candles and books (docs/reference/market-data.md); the gateway passes
+them on.
 """
 
 from __future__ import annotations

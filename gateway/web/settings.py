@@ -37,7 +37,7 @@ class WebSettings:
     max_streams_per_key: Annotated[int, Meta(ge=1, le=10_000)] = 10
     """WebSockets that one API key or login may have open at a gateway."""
     download_bytes_per_s: Annotated[int, Meta(ge=100_000, le=1_000_000_000)] = 20_000_000
-    """Bytes that a gateway sends in a second for all [downloads of past days](history.md)
+    """Bytes that a gateway sends in a second for all [downloads of past days](historical-data.md)
     together."""
     trusted_proxies: tuple[Network, ...] = ()
     """Networks or addresses of reverse proxies. An order that comes through one is recorded with

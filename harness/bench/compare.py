@@ -1,4 +1,4 @@
-"""`exchange bench compare`: one measurement of this installation and of another, in turns.
+"""`exchange dev bench compare`: one measurement of this installation and of another, in turns.
 
 The clients of this installation drive both. Each run has its own process and its own exchange.
 """
@@ -31,7 +31,7 @@ class RunFailed(Exception):
 
 
 def run_comparison(program: Path, runs: int, arguments: Sequence[str]) -> Facts:
-    """Run `exchange bench ARGUMENTS` so many times for each side. Raises RunFailed."""
+    """Run `exchange dev bench ARGUMENTS` so many times for each side. Raises RunFailed."""
     results: dict[str, list[Facts]] = {side: [] for side in SIDES}
     for run in range(1, runs + 1):
         for side, option in zip(SIDES, (["--program", str(program)], []), strict=True):

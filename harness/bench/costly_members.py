@@ -1,4 +1,4 @@
-"""What one member's legal requests add to the cost of all others, for `exchange bench members`.
+"""What one member's legal requests add to the cost of all others, for `exchange dev bench members`.
 
 One state machine gets the mixed flow in a leader's entries. The member first enters orders that
 stay, and then sends one request for each hundred of the others.

@@ -1,4 +1,4 @@
-"""The counters of `exchange bench guard` inside the processes of an exchange.
+"""The counters of `exchange dev bench guard` inside the processes of an exchange.
 
 The guard copies this file to their PYTHONPATH as sitecustomize.py, so it also runs in another
 installation. The first SIGNAL starts the counters and the second stops them. After each, the

@@ -15,7 +15,7 @@ _CASH: Final = 100_000
 
 
 def measure_embedded(runs: int) -> dict[str, Any]:
-    """The facts of `exchange bench embedded`."""
+    """The facts of `exchange dev bench embedded`."""
     used_s: defaultdict[str, list[float]] = defaultdict(list)
 
     @contextmanager

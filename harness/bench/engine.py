@@ -1,4 +1,4 @@
-"""`exchange bench engine`: what matching and the state machine cost alone, in one process.
+"""`exchange dev bench engine`: what matching and the state machine cost alone, in one process.
 
 Figures are CPU time, so what else runs on the machine counts only as far as it spoils the caches.
 Messages and commands are made in blocks before the clock runs, decoded a piece at a time as out of
@@ -66,7 +66,7 @@ def run_flows(
     fees: bool = False,
     rules: int = RULES_VERSION,
 ) -> Facts:
-    """Measure flows of `exchange bench throughput`, each in a process of its own."""
+    """Measure flows of `exchange dev bench throughput`, each in a process of its own."""
     found = {}
     for flow in flows:
         say(f"state machine: {commands} commands of the flow {flow} over {entry}")

@@ -1,4 +1,4 @@
-"""`exchange bench failover`: breaks the leader repeatedly while clients keep trading."""
+"""`exchange dev bench failover`: breaks the leader repeatedly while clients keep trading."""
 
 from __future__ import annotations
 

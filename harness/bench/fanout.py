@@ -1,4 +1,4 @@
-"""`exchange bench fanout`: the time from an order's commit to a feed subscriber's socket."""
+"""`exchange dev bench fanout`: the time from an order's commit to a feed subscriber's socket."""
 
 from __future__ import annotations
 

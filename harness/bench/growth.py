@@ -1,5 +1,5 @@
-"""`exchange bench growth`: memory, disk and start time of each process at one size and at ten times
-that size.
+"""`exchange dev bench growth`: memory, disk and start time of each process at one size and at ten
+times that size.
 
 Everything grows together: instruments, accounts, sessions, closed days and open orders. Each order
 of a closed day trades, one side over OUCH and the other over FIX. A drop copy and a web gateway

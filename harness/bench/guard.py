@@ -1,4 +1,4 @@
-"""`exchange bench guard`: counts that show a slow exchange on any machine, and their bounds."""
+"""`exchange dev bench guard`: counts that show a slow exchange on any machine, and their bounds."""
 
 from __future__ import annotations
 

@@ -1,4 +1,4 @@
-"""`exchange bench latency`: one order in flight, and the machine's floor for the same path."""
+"""`exchange dev bench latency`: one order in flight, and the machine's floor for the same path."""
 
 from __future__ import annotations
 

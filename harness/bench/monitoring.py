@@ -1,4 +1,5 @@
-"""`exchange bench monitoring`: what requests for /metrics and /status cost the leader's event loop.
+"""`exchange dev bench monitoring`: what requests for /metrics and /status cost the leader's event
+loop.
 
 The leader adds up the CPU time of its HTTP pages and shows the sum in /status. Without requests the
 sum grows only by the leader's update once a second.

@@ -1,4 +1,4 @@
-"""`exchange bench market`: the speed of the offline market, and the state of its traders."""
+"""`exchange dev bench market`: the speed of the offline market, and the state of its traders."""
 
 from __future__ import annotations
 

@@ -1,4 +1,4 @@
-"""`exchange bench reader`: how fast an EventReader catches up, and what it costs the nodes."""
+"""`exchange dev bench reader`: how fast an EventReader catches up, and what it costs the nodes."""
 
 from __future__ import annotations
 

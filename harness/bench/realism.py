@@ -1,4 +1,5 @@
-"""`exchange bench realism`: the measures of a recorded file and of several seeds, side by side."""
+"""`exchange dev bench realism`: the measures of a recorded file and of several seeds, side by
+side."""
 
 from __future__ import annotations
 

@@ -1,4 +1,4 @@
-"""`exchange bench recovery`: the restart time of a node with many open orders, and the pause of
+"""`exchange dev bench recovery`: the restart time of a node with many open orders, and the pause of
 matching during a snapshot."""
 
 from __future__ import annotations

@@ -1,8 +1,8 @@
-"""`exchange bench reference-data`: many accounts and instruments come while a client trades.
+"""`exchange dev bench reference-data`: many accounts and instruments come while a client trades.
 
-`exchange apply` runs as a process of its own and reads CSV files. Meanwhile a FIX client sends one
-order after the other. No pause of matching is longer than the longest wait for an answer. The waits
-before and after the load show how much of it the machine causes.
+`exchange config apply` runs as a process of its own and reads CSV files. Meanwhile a FIX client
+sends one order after the other. No pause of matching is longer than the longest wait for an answer.
+The waits before and after the load show how much of it the machine causes.
 """
 
 from __future__ import annotations
@@ -32,7 +32,7 @@ _LISTS: Final = re.compile(r"^\[\[(?:instruments|accounts)\]\]\n(?:[^\[\n].*\n|\
 
 
 async def run_reference_data(accounts: int, instruments: int, durability: str) -> Facts:
-    """Time of `exchange apply`, and the waits of a client before, during and after it."""
+    """Time of `exchange config apply`, and the waits of a client before, during and after it."""
     async with temporary_exchange(with_durability(durability)) as exchange:
         source = write_larger_files(exchange.config, accounts, instruments)
         probe = _Probe(exchange.config)
@@ -81,7 +81,7 @@ async def _apply(source: Path) -> tuple[float, dict[str, list[str]]]:
     child = await asyncio.create_subprocess_exec(*line, stdout=asyncio.subprocess.PIPE)
     printed, _ = await child.communicate()
     if child.returncode:
-        raise LocalExchangeError(f"exchange apply ended with code {child.returncode}")
+        raise LocalExchangeError(f"exchange config apply ended with code {child.returncode}")
     return time.perf_counter() - begun_s, json.loads(printed)
 
 

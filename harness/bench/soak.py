@@ -1,4 +1,4 @@
-"""`exchange bench soak`: full load for a long time without faults; no election may happen.
+"""`exchange dev bench soak`: full load for a long time without faults; no election may happen.
 
 Unlike throughput it can run for hours: requests are encoded as they are sent, and answers are only
 counted and sampled. Every order is canceled, so the books stay constant and any growth is unbounded

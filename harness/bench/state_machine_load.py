@@ -1,4 +1,4 @@
-"""The flows of `exchange bench throughput` in one process, for `exchange bench engine`.
+"""The flows of `exchange dev bench throughput` in one process, for `exchange dev bench engine`.
 
 The state machine starts from the same configuration, and the gateways' own code translates the
 requests. They arrive in log entries as under full load, with the leader's own commands among them.

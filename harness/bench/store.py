@@ -1,4 +1,5 @@
-"""`exchange bench store`: how fast the post-trade process fills a store, and in how much memory."""
+"""`exchange dev bench store`: how fast the post-trade process fills a store, and in how much
+memory."""
 
 from __future__ import annotations
 

@@ -1,4 +1,4 @@
-"""`exchange bench subscribers`: the CPU time of a market-data gateway for each update."""
+"""`exchange dev bench subscribers`: the CPU time of a market-data gateway for each update."""
 
 from __future__ import annotations
 

@@ -1,4 +1,4 @@
-"""`exchange bench all`: every measurement once, and a line in the history of figures."""
+"""`exchange dev bench all`: every measurement once, and a line in the history of figures."""
 
 from __future__ import annotations
 

@@ -1,5 +1,5 @@
-"""`exchange bench throughput`: answered requests per second of several sessions, or their latency
-at a fixed rate."""
+"""`exchange dev bench throughput`: answered requests per second of several sessions, or their
+latency at a fixed rate."""
 
 from __future__ import annotations
 

@@ -1,4 +1,4 @@
-"""`exchange bench web`: orders over REST at a rate, and readers of the stream meanwhile."""
+"""`exchange dev bench web`: orders over REST at a rate, and readers of the stream meanwhile."""
 
 from __future__ import annotations
 

@@ -1,8 +1,8 @@
-"""The cost of expensive commands in the state machine alone, for `exchange bench engine`.
+"""The cost of expensive commands in the state machine alone, for `exchange dev bench engine`.
 
 Each case is a book that clients have made, and then one more command, or the median of some. Its
 figure is the CPU time of the longest log entry. Commands take the way that they take in a node:
-through the compiled core, with cash and positions counted. `exchange bench stalls` measures how
+through the compiled core, with cash and positions counted. `exchange dev bench stalls` measures how
 long other clients wait for such commands in a running exchange.
 """
 
@@ -209,7 +209,7 @@ def _indicates(book: _Book) -> float:
 
 
 def _hashes(book: _Book) -> float:
-    """The work of each node for `exchange hash`, which a child process does."""
+    """The work of each node for `exchange cluster hash`, which a child process does."""
     book.apply(list(CommandFlow(_INSTRUMENTS, 100 * _ORDERS).resting()))
     begun_s = time.process_time()
     book.machine.state_hash()

@@ -28,7 +28,7 @@ def outcomes(seeds: range, jobs: int) -> Iterator[Outcome]:
 
 
 def run_campaign(seeds: range, jobs: int, say: Say) -> dict[str, Any]:
-    """Run the seeds; returns what `exchange simulate --json` prints.
+    """Run the seeds; returns what `exchange dev simulate --json` prints.
 
     Progress goes to `say`, a line every ten seconds. A failing seed adds its trace and the command
     that repeats it."""
@@ -114,5 +114,5 @@ def _notice(number: int, seed: int) -> str | None:
 def describe(outcome: Outcome) -> str:
     """Return the violation and trace of a failing seed, and the command that repeats it."""
     trace = [f"    {line}" for line in outcome.trace[-80:]]
-    repeat = f"repeat it: exchange simulate --seed {outcome.seed} --seeds 1"
+    repeat = f"repeat it: exchange dev simulate --seed {outcome.seed} --seeds 1"
     return "\n".join([f"seed {outcome.seed}: {outcome.violation}", *trace, repeat])

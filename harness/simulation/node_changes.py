@@ -153,7 +153,7 @@ class NodeChanger:
         self._submit(core, joins, tuple(sorted(rng.sample(now.voter_ids, leaves))))
 
     def _submit(self, core: NodeCore, joins: int, removed: tuple[int, ...]) -> bool:
-        """As `exchange nodes` does it."""
+        """As `exchange cluster nodes` does it."""
         now = core.members.current
         ids = [node for node in self._spares if node > now.last_id][:joins]
         rows = tuple(added_row(Node(node, *_addresses(node))) for node in ids)

@@ -33,7 +33,7 @@ from oms.events.table import decode
 CLUSTER_ID: Final = "simulated"
 LEASE_S: Final = 1
 OPERATOR: Final = -1
-"""The sender of the questions of `exchange promote`; further operators have lower numbers."""
+"""The sender of the questions of `exchange site promote`; further operators have lower numbers."""
 FIRST_WITNESS: Final = Address("simulated", 1)
 SPARE_WITNESS: Final = Address("simulated", 2)
 """A second witness, to which an operator can move. It has the links of the first."""
@@ -83,7 +83,7 @@ class SiteNode(Member):
         self.start()
 
     def rejoin(self, loss: Loss) -> None:
-        """As `exchange rejoin` does it."""
+        """As `exchange site rejoin` does it."""
         self.wipe()
         self.disk.make_directory(FOLDERS.wal)
         write_fence(self.disk, FOLDERS.wal, Fence(CLUSTER_ID, loss.by.epoch, loss.by.site))
@@ -229,7 +229,7 @@ class NodeLinks:
 
 
 class SiteChecks(Watch):
-    """The promises of docs/second-site.md."""
+    """The promises of docs/reference/disaster-recovery.md."""
 
     def __init__(self, world: World) -> None:
         self._world = world
@@ -241,7 +241,7 @@ class SiteChecks(Watch):
         self._promised: set[int] = set()
         """Those that a leader has reported while it was set to wait for the second site."""
         self.listed: dict[int, Event] = {}
-        """All that `exchange lost` has listed."""
+        """All that `exchange site lost` has listed."""
         self.is_forced = False
         """Whether an operator is giving up the wait for the second site."""
 

@@ -1,8 +1,8 @@
 """A run with two sites: hand-overs and disasters follow each other, among faults of single nodes.
 
-The operator is the real procedure of `exchange promote`. It is interrupted, repeated, and run twice
-at once. The question of `exchange sites set` changes the settings meanwhile. Sites also return with
-their disks empty or put back, and the wrong one is promoted.
+The operator is the real procedure of `exchange site promote`. It is interrupted, repeated, and run
+twice at once. The question of `exchange site set` changes the settings meanwhile. Sites also return
+with their disks empty or put back, and the wrong one is promoted.
 """
 
 from __future__ import annotations
@@ -604,7 +604,8 @@ class SiteRun:
         self._afterwards = afterwards
 
     def _rejoin(self, nodes: list[SiteNode], *, needs_majority: bool) -> None:
-        """List the losses as `exchange lost` does, for the old site from only two of its nodes."""
+        """List the losses as `exchange site lost` does, for the old site from only two of its
+        nodes."""
         found = {node: loss for node in nodes if (loss := node.loss) is not None}
         sources = [[each] for each in found.values()]
         if needs_majority:

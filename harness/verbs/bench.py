@@ -31,7 +31,7 @@ Facts = dict[str, Any]
 Run = Coroutine[Any, Any, Facts]
 
 
-@click.group(epilog="Example: exchange bench throughput --json")
+@click.group(epilog="Example: exchange dev bench throughput --json")
 @click.pass_context
 def bench(context: click.Context) -> None:
     """Start an exchange and measure it."""
@@ -145,7 +145,7 @@ def _measurement(name: str, example: str) -> Callable[[Callable[..., Any]], clic
             is_wrong = any(facts.get(key) for key in ("problems", "lost", "duplicated"))
             return EXIT_PROBLEM if is_wrong or not facts.get("hash_equal", True) else EXIT_OK
 
-        return json_option(verb(bench, name, f"exchange bench {name} {example}")(run))
+        return json_option(verb(bench, name, f"exchange dev bench {name} {example}")(run))
 
     return decorate
 
@@ -171,7 +171,9 @@ def _run(run: Run, title: str) -> Facts:
 @click.option(
     "--spread", is_flag=True, help="Also by open orders and by instruments: takes minutes."
 )
-@click.option("--flow", type=_FLOWS, help="Measure only this flow of `exchange bench throughput`.")
+@click.option(
+    "--flow", type=_FLOWS, help="Measure only this flow of `exchange dev bench throughput`."
+)
 @entry_option
 @fees_option
 @_number("--rules", RULES_VERSION, SHARED_RULES_VERSION, RULES_VERSION, "Version of the rules.")
@@ -182,7 +184,7 @@ def engine(
 
     CPU time of one process, on a day with a moving middle and a depth that follows
     a power law; 15 % of the orders are IOC, 20 % are modified, nearly all of them
-    are canceled in the end. Then the flows of `exchange bench throughput`, with the
+    are canceled in the end. Then the flows of `exchange dev bench throughput`, with the
     commands that the gateway of --entry makes, and the most expensive commands.
     """
     from harness.bench.engine import run_engine, run_flows
@@ -241,7 +243,7 @@ def revaluation(accounts: int) -> Facts:
     return measure_revaluation(accounts)
 
 
-@verb(bench, "realism", "exchange bench realism AAPL_2012-06-21_message_10.csv --seeds 5")
+@verb(bench, "realism", "exchange dev bench realism AAPL_2012-06-21_message_10.csv --seeds 5")
 @click.argument(
     "file", required=False, type=click.Path(path_type=Path, exists=True, dir_okay=False)
 )
@@ -343,15 +345,15 @@ def throughput(warm_up: float, seconds: float | None, **options: Any) -> Run:
     return run_throughput(Load(warm_up_s=warm_up, seconds=seconds, **options))
 
 
-@verb(bench, "guard", "exchange bench guard --flow mixed --json")
+@verb(bench, "guard", "exchange dev bench guard --flow mixed --json")
 @click.option("--flow", "flows", type=_FLOWS, multiple=True, help="Repeatable.  [default: all]")
 @click.option("--program", type=_PROGRAM, callback=_installation, help=f"Measure {_PROGRAM_IS}.")
 @json_option
 def guard(flows: tuple[str, ...], program: Path | None, as_json: bool) -> int:
     """Count what makes an exchange slow, without timing it.
 
-    Runs each flow of `exchange bench throughput` over FIX and OUCH with a full window. Exit 1 if
-    the share of commands in Python, the waiting commands or the Python calls per request exceed
+    Runs each flow of `exchange dev bench throughput` over FIX and OUCH with a full window. Exit 1
+    if the share of commands in Python, the waiting commands or the Python calls per request exceed
     their bounds, or if anything was lost, duplicated or unequal.
     """
     from harness.bench.guard import BOUNDS, run_guard
@@ -530,7 +532,7 @@ def monitoring(**options: Any) -> Run:
 def reference_data(**options: Any) -> Run:
     """Loading accounts and instruments while a client trades.
 
-    The time of `exchange apply` with CSV files, and how long orders wait for their
+    The time of `exchange config apply` with CSV files, and how long orders wait for their
     answer before, during and after it.
     """
     from harness.bench.reference_data import run_reference_data
@@ -538,7 +540,7 @@ def reference_data(**options: Any) -> Run:
     return run_reference_data(**options)
 
 
-@verb(bench, "stalls", "exchange bench stalls --orders 100000 --only hash,sweep-limit --json")
+@verb(bench, "stalls", "exchange dev bench stalls --orders 100000 --only hash,sweep-limit --json")
 @_number("--orders", 1_000_000, 10_000, 5_000_000, "Open orders. One command has a tenth as many.")
 @click.option(
     "--only",
@@ -620,7 +622,7 @@ def soak(**options: Any) -> Run:
     return run_soak(**options)
 
 
-@verb(bench, "all", "exchange bench all --history bench/history.jsonl --json")
+@verb(bench, "all", "exchange dev bench all --history bench/history.jsonl --json")
 @click.option("--smoke", is_flag=True, help="Run only one second over each protocol.")
 @_number("--seconds", 8.0, 0.1, 3_600)
 @_number("--warm-up", 2.0, 0, 60)
@@ -655,7 +657,7 @@ def everything(
 @verb(
     bench,
     "compare",
-    "exchange bench compare --program old/.venv/bin/exchange throughput --entry ouch",
+    "exchange dev bench compare --program old/.venv/bin/exchange throughput --entry ouch",
 )
 @click.option(
     "--program",
@@ -701,7 +703,7 @@ def compare(
 compare.ignore_unknown_options = True  # they belong to the measurement
 
 
-@verb(bench, "report", "exchange bench report bench/history.jsonl --html bench.html")
+@verb(bench, "report", "exchange dev bench report bench/history.jsonl --html bench.html")
 @click.argument("history", type=click.Path(path_type=Path, dir_okay=False, exists=True))
 @click.option("--html", "page", type=_FILE, required=True, help="The page to write.")
 def report(history: Path, page: Path) -> int:

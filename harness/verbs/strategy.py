@@ -31,8 +31,8 @@ from harness.verbs import strategy_files as files
 
 _OF_A_BACKTEST: Final = {
     "--runs": "the market does not repeat",
-    "--pace --scenario": "start simulated traders with `exchange traders`",
-    "--flow --from": "play recorded flow with `exchange play`",
+    "--pace --scenario": "start simulated traders with `exchange sim traders`",
+    "--flow --from": "play recorded flow with `exchange sim play`",
     "--cash --margin --no-margin": "the account of the API key has its own cash and type",
     "--delay-ms": "the network sets the delay",
     "--add-fee --remove-fee": "the account pays the fees of its tier",
@@ -55,13 +55,13 @@ class _LiveCommand(click.Command):
 def register(cli: click.Group) -> None:
     """Add the commands of this file."""
 
-    @cli.group("strategy", epilog="Example: exchange strategy run quoter.py --symbols AAPL")
+    @cli.group("strategy", epilog="Example: exchange sim strategy run quoter.py --symbols AAPL")
     def group() -> None:
         """Run the strategy of a backtest on a running exchange."""
 
     group.command_class = _LiveCommand
 
-    @config_verb(group, "run", "exchange strategy run quoter.py --symbols AAPL --set size=200")
+    @config_verb(group, "run", "exchange sim strategy run quoter.py --symbols AAPL --set size=200")
     @files.strategy_options
     @click.option(
         "--symbols",

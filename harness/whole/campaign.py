@@ -24,7 +24,8 @@ def _each(work: Callable[[int], T], numbers: range, jobs: int) -> Iterator[T]:
 
 
 def run_campaign(seeds: range, rounds: int, jobs: int, say: Say, *, slips: bool) -> dict[str, Any]:
-    """Return what `exchange simulate --whole --json` prints. `say` gets a line for each seed."""
+    """Return what `exchange dev simulate --whole --json` prints. `say` gets a line for each
+    seed."""
     counts: Counter[str] = Counter()
     runs, violations = [], []
     play = with_slips.run_seed if slips else run_seed
@@ -72,7 +73,7 @@ def run_mutations(seeds: range, jobs: int, say: Say, *, slips: bool) -> list[dic
 
 def describe(outcome: Outcome, rounds: int = ROUNDS, *, slips: bool = False) -> str:
     """The last actions of a seed that has failed, its failure, and the command that repeats it."""
-    command = f"exchange simulate --whole{' --slips' * slips} --seed {outcome.seed} --seeds 1"
+    command = f"exchange dev simulate --whole{' --slips' * slips} --seed {outcome.seed} --seeds 1"
     command += f" --rounds {rounds}" * (rounds != ROUNDS)
     log = [f"    {line}" for line in outcome.log]
     head = f"seed {outcome.seed} has failed after these actions:"

@@ -1,4 +1,4 @@
-"""Commands for the teams and the rounds of a competition (docs/competitions.md)."""
+"""Commands for the teams and the rounds of a competition (docs/use/competition.md)."""
 
 from __future__ import annotations
 

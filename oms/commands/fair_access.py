@@ -1,4 +1,4 @@
-"""Commands for delays and batches (docs/fair-access.md)."""
+"""Commands for delays and batches (docs/reference/fair-access.md)."""
 
 from __future__ import annotations
 

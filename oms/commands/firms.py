@@ -1,4 +1,4 @@
-"""Commands of a firm's risk users, and for the members of firms (docs/firm-risk.md)."""
+"""Commands of a firm's risk users, and for the members of firms (docs/reference/firm-risk.md)."""
 
 from __future__ import annotations
 

@@ -1,4 +1,4 @@
-"""Commands for margin rules and rates (docs/margin.md)."""
+"""Commands for margin rules and rates (docs/reference/margin.md)."""
 
 from __future__ import annotations
 

@@ -1,4 +1,4 @@
-"""The command that records a decision for surveillance (docs/surveillance.md)."""
+"""The command that records a decision for surveillance (docs/reference/surveillance.md)."""
 
 from __future__ import annotations
 

@@ -1,5 +1,5 @@
-"""Events of clearing and settlement (docs/settlement-rules.md). The ledger of the post-trade
-process is computed from them and from the trades. Dates are integers YYYYMMDD."""
+"""Events of clearing and settlement (docs/reference/settlement-rules.md). The ledger of the
+post-trade process is computed from them and from the trades. Dates are integers YYYYMMDD."""
 
 from __future__ import annotations
 

@@ -1,4 +1,4 @@
-"""The events about marks, closing prices and credit values. See docs/prices.md."""
+"""The events about marks, closing prices and credit values. See docs/reference/prices.md."""
 
 from __future__ import annotations
 

@@ -22,7 +22,7 @@ class NumberRejected(NamedTuple):
 
 class MassCanceled(NamedTuple):
     """A MassCancel canceled `canceled` orders. The OrderCanceled events follow, or precede this
-    event if there were many (docs/trading-rules.md, "Cancel")."""
+    event if there were many (docs/reference/trading-rules.md, "Cancel")."""
 
     kind: int
     owner: str

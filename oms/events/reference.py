@@ -17,8 +17,9 @@ _WIDTH: Final = 100
 _INTRODUCTION: Final = """\
 # Event reference
 
-`exchange events reference` generates this page. [Reading events](events.md) shows how to receive
-them, and [State machine](state-machine.md#order-of-events) gives their order.
+`exchange records events reference` generates this page. [Reading events](../connect/events.md)
+shows how to receive
+them, and [State machine](../internals/state-machine.md#order-of-events) gives their order.
 
 Every event has an `owner`: the session that it is for, or "" for none. In Python an event is a
 tuple that starts with its kind, the number in the heading. In JSON `type` is its name, and bytes

@@ -1,4 +1,4 @@
-"""The event about a decision for surveillance (docs/surveillance.md)."""
+"""The event about a decision for surveillance (docs/reference/surveillance.md)."""
 
 from __future__ import annotations
 

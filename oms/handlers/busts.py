@@ -1,6 +1,7 @@
 """Trade busts: the operator commands and their effect on orders and statistics.
 
-See docs/trading-rules.md, "Busted trades", and docs/corporate-actions.md, "Busts".
+See docs/reference/trading-rules.md, "Busted trades", and docs/reference/corporate-actions.md,
+"Busts".
 """
 
 from __future__ import annotations

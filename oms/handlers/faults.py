@@ -1,4 +1,5 @@
-"""Fills and cancels that an operator provokes on a test exchange. See docs/test-exchange.md.
+"""Fills and cancels that an operator provokes on a test exchange. See
+docs/reference/test-exchange.md.
 
 A fill is an ordinary order of the test counterparty, with all checks and in price-time priority. It
 is entered only if it will trade with the chosen order and with no other. An exchange without the
@@ -111,13 +112,15 @@ def check_fill(state: ExchangeState, order: Order, quantity: int) -> None:
 def _trading_listing(state: ExchangeState, symbol: str) -> Listing:
     listing = state.listings.get(symbol)
     if _PARTY not in state.sessions:
-        raise RefusedError("the exchange has no test counterparty: `exchange provoke fill` adds it")
+        raise RefusedError(
+            "the exchange has no test counterparty: `exchange sim provoke fill` adds it"
+        )
     if listing is None or listing.trading_state != TRADING:
         raise RefusedError(f"{symbol} is not in continuous trading: see `exchange market status`")
     if listing.access is not None:
         raise RefusedError(
             f"{symbol} delays orders that could trade, so no fill can be promised: use an "
-            "instrument that `exchange fair-access show` does not list"
+            "instrument that `exchange market fair-access show` does not list"
         )
     _check_free(listing)
     return listing

@@ -64,7 +64,7 @@ def note_personal_data(state: ExchangeState, command: Command) -> list[Event]:
     if change == DataChange.ERASE and name in state.accounts and kyc_state not in ENDED_STATES:
         raise RefusedError(
             f"{name} is {KycState(kyc_state).name}, and its owner must stay known: "
-            f"`exchange kyc set {name} account-closed` comes first"
+            f"`exchange compliance kyc set {name} account-closed` comes first"
         )
     return []
 

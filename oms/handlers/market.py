@@ -151,7 +151,7 @@ def load_reference_data(state: ExchangeState, command: Command) -> list[Event]:
     assert not problems, (
         f"reference data in the log is wrong: {'; '.join(problems)}. It is the first log entry, "
         "so nothing has traded. Stop all processes, correct the configuration, move the "
-        "folders node-* and gateway-* out of data_dir, and restart (docs/runbooks.md, "
+        "folders node-* and gateway-* out of data_dir, and restart (docs/operate/runbooks.md, "
         "Reset the exchange)"
     )
     state.is_loaded = True

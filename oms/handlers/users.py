@@ -43,7 +43,7 @@ def add_user(state: ExchangeState, command: Command) -> list[Event]:
     check_firm(state, command)
     before = state.users.get(name)
     if account and account not in state.accounts:
-        raise RefusedError(f"account {account} is unknown: `exchange apply` adds accounts")
+        raise RefusedError(f"account {account} is unknown: `exchange config apply` adds accounts")
     if before is not None and before.role != UserRole.NOBODY:
         raise RefusedError(f"there is a user {name} already: `exchange users revoke {name}` first")
     if before is None and len(state.users) >= USERS_MAX:

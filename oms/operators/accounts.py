@@ -54,7 +54,9 @@ def _check_start(state: ExchangeState, command: Command) -> None:
         if account_type not in _TYPES or abs(cash) > HIGHEST_VALUE:
             raise RefusedError(f"account {name}: type {account_type} or its cash is out of range")
         if name not in state.accounts:
-            raise RefusedError(f"the exchange has no account {name}: `exchange apply` adds it")
+            raise RefusedError(
+                f"the exchange has no account {name}: `exchange config apply` adds it"
+            )
     if state.rules.guards_payments and abs(sum(row[2] for row in command[2])) > HIGHEST_VALUE:
         most = format_exactly(HIGHEST_VALUE)
         raise RefusedError(f"the ledger cannot hold more than {most} in all accounts: lower `cash`")

@@ -1,7 +1,7 @@
 """The approval of operator commands by a second operator, if the exchange requires it.
 
 A command takes effect at once if its declaration lets it pass alone. Every other command is kept as
-a proposal until another person approves it. See docs/approvals.md.
+a proposal until another person approves it. See docs/reference/four-eyes-approval.md.
 """
 
 from __future__ import annotations
@@ -59,7 +59,7 @@ def _propose(state: ExchangeState, change: Change) -> list[Event]:
     if not number:
         raise RefusedError(
             f"{PROPOSALS_MAX:,} changes wait for a second operator, the most that are allowed: "
-            "approve or reject some of `exchange approvals list` first"
+            "approve or reject some of `exchange compliance approvals list` first"
         )
     return [(int(EventKind.CHANGE_PROPOSED), "", number, state.operator)]
 
@@ -104,7 +104,9 @@ def approve_change(table: Declared, state: ExchangeState, command: Command) -> l
     _, number, is_approved = command
     proposal = state.proposals.find(number, state.last_time_ns)
     if proposal is None:
-        raise RefusedError(f"no change {number} waits: exchange approvals list shows those that do")
+        raise RefusedError(
+            f"no change {number} waits: exchange compliance approvals list shows those that do"
+        )
     if not is_approved:
         is_own = proposal.operator == state.operator
         if not is_own and persons.dismissed_by(state, proposal.command) == state.operator:

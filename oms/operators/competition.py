@@ -1,4 +1,4 @@
-"""Operator commands for the teams and the rounds of a competition. See docs/competitions.md."""
+"""Operator commands for the teams and the rounds of a competition. See docs/use/competition.md."""
 
 from __future__ import annotations
 

@@ -1,4 +1,4 @@
-"""The operator commands that add, change and remove indices. See docs/indices.md."""
+"""The operator commands that add, change and remove indices. See docs/reference/indices.md."""
 
 from __future__ import annotations
 
@@ -106,7 +106,7 @@ def _check_new(state: ExchangeState, command: Command) -> dict[str, Constituent]
             "and start with a capital or a digit"
         )
     if name in state.indices.by_name:
-        raise RefusedError(f"the index {name} exists: use `exchange indices change {name}`")
+        raise RefusedError(f"the index {name} exists: use `exchange market indices change {name}`")
     if name in state.listings:
         raise RefusedError(f"{name} is an instrument: give the index another name")
     if len(state.indices.by_name) >= INDICES_MAX:
@@ -131,7 +131,7 @@ def _add(state: ExchangeState, command: Command) -> list[Event]:
 def _index(state: ExchangeState, command: Command) -> Index:
     if (index := state.indices.by_name.get(command[1])) is None:
         raise RefusedError(
-            f"there is no index {command[1][:40]!r}: `exchange indices show` lists all"
+            f"there is no index {command[1][:40]!r}: `exchange market indices show` lists all"
         )
     return index
 

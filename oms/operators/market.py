@@ -56,15 +56,15 @@ def _check_state_change(state: ExchangeState, command: Command) -> None:
     kind, symbol, trading_state, *_ = command
     if symbol and symbol not in state.listings:
         raise RefusedError(
-            f"the exchange does not list {symbol}: `exchange apply` adds new instruments from "
-            "exchange.toml"
+            f"the exchange does not list {symbol}: `exchange config apply` adds new instruments "
+            "from exchange.toml"
         )
     if kind == CommandKind.SET_TRADING_STATE and trading_state not in STATE_VERBS:
         raise RefusedError(f"there is no trading state {trading_state}")
     if symbol in state.ended and trading_state not in _STOPS:
         raise RefusedError(
             f"{symbol} has ended: it is delisted, merged or expired. To list it again, type "
-            f"`exchange kill-switch --everybody --symbol {symbol} --status active` first"
+            f"`exchange risk kill-switch --everybody --symbol {symbol} --status active` first"
         )
     number = state.proposals.keeping_closed(state.last_time_ns).get(symbol)
     if number and trading_state not in _STOPS and state.listings[symbol].trading_state in _STOPS:

@@ -1,4 +1,4 @@
-"""The operator commands about marks and credit values. See docs/prices.md."""
+"""The operator commands about marks and credit values. See docs/reference/prices.md."""
 
 from __future__ import annotations
 

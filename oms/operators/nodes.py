@@ -25,8 +25,8 @@ def _change_nodes(state: ExchangeState, command: Command) -> list[Event]:
 def _check_same_nodes(state: ExchangeState, command: Command) -> None:
     if not command[1] or command[1] != state.nodes_serial:
         raise RefusedError(
-            "the nodes have changed since this command was made: see `exchange nodes list`, and "
-            "give it again"
+            "the nodes have changed since this command was made: see `exchange cluster nodes "
+            "list`, and give it again"
         )
 
 

@@ -37,7 +37,7 @@ def _check_rules(state: ExchangeState, command: Command) -> None:
         if venue.children and venue.name not in names:
             raise RefusedError(
                 f"venue {venue.name} has open children: wait for their end, or use "
-                "`exchange routes resolve`, before you remove it"
+                "`exchange market routes resolve`, before you remove it"
             )
 
 
@@ -72,7 +72,9 @@ def _checked_child(state: ExchangeState, command: Command) -> Child:
     _, child_id, filled_qty, price = command
     child = state.routing.children.get(child_id)
     if child is None or child.has_ended:
-        raise RefusedError(f"child {child_id} is not open: `exchange routes` lists the open ones")
+        raise RefusedError(
+            f"child {child_id} is not open: `exchange market routes` lists the open ones"
+        )
     if not state.routing.is_overdue(child, state.last_time_ns):
         raise RefusedError(f"child {child_id} is not overdue: wait for the answer of its venue")
     if not child.filled_qty <= filled_qty <= child.quantity:

@@ -49,7 +49,9 @@ def with_approval(handler: Handler, state: ExchangeState, command: Command) -> l
         return _apply(handler, state, command)
     number = state.proposals.add(Proposal(state.operator, state.last_time_ns, tuple(command)))
     if not number:
-        raise RefusedError("too many changes wait for a second operator: exchange approvals list")
+        raise RefusedError(
+            "too many changes wait for a second operator: exchange compliance approvals list"
+        )
     return [(int(EventKind.CHANGE_PROPOSED), "", number, state.operator)]
 
 
@@ -70,7 +72,9 @@ def approve_change(
     _, number, is_approved = command
     proposal = state.proposals.find(number, state.last_time_ns)
     if proposal is None:
-        raise RefusedError(f"no change {number} waits: exchange approvals list shows those that do")
+        raise RefusedError(
+            f"no change {number} waits: exchange compliance approvals list shows those that do"
+        )
     if is_approved and proposal.operator == state.operator:
         raise RefusedError(
             f"{state.operator} has proposed it: another operator must approve change {number}"

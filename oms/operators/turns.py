@@ -1,4 +1,4 @@
-"""Operator commands that do not end in their own log entry. See docs/state-machine.md.
+"""Operator commands that do not end in their own log entry. See docs/internals/state-machine.md.
 
 Such a command is a task, which passes up to three steps:
 

@@ -1,5 +1,5 @@
-"""Where the Merkle trees over the events start, and their salts (docs/proofs.md). No rule reads
-them: they are in the state so that all nodes build the same trees."""
+"""Where the Merkle trees over the events start, and their salts (docs/reference/proofs.md). No rule
+reads them: they are in the state so that all nodes build the same trees."""
 
 from __future__ import annotations
 

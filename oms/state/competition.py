@@ -1,5 +1,5 @@
 """The replicated state of a competition: its terms, its teams, and the rankings of past rounds. See
-docs/competitions.md."""
+docs/use/competition.md."""
 
 from __future__ import annotations
 

@@ -1,7 +1,7 @@
 """The costly work that each firm has caused, and that later entries have not yet paid off.
 
 The budget of an entry keeps that entry short, but one member could use it in every entry, and
-would then take half of the exchange. See docs/state-machine.md, "A firm's share".
+would then take half of the exchange. See docs/internals/state-machine.md, "A firm's share".
 """
 
 from __future__ import annotations

@@ -1,4 +1,5 @@
-"""Other venues with their prices, and the children that are out at them (docs/routing.md)."""
+"""Other venues with their prices, and the children that are out at them
+(docs/reference/routing.md)."""
 
 from __future__ import annotations
 

@@ -1,7 +1,8 @@
 """Account checks: cash, margin, shares, limits and rates. They are the last checks of an order.
 
 An accepted order is tied to its position, which then holds the order's possible cost. Only
-increases are checked, so an account above a limit can always reduce. See docs/accounts.md.
+increases are checked, so an account above a limit can always reduce. See
+docs/reference/accounts.md.
 """
 
 from __future__ import annotations

@@ -58,8 +58,8 @@ def no_holders(state: ExchangeState, terms: ActionTerms) -> Holders:
 def problem_of_state(listing: Listing) -> str:
     if listing.routed:
         return (
-            f"orders in {listing.symbol} have shares at other venues: `exchange routes` lists "
-            "them, and `exchange routes resolve` ends those without an answer"
+            f"orders in {listing.symbol} have shares at other venues: `exchange market routes` "
+            "lists them, and `exchange market routes resolve` ends those without an answer"
         )
     if listing.trading_state in CLOSED_STATES:
         return ""

@@ -1,4 +1,5 @@
-"""The bookings of allocations, and how they follow a bust. See docs/settlement-rules.md."""
+"""The bookings of allocations, and how they follow a bust. See
+docs/reference/settlement-rules.md."""
 
 from __future__ import annotations
 

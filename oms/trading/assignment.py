@@ -1,4 +1,5 @@
-"""The assignment of exercised rights to short positions. See docs/corporate-actions.md, "Rights".
+"""The assignment of exercised rights to short positions. See docs/reference/corporate-actions.md,
+"Rights".
 
 A job visits the accounts twice, in the order of their definition: it adds up the short positions,
 and then assigns to each its part. The rights stay busy meanwhile, so no trade changes a position.

@@ -1,7 +1,8 @@
 """Auctions: the indicative result, the uncross, and the handling of remaining orders.
 
-See docs/trading-day.md. Auctions have no self-trade prevention. Each step is a stage of the
-instrument (oms.trading.stages), so a large auction continues in later entries with the same trades.
+See docs/reference/trading-day.md. Auctions have no self-trade prevention. Each step is a stage of
+the instrument (oms.trading.stages), so a large auction continues in later entries with the same
+trades.
 """
 
 from __future__ import annotations

@@ -1,7 +1,8 @@
 """Bookings: every movement of cash or shares that is not a trade, and its events.
 
-The executions, busts and bookings of an account sum to its balances (docs/statements.md). Code that
-changes `AccountState.cash` or `Position.quantity` in any other way breaks every statement.
+The executions, busts and bookings of an account sum to its balances (docs/reference/statements.md).
+Code that changes `AccountState.cash` or `Position.quantity` in any other way breaks every
+statement.
 """
 
 from __future__ import annotations

@@ -1,6 +1,6 @@
 """Canceling one order, several at once, or many in parts between other commands.
 
-See docs/trading-rules.md, "Cancel".
+See docs/reference/trading-rules.md, "Cancel".
 """
 
 from __future__ import annotations

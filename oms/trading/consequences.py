@@ -52,5 +52,5 @@ def move_lines(moved: AccountMoved) -> Iterator[str]:
     for scope, name, symbol, status in moved.kept:
         yield (
             f"{Party(scope, name, symbol).describe()} stays {Status(status).name.lower()}, as it "
-            f"was in {moved.old_firm}; `exchange kill-switch --status active` lifts that"
+            f"was in {moved.old_firm}; `exchange risk kill-switch --status active` lifts that"
         )

@@ -1,5 +1,5 @@
 """What an account can buy, and what may leave it. Gains of the day stay in the account until the
-close confirms them. See docs/margin.md."""
+close confirms them. See docs/reference/margin.md."""
 
 from __future__ import annotations
 

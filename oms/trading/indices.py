@@ -1,4 +1,4 @@
-"""Levels of indices, and the steps that keep them continuous. See docs/indices.md.
+"""Levels of indices, and the steps that keep them continuous. See docs/reference/indices.md.
 
 No level is stored. It follows from the last prices, so a trade costs an index nothing.
 """

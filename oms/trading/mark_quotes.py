@@ -1,5 +1,5 @@
 """The bids and offers that hold a mark back, and the step that an unconfirmed trade can move it.
-See docs/prices.md.
+See docs/reference/prices.md.
 
 Each tick of the clock looks at the books, so this costs orders and trades nothing. Only trades move
 a mark. A tick cuts their price back to the step, so the next tick recognizes a further trade even

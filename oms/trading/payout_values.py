@@ -1,6 +1,6 @@
 """The values at which a payout counts positions. No price of the market can raise them above the
 cost: a long position counts at the least of its credit value, its mark and the price paid, and a
-short one at the highest. See "Withdrawals" in docs/margin.md."""
+short one at the highest. See "Withdrawals" in docs/reference/margin.md."""
 
 from __future__ import annotations
 

@@ -22,7 +22,9 @@ def are_payouts_blocked(state: ExchangeState, name: str) -> bool:
 
 def refusal_by_block(state: ExchangeState, name: str) -> str:
     if state.kyc.of(name).blocks_payouts:  # an operator may pass this text on to the member
-        return f"payouts of {name} are blocked: `exchange kyc show {name}` gives the cause"
+        return (
+            f"payouts of {name} are blocked: `exchange compliance kyc show {name}` gives the cause"
+        )
     if (debt := state.arrears.debts.get(name)) and state.clearing.switches.restrict_fails:
         owed = f"{name} has a debt of {format_due(debt.amount)} from settlement"
         return f"{owed}: nothing can leave the account until that is paid"

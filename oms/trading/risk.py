@@ -1,7 +1,8 @@
 """The pre-trade checks of an order: ordered tuples of pure functions.
 
 Each check receives the proposed order, its listing and its account, and returns None or a Refusal.
-The first refusal wins, so the order of a tuple is part of the contract (docs/state-machine.md,
+The first refusal wins, so the order of a tuple is part of the contract
+(docs/internals/state-machine.md,
 "Checks"). The state machine first looks up session, name, account and symbol, because the checks
 need the results.
 """

@@ -1,4 +1,4 @@
-"""The end of a round and the start of the next, as a job. See docs/competitions.md.
+"""The end of a round and the start of the next, as a job. See docs/use/competition.md.
 
 The job passes over all teams up to three times: it stops them, books each one back to the start,
 and lets them trade again. The final ranking is taken before, and no team trades again until the

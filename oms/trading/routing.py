@@ -1,6 +1,6 @@
 """The decision where an order's shares go, and the protection of other venues' prices.
 
-SpecialTrading calls these functions in an order's turn. See docs/routing.md.
+SpecialTrading calls these functions in an order's turn. See docs/reference/routing.md.
 """
 
 from __future__ import annotations

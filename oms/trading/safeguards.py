@@ -1,7 +1,8 @@
 """Clock-driven price protection: moving bands, trading pauses and circuit breakers.
 
-See docs/trading-day.md, "Price protection". Only ClockTick starts `WATCH`. A price that moves too
-far needs an immediate reaction, so the trade itself detects it (oms/trading/special_trading.py).
+See docs/reference/trading-day.md, "Price protection". Only ClockTick starts `WATCH`. A price that
+moves too far needs an immediate reaction, so the trade itself detects it
+(oms/trading/special_trading.py).
 """
 
 from __future__ import annotations

@@ -1,10 +1,10 @@
 """Trading in an instrument that has special orders.
 
 `SpecialTrading` applies one command to one instrument and collects the events in the order given in
-docs/state-machine.md. In its turn, an order trades as much as it can and then rests, waits or ends.
-`settle` then gives turns to the orders that have become eligible: triggered stop orders, pegged
-orders and minimum-quantity orders. It restarts after each turn, so a cascade of any length needs no
-recursion.
+docs/internals/state-machine.md. In its turn, an order trades as much as it can and then rests,
+waits or ends. `settle` then gives turns to the orders that have become eligible: triggered stop
+orders, pegged orders and minimum-quantity orders. It restarts after each turn, so a cascade of any
+length needs no recursion.
 
 All of this can stop between two steps. When a command has used its room, `settle` leaves the rest
 to the job SETTLE, and the instrument is busy until that is done (oms/state/progress.py).

@@ -6,7 +6,8 @@ a later position, or the steps into which it divides. The remaining list is the 
 (oms.trading.work), so it survives a snapshot.
 
 Each instrument has one list, which keeps it busy. The market has one for each source of changes,
-so that an operator's halt does not wait for the schedule. See docs/state-machine.md, "Long work".
+so that an operator's halt does not wait for the schedule. See docs/internals/state-machine.md,
+"Long work".
 """
 
 from __future__ import annotations

@@ -1,4 +1,5 @@
-"""Running large tasks in pieces between other commands. See docs/state-machine.md, "Long work".
+"""Running large tasks in pieces between other commands. See docs/internals/state-machine.md, "Long
+work".
 
 A kind of job has one step, which performs a piece:
 

@@ -177,7 +177,8 @@ class Archiver:
                 raise Unavailable(
                     f"{location} had {number} parts, and now lacks part {number}. Mount or restore "
                     "it. Otherwise the events of those parts that the nodes have deleted are lost. "
-                    f"To accept that, stop this process and run `exchange set-aside {self._noted}`"
+                    "To accept that, stop this process and run `exchange recovery set-aside "
+                    f"{self._noted}`"
                 )
 
     def _note_part(self, location: str, part: Manifest) -> None:

@@ -78,7 +78,7 @@ class Archive:
             if part.previous != before.sha256:
                 raise Damaged(
                     f"part {part.number} of {self.location} does not follow part {before.number}: "
-                    "`exchange archive verify` shows what is missing or changed"
+                    "`exchange records archive verify` shows what is missing or changed"
                 )
         return parts
 

@@ -46,7 +46,8 @@ class Contradicted(Exception):
     def __init__(self, folder: Path, what: str) -> None:
         super().__init__(
             f"{folder}: {what}, so this node does not sign. Find out what has changed this folder "
-            f"or the events. Then stop the node, and run `exchange set-aside {folder}`: the node "
+            "or the events. Then stop the node, and run `exchange recovery set-aside "
+            f"{folder}`: the node "
             "computes it again from the events that it keeps"
         )
 

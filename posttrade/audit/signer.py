@@ -96,7 +96,8 @@ class Signer:
             return PrivateKey.parse(path.read_text())
         except ValueError as error:
             raise OSError(
-                f"{path} is damaged. Put a copy there, or run `exchange set-aside {path}` and "
+                f"{path} is damaged. Put a copy there, or run `exchange recovery set-aside "
+                f"{path}` and "
                 "publish the node's new key"
             ) from error
 

@@ -1,1 +1,1 @@
-"""The bridge to Apache Kafka (docs/kafka.md)."""
+"""The bridge to Apache Kafka (docs/reference/kafka.md)."""

@@ -136,8 +136,8 @@ class Bridge(Consumer):
         except ValueError as error:
             raise Unavailable(
                 f"the last record of {prefix}.position {error}: upgrade this process, or else "
-                "delete that topic, which loses nothing but the position (docs/kafka.md, Lost "
-                "position)"
+                "delete that topic, which loses nothing but the position "
+                "(docs/reference/kafka.md, Lost position)"
             ) from None
         self._check_exchange(stored.exchange_id, history)
         if self._has_written and stored.bridge != self._id:
@@ -195,7 +195,7 @@ class Bridge(Consumer):
         if first > history.last_event_seq + 1 or history.gaps.around(first - 1):
             raise Unavailable(
                 f"kafka.first_event is {first}, and the exchange has no such event: choose one "
-                "that `exchange events read` shows"
+                "that `exchange records events read` shows"
             )
         if position is None:
             return bookmark.moved(first), records

@@ -1,1 +1,2 @@
-"""The rules of clearing and settlement, without I/O and without a clock. See docs/clearing.md."""
+"""The rules of clearing and settlement, without I/O and without a clock. See
+docs/reference/clearing.md."""

@@ -1,1 +1,2 @@
-"""The public market data of past days: files, and pages of trades and quotes (docs/history.md)."""
+"""The public market data of past days: files, and pages of trades and quotes
+(docs/reference/historical-data.md)."""

@@ -64,8 +64,9 @@ def explained(path: Path) -> Iterator[None]:
         if isinstance(error, zlib.error) or is_damage(error):
             raise Unavailable(
                 f"{path} is damaged ({error}). Stop the post-trade process and run "
-                "`exchange set-aside history`. Only the days that the nodes or the archive have "
-                "are then recorded again; `exchange restore BACKUP --process history` has the rest"
+                "`exchange recovery set-aside history`. Only the days that the nodes or the "
+                "archive have are then recorded again; `exchange restore BACKUP --process "
+                "history` has the rest"
             ) from error
         raise Unavailable(f"{path} cannot be used ({error}): check its disk") from error
 

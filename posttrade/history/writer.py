@@ -132,8 +132,9 @@ class HistoryWriter(SkippingConsumer):
             if kept is None or database.checkpoint(int(kept[1])) is None:
                 raise Unavailable(
                     f"{self._folder} has days that this exchange does not continue ({sentence}). "
-                    "Stop the post-trade process and run `exchange set-aside history`, which shows "
-                    "whether the nodes may be the wrong ones. The days in it are then not served"
+                    "Stop the post-trade process and run `exchange recovery set-aside "
+                    "history`, which shows whether the nodes may be the wrong ones. The days "
+                    "in it are then not served"
                 )
             logger.warning("the history is cut back: %s", sentence)
             self._recorder = None
@@ -145,8 +146,8 @@ class HistoryWriter(SkippingConsumer):
         except (ValueError, LookupError) as error:  # the other parts of the process continue
             raise Unavailable(
                 f"the events up to {batch.position.number} contradict the recorded books "
-                f"({error!r}). Stop the post-trade process and run `exchange set-aside history`. "
-                "Only the days that the nodes or the archive have are then recorded again"
+                f"({error!r}). Stop the post-trade process and run `exchange recovery set-aside "
+                "history`. Only the days that the nodes or the archive have are then recorded again"
             ) from error
         self._position = batch.position
 

@@ -53,5 +53,5 @@ def sentence(gap: int) -> str:
     return (
         f"the ledger lacks events up to {gap}, and so the fails, loans and penalties of that time. "
         "The nodes release nothing that they withhold for fails and loans: see 'The ledger lacks "
-        "events' in docs/runbooks.md"
+        "events' in docs/operate/runbooks.md"
     )

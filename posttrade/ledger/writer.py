@@ -273,7 +273,7 @@ class LedgerWriter(SkippingConsumer):
                 cause = "a balance is beyond 63 bits; reverse the bookings that are far too large"
             raise Unavailable(
                 f"the ledger cannot book the events up to {self._house.state.ledger.event_seq} "
-                f"({cause}): see docs/clearing.md, Failures"
+                f"({cause}): see docs/reference/clearing.md, Failures"
             ) from error
 
     def _note_facts(self) -> None:

@@ -100,7 +100,8 @@ def position_of(db: sqlite3.Connection) -> Position | None:
 
 
 def check_notifications(db: sqlite3.Connection) -> int:
-    """For `exchange verify`: the last event that the file has seen. Raises sqlite3.Error."""
+    """For `exchange recovery verify`: the last event that the file has seen. Raises
+    sqlite3.Error."""
     position = position_of(db) if version_of(db, MIGRATIONS) else None
     return position.number if position else 0
 
@@ -183,7 +184,7 @@ class Database:
         if is_damage(error):
             return (
                 f"{self._path} is damaged ({error}). Stop the post-trade process, and run "
-                "`exchange set-aside notifications` and `exchange restore BACKUP --process "
-                "notifications`. Members lose the changes since that backup"
+                "`exchange recovery set-aside notifications` and `exchange restore BACKUP "
+                "--process notifications`. Members lose the changes since that backup"
             )
         return f"{self._path} cannot be written ({error}): check its disk and its permissions"

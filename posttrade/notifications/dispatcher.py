@@ -22,7 +22,7 @@ SENDERS_MAX: Final = 1_000
 _TURN: Final = 100
 """After this many attempts a destination yields its place to those that have waited longer."""
 _LOOK_S: Final = 1.0
-"""`exchange notifications` changes the file without waking the process."""
+"""`exchange users notifications` changes the file without waking the process."""
 _SURVEY_MS: Final = 5_000
 
 logger = logging.getLogger(__name__)

@@ -40,7 +40,7 @@ _EXECUTED: Final = int(EventKind.ORDER_EXECUTED)
 _ACCOUNT, _SYMBOL, _PRICE = map(OrderExecuted._fields.index, ("account", "symbol", "last_price"))
 _ACTIVE: Final = "status = 'ACTIVE' AND symbol = ?"
 _CONFIRMED: Final = "status IN ('ACTIVE', 'PAUSED')"
-_SKIP: Final = "To continue with new events only, run `exchange notifications skip`"
+_SKIP: Final = "To continue with new events only, run `exchange users notifications skip`"
 
 
 def price_after_split(alert: Alert, new_shares: int, old_shares: int) -> int:

@@ -1,1 +1,2 @@
-"""Everything that reads the reporting store: reports, searches, statements (docs/reports.md)."""
+"""Everything that reads the reporting store: reports, searches, statements
+(docs/reference/reports.md)."""

@@ -1,4 +1,5 @@
-"""The confirmation of each trade, allocation and bust of an account. See docs/confirmations.md."""
+"""The confirmation of each trade, allocation and bust of an account. See
+docs/reference/confirmations.md."""
 
 from __future__ import annotations
 

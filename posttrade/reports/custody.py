@@ -1,4 +1,5 @@
-"""The questions of the reconciliation with custodians and banks. See docs/reconciliation.md."""
+"""The questions of the reconciliation with custodians and banks. See
+docs/reference/reconciliation.md."""
 
 from __future__ import annotations
 

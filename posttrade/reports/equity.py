@@ -1,7 +1,8 @@
 """The equity of one account over time, and the capital that has entered and left it.
 
 At a close the exchange states the balances with their marks. Between two closes no event reports a
-mark, so it is estimated from the trades that are large enough to move it (docs/prices.md).
+mark, so it is estimated from the trades that are large enough to move it
+(docs/reference/prices.md).
 """
 
 from __future__ import annotations

@@ -1,6 +1,6 @@
 """The measured delay of each instrument with fair access, and the races of each firm.
 
-Pure: a fold of OrderReleased events. docs/fair-access.md defines the figures.
+Pure: a fold of OrderReleased events. docs/reference/fair-access.md defines the figures.
 """
 
 from __future__ import annotations

@@ -93,7 +93,7 @@ class Store:
         return [day for (day,) in self.rows(sql, (self.day_of(from_ns), self.day_of(to_ns - 1)))]
 
     def last_removed_day(self) -> int:
-        """The last day that `exchange store prune` has removed, or 0."""
+        """The last day that `exchange records store prune` has removed, or 0."""
         sql = "SELECT max(day) FROM days WHERE event_seq < ?"
         return self.number(sql, self.state.first_event_seq)
 

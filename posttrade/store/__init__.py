@@ -1,1 +1,2 @@
-"""The reporting store: orders, trades, bookings and balances in SQL tables (docs/store.md)."""
+"""The reporting store: orders, trades, bookings and balances in SQL tables
+(docs/reference/store.md)."""

@@ -60,7 +60,8 @@ class StoreState(NamedTuple):
             raise Unavailable(
                 f"{location} belongs to exchange {self.exchange_id}, but this is exchange "
                 f"{location.exchange_id}: give each exchange a database of its own. If that "
-                "exchange has ended, `exchange store rebuild --force` sets all its rows aside"
+                "exchange has ended, `exchange records store rebuild --force` sets all its "
+                "rows aside"
             )
 
 
@@ -145,13 +146,13 @@ class Database(ABC):
         if version == EMPTYING:
             raise Unavailable(
                 f"a rebuild is setting the rows of {self.location} aside, or was interrupted: wait "
-                "for it, or finish that with `exchange store rebuild --force`"
+                "for it, or finish that with `exchange records store rebuild --force`"
             )
         if not version or version > VERSION:
             raise Unavailable(
                 f"{self.location} has version {version} of the schema, and this program knows "
-                f"1 to {VERSION}: update the program. `exchange store rebuild --force` would set "
-                "it aside, and lose all that the nodes and the archive cannot give again"
+                f"1 to {VERSION}: update the program. `exchange records store rebuild --force` "
+                "would set it aside, and lose all that the nodes and the archive cannot give again"
             )
         state = StoreState(*self.one(f"SELECT {', '.join(STORE.columns)} FROM store") or ())
         state.check_exchange(self.location)

@@ -173,7 +173,7 @@ class Postgres(Database):
         except psycopg.Error as error:
             remedy = "check the server, and store.postgres in exchange.toml"
             if isinstance(error, psycopg.errors.DiskFull):
-                remedy = "free disk space, or remove old days with `exchange store prune`"
+                remedy = "free disk space, or remove old days with `exchange records store prune`"
             elif isinstance(error, psycopg.errors.LockNotAvailable):
                 remedy = "a backup or a long query uses the table, so try again later"
             cause = " ".join(str(error).partition("\n")[0].split())  # further lines quote rows

@@ -167,11 +167,11 @@ class Sqlite(Database):
             if code in _DAMAGED:
                 remedy = (
                     "`exchange restore BACKUP --process store` brings back a copy. Without one, "
-                    "`exchange store rebuild --force` sets the file aside, and loses all that the "
-                    "nodes and the archive cannot give again"
+                    "`exchange records store rebuild --force` sets the file aside, and loses "
+                    "all that the nodes and the archive cannot give again"
                 )
             elif code == sqlite3.SQLITE_FULL:
-                remedy = "free disk space, or remove old days with `exchange store prune`"
+                remedy = "free disk space, or remove old days with `exchange records store prune`"
             elif "integer overflow" in str(error):
                 remedy = (
                     "the file is intact, but a sum is beyond 63 bits. Reverse bookings that are "

@@ -83,8 +83,8 @@ class StoreWriter(SkippingConsumer):
         database.commit()
         if state.event_seq and not calendar.changes and state.time_zone != str(self._zone):
             logger.warning(
-                "%s divides its days in %s, and the exchange in %s: `exchange store rebuild` "
-                "divides them again",
+                "%s divides its days in %s, and the exchange in %s: `exchange records store "
+                "rebuild` divides them again",
                 *(self._location, state.time_zone, self._zone),
             )
         self._mapper, self._days = Mapper(calendar, memory, self._firms), set()

@@ -1,1 +1,1 @@
-"""Alerts about market abuse and money laundering (docs/surveillance.md)."""
+"""Alerts about market abuse and money laundering (docs/reference/surveillance.md)."""

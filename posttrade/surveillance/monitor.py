@@ -1,7 +1,7 @@
 """Turns events into facts, asks the rules, and makes alerts of their findings. Pure.
 
-The handlers read events by index, because they run for every order (docs/event-reference.md has the
-fields). The alerts depend on the events alone, and not on how they are divided among calls.
+The handlers read events by index, because they run for every order (docs/reference/event-types.md
+has the fields). The alerts depend on the events alone, and not on how they are divided among calls.
 """
 
 from __future__ import annotations

@@ -1,6 +1,6 @@
 """The parameters of the rules. All are whole numbers, and amounts are in units of the currency.
 
-docs/surveillance.md explains each of them.
+docs/reference/surveillance.md explains each of them.
 """
 
 from __future__ import annotations

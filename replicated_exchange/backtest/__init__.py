@@ -1,6 +1,6 @@
 """Run a trading strategy in virtual time, against simulated traders or recorded order flow.
 
-These are the public names (docs/backtest.md).
+These are the public names (docs/reference/backtest.md).
 """
 
 import sys

@@ -1,4 +1,5 @@
-"""The client of a running exchange for asyncio (docs/client.md). `Trader` is its blocking form."""
+"""The client of a running exchange for asyncio (docs/reference/python-client.md). `Trader` is its
+blocking form."""
 
 from __future__ import annotations
 

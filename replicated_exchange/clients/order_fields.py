@@ -15,7 +15,8 @@ Price = Decimal | str | int | float
 
 
 class OrderOptions(TypedDict, total=False):
-    """The keyword arguments of `buy` and `sell` (docs/client.md). None is the same as absent."""
+    """The keyword arguments of `buy` and `sell` (docs/reference/python-client.md). None is the same
+    as absent."""
 
     time_in_force: str | None
     expire_time: datetime | str | None

@@ -1,4 +1,4 @@
-"""A whole exchange inside the caller's process (docs/embedded.md)."""
+"""A whole exchange inside the caller's process (docs/use/python-tests.md)."""
 
 from __future__ import annotations
 
@@ -69,8 +69,8 @@ class Exchange:
     `instruments` and `accounts` are lists of names, dicts, or CSV files. `positions` are the shares
     that accounts start with: {"ACC1": {"AAPL": 100}}. `settings` are keys of exchange.toml, such as
     {"trading_day.enabled": True}, and `config` is such a file. `traders` starts simulated traders:
-    True, or the options of `exchange traders`. `folder` is an empty folder that keeps the data and
-    logs afterwards.
+    True, or the options of `exchange sim traders`. `folder` is an empty folder that keeps the data
+    and logs afterwards.
 
     Raises ValueError for a wrong argument, and EmbeddedError if a service does not start.
     """
@@ -226,7 +226,7 @@ class Exchange:
 
     def provoke(self, fault: str, session: str = "", **options: object) -> Any:
         """Make a FIX session meet a fault: provoke("fill", "CLIENT1", quantity=40) runs
-        `exchange provoke fill CLIENT1 --quantity 40`."""
+        `exchange sim provoke fill CLIENT1 --quantity 40`."""
         words = [
             f"--{name.replace('_', '-')}{'' if value is True else f'={value}'}"
             for name, value in options.items()

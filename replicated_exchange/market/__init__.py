@@ -1,1 +1,2 @@
-"""Simulated traders, and the market in which they trade offline (docs/simulated-market.md)."""
+"""Simulated traders, and the market in which they trade offline
+(docs/reference/simulated-market.md)."""

@@ -1,4 +1,5 @@
-"""Scenarios: what happens to the market, and when (docs/simulated-market.md, "Scenarios")."""
+"""Scenarios: what happens to the market, and when (docs/reference/simulated-market.md,
+"Scenarios")."""
 
 from __future__ import annotations
 

@@ -3,7 +3,7 @@
     python -m replicated_exchange.market.sniping
 
 The hidden value changes once a second, and makers and sniper learn of it at the same moment. The
-sniper's order and the makers' cancels then race to the exchange. See docs/fair-access.md.
+sniper's order and the makers' cancels then race to the exchange. See docs/reference/fair-access.md.
 """
 
 from __future__ import annotations

@@ -27,7 +27,7 @@ PATIENCE_S: Final = 30.0
 """A play ends after this long without the exchange."""
 _AGAIN_S: Final = 0.1
 _ADDED_TOGETHER: Final = 20
-"""Instruments in one command, as in `exchange apply`."""
+"""Instruments in one command, as in `exchange config apply`."""
 _WIDEST_BAND_BPS: Final = 1_000_000
 _DEFAULTS: Final = InstrumentSection()
 _REASON: Final = "PLAY"

@@ -1,4 +1,4 @@
-"""`exchange play` from the file to the result: the steps, their progress, and Ctrl-C."""
+"""`exchange sim play` from the file to the result: the steps, their progress, and Ctrl-C."""
 
 from __future__ import annotations
 

@@ -1,4 +1,4 @@
-"""`exchange node` on a disk whose syncs take as long as a file says.
+"""`exchange run node` on a disk whose syncs take as long as a file says.
 
     python faulty_disk_node.py FILE node --id 1 ...
 

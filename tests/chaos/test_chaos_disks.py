@@ -133,7 +133,7 @@ def test_a_damaged_journal_stops_its_node_and_the_advice_that_it_gives_is_good(
             await exchange.spawn(name(victim))
             assert await exchange.ended(name(victim)) == EXIT_BUG
             assert f"{segment} at byte " in log_of(exchange, victim)
-            assert f"exchange set-aside {folder}" in log_of(exchange, victim)
+            assert f"exchange recovery set-aside {folder}" in log_of(exchange, victim)
             await drill.more_reports(100)
             shutil.move(folder, tmp_path / f"damaged-{victim}")
             await exchange.restart(name(victim))

@@ -215,7 +215,7 @@ class EmbeddedCluster(Cluster):
 @contextmanager
 def verified_cluster(request, folder: Path, snapshot_after_bytes: int = 128 << 20):
     """For a fixture: processes if the test has that marker, and else an embedded cluster. At the
-    end, no node may have failed, and the folders must pass `exchange verify`."""
+    end, no node may have failed, and the folders must pass `exchange recovery verify`."""
     if request.node.get_closest_marker("processes"):
         (folder / "data").mkdir()
         cluster = LocalCluster(folder / "data", snapshot_after_bytes)

@@ -74,8 +74,8 @@ def test_who_submits_what(name, commands, why_not):
         ("risk", [], None),
         ("recorder", None, None),
         ("alice", None, None),
-        ("bob", [], "exchange access grant bob"),
-        ("stranger", [], "exchange access grant stranger"),
+        ("bob", [], "exchange cluster access grant bob"),
+        ("stranger", [], "exchange cluster access grant stranger"),
         ("admin-77", [], "tls.operator in exchange.toml"),
     ],
 )

@@ -39,7 +39,12 @@ def test_observers_come_and_go_without_an_epoch_and_a_canceled_number_is_not_use
 @pytest.mark.parametrize(
     ("current", "added", "removed", "reason"),
     [
-        (THREE, [], [3], "2 nodes would vote; 3 to 7 are allowed: `exchange nodes replace`"),
+        (
+            THREE,
+            [],
+            [3],
+            "2 nodes would vote; 3 to 7 are allowed: `exchange cluster nodes replace`",
+        ),
         (THREE, [*map(node, range(4, 9))], [], "8 nodes would vote"),
         (THREE, [*map(node, range(4, 18))], [], "at most 16 nodes"),
         (THREE, [], [9], "there is no node 9: the nodes are 1, 2, 3"),

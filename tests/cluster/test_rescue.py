@@ -1,4 +1,4 @@
-"""`exchange rescue`: what is copied, how the copy votes, and what is refused."""
+"""`exchange recovery rescue`: what is copied, how the copy votes, and what is refused."""
 
 from __future__ import annotations
 

@@ -1,4 +1,4 @@
-"""docs/runbooks.md, done literally: the commands of each runbook on nodes under load, and
+"""docs/operate/runbooks.md, done literally: the commands of each runbook on nodes under load, and
 the sentences that it quotes. The nodes are processes where a disk fails.
 
 What other files exercise already is named in the runbooks and not repeated here.
@@ -48,14 +48,14 @@ from harness.trading.reconcile import check_sessions
 from replicated_exchange.clients.fix_client import FixClient
 from replicated_exchange.embedded.commands import Outcome
 
-RUNBOOKS = " ".join((ROOT / "docs" / "runbooks.md").read_text().split())
+RUNBOOKS = " ".join((ROOT / "docs/operate/runbooks.md").read_text().split())
 AFTER_BYTES = 128 << 10
 PATIENCE_S = scaled(30.0)
 
 
 def quoted(sentence: str) -> str:
-    """A sentence that docs/runbooks.md has word for word: what an operator looks for."""
-    assert sentence in RUNBOOKS, f"docs/runbooks.md does not say: {sentence}"
+    """A sentence that docs/operate/runbooks.md has word for word: what an operator looks for."""
+    assert sentence in RUNBOOKS, f"docs/operate/runbooks.md does not say: {sentence}"
     return sentence
 
 
@@ -98,7 +98,7 @@ class Operator:
     async def sees_everything_equal(self) -> None:
         """The last step of most runbooks."""
         deadline_s = system.monotonic() + PATIENCE_S
-        while (found := await self.types("exchange hash")).returncode != 0:
+        while (found := await self.types("exchange cluster hash")).returncode != 0:
             assert "NOT EQUAL" not in found.stdout, found
             assert system.monotonic() < deadline_s, found
             await asyncio.sleep(0.1)
@@ -174,9 +174,9 @@ async def test_a_node_with_a_damaged_segment_refuses_and_is_replaced(cluster):
     ) == 1
     assert (
         quoted(f"; no answer from node {node}".replace(str(node), "2")).replace("2", str(node))
-        in (await operator.types("exchange hash")).stdout
+        in (await operator.types("exchange cluster hash")).stdout
     )
-    verified = await operator.types(f"exchange verify data/node-{node}")
+    verified = await operator.types(f"exchange recovery verify data/node-{node}")
     assert verified.returncode == 1
     assert "PROBLEM" in verified.stdout
 
@@ -246,7 +246,7 @@ async def test_every_node_is_upgraded_in_turn_and_the_leader_hands_over_before_i
     while waiting:
         leader = await leader_of(load)
         if waiting == {leader}:
-            await operator.sees("exchange transfer", 0, quoted("has handed over"))
+            await operator.sees("exchange cluster transfer-leader", 0, quoted("has handed over"))
             await load.new_order_is_answered()
             continue
         node = min(waiting - {leader})
@@ -327,17 +327,17 @@ async def test_the_node_whose_state_differs_is_named_stopped_and_replaced(cluste
     odd = await follower_of(cluster, load)
     cluster.exchange.service(f"node-{odd}").service.state.last_order_reference_number += 1
     await load.new_order_is_answered()
-    _, *table = (await operator.sees("exchange hash", 1, quoted("NOT EQUAL"))).splitlines()
+    _, *table = (await operator.sees("exchange cluster hash", 1, quoted("NOT EQUAL"))).splitlines()
     hashes = {line.split()[0]: line.split()[-1] for line in table[2:] if line.strip()}
     assert [n for n in hashes if list(hashes.values()).count(hashes[n]) == 1] == [str(odd)]
 
     sound = next(node for node in NODES if node != odd)
-    checked = await operator.types(f"{quoted('exchange snapshot --check')} --node {sound}")
+    checked = await operator.types(f"{quoted('exchange cluster snapshot --check')} --node {sound}")
     assert (checked.returncode, "its journal gives its state" in checked.stdout) == (0, True), (
         checked
     )
-    assert (await operator.types(f"exchange snapshot --node {odd}")).returncode == 0
-    checked = await operator.types(f"exchange snapshot --check --node {odd}")
+    assert (await operator.types(f"exchange cluster snapshot --node {odd}")).returncode == 0
+    checked = await operator.types(f"exchange cluster snapshot --check --node {odd}")
     assert (checked.returncode, "stopped during the replay check" in checked.stderr) == (1, True)
     assert await cluster.ended(odd) != 0
     assert quoted("ReplicaDiverged") in cluster.log(odd)
@@ -422,7 +422,7 @@ async def test_a_majority_is_destroyed_and_the_survivor_is_made_a_majority_again
 
     before = contents_of(disaster.folder(survivor))
     made = await operator.types(
-        f"exchange rescue data/node-{survivor} --as {second} --json", answer="y\n"
+        f"exchange recovery rescue data/node-{survivor} --as {second} --json", answer="y\n"
     )
     assert made.returncode == 0, made
     facts = json.loads(made.stdout)
@@ -527,7 +527,7 @@ async def test_an_exchange_is_rescued_with_its_gateway_and_then_begun_anew(tmp_p
     async def rescue(trade: Trade) -> None:
         for node in (2, 3):
             move_away(data / f"node-{node}")
-        made = await exchange_command(tmp_path, "exchange rescue data/node-1 --as 2 --yes")
+        made = await exchange_command(tmp_path, "exchange recovery rescue data/node-1 --as 2 --yes")
         assert made.returncode == 0, made
         assert quoted("all reports that it sent are in the log. Keep its folder.") in made.stdout
         await a_day(config, trade)
@@ -583,11 +583,11 @@ async def test_certificates_are_replaced_under_load_one_process_after_the_other(
 
     async def replace(exchange: EmbeddedExchange) -> None:
         sign_new_pairs(tls)
-        assert (await exchange_command(tmp_path, "exchange check-config")).returncode == 0
+        assert (await exchange_command(tmp_path, "exchange config check")).returncode == 0
         for node in config.node_ids:
             name = f"node-{node}"
             if node == await exchange.leader():
-                await exchange_says(tmp_path, "exchange transfer", 0)
+                await exchange_says(tmp_path, "exchange cluster transfer-leader", 0)
             await exchange.terminate(name)
             await exchange.restart(name)
             await exchange.wait_until_whole()

@@ -220,8 +220,8 @@ def test_a_damaged_marker_is_refused_with_what_to_do():
     with pytest.raises(JournalError) as caught:
         lab.start_only()
     assert str(caught.value) == (
-        f"{INCOMING / MARKER}: damaged; run `exchange set-aside {INCOMING}` and start the node "
-        "again: it fetches the snapshot again"
+        f"{INCOMING / MARKER}: damaged; run `exchange recovery set-aside {INCOMING}` and start "
+        "the node again: it fetches the snapshot again"
     )
 
 

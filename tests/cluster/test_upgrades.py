@@ -115,7 +115,7 @@ def test_newer_commands_stay_out_of_the_log_until_the_finish():
     orders = pack_commands([ORDER, (*ORDER, 7)])
     assert unpack_commands(upgrades.admitted(orders, 1)) == (ORDER, (*ORDER[:9], 0, ORDER[10]))
     assert upgrades.known_among([NEW_KIND, ORDER], 1) == [ORDER]
-    with pytest.raises(TooNew, match="run `exchange upgrade --finish` first"):
+    with pytest.raises(TooNew, match="run `exchange cluster upgrade --finish` first"):
         upgrades.admitted(pack_commands([(OPERATE, "ann", "", NEW_KIND)]), 1)
 
     apply(replica, NEXT_RULES)

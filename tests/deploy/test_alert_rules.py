@@ -34,7 +34,7 @@ def test_each_alert_links_to_a_heading_of_the_runbooks():
 
 def test_the_manual_has_the_severity_and_the_runbook_of_each_alert():
     row = r"^\| \[(\w+)\]\(runbooks\.md#([\w-]+)\) \| (\w+) \|.* (\w+) \|$"
-    rows = re.findall(row, (ROOT / "docs" / "monitoring.md").read_text(), re.MULTILINE)
+    rows = re.findall(row, (ROOT / "docs/reference/monitoring.md").read_text(), re.MULTILINE)
     assert set(rows) == {(each.name, each.runbook, each.severity, each.holds) for each in ALERTS}
 
 

@@ -23,7 +23,9 @@ WITH_DATA = {
 
 
 def section(page, title):
-    return (ROOT / "docs" / page).read_text().split(f"\n## {title}\n")[1].split("\n## ")[0]
+    return (
+        (ROOT / "docs/reference" / page).read_text().split(f"\n## {title}\n")[1].split("\n## ")[0]
+    )
 
 
 @pytest.fixture

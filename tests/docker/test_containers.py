@@ -363,4 +363,4 @@ def test_the_guide(containers: Containers, request: pytest.FixtureRequest) -> No
     # Without -T, docker-compose 1.29 demands a terminal.
     reader.replacements = {"docker compose exec": f"{compose} exec -T", "docker compose": compose}
     with closing(reader):
-        reader.follow(GUIDES / "containers.md")
+        reader.follow(GUIDES / "operate/docker-compose.md")

@@ -1,4 +1,4 @@
-"""The drill of docs/guides/second-site.md, with the containers of deploy/two-sites."""
+"""The drill of docs/operate/disaster-recovery.md, with the containers of deploy/two-sites."""
 
 from __future__ import annotations
 
@@ -28,6 +28,6 @@ def test_the_guide(request: pytest.FixtureRequest) -> None:
     }
     try:
         with closing(reader):
-            reader.follow(GUIDES / "second-site.md")
+            reader.follow(GUIDES / "operate/disaster-recovery.md")
     finally:
         run(*words, "-f", "deploy/two-sites/docker-compose.yml", "down", "-v", timeout_s=120.0)

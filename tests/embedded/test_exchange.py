@@ -23,7 +23,7 @@ import pytest
 from protocols import fix
 from replicated_exchange import CommandFailed, EmbeddedError, Exchange
 
-PAGE = Path(__file__).parents[2] / "docs" / "embedded.md"
+PAGE = Path(__file__).parents[2] / "docs/use/python-tests.md"
 MONDAY = "2027-03-01T10:00"
 
 

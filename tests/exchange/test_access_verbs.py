@@ -1,4 +1,4 @@
-"""`exchange access` keeps an operator, and refuses to revoke a name that has no role."""
+"""`exchange cluster access` keeps an operator, and refuses to revoke a name that has no role."""
 
 from __future__ import annotations
 

@@ -1,5 +1,6 @@
 """A real Prometheus and Alertmanager watch a real exchange, with the files and the unchanged rules
-of `exchange monitoring`. `make test-alerts` keeps it healthy for longer, and adds slower faults."""
+of `exchange cluster monitoring`. `make test-alerts` keeps it healthy for longer, and adds slower
+faults."""
 
 from __future__ import annotations
 
@@ -254,7 +255,7 @@ async def test_faults_fire_their_alerts_and_a_healthy_exchange_none(tmp_path):
         leave_free(disk, 28)
         alert = await lab.until_sent("ExchangeDiskLow")
         assert re.match(r"The disk of node-3 has only 2\d", alert["annotations"]["summary"])
-        assert alert["annotations"]["runbook_url"] == "docs/runbooks.md#a-disk-is-full"
+        assert alert["annotations"]["runbook_url"] == "docs/operate/runbooks.md#a-disk-is-full"
         assert not {"ExchangeOrdersRefused", "ExchangeMajorityLost"} & {*lab.sent["firing"]}
         if HEALTHY_S:
             leave_free(disk, 10)

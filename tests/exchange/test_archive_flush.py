@@ -1,4 +1,4 @@
-"""`exchange archive flush` while the post-trade process does not answer."""
+"""`exchange records archive flush` while the post-trade process does not answer."""
 
 from unittest.mock import AsyncMock, Mock
 

@@ -1,4 +1,4 @@
-"""exchange bench engine: the flows that it measures with, and that it measures at all."""
+"""exchange dev bench engine: the flows that it measures with, and that it measures at all."""
 
 from __future__ import annotations
 

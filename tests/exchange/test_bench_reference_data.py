@@ -1,4 +1,4 @@
-"""The files that `exchange bench reference-data` loads."""
+"""The files that `exchange dev bench reference-data` loads."""
 
 from __future__ import annotations
 

@@ -1,4 +1,4 @@
-"""`exchange bench stalls` measures on a real exchange, and fails above its limit.
+"""`exchange dev bench stalls` measures on a real exchange, and fails above its limit.
 `make bench-smoke` runs all its scenarios."""
 
 import json

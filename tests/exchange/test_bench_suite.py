@@ -129,7 +129,7 @@ def test_figures_stand_beside_the_machine_s_own(facts: dict[str, Any]) -> None:
 def refusal(
     tmp_path: Path, monkeypatch: pytest.MonkeyPatch, capsys: pytest.CaptureFixture[str]
 ) -> Callable[[dict[str, Any]], str]:
-    """What `exchange bench report` says of a history with this one line, with exit code 2."""
+    """What `exchange dev bench report` says of a history with this one line, with exit code 2."""
 
     def report(line: dict[str, Any]) -> str:
         path = tmp_path / "history.jsonl"

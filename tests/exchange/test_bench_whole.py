@@ -1,4 +1,4 @@
-"""`exchange bench throughput --whole`: its processes, and how far their readers follow."""
+"""`exchange dev bench throughput --whole`: its processes, and how far their readers follow."""
 
 from __future__ import annotations
 

@@ -93,7 +93,7 @@ MISTAKES = [
     ),
     (
         "[[fix_sessions]]\ncomp_id = 'X'\naccount = 'ACC1'\npassword_hash = 'secret'",
-        ["fix_sessions[1].password_hash", "'secret'", "exchange hash-password"],
+        ["fix_sessions[1].password_hash", "'secret'", "exchange config hash-password"],
     ),
     (
         f"[[fix_sessions]]\ncomp_id = 'X'\naccount = 'ACC1'\npassword = 'x'\n"
@@ -146,8 +146,10 @@ def test_the_first_screen_of_the_written_file_has_what_an_operator_decides() -> 
 
 
 def test_the_page_on_the_keys_is_that_of_the_declarations() -> None:
-    page = Path(__file__).resolve().parents[2] / "docs" / "configuration.md"
-    assert page.read_text() == reference_page(), "exchange settings > docs/configuration.md"
+    page = Path(__file__).resolve().parents[2] / "docs/reference/configuration.md"
+    assert page.read_text() == reference_page(), (
+        "exchange config keys > docs/reference/configuration.md"
+    )
 
 
 @pytest.mark.parametrize("table", ["", *TABLES, *LISTS])

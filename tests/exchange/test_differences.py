@@ -59,13 +59,13 @@ def held_by(config: Config, *later: Command) -> ReplicatedConfiguration:
 
 SAID = [
     "instruments of the file that the exchange does not have: NEWCO: they cannot be traded; "
-    "`exchange apply` adds what is new in the file",
-    "instruments.max_quantity: AAPL 40 in the file, 999999 on the exchange; `exchange apply "
+    "`exchange config apply` adds what is new in the file",
+    "instruments.max_quantity: AAPL 40 in the file, 999999 on the exchange; `exchange config apply "
     "--changes` applies the file",
-    "accounts.max_order_quantity: ACC2 50 in the file, 999999 on the exchange; `exchange apply "
-    "--changes` applies the file",
+    "accounts.max_order_quantity: ACC2 50 in the file, 999999 on the exchange; `exchange "
+    "config apply --changes` applies the file",
     "fix_sessions of the file that the exchange does not have: CLIENT10: they cannot log on; "
-    "`exchange apply` adds what is new in the file",
+    "`exchange config apply` adds what is new in the file",
     "protection.pause_s: 120 in the file, 300 on the exchange; `exchange market protect` "
     "applies the file",
 ]

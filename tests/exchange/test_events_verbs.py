@@ -1,4 +1,4 @@
-"""`exchange events`, and the consumer in docs/events.md."""
+"""`exchange records events`, and the consumer in docs/connect/events.md."""
 
 from __future__ import annotations
 
@@ -36,8 +36,10 @@ def printed(*words):
 
 
 def test_the_reference_is_that_of_the_table():
-    page = (DOCS / "event-reference.md").read_text()
-    assert page == printed("reference"), "run: exchange events reference > docs/event-reference.md"
+    page = (DOCS / "reference/event-types.md").read_text()
+    assert page == printed("reference"), (
+        "run: exchange records events reference > docs/reference/event-types.md"
+    )
 
 
 @pytest.mark.parametrize("first", ["0", "-1", "x", "1.5", "9" * 30, "٣"])
@@ -90,7 +92,9 @@ async def test_events_as_lines_with_roles(tmp_path):
 
 @pytest.mark.embedded
 async def test_the_consumer_of_the_guide_continues_and_notices_a_restore(tmp_path):
-    (program,) = re.findall(r"```python\n(.*?)```", (DOCS / "events.md").read_text(), re.DOTALL)
+    (program,) = re.findall(
+        r"```python\n(.*?)```", (DOCS / "connect/events.md").read_text(), re.DOTALL
+    )
 
     async def consume():
         child = await asyncio.create_subprocess_exec(

@@ -1,4 +1,4 @@
-"""The feed over TCP on a running exchange, and the examples of docs/market-data.md."""
+"""The feed over TCP on a running exchange, and the examples of docs/reference/market-data.md."""
 
 from __future__ import annotations
 
@@ -25,7 +25,7 @@ from harness.report import settle
 from harness.trading.traders import Trader
 from marketdata.stream_client import read_stream
 
-PAGE = Path(__file__).resolve().parents[2] / "docs" / "market-data.md"
+PAGE = Path(__file__).resolve().parents[2] / "docs/reference/market-data.md"
 
 
 async def first_line_of_example(code: str, config: Config) -> str:

@@ -139,7 +139,7 @@ async def an_account_changes_its_firm(members: Members, rita: Key, fix: FixClien
         members.verb("accounts move N1 SUOTH")
     members.verb("risk restrict NORTH --firm MSFT")
     members.edit('"N1"\nfirm = "NORTH"', '"N1"\nfirm = "SOUTH"')
-    assert "`exchange apply --changes`" in members.differences()[0]
+    assert "`exchange config apply --changes`" in members.differences()[0]
     (moved,) = members.verb("apply --changes")["moved_accounts"]
     assert (moved["firm"], moved["orders"]) == ("SOUTH", 1)
     assert [row["symbol"] for row in moved["kept_statuses"]] == ["MSFT"]

@@ -53,7 +53,7 @@ async def test_an_observer_with_the_only_copy_keeps_it(tmp_path):
         status = await why_no_leader(one, *VOTERS)
         assert "has a log on node 4" in status
         assert "its disk has entries that the voters lack" in status
-        assert "exchange rescue" in await one.refusal("bootstrap", "--yes")
+        assert "exchange recovery rescue" in await one.refusal("bootstrap", "--yes")
 
         data = one.config.data_dir
         for name in (*VOTERS, "node-4"):
@@ -73,7 +73,7 @@ async def test_two_empty_voters_do_not_continue_the_log_of_the_third(tmp_path):
         await lose_disks(exchange, *VOTERS[:2])
         status = await why_no_leader(exchange, *VOTERS)
         assert "has a log on node 3" in status
-        assert "`exchange rescue`" in status
+        assert "`exchange recovery rescue`" in status
 
 
 async def test_the_folder_of_a_gateway_prevents_a_founding_until_a_reset(tmp_path):

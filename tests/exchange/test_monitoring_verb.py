@@ -1,4 +1,5 @@
-"""`exchange monitoring` finds the targets in exchange.toml, and keeps the operator's own files."""
+"""`exchange cluster monitoring` finds the targets in exchange.toml, and keeps the operator's own
+files."""
 
 from __future__ import annotations
 

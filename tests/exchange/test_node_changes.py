@@ -1,4 +1,4 @@
-"""`exchange nodes`. The tests of `exchange up` and of the pauses use processes."""
+"""`exchange cluster nodes`. The tests of `exchange up` and of the pauses use processes."""
 
 from __future__ import annotations
 
@@ -234,7 +234,10 @@ async def test_an_interrupted_change_goes_on_and_is_not_repeated_silently(tmp_pa
         adding.interrupt()
         outcome = await adding.outcome()
         assert outcome.returncode == 130
-        assert "goes on: `exchange nodes list` shows it, and `exchange nodes can" in outcome.stderr
+        assert (
+            "goes on: `exchange cluster nodes list` shows it, and `exchange cluster nodes can"
+            in outcome.stderr
+        )
         await change(exchange, "list")
         await asyncio.gather(exchange.restart("node-4"), exchange.restart("node-5"))
         await voters_are(exchange, [1, 2, 3, 4, 5])

@@ -41,7 +41,7 @@ def the_market_verbs_find_the_instrument(operator: Operator) -> None:
     assert operator("market emergency-close GONE --yes")["closed"] == ["GONE"]
     assert operator("market status GONE")["instruments"][0]["trading_state"] == "emergency_closed"
     for verb in ("halt PLANNED", "emergency-close PLANNED --yes"):
-        with refused("the exchange does not list PLANNED: `exchange apply`"):
+        with refused("the exchange does not list PLANNED: `exchange config apply`"):
             operator(f"market {verb}")
 
 

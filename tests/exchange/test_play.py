@@ -1,4 +1,4 @@
-"""`exchange play` on a running exchange."""
+"""`exchange sim play` on a running exchange."""
 
 from __future__ import annotations
 
@@ -303,7 +303,7 @@ max_messages_per_s = 40
         assert "the state is halted: type `exchange market open AAPL" in await refusal()
         await local.output("market", "open", "AAPL")
         await local.output("kill-switch", "--account", "ACC2")
-        lift = "`exchange kill-switch --account ACC2 --status active"
+        lift = "`exchange risk kill-switch --account ACC2 --status active"
         assert lift in await refusal("--taker", "CLIENT2")
 
         facts = await play(local, path)

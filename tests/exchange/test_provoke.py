@@ -1,4 +1,4 @@
-"""`exchange provoke` on a running exchange."""
+"""`exchange sim provoke` on a running exchange."""
 
 from __future__ import annotations
 

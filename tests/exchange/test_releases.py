@@ -1,7 +1,7 @@
 """The data folder of release 4fe7170 opens whole. test_release_d73f73d.py has the next release.
 
 The archive holds an exchange that was killed in the middle of a day, with its exchange.toml, and
-what its last /book, `exchange sessions` and `exchange hash` said.
+what its last /book, `exchange sessions` and `exchange cluster hash` said.
 """
 
 from __future__ import annotations

@@ -1,5 +1,5 @@
-"""An operator follows "Restore a backup" and "Quorum lost permanently" of docs/runbooks.md, with
-clients of every kind that have seen the lost part, and others that have not."""
+"""An operator follows "Restore a backup" and "Quorum lost permanently" of docs/operate/runbooks.md,
+with clients of every kind that have seen the lost part, and others that have not."""
 
 import asyncio
 import shutil
@@ -26,7 +26,7 @@ from oms.events import EventKind
 from protocols import soupbintcp
 from replicated_exchange.clients.fix_client import FixClient, FixClientError
 
-RUNBOOKS = (Path(__file__).parents[2] / "docs/runbooks.md").read_text()
+RUNBOOKS = (Path(__file__).parents[2] / "docs/operate/runbooks.md").read_text()
 UNDONE = [
     *("revocations", "kill_switches", "statuses", "lowered_limits", "password_changes"),
     "kyc_states",
@@ -174,7 +174,7 @@ async def restore_and_rescue(venue, folder):
     before = Path((await venue.exchange.verb("reset", "--yes"))["to"])
     restored = await venue.exchange.verb("restore", folder / "backup", "--yes")
     assert restored["undone"] == UNDONE
-    assert '"Restore a backup" in docs/runbooks.md' in restored["warning"]
+    assert '"Restore a backup" in docs/operate/runbooks.md' in restored["warning"]
     await venue.start(*nodes)
     await venue.exchange.verb("market", "halt")
     for step in ("users revoke eve", "kill-switch --account ACC3"):

@@ -1,5 +1,5 @@
-"""`exchange roll` and `exchange upgrade`: the decisions on made-up statuses, and real processes
-under FIX load."""
+"""`exchange cluster roll` and `exchange cluster upgrade`: the decisions on made-up statuses, and
+real processes under FIX load."""
 
 from __future__ import annotations
 
@@ -224,7 +224,7 @@ async def test_exchange_up_serves_one_roll_at_a_time(tmp_path):
 
     def ask() -> None:
         link = control.SupervisorLink(tmp_path, 60)
-        with pytest.raises(Refused, match="another `exchange roll` is running"):
+        with pytest.raises(Refused, match="another `exchange cluster roll` is running"):
             control.SupervisorLink(tmp_path, 60)
         with pytest.raises(Refused, match="unknown"):
             link.restart("node-9", "")

@@ -1,5 +1,5 @@
-"""No advice destroys data: `exchange set-aside`, what reset, restore and rescue say that they lose,
-and the rule for all messages and pages."""
+"""No advice destroys data: `exchange recovery set-aside`, what reset, restore and rescue say that
+they lose, and the rule for all messages and pages."""
 
 from __future__ import annotations
 
@@ -56,7 +56,7 @@ def is_harmful(text):
         "Move this observer's folder away, and start it with an empty one",
         "damaged; remove the folder {} and start the node again",
         "set another kafka.topic_prefix, or delete all five topics",
-        "update the program, or run `exchange store rebuild --force`",
+        "update the program, or run `exchange records store rebuild --force`",
         "To continue without those parts, delete {}",
         "Otherwise move `DATA/node-2`\n   away",
     ],
@@ -74,10 +74,11 @@ def test_no_message_and_no_runbook_moves_or_deletes_data_by_hand():
         for line, text in messages(path)
         if is_harmful(text) and not text.startswith("trap ")  # it removes its own scratch folder
     ]
-    for page in ("runbooks", "backups", "restores", "second-site", "nodes", "observers", "kafka"):
+    details = ("backups", "restores", "disaster-recovery", "nodes", "observers", "kafka")
+    for page in ("operate/runbooks", *(f"reference/{name}" for name in details)):
         steps = re.split(r"\n(?:\n|(?=\||\d+\. |\* ))", (ROOT / f"docs/{page}.md").read_text())
         found += [f"{page}.md: {step}" for step in steps if is_harmful(step)]
-    assert found == [], "name `exchange set-aside`, or say that it loses nothing"
+    assert found == [], "name `exchange recovery set-aside`, or say that it loses nothing"
 
 
 def contents(folder):

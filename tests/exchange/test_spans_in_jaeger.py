@@ -1,4 +1,5 @@
-"""A real Jaeger receives the spans of `exchange trace --follow`, also those from its absence."""
+"""A real Jaeger receives the spans of `exchange cluster trace --follow`, also those from its
+absence."""
 
 from __future__ import annotations
 

@@ -1,5 +1,5 @@
-"""`exchange top` and `exchange console` in real terminals, and `exchange trace`, on one exchange
-with TLS that loses its leader and then its majority."""
+"""`exchange top` and `exchange console` in real terminals, and `exchange cluster trace`, on one
+exchange with TLS that loses its leader and then its majority."""
 
 from __future__ import annotations
 

@@ -1,4 +1,4 @@
-"""`exchange traders` on a running exchange, and as a process of `exchange up --traders`."""
+"""`exchange sim traders` on a running exchange, and as a process of `exchange up --traders`."""
 
 from __future__ import annotations
 

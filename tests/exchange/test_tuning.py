@@ -1,4 +1,5 @@
-"""[tuning], `exchange up --restart`, `exchange process`, and the doctor on a running exchange."""
+"""[tuning], `exchange up --restart`, `exchange run process`, and the doctor on a running
+exchange."""
 
 from __future__ import annotations
 

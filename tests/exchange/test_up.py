@@ -204,7 +204,7 @@ async def a_second_up_on_the_folder_starts_nothing(exchange: LocalExchange) -> N
 
 
 async def a_gateway_started_by_hand_is_known_by_its_pid_file(exchange: LocalExchange) -> None:
-    """As a container starts it; its health check and `exchange kill` look for it."""
+    """As a container starts it; its health check and `exchange cluster kill-leader` look for it."""
     await exchange.kill("gateway-ouch-1")
     child = await asyncio.create_subprocess_exec(
         sys.executable, "-m", "exchange", "gateway", "ouch",

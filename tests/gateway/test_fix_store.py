@@ -148,7 +148,7 @@ def test_damage_is_refused_and_says_what_to_do(tmp_path, needle):
     data = bytearray(path.read_bytes()[:-RECEIVED_RECORD_SIZE])
     data[data.index(needle)] ^= 1
     path.write_bytes(data)
-    with pytest.raises(StoreError, match=r"damaged; `exchange set-aside .*141"):
+    with pytest.raises(StoreError, match=r"damaged; `exchange recovery set-aside .*141"):
         SessionStore(path)
 
 

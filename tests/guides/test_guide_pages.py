@@ -73,15 +73,24 @@ def test_an_edit_needs_its_lines_in_the_file():
         edited("a\n", ["-b"])
 
 
-@pytest.mark.parametrize("page", sorted(GUIDES.glob("*.md")), ids=lambda page: page.name)
+PARTS = ("start", "use", "connect", "rules", "operate")
+WITH_COMMANDS = [
+    page.relative_to(GUIDES).as_posix()
+    for part in PARTS
+    for page in sorted(GUIDES.glob(f"{part}/*.md"))
+    if "```console" in page.read_text()
+]
+
+
+@pytest.mark.parametrize("page", WITH_COMMANDS)
 def test_a_test_follows_each_guide(page):
     tests = [*ROOT.glob("tests/guides/test_*.py"), *ROOT.glob("tests/docker/test_*.py")]
-    assert steps_of(page)
-    assert any(re.search(f'"{page.name}"', test.read_text()) for test in tests)
+    assert steps_of(GUIDES / page)
+    assert any(re.search(f'"{page}"', test.read_text()) for test in tests)
 
 
 def test_the_example_of_the_state_machine_prints_what_its_page_shows(capsys):
-    page = (ROOT / "docs" / "state-machine.md").read_text()
+    page = (ROOT / "docs/internals/state-machine.md").read_text()
     program, shown = re.findall(r"^```\w*\n(.*?)^```$", page, re.DOTALL | re.MULTILINE)[:2]
     exec(program, {})  # noqa: S102
     assert capsys.readouterr().out == shown

@@ -39,23 +39,23 @@ def reader(network, tmp_path, request):
 
 
 def test_first_trade_and_the_guides_that_continue_it(reader):
-    for name in ("first-trade.md", "backup.md", "bot.md", "backtest.md"):
+    for name in ("start/first-trade.md", "operate/backup.md", "use/bot.md", "use/backtest.md"):
         reader.follow(GUIDES / name)
 
 
 @pytest.mark.long
 def test_fix_engine(reader):
-    reader.follow(GUIDES / "fix-engine.md")
+    reader.follow(GUIDES / "use/fix-engine.md")
 
 
 @pytest.mark.long
 def test_own_market(reader):
-    reader.follow(GUIDES / "own-market.md")
+    reader.follow(GUIDES / "operate/own-market.md")
 
 
 @pytest.mark.skipif("GUIDES_INSTALL" not in os.environ, reason="make test-guides runs it")
 def test_settlement(reader):
-    reader.follow(GUIDES / "settlement.md")
+    reader.follow(GUIDES / "rules/clearing.md")
 
 
 SCP = """#!/bin/sh
@@ -80,7 +80,7 @@ def test_three_machines(network, reader, monkeypatch):
         return Terminal(homes[int(name)], reader.environment, network.line(int(name), []))
 
     monkeypatch.setattr(reader, "open_terminal", open_terminal)
-    reader.follow(GUIDES / "three-machines.md")
+    reader.follow(GUIDES / "operate/deploy.md")
 
 
 @pytest.mark.skipif("GUIDES_INSTALL" not in os.environ, reason="takes minutes: make test-guides")
@@ -101,4 +101,4 @@ def test_installation(tmp_path, request):
         "UV_TOOL_BIN_DIR": str(commands),
     }
     with contextlib.closing(reader):
-        reader.follow(GUIDES / "install.md")
+        reader.follow(GUIDES / "start/install.md")

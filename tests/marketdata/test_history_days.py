@@ -276,7 +276,7 @@ def test_a_restore_removes_lost_trades_busts_and_days(market, history, tmp_path)
 
 def test_another_exchange_deletes_nothing(market, history):
     after = history.follow(market.batches).writer.open()
-    with pytest.raises(Unavailable, match="exchange set-aside history"):
+    with pytest.raises(Unavailable, match="exchange recovery set-aside history"):
         history.writer.on_lost_history(after, "event 9 is in the future, the last one is 2")
     history.writer.close()
     assert list(history.follow([]).days()) == [MONDAY]

@@ -1,4 +1,4 @@
-"""`exchange tape --validate`: of captures and live."""
+"""`exchange market tape --validate`: of captures and live."""
 
 from __future__ import annotations
 

@@ -41,7 +41,7 @@ SHELLS = "SHELL1", "SHELL2"
 PAINTERS, MARKET = ("PAINTER1", "PAINTER2"), ("MARKET1", "MARKET2")
 TRADERS = [name for name in RING if name not in PAINTERS]
 INITIAL_RATE, CREDIT_STEP = Fraction(1, 2), Fraction(1, 10)
-"""As docs/margin.md and docs/prices.md state them for a new exchange."""
+"""As docs/reference/margin.md and docs/reference/prices.md state them for a new exchange."""
 MOVES_A_MARK = 1_100 * UNIT
 SMALL_LOSS = 1_000 * UNIT
 MOST_SHARES = 20_000

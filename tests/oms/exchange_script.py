@@ -61,7 +61,7 @@ that counts cash and positions says of which accounts first; account_script.py h
 and routing_script.py those about other venues.
 After `parts of 2` cancels of many orders take out two at a time; `next part` is the leader's.
 `at 4 ms` starts a log entry at that time with the leader's release; WORD is its random number.
-`bust 1-3` looks the trades up in all events, as `exchange bust` does.
+`bust 1-3` looks the trades up in all events, as `exchange market bust` does.
 `restart` takes a snapshot, carries it as text, and goes on with what was restored from it.
 Each command is echoed after `>`; below it stand its events. The invariants hold after each.
 """

@@ -173,7 +173,7 @@ class NaiveActions:
         return is_empty or (keeps and action["payout"] >= action["before"])
 
     def is_doubtful(self, action):
-        """The table of docs/corporate-actions.md."""
+        """The table of docs/reference/corporate-actions.md."""
         terms = ("symbol", "kind", "into", "ratio", "cash")
         recent = (each for each in self.actions if each["on"] >= self.days - 1)
         if any(all(each[word] == action[word] for word in terms) for each in recent):

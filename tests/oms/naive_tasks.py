@@ -70,7 +70,7 @@ class NaiveTasks:
         return not (needs & taken or (ours and theirs and EVERY in ours | theirs))
 
     def needs_of(self, kind, *fields):
-        """LEDGER and symbols. docs/state-machine.md, "Commands of operators"."""
+        """LEDGER and symbols. docs/internals/state-machine.md, "Commands of operators"."""
         if kind in (32, 40):
             return {EVERY}
         if kind in (31, 34):

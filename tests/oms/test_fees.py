@@ -1,4 +1,5 @@
-"""Fees and rebates (docs/fees.md), with the compiled core beside Python if there is one."""
+"""Fees and rebates (docs/reference/fees.md), with the compiled core beside Python if there is
+one."""
 
 from __future__ import annotations
 

@@ -79,7 +79,7 @@ class Run:
         trades = [each[1] for each in self.happened if each[0] == "trade" and each[1] > first]
         if standing := [each for each in trades if each not in self.busted][-3:]:
             self.busted.add(number := self.random.choice(standing))
-            history = TradeHistory([number])  # as `exchange bust` finds it
+            history = TradeHistory([number])  # as `exchange market bust` finds it
             for event_seq, event in enumerate(self.lab.log, 1):
                 history.take(event_seq, event)
             self.do(*next(history.commands("")))

@@ -298,7 +298,7 @@ def test_an_order_with_a_single_fault_is_not_plain():
 
 
 def test_the_page_has_the_checks_in_their_order():
-    page = Path(__file__).resolve().parents[2] / "docs" / "state-machine.md"
+    page = Path(__file__).resolve().parents[2] / "docs/internals/state-machine.md"
     told = re.findall(r"`(check_\w+)`", page.read_text("utf-8"))
     new_order = [check.__name__ for check in CHECKS]
     replace = [check.__name__ for check in REPLACE_CHECKS]

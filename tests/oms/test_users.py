@@ -45,7 +45,7 @@ def test_the_first_user_of_an_account_can_trade_at_once() -> None:
 
 def test_who_cannot_be_a_user_is_refused_with_what_to_do() -> None:
     exchange = machine()
-    assert "exchange apply" in refusal(add(exchange, "ann", account="NOPE"))
+    assert "exchange config apply" in refusal(add(exchange, "ann", account="NOPE"))
     assert "3 an operator" in refusal(add(exchange, "ann", role=6))
     assert "compliance officer, who has no account" in refusal(add(exchange, "ann", role=5))
     assert "needs an account" in refusal(add(exchange, "ann", account=""))

@@ -1,5 +1,5 @@
-"""Clearing as plain sums, after docs/clearing.md. It has no transfers, steps or saved state, and
-shares no code with the package."""
+"""Clearing as plain sums, after docs/reference/clearing.md. It has no transfers, steps or saved
+state, and shares no code with the package."""
 
 from __future__ import annotations
 

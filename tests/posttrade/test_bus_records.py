@@ -61,7 +61,7 @@ def values(*events, recorder=None):
 
 @pytest.mark.parametrize("topic", Topic)
 def test_the_schemas_in_the_manual_are_those_of_the_program(topic):
-    advice = f"exchange events schema --topic {topic} > docs/schemas/{topic}.v1.json"
+    advice = f"exchange records events schema --topic {topic} > docs/schemas/{topic}.v1.json"
     assert validator(topic).schema == json_schema(topic), advice
 
 

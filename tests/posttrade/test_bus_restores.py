@@ -16,7 +16,7 @@ from oms.events.table import decode
 
 
 def output_of_the_example(*arguments):
-    page = (ROOT / "docs" / "kafka.md").read_text()
+    page = (ROOT / "docs/reference/kafka.md").read_text()
     (program,) = re.findall(r"^```python\n(.*?)^```", page, re.DOTALL | re.MULTILINE)
     line = [sys.executable, "-c", program, *arguments]
     return subprocess.run(line, stdout=subprocess.PIPE, check=True, timeout=scaled(60)).stdout

@@ -112,7 +112,7 @@ async def test_a_position_that_the_nodes_lack_is_never_skipped(log, problem):
     async with following(consumer, log) as follower:
         await wait_for(lambda: follower.failures > 2, "it tries again", 10)
         assert follower.problem.partition(". ")[0] == problem
-        assert ("exchange skip-gap" in follower.problem) == (problem == "deleted")
+        assert ("exchange recovery skip-gap" in follower.problem) == (problem == "deleted")
     assert consumer.rows == [1, 2]
 
 

@@ -1,4 +1,5 @@
-"""The history of a running exchange: over REST, in Alpaca's form, and with `exchange history`."""
+"""The history of a running exchange: over REST, in Alpaca's form, and with `exchange records
+history`."""
 
 from __future__ import annotations
 

@@ -76,7 +76,7 @@ def four_days() -> Lab:
 
 
 def failing() -> Lab:
-    """The example of docs/clearing.md."""
+    """The example of docs/reference/clearing.md."""
     lab = Lab(dict.fromkeys("ABCXY", (HOUSE, 10_000)), {"ACME": 10})
     lab.give("A", 60)
     lab.open(MONDAY)
@@ -321,7 +321,7 @@ def test_lists_and_objections(location):
 
 def test_the_queries_of_the_manual(location):
     write_ledger(location, failing())
-    page = (Path(__file__).parents[2] / "docs" / "clearing.md").read_text()
+    page = (Path(__file__).parents[2] / "docs/reference/clearing.md").read_text()
     examples = re.findall(r"```sql\n(.*?);\n```\n\n((?:    [^\n]*\n)+)", page, re.DOTALL)
     assert len(examples) >= 3
     with read_store(location) as database:

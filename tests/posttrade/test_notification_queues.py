@@ -309,7 +309,7 @@ async def test_the_source_passes_a_restore_but_never_skips_deleted_events():
     source = NewEvents(RestoredLog(), RestoredLog())
     async with contextlib.aclosing(source.batches(Position(0, 1, 9))) as batches:
         assert (await anext(batches)).log_index == 5
-    with pytest.raises(ClientRefused, match="exchange notifications skip"):
+    with pytest.raises(ClientRefused, match="exchange users notifications skip"):
         await anext(source.batches(Position(0, 1, 1)))
 
 

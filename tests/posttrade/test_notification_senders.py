@@ -166,7 +166,7 @@ async def test_mail_needs_starttls_and_the_login_and_keeps_user_text_out_of_head
 async def test_the_receiver_of_the_manual_verifies_and_prints_each_notification_once(
     monkeypatch, capsys
 ):
-    page = (Path(__file__).parents[2] / "docs" / "notifications.md").read_text()
+    page = (Path(__file__).parents[2] / "docs/reference/notifications.md").read_text()
     program = page.split("```python\n")[1].partition("```")[0]
     servers, port = [], free_port()
     monkeypatch.setenv("WEBHOOK_SECRET", "whsec_AAAA")

@@ -180,7 +180,9 @@ async def test_each_reader_passes_a_gap_with_its_rows_and_marks_the_period(tmp_p
         await members.order("ACC4", "SELL", 3, "105.00")
         await lose_the_events(exchange)
         parts = await parts_of(exchange)
-        assert [n for n in sorted(parts) if "exchange skip-gap" in parts[n]["problem"]] == READERS
+        assert [
+            n for n in sorted(parts) if "exchange recovery skip-gap" in parts[n]["problem"]
+        ] == READERS
         unconfirmed = await exchange.command("skip-gap")
         assert "store misses the events" in unconfirmed.stderr
         assert unconfirmed.returncode
@@ -305,7 +307,7 @@ async def test_a_run_in_a_gap_releases_nothing_and_the_day_has_a_valid_file(tmp_
         await exchange.verb("market", "open")
         await lose_the_events(exchange)
         done = await exchange.command("skip-gap", "--yes")
-        assert "Run `exchange notifications skip`" in done.stderr
+        assert "Run `exchange users notifications skip`" in done.stderr
         await exchange.verb("notifications", "skip", "--yes")
         await asyncio.sleep(15)
         withdrawal = "accounts", "withdraw", "ACC2", "1009000.00"

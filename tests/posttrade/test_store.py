@@ -400,7 +400,7 @@ def test_a_deleted_or_damaged_file_is_noticed(in_sqlite):
         writer.close()
         assert writer.open() is None
     location.path.write_bytes(b"damaged" * 1_000)
-    with pytest.raises(Unavailable, match="exchange store rebuild"):
+    with pytest.raises(Unavailable, match="exchange records store rebuild"):
         write(location, story())
 
 
@@ -434,7 +434,7 @@ def test_the_queries_of_the_manual_run(new_store):
     counted = (Kind.END_DAY,), operator_command("accounts: ACC1 house 50000.00"), OPENING[1]
     orders = order("first"), order("s", SELL, 40), (Kind.END_DAY,), OPENING[1]
     location = write(new_store(), story(*counted, *orders, order("b"), order("t", SELL, 5)))
-    page = (Path(__file__).parents[2] / "docs" / "store.md").read_text()
+    page = (Path(__file__).parents[2] / "docs/reference/store.md").read_text()
     examples = re.findall(r"```sql\n(SELECT.*?);\n```\n\n((?:    .*?\n)+)", page, re.DOTALL)
     assert len(examples) >= 5
     for sql, shown in examples:
@@ -448,7 +448,7 @@ def text_of(value):
 
 
 def test_the_manual_names_every_table_and_column():
-    page = (Path(__file__).parents[2] / "docs" / "store.md").read_text()
+    page = (Path(__file__).parents[2] / "docs/reference/store.md").read_text()
     words = set(re.findall(r"`(\w+)`", page))
     assert {name for table in schema.TABLES for name in (table.name, *table.columns)} <= words
 

@@ -1,5 +1,5 @@
-"""The copy of a store between PostgreSQL and SQLite, and what `exchange verify` finds in the files
-of the post-trade process."""
+"""The copy of a store between PostgreSQL and SQLite, and what `exchange recovery verify` finds in
+the files of the post-trade process."""
 
 from __future__ import annotations
 

@@ -1,4 +1,5 @@
-"""The days of the store and the ledger of an exchange that gets its zone later (docs/store.md)."""
+"""The days of the store and the ledger of an exchange that gets its zone later
+(docs/reference/store.md)."""
 
 from __future__ import annotations
 

@@ -1,4 +1,5 @@
-"""`exchange store prune` keeps the papers of the remaining days, and all unsettled trades."""
+"""`exchange records store prune` keeps the papers of the remaining days, and all unsettled
+trades."""
 
 import json
 from contextlib import closing

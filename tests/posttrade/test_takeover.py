@@ -58,7 +58,9 @@ async def waiting(lab, names):
     parts = status["posttrade"]["parts"]
     problems = {name: part["problem"] for name, part in parts.items() if part["problem"]}
     assert problems.keys() == set(names), problems
-    assert all("`exchange confirm-restore`" in each for each in problems.values()), problems
+    assert all("`exchange recovery confirm-restore`" in each for each in problems.values()), (
+        problems
+    )
     return problems
 
 

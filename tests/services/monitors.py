@@ -1,4 +1,4 @@
-"""Prometheus and Alertmanager on the files of `exchange monitoring`, and their tools."""
+"""Prometheus and Alertmanager on the files of `exchange cluster monitoring`, and their tools."""
 
 from __future__ import annotations
 

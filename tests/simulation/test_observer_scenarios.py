@@ -130,7 +130,7 @@ def test_a_leader_observes_and_leads_again_with_the_same_state_in_memory(run: Ru
 
 @pytest.mark.parametrize(
     ("step", "advice"),
-    [(7, "keep this folder: it may be the only copy"), (TERM_STEP, "exchange set-aside")],
+    [(7, "keep this folder: it may be the only copy"), (TERM_STEP, "exchange recovery set-aside")],
 )
 def test_an_observer_stops_at_entries_of_another_history(run: Run, step: int, advice: str):
     observer = run.observers[0]

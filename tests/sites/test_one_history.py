@@ -102,7 +102,7 @@ async def test_empty_voters_wait_and_then_observe_the_promoted_site(tmp_path, ne
         await restart(east, shutil.rmtree)
         status = await run(east, "status", code=4)
         assert "has a log on nodes 4, 5, 6" in status
-        assert "`exchange promote` at site west" in status
+        assert "`exchange site promote` at site west" in status
         assert "every committed entry" not in status
         assert "at site west" in await run(east, "bootstrap", "--yes", code=1)
         assert "at site west" in await run(east, "promote", "--yes", code=1)
@@ -124,7 +124,7 @@ async def test_empty_voters_that_reach_nobody_or_only_the_witness_found_nothing(
         await restart(east, shutil.rmtree)
         status = await run(east, "status", code=4)
         assert "wait for nodes 4, 5, 6 and the witness" in status
-        assert "`exchange bootstrap`" in status
+        assert "`exchange cluster bootstrap`" in status
         net.cut(SITES_APART)
         await asyncio.sleep(3)
         refusal = await run(east, "bootstrap", "--yes", code=1)
@@ -147,7 +147,7 @@ async def test_after_a_hand_over_new_disks_at_the_old_site_get_no_lease(tmp_path
         await until_ready(east)
 
         await restart(west, shutil.rmtree)  # it copies the log, but may have had more
-        assert "`exchange promote` at site east" in await run(west, "status", code=4)
+        assert "`exchange site promote` at site east" in await run(west, "status", code=4)
         await run(east, "promote", "--yes")
         assert await all_are_superseded(west)
 
@@ -232,7 +232,7 @@ async def test_old_folders_of_the_active_site_take_no_orders(tmp_path, net, is_c
         await restart(east, put_copy if is_copy else put_back)
         assert await takes_no_orders(east)
         status = await run(east, "status", code=4)
-        assert "`exchange promote` at" in status
+        assert "`exchange site promote` at" in status
         assert "every committed entry" not in status
         await run(west, "promote", "--yes")
         assert await all_are_superseded(east)
@@ -364,7 +364,7 @@ async def test_a_restore_at_the_second_site_names_the_promotion_that_it_needs(tm
         await asyncio.gather(east.destroy(), west.destroy(), witness.destroy())
         for place in (east, west, witness):
             await run(place, "reset", "--for-restore", "--yes")
-        assert "`exchange promote --halt` here" in await run(west, "restore", backup, "--yes")
+        assert "`exchange site promote --halt` here" in await run(west, "restore", backup, "--yes")
         assert sorted(path.name for path in west.config.data_dir.glob("node-*")) == west.names
         await witness.spawn_all()
         await west.spawn_all()

@@ -1,4 +1,4 @@
-"""`exchange promote` reports what it waits for."""
+"""`exchange site promote` reports what it waits for."""
 
 from __future__ import annotations
 

@@ -1,4 +1,5 @@
-"""`exchange doctor` and `exchange monitoring` at both sites, before and after a hand-over."""
+"""`exchange doctor` and `exchange cluster monitoring` at both sites, before and after a
+hand-over."""
 
 import asyncio
 

@@ -1,7 +1,7 @@
 """Two sites, 30 ms apart, under FIX load. They are processes in network namespaces, which
 `make site-drill TRIALS=10` measures. The story with all steps also runs embedded.
 
-The operator runs `exchange promote` as soon as the site is lost. These trials have the default
+The operator runs `exchange site promote` as soon as the site is lost. These trials have the default
 times. Each test has its own network, so several can run at once.
 """
 

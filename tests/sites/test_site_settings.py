@@ -33,7 +33,7 @@ async def test_an_older_file_does_not_switch_the_witness_off(tmp_path):
         for text in (await west.run("status"), east.log_tails(99), await east.run("sites", "show")):
             assert "addresses.witness = none, but the log has 127.0.0.4:" in text
             assert "sites.wait_for_disk = always, but the log has never" in text
-            assert "`exchange sites set`" in text
+            assert "`exchange site set`" in text
         assert sorted((await west.json("sites", "show"))["files_that_differ"]) == ["1", "2", "3"]
         net.cut(("east", "west"))
         await never_both(east, west, west.run("promote", "--yes"))

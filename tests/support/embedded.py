@@ -1,4 +1,4 @@
-"""The embedded exchange for the tests of features (docs/testing.md).
+"""The embedded exchange for the tests of features (docs/internals/testing.md).
 
 A test that is marked `embedded` runs on an EmbeddedLoop, in a fiber. It may be a coroutine or a
 plain function, and both may call blocking code: `verb`, `system.run(coroutine)`, `system.sleep`.
@@ -97,7 +97,7 @@ class EmbeddedExchange(Services, WatchedExchange):
             await self.until_ready(name)
 
     async def start_traders(self, *words):
-        """Start `exchange traders WORDS`, and wait until it trades."""
+        """Start `exchange sim traders WORDS`, and wait until it trades."""
         traders = await self.start_command("traders", *words)
         mark = started_mark_path(self.config, "traders")
         await self.until(lambda: mark.exists() or traders.has_ended, "the traders have started")

@@ -91,7 +91,7 @@ class FakeCluster:
         self.apply(SetTradingState(int(CommandKind.SET_TRADING_STATE), symbol, state, "test"))
 
     def bust(self, match_number: int) -> None:
-        """As `exchange bust` does: what the trade was is read from the events."""
+        """As `exchange market bust` does: what the trade was is read from the events."""
         history = TradeHistory({match_number})
         for event_seq, event in enumerate(self.events, 1):
             history.take(event_seq, event)

@@ -19,7 +19,7 @@ from harness.deadlines import scaled
 from support.guide_pages import INTERRUPT, Step, compare, edited, rewrite, steps_of
 
 ROOT = Path(__file__).resolve().parents[2]
-GUIDES = ROOT / "docs" / "guides"
+GUIDES = ROOT / "docs"
 SHOWN_CHECKOUT = "/home/you/exchange"
 """Pages show this path in place of the reader's folder."""
 _END = re.compile(r"\x1e(\d+) (.*)\n")

@@ -27,7 +27,9 @@ def public_file(name):
     folder = os.environ.get(FOLDER_VARIABLE) or Path(__file__).parents[3] / "shared" / "flows"
     path = Path(folder) / name
     if not path.is_file():
-        pytest.skip(f"{name} is missing: set {FOLDER_VARIABLE} to its folder (docs/play.md)")
+        pytest.skip(
+            f"{name} is missing: set {FOLDER_VARIABLE} to its folder (docs/reference/play.md)"
+        )
     return path
 
 

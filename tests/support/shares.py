@@ -1,4 +1,4 @@
-"""A pytest plugin that divides the tests marked `long` into shares (docs/testing.md).
+"""A pytest plugin that divides the tests marked `long` into shares (docs/internals/testing.md).
 
 `--long-share 3/20` leaves out the long tests of the other 19 shares. With `--long-share commit/20`
 the content of the last commit chooses the share, so a new message or author does not change it.

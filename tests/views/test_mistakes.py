@@ -38,5 +38,5 @@ def test_a_failure_shows_the_last_actions_and_the_command_that_repeats_it():
         "seed 7 has failed after these actions:",
         "    kill node-1",
         "candles: row 3",
-        "repeat it: exchange simulate --whole --seed 7 --seeds 1 --rounds 4",
+        "repeat it: exchange dev simulate --whole --seed 7 --seeds 1 --rounds 4",
     ]

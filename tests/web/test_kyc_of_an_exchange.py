@@ -1,5 +1,5 @@
-"""An exchange with TLS and roles that requires KYC: the provider's webhook, `exchange apply`,
-and personal data through backup, erasure and restore."""
+"""An exchange with TLS and roles that requires KYC: the provider's webhook, `exchange config
+apply`, and personal data through backup, erasure and restore."""
 
 from __future__ import annotations
 

@@ -270,7 +270,7 @@ def test_old_rows_leave_and_open_orders_stay_with_their_names_and_ids(tmp_path, 
 
 
 @pytest.mark.parametrize(
-    ("content", "text"), [(None, "has version 99"), (b"x" * 999, "exchange set-aside")]
+    ("content", "text"), [(None, "has version 99"), (b"x" * 999, "exchange recovery set-aside")]
 )
 def test_a_newer_or_damaged_file_is_refused_with_a_remedy(tmp_path, content, text):
     path = tmp_path / "events.db"

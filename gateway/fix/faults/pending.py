@@ -18,7 +18,7 @@ _CHECKSUM: Final = slice(-4, -1)
 
 
 class State(StrEnum):
-    """The word for a fault in `exchange provoke list`."""
+    """The word for a fault in `exchange sim provoke list`."""
 
     PENDING = "pending"
     SUBMITTED = "submitted"  # the state machine has not answered yet
@@ -71,7 +71,7 @@ class SessionFaults:
         entry = Entry(number, fault, fault.times)
         self.open.append(entry)
         if len(self.open) > PENDING_MAX and fault.name != FaultName.CLEAR:
-            text = f"{PENDING_MAX} faults are pending: `exchange provoke clear` removes them"
+            text = f"{PENDING_MAX} faults are pending: `exchange sim provoke clear` removes them"
             self.end(entry, State.REFUSED, text)
         return entry
 

@@ -37,8 +37,8 @@ class FixClientSettings:
     password: Annotated[str, Text(64, "secret", may_be_empty=True), SECRET] = ""
     """Password(554) that the Logon must have, in clear: only for tests on one machine."""
     password_hash: Annotated[PasswordHash | None, SECRET] = None
-    """Hash of the password, as `exchange hash-password` prints it; use it instead of `password`. A
-    Logon with a wrong password is not answered."""
+    """Hash of the password, as `exchange config hash-password` prints it; use it instead of
+    `password`. A Logon with a wrong password is not answered."""
     allowed_addresses: tuple[Network, ...] = ()
     """Networks or addresses that the client may connect from; []: any."""
     certificate_name: Annotated[str, Text(253, "broker-a.example", may_be_empty=True)] = ""
@@ -73,7 +73,7 @@ class FixSettings:
 
     test_exchange: bool = False
     """true: this exchange is for tests; it accepts a Logon with TestMessageIndicator(464)=Y and
-    refuses one with N. `exchange provoke` can make its sessions meet faults."""
+    refuses one with N. `exchange sim provoke` can make its sessions meet faults."""
     store_sync: bool = False
     """true: session stores are synced to disk (fdatasync) and survive a power failure. false: they
     survive a killed process, but the last messages may be lost in a power failure."""

@@ -133,9 +133,10 @@ class Numbering(NamedTuple):
 
 def _start_again(path: Path) -> str:
     return (
-        f"`exchange set-aside {path} {path.with_name('progress')}` resets the session. The client "
-        "then cannot request its earlier messages, and must log on with ResetSeqNumFlag(141)=Y. "
-        "Without the second file it would also lose the reports that wait for it"
+        f"`exchange recovery set-aside {path} {path.with_name('progress')}` resets the session. "
+        "The client then cannot request its earlier messages, and must log on with "
+        "ResetSeqNumFlag(141)=Y. Without the second file it would also lose the reports that "
+        "wait for it"
     )
 
 
@@ -570,8 +571,8 @@ class ProgressFile:
         data = path.read_bytes()
         if len(data) < _PROGRESS_HEADER.size or not data.startswith(_PROGRESS_MAGIC):
             raise StoreError(
-                f"{path} is not a progress file; after `exchange set-aside {path}` the gateway "
-                "reads the day again"
+                f"{path} is not a progress file; after `exchange recovery set-aside {path}` the "
+                "gateway reads the day again"
             )
         version = _PROGRESS_HEADER.unpack_from(data)[1]
         if version != _PROGRESS_VERSION:

@@ -1,4 +1,4 @@
-"""Allocations over `/v1` (docs/confirmations.md)."""
+"""Allocations over `/v1` (docs/reference/confirmations.md)."""
 
 from __future__ import annotations
 

@@ -1,4 +1,5 @@
-"""The market data of past days over `/v1`: their list, and their files (docs/history.md)."""
+"""The market data of past days over `/v1`: their list, and their files
+(docs/reference/historical-data.md)."""
 
 from __future__ import annotations
 

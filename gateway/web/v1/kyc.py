@@ -48,7 +48,7 @@ _ANSWERED: Final = int(EventKind.KYC_REPORT_ANSWERED)
 _REFUSALS: Final[dict[int, tuple[Code, str]]] = {
     KycRefusal.NO_PROVIDER: (
         Code.EXCHANGE_AWAY,
-        "the exchange takes no KYC results yet: an operator must run `exchange apply`",
+        "the exchange takes no KYC results yet: an operator must run `exchange config apply`",
     ),
     KycRefusal.UNKNOWN_ACCOUNT: (Code.NOT_FOUND, "the exchange has no such account"),
     KycRefusal.INVALID: (Code.INVALID_FIELD, "timestamp is in the future: check your clock"),
@@ -92,7 +92,7 @@ def read_secrets(path: Path) -> list[bytes]:
     if not keys or min(map(len, keys)) < SECRET_BYTES_MIN:
         raise ValueError(
             f"each line of {path} must be whsec_ and the base64 of at least {SECRET_BYTES_MIN} "
-            "bytes: `exchange kyc secret FILE` writes such a file"
+            "bytes: `exchange compliance kyc secret FILE` writes such a file"
         )
     return keys
 

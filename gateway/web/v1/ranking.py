@@ -1,4 +1,4 @@
-"""`/v1/ranking`: the teams of a competition see who leads. See docs/competitions.md.
+"""`/v1/ranking`: the teams of a competition see who leads. See docs/use/competition.md.
 
 The nodes hold the ranking, so all gateways give the same one. Hundreds of pages ask for it at once,
 and share one query.

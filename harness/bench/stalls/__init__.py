@@ -1,1 +1,1 @@
-"""`exchange bench stalls`: how long expensive commands make another client wait."""
+"""`exchange dev bench stalls`: how long expensive commands make another client wait."""

@@ -1,4 +1,4 @@
-"""The exchange of `exchange bench stalls`, and the means to prepare and check a scenario.
+"""The exchange of `exchange dev bench stalls`, and the means to prepare and check a scenario.
 
 Commands go to the leader's client port, as those of a gateway do. The client that sends them
 receives no events, so the floods of a scenario do not delay the probes in this process.

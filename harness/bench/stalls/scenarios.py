@@ -105,7 +105,8 @@ class Stage:
         return maker, taker, symbol
 
     async def load_crowd(self) -> None:
-        """Add margin accounts A0... and closed instruments S0... by `exchange apply`, once."""
+        """Add margin accounts A0... and closed instruments S0... by `exchange config apply`,
+        once."""
         if not self._has_crowd:
             self._has_crowd = True
             source = write_larger_files(self.market.config, self.accounts, self.instruments)

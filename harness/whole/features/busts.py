@@ -23,7 +23,8 @@ def _candidates(world: World) -> list[int]:
     numbers = (number for number, trade in truth.trades.items() if trade.seq > truth.books_since[0])
     # The command finds a trade in the events.
     kept = (each for each in numbers if truth.trades[each].seq >= world.first_kept)
-    # The candles cannot subtract undisplayed shares from an auction (docs/market-data.md).
+    # The candles cannot subtract undisplayed shares from an auction
+    # (docs/reference/market-data.md).
     return [each for each in kept if each not in truth.busted and each not in truth.undisplayed]
 
 

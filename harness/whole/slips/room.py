@@ -289,7 +289,7 @@ class Room:
     async def _obey(self, place: Place, message: str) -> None:
         self.note(f"    {place.name} says: {message[:600]}")
         await asyncio.sleep(1)  # its other nodes learn the same
-        if "exchange rejoin" in message:
+        if "exchange site rejoin" in message:
             await self.switch_off(place, gently=True)
             await self.type(place, "lost")
             await self.insist(place, "rejoin --yes")

@@ -1,1 +1,1 @@
-"""The simulated traders on a running exchange (docs/traders.md)."""
+"""The simulated traders on a running exchange (docs/reference/traders.md)."""

@@ -112,8 +112,8 @@ class Blotter:
             return
         if self._next and unused > self._next:
             raise CannotTrade(
-                f"another program has sent orders as {self.username}: only one `exchange traders` "
-                "can run against an exchange"
+                f"another program has sent orders as {self.username}: only one `exchange sim "
+                "traders` can run against an exchange"
             )
         self._is_asking, self._next = False, self._next or unused + _SKIPPED
         self.cancel_all()

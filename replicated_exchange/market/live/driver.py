@@ -87,7 +87,8 @@ class _Session:
         except LoginRejected as error:
             raise CannotTrade(
                 f"the OUCH gateway at {self.client.address} refuses {self.client.username}: run "
-                "`exchange traders` again, which sets the user up; the gateway's log has the reason"
+                "`exchange sim traders` again, which sets the user up; the gateway's log has "
+                "the reason"
             ) from error
 
     def flush(self) -> None:

@@ -1,4 +1,4 @@
-"""The process of `exchange traders`: signals, its status for others, and the result."""
+"""The process of `exchange sim traders`: signals, its status for others, and the result."""
 
 from __future__ import annotations
 

@@ -181,7 +181,7 @@ def _grant(config: Config, gateways: list[Process]) -> list[int]:
         has = grants.get(gateway.client_id)
         if has is None or has["role"] != Role.GATEWAY:
             raise CannotTrade(
-                f"{gateway.client_id} lacks the role gateway: see `exchange access list`"
+                f"{gateway.client_id} lacks the role gateway: see `exchange cluster access list`"
             )
         new = [name for name in _USERS if name not in has["sessions"]]
         if new and EVERYBODY not in has["sessions"]:

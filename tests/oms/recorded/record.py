@@ -1,4 +1,4 @@
-"""Records logs, with the digests that a release computes of them (docs/testing.md).
+"""Records logs, with the digests that a release computes of them (docs/internals/testing.md).
 
     python tests/oms/recorded/record.py RELEASE_PYTHON [TEST ...]
 

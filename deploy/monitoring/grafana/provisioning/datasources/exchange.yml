@@ -1,4 +1,4 @@
-# `exchange monitoring` writes this file only if it is missing. Change it as you need.
+# `exchange cluster monitoring` writes this file only if it is missing. Change it as you need.
 apiVersion: 1
 datasources:
   - name: Exchange
