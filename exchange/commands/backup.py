@@ -74,9 +74,9 @@ def backup(
 
     Creates DIR with the state, events and feed messages of one node, the store with the ledger, and
     the files of the other processes on this machine. It contains everything acknowledged before
-    the command started. `exchange recovery verify DIR` checks it and `exchange restore
-    DIR` restores it.
-    Exit 1 if a database was left out or cannot catch up. See docs/reference/backups.md.
+    the command started. `exchange recovery verify DIR` checks it and `exchange restore DIR`
+    restores it. Exit 1 if a database was left out or cannot catch up. See
+    docs/reference/backups.md.
     """
     from exchange.backups.make import make_backup
     from exchange.backups.manifest import BackupError
@@ -106,9 +106,11 @@ def backup(
     facts |= {"elsewhere": made.elsewhere}
     size = f"{len(manifest.files)} files, {manifest.size:,} bytes"
     report(facts, f"{target}: {manifest.describe()}; {size}, {seconds:.1f} s")
-    if
-    made.damaged:
-        remedy = "Everything else can be restored. See 'A database is damaged' in docs/reference/backups.md"
+    if made.damaged:
+        remedy = (
+            "Everything else can be restored. See "
+            "'A database is damaged' in docs/reference/backups.md"
+        )
         raise Failed(". ".join([*made.damaged, remedy]))
 
 
@@ -251,7 +253,7 @@ def _steps_of_sites(config: Config) -> list[str]:
     return [
         f"Site {first} is the active one in a restored log. To trade at site {here}, reset site "
         f"{first} and the witness, start the witness and these nodes, and run "
-        "`exchange site promote --halt` here"
+        "`exchange promote --halt` here"
     ]
 
 
