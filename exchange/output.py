@@ -21,6 +21,7 @@ import click
 from cluster.server.plain_text import plain
 from exchange.config.file import FILE_NAME, Config
 from exchange.config.keys import keys_of, several
+from exchange.config.location import nearest_folder
 
 LONGEST_LIST: Final = 20
 """Longer lists are truncated in tables and sentences; --json is complete."""
@@ -101,7 +102,7 @@ def program() -> str:
 
 def config_words(config: Config) -> str:
     """` --config FILE` for a command to copy; empty if the file is found by default."""
-    if config.source is None or config.source.resolve() == Path(FILE_NAME).resolve():
+    if config.source is None or config.source.resolve() == (nearest_folder() / FILE_NAME).resolve():
         return ""
     path = config.source
     if path.is_relative_to(Path.cwd()):

@@ -20,9 +20,9 @@ from exchange.commands.options import (
     EXIT_PROBLEM,
     EXIT_UNREACHABLE,
     FOLDER,
-    PATH,
     Failed,
     cli,
+    config_path_option,
     config_verb,
     report_option,
     reraised,
@@ -232,7 +232,7 @@ def _nodes_in(folder: Path) -> list[Path]:
 @click.option("--at", type=click.IntRange(1), help="Up to this event; default: all.")
 @click.option("--time", "moment", metavar="TIME", help="Of an archive: up to this time.")
 @archive_key_option
-@click.option("--config", type=PATH, help="For an archive: the file with its keys.")
+@config_path_option(help="For an archive: the exchange that has its keys.")
 @report_option
 def replay(folder: str, at: int | None, moment: str | None, **options: Path | None) -> int:
     """Rebuild a state from the folder of a node, or from an archive.

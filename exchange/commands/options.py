@@ -20,6 +20,7 @@ from cluster import system
 from cluster.admin import Unreachable, exchange_of_majority
 from cluster.codec import REASON_LENGTH
 from exchange import commands, verb_index
+from exchange.commands.parameters import Option
 from exchange.config.file import FILE_NAME, Config, load
 from exchange.config.settings import node_addresses
 from exchange.config.text_file import first_line
@@ -37,7 +38,7 @@ PATH: Final = click.Path(path_type=Path)
 FILE: Final = click.Path(path_type=Path, exists=True, dir_okay=False)
 FOLDER: Final = click.Path(path_type=Path, exists=True, file_okay=False)
 COUNT: Final = click.IntRange(0, 10**15)
-CONFIG_HELP: Final = "Configuration file.  [default: ./exchange.toml, else built-in defaults]"
+CONFIG_HELP: Final = "Folder or file of the exchange.  [default: the nearest exchange.toml]"
 _TOOLS: Final = ("demo", "bench", "simulate", "play", "backtest", "strategy", "traders")
 """These verbs test an exchange from outside. They are imported by name, because no module of the
 program may depend on the harness."""
@@ -197,8 +198,12 @@ def _name_exchange_first(command: click.Command) -> None:
     command.callback = checked
 
 
-class _ConfigOption(click.Option):
+class _ConfigOption(Option):
     """It is read first, because the options that take a date need it. --help needs no file."""
+
+    @property
+    def other_sources(self) -> Sequence[str]:
+        return (*self.old_names, "dir")
 
     def handle_parse_result(
         self, ctx: click.Context, opts: Mapping[str, Any], args: list[str]
@@ -209,20 +214,25 @@ class _ConfigOption(click.Option):
         return super().handle_parse_result(ctx, opts, args)
 
 
+def _chosen(path: Path | None) -> Config:
+    config = load(path)
+    if path is None and config.source and config.source.parent != Path.cwd():
+        say(f"using {config.source}")
+    return config
+
+
 _json = partial(click.option, "--json", "as_json", is_flag=True, help="Print JSON on stdout.")
 json_option = _json(callback=_note_json)
 """--json, given to the function as `as_json`."""
 report_option = _json(callback=_note_json, expose_value=False)
 """--json for a verb that prints its result with `report`."""
-config_option = click.option(
-    "--config",
-    cls=_ConfigOption,
-    type=PATH,
-    default=None,
-    callback=lambda _, __, path: load(path),
-    help=CONFIG_HELP,
-    is_eager=True,
+config_path_option = partial(
+    click.option, "--config", cls=_ConfigOption, old_names=["--dir"], type=PATH, is_eager=True
 )
+"""Makes a --config that gives the path, for a command that may need no configuration."""
+config_option = config_path_option(callback=lambda _, __, path: _chosen(path), help=CONFIG_HELP)
+folder_argument = click.argument("dir", type=PATH, required=False, expose_value=False)
+"""[DIR] as another way to give the value of `config_option`."""
 yes_option = click.option("--yes", is_flag=True, help="Do not ask for confirmation.")
 column_option = click.option(
     "--column",

@@ -4,7 +4,6 @@ from __future__ import annotations
 
 import os
 from functools import partial
-from pathlib import Path
 
 import click
 
@@ -12,8 +11,8 @@ from cluster import system
 from cluster.server.tls import is_node_name
 from cluster.settings import Address
 from exchange.commands import options
-from exchange.commands.options import EXIT_USAGE, PATH, ExitWith, Failed, cli, config_option, verb
-from exchange.config.file import FILE_NAME, Config, load
+from exchange.commands.options import EXIT_USAGE, ExitWith, Failed, cli, config_option, verb
+from exchange.config.file import FILE_NAME, Config
 from exchange.config.process_table import NODE, OUCH, PROCESSES, ProcessKind
 from exchange.config.sections import Addresses
 from exchange.config.simulated_traders import users_at
@@ -36,13 +35,8 @@ _supervised_option = click.option("--supervised", type=int, default=None, hidden
 
 
 @verb(cli, "up", "exchange up --dir my-exchange")
-@click.option("--config", "config_path", type=PATH, help=options.CONFIG_HELP)
-@click.option(
-    "--dir",
-    "folder",
-    type=click.Path(path_type=Path, file_okay=False),
-    help="Folder that `exchange init` made; the same as --config DIR/exchange.toml.",
-)
+@options.folder_argument
+@config_option
 @click.option(
     "--traders",
     is_flag=True,
@@ -55,8 +49,7 @@ _supervised_option = click.option("--supervised", type=int, default=None, hidden
 )
 @_supervised_option
 def up(
-    config_path: Path | None,
-    folder: Path | None,
+    config: Config,
     traders: bool,
     restart: bool,
     supervised: int | None,
@@ -77,9 +70,6 @@ def up(
 
     if supervised is not None:
         end_with_parent(supervised)
-    if config_path is not None and folder is not None:
-        raise click.UsageError("--config and --dir exclude each other")
-    config = load(config_path if folder is None else folder / FILE_NAME)
     own = config.local_processes() if config.sites.of_nodes else config.processes()
     pids = {process.name: running_pid(config, process.name) for process in own}
     if running := [f"{name} (pid {pid})" for name, pid in pids.items() if pid is not None]:

@@ -9,6 +9,7 @@ from __future__ import annotations
 
 import dataclasses
 import difflib
+import os
 import re
 import tomllib
 from collections import Counter
@@ -26,7 +27,7 @@ from cluster.directory import read_copy, read_learned
 from cluster.identity import listed
 from cluster.membership import Membership
 from cluster.settings import NO_KEY, Address
-from exchange.config import keys, members, sections
+from exchange.config import keys, location, members, sections
 from exchange.config.archive import ArchiveSection, check_archive
 from exchange.config.clearing import ClearingSection, check_clearing
 from exchange.config.csv_file import COLUMN_OPTION, Warn, read_csv_members
@@ -68,7 +69,7 @@ from oms.state.reference_data import (
 from oms.state.users import web_session
 
 ALL_WEB_SESSIONS: Final = web_session(EVERYBODY)
-FILE_NAME: Final = "exchange.toml"
+FILE_NAME: Final = location.FILE_NAME
 ACCOUNTS_MAX: Final = 100_000
 
 Section = TypeVar("Section")
@@ -380,14 +381,15 @@ def is_loopback(host: str) -> bool:
 
 
 def load(path: Path | None) -> Config:
-    """Read a configuration file; None means ./exchange.toml, or the defaults without one.
+    """Read a configuration file, or that of a folder. None means the nearest exchange.toml, or the
+    defaults without one.
 
     Raises ConfigError, also when the file cannot be read or is not TOML.
     """
+    path = path or location.nearest_file()
     if path is None:
-        path = Path(FILE_NAME)
-        if not path.exists():
-            return resolved({}, Path.cwd())
+        return resolved({}, location.nearest_folder())
+    path = path / FILE_NAME if os.path.isdir(path) else path  # it never raises
     example = "exchange init my-exchange writes my-exchange/exchange.toml"
     text = read_text_file(path, example)
     try:

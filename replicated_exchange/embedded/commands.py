@@ -112,7 +112,7 @@ def with_options(words: Sequence[str], config: Path, *, as_json: bool) -> list[s
         if isinstance(command, click.Group):
             command = command.get_command(context, word)
     known = {name for each in (command.params if command else ()) for name in each.opts}
-    wanted = {"--config": [str(config)]}
+    wanted = {} if "--dir" in words else {"--config": [str(config)]}
     if as_json:
         wanted["--json"] = []
     end = words.index("--") if "--" in words else len(words)

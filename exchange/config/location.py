@@ -1,0 +1,39 @@
+"""Finds the exchange that a command means when it names none."""
+
+from __future__ import annotations
+
+import os
+from pathlib import Path
+from typing import Final
+
+from exchange.config.keys import ConfigError
+
+FILE_NAME: Final = "exchange.toml"
+
+
+def nearest_folder() -> Path:
+    """The current folder or its nearest parent that holds an exchange; else the current folder.
+
+    An exchange with built-in defaults has no file, so its data marks the folder.
+    """
+    here = Path.cwd()
+    for folder in (here, *here.parents):
+        if os.path.lexists(folder / FILE_NAME) or any(folder.glob("data/node-*/wal")):
+            return folder
+    return here
+
+
+def nearest_file() -> Path | None:
+    """The exchange.toml of `nearest_folder`, if it has one.
+
+    Raises ConfigError if it lies in a parent and belongs to another user. Anybody can put a file
+    into a folder such as /tmp, and it decides where commands send passwords and write files.
+    """
+    folder = nearest_folder()
+    path = Path(FILE_NAME) if folder == Path.cwd() else folder / FILE_NAME
+    has_file = os.path.lexists(path)
+    found = path if has_file else folder / "data"
+    if folder != Path.cwd() and found.lstat().st_uid not in (0, os.geteuid()):
+        problem = "belongs to another user, so it is used only if you name it or change into it"
+        raise ConfigError(str(found), problem, f"--config {folder}")
+    return path if has_file else None
