@@ -1,4 +1,4 @@
-"""The `exchange` command. The verbs are in exchange/commands."""
+"""The `exchange` command. The commands are in exchange/commands."""
 
 from __future__ import annotations
 
@@ -11,14 +11,14 @@ with loading():
     import io
     import sys
 
-    from exchange.commands.options import cli
+    from exchange.command_tree import cli
     from exchange.exit_codes import exit_code_of
 
 __all__ = ["cli", "main"]
 
 
 def main() -> None:
-    """Run the command line and exit with the verb's code."""
+    """Run the command line and exit with the command's code."""
     skip_last_collections()
     if isinstance(sys.stdout, io.TextIOWrapper):  # names from files may not fit the locale
         sys.stdout.reconfigure(errors="backslashreplace")

@@ -2,22 +2,17 @@
 
 from __future__ import annotations
 
-import asyncio
 import errno
 import os
 import sys
-import traceback
 from collections.abc import Sequence
+from typing import Final
 
 import click
 
-from cluster import system
-from cluster.admin import NoQuorum, Unreachable
-from exchange.commands import options
-from exchange.commands.options import EXIT_USAGE, ExitWith, cli
-from exchange.config.exposure import Unsafe
-from exchange.config.keys import ConfigError
-from exchange.output import say
+from exchange.command_tree import cli
+
+_EXIT_USAGE: Final = 2
 
 
 def exit_code_of(words: Sequence[str] | None = None) -> int:
@@ -28,40 +23,57 @@ def exit_code_of(words: Sequence[str] | None = None) -> int:
         code = error.exit_code
     except click.ClickException as error:
         error.show()
-        code = EXIT_USAGE
-    except Unsafe as error:
-        summary, *details = error.sentences
-        code = _say(f"configuration: {summary}", EXIT_USAGE)
-        for sentence in details:
-            say(f"- {sentence}")
-    except ConfigError as error:
-        code = _say(f"configuration: {error}", EXIT_USAGE)
-    except Unreachable as error:
-        code = _say(str(error), options.EXIT_UNREACHABLE)
-    except NoQuorum as error:
-        code = _say(str(error), options.EXIT_NO_QUORUM)
-    except ExitWith as error:
-        code = _say(str(error), error.code)
-    except (click.Abort, KeyboardInterrupt, asyncio.CancelledError):
-        code = _say("interrupted", 130)
-    except BrokenPipeError:
-        if system.owns_process():
-            sys.stderr.close()
-        code = 0
-    except PermissionError as error:
-        sentence = f"{error}. Run this command as the user who owns the exchange's folders"
-        code = _say(sentence, EXIT_USAGE)
-    except Exception as error:  # the only other catch-all is in wiring/running.py
-        if isinstance(error, OSError) and error.errno in (errno.ENOSPC, errno.EDQUOT):
-            code = _say(f"{error}. Make room on the disk, or write to another one", 1)
-            if system.owns_process():  # output that is still buffered would fail again at the exit
-                os.dup2(os.open(os.devnull, os.O_WRONLY), sys.stdout.fileno())
-        else:
-            traceback.print_exc()
-            code = _say(f"this is a bug in `exchange`: {error!r}", options.EXIT_BUG)
+        code = _EXIT_USAGE
+    except BaseException as error:  # the only other catch-all is in wiring/running.py
+        code = _explain(error)
     return code if isinstance(code, int) else 0
 
 
-def _say(sentence: str, code: int) -> int:
-    say(f"exchange: {sentence}")
-    return code
+def _explain(error: BaseException) -> int:
+    """Print the sentence and return the code. --help needs none of these imports."""
+    import asyncio
+    import traceback
+
+    from cluster import system
+    from cluster.admin import NoQuorum, Unreachable
+    from exchange.commands import options
+    from exchange.config.exposure import Unsafe
+    from exchange.config.keys import ConfigError
+    from exchange.output import say
+
+    def end(sentence: str, code: int) -> int:
+        say(f"exchange: {sentence}")
+        return code
+
+    match error:
+        case Unsafe():
+            summary, *details = error.sentences
+            say(f"exchange: configuration: {summary}")
+            for sentence in details:
+                say(f"- {sentence}")
+            return _EXIT_USAGE
+        case ConfigError():
+            return end(f"configuration: {error}", _EXIT_USAGE)
+        case Unreachable():
+            return end(str(error), options.EXIT_UNREACHABLE)
+        case NoQuorum():
+            return end(str(error), options.EXIT_NO_QUORUM)
+        case options.ExitWith():
+            return end(str(error), error.code)
+        case click.Abort() | KeyboardInterrupt() | asyncio.CancelledError():
+            return end("interrupted", 130)
+        case BrokenPipeError():
+            if system.owns_process():
+                sys.stderr.close()
+            return 0
+        case PermissionError():
+            remedy = "Run this command as the user who owns the exchange's folders"
+            return end(f"{error}. {remedy}", _EXIT_USAGE)
+        case OSError(errno=errno.ENOSPC | errno.EDQUOT):
+            if system.owns_process():  # output that is still buffered would fail again at the exit
+                os.dup2(os.open(os.devnull, os.O_WRONLY), sys.stdout.fileno())
+            return end(f"{error}. Make room on the disk, or write to another one", 1)
+        case Exception():
+            traceback.print_exception(error)
+            return end(f"this is a bug in `exchange`: {error!r}", options.EXIT_BUG)
+    raise error

@@ -13,11 +13,10 @@ from exchange.commands.options import cli, verb
 def show_help(words: tuple[str, ...]) -> None:
     """Show the help of a command, as --help does."""
     ctx = click.get_current_context().find_root()
-    for word in words:
-        if not isinstance(ctx.command, click.Group):
-            break
-        name, command, _ = ctx.command.resolve_command(ctx, [word])
-        assert command is not None, "an unknown verb raises UsageError"
+    rest = list(words)
+    while rest and isinstance(ctx.command, click.Group):
+        name, command, rest = ctx.command.resolve_command(ctx, rest)
+        assert command is not None, "an unknown command raises UsageError"
         ctx = click.Context(command, parent=ctx, info_name=name)
     click.echo(ctx.get_help())
 

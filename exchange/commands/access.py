@@ -21,7 +21,7 @@ from exchange.output import Table, listed, program, report, say
 ROLES = [str(role) for role in Role if role is not Role.NOBODY]
 
 
-@cli.group(epilog="Example: exchange cluster access list")
+@cli.group("cluster access", epilog="Example: exchange cluster access list")
 def access() -> None:
     """Show or change what each client certificate permits.
 

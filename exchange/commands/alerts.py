@@ -49,7 +49,7 @@ _COLUMNS: Final = ("id", "time", "symbol", "accounts", "summary")
 _rule_option = partial(click.option, "--rule", type=click.Choice(RULES), metavar="RULE")
 
 
-@cli.group(epilog="Example: exchange compliance alerts list")
+@cli.group("compliance alerts", epilog="Example: exchange compliance alerts list")
 def alerts() -> None:
     """List and close the alerts about market abuse and money laundering."""
 

@@ -59,7 +59,7 @@ _KYC_TEXTS: Final = (
 """For each rule of [kyc], while it is off and while it is on."""
 
 
-@acting_verb(cli, "apply", "exchange config apply --reason 'NEWCO is listed'")
+@acting_verb(cli, "config apply", "exchange config apply --reason 'NEWCO is listed'")
 @click.option(
     "--changes",
     is_flag=True,

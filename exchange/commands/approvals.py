@@ -22,7 +22,7 @@ from oms.operators.outcomes import Outcome, result_of
 _NUMBER = click.IntRange(1, 2**63 - 1)
 
 
-@cli.group(epilog="Example: exchange compliance approvals approve 7")
+@cli.group("compliance approvals", epilog="Example: exchange compliance approvals approve 7")
 def approvals() -> None:
     """Let changes take two operators.
 

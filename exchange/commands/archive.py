@@ -82,7 +82,7 @@ def zone_of(part: Manifest) -> tzinfo:
     return zone_named(part.time_zone)
 
 
-@cli.group(epilog="Example: exchange records archive list")
+@cli.group("records archive", epilog="Example: exchange records archive list")
 def archive() -> None:
     """List and check the archived days."""
 

@@ -114,7 +114,7 @@ def backup(
         raise Failed(". ".join([*made.damaged, remedy]))
 
 
-@options.verb(cli, "backup-key", "exchange config backup-key backup.key")
+@options.verb(cli, "config backup-key", "exchange config backup-key backup.key")
 @click.argument("path", metavar="FILE", type=PATH)
 @options.report_option
 def backup_key(path: Path) -> None:

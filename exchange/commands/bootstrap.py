@@ -12,7 +12,7 @@ from exchange.output import report, say
 _ASK_S = 4.0
 
 
-@changing_verb(cli, "bootstrap", "exchange cluster bootstrap")
+@changing_verb(cli, "cluster bootstrap", "exchange cluster bootstrap")
 @yes_option
 def bootstrap(config: Config, yes: bool) -> None:
     """Start without observers or a witness that do not answer.

@@ -34,7 +34,7 @@ def _match_numbers(text: str) -> range:
     )
 
 
-@acting_verb(cli, "bust", "exchange market bust 4711 4720-4731 --reason 'clearly erroneous'")
+@acting_verb(cli, "market bust", "exchange market bust 4711 4720-4731 --reason 'clearly erroneous'")
 @click.argument("trades", metavar="MATCH...", nargs=-1, required=True, type=_match_numbers)
 def bust(config: Config, trades: tuple[range, ...]) -> None:
     """Declare trades void.

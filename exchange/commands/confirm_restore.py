@@ -28,7 +28,7 @@ _OUTSIDE: Final = ("store", "clearing", "kafka", "archive", "notifications")
 Parts = dict[str, dict[str, Any]]
 
 
-@acting_verb(cli, "confirm-restore", "exchange recovery confirm-restore")
+@acting_verb(cli, "recovery confirm-restore", "exchange recovery confirm-restore")
 @yes_option
 def confirm_restore(config: Config, yes: bool) -> None:
     """Confirm the loss of later events after a restore or a rescue.

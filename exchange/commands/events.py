@@ -32,7 +32,7 @@ _name_option = click.option(
 )
 
 
-@cli.group(epilog="Example: exchange records events read --follow")
+@cli.group("records events", epilog="Example: exchange records events read --follow")
 def events() -> None:
     """Read the events of the log."""
 

@@ -38,7 +38,10 @@ _REMEDIES: Final = {
 }
 
 
-@cli.group(epilog="Example: exchange compliance export rts24 --day 2030-01-31 --output orders.xml")
+@cli.group(
+    "compliance export",
+    epilog="Example: exchange compliance export rts24 --day 2030-01-31 --output orders.xml",
+)
 def export() -> None:
     """Write the order records of a period for a regulator.
 

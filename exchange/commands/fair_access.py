@@ -24,7 +24,9 @@ _TIME: Final = click.IntRange(1, LONGEST_WAIT_MS)
 _SYMBOLS_MAX: Final = 200
 
 
-@cli.group("fair-access", epilog="Example: exchange market fair-access set AAPL --delay-ms 3")
+@cli.group(
+    "market fair-access", epilog="Example: exchange market fair-access set AAPL --delay-ms 3"
+)
 def fair_access() -> None:
     """Delay or batch the orders that could trade on arrival."""
 

@@ -53,7 +53,7 @@ _Result = TypeVar("_Result")
 _Verb = TypeVar("_Verb", bound=Callable[..., Any])
 
 
-@cli.group(epilog="Example: exchange records history list")
+@cli.group("records history", epilog="Example: exchange records history list")
 def history() -> None:
     """Download and replay the market data of past days."""
 

@@ -33,7 +33,9 @@ _title_option: Final = click.option(
 )
 
 
-@cli.group(epilog="Example: exchange market indices add TECH AAPL MSFT --by price")
+@cli.group(
+    "market indices", epilog="Example: exchange market indices add TECH AAPL MSFT --by price"
+)
 def indices() -> None:
     """Add, change and show indices.
 

@@ -62,7 +62,10 @@ class _State(click.Choice):  # type: ignore[type-arg,unused-ignore]
 _STATE: Final = _State(list(_STATES))
 
 
-@cli.group(epilog="Example: exchange compliance kyc set ACC1 active --reason 'passport checked'")
+@cli.group(
+    "compliance kyc",
+    epilog="Example: exchange compliance kyc set ACC1 active --reason 'passport checked'",
+)
 def kyc() -> None:
     """Show or set whose owner is verified; keep and erase personal data.
 

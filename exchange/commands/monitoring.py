@@ -43,7 +43,7 @@ def _address_option(name: str, reached_by: str) -> Callable[[Any], Any]:
     )
 
 
-@config_verb(cli, "monitoring", "exchange cluster monitoring ./monitoring")
+@config_verb(cli, "cluster monitoring", "exchange cluster monitoring ./monitoring")
 @click.argument(
     "folder", metavar="[DIR]", required=False, type=click.Path(path_type=Path, file_okay=False)
 )

@@ -49,7 +49,7 @@ _wait_option = click.option(
 )
 
 
-@cli.group(epilog="Example: exchange cluster nodes list")
+@cli.group("cluster nodes", epilog="Example: exchange cluster nodes list")
 def nodes() -> None:
     """Show, add, remove or replace nodes while the exchange trades.
 

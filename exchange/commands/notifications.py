@@ -20,7 +20,9 @@ if TYPE_CHECKING:
 _user_option = click.option("--user", help="Only those of this user.")
 
 
-@cli.group(epilog="Example: exchange users notifications failures --user ann")
+@cli.group(
+    "users notifications", epilog="Example: exchange users notifications failures --user ann"
+)
 def notifications() -> None:
     """Show the webhooks, mail addresses and price alerts of users.
 

@@ -180,7 +180,7 @@ def _status_row(node: dict[str, Any]) -> dict[str, Any]:
     }
 
 
-@config_verb(cli, "hash", "exchange cluster hash")
+@config_verb(cli, "cluster hash", "exchange cluster hash")
 def compare_hashes(config: Config) -> int:
     """Compare the state of all nodes at one log position.
 
@@ -203,7 +203,7 @@ def compare_hashes(config: Config) -> int:
     return EXIT_OK if equal else EXIT_PROBLEM
 
 
-@verb(cli, "verify", "exchange recovery verify data/node-1 data/node-2 data/node-3")
+@verb(cli, "recovery verify", "exchange recovery verify data/node-1 data/node-2 data/node-3")
 @click.argument("folders", nargs=-1, required=True, metavar="DIR...", type=EXISTING)
 @key_option
 @report_option
@@ -227,7 +227,7 @@ def _nodes_in(folder: Path) -> list[Path]:
     return [folder] if (folder / "wal").is_dir() or not nodes else nodes
 
 
-@verb(cli, "replay", "exchange recovery replay data/node-1 --at 120000")
+@verb(cli, "recovery replay", "exchange recovery replay data/node-1 --at 120000")
 @click.argument("folder", metavar="DIR|ARCHIVE")
 @click.option("--at", type=click.IntRange(1), help="Up to this event; default: all.")
 @click.option("--time", "moment", metavar="TIME", help="Of an archive: up to this time.")

@@ -48,16 +48,12 @@ _UNDONE = "the survivor's last entry", "Quorum lost permanently"
 KILL_TIMEOUT_S = 2.0
 
 
-@cli.group(epilog="Example: exchange cluster kill-leader leader")
-def kill() -> None:
-    """Kill the leader's process, to try a failover."""
-
-
-@changing_verb(
-    kill, "leader", "exchange cluster kill-leader leader --config my-exchange/exchange.toml"
-)
+@changing_verb(cli, "cluster kill-leader", "exchange cluster kill-leader")
 def kill_leader(config: Config) -> None:
-    """Send SIGKILL to the leader of a local `exchange up`."""
+    """Kill the leader's process, to try a failover.
+
+    It sends SIGKILL to the leader of a local `exchange up`.
+    """
     found = system.run(node_statuses(config.node_addresses("node_http")))
     if not found:
         raise ExitWith(EXIT_UNREACHABLE, "no node answers: is `exchange up` running?")
@@ -87,7 +83,7 @@ def kill_leader(config: Config) -> None:
     report({"killed": name, "pid": pid}, f"killed {name} (pid {pid}); start it again with:", again)
 
 
-@changing_verb(cli, "transfer", "exchange cluster transfer-leader --to 2")
+@changing_verb(cli, "cluster transfer-leader", "exchange cluster transfer-leader --to 2")
 @click.option("--to", type=int, help="The new leader; default: the most up-to-date follower.")
 @click.option("--from", "from_id", type=int, help="Do nothing unless this node leads.")
 def transfer(config: Config, to: int | None, from_id: int | None) -> None:
@@ -106,7 +102,7 @@ def transfer(config: Config, to: int | None, from_id: int | None) -> None:
     report({"from": old, "to": new, "ms": round(1000 * seconds, 1)}, sentence)
 
 
-@changing_verb(cli, "snapshot", "exchange cluster snapshot --node 2")
+@changing_verb(cli, "cluster snapshot", "exchange cluster snapshot --node 2")
 @click.option("--node", type=int, help="Only this node; default: all, in turn.")
 @click.option("--check", is_flag=True, help="First check each state against its journal.")
 def snapshot(config: Config, node: int | None, check: bool) -> None:
@@ -155,7 +151,7 @@ async def _take_snapshots(config: Config, nodes: list[int], check: bool) -> list
     return found
 
 
-@config_verb(cli, "rescue", "exchange recovery rescue data/node-1 --as 2")
+@config_verb(cli, "recovery rescue", "exchange recovery rescue data/node-1 --as 2")
 @click.argument("folder", metavar="DIR", type=FOLDER)
 @click.option("--as", "node_id", type=int, required=True, help="The node that the copy becomes.")
 @click.option("--to", type=PATH, help="Folder to create.  [default: node-N in the data folder]")

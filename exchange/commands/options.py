@@ -1,30 +1,26 @@
-"""The group of all verbs, with their shared options, checks and exit codes."""
+"""The options, checks and exit codes that commands share."""
 
 from __future__ import annotations
 
 import contextlib
 import copy
 import difflib
-import pkgutil
 import sys
 from collections.abc import Callable, Iterable, Iterator, Mapping, Sequence
-from functools import cache, partial, wraps
-from importlib import import_module
+from functools import partial, wraps
 from pathlib import Path
 from typing import Any, Final, TypeVar
 
 import click
 
-import native
 from cluster import system
 from cluster.admin import Unreachable, exchange_of_majority
 from cluster.codec import REASON_LENGTH
-from exchange import commands, verb_index
+from exchange.command_tree import cli as cli  # noqa: PLC0414
 from exchange.commands.parameters import Option
 from exchange.config.file import FILE_NAME, Config, load
 from exchange.config.settings import node_addresses
 from exchange.config.text_file import first_line
-from exchange.loading import loading
 from exchange.output import LONGEST_LIST, joined, say
 
 EXIT_OK = 0
@@ -39,11 +35,7 @@ FILE: Final = click.Path(path_type=Path, exists=True, dir_okay=False)
 FOLDER: Final = click.Path(path_type=Path, exists=True, file_okay=False)
 COUNT: Final = click.IntRange(0, 10**15)
 CONFIG_HELP: Final = "Folder or file of the exchange.  [default: the nearest exchange.toml]"
-_TOOLS: Final = ("demo", "bench", "simulate", "play", "backtest", "strategy", "traders")
-"""These verbs test an exchange from outside. They are imported by name, because no module of the
-program may depend on the harness."""
 _LONGEST_PASSWORD_LINE: Final = 1 << 16
-_BUILD = ", compiled" if native.IS_COMPILED else f"\nThe core is not compiled: {native.WHY_NOT}"
 
 Function = TypeVar("Function", bound=Callable[..., Any])
 
@@ -60,93 +52,6 @@ Failed = partial(ExitWith, EXIT_PROBLEM)
 """Makes the ExitWith of a refusal or a failed check from its sentence."""
 
 
-class _Group(click.Group):
-    """Answers an unknown verb with the verbs that may be meant, also those of other groups."""
-
-    def get_command(self, ctx: click.Context, cmd_name: str) -> click.Command | None:
-        if cmd_name not in self.commands:
-            _import_all_verbs()
-        return super().get_command(ctx, cmd_name)
-
-    def list_commands(self, ctx: click.Context) -> list[str]:
-        _import_all_verbs()
-        return super().list_commands(ctx)
-
-    def resolve_command(
-        self, ctx: click.Context, args: list[str]
-    ) -> tuple[str | None, click.Command | None, list[str]]:
-        typed = args[0]
-        if ctx.resilient_parsing or typed.startswith("-") or self.get_command(ctx, typed):
-            return super().resolve_command(ctx, args)
-        _import_all_verbs()
-        hint = verb_index.hint(cli, _words_of(ctx), typed)
-        raise click.UsageError(f"No such command {typed!r}. {hint}", ctx)
-
-
-def _words_of(ctx: click.Context) -> list[str]:
-    return [*_words_of(ctx.parent), ctx.info_name or ""] if ctx.parent else []
-
-
-class _Verbs(_Group):
-    """Imports only the module of the wanted verb. A smaller process starts sooner, and after a kill
-    the kernel closes its connections sooner."""
-
-    group_class = _Group
-
-    def get_command(self, ctx: click.Context, cmd_name: str) -> click.Command | None:
-        if cmd_name not in self.commands:
-            _import_verbs(verb_index.module_of(cmd_name))
-        return super().get_command(ctx, cmd_name)
-
-    def format_commands(self, ctx: click.Context, formatter: click.HelpFormatter) -> None:
-        names = self.list_commands(ctx)
-        width = max(map(len, names))
-        for heading, verbs in verb_index.grouped(names):
-            with formatter.section(heading):
-                formatter.write_dl(
-                    [
-                        (each.ljust(width), self.commands[each].get_short_help_str(99))
-                        for each in verbs
-                    ]
-                )
-
-
-@cache
-def _import_verbs(module: str) -> None:
-    """Add the verbs of one module to `cli`, if there is such a module."""
-    with loading() if system.owns_process() else contextlib.nullcontext():
-        if module in _TOOLS:
-            import_module(f"harness.verbs.{module}").register(cli)
-        elif module in _modules():
-            import_module(f"exchange.commands.{module}")
-
-
-@cache
-def _modules() -> list[str]:
-    return [part.name for part in pkgutil.iter_modules(commands.__path__)]
-
-
-def _import_all_verbs() -> None:
-    for module in (*_modules(), *_TOOLS):
-        _import_verbs(module)
-
-
-@click.group(
-    cls=_Verbs,
-    context_settings={"help_option_names": ["-h", "--help"], "max_content_width": 100},
-    epilog="Example: exchange init here && exchange up --dir here",
-)
-@click.version_option(
-    package_name="replicated-exchange", message=f"%(prog)s, version %(version)s{_BUILD}"
-)
-def cli() -> None:
-    """A replicated stock exchange: FIX, OUCH and REST in, a Raft cluster that matches, ITCH out.
-
-    Exit codes: 0 ok; 1 a check found a problem; 2 wrong usage or configuration; 3 cannot reach
-    the cluster; 4 no quorum; 70 a damaged disk, or a bug.
-    """
-
-
 def verb(
     group: click.Group,
     name: str,
@@ -154,8 +59,9 @@ def verb(
     help_text: str | None = None,
     shared: Iterable[Callable[[click.Command], object]] = (),
 ) -> Callable[[Function], click.Command]:
-    """Make a verb of `group` out of a function. Its --help is `help_text` or else the docstring,
-    and ends with `example`. The `shared` options follow the function's own."""
+    """Make a command of `group` out of a function. In the group `cli`, `name` may have two words,
+    such as "config check". Its --help is `help_text` or else the docstring, and ends with
+    `example`. The `shared` options follow the function's own."""
 
     def decorate(function: Function) -> click.Command:
         command: click.Command

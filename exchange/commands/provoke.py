@@ -56,7 +56,7 @@ def _count(what: str) -> Callable[[Function], Function]:
     return click.option("--count", type=numbers, default=1, show_default=True, help=what)
 
 
-@cli.group(epilog="Example: exchange sim provoke fill CLIENT1 --quantity 40")
+@cli.group("sim provoke", epilog="Example: exchange sim provoke fill CLIENT1 --quantity 40")
 def provoke() -> None:
     """Make a FIX session of a test exchange meet a fault.
 

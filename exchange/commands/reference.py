@@ -98,7 +98,10 @@ def identifiers_of_nodes(config: Config) -> Identifiers:
     return Identifiers((*key, *dated) for *key, values in fields for dated in values)
 
 
-@cli.group(epilog="Example: exchange compliance reference instrument AAPL --isin US0378331005")
+@cli.group(
+    "compliance reference",
+    epilog="Example: exchange compliance reference instrument AAPL --isin US0378331005",
+)
 def reference() -> None:
     """Show and set ISINs, LEIs, the MIC and the currency.
 

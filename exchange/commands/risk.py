@@ -313,7 +313,7 @@ _setter_option = click.option(
 
 
 @acting_verb(
-    cli, "kill-switch", "exchange risk kill-switch --firm FIRM1 --reason 'runaway algorithm'"
+    cli, "risk kill-switch", "exchange risk kill-switch --firm FIRM1 --reason 'runaway algorithm'"
 )
 @click.option("--firm", help="Stop all accounts of a firm.")
 @click.option("--account", help="Stop an account.")
@@ -353,7 +353,7 @@ def kill_switch(
 
 
 @acting_verb(
-    cli, "reinstate", "exchange risk reinstate --firm FIRM1 --reason 'algorithm is mended'"
+    cli, "risk reinstate", "exchange risk reinstate --firm FIRM1 --reason 'algorithm is mended'"
 )
 @click.option("--firm", help="All accounts of a firm.")
 @click.option("--account", help="An account.")

@@ -37,7 +37,7 @@ def _words(ctx: click.Context, param: click.Parameter, text: str | None) -> list
     return words
 
 
-@config_verb(cli, "roll", "exchange cluster roll --program /opt/exchange-2/bin/exchange")
+@config_verb(cli, "cluster roll", "exchange cluster roll --program /opt/exchange-2/bin/exchange")
 @click.argument("names", metavar="[NAME]...", nargs=-1)
 @click.option("--all", "has_all", is_flag=True, help="Also the gateways and all other processes.")
 @click.option("--program", type=FILE, help="Under `exchange up`: another `exchange` to run.")

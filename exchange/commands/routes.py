@@ -16,7 +16,9 @@ from oms.events.routing import OF_THE_ROUTER
 from oms.price import format_price, parse_price
 
 
-@cli.group("routes", epilog="Example: exchange market routes show", invoke_without_command=True)
+@cli.group(
+    "market routes", epilog="Example: exchange market routes show", invoke_without_command=True
+)
 def routes() -> None:
     """Other venues: their prices and the open children."""
     context = click.get_current_context()

@@ -101,7 +101,7 @@ def _check_traders(config: Config) -> None:
         raise ExitWith(EXIT_USAGE, f"start it without --traders: {guard}")
 
 
-@verb(cli, "process", "exchange run process node-1")
+@verb(cli, "run process", "exchange run process node-1")
 @click.argument("name")
 @config_option
 def process(name: str, config: Config) -> None:
@@ -120,7 +120,7 @@ def process(name: str, config: Config) -> None:
     os.execve(line[0], line, environment_of(config.tuning, found))
 
 
-@cli.group(epilog="Example: exchange run gateway fix")
+@cli.group("run gateway", epilog="Example: exchange run gateway fix")
 def gateway() -> None:
     """Run a gateway."""
 
@@ -137,7 +137,10 @@ def _add_process(kind: ProcessKind) -> None:
             config = learn_nodes(config, number)
         return run_process(config, config.process(kind, number), supervised)
 
-    example, id_option = f"exchange {kind.verb}", partial(click.option, "--id", "number", type=int)
+    example, id_option = (
+        f"exchange run {kind.verb}",
+        partial(click.option, "--id", "number", type=int),
+    )
     if kind is NODE:
         example += " --id 1"
         run = id_option(required=True, help="Number of the node, from 1.")(run)
@@ -145,14 +148,15 @@ def _add_process(kind: ProcessKind) -> None:
         which = f"Which of addresses.{kind.ports[0]}."
         run = id_option(default=1, show_default=True, help=which)(run)
     group, _, name = kind.verb.rpartition(" ")
-    verb(gateway if group else cli, name, example, f"Run {kind.title}: {kind.task}.")(run)
+    about = f"Run {kind.title}: {kind.task}."
+    verb(gateway if group else cli, name if group else f"run {name}", example, about)(run)
 
 
 for each in PROCESSES:
     _add_process(each)
 
 
-@verb(cli, "healthcheck", "exchange run healthcheck http://127.0.0.1:7201/healthz")
+@verb(cli, "run healthcheck", "exchange run healthcheck http://127.0.0.1:7201/healthz")
 @click.argument("url")
 @click.option("--timeout", "timeout_s", type=float, default=2.0, show_default=True)
 def healthcheck(url: str, timeout_s: float) -> None:

@@ -15,7 +15,7 @@ from exchange.output import joined, report, wants_json, warn
 from exchange.processes import running_pid
 
 
-@config_verb(cli, "set-aside", "exchange recovery set-aside gateway-fix")
+@config_verb(cli, "recovery set-aside", "exchange recovery set-aside gateway-fix")
 @click.argument("names", nargs=-1, required=True, metavar="PATH...")
 @click.option("--dry-run", is_flag=True, help="Only show what each one holds.")
 @click.option("--force", is_flag=True, help="Also move a folder that is later than the nodes.")

@@ -136,7 +136,7 @@ def _instruments_line(config: Config) -> str:
     return counted(len(config.instruments), "instrument") + rules
 
 
-@config_verb(cli, "check-config", "exchange config check --config my-exchange/exchange.toml")
+@config_verb(cli, "config check", "exchange config check --config my-exchange/exchange.toml")
 @click.option(
     "--process",
     "processes",
@@ -193,7 +193,7 @@ def _differences(config: Config) -> list[str]:
     return [] if held is None else [f"{DIFFERS}: {each}" for each in differences(config, held)]
 
 
-@verb(cli, "settings", "exchange config keys trading_day")
+@verb(cli, "config keys", "exchange config keys trading_day")
 @click.argument("table", type=click.Choice([*TABLES, *LISTS]), required=False)
 def settings(table: str | None) -> None:
     """Describe the keys of exchange.toml: all, or those of TABLE."""
@@ -202,7 +202,7 @@ def settings(table: str | None) -> None:
     click.echo(part_on(table) if table else reference_page(), nl=False)
 
 
-@verb(cli, "hash-password", "exchange config hash-password --ouch")
+@verb(cli, "config hash-password", "exchange config hash-password --ouch")
 @click.option(
     "--ouch",
     is_flag=True,

@@ -63,7 +63,10 @@ def opened_register(config: Config, path: Path | None, *, writes: bool) -> Itera
         yield register
 
 
-@cli.group("short-codes", epilog="Example: exchange compliance short-codes import FIRM1 codes.csv")
+@cli.group(
+    "compliance short-codes",
+    epilog="Example: exchange compliance short-codes import FIRM1 codes.csv",
+)
 def short_codes() -> None:
     """Keep the identities behind the members' short codes.
 

@@ -34,11 +34,11 @@ _UNCHANGED: Final = "Nothing was changed"
 _MAY_GO_ON: Final = "the change may still take effect: see `exchange site show`, or repeat it"
 
 
-@cli.group(epilog="Example: exchange site show")
+@cli.group("site", epilog="Example: exchange site show")
 def sites() -> None:
-    """Show or change the witness, the lease and the wait for the second site.
+    """Disaster recovery: promote the second site, and change the witness or the lease.
 
-    The log holds these settings. exchange.toml gives their first values. See
+    The log holds the settings of the sites. exchange.toml gives their first values. See
     docs/reference/disaster-recovery.md.
     """
 

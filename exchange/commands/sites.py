@@ -92,7 +92,7 @@ def _own_site(config: Config) -> str:
     return config.sites.here
 
 
-@acting_verb(cli, "promote", "exchange site promote --planned")
+@acting_verb(cli, "site promote", "exchange site promote --planned")
 @click.option("--planned", is_flag=True, help="Take over from a working site, without loss.")
 @click.option("--site", metavar="NAME", help="The site to promote.  [default: sites.here]")
 @click.option("--halt", is_flag=True, help="Halt the market instead of reopening it by an auction.")
@@ -278,7 +278,9 @@ def _node_folders(config: Config) -> list[Path]:
     return [config.data_dir / each.name for each in config.processes(NODE)]
 
 
-@verb(cli, "lost", "exchange site lost --json > lost.jsonl", shared=[config_option, json_option])
+@verb(
+    cli, "site lost", "exchange site lost --json > lost.jsonl", shared=[config_option, json_option]
+)
 @click.argument("folders", metavar="[DIR]...", type=FOLDER, nargs=-1)
 def lost(config: Config, folders: Sequence[Path], as_json: bool) -> None:
     """List what the promotion of the other site has lost.
@@ -472,7 +474,7 @@ def _is_replaced(site: str, losses: Collection[Loss], nodes: Collection[Facts]) 
     return any(each.site != site for each in promotions)
 
 
-@config_verb(cli, "rejoin", "exchange site rejoin")
+@config_verb(cli, "site rejoin", "exchange site rejoin")
 @click.option(
     "--force",
     is_flag=True,

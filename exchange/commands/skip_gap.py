@@ -27,7 +27,7 @@ _EFFECTS: Final = {
 }
 
 
-@config_verb(cli, "skip-gap", "exchange recovery skip-gap")
+@config_verb(cli, "recovery skip-gap", "exchange recovery skip-gap")
 @click.option("--yes", is_flag=True, help="Do not ask for confirmation.")
 def skip_gap(config: Config, yes: bool) -> None:
     """Continue the records without events that are gone.

@@ -25,7 +25,7 @@ _CAUSES_SHOWN = 5
 _yes_option = click.option("--yes", is_flag=True, help="Do not ask for confirmation.")
 
 
-@cli.group(epilog="Example: exchange records store status")
+@cli.group("records store", epilog="Example: exchange records store status")
 def store() -> None:
     """Look after the database of orders and trades."""
 

@@ -41,7 +41,7 @@ Messages = AsyncGenerator[tuple[int, bytes], None]
 PROGRESS_EVERY_S = 5.0
 
 
-@config_verb(cli, "tape", "exchange market tape --from-start --json")
+@config_verb(cli, "market tape", "exchange market tape --from-start --json")
 @click.argument(
     "source", metavar="[FILE]", required=False, type=click.Path(exists=True, path_type=Path)
 )

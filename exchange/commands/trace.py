@@ -34,7 +34,7 @@ class _Receiver(NamedTuple):
     send: Callable[[Sequence[Trace]], int]
 
 
-@config_verb(cli, "trace", "exchange cluster trace --since 60 --otlp http://127.0.0.1:4318")
+@config_verb(cli, "cluster trace", "exchange cluster trace --since 60 --otlp http://127.0.0.1:4318")
 @click.argument("name", required=False, metavar="[ID]")
 @click.option("--since", type=click.IntRange(1, 10**9), metavar="SECONDS", help="Only recent ones.")
 @click.option("--gateway", metavar="NAME", help="Only of this process, such as gateway-fix.")

@@ -24,7 +24,7 @@ _POLL_S: Final = 0.05
 Row = dict[str, Any]
 
 
-@acting_verb(cli, "upgrade", "exchange cluster upgrade --finish")
+@acting_verb(cli, "cluster upgrade", "exchange cluster upgrade --finish")
 @click.option("--finish", is_flag=True, help="Switch to the newest rules. There is no way back.")
 @yes_option
 def upgrade(config: Config, finish: bool, yes: bool) -> None:

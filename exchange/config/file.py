@@ -290,7 +290,7 @@ class Config:
             example = f'[[{kind.clients}]] with {LISTS[kind.clients][1]} = "RISK1"'
             raise ConfigError(kind.clients, "there are none", example)
         problem = f"{number} is not {kind.title} 1..{len(found)} (addresses.{kind.ports[0]})"
-        raise ConfigError("--id", problem, f"exchange {kind.verb} --id 1")
+        raise ConfigError("--id", problem, f"exchange run {kind.verb} --id 1")
 
     def bind(self, key: str, number: int = 1) -> Address:
         """Where process `number` of its kind listens for addresses.KEY."""

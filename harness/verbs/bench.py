@@ -42,7 +42,7 @@ def bench(context: click.Context) -> None:
 
 def register(cli: click.Group) -> None:
     """Add the verbs of this file."""
-    cli.add_command(bench)
+    cli.add_command(bench, "dev bench")
 
 
 def _number(

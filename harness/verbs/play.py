@@ -49,7 +49,7 @@ def _time_ns(ctx: click.Context, param: click.Parameter, moment: datetime | None
 def register(cli: click.Group) -> None:
     """Add the verb of this file."""
 
-    @changing_verb(cli, "play", "exchange sim play day.itch.gz --symbols AAPL,MSFT --speed 10")
+    @changing_verb(cli, "sim play", "exchange sim play day.itch.gz --symbols AAPL,MSFT --speed 10")
     @click.argument("file", type=FILE)
     @click.option(
         "--symbols",

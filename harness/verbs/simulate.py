@@ -14,7 +14,7 @@ from exchange.output import print_json, print_table, say
 def register(cli: click.Group) -> None:
     """Add the verbs of this file."""
 
-    @verb(cli, "simulate", "exchange dev simulate --seed 1 --seeds 200")
+    @verb(cli, "dev simulate", "exchange dev simulate --seed 1 --seeds 200")
     @click.option("--seed", type=click.IntRange(0), default=1, help="First seed.  [default: 1]")
     @click.option(
         "--seeds", type=click.IntRange(1), default=100, help=("Number of seeds.  [default: 100]")

@@ -55,7 +55,7 @@ class _LiveCommand(click.Command):
 def register(cli: click.Group) -> None:
     """Add the commands of this file."""
 
-    @cli.group("strategy", epilog="Example: exchange sim strategy run quoter.py --symbols AAPL")
+    @cli.group("sim strategy", epilog="Example: exchange sim strategy run quoter.py --symbols AAPL")
     def group() -> None:
         """Run the strategy of a backtest on a running exchange."""
 

@@ -41,7 +41,7 @@ def _between(low: float, high: float) -> Callable[[Any, Any, float | None], floa
 def register(cli: click.Group) -> None:
     """Add the verb of this file."""
 
-    @acting_verb(cli, NAME, "exchange sim traders --symbols AAPL,MSFT --scenario crash")
+    @acting_verb(cli, "sim traders", "exchange sim traders --symbols AAPL,MSFT --scenario crash")
     @click.option("--seed", type=int, help="Seed of their decisions.  [default: a random one]")
     @click.option(
         "--symbols",

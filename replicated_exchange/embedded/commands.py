@@ -19,17 +19,16 @@ from typing import Any, Final, NamedTuple, TextIO
 import click
 from click.globals import pop_context, push_context
 
-from exchange.commands.options import cli
+from exchange.command_index import with_new_name
+from exchange.command_tree import cli
 from exchange.exit_codes import exit_code_of
 from replicated_exchange.embedded.fibers import steps_of
 from replicated_exchange.embedded.loop import EmbeddedLoop
 
 _STREAMS: Final = ("stdin", "stdout", "stderr")
 _NEEDS_PROCESSES: Final = {
-    "up node gateway marketdata posttrade operations witness process kill roll": (
-        "use the methods `kill` and `restart`"
-    ),
-    "demo bench simulate console": "run it in a terminal",
+    ("up", "run", "cluster kill-leader", "cluster roll"): "use the methods `kill` and `restart`",
+    ("demo", "dev", "console"): "run it in a terminal",
 }
 
 _streams: Final = ContextVar[dict[str, TextIO]]("streams")
@@ -55,9 +54,11 @@ class Command:
 
     def __init__(self, loop: EmbeddedLoop, words: Sequence[str], stdin: str = "") -> None:
         """Raises ValueError for a command that needs processes or a terminal."""
+        typed = f"{' '.join(with_new_name(words))} "
         for names, advice in _NEEDS_PROCESSES.items():
-            if words and words[0] in names.split() and "--help" not in words:
-                raise ValueError(f"`{words[0]}` does not run in an embedded exchange: {advice}")
+            for name in names:
+                if typed.startswith(f"{name} ") and "--help" not in words:
+                    raise ValueError(f"`{name}` does not run in an embedded exchange: {advice}")
         self._loop = loop
         self.host = loop.new_host(words[0] if words else "command")
         self.host.write_log = lambda _: None
@@ -108,7 +109,7 @@ def with_options(words: Sequence[str], config: Path, *, as_json: bool) -> list[s
     """Add --config and --json where the command has them, and the words do not."""
     command: click.Command | None = cli
     context = click.Context(cli)
-    for word in words:
+    for word in with_new_name(words):
         if isinstance(command, click.Group):
             command = command.get_command(context, word)
     known = {name for each in (command.params if command else ()) for name in each.opts}
