@@ -117,18 +117,29 @@ def print_table(title: str, columns: list[str], rows: list[list[Any]]) -> None:
     from rich.console import Console
     from rich.text import Text
 
+    from exchange.table_style import styled
+
     if not rows:
         tell(f"{title}: none")
         return
     grid = table.Table(box=box.SIMPLE_HEAD, show_edge=False, padding=(0, 1, 0, 0))
-    for column in columns:
-        grid.add_column(column, overflow="fold")
-    for row in rows:
-        assert len(row) == len(columns), f"{title}: {row} has not the columns {columns}"
-        grid.add_row(*(Text("" if cell is None else plain(str(cell))) for cell in row))
-    tell(title)
+    shown = styled(title, columns, rows, shown_zone)
+    for heading, is_right in zip(shown.headings, shown.is_right_aligned, strict=True):
+        grid.add_column(heading, overflow="fold", justify="right" if is_right else "left")
+    for row in shown.rows:
+        grid.add_row(*map(Text, row))
+    tell(shown.title)
     # In a pipe, keep each row on one line.
     Console(highlight=False, width=None if sys.stdout.isatty() else 250).print(grid)
+
+
+def shown_zone() -> tzinfo | None:
+    """The zone of the exchange that the current command has chosen, if it has one."""
+    from exchange.commands.dates import local_calendar
+
+    context = click.get_current_context(silent=True)
+    config = context.params.get("config") if context else None
+    return local_calendar(config).zone if isinstance(config, Config) else None
 
 
 def tell(sentence: str) -> None:

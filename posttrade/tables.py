@@ -16,6 +16,7 @@ from cluster.server.plain_text import no_formula, plain
 from oms.local_time import time_text
 from oms.price import decimal_text
 from posttrade import DISTRIBUTION
+from posttrade.headings import heading
 
 Rows: TypeAlias = Iterable[Sequence[Any]]
 """A row has one value for each column. None stands for an absent value."""
@@ -60,18 +61,23 @@ def write_text(file: BinaryIO, columns: Sequence[Column], rows: Rows, zone: tzin
         Kind.MONEY: lambda value: decimal_text(value, 4, grouping=","),
         Kind.TIME: lambda time_ns: time_text(time_ns, zone)[:23].replace("T", " "),
     }
-    heads = [column.name.replace("_", " ") for column in columns]
+    heads = [heading(column.name) for column in columns]
     widths, count = [len(head) for head in heads], 0
     pads = [str.rjust if column.kind in _RIGHT_ALIGNED else str.ljust for column in columns]
+
+    def write(line: Sequence[str]) -> None:
+        cells = (pad(cell, width) for pad, cell, width in zip(pads, line, widths, strict=True))
+        file.write(f"{'  '.join(cells).rstrip()}\n".encode())
+
     for chunk in _chunks(rows, _CHUNK):
         lines = _spelled(columns, chunk, spell)
         by_column = zip(widths, zip(*lines, strict=True), strict=True)
         widths = [max(width, *map(len, cells)) for width, cells in by_column]
         if not count:
-            lines[:0] = [heads, ["-" * width for width in widths]]
+            write(heads)
+            file.write(f"{'─' * (sum(widths) + 2 * len(widths) - 1)}\n".encode())
         for line in lines:
-            cells = (pad(cell, width) for pad, cell, width in zip(pads, line, widths, strict=True))
-            file.write(f"{'  '.join(cells).rstrip()}\n".encode())
+            write(line)
         count += len(chunk)
     return count
 

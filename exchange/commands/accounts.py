@@ -386,13 +386,11 @@ def _account(config: Config, name: str) -> dict[str, Any]:
     return found
 
 
-def _text(name: str, value: Any) -> str:
+def _text(name: str, value: Any) -> Any:
     if name in ("available", "buying_power") and value < 0:
         return "unlimited"
     if name == "own_rates":
         return ", ".join(value) or "none"
-    if type(value) is not int or name.endswith("_bps"):
-        return str(value)
-    if name in ("orders", "max_order_quantity"):
-        return f"{value:,}"
+    if type(value) is not int or name.endswith(("_bps", "orders", "quantity")):
+        return value
     return _FORMATS.get(name, format_cents)(value)

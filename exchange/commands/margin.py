@@ -3,7 +3,6 @@ and the accounts that break them."""
 
 from __future__ import annotations
 
-from datetime import UTC, datetime
 from functools import partial
 from typing import Any, Final
 
@@ -17,7 +16,7 @@ from exchange.commands.options import Failed, acting_verb, config_verb, yes_opti
 from exchange.commands.rates import BasisPoints, ask_about_rates, doubts_about_rates
 from exchange.commands.risk import risk
 from exchange.config.file import Config
-from exchange.output import Table, report, say
+from exchange.output import Table, report, say, time_text
 from oms.accounts.margin import (
     HIGHEST_RATE_BPS,
     OF_THE_EXCHANGE,
@@ -172,7 +171,7 @@ def calls(config: Config) -> None:
     rows = [
         {name: each[name] for name in ("account", "firm", "reason")}
         | {"equity": format_cents(each["equity"]), "maintenance": format_due(each["maintenance"])}
-        | {"due": format_due(each["amount"]), "since (UTC)": _time(each["since_ns"])}
+        | {"due": format_due(each["amount"]), "since": _time(each["since_ns"])}
         | {"liquidation from": _time(each["deadline_ns"])}
         for each in facts["calls"]
     ]
@@ -180,4 +179,4 @@ def calls(config: Config) -> None:
 
 
 def _time(time_ns: int) -> str:
-    return f"{datetime.fromtimestamp(time_ns // 10**9, UTC):%Y-%m-%d %H:%M:%S}" if time_ns else "-"
+    return time_text(time_ns) if time_ns else "-"

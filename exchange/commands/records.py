@@ -118,7 +118,8 @@ class _Output:
 
     def end(self, title: str, table_row: Callable[[Row], Row], facts: Row, remark: str) -> None:
         if self.is_table:
-            rows = (table_row(_cells(row, self._zone)) for row in self._kept)
+            kept = self._kept[::-1] if self._key == "trades" else self._kept  # as in the reports
+            rows = (table_row(_cells(row, self._zone)) for row in kept)
             report(None, Table(title, rows), *filter(None, [remark]))
             return
         if self._csv is None:
@@ -305,11 +306,11 @@ def _short(moment: str) -> str:
 def trades(
     config: Config, match: int | None, start: str | None, end: str | None, **options: Any
 ) -> None:
-    """List trades, the newest first, with the match numbers that `exchange market bust` takes.
+    """List the latest trades, with the match numbers that `exchange market bust` takes.
 
     MATCH selects one trade. TIME is a date, a date with a time, or a time of today, in
     the exchange's time zone unless it names an offset. Trades are found as long as the reporting
-    store or the nodes keep them.
+    store or the nodes keep them. The table ends with the newest; CSV and JSON start with it.
     """
     calendar = local_calendar(config)
     zone = calendar.zone
