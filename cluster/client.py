@@ -43,7 +43,7 @@ from cluster.identity import listed
 from cluster.reader import EventReader, Position
 from cluster.resolver import Resolver
 from cluster.server.failures import report_failure, reports_disk_errors
-from cluster.server.tls import PeerRefused, PeerWarnings, dial_options
+from cluster.server.tls import HANDSHAKE_TIMEOUT_S, PeerRefused, PeerWarnings, dial_options, reason
 from cluster.service import Command, Event
 from cluster.settings import Address
 from cluster.tcp import TcpConnection
@@ -59,6 +59,8 @@ _PING_FOLLOWER_EVERY_S: Final = 1.25
 """A connection that only stands by. With either interval, a silent one is closed after 2.5 s."""
 _SILENCE_S: Final = 2.0
 _CONNECT_TIMEOUT_S: Final = 1.0
+_REPORT_AFTER_S: Final = 10.0
+"""A client that still waits for its first leader logs the reasons at this interval."""
 _FIRST_PAUSE_S: Final = 0.02
 _LONGEST_PAUSE_S: Final = 0.25
 _HURRY_S: Final = 5.0
@@ -320,6 +322,8 @@ class ClusterClient:
         self._tls = tls
         self._resolver = Resolver()
         self._warnings = PeerWarnings()
+        self._failures: dict[int, str] = {}
+        """By node, the reason why the latest attempt to connect has failed."""
         self._tasks: list[asyncio.Task[None]] = []
         self._dialled: set[int] = set()
         self._first_leader: asyncio.Future[None] | None = None
@@ -336,7 +340,27 @@ class ClusterClient:
         self._dial_new_nodes()
         if isinstance(self._nodes, NodeDirectory):
             self._nodes.listeners.append(self._dial_new_nodes)
-        await self._first_leader
+        reporting = self._loop.create_task(self._report_waiting())
+        self._tasks.append(reporting)
+        try:
+            await self._first_leader
+        finally:
+            reporting.cancel()
+
+    async def _report_waiting(self) -> None:
+        while True:
+            await asyncio.sleep(_REPORT_AFTER_S)
+            states = (
+                f"node {node_id} at {address}: {self._state_of(node_id)}"
+                for node_id, address in self._nodes.items()
+            )
+            logger.info("%s still waits for a leader; %s", self._client_id, "; ".join(states))
+
+    def _state_of(self, node_id: int) -> str:
+        link = self._links.get(node_id)
+        if link is not None and link.has_answered:
+            return f"it answers ({self.refusal})" if self.refusal else "it answers"
+        return self._failures.get(node_id, "it does not answer")
 
     def _dial_new_nodes(self) -> None:
         for node_id, address in self._nodes.items():
@@ -379,8 +403,12 @@ class ClusterClient:
                 return
             if link is None:
                 link = NodeLink(self, node_id, self._loop.time)
+                # At the start, all processes of a machine make their handshakes at once.
+                is_first = self._first_leader is not None and not self._first_leader.done()
+                is_slow = is_first and self._tls is not None
+                timeout_s = _CONNECT_TIMEOUT_S + is_slow * HANDSHAKE_TIMEOUT_S
                 try:
-                    async with asyncio.timeout(_CONNECT_TIMEOUT_S):
+                    async with asyncio.timeout(timeout_s):
                         await self._resolver.connect(
                             lambda made=link: made,  # type: ignore[misc]
                             address,
@@ -391,6 +419,7 @@ class ClusterClient:
                     # notifying its protocol.
                     link.connection_lost(None)
                     self._warnings.about(node_id, error)
+                    self._failures[node_id] = self._failure(error)
                     pause_s = await self._rest(pause_s)
                     continue
             link.write((FrameKind.QUERY, 0, "node", ("ping",)))
@@ -400,13 +429,26 @@ class ClusterClient:
                     await link.closed.wait()
             if link.has_answered:
                 self._warnings.end(node_id)
+                self._failures.pop(node_id, None)
                 pause_s = _FIRST_PAUSE_S
             elif link.closed.is_set():
                 # Accepted and then closed: the node is full or refuses the certificate.
                 self._warnings.about(node_id, link.lost_by)
+                self._failures[node_id] = self._failure(link.lost_by or ConnectionResetError())
                 pause_s = await self._rest(pause_s)
             if link.silent_for_s > _SILENCE_S:
                 link.abort()
+
+    def _failure(self, error: Exception) -> str:
+        """Event loops report the time limit of a handshake as ConnectionAbortedError."""
+        if isinstance(error, TimeoutError | ConnectionAbortedError):
+            what = "connection" if self._tls is None else "connection or its TLS handshake"
+            return f"the {what} timed out (is a machine overloaded, or does a firewall block it?)"
+        if isinstance(error, ConnectionResetError):
+            return "it closed the connection at once, and its log has the reason"
+        if isinstance(error, ConnectionRefusedError):
+            return "nothing listens at this address"
+        return reason(error)
 
     async def _rest(self, pause_s: float) -> float:
         """Wait before the next attempt and return the next pause. The loss of the leader ends the

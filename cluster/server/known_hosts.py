@@ -10,6 +10,7 @@ from __future__ import annotations
 from collections.abc import Iterable
 from contextlib import suppress
 from ipaddress import ip_address
+from urllib.parse import urlsplit
 
 _SHOWN_MAX = 100
 
@@ -30,9 +31,9 @@ class KnownHosts:
             ip_address(host.removeprefix("[").removesuffix("]"))
             return None
         return (
-            f"This server does not answer to the name {host[:_SHOWN_MAX]!a}. Use its IP address, "
-            "or add the name to addresses.monitoring_hosts in exchange.toml and start the process "
-            "again."
+            f"This server does not answer to the name {host[:_SHOWN_MAX]!a}. For a page, set "
+            "web.public_url or operations.public_url in exchange.toml to its address. For other "
+            "uses, add the name to addresses.monitoring_hosts. Then restart the process."
         )
 
 
@@ -40,6 +41,17 @@ def is_same_origin(origin: str, host: str) -> bool:
     """Whether the Origin header of a request names the server in its Host header."""
     _, has_scheme, server = origin.partition("://")
     return bool(has_scheme and server) and server.lower() == host.lower()
+
+
+def is_protected(url: str) -> bool:
+    """Whether nobody in the network can read or change a request to this URL."""
+    try:
+        parts = urlsplit(url)
+        is_loopback = parts.hostname in ("localhost", "127.0.0.1", "::1")
+        is_whole = bool(parts.hostname) and parts.port != 0 and "@" not in parts.netloc
+    except ValueError:
+        return False
+    return is_whole and (parts.scheme == "https" or (parts.scheme == "http" and is_loopback))
 
 
 def _host_of(header: str) -> str:

@@ -19,6 +19,7 @@ from enum import Enum
 from ipaddress import IPv4Address, IPv4Network, IPv6Network, ip_network
 from pathlib import Path
 from typing import Any, Final, NamedTuple, TypeAlias, get_type_hints
+from urllib.parse import urlsplit
 from zoneinfo import ZoneInfo, ZoneInfoNotFoundError
 
 from msgspec import Meta
@@ -329,6 +330,23 @@ NETWORKS = Kind(
 )
 NODE_NUMBERS = Kind(
     list_of(_reader(int, lambda number: number >= 1)), "a node's number, in a list", "[4]"
+)
+
+
+def _origin(url: str) -> str:
+    """Write a URL as browsers do in the header Origin. Raises ValueError."""
+    parts = urlsplit(url.lower())
+    if parts.port == 0:
+        raise ValueError
+    is_default = parts.port in (None, 443 if parts.scheme == "https" else 80)
+    host = parts.netloc if parts.port is None else parts.netloc.rpartition(":")[0]
+    return url and f"{parts.scheme}://{host}{'' if is_default else f':{parts.port}'}"
+
+
+PUBLIC_URL = Kind(
+    matching(r"(?i)(https?://([\w-]+(\.[\w-]+)*|\[[\da-f:]+\])(:\d+)?/?)?", _origin),
+    'https://HOST or http://HOST, optionally with :PORT but without a path, or ""',
+    '"https://trade.example.com"',
 )
 HOST_NAMES = Kind(
     list_of(matching(r"(?=.{1,253}$)[\w-]{1,63}(\.[\w-]{1,63})*")),

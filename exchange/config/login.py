@@ -10,6 +10,7 @@ from typing import Annotated
 
 from msgspec import Meta
 
+from cluster.server.known_hosts import is_protected
 from cluster.settings import Text
 from exchange.config.keys import (
     AMOUNT,
@@ -21,7 +22,7 @@ from exchange.config.keys import (
     or_nothing,
     toml_text,
 )
-from gateway.login.settings import LoginSettings, is_protected
+from gateway.login.settings import LoginSettings
 from gateway.web.settings import RateClass
 from oms.events.users import UserRole
 from oms.state.users import LONGEST_SUBJECT, RATE_CLASS
@@ -91,8 +92,8 @@ class Login(LoginSettings):
     provider_client_id: Annotated[str, _CLIENT_ID] = ""
     """The client as which the exchange is registered with the provider."""
     page_urls: Annotated[tuple[str, ...], _PAGES] = ()
-    """The addresses of pages behind a proxy that ends TLS. The provider then sends browsers back to
-    https://, although the process itself speaks plain HTTP."""
+    """Further addresses of pages behind a proxy that ends TLS, to which the provider may send
+    browsers back. `web.public_url` and `operations.public_url` need no entry."""
 
 
 @dataclass(frozen=True)

@@ -15,6 +15,7 @@ from typing import Annotated
 from msgspec import Meta
 
 from cluster.access import OPERATOR
+from cluster.server.admission.addresses import Network
 from cluster.settings import Address, ReplicationSettings, Text
 from exchange.config import keys
 from gateway.fix.session_layer.settings import COMP_ID, FixSettings
@@ -63,9 +64,9 @@ class Addresses:
     fix_market_data_http, ouch_http, web_http) are bound to; "" means the same as other ports. The
     pages show the addresses and message counts of members."""
     monitoring_hosts: Annotated[tuple[str, ...], keys.HOST_NAMES] = ()
-    """Further host names that the HTTP servers accept, such as that of a proxy. IP addresses, names
-    without a dot and the hosts in this table need no entry. Other names are refused, which protects
-    the pages from foreign web sites."""
+    """Further host names that the HTTP servers accept, besides IP addresses, names without a dot,
+    the hosts in this table and those of `web.public_url` and `operations.public_url`. Other names
+    are refused, which protects the pages from foreign web sites."""
     node_raft: tuple[Address, ...] = _node_addresses(7000)
     """Raft, node to node: an address per node, starting with node 1."""
     node_client: tuple[Address, ...] = _node_addresses(7100)
@@ -234,6 +235,10 @@ class Ouch(OuchSettings):
 class Web(WebSettings):
     """REST, WebSocket and the page."""
 
+    public_url: Annotated[str, keys.PUBLIC_URL] = ""
+    """The address at which people open the trading page, such as that of a
+    [proxy](../operate/security.md). The gateways accept its host and origin, and single sign-on and
+    mail link to it. With https://, login cookies are marked Secure."""
     gateway_id: Annotated[str, Text(16, "web")] = "web"
     """Name under which the gateways connect to the nodes, followed by the number of each: web-1."""
     tls_certificate: Path | None = None
@@ -247,6 +252,10 @@ class Web(WebSettings):
 class Operations:
     """The operations page."""
 
+    public_url: Annotated[str, keys.PUBLIC_URL] = ""
+    """The address at which people open the operations page. It acts like `web.public_url`."""
+    trusted_proxies: tuple[Network, ...] = ()
+    """Networks or addresses of reverse proxies, as in `web.trusted_proxies`."""
     client_id: Annotated[str, Text(20, "operations")] = "operations"
     """Name under which the page connects to the nodes."""
     tls_certificate: Path | None = None

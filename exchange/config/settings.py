@@ -7,6 +7,7 @@ import ssl
 from collections.abc import Iterator
 from dataclasses import fields, replace
 from typing import Any, Final
+from urllib.parse import urlsplit
 
 from cluster.access import EVERYBODY, OPERATOR, Grant, Role
 from cluster.directory import NodeDirectory
@@ -38,6 +39,7 @@ from exchange.service.outage import OUTAGE_S, CallsAfterOutage
 from exchange.service.trading_day import TradingDays
 from gateway.fix.session_layer.schedule import SessionSchedule
 from gateway.fix.session_layer.settings import FixGatewaySettings, FixSessionSettings
+from gateway.http.proxy import Proxy
 from gateway.operations.settings import OperationsSettings, Watched
 from gateway.ouch.settings import OuchGatewaySettings
 from gateway.web.settings import PostTradeSettings, WebGatewaySettings
@@ -73,6 +75,8 @@ def http_names(config: Config) -> tuple[str, ...]:
     """The host names that the HTTP servers of this exchange accept."""
     hosts = {address.host for address, _ in tcp_addresses(config)}
     hosts |= {address.host for address in config.node_addresses("node_http").values()}
+    pages = config.web, config.operations
+    hosts |= {host for page in pages if (host := urlsplit(page.public_url).hostname)}
     return (*sorted(hosts), *config.addresses.monitoring_hosts)
 
 
@@ -366,6 +370,8 @@ def operations_settings(config: Config, number: int) -> OperationsSettings:
         token_key=config.data_dir / "operations-logins.key",
         factor_key=config.data_dir / "operations-factors.key",
         login=config.login,
+        proxy=Proxy("operations", config.operations.public_url, config.operations.trusted_proxies),
+        time_zone=config.trading_day.time_zone,
         http_names=http_names(config),
         tls=listener_tls(config, kinds.OPERATIONS),
         client_id=process.client_id,

@@ -29,6 +29,9 @@ _LOCAL_KEYS: Final = frozenset(
         "marketdata.receive_buffer_bytes",
         "marketdata.rerequest_networks",
         "marketdata.ttl",
+        "operations.public_url",
+        "operations.trusted_proxies",
+        "web.public_url",
         "web.trusted_proxies",
     }
 )

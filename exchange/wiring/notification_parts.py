@@ -43,7 +43,7 @@ def notification_parts(
     source = event_source(config, reader, Watcher.categories, Watcher.kinds)
     own, database = config.notifications, Database(config.data_dir / FILE_NAME)
     tls = _trusted(own)
-    mailer = Mailer(own, tls, _password(own))
+    mailer = Mailer(own, tls, _password(own), config.web.public_url)
     dispatcher = Dispatcher(database, own, Webhooks(own, tls), mailer)
     wake = partial(asyncio.get_running_loop().call_soon_threadsafe, dispatcher.wake)
     follower = ConsumerRunner(Watcher(database, own, wake, takeover), NewEvents(source, reader))

@@ -12,9 +12,9 @@ from cluster import system
 from cluster.server.admission.password_checks import RIGHT, TOO_MANY, PasswordChecks
 from cluster.server.admission.passwords import PasswordHash
 from cluster.server.http_library import aiohttp, web
-from cluster.server.known_hosts import is_same_origin
 from gateway.http.api_keys import digest_of
 from gateway.http.errors import ApiError, Code
+from gateway.http.proxy import Proxy
 from gateway.http.tokens import Claims, Tokens
 from gateway.http.user_directory import UserDirectory
 from oms.events.users import UserRole
@@ -79,12 +79,14 @@ class Authentication:
         passwords: PasswordChecks,
         *,
         cookie: str = COOKIE,
+        proxy: Proxy,
         needs_factor: Callable[[User], bool] = lambda user: False,
     ) -> None:
         """Browsers send a `cookie` to every port of a host, so each kind of page has its own.
         `needs_factor` also applies to the logins from before the start of this process."""
         self.directory = directory
         self.cookie = cookie
+        self.proxy = proxy
         self._users = directory.users
         self.tokens = tokens
         self._needs_factor = needs_factor
@@ -110,7 +112,7 @@ class Authentication:
         identity = self.by_token(cookie)
         is_socket = "websocket" in headers.get("Upgrade", "").lower()
         if identity is not None and (request.method not in _CHANGES_NOTHING or is_socket):
-            check_origin(request)
+            self.proxy.check_origin(request)
         return identity
 
     def by_key(self, key_id: str, secret: str) -> Identity | None:
@@ -212,12 +214,6 @@ def credentials_of(scheme: str, authorization: str) -> str | None:
     lower case, and the header's may be in any (RFC 9110, 11.1)."""
     name, _, credentials = authorization.partition(" ")
     return credentials.strip(" ") if name.lower() == scheme else None
-
-
-def check_origin(request: web.Request) -> None:
-    """Raise ApiError unless the page that a browser sends this for was loaded from here."""
-    if not is_same_origin(request.headers.get("Origin", ""), request.headers.get("Host", "")):
-        raise ApiError(Code.FOREIGN_PAGE)
 
 
 def _password_of(user: User | None) -> PasswordHash | None:

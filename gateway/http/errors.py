@@ -86,7 +86,7 @@ TITLES: Final[dict[Code, tuple[str, str]]] = {
     ),
     Code.FOREIGN_PAGE: (
         "The request comes from a page of another site",
-        "Programs use an API key instead of the login of a page.",
+        "Behind a proxy, set web.public_url or operations.public_url. Programs use an API key.",
     ),
     Code.NOT_THE_PASSWORD: (
         "The present password or the code is wrong",

@@ -33,22 +33,23 @@ class Logins:
         codes: Codes,
         person_of: Callable[[Identity], Struct],
         *,
-        is_secure: bool,
+        has_tls: bool,
         equity_of: Callable[[str], Awaitable[int]] | None = None,
     ) -> None:
-        """`person_of` describes a user to the page. `is_secure`: browsers use TLS, and must send
-        the cookie only over it. `equity_of` takes an account, and may raise ApiError."""
+        """`person_of` describes a user to the page. `has_tls`: the process itself speaks TLS.
+        `equity_of` takes an account, and may raise ApiError."""
         self.authentication = authentication
         self.directory = authentication.directory
         self.settings = settings
         self.codes = codes
         self.person_of = person_of
-        self.is_secure = is_secure
+        self.is_secure = has_tls or authentication.proxy.has_https
+        """Browsers use TLS, and must send the cookie only over it."""
         self.tickets = Tickets(authentication.tokens.ticket_key, PENDING_S)
         self.cookie_options: dict[str, Any] = {
             "httponly": True,
             "samesite": "Strict",
-            "secure": is_secure or None,
+            "secure": self.is_secure or None,
         }
         self._equity_of = equity_of
 
@@ -57,7 +58,7 @@ class Logins:
 
         The exchange is asked only when both are right, so neither the time of a refusal nor an
         outage shows that one of them was. Raises ApiError."""
-        user, peer = self.directory.users.get(name), _peer(call)
+        user, peer = self.directory.users.get(name), self.authentication.proxy.peer(call.request)
         if user is None or not user.secret:
             return await self.authentication.by_password(name, password, peer)
         proof: Proof | None = None
@@ -111,9 +112,3 @@ class Logins:
         cookie = self.authentication.cookie
         response.set_cookie(cookie, token, max_age=lasts_s, **self.cookie_options)
         return response
-
-
-def _peer(call: Call) -> str:
-    """The address of the client as host:port; "" if it has left."""
-    peer = call.request.get_extra_info("peername")
-    return f"{peer[0]}:{peer[1]}" if peer else ""

@@ -9,7 +9,7 @@ from msgspec import Meta, Struct
 
 from cluster.server.admission.passwords import MAX_PASSWORD_LENGTH, hash_password
 from cluster.server.http_library import web
-from gateway.http.authentication import NOBODY, check_origin
+from gateway.http.authentication import NOBODY
 from gateway.http.endpoint import Access, Call, Route, problem_response
 from gateway.http.errors import ApiError, Code
 from gateway.login.logins import Logins
@@ -77,7 +77,7 @@ class PasswordHandlers:
     async def log_in(self, call: Call) -> web.Response:
         """POST /v1/login."""
         if "Origin" in call.request.headers:
-            check_origin(call.request)
+            self._logins.authentication.proxy.check_origin(call.request)
         asked: Login = call.body
         user = await self._logins.by_password(call, asked.user, asked.password, asked.code)
         if user is None:

@@ -13,7 +13,8 @@ import msgspec
 
 from cluster import system
 from cluster.server.http_library import aiohttp
-from gateway.login.settings import LoginSettings, is_protected
+from cluster.server.known_hosts import is_protected
+from gateway.login.settings import LoginSettings
 
 ALGORITHMS: Final = ("RS256", "PS256", "ES256")
 """A token cannot choose `none`, or an algorithm whose key the client knows."""

@@ -121,7 +121,8 @@ class ProviderHandlers:
     def _page_url(self, host: str) -> str:
         """The provider accepts only the URLs that are registered with it, whatever `host` is."""
         known = (url for url in self._settings.page_urls if is_same_origin(url, host))
-        return next(known, f"{'https' if self._logins.is_secure else 'http'}://{host}")
+        own = f"{'https' if self._logins.is_secure else 'http'}://{host}"
+        return next(known, self._logins.authentication.proxy.public_url or own)
 
     def _failed(self, error: Refused | Unavailable) -> web.Response:
         self._log.warning("a login through the provider has failed: %s", error)

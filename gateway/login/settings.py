@@ -5,7 +5,6 @@ from __future__ import annotations
 from dataclasses import dataclass
 from decimal import Decimal
 from pathlib import Path
-from urllib.parse import urlsplit
 
 from oms.events.users import UserRole
 from oms.state.users import User
@@ -36,14 +35,3 @@ class LoginSettings:
     def role_needs_factor(self, user: User) -> bool:
         """Whether the role of a user requires a second factor."""
         return user.role in self.second_factor_roles and not self.exempts(user)
-
-
-def is_protected(url: str) -> bool:
-    """Whether nobody in the network can read or change a request to this URL."""
-    try:
-        parts = urlsplit(url)
-        is_loopback = parts.hostname in ("localhost", "127.0.0.1", "::1")
-        is_whole = bool(parts.hostname) and parts.port != 0 and "@" not in parts.netloc
-    except ValueError:
-        return False
-    return is_whole and (parts.scheme == "https" or (parts.scheme == "http" and is_loopback))

@@ -27,7 +27,8 @@ from cluster.server.failures import handle_failures, report_failure
 from cluster.server.http_library import web
 from cluster.server.http_server import HttpServer
 from gateway.cut_off import CutOffMonitor
-from gateway.http.authentication import Authentication, Identity, check_origin
+from gateway.dates import Dates
+from gateway.http.authentication import Authentication, Identity
 from gateway.http.counters import Counters
 from gateway.http.decoding import BODY_BYTES_MAX
 from gateway.http.endpoint import (
@@ -139,6 +140,7 @@ class OperationsSite:
             EventReader, settings.client_id, settings.nodes, tls=tls, patience_s=_NODES_S
         )
         self._sampler = Sampler(self._cluster, settings.nodes, self._readers)
+        self._dates = Dates(partial(self._cluster.query, "node"), settings.time_zone)
         self._threads = CheckThreads()
         self._tasks: list[asyncio.Task[None]] = []
         self._stopped: asyncio.Future[None] | None = None
@@ -158,6 +160,7 @@ class OperationsSite:
             Tokens(read_or_make_key(self._settings.token_key)),
             passwords,
             cookie=COOKIE,
+            proxy=self._settings.proxy,
             needs_factor=self._settings.login.role_needs_factor,
         )
         self._http = HttpServer(
@@ -168,7 +171,7 @@ class OperationsSite:
         await self._http.set_up()
         await self._overview.start()
         await self._listener.start(self._settings.bind)
-        watching = (self._overview.watch(), self._sampler.run())
+        watching = (self._overview.watch(), self._sampler.run(), self._dates.follow())
         for work in (self._connect(), *watching, self._on_time(authentication)):
             task = asyncio.create_task(work)
             task.add_done_callback(report_failure)
@@ -243,8 +246,8 @@ class OperationsSite:
             how_to_log_in="nobody is logged in, or the login has ended: log in with name and "
             "password. `exchange users add NAME --role operator` makes a user",
         )
-        codes, is_secure = Codes(settings.factor_key), settings.tls is not None
-        logins = Logins(authentication, settings.login, codes, _person, is_secure=is_secure)
+        codes, has_tls = Codes(settings.factor_key), settings.tls is not None
+        logins = Logins(authentication, settings.login, codes, _person, has_tls=has_tls)
         endpoints.register(application, [*routes_of(logins, Person), *self._routes()])
         application.router.add_get("/healthz", _healthz)
         application.router.add_get("/metrics", _metrics)
@@ -276,7 +279,7 @@ class OperationsSite:
         """Only pages from here change anything, and a form of another site cannot send JSON."""
         if request.method not in _READS:
             try:
-                check_origin(request)
+                self._settings.proxy.check_origin(request)
                 if request.content_type != JSON:
                     raise ApiError(Code.WRONG_TYPE)
                 if not self._knows_users and not self._users.distrust:
@@ -289,7 +292,7 @@ class OperationsSite:
     async def _show_overview(self, call: Call) -> dict[str, Any]:
         asked, user = call.query, call.identity.user
         found = await self._overview.read(asked.find, asked.session, asked.action, user.role)
-        return found | {"user": user.name}
+        return found | {"user": user.name, "timeZone": str(self._dates.calendar.zone)}
 
     async def _show_history(self, call: Call) -> dict[str, Any]:
         node_id = call.query.node and self._node_id(str(call.query.node))

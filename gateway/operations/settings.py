@@ -3,10 +3,12 @@
 from __future__ import annotations
 
 from dataclasses import dataclass, field
+from datetime import UTC, tzinfo
 from pathlib import Path
 
 from cluster.server.admission.tls import ListenerTls
 from cluster.settings import Address
+from gateway.http.proxy import Proxy
 from gateway.login.settings import LoginSettings
 from gateway.settings import CUT_OFF_AFTER_S
 
@@ -42,6 +44,9 @@ class OperationsSettings:
     factor_key: Path
     """File with the key that encrypts second factors."""
     login: LoginSettings = field(default_factory=LoginSettings)
+    proxy: Proxy
+    time_zone: tzinfo = UTC
+    """Of the exchange, until a node has reported it."""
     http_names: tuple[str, ...] = ()
     """Host names under which it is asked: see cluster/server/known_hosts.py."""
     tls: ListenerTls | None = None

@@ -23,6 +23,7 @@ from gateway.http.decoding import BODY_BYTES_MAX
 from gateway.http.endpoint import Call, Endpoints, Route, error_as_problem
 from gateway.http.errors import ApiError
 from gateway.http.openapi import definition, openapi
+from gateway.http.proxy import Proxy
 from gateway.http.readers import StreamLimit
 from gateway.http.site import Site
 from gateway.http.tokens import Tokens, read_or_make_key
@@ -179,7 +180,9 @@ class WebSite:
         self.instruments = Instruments(self._configuration, settings.company_names)
         passwords = PasswordChecks(system.monotonic_ns, threads.run_aside)
         self._authentication = Authentication(
-            self.users, tokens, passwords, needs_factor=settings.login.role_needs_factor
+            *(self.users, tokens, passwords),
+            proxy=Proxy("web", settings.public_url, settings.trusted_proxies),
+            needs_factor=settings.login.role_needs_factor,
         )
         self._market_data = MarketData(settings.marketdata)
         self._post_trade = PostTrade(settings.post_trade, tokens.post_trade_key)
@@ -235,10 +238,10 @@ class WebSite:
         instruments = self.instruments
         facts, dates = Facts(self._ask_node, instruments), self.dates
         currency = Currency(self._ask_node, dates, UTC)
-        sources = OrderSources(self.settings.gateway_id, self.settings.trusted_proxies)
+        sources = OrderSources(self.settings.gateway_id, self._authentication.proxy)
         logins = Logins(
             *(self._authentication, self.settings.login, Codes(self.settings.factor_key), user_of),
-            is_secure=self.settings.tls is not None,
+            has_tls=self.settings.tls is not None,
             equity_of=self._equity,
         )
         return [

@@ -39,9 +39,11 @@ class WebSettings:
     download_bytes_per_s: Annotated[int, Meta(ge=100_000, le=1_000_000_000)] = 20_000_000
     """Bytes that a gateway sends in a second for all [downloads of past days](historical-data.md)
     together."""
+    public_url: str = ""
     trusted_proxies: tuple[Network, ...] = ()
-    """Networks or addresses of reverse proxies. An order that comes through one is recorded with
-    the client's address from X-Forwarded-For; []: that header is ignored."""
+    """Networks or addresses of reverse proxies. For a request that comes through one, the records
+    of orders and the delays after wrong passwords use the client's address from X-Forwarded-For;
+    []: that header is ignored."""
 
 
 @dataclass(frozen=True)

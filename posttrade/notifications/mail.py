@@ -39,10 +39,10 @@ _SUBJECTS: Final = {
     Type.TEST: "Test notification",
     Type.CODE: "Confirm your address",
 }
-_FOOTER: Final = "To stop these mails, open Notifications on the exchange's trading page."
+_FOOTER: Final = "To stop these mails, open Notifications on the exchange's trading page"
 
 
-def compose(delivery: Delivery, sender: str, now: datetime) -> EmailMessage:
+def compose(delivery: Delivery, sender: str, now: datetime, page_url: str = "") -> EmailMessage:
     """Plain text. No header has text of a user but the address, which was checked."""
     notices = [json.loads(body) for body in delivery.bodies]
     subject = ", ".join(dict.fromkeys(_SUBJECTS[each["type"]] for each in notices))
@@ -62,14 +62,19 @@ def compose(delivery: Delivery, sender: str, now: datetime) -> EmailMessage:
         + f", id {each['id']}"
         for each in notices
     ]
-    mail.set_content("\n\n".join(paragraphs + [_FOOTER] * (delivery.type is not Type.CODE)))
+    footer = f"{_FOOTER}:\n{page_url}/" if page_url else f"{_FOOTER}."
+    mail.set_content("\n\n".join(paragraphs + [footer] * (delivery.type is not Type.CODE)))
     return mail
 
 
 class Mailer:
     """Destinations take turns at a few connections."""
 
-    def __init__(self, settings: NotificationSettings, tls: ssl.SSLContext, password: str) -> None:
+    def __init__(
+        self, settings: NotificationSettings, tls: ssl.SSLContext, password: str, page_url: str = ""
+    ) -> None:
+        """`page_url` is the public address of the trading page, if it has one."""
+        self._page_url = page_url
         self._settings, self._tls, self._password = settings, tls, password
         self._turns = asyncio.Semaphore(_CONNECTIONS)
         self.problem = ""
@@ -109,7 +114,7 @@ class Mailer:
     async def _submit(self, delivery: Delivery) -> None:
         settings = self._settings
         assert settings.mail_server is not None, "send() has checked it"
-        mail = compose(delivery, settings.mail_from, system.now(UTC))
+        mail = compose(delivery, settings.mail_from, system.now(UTC), self._page_url)
         client = aiosmtplib.SMTP(
             hostname=settings.mail_server.host,
             port=settings.mail_server.port,

@@ -68,6 +68,7 @@ def test_a_server_answers_to_its_own_names_only(host: str, is_known: bool):
             else:
                 assert answer.startswith("HTTP/1.1 421 ")
                 assert "add the name to addresses.monitoring_hosts" in answer
+                assert "web.public_url" in answer
                 assert "a page" not in answer
 
     uvloop.run(run())

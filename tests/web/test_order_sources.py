@@ -4,8 +4,8 @@ from ipaddress import ip_network
 
 import pytest
 
+from gateway.http.proxy import client_address
 from gateway.outage import expire_stale
-from gateway.web.sources import client_address
 from oms.commands import WHOLE_POSITION, CommandKind
 from oms.events.schema import as_json
 from oms.sources import Source, source_of
