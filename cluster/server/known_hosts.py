@@ -31,9 +31,9 @@ class KnownHosts:
             ip_address(host.removeprefix("[").removesuffix("]"))
             return None
         return (
-            f"This server does not answer to the name {host[:_SHOWN_MAX]!a}. For a page, set "
-            "web.public_url or operations.public_url in exchange.toml to its address. For other "
-            "uses, add the name to addresses.monitoring_hosts. Then restart the process."
+            f"This server does not answer to the name {host[:_SHOWN_MAX]!a}. Behind a proxy, set "
+            "web.public_url or operations.public_url in exchange.toml to the public address. "
+            "For other uses, add the name to addresses.monitoring_hosts. Then restart the process."
         )
 
 
