@@ -1,4 +1,4 @@
-# A replicated exchange. `make help` lists the targets; all they need is python3 >= 3.11 and make.
+# A replicated exchange. `make help` lists the main targets; all they need is python3 >= 3.11 and make.
 
 PYTHON ?= python3
 # The core is compiled wherever there is a C compiler. COMPILED=1 with any target insists on it, and
@@ -57,8 +57,15 @@ LOCK := uv pip compile --quiet --no-config --universal --python-version 3.11 --g
 .DEFAULT_GOAL := help
 .PHONY: help install compiled .compiler .project .dependencies wheels demo test-quick test test-python test-compiled .twinned .sanitized test-sanitized test-views test-backups test-guides test-money fuzz test-browser check bench bench-report bench-smoke bench-guard bench-stalls bench-peers simulate mutation chaos soak docker-test interop lock audit clean
 
-help:  ## list the targets
-	@awk -F':[^#]*## +' '/^[a-z-]+:[^#]*## /{printf "  make %-14s %s\n", $$1, $$2}' $(MAKEFILE_LIST)
+FIRST_TARGETS := install demo check test-quick test simulate-whole bench-guard bench docs reference clean help-all
+LIST_TARGETS := awk -F':[^\#]*\#\# +' '/^[a-z-]+:[^\#]*\#\# /{printf "  make %-18s %s\n", $$1, $$2}' Makefile
+
+help:
+	@for target in $(FIRST_TARGETS); do $(LIST_TARGETS) | grep "^  make $$target "; done
+
+.PHONY: help-all docs reference
+help-all:  ## list all targets
+	@$(LIST_TARGETS)
 
 $(BIN)/python:
 	@$(PYTHON) -c 'import sys; sys.exit(sys.version_info < (3, 11))' || { \
@@ -113,6 +120,9 @@ $(VENV)/.interop: $(SOURCES) | $(BIN)/python
 $(VENV)/.audit: $(VENV)/.runtime
 	@$(call INSTALL_LISTED,["optional-dependencies"]["audit"]) && touch $@
 
+$(VENV)/.docs: pyproject.toml | $(BIN)/python
+	@$(call INSTALL_LISTED,["optional-dependencies"]["docs"]) && touch $@
+
 $(VENV)/.bench: $(SOURCES) | $(BIN)/python
 	$(INSTALL) '.[bench]'
 	@touch $(VENV)/.runtime $@
@@ -128,6 +138,14 @@ $(VENV)/.peers: $(SOURCES) | $(BIN)/python
 install: $(VENV)/.runtime  ## make .venv with the command `exchange` in it
 	@$(BIN)/exchange --version
 	@echo "$(BIN)/exchange is ready; try: $(BIN)/exchange --help"
+
+docs: $(VENV)/.docs  ## build the manual as a site with search; fails on a broken link
+	$(BIN)/python deploy/manual.py
+	@echo "make: read it at http://localhost:8000 after: $(PYTHON) -m http.server -b localhost -d build/manual/site"
+
+reference: $(VENV)/.runtime  ## write the generated pages of the manual again
+	$(BIN)/exchange config keys > docs/reference/configuration.md
+	$(BIN)/exchange records events reference > docs/reference/event-types.md
 
 compiled: .compiler  ## .venv-compiled: the exchange from a wheel, with its compiled core
 	@$(MAKE) --no-print-directory COMPILED=1 .venv-compiled/.test install
