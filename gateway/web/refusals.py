@@ -18,7 +18,7 @@ from oms.terms import Instruction
 _NOT_TRADING: Final = "{symbol} is {found_state}: wait until it trades"
 _TEXTS: Final[dict[int, str]] = {
     RejectReason.UNKNOWN_SYMBOL: "symbol {found} is not listed: GET /v1/instruments lists all",
-    RejectReason.UNKNOWN_ACCOUNT: "account {found} is not that of this user",
+    RejectReason.UNKNOWN_ACCOUNT: "account {found} does not belong to this user",
     RejectReason.INVALID_SIDE: "this side is not supported: use BUY, SELL or SELL_SHORT",
     RejectReason.INVALID_ORDER_TYPE: "this type is not supported",
     RejectReason.INVALID_QUANTITY: "quantity {found} must be above 0",
@@ -33,23 +33,34 @@ _TEXTS: Final[dict[int, str]] = {
     RejectReason.EMERGENCY_CLOSED: _NOT_TRADING,
     RejectReason.UNKNOWN_SESSION: "the account cannot trade over the web: `exchange users add` "
     "makes a user for it",
-    RejectReason.INVALID_DISPLAY: "displayQuantity must be a multiple of the lot size and at least "
-    "a 20th of the quantity, on an order that is displayed and waits",
-    RejectReason.INVALID_MIN_QUANTITY: "minQuantity {found} must be 1 to the quantity, and does "
-    "not go with every type and timeInForce",
+    RejectReason.INVALID_DISPLAY: (
+        "displayQuantity must be a multiple of the lot size and at least 1/20 of the quantity. The "
+        "order must be able to rest, and must not be hidden"
+    ),
+    RejectReason.INVALID_MIN_QUANTITY: (
+        "minQuantity {found} must be between 1 and the quantity, on an order whose type and "
+        "timeInForce allow a minimum"
+    ),
     RejectReason.ORDER_ENTRY_DISABLED: "order entry of this account is disabled",
-    RejectReason.INVALID_INSTRUCTION: "{found_words} is not possible",
+    RejectReason.INVALID_INSTRUCTION: "{found_words} is not supported",
     RejectReason.INVALID_SELF_TRADE: "selfTradeGroup and selfTradeAction go together: give both or "
     "neither",
     RejectReason.POST_ONLY_WOULD_TRADE: "the post-only order would trade at once at {found_money}",
-    RejectReason.INVALID_EXPIRE_TIME: "time in force GTD needs an expireTime in the future, and no "
-    "other takes one",
-    RejectReason.NOT_IN_THIS_STATE: "{symbol} is in the state {limit_state}, which takes no order "
-    "with {found_words}",
-    RejectReason.INVALID_PEG: "type PEGGED needs a peg and no other type takes one; pegOffset must "
-    "be a multiple of the tick size",
-    RejectReason.TOO_MANY_OF_A_KIND: "the account has {found} such orders in {symbol}, and no more "
-    "than {limit} are allowed",
+    RejectReason.INVALID_EXPIRE_TIME: (
+        "time in force GTD needs an expireTime in the future, and other orders must not have one"
+    ),
+    RejectReason.NOT_IN_THIS_STATE: (
+        "{symbol} is in the state {limit_state}, in which orders with {found_words} are not "
+        "accepted"
+    ),
+    RejectReason.INVALID_PEG: (
+        "type PEGGED needs a peg, and other types must not have one. pegOffset must be a multiple "
+        "of the tick size"
+    ),
+    RejectReason.TOO_MANY_OF_A_KIND: (
+        "the account has {found} orders of this kind in {symbol} (pegged, or with a minimum "
+        "quantity or all-or-none), and at most {limit} are allowed: cancel one of them first"
+    ),
     RejectReason.EXCHANGE_WAS_AWAY: "the exchange was unavailable and the price may be stale: send "
     "the request again with another client order ID",
     RejectReason.DISK_NEARLY_FULL: "the exchange accepts no new orders while a disk is nearly "
@@ -57,13 +68,50 @@ _TEXTS: Final[dict[int, str]] = {
     "another client order ID",
     RejectReason.ROUTING_NOT_ALLOWED: "the order cannot be routable: {found}",
     RejectReason.INTERMARKET_SWEEP_NOT_ALLOWED: "the order cannot be an intermarket sweep: {found}",
-    RejectReason.ORDER_IS_ROUTED: "the order or its list has {found} shares at other venues: "
-    "change it when these have answered, or cancel it",
-    RejectReason.DUPLICATE_ORDER: "an equal order was entered a moment ago: {found}",
+    RejectReason.ORDER_IS_ROUTED: (
+        "the order or its list has {found} shares at other venues: change it when the venues have "
+        "answered, or cancel it"
+    ),
+    RejectReason.BUYING_POWER: (
+        "the order exceeds the buying power ({found}). The account has {limit}: lower the "
+        "quantity, cancel open orders or deposit cash"
+    ),
+    RejectReason.POSITION_LIMIT: (
+        "the order exceeds the position limit of {limit} shares ({found}): lower the quantity or "
+        "cancel open orders"
+    ),
+    RejectReason.CONCENTRATION_LIMIT: (
+        "the order exceeds the concentration limit of {limit} ({found} with this order): lower the "
+        "quantity"
+    ),
+    RejectReason.SECTOR_LIMIT: (
+        "the order exceeds the sector limit of {limit} ({found} with this order): lower the "
+        "quantity"
+    ),
+    RejectReason.GROSS_VALUE_LIMIT: (
+        "the order exceeds the daily gross value limit of {limit} ({found}): lower the quantity or "
+        "cancel open orders"
+    ),
+    RejectReason.ORDER_COUNT_LIMIT: (
+        "the daily limit of {limit} orders is reached ({found}): only orders that close a position "
+        "are accepted"
+    ),
+    RejectReason.ORDER_RATE_LIMIT: (
+        "a session of {found} may send {limit} orders and changes per second: send the request "
+        "again later with another client order ID"
+    ),
+    RejectReason.VOLUME_LIMIT: (
+        "the order exceeds the daily volume limit of {limit} shares ({found}): lower the quantity "
+        "or cancel open orders"
+    ),
+    RejectReason.DUPLICATE_ORDER: (
+        "the same order was sent more than {limit} times in a second ({found}): wait a second "
+        "before you repeat it"
+    ),
     RejectReason.SHORT_SALE_NOT_MARKED: "the account has {limit} shares, fewer than its orders "
     "would sell ({found}): lower the quantity. A short sale is an order of its own, and needs a "
     "margin account",
-    RejectReason.SHORT_SALE_NOT_ALLOWED: "the account may not sell short: {found}",
+    RejectReason.SHORT_SALE_NOT_ALLOWED: "a cash account cannot sell short ({found})",
     RejectReason.SHARES_NOT_LOCATED: "the exchange has no located shares for this short sale: "
     "{found}. Sell only the shares that the account has, or ask the operator for a locate",
     RejectReason.STATUS_SUSPENDED: "{found} is suspended from trading",
@@ -101,8 +149,12 @@ def rejected(
     """The error for an order, a change or a cancel that the exchange has refused."""
     reason = RejectReason(event.reason)
     text = _text(reason, event.found, event.limit, event.symbol)
-    code = _CODES.get(reason, Code.ORDER_REJECTED)
-    return ApiError(code, text, reason=reason.name, order_id=order_id)
+    return ApiError(code_of(reason), text, reason=reason.name, order_id=order_id)
+
+
+def code_of(reason: RejectReason) -> Code:
+    """The error code that goes with a reason."""
+    return _CODES.get(reason, Code.ORDER_REJECTED)
 
 
 def _text(reason: RejectReason, found: int | str, limit: int | str, symbol: str) -> str:

@@ -24,7 +24,7 @@ CANCEL_TEXTS: Final[dict[int, str]] = {
         "TimeInForce(59) 3: the quantity that did not trade immediately is canceled"
     ),
     CancelReason.FILL_OR_KILL: "TimeInForce(59) 4: the whole OrderQty(38) was not available",
-    CancelReason.NO_LIQUIDITY: "No more shares are offered within the price band",
+    CancelReason.NO_LIQUIDITY: "The remaining shares of the other side are outside the price band",
     CancelReason.SESSION_CLOSED: "Canceled on disconnect, as the session requested",
     CancelReason.SYSTEM: "Canceled by the exchange",
     CancelReason.REPLACE_INVALID: "Canceled: the requested replacement is not allowed",
@@ -44,20 +44,20 @@ CANCEL_TEXTS: Final[dict[int, str]] = {
     CancelReason.SHORT_SALE_RESTRICTED: (
         "Side(54) 5: short sales may not trade at the best bid after a price decline"
     ),
-    CancelReason.NO_MORE_SHARES: "No more shares are offered within the price band",
+    CancelReason.NO_MORE_SHARES: "The other side of the book has no more shares for this order",
     CancelReason.EMERGENCY_CLOSED: "The exchange has closed the symbol in an emergency",
     CancelReason.CORPORATE_ACTION: (
         "Canceled because of a corporate action. Enter the order again at today's price"
     ),
-    CancelReason.MARGIN_CALL: "The account has a call, and can only close positions",
+    CancelReason.MARGIN_CALL: "The account has a margin call, and can only close positions",
     CancelReason.HALTED_BY_STATUS: "The exchange has halted this session, its account or its firm",
     CancelReason.BUYING_POWER: (
         "The account's cash or margin does not cover the price at which the order would now trade. "
         "Enter a smaller order, or one with a limit"
     ),
     CancelReason.RISK_LIMIT: (
-        "At the price at which it would now trade, the order exceeds a limit in money of the "
-        "account or its firm. Enter a smaller order"
+        "At the price at which it would now trade, the order exceeds a risk limit of the account "
+        "or its firm. Enter a smaller order"
     ),
     CancelReason.TRADING_STOPPED: (
         "Continuous trading ended while the order waited for its delay. Enter it again when the "
@@ -213,14 +213,15 @@ _REJECTIONS: Final[dict[RejectCodes, dict[int, str | Callable[[Facts], str]]]] =
             "order entry again"
         ),
         RejectReason.SHORT_SALE_NOT_MARKED: (
-            "Side(54) 2 exceeds the position of {found}, {limit} available; use Side(54) 5 for a "
-            "short sale"
+            "Side(54) 2 would sell more than the {limit} shares that the account holds ({found}). "
+            "Use Side(54) 5 for a short sale"
         ),
         RejectReason.SHORT_SALE_NOT_ALLOWED: (
-            "Short sales are not allowed on the cash account {found}"
+            "A cash account cannot sell short, so Side(54) 5 is not allowed for {found}"
         ),
         RejectReason.SHARES_NOT_LOCATED: (
-            "Shares must be located before they are sold short: {found}, {limit} located"
+            "OrderQty(38) exceeds the {limit} shares that are held or located ({found}). Ask the "
+            "exchange operator for a locate"
         ),
         RejectReason.STATUS_SUSPENDED: (
             "The exchange has blocked order entry for {found}; contact the exchange operator"
@@ -241,7 +242,7 @@ _REJECTIONS: Final[dict[RejectCodes, dict[int, str | Callable[[Facts], str]]]] =
         ),
         RejectReason.INVALID_LINK: "The orders with this ListID(66) do not fit together: {found}",
         RejectReason.NOTIONAL_TOO_SMALL: "OrderQty(38) would be 0: the amount pays for no lot",
-        RejectReason.NO_POSITION: "Side(54) reduces no position of {found}",
+        RejectReason.NO_POSITION: "There is no position of {found} that Side(54) would reduce",
         RejectReason.CLOSES_TOO_MUCH: (
             "OrderQty(38) would close more than the position: {found}; {limit} can be closed"
         ),
@@ -255,21 +256,41 @@ _REJECTIONS: Final[dict[RejectCodes, dict[int, str | Callable[[Facts], str]]]] =
         RejectReason.EMERGENCY_CLOSED: _NOT_TRADING,
     },
     RejectCodes(3, 2): {
-        RejectReason.BUYING_POWER: "Buying power of {found}, {limit} available",
-        RejectReason.POSITION_LIMIT: "Position limit of {found}, {limit} allowed",
+        RejectReason.BUYING_POWER: (
+            "The order exceeds the buying power ({found}). The account has {limit}. Lower "
+            "OrderQty(38), cancel open orders or deposit cash"
+        ),
+        RejectReason.POSITION_LIMIT: (
+            "The order exceeds the position limit of {limit} shares ({found}). Lower OrderQty(38) "
+            "or cancel open orders"
+        ),
         RejectReason.CONCENTRATION_LIMIT: (
-            "Concentration limit of {found} with this order, {limit} allowed"
+            "The order exceeds the concentration limit of {limit} ({found} with this order). Lower "
+            "OrderQty(38)"
         ),
-        RejectReason.SECTOR_LIMIT: "Sector limit of {found} with this order, {limit} allowed",
-        RejectReason.GROSS_VALUE_LIMIT: "Credit limit of {found}, {limit} allowed",
-        RejectReason.ORDER_COUNT_LIMIT: "Order limit of {found}, {limit} allowed",
+        RejectReason.SECTOR_LIMIT: (
+            "The order exceeds the sector limit of {limit} ({found} with this order). Lower "
+            "OrderQty(38)"
+        ),
+        RejectReason.GROSS_VALUE_LIMIT: (
+            "The order exceeds the daily gross value limit of {limit} ({found}). Lower "
+            "OrderQty(38) or cancel open orders"
+        ),
+        RejectReason.ORDER_COUNT_LIMIT: (
+            "The daily limit of {limit} orders is reached ({found}). This session can only close "
+            "positions"
+        ),
         RejectReason.ORDER_RATE_LIMIT: (
-            "Rate limit of {found}: {limit} orders and replaces per second. Send the request again "
-            "later"
+            "A session of {found} may send {limit} orders and replaces per second. Send the "
+            "request again later"
         ),
-        RejectReason.VOLUME_LIMIT: "Volume limit of {found}, {limit} allowed",
+        RejectReason.VOLUME_LIMIT: (
+            "The order exceeds the daily volume limit of {limit} shares ({found}). Lower "
+            "OrderQty(38) or cancel open orders"
+        ),
         RejectReason.DUPLICATE_ORDER: (
-            "Duplicate limit of {found}: the same order more than {limit} times in a second"
+            "This session has sent the same order more than {limit} times in a second ({found}). "
+            "Wait a second before you repeat it"
         ),
     },
     RejectCodes(3, 99): {
@@ -278,8 +299,8 @@ _REJECTIONS: Final[dict[RejectCodes, dict[int, str | Callable[[Facts], str]]]] =
             "OrderQty(38) times Price(44) is {found:money}, above the limit of {limit:money}"
         ),
         RejectReason.TOO_MANY_OF_A_KIND: (
-            "Account(1) has {found} orders of this kind in {symbol} (pegged, or with MinQty(110) or"
-            " ExecInst(18) G); at most {limit} are allowed"
+            "Account(1) has {found} orders of this kind in {symbol} (pegged, or with MinQty(110) "
+            "or ExecInst(18) G), and at most {limit} are allowed. Cancel one of them first"
         ),
     },
     RejectCodes(4, 0): {
@@ -319,9 +340,8 @@ _REJECTIONS: Final[dict[RejectCodes, dict[int, str | Callable[[Facts], str]]]] =
             "TimeInForce(59) {found} is not valid for this OrdType(40)"
         ),
         RejectReason.INVALID_DISPLAY: (
-            "MaxFloor(111) or DisplayQty(1138) {found:last_word} is not valid: it must be a "
-            "multiple of the lot size, at least 1/20 of the open quantity, not vary too widely, and"
-            " belong to a displayed order that can rest"
+            "MaxFloor(111) or DisplayQty(1138) {found:last_word} is not valid. An iceberg must be "
+            "able to rest, and each part must be whole lots and at least 1/20 of the open quantity"
         ),
         RejectReason.INVALID_MIN_QUANTITY: (
             "MinQty(110) {found} is not between 1 and OrderQty(38) {limit}, or is not valid for "
@@ -345,8 +365,8 @@ _REJECTIONS: Final[dict[RejectCodes, dict[int, str | Callable[[Facts], str]]]] =
     },
     RejectCodes(99, 3): {
         RejectReason.ORDER_IS_ROUTED: (
-            "OrigClOrdID(41) refers to an order or a list with {found} shares at other venues. "
-            "It takes one cancel, and no replace, until these have answered"
+            "The order with OrigClOrdID(41), or its list, has {found} shares at other venues. "
+            "Until the venues answer, it can be canceled once and cannot be replaced"
         ),
     },
     RejectCodes(13, 99): {
