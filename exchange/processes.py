@@ -145,7 +145,23 @@ def running_pid(config: Config, name: str) -> int | None:
         state = Path(f"/proc/{pid}/stat").read_text().rpartition(")")[2].split()[0]
     except (OSError, ValueError):
         return None
-    return pid if _has_verb(arguments, _verb_of(config, name)) and state != "Z" else None
+    is_alike = _has_verb(arguments, _verb_of(config, name)) and state != "Z"
+    return pid if is_alike and _has_open(pid, pid_path(config, name)) else None
+
+
+def _has_open(pid: int, path: Path) -> bool:
+    """After a reboot, the same process of another exchange may have got this pid. The files of
+    another user's process cannot be seen, so it counts as running."""
+    try:
+        for descriptor in Path(f"/proc/{pid}/fd").iterdir():
+            with contextlib.suppress(FileNotFoundError):
+                if descriptor.samefile(path):
+                    return True
+    except PermissionError:
+        return True
+    except OSError:  # it has just ended
+        pass
+    return False
 
 
 def embedding_pid(config: Config, name: str) -> int | None:

@@ -5,17 +5,17 @@ from __future__ import annotations
 import asyncio
 import contextlib
 import itertools
-import json
 import os
 import signal
 import sys
 import time
-from typing import Any
+from collections.abc import Callable
 
 from cluster.admin import Unreachable, ask_follower
 from cluster.build import run_module
 from cluster.server.tls import is_node_name
 from cluster.sites import losses
+from exchange.announcements import Event, as_json
 from exchange.config.differences import DIFFERS, differences, zone_warning
 from exchange.config.file import Config, is_loopback, with_learned
 from exchange.config.process_table import NODE, PROCESSES, Process
@@ -52,14 +52,20 @@ def next_pause_s(last_pause_s: float, ran_s: float) -> float:
 
 
 class Supervisor:
-    """Starts the processes, reports their events on stdout and stops them in order."""
+    """Starts the processes, reports their events and stops them in order."""
 
     def __init__(
-        self, config: Config, *, has_traders: bool = False, restarts: bool = False
+        self,
+        config: Config,
+        *,
+        has_traders: bool = False,
+        restarts: bool = False,
+        emit: Callable[[Event], None] = as_json,
     ) -> None:
         """`has_traders`: simulated traders start when orders are accepted, and stop first.
         `restarts`: once orders have been accepted, a process that ends is started again."""
         self._restarts = restarts
+        self._emit = emit
         self._was_ready = False
         self._config = config
         self._has_traders = has_traders
@@ -107,8 +113,8 @@ class Supervisor:
         finally:
             begun_s = time.monotonic()
             await self._stop_all()
-            with contextlib.suppress(BrokenPipeError):  # nobody reads any more
-                emit({"event": "stopped", "seconds": _seconds_since(begun_s)})
+            with contextlib.suppress(OSError):  # the pipe or the terminal was closed
+                self._emit({"event": "stopped", "seconds": _seconds_since(begun_s)})
         return code
 
     async def _start(self, name: str, line: list[str], environment: dict[str, str] | None) -> None:
@@ -142,7 +148,7 @@ class Supervisor:
             except OSError as error:
                 raise Refused(f"it has stopped, and cannot be started: {error}") from error
             pid = self._children[name].pid
-            emit({"event": "rolled", "process": name, "pid": pid})
+            self._emit({"event": "rolled", "process": name, "pid": pid})
             return pid
 
     async def _spawn(self, name: str, line: list[str], environment: dict[str, str] | None) -> None:
@@ -168,15 +174,15 @@ class Supervisor:
                 return
             if self._was_removed(name):
                 del self._lines[name]
-                emit({"event": "removed", "process": name, "pid": child.pid})
+                self._emit({"event": "removed", "process": name, "pid": child.pid})
                 return
             self._ended_early = self._ended_early or (name, code)
-            emit({"event": "exited", "process": name, "pid": child.pid, "code": code})
+            self._emit({"event": "exited", "process": name, "pid": child.pid, "code": code})
             pause_s = next_pause_s(pause_s, time.monotonic() - started_s)
             if not (self._restarts and await self._start_again(name, line, environment, pause_s)):
                 return
             pid = self._children[name].pid
-            emit({"event": "restarted", "process": name, "pid": pid, "restarts": count})
+            self._emit({"event": "restarted", "process": name, "pid": pid, "restarts": count})
 
     def _was_removed(self, name: str) -> bool:
         """Whether this child is a node that `exchange cluster nodes` has removed. It is then
@@ -213,7 +219,7 @@ class Supervisor:
                         print(f"{node.name} cannot be started: {error}", file=sys.stderr)
                         continue
                     pid = self._children[node.name].pid
-                    emit({"event": "added", "process": node.name, "pid": pid})
+                    self._emit({"event": "added", "process": node.name, "pid": pid})
 
     async def _start_again(
         self, name: str, line: list[str], environment: dict[str, str] | None, pause_s: float
@@ -260,7 +266,7 @@ class Supervisor:
             if not self._was_ready and await self._stands_by(waits):
                 self._was_ready, told_s = True, float("inf")
                 site, pids = self._config.sites.here, self._pids()
-                emit(
+                self._emit(
                     {
                         "event": "standby",
                         "seconds": _seconds_since(started_s),
@@ -291,7 +297,7 @@ class Supervisor:
             for name in waits:
                 if name not in late:
                     seconds = _seconds_since(started_s)
-                    emit({"event": "process_ready", "process": name, "seconds": seconds})
+                    self._emit({"event": "process_ready", "process": name, "seconds": seconds})
             waits = [name for name in waits if name in late]
         await self._stop.wait()
         return 0
@@ -368,7 +374,7 @@ class Supervisor:
             "data_dir": str(self._config.data_dir),
             "durability": str(self._config.cluster.durability),
         }
-        emit({"event": "ready", "seconds": seconds, **facts})
+        self._emit({"event": "ready", "seconds": seconds, **facts})
 
     async def _stop_all(self) -> None:
         """Stop the nodes last, so that clients are logged out while the cluster still answers."""
@@ -395,8 +401,3 @@ class Supervisor:
 
 def _seconds_since(started_s: float) -> float:
     return round(time.monotonic() - started_s, 3)
-
-
-def emit(event: dict[str, Any]) -> None:
-    """One JSON line on stdout."""
-    print(json.dumps(event), flush=True)

@@ -3,7 +3,9 @@
 from __future__ import annotations
 
 import os
+import sys
 from functools import partial
+from typing import Any
 
 import click
 
@@ -13,13 +15,14 @@ from cluster.settings import Address
 from exchange.commands import options
 from exchange.commands.options import EXIT_USAGE, ExitWith, Failed, cli, config_option, verb
 from exchange.config.file import FILE_NAME, Config
+from exchange.config.keys import several
 from exchange.config.process_table import NODE, OUCH, PROCESSES, ProcessKind
 from exchange.config.sections import Addresses
 from exchange.config.simulated_traders import users_at
 from exchange.config.warnings import warnings
 from exchange.exchange_ids import learn_nodes
 from exchange.healthcheck import check
-from exchange.output import joined, program, say
+from exchange.output import config_words, program, say
 from exchange.processes import (
     check_data_dir,
     command_line,
@@ -34,9 +37,19 @@ _supervised_option = click.option("--supervised", type=int, default=None, hidden
 """The pid of `exchange up`, which passes it to its children."""
 
 
-@verb(cli, "up", "exchange up --dir my-exchange")
+@verb(cli, "up", "exchange up --detach my-exchange")
 @options.folder_argument
 @config_option
+@click.option("--detach", "-d", is_flag=True, help="Run in the background, until `exchange down`.")
+@click.option(
+    "--timeout",
+    "timeout_s",
+    type=click.IntRange(1),
+    default=300,
+    show_default=True,
+    metavar="SECONDS",
+    help="How long --detach waits for the processes.",
+)
 @click.option(
     "--traders",
     is_flag=True,
@@ -47,25 +60,34 @@ _supervised_option = click.option("--supervised", type=int, default=None, hidden
     is_flag=True,
     help="Start a process again when it ends: after 0.1 s, or up to 30 s if it keeps ending.",
 )
+@click.option("--json", "as_json", is_flag=True, help="Print events as JSON, as in a pipe.")
+@click.option("--in-background", is_flag=True, hidden=True)
 @_supervised_option
 def up(
     config: Config,
+    detach: bool,
+    timeout_s: int,
     traders: bool,
     restart: bool,
+    as_json: bool,
+    in_background: bool,
     supervised: int | None,
 ) -> int:
-    """Run a whole exchange on this machine, in the foreground.
+    """Start an exchange on this machine.
 
-    Prints {"event":"ready",...} when orders are accepted. Its "not_ready" lists slower processes;
-    {"event":"process_ready",...} follows for each. Prints {"event":"exited",...} when a process
-    ends, and with --restart {"event":"restarted",...} when it is started again. A restart by
-    `exchange cluster roll` prints {"event":"rolled",...}, and `exchange cluster nodes` causes
-    "added" and
-    "removed". SIGTERM or Ctrl-C stops all processes; the last line is {"event":"stopped",...}.
+    Prints the addresses to open when orders are accepted, and runs until Ctrl-C, SIGTERM or
+    `exchange down`. With --detach it runs in the background, and this command returns when all
+    processes are ready. If one of them fails to start, all are stopped again.
+
+    In a pipe, or with --json, each event is a line of JSON: {"event":"ready",...} lists slower
+    processes in "not_ready", and "process_ready" follows for each. The other events are "exited",
+    "restarted", "rolled", "added", "removed" and, last, "stopped". --detach --json prints only
+    "ready".
 
     With [sites] it runs the processes of sites.here. While the other site takes the orders, it
-    prints {"event":"standby",...} and waits.
+    reports "standby" and waits.
     """
+    from exchange import announcements, lifecycle
     from exchange.supervisor import Supervisor
 
     if supervised is not None:
@@ -73,25 +95,85 @@ def up(
     own = config.local_processes() if config.sites.of_nodes else config.processes()
     pids = {process.name: running_pid(config, process.name) for process in own}
     if running := [f"{name} (pid {pid})" for name, pid in pids.items() if pid is not None]:
-        problem = f"already running on {config.data_dir}: {joined(running)}"
-        remedy = "stop them, or: exchange init other-folder --base-port 10000"
-        raise ExitWith(EXIT_USAGE, f"{problem}; {remedy}")
+        raise _already_running(config, running)
     check_data_dir(config)
+    is_for_people = not as_json and (detach or sys.stdout.isatty())
+    if is_for_people or detach:
+        _check_ports(config)
     if traders:
         _check_traders(config)
+    if detach:
+        flags = [*["--traders"] * traders, *["--restart"] * restart]
+        event = _start_detached(config, flags, timeout_s)
+        if as_json:
+            announcements.as_json(event)
+        else:
+            announcements.as_sentences(config, event, is_detached=True)
+        return 0
     if config.source is None:
         does = "continues the" if any(config.data_dir.glob("node-*")) else "starts a NEW"
         open_to_all = sum(not session.password for session in config.fix_sessions)
         say(
             f"no ./{FILE_NAME}: this {does} exchange in {config.data_dir}, with built-in defaults: "
             f"{len(config.instruments)} instruments, {open_to_all} FIX sessions without a "
-            f"password. To configure one: {program()} init my-exchange && {program()} up --dir "
+            f"password. To configure one: {program()} init my-exchange && {program()} up "
             "my-exchange"
         )
     unwise = warnings(config)
     for sentence in unwise if supervised is None else ():  # a program finds them in the logs
         say(f"warning: {sentence}")
-    return system.run(Supervisor(config, has_traders=traders, restarts=restart).run())
+    emit = announcements.as_log_line if in_background else announcements.as_json
+    supervisor = Supervisor(
+        config,
+        has_traders=traders,
+        restarts=restart,
+        emit=partial(announcements.as_sentences, config) if is_for_people else emit,
+    )
+    try:
+        with lifecycle.only_supervisor(config):
+            return system.run(supervisor.run())
+    except lifecycle.AlreadyUp:
+        raise _already_running(config, ["another `exchange up`"]) from None
+
+
+def _already_running(config: Config, names: list[str]) -> ExitWith:
+    problem = f"the exchange is already running on {config.data_dir}: {several(names, most=3)}"
+    stop = f"`{program()} down{config_words(config)}` stops it"
+    other = f"`{program()} init other-folder --base-port {_other_base_port(config)}`"
+    return ExitWith(EXIT_USAGE, f"{problem}. {stop}, and {other} creates a second one")
+
+
+def _other_base_port(config: Config) -> int:
+    return (config.base_port + 10_000) % 30_000
+
+
+def _check_ports(config: Config) -> None:
+    """Name the taken ports once, before many processes each report theirs."""
+    from exchange.doctor.ports import taken_ports
+
+    if taken := taken_ports(config):
+        shift = f"base_port = {_other_base_port(config)}"
+        raise ExitWith(
+            EXIT_USAGE,
+            f"another program uses {'ports' if taken[1:] else 'port'} {several(taken, most=3)}. "
+            f"Stop it, or move all ports of this exchange: set {shift} at the top of "
+            f"{config.source or FILE_NAME}",
+        )
+
+
+def _start_detached(config: Config, flags: list[str], timeout_s: int) -> dict[str, Any]:
+    from exchange import detached
+
+    logs, down = (f"`{program()} {word}{config_words(config)}`" for word in ("logs", "down"))
+    try:
+        return detached.start(config, flags, timeout_s)
+    except detached.StartFailed as failure:
+        problem = f"the exchange did not start: {failure}"
+        raise ExitWith(failure.code, f"{problem}. {logs} shows more") from None
+    except TimeoutError:
+        problem = f"the exchange is not ready after {timeout_s} s, and goes on starting"
+        remedy = f"{logs} shows why, and {down} stops it"
+        raise ExitWith(options.EXIT_UNREACHABLE, f"{problem}. {remedy}") from None
 
 
 def _check_traders(config: Config) -> None:

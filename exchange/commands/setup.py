@@ -103,7 +103,8 @@ def init(
     config, scheme = load(path), "https" if tls else "http"
     for sentence in [*exchange_warnings(config), *port_warnings(config)]:
         say(f"warning: {sentence}")
-    lines = [f"wrote {path}; start it with: {program()} up --dir {shlex.quote(str(folder))}"]
+    start = f"{program()} up --detach {shlex.quote(str(folder))}"
+    lines = [f"wrote {path}; start it with: {start}"]
     if symbols is not None:
         lines.insert(0, _instruments_line(config))
     for what, port, words in (

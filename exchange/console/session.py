@@ -6,12 +6,12 @@ import difflib
 import re
 from collections.abc import Callable, Mapping, Sequence
 from functools import partial
-from itertools import zip_longest
 from typing import Any, Final
 from urllib.parse import quote, urlencode
 
 from exchange.console import language
 from exchange.console.desk import Desk, Order, Refused, Unknown
+from exchange.console.ladder import print_book
 from exchange.console.language import Mistake
 from exchange.output import counted, print_table, tell
 
@@ -212,15 +212,7 @@ class Session:
         return self.desk.read(f"/v1/{kind}/{quote(language.symbol(word), safe='')}{query}")
 
     def _book(self, word: str, depth: str = "5") -> None:
-        book = self._market("book", word, f"?depth={language.quantity(depth)}")
-        no_level: dict[str, Any] = {}
-        rows = [
-            [*(bid.get(key) for key in ("orders", "quantity", "price"))]
-            + [ask.get(key) for key in ("price", "quantity", "orders")]
-            for bid, ask in zip_longest(book["bids"], book["asks"], fillvalue=no_level)
-        ]
-        title = f"Book of {book['symbol']} ({book['tradingState'].lower()})"
-        print_table(title, ["orders", "shares", "bid", "ask", "shares", "orders"], rows)
+        print_book(self._market("book", word, f"?depth={language.quantity(depth)}"))
 
     def _quote(self, word: str) -> None:
         facts = self._market("quotes", word)

@@ -8,7 +8,7 @@ from collections.abc import Iterator
 from typing import Final, NamedTuple
 
 from cluster.settings import Address
-from exchange.config.file import is_loopback
+from exchange.config.file import Config, is_loopback
 from exchange.config.process_table import MARKET_DATA, NODE
 from exchange.config.tuning import ranges_text
 from exchange.doctor.check import Check, Fault, judged, of_faults, skipped
@@ -34,6 +34,15 @@ def checks(machine: Machine) -> Iterator[Check]:
     found = f"{len(idle)} are free, and {len(ports) - len(idle)} belong to running processes"
     yield of_faults("ports.free", filter(None, map(_probe, idle)), found)
     yield _outgoing(machine, {port.bind.port for port in ports})
+
+
+def taken_ports(config: Config) -> list[str]:
+    """The ports of this machine that other programs use, each with its process."""
+    return [
+        f"{port.bind.port} (for {port.process})"
+        for port in _ports(Machine(config))
+        if getattr(_bind(port), "errno", None) == errno.EADDRINUSE
+    ]
 
 
 def _ports(machine: Machine) -> Iterator[_Port]:
@@ -70,26 +79,32 @@ def _names(machine: Machine) -> Iterator[Fault]:
         yield Fault("no process has an address of this machine", remedy)
 
 
-def _probe(port: _Port) -> Fault | None:
+def _bind(port: _Port) -> Exception | None:
     """Bind as the process would. The socket never listens, so no client reaches it."""
-    is_tcp = port.kind == socket.SOCK_STREAM
     with socket.socket(socket.AF_INET, port.kind) as probe:
-        probe.setsockopt(socket.SOL_SOCKET, socket.SO_REUSEADDR, is_tcp)
+        probe.setsockopt(socket.SOL_SOCKET, socket.SO_REUSEADDR, port.kind == socket.SOCK_STREAM)
         try:
             probe.bind(port.bind)
         except (OSError, UnicodeError) as error:
-            what = f"addresses.{port.key} ({port.bind}) of {port.process}"
-            number = getattr(error, "errno", None)
-            if number == errno.EADDRINUSE:
-                show = f"ss -a{'t' if is_tcp else 'u'}np 'sport = :{port.bind.port}'"
-                remedy = f"Stop the program that `{show}` shows, or change the port."
-                return Fault(f"{what} is in use", remedy)
-            if number == errno.EACCES:
-                remedy = "Use a port above 1023, or give the process CAP_NET_BIND_SERVICE."
-                return Fault(f"{what} is a privileged port", remedy)
-            remedy = 'Correct the address, or set addresses.bind_host = "0.0.0.0".'
-            return Fault(f"{what} is not an address of this machine", remedy)
+            return error
     return None
+
+
+def _probe(port: _Port) -> Fault | None:
+    if (error := _bind(port)) is None:
+        return None
+    what = f"addresses.{port.key} ({port.bind}) of {port.process}"
+    number = getattr(error, "errno", None)
+    if number == errno.EADDRINUSE:
+        kind = "t" if port.kind == socket.SOCK_STREAM else "u"
+        show = f"ss -a{kind}np 'sport = :{port.bind.port}'"
+        remedy = f"Stop the program that `{show}` shows, or change the port."
+        return Fault(f"{what} is in use", remedy)
+    if number == errno.EACCES:
+        remedy = "Use a port above 1023, or give the process CAP_NET_BIND_SERVICE."
+        return Fault(f"{what} is a privileged port", remedy)
+    remedy = 'Correct the address, or set addresses.bind_host = "0.0.0.0".'
+    return Fault(f"{what} is not an address of this machine", remedy)
 
 
 def _outgoing(machine: Machine, ports: set[int]) -> Check:

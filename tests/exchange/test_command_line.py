@@ -21,6 +21,7 @@ import click
 import pytest
 from click.testing import CliRunner
 from edited_files import set_key
+from exchange.verb_index import module_of
 from support.embedded import embedded_exchange
 from support.replayed_snapshots import make_snapshot
 
@@ -37,7 +38,6 @@ from exchange.config.settings import feed_settings
 from exchange.exit_codes import exit_code_of
 from exchange.new_folder import write_exchange_folder
 from exchange.processes import pid_path, running_pid
-from exchange.verb_index import module_of
 from harness.deadlines import scaled
 from marketdata.message_store import MessageStore
 from oms.commands import (
@@ -316,12 +316,21 @@ def test_a_node_is_found_however_its_number_was_given(arguments: str, tmp_path: 
     write_exchange_folder(tmp_path / "x")
     config = load(tmp_path / "x" / "exchange.toml")
     line = [sys.executable, "-c", "print(flush=True); input()", *arguments.split()]
-    with subprocess.Popen(line, stdin=subprocess.PIPE, stdout=subprocess.PIPE) as process:
+    (config.data_dir / "run").mkdir()
+    with (
+        pid_path(config, "node-1").open("w") as first,
+        pid_path(config, "node-2").open("w") as second,
+        subprocess.Popen(
+            line,
+            stdin=subprocess.PIPE,
+            stdout=subprocess.PIPE,
+            pass_fds=(first.fileno(), second.fileno()),
+        ) as process,
+    ):
         assert process.stdout is not None
         try:
             assert process.stdout.readline(), "it runs"
             for name in ("node-1", "node-2"):
-                pid_path(config, name).parent.mkdir(parents=True, exist_ok=True)
                 pid_path(config, name).write_text(str(process.pid))
             assert running_pid(config, "node-1") == process.pid
             assert running_pid(config, "node-2") is None

@@ -1,0 +1,86 @@
+"""How `exchange up` shows its events: as JSON for programs, or as sentences for people."""
+
+from __future__ import annotations
+
+import json
+import signal
+from datetime import UTC
+from typing import Any, Final
+
+from cluster import system
+from exchange.config.file import Config
+from exchange.config.process_table import FIX, OPERATIONS, OUCH, WEB, Process
+from exchange.config.settings import listener_tls
+from exchange.output import config_words, joined, program, tell
+
+Event = dict[str, Any]
+
+_TITLES: Final = {WEB: "Trading page", OPERATIONS: "Operations page", FIX: "FIX", OUCH: "OUCH"}
+_SENTENCES: Final = {
+    "standby": "Site {site} is on standby. The other site takes the orders.",
+    "process_ready": "{process} is ready.",
+    "restarted": "{process} was started again.",
+    "rolled": "{process} was restarted by `exchange cluster roll`.",
+    "added": "{process} was added.",
+    "removed": "{process} was removed.",
+    "stopped": "The exchange has stopped. Its data is kept.",
+}
+
+
+def as_json(event: Event) -> None:
+    """One JSON line on stdout."""
+    print(json.dumps(event), flush=True)
+
+
+def as_log_line(event: Event) -> None:
+    """The same with the time, by which `exchange logs` sorts."""
+    time = system.now(UTC).isoformat(timespec="milliseconds").replace("+00:00", "Z")
+    as_json({"time": time} | event)
+
+
+def as_sentences(config: Config, event: Event, *, is_detached: bool = False) -> None:
+    """Print what has happened, and what to do next."""
+
+    def command(words: str) -> str:
+        return f"{program()} {words}{config_words(config)}"
+
+    if event["event"] == "exited":
+        name = event["process"]
+        tell(f"{name} {ending(event['code'])}. For its log: {command(f'logs {name}')}")
+    elif event["event"] != "ready":
+        tell(_SENTENCES[event["event"]].format_map(event))
+    else:
+        places = [
+            (title, _address(config, process))
+            for kind, title in _TITLES.items()
+            for process in config.processes(kind)
+        ]
+        steps = [("Check it", command("status"))]
+        if config.processes(WEB):
+            account = f" --account {config.accounts[0].account}" if config.accounts else ""
+            steps.insert(0, ("Add a trader", command(f"users add ann{account}")))
+        steps.append(("Stop it", command("down") if is_detached else "Ctrl-C"))
+        late = f" Still starting: {joined(event['not_ready'])}." if event["not_ready"] else ""
+        tell(f"The exchange is ready.{late}")
+        for title, value in places:
+            tell(f"  {title:<17}{value}")
+        tell("Next:" if is_detached else "Next, in another terminal:")
+        for title, value in steps:
+            tell(f"  {title:<17}{value}")
+
+
+def ending(code: int) -> str:
+    """How a child with this return code has ended."""
+    if -code in signal.valid_signals() and -code < signal.SIGRTMIN:
+        return f"was ended by {signal.Signals(-code).name}"
+    return f"ended with exit code {code}"
+
+
+def _address(config: Config, process: Process) -> str:
+    kind = process.kind
+    host, port = process.addresses[kind.ports[0]]
+    host = "localhost" if host in ("127.0.0.1", "0.0.0.0") else host
+    has_tls = listener_tls(config, kind) is not None
+    if kind in (FIX, OUCH):
+        return f"{host}:{port}{' (TLS)' if has_tls else ''}"
+    return f"{'https' if has_tls else 'http'}://{host}:{port}"

@@ -1,0 +1,51 @@
+"""book: the bids and asks of an instrument."""
+
+from __future__ import annotations
+
+from typing import Any
+from urllib.parse import quote
+
+import click
+
+from cluster import system
+from exchange.commands.options import EXIT_UNREACHABLE, ExitWith, check_symbol, cli, config_verb
+from exchange.config.file import Config
+from exchange.console.ladder import print_book
+from exchange.http_client import CONNECT_ERRORS, get_json, readiness
+from exchange.output import config_words, print_json, program, wants_json, warn
+from marketdata.quotes import DEFAULT_DEPTH, MAX_DEPTH
+
+
+@config_verb(cli, "book", "exchange book AAPL --depth 5")
+@click.argument("symbol")
+@click.option(
+    "--depth",
+    type=click.IntRange(1, MAX_DEPTH),
+    default=DEFAULT_DEPTH,
+    show_default=True,
+    help="Prices on each side.",
+)
+def book(config: Config, symbol: str, depth: int) -> None:
+    """Show the order book of an instrument.
+
+    This is the public book, as the market-data process has it. Hidden shares and stop orders are
+    not in it; `exchange orders` lists those too. --json prints the answer of GET /v1/book/SYMBOL.
+    """
+    show = print_json if wants_json() else print_book
+    show(system.run(_read(config, symbol, depth)))
+
+
+async def _read(config: Config, symbol: str, depth: int) -> Any:
+    address = config.addresses.marketdata_http
+    try:
+        symbols = [each["symbol"] for each in (await get_json(address, "/symbols"))["symbols"]]
+        if symbol not in symbols and symbol.upper() in symbols:
+            symbol = symbol.upper()
+        if problem := await readiness(address):
+            warn(f"the book may be out of date: {problem}")
+        check_symbol(symbol, symbols)
+        return await get_json(address, f"/v1/book/{quote(symbol, safe='')}?depth={depth}")
+    except (*CONNECT_ERRORS, ValueError, KeyError) as error:
+        status = f"{program()} status{config_words(config)}"
+        problem = f"the market-data process does not answer at {address}"
+        raise ExitWith(EXIT_UNREACHABLE, f"{problem}; `{status}` shows what runs") from error
