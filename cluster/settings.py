@@ -116,7 +116,7 @@ class SiteRules:
     lease_s: Annotated[int, Meta(ge=1, le=3_600)] = 10
     """With a witness, a site takes orders only while the witness or the other site has answered
     within this time. A promotion waits for 1.2 times as long. This is the first value; `exchange
-    sites set` changes it."""
+    site set` changes it."""
     wait_for_disk: WaitForDisk = WaitForDisk.NEVER
     """Whether an order is also on the disks of the second site before it is acknowledged: never,
     always (trading stops while that site does not answer), while-connected (trading continues

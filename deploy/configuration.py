@@ -1,5 +1,5 @@
 """Writes deploy/exchange.toml: the file of `exchange init`, with the addresses of the containers.
-Also writes deploy/monitoring: the files of `exchange monitoring` for these addresses.
+Also writes deploy/monitoring: the files of `exchange cluster monitoring` for these addresses.
 
 python -m deploy.configuration
 """

@@ -33,7 +33,7 @@ def guard_of(config: Config, *, takes_two_operators: bool) -> str:
         return ""
     return (
         f"this exchange {sign}, so it may have real members, who could win simulated money from "
-        f"the traders. If it is for tests, type once while it runs: {program()} traders "
+        f"the traders. If it is for tests, type once while it runs: {program()} sim traders "
         f"--add-accounts{config_words(config)}"
     )
 

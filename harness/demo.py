@@ -130,7 +130,7 @@ class Demo(Drill):
         free = config.fix_sessions[-1]
         guest = await add_user(self.exchange, GUEST, free.account)
         operator = await add_user(self.exchange, OPERATOR, "")
-        kill = f"{program()} kill leader --config {config.source}"
+        kill = f"{program()} cluster kill-leader --config {config.source}"
         for line in (
             "",
             "Simulated traders keep the market moving until Ctrl-C.",

@@ -139,7 +139,7 @@ class VenuesDemo:
             await exchange.start_traders("--seed", str(seed), "--symbols", f"{SYMBOL},MSFT")
         config = self._exchanges[HERE].config
         self.say("simulated traders trade at all three. Until Ctrl-C:")
-        say(f"    {program()} routes show --config {config.source}")
+        say(f"    {program()} market routes show --config {config.source}")
         say(f"    {program()} report routes --config {config.source}")
         say(f"    FIX at {config.fix_address('CLIENT3')}: CLIENT3 with ExDestination(100)=SMART")
 

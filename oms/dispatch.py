@@ -22,6 +22,7 @@ from oms.handlers.fair_access import release_orders, release_until
 from oms.handlers.targets import by_number
 from oms.members import MEMBER_COMMANDS
 from oms.operators.declaration import Handler
+from oms.refusals import refusal_event
 from oms.state import waiting, work
 from oms.state.exchange_state import ExchangeState
 from oms.state.fair_access import line_of
@@ -88,7 +89,7 @@ class Dispatcher:
         try:
             events = handler(state, command)
         except RefusedError as problem:
-            events = [(int(EventKind.COMMAND_REFUSED), "", str(problem))]
+            events = [refusal_event(state.rules, str(problem))]
         if state.ledger is not None and state.ledger.touched:
             events += watch_limits(state)
         return events

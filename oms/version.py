@@ -173,6 +173,8 @@ class Rules:
         self.lists_what_passes_alone = since_5
         """With two operators, each command waits unless its declaration lets it pass alone. A
         proposal holds only what it changes, and a wrong command is refused instead of ignored."""
+        self.names_commands_by_group = since_6
+        """A refusal names a command with its group, as in `exchange config apply`."""
         self.waiting_actions_keep_closed = since_5
         """An instrument does not open while a corporate action waits for a second operator."""
         self.operates_in_pieces = since_5

@@ -15,6 +15,7 @@ from support.child_processes import OWNER, end_leftovers, starts_an_exchange
     [
         ("python -P -m exchange up --dir x", True),
         (".venv/bin/exchange gateway fix", True),
+        (".venv/bin/exchange run node --id 1", True),
         ("python tests/cluster/node_process.py 1", True),
         ("python -m exchange kill node", False),
         ("python -m exchange", False),

@@ -1,5 +1,5 @@
 """Rebuilds the state at one log index from a node's folder, for the replay check, `exchange
-replay` and `exchange recovery rescue`. Changes nothing; the node may be running."""
+recovery replay` and `exchange recovery rescue`. Changes nothing; the node may be running."""
 
 from __future__ import annotations
 

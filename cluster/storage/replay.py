@@ -1,5 +1,5 @@
 """Recovers the log and the vote from the segments of a folder, at the start of a node. (`exchange
-replay` is cluster/snapshots/rebuild.py.)"""
+recovery replay` is cluster/snapshots/rebuild.py.)"""
 
 from __future__ import annotations
 

@@ -140,7 +140,8 @@ _add_answer(
     "approve",
     True,
     "Carry out changes that another operator has proposed, in the given order. A change that "
-    "cannot be carried out is refused and no longer waits; the verb then stops with exit code 1.",
+    "cannot be carried out is refused and no longer waits; the command then stops with exit "
+    "code 1.",
 )
 _add_answer("reject", False, "Drop changes that wait.")
 _add_answer("withdraw", False, "Drop changes that you have proposed. It does the same as reject.")

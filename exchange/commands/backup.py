@@ -253,7 +253,7 @@ def _steps_of_sites(config: Config) -> list[str]:
     return [
         f"Site {first} is the active one in a restored log. To trade at site {here}, reset site "
         f"{first} and the witness, start the witness and these nodes, and run "
-        "`exchange promote --halt` here"
+        "`exchange site promote --halt` here"
     ]
 
 

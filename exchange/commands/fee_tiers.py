@@ -57,8 +57,8 @@ def propose(
 ) -> None:
     """Propose tiers from the volume of the last month.
 
-    The verb changes nothing. It prints the accounts whose tier would change, and the commands that
-    change them.
+    The command changes nothing. It prints the accounts whose tier would change, and the commands
+    that change them.
     """
     calendar, zone = local_calendar(config), config.trading_day.time_zone
     first, last = month_option(month, calendar)

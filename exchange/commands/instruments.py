@@ -268,7 +268,8 @@ def delist(config: Config, symbol: str) -> None:
     """Let nobody trade an instrument any more, and cancel its open orders.
 
     Positions stay but give no credit, and the feed shows a halt. To list it again, type `exchange
-    kill-switch --everybody --symbol SYMBOL --status active`, then `exchange market resume SYMBOL`.
+    risk kill-switch --everybody --symbol SYMBOL --status active`, then `exchange market resume
+    SYMBOL`.
     """
     check_symbol(symbol, list(_by_symbol(config)))
     everybody, halted = int(Scope.EVERYBODY), int(Status.HALTED)

@@ -69,7 +69,7 @@ _STATE: Final = _State(list(_STATES))
 def kyc() -> None:
     """Show or set whose owner is verified; keep and erase personal data.
 
-    The verbs for personal data work on files: run them on the machine that has kyc.mirrors.
+    The commands for personal data work on files: run them on the machine that has kyc.mirrors.
     """
 
 

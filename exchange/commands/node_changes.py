@@ -168,7 +168,7 @@ def _change(
         for member in added:
             say(
                 f"node {member.id} has joined as an observer. Unless `exchange up` runs on "
-                f"{member.raft.host}, start it there: {program()} node --id {member.id}"
+                f"{member.raft.host}, start it there: {program()} run node --id {member.id}"
             )
         awaited = [each.id for each in added if removed and not vote]
         facts = on_nodes(config, _wait, facts, awaited, wait_s)

@@ -79,7 +79,7 @@ def kill_leader(config: Config) -> None:
             hint = "; from inside a container its process cannot be killed" if pid == 1 else ""
             raise Failed(f"{name} (pid {pid}) is still running after SIGKILL{hint}")
         system.sleep(0.005)
-    again = f"{program()} node --id {leader}{config_words(config)}"
+    again = f"{program()} run node --id {leader}{config_words(config)}"
     report({"killed": name, "pid": pid}, f"killed {name} (pid {pid}); start it again with:", again)
 
 

@@ -368,7 +368,7 @@ def correct(
     """Close a break with a transfer, because the ledger is wrong.
 
     This adds the break's difference to the cash or the shares of the account. ASSET is a symbol, or
-    `cash`. If the statement is wrong, reconcile a corrected one instead. The verb compares the
+    `cash`. If the statement is wrong, reconcile a corrected one instead. The command compares the
     balance again, and books nothing if the ledger has changed it since the statement was compared.
     """
     if not note:

@@ -114,7 +114,7 @@ def init(
         command = f"{program()} users add {words} --config {shlex.quote(str(path))}"
         lines.append(f"{what} at {scheme}://localhost:{port} after adding a user: {command}")
     if tls:
-        add = f"{program()} access add NAME"
+        add = f"{program()} cluster access add NAME"
         lines += [
             f"{folder / PASSWORDS} has the password of each client; clients use TLS and trust "
             f"{folder / 'tls' / AUTHORITY}.",

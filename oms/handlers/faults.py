@@ -18,6 +18,7 @@ from oms.faults import COUNTERPARTY_SESSION
 from oms.handlers.accounts import RefusedError
 from oms.handlers.orders import enter_order
 from oms.price import format_price
+from oms.refusals import worded
 from oms.state.exchange_state import ExchangeState
 from oms.state.order_state import Order
 from oms.state.trading_state import TRADING, Listing
@@ -39,7 +40,7 @@ def provoke_order(state: ExchangeState, command: Command) -> list[Event]:
         if not is_cancel:
             return _fill(state, head, order, quantity)
     except RefusedError as problem:
-        return [(*head, 0, 0, str(problem))]
+        return [(*head, 0, 0, worded(state.rules, str(problem)))]
     canceled = (*head, order.leaves_qty, 0, "")
     return [*cancel_open_order(state, order, int(CancelReason.SYSTEM)), canceled]
 
@@ -60,7 +61,7 @@ def enter_filled_order(state: ExchangeState, command: Command) -> list[Event]:
         _check_accepted(events)
         return events + _fill(state, head, open_order(state, owner, asked.cl_ord_id), quantity)
     except RefusedError as problem:
-        return [*events, (*head, 0, 0, str(problem))]
+        return [*events, (*head, 0, 0, worded(state.rules, str(problem)))]
 
 
 def open_order(state: ExchangeState, owner: str, cl_ord_id: str) -> Order:
@@ -147,7 +148,7 @@ def _enter_against_an_offer(
             raise RefusedError(f"order {asked.cl_ord_id} has only {asked.quantity:,} shares")
         price = _price_of_offer(_trading_listing(state, asked.symbol), asked)
     except RefusedError as problem:
-        return [*enter_order(state, entry), (*head, 0, 0, str(problem))]
+        return [*enter_order(state, entry), (*head, 0, 0, worded(state.rules, str(problem)))]
     terms = asked.symbol, asked.side, quantity or asked.quantity, price
     events = _enter_opposite(state, *terms, TimeInForce.DAY)
     events += finish_instrument(state, asked.symbol)
@@ -157,7 +158,7 @@ def _enter_against_an_offer(
         _check_accepted(entered)
         outcome = _outcome(events)
     except RefusedError as problem:
-        outcome = 0, 0, str(problem)
+        outcome = 0, 0, worded(state.rules, str(problem))
     if state.sessions[_PARTY].open_orders:
         events += start_cancel(state, CancelReason.SYSTEM, session=_PARTY, symbol=asked.symbol)
     return [*events, (*head, *outcome)]

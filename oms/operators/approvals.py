@@ -17,6 +17,7 @@ from oms.operators import persons, rules_4
 from oms.operators.changes import Change, adopted
 from oms.operators.declaration import Handler, OperatorCommand, Sender
 from oms.operators.outcomes import result_of
+from oms.refusals import refusal_event
 from oms.state.exchange_state import ExchangeState
 from oms.state.proposals import PROPOSALS_MAX, Proposal
 from oms.submissions import LENGTHS
@@ -125,7 +126,7 @@ def approve_change(table: Declared, state: ExchangeState, command: Command) -> l
         events = _carry_out(state, change, proposal)
     except RefusedError as refusal:
         problem = f"change {number} is refused, and no longer waits: {refusal}"
-        events = [(int(EventKind.COMMAND_REFUSED), "", problem)]
+        events = [refusal_event(state.rules, problem)]
     ending = ChangeEnding.APPROVED if result_of(events).has_effect else ChangeEnding.REFUSED
     return [*events, _ended(number, proposal, ending)]
 

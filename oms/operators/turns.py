@@ -23,6 +23,7 @@ from oms.operators.approvals import check_length, with_approval
 from oms.operators.needs import needs_of
 from oms.operators.outcomes import result_of
 from oms.operators.table import DECLARED
+from oms.refusals import refusal_event
 from oms.state.exchange_state import ExchangeState
 from oms.state.tasks import TASKS_MAX, LedgerUse, Needs, Task
 from oms.state.work import OF_A_TASK, Cursor, JobKind
@@ -138,7 +139,7 @@ def _carry_out(state: ExchangeState, task: Task) -> list[Event]:
     try:
         return with_approval(DECLARED, state, task.command)
     except RefusedError as problem:
-        return [(int(EventKind.COMMAND_REFUSED), "", str(problem))]
+        return [refusal_event(state.rules, str(problem))]
     finally:
         state.findings = ()
 

@@ -105,7 +105,7 @@ class Market:
 
         await self._patiently(submit)
         if waiting:
-            approve = self.command(f"approvals approve {' '.join(map(str, waiting))}")
+            approve = self.command(f"compliance approvals approve {' '.join(map(str, waiting))}")
             raise Obstacle(f"a second operator must agree first, with {approve}: then play again")
 
     async def configuration(self) -> ReplicatedConfiguration:

@@ -132,7 +132,7 @@ def _stop_of(market: Market, statuses: Iterable[dict[str, Any]], parties: dict[s
         if parties[row["scope"]] == row["name"]:
             whose = f"{row['scope']} {row['name']}".strip()
             where = f" --symbol {row['symbol']}" if row["symbol"] else ""
-            lift = market.command(f"kill-switch --{whose}{where} --status active")
+            lift = market.command(f"risk kill-switch --{whose}{where} --status active")
             return f"{parties['session']} is stopped, as {whose} is {row['status'].lower()}: {lift}"
     return ""
 

@@ -51,9 +51,9 @@ def container(folder, program, *words, stays="1"):
             process.terminate()
 
 
-@pytest.mark.parametrize(("code", "verb"), [(0, "node"), (1, "up")], ids=["removed", "replaced"])
+@pytest.mark.parametrize(("code", "verb"), [(0, "node"), (0, "run node"), (1, "up")])
 def test_a_process_that_must_not_run_stays_down_and_unhealthy(tmp_path, code, verb):
-    with container(tmp_path, f"exit {code}", verb) as process:
+    with container(tmp_path, f"exit {code}", *verb.split()) as process:
         until(lambda: f"code {code}. It stays down" in health(tmp_path).stdout)
         assert health(tmp_path).returncode == 1
         with pytest.raises(subprocess.TimeoutExpired):

@@ -142,7 +142,7 @@ def test_commands_return_json_or_raise_their_sentence(shared):
     with pytest.raises(CommandFailed, match="Did you mean"):
         shared.run("markte status")
     assert "Usage" in shared.run("up --help")
-    for words in ("up", "kill --leader", "console"):
+    for words in ("up", "kill leader", "cluster kill-leader", "run node", "node", "console"):
         with pytest.raises(ValueError, match="does not run in an embedded exchange"):
             shared.run(words)
 

@@ -29,7 +29,7 @@ def test_each_date_has_the_one_type_and_the_configuration_that_today_needs():
         for name, each, command in parameters(cli)
         if each.metavar == "DATE" or each.type.name == "date" or "date" in each.name.split("_")
     }
-    assert "store prune before" in found
+    assert "records store prune before" in found
     assert [name for name, is_right in found.items() if not is_right] == []
 
 

@@ -10,21 +10,15 @@ from collections.abc import Sequence
 from pathlib import Path
 from typing import NamedTuple
 
+from exchange.command_index import with_new_name
 from harness.deadlines import scaled
 
 OWNER = "EXCHANGE_TEST_OWNER"
 """A variable that all descendants of one pytest process inherit, also after their parent's end."""
-SERVING_VERBS = {
-    "up",
-    "node",
-    "gateway",
-    "marketdata",
-    "posttrade",
-    "operations",
-    "demo",
-    "traders",
-    "bench",
-}
+SERVING_COMMANDS = (
+    *("up", "demo", "sim traders", "dev bench"),
+    *("run node", "run gateway", "run marketdata", "run posttrade", "run operations"),
+)
 ENDING_S = 10.0
 """Time for a process to notice that its parent has ended."""
 
@@ -41,7 +35,8 @@ def starts_an_exchange(arguments: Sequence[object]) -> bool:
     """Whether a command line starts an exchange, or one of its processes."""
     words = [Path(str(argument)).name for argument in arguments]
     if "exchange" in words:
-        return not SERVING_VERBS.isdisjoint(words[words.index("exchange") + 1 :][:1])
+        typed = with_new_name(words[words.index("exchange") + 1 :])
+        return any(" ".join(typed[:count]) in SERVING_COMMANDS for count in (1, 2))
     return "node_process.py" in words
 
 

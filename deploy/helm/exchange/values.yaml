@@ -49,7 +49,7 @@ operators: []
 monitoring:
   podMonitor: false  # also needs networkPolicy.monitoring
   interval: 5s  # between two scrapes
-  # The text of exchange-rules.yml, as `exchange monitoring DIR` writes it. "": no PrometheusRule.
+  # The text of exchange-rules.yml, as `exchange cluster monitoring DIR` writes it. "": no PrometheusRule.
   #   --set-file monitoring.rules=DIR/exchange-rules.yml
   rules: ""
   name: ""  # the label `exchange`; default: the name of the release
@@ -57,9 +57,9 @@ monitoring:
 
 # These replace webhook_secret_file and mirrors in [kyc] of exchange.toml.
 kyc:
-  # A Secret with the key kyc.secret, from `exchange kyc secret`. Only web gateways mount it.
+  # A Secret with the key kyc.secret, from `exchange compliance kyc secret`. Only web gateways mount it.
   webhookSecretName: ""
-  # The pod RELEASE-personal-data-1, in which `exchange kyc store` and `erase` run.
+  # The pod RELEASE-personal-data-1, in which `exchange compliance kyc store` and `erase` run.
   personalData:
     enabled: false
     operator: ""  # in whose name they run, one of `operators`; default: tls.operator

@@ -93,10 +93,10 @@ function Rules() {
   const groups = Object.entries(related).map(([group, names]) => [group, html`<${Accounts} names=${names} />`]);
   return html`
     <${Trouble} answer=${answer} />
-    <${Panel} title="Related accounts" foot=${html`Each group is one party. <code>exchange alerts relate</code> changes them.`}>
+    <${Panel} title="Related accounts" foot=${html`Each group is one party. <code>exchange compliance alerts relate</code> changes them.`}>
       ${groups.length ? html`<${Facts} facts=${groups} />` : html`<p class="empty">No accounts are declared as related.</p>`}
     <//>
-    <${Panel} title="Omnibus accounts" foot=${html`Each of their clients is a party. <code>exchange alerts omnibus</code> changes them.`}>
+    <${Panel} title="Omnibus accounts" foot=${html`Each of their clients is a party. <code>exchange compliance alerts omnibus</code> changes them.`}>
       ${omnibus.length ? html`<p class="finding"><${Accounts} names=${omnibus} /></p>` : html`<p class="empty">No account is declared as an omnibus account.</p>`}
     <//>
     ${Object.entries(parameters).map(([rule, values]) => html`<${Named} title=${rule} values=${values} />`)}

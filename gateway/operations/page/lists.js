@@ -47,7 +47,7 @@ function stateClass(state) {
 export function Audit({ overview: { audit, auditCount } }) {
   const foot = audit && html`
     ${countOf({ ...auditCount, shown: audit.length }, "action")}
-    ${auditCount.total >= ACTIONS_KEPT && html` Older ones are in the events: <code>exchange events read</code>.`}
+    ${auditCount.total >= ACTIONS_KEPT && html` Older ones are in the events: <code>exchange records events read</code>.`}
   `;
   return html`<div class="view">
     <${Panel} title="What operators did" kind="whole tall wrapping" tools=${html`<${Find} label="Find an action" />`} foot=${foot}>

@@ -1,4 +1,4 @@
-{{/* Targets get the labels that `exchange monitoring` gives them: job, exchange, kind, process. */}}
+{{/* Targets get the labels that `exchange cluster monitoring` gives them: job, exchange, kind, process. */}}
 {{- $values := .Values.monitoring }}
 {{- $exchange := $values.name | default .Release.Name }}
 {{- $targets := list }}
@@ -43,7 +43,7 @@ spec:
 {{- if $values.rules }}
 {{- $groups := (fromYaml $values.rules).groups }}
 {{- if not $groups }}
-  {{- fail "monitoring.rules has no rules: run `exchange monitoring DIR`, and add --set-file monitoring.rules=DIR/exchange-rules.yml" }}
+  {{- fail "monitoring.rules has no rules: run `exchange cluster monitoring DIR`, and add --set-file monitoring.rules=DIR/exchange-rules.yml" }}
 {{- end }}
 {{- /*
 A pod that is deleted or pending is no target, but the rules count the targets that are down. So

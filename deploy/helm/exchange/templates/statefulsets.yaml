@@ -1,5 +1,5 @@
 {{- $operator := include "exchange.firstOperator" . }}
-{{- /* Changes of these need `exchange apply`, not a restart. */}}
+{{- /* Changes of these need `exchange config apply`, not a restart. */}}
 {{- $settings := omit (include "exchange.configuration" (dict "root" . "operator" $operator) | fromToml) "instruments" "accounts" "fix_sessions" "drop_copy_sessions" "market_data_sessions" "ouch_users" }}
 {{- range $key, $kind := include "exchange.kinds" . | fromJson }}
 {{- $isNode := eq $key "node" }}
@@ -22,7 +22,7 @@ spec:
   ordinals: {start: 1}
   # A new exchange waits for all its nodes, so an ordered start would never end.
   podManagementPolicy: Parallel
-  # An upgrade disconnects no client by itself: `exchange roll` restarts the pods in order.
+  # An upgrade disconnects no client by itself: `exchange cluster roll` restarts the pods in order.
   updateStrategy: {type: OnDelete}
   selector:
     matchLabels: {{ $selector }}
