@@ -109,7 +109,7 @@ def backup(
     if made.damaged:
         remedy = (
             "Everything else can be restored. See "
-            "'A database is damaged' in docs/reference/backups.md"
+            "'A database is damaged' in docs/operate/runbooks.md"
         )
         raise Failed(". ".join([*made.damaged, remedy]))
 

@@ -54,7 +54,7 @@ def test_the_container_for_commands_has_each_volume_with_data(services):
 
 
 def test_the_recipe_for_containers_resets_and_restores_each_of_them(services):
-    recipe = section("backups.md", "Containers")
+    recipe = section("containers.md", "Restore a backup")
     reset = re.search(r"(?s)for service in (.*?); do", recipe)[1].split()
     assert {service_of(each.name, services) for each in PROCESSES} <= set(reset)
     for name in (name for name in WITH_DATA if not name.startswith("node-")):
@@ -79,4 +79,4 @@ def test_both_recipes_name_the_folders_that_commands_write():
             "-", " "
         )
         if not name.startswith("gateway-"):  # the containers have no drop copy
-            assert f"--process {name}" in section("backups.md", "Containers")
+            assert f"--process {name}" in section("containers.md", "Restore a backup")

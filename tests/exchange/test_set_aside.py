@@ -75,7 +75,8 @@ def test_no_message_and_no_runbook_moves_or_deletes_data_by_hand():
         if is_harmful(text) and not text.startswith("trap ")  # it removes its own scratch folder
     ]
     details = ("backups", "restores", "disaster-recovery", "nodes", "observers", "kafka")
-    for page in ("operate/runbooks", *(f"reference/{name}" for name in details)):
+    guides = ("runbooks", "backup", "disaster-recovery", "upgrade")
+    for page in (*(f"operate/{g}" for g in guides), *(f"reference/{name}" for name in details)):
         steps = re.split(r"\n(?:\n|(?=\||\d+\. |\* ))", (ROOT / f"docs/{page}.md").read_text())
         found += [f"{page}.md: {step}" for step in steps if is_harmful(step)]
     assert found == [], "name `exchange recovery set-aside`, or say that it loses nothing"

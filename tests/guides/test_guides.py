@@ -53,6 +53,11 @@ def test_own_market(reader):
     reader.follow(GUIDES / "operate/own-market.md")
 
 
+@pytest.mark.long
+def test_upgrade_and_resize(reader):
+    reader.follow(GUIDES / "operate/upgrade.md")
+
+
 @pytest.mark.skipif("GUIDES_INSTALL" not in os.environ, reason="make test-guides runs it")
 def test_settlement(reader):
     reader.follow(GUIDES / "rules/clearing.md")
