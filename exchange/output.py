@@ -9,7 +9,7 @@ import shutil
 import sys
 import threading
 import tomllib
-from collections.abc import Iterable, Iterator, Mapping, Sequence
+from collections.abc import Callable, Iterable, Iterator, Mapping, Sequence
 from contextlib import contextmanager
 from contextvars import copy_context
 from datetime import UTC, datetime, tzinfo
@@ -110,7 +110,12 @@ def config_words(config: Config) -> str:
     return f" --config {shlex.quote(str(path))}"
 
 
-def print_table(title: str, columns: list[str], rows: list[list[Any]]) -> None:
+def print_table(
+    title: str,
+    columns: list[str],
+    rows: list[list[Any]],
+    zone_of: Callable[[], tzinfo | None] | None = None,
+) -> None:
     """Print a table on stdout, or one line if it has no rows. Long cells wrap. Cells may hold
     untrusted text, so markup in them is not interpreted."""
     from rich import box, table
@@ -123,7 +128,7 @@ def print_table(title: str, columns: list[str], rows: list[list[Any]]) -> None:
         tell(f"{title}: none")
         return
     grid = table.Table(box=box.SIMPLE_HEAD, show_edge=False, padding=(0, 1, 0, 0))
-    shown = styled(title, columns, rows, shown_zone)
+    shown = styled(title, columns, rows, zone_of or shown_zone)
     for heading, is_right in zip(shown.headings, shown.is_right_aligned, strict=True):
         grid.add_column(heading, overflow="fold", justify="right" if is_right else "left")
     for row in shown.rows:

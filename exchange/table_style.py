@@ -8,6 +8,7 @@ from datetime import datetime, tzinfo
 from typing import Any, Final, NamedTuple
 
 from cluster.server.plain_text import plain
+from exchange.typed_numbers import is_identifier
 from posttrade.headings import heading
 
 _TEXTS: Final = frozenset(
@@ -16,12 +17,6 @@ _TEXTS: Final = frozenset(
 )
 """The headings of texts that people have chosen. They stay as they are, also if they look like a
 number or a time."""
-_IDENTIFIERS: Final = frozenset(
-    """applied booking child code commit date epoch event id in index match node number order out
-    pid port round seed seq serial term year""".split()  # noqa: SIM905
-)
-"""The last words in the headings of numbers that name something. People copy them and search for
-them, so they get no separators."""
 _NUMBER: Final = re.compile(r"[-+]?[0-9][0-9,]*(\.[0-9]+)?( ?%| [mµn]?s)?")
 _INSTEAD_OF_NUMBERS: Final = ("", "-", "unlimited", "none")
 _DECIMAL: Final = re.compile(r"(-?)([1-9][0-9]{3,30})(\.[0-9]+)")
@@ -50,7 +45,7 @@ def styled(
             return ""
         if isinstance(value, bool):
             return "yes" if value else "no"
-        if head not in _TEXTS and head.rpartition(" ")[2] not in _IDENTIFIERS:
+        if head not in _TEXTS and not is_identifier(head):
             if isinstance(value, int):
                 return f"{value:,}"
             if found := _DECIMAL.fullmatch(str(value)):

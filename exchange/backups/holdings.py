@@ -4,6 +4,7 @@ from __future__ import annotations
 
 from collections.abc import Iterable, Iterator
 from contextlib import suppress
+from datetime import tzinfo
 from pathlib import Path
 from typing import Any, NamedTuple
 
@@ -35,13 +36,13 @@ class Holding(NamedTuple):
     exchange_id: str = ""
     damage: str = ""
 
-    def describe(self) -> str:
+    def describe(self, zone: tzinfo) -> str:
         text = f"{self.path}: {counted(self.files, 'file')}, {counted(self.size, 'byte')}"
         if self.written_ns:
-            text += f", last written {time_text(self.written_ns)}"
+            text += f", last written {time_text(self.written_ns, zone)}"
         if self.event_seq:
             text += f"; events up to {self.event_seq}"
-            text += f" of {time_text(self.event_ns)}" if self.event_ns else ""
+            text += f" of {time_text(self.event_ns, zone)}" if self.event_ns else ""
         return f"{text}; not all of it can be read: {self.damage}" if self.damage else text
 
 

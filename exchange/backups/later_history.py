@@ -32,13 +32,13 @@ _LISTEN_S: Final = 3.0
 """Longer than the time between two renewals."""
 
 
-def extent_of_reset(paths: Iterable[Path]) -> str:
+def extent_of_reset(paths: Iterable[Path], zone: tzinfo) -> str:
     """A sentence about the longest log among the entries that a reset sets aside."""
     for log in logs_by_length(path for path in paths if (path / "wal").is_dir()):
         events = counted(Gaps(log.gaps).count(0, log.event_seq), "event")
         return (
             f"{log.folder} has the history of exchange {log.cluster_id}: {events}, up to event "
-            f"{log.event_seq} of {time_text(log.time_ns)}."
+            f"{log.event_seq} of {time_text(log.time_ns, zone)}."
         )
     return "No folder of a node with a readable log is among them."
 

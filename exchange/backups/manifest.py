@@ -127,9 +127,8 @@ class Manifest:
         """A one-sentence description, with the times as stored or in a zone."""
         if self.is_part:
             names = ", ".join(self.processes)
-            return (
-                f"part of a backup of exchange {self.exchange_id}, made at {self.made_at}: {names}"
-            )
+            made_at = in_zone(self.made_at, zone)
+            return f"part of a backup of exchange {self.exchange_id}, made at {made_at}: {names}"
         return (
             f"backup of exchange {self.exchange_id}, nodes "
             f"{', '.join(map(str, self.members))}, made at {in_zone(self.made_at, zone)}: up to "

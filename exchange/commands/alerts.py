@@ -19,7 +19,12 @@ from cluster.admin import tool_name
 from cluster.errors import ClientRefused, NoQuorum, Unreachable
 from cluster.reader import EventReader
 from exchange.commands.archive import archive_key_option, location_argument, opened
-from exchange.commands.dates import LOCAL_DATE, time_option, trade_calendar
+from exchange.commands.dates import (
+    LOCAL_DATE,
+    time_range,
+    time_range_options,
+    trade_calendar,
+)
 from exchange.commands.nodes import act, act_or_fail, end_if_waiting, proposals_in, reason
 from exchange.commands.options import (
     PATH,
@@ -35,6 +40,7 @@ from exchange.config.keys import ConfigError
 from exchange.exchange_ids import configured_exchange
 from exchange.output import Table, counted, report, say, time_text, warn
 from exchange.records.alert_reader import AlertReader
+from exchange.typed_numbers import ungrouped
 from oms.commands import NoteSurveillance
 from oms.price import format_amount, format_price
 from oms.settlement_dates import as_date
@@ -120,8 +126,7 @@ def _row(alert: Mapping[str, Any], zone: tzinfo) -> dict[str, Any]:
 @_rule_option(help=f"Only those of one rule: {', '.join(RULES)}.")
 @click.option("--account", default="", help="Only those that name this account.")
 @click.option("--symbol", default="", help="Only those in this instrument.")
-@click.option("--from", "start", metavar="TIME", help="The first day, or the earliest time.")
-@click.option("--to", "end", metavar="TIME", help="The last day, or the time before which to end.")
+@time_range_options
 @click.option("--limit", type=click.IntRange(1, 1_000), default=50, help="Alerts on one page.")
 @click.option("--before", default="", metavar="CURSOR", help="Continue an earlier list.")
 def list_alerts(
@@ -131,9 +136,8 @@ def list_alerts(
     zone = trade_calendar(config).zone
     values["status"] = "" if status == "all" else status or "open"
     values["rule"] = values["rule"] or ""
-    for name, option, text in ("from_ns", "--from", start), ("to_ns", "--to", end):
-        if text is not None:
-            values[name] = time_option(option, text, trade_calendar(config))
+    if start or end:
+        values["from_ns"], values["to_ns"] = time_range(start, end, trade_calendar(config))
     found = _ask(config, "list", **values)
     if not found["alerts"] and (values["account"] or values["symbol"]):
         _refuse_unknown(config, values["account"], values["symbol"])
@@ -246,6 +250,7 @@ def _changes(words: Sequence[str]) -> dict[str, str]:
         name, is_pair, value = word.partition("=")
         if not is_pair:
             raise click.UsageError(f"{word!r} is not RULE.NAME=VALUE, such as layering.orders=4")
+        value = ungrouped(value)
         with _as_usage():
             Parameters().changed(name, value)
         changes[name] = value

@@ -105,7 +105,10 @@ def backup(
     facts |= {"encrypted": encrypt, "unknown": made.unknown, "damaged": made.damaged}
     facts |= {"elsewhere": made.elsewhere}
     size = f"{len(manifest.files)} files, {manifest.size:,} bytes"
-    report(facts, f"{target}: {manifest.describe()}; {size}, {seconds:.1f} s")
+    report(
+        facts,
+        f"{target}: {manifest.describe(config.trading_day.time_zone)}; {size}, {seconds:.1f} s",
+    )
     if made.damaged:
         remedy = (
             "Everything else can be restored. See "
@@ -336,7 +339,7 @@ def reset(config: Config, for_restore: bool, yes: bool) -> None:
     if not (paths or archive):
         report({"moved": [], "to": None}, f"{config.data_dir} has no data of an exchange")
         return
-    extent = extent_of_reset(paths)
+    extent = extent_of_reset(paths, config.trading_day.time_zone)
     if not (yes and wants_json()):
         click.echo(extent, err=wants_json())
     what = joined([*names, *[f"the archive {archive}"] * bool(archive)])

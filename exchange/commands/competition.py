@@ -43,6 +43,7 @@ from exchange.teams import (
     team_key,
     write_credentials,
 )
+from exchange.typed_numbers import ungrouped
 from gateway.http.api_keys import digest_of
 from oms.accounts.limits import AccountType
 from oms.commands import AddTeams, ChangeRound, CommandKind, SetMarkRules
@@ -72,6 +73,7 @@ def _shares(ctx: click.Context, param: click.Parameter, texts: Sequence[str]) ->
     found: dict[str, int] = {}
     for text in texts:
         symbol, _, number = text.partition("=")
+        number = ungrouped(number)
         if not (number.isascii() and number.isdigit() and len(number) < 13) or symbol in found:
             raise click.BadParameter(f"{text!r} is not SYMBOL=COUNT with a new symbol: AAPL=100")
         found[symbol] = int(number)

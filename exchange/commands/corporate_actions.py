@@ -14,6 +14,7 @@ from exchange.commands.instruments import instruments
 from exchange.commands.market import market
 from exchange.commands.nodes import act_or_fail, ask, ask_all
 from exchange.commands.options import COUNT, Failed, Function, acting_verb, config_verb, second_name
+from exchange.commands.parameters import plain_price
 from exchange.config.file import Config
 from exchange.output import Table, counted, first_lines, report, wants_json
 from oms.accounts.entitlements import CASH_DECIMALS, CASH_PER_UNIT, ActionKind, ActionTerms
@@ -38,7 +39,7 @@ _MONEY: Final = ("cash", "cash_for_fractions", "value_before", "value_after")
 
 def _shares(text: str) -> Fraction:
     """One side of a ratio."""
-    number = Fraction(text if _NUMBER.fullmatch(text) else 0)
+    number = Fraction(plain if _NUMBER.fullmatch(plain := plain_price(text)) else 0)
     if not number or (number * 10**_SHARE_DECIMALS).denominator > 1:
         raise click.BadParameter(
             f"{text!r} is not a number of shares above 0 with at most {_SHARE_DECIMALS} decimals, "
@@ -49,7 +50,8 @@ def _shares(text: str) -> Fraction:
 
 def _cash(text: str) -> int:
     """The cash for a share, in 1/100,000,000."""
-    cash = Fraction(text if _NUMBER.fullmatch(text) else -1) * 10**CASH_DECIMALS
+    cash = Fraction(plain if _NUMBER.fullmatch(plain := plain_price(text)) else -1)
+    cash *= 10**CASH_DECIMALS
     if cash.denominator > 1 or not 0 <= cash <= HIGHEST_PRICE * CASH_PER_UNIT:
         raise click.BadParameter(
             f"{text!r} is not an amount up to {format_price(HIGHEST_PRICE)} with a point and at "

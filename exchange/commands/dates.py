@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import re
 from collections.abc import Callable, Sequence
 from contextlib import suppress
 from datetime import date, datetime, time
@@ -10,7 +11,8 @@ from typing import Any, Final
 import click
 
 from cluster import system
-from exchange.commands.options import Failed, reraised
+from exchange.commands.options import Failed, Function, reraised
+from exchange.commands.parameters import Option
 from exchange.config.file import Config
 from oms.calendar import Calendar
 from oms.settlement_dates import as_date, as_number, plus_days
@@ -18,6 +20,9 @@ from oms.settlement_dates import as_date, as_number, plus_days
 YEARS_OF_TIMES: Final = range(1971, 2262)
 """Their moments fit 63 bits of nanoseconds."""
 _DAYS_AGO: Final = {"today": 0, "yesterday": 1}
+_AGO: Final = re.compile("([0-9]{1,10})([smh])")
+_UNIT_S: Final = {"s": 1, "m": 60, "h": 3_600}
+_NEVER_NS: Final = 2**63 - 1
 _KEY: Final = "zone_changes"
 
 
@@ -111,17 +116,19 @@ def month_option(text: str, calendar: Calendar) -> tuple[int, int]:
 
 
 def names_date(text: str) -> bool:
-    """Whether the text of a time option has a date, with a time of day or without."""
-    return text in _DAYS_AGO or text[4:5] == "-"
+    """Whether the text of a time option decides the date, with a time of day or without."""
+    return text in _DAYS_AGO or text[4:5] == "-" or bool(_AGO.fullmatch(text))
 
 
 def is_date_alone(text: str) -> bool:
-    return names_date(text) and len(text) <= len("2030-01-31")
+    return names_date(text) and len(text) <= len("2030-01-31") and not _AGO.fullmatch(text)
 
 
 def time_option(option: str, text: str, calendar: Calendar, day: int = 0) -> int:
     """A date stands for its start in --from, and for its end in other options. A time alone is one
-    of `day`, or else of today."""
+    of `day`, or else of today. 90s, 5m and 2h mean so long ago."""
+    if ago := _AGO.fullmatch(text):
+        return max(system.time_ns() - int(ago[1]) * _UNIT_S[ago[2]] * 10**9, 0)
     try:
         if text in _DAYS_AGO:
             moment = datetime.combine(as_date(plus_days(today(calendar), -_DAYS_AGO[text])), time())
@@ -144,3 +151,40 @@ def time_option(option: str, text: str, calendar: Calendar, day: int = 0) -> int
         return start_ns if option == "--from" else end_ns
     moment = moment if moment.tzinfo else moment.replace(tzinfo=calendar.zone_at(end_ns - 1))
     return int(moment.replace(microsecond=0).timestamp()) * 10**9 + moment.microsecond * 1000
+
+
+def time_range_options(function: Function) -> Function:
+    """--from and --to as the texts `start` and `end`, for `time_range`."""
+    start = "The first day, or the earliest time: 2030-01-31, 09:30, or 5m for so long ago."
+    end = "The last day, or the time before which to end."
+    function = click.option("--to", "end", metavar="TIME", help=end)(function)
+    return click.option("--from", "start", metavar="TIME", help=start)(function)
+
+
+def time_range(start: str | None, end: str | None, calendar: Calendar) -> tuple[int, int]:
+    """The first moment of the range, and the first one after it. Raises UsageError."""
+    from_ns = time_option("--from", start, calendar) if start else 0
+    to_ns = time_option("--to", end, calendar) if end else _NEVER_NS
+    if to_ns <= from_ns:
+        raise click.UsageError(f"--to {end} is not after --from {start}")
+    return from_ns, to_ns
+
+
+def clock_option(name: str, about: str) -> Callable[[Function], Function]:
+    """--from or --to within a recorded day, as `from_ns` or `until_ns` since its midnight."""
+
+    def read(ctx: click.Context, param: click.Parameter, moment: datetime | None) -> int | None:
+        if moment is None:
+            return None
+        return (moment.hour * 3_600 + moment.minute * 60 + moment.second) * 10**9
+
+    return click.option(
+        name,
+        "from_ns" if name == "--from" else "until_ns",
+        cls=Option,
+        old_names=["--until"] if name == "--to" else [],
+        type=click.DateTime(("%H:%M", "%H:%M:%S")),
+        metavar="HH:MM",
+        callback=read,
+        help=about,
+    )

@@ -13,6 +13,7 @@ from cluster import admin, system
 from cluster.errors import ClientRefused
 from cluster.reader import EventReader, Position, ReadBatch
 from exchange.commands.options import Failed, cli, config_option, config_verb, reraised, verb
+from exchange.commands.parameters import emptiable_option
 from exchange.config.file import Config
 from exchange.config.settings import client_tls, node_addresses
 from exchange.exchange_ids import configured_exchange
@@ -60,7 +61,7 @@ def _first_event(text: str) -> int:
     help="The first event, or `end` for new events only.  [default: the oldest one kept]",
 )
 @click.option("--follow", is_flag=True, help="Wait for further events until interrupted.")
-@click.option(
+@emptiable_option(
     "--session",
     "sessions",
     multiple=True,

@@ -9,6 +9,7 @@ import click
 from cluster import system
 from cluster.errors import ClientRefused
 from cluster.reader import Position
+from exchange.commands.dates import local_calendar, time_range, time_range_options
 from exchange.commands.events import event_reader
 from exchange.commands.nodes import act_or_fail, ask
 from exchange.commands.options import Failed, acting_verb, cli, config_verb, reraised
@@ -65,32 +66,32 @@ def show(config: Config) -> None:
     report({"instruments": rows}, shown)
 
 
-@config_verb(fair_access, "report", "exchange market fair-access report --minutes 60 --symbol AAPL")
+@config_verb(fair_access, "report", "exchange market fair-access report --from 1h --symbol AAPL")
 @click.option("--symbol", default="", help="Only this instrument.")
-@click.option("--minutes", type=click.IntRange(1), help="Only the last so many minutes.")
-@click.option(
-    "--from",
-    "first",
-    type=click.IntRange(1, 2**63 - 1),
-    metavar="N",
-    help="The first event to read.  [default: the oldest one kept]",
-)
-def show_report(config: Config, symbol: str, minutes: int | None, first: int | None) -> None:
+@time_range_options
+@click.option("--minutes", type=click.IntRange(1, 10**9), hidden=True)
+def show_report(
+    config: Config, symbol: str, start: str | None, end: str | None, minutes: int | None
+) -> None:
     """Show the measured delay, and the latency and the won races of each firm.
 
     Orders of several firms race if they are on one side and wait at the same time. A firm's lag is
     the time by which it reached the log later than the first firm of a race. A follower sends the
-    events, so the report does not slow trading.
+    events, so the report does not slow trading. --from also takes the number of an event.
     """
     reader, races = event_reader(config, None, kinds=(int(EventKind.ORDER_RELEASED),)), Races()
-    since_ns = system.time_ns() - minutes * 60 * 10**9 if minutes else 0
+    first = None
+    if start and start.isascii() and start.isdigit():
+        first, start = click.IntRange(1, 2**63 - 1).convert(start, None, None), None
+    since_ns, end_ns = time_range(start, end, local_calendar(config))
+    since_ns = max(since_ns, system.time_ns() - minutes * 60 * 10**9 if minutes else 0)
 
     async def read() -> None:
-        end = (await reader.extent()).end
-        if first and first > end.number:
-            raise Failed(f"--from {first}: the last event is {end.number}")
-        async for batch in reader.batches(Position(number=first - 1) if first else None, end):
-            for _, event in batch.events if batch.time_ns >= since_ns else ():
+        last = (await reader.extent()).end
+        if first and first > last.number:
+            raise Failed(f"--from {first}: the last event is {last.number}")
+        async for batch in reader.batches(Position(number=first - 1) if first else None, last):
+            for _, event in batch.events if since_ns <= batch.time_ns < end_ns else ():
                 order = OrderReleased(*event)
                 if symbol in ("", order.symbol):
                     races.take(batch.time_ns, order)

@@ -2,7 +2,6 @@
 
 from __future__ import annotations
 
-import re
 import shlex
 import time as clock
 from collections import Counter
@@ -18,6 +17,7 @@ from exchange.commands.options import Failed, config_verb
 from exchange.commands.report import Reading
 from exchange.config.file import FILE_NAME, Config
 from exchange.output import Table, config_words, program, report, warn
+from exchange.typed_numbers import ungrouped
 from oms.accounts.fee_rates import STANDARD
 from oms.settlement_dates import date_text
 from posttrade.reports import tiers
@@ -31,8 +31,7 @@ def _thresholds(ctx: click.Context, param: click.Parameter, texts: Sequence[str]
     found = {}
     for text in texts:
         tier, _, shares = text.partition("=")
-        if re.fullmatch(r"\d{1,3}(,\d{3})+", shares):
-            shares = shares.replace(",", "")
+        shares = ungrouped(shares)
         if not (shares.isascii() and shares.isdigit() and len(shares) < 19 and int(shares)):
             raise click.BadParameter(f"{text!r} is not a tier with its shares, such as {_EXAMPLE}")
         found[tier] = int(shares)

@@ -11,7 +11,6 @@ import tempfile
 import time
 from collections.abc import Callable, Coroutine, Iterator
 from dataclasses import replace
-from datetime import datetime
 from ipaddress import IPv4Address
 from itertools import chain
 from pathlib import Path
@@ -22,7 +21,7 @@ import click
 from cluster import system
 from cluster.server.http_library import aiohttp
 from cluster.settings import Address
-from exchange.commands.dates import LOCAL_DATE
+from exchange.commands.dates import LOCAL_DATE, clock_option
 from exchange.commands.options import (
     EXIT_OK,
     EXIT_UNREACHABLE,
@@ -45,7 +44,6 @@ from oms.settlement_dates import date_text
 REPLAY_LINE_A: Final = Address("239.10.11.1", 5011)
 REPLAY_LINE_B: Final = Address("239.10.11.2", 5012)
 REPLAY_REREQUEST: Final = Address("127.0.0.1", 5111)
-_CLOCK: Final = click.DateTime(("%H:%M", "%H:%M:%S"))
 _CONTENTS: Final = ("itch", "trades", "quotes", "candles")
 _SLOWEST: Final = 0.001
 _PROGRESS_S: Final = 10.0
@@ -175,12 +173,6 @@ def _speed(ctx: click.Context, param: click.Parameter, text: str) -> float:
     raise click.BadParameter(f"{text!r} is neither max nor a number from {_SLOWEST}, such as 10")
 
 
-def _time_ns(ctx: click.Context, param: click.Parameter, moment: datetime | None) -> int | None:
-    if moment is None:
-        return None
-    return (moment.hour * 3_600 + moment.minute * 60 + moment.second) * 1_000_000_000
-
-
 def _udp(ctx: click.Context, param: click.Parameter, text: str | None) -> Address | None:
     if text is None:
         return None
@@ -210,17 +202,8 @@ def _udp_option(name: str, text: str, default: Address) -> Callable[[_Verb], _Ve
     callback=_speed,
     help="Multiple of the recorded speed.",
 )
-@click.option(
-    "--from",
-    "from_ns",
-    type=_CLOCK,
-    metavar="HH:MM",
-    callback=_time_ns,
-    help="Start with the books of this time of day at the exchange.",
-)
-@click.option(
-    "--until", "until_ns", type=_CLOCK, metavar="HH:MM", callback=_time_ns, help="End at this time."
-)
+@clock_option("--from", "Start with the books of this time of day at the exchange.")
+@clock_option("--to", "End at this time.")
 @click.option("--session", metavar="NAME", help="MoldUDP64 session.  [default: a new name]")
 @_udp_option("--line-a", "Line A: a group, or one receiver.", REPLAY_LINE_A)
 @_udp_option("--line-b", "Line B: a group, or one receiver.", REPLAY_LINE_B)
@@ -253,7 +236,7 @@ def replay(
     and the addresses of the live feed, and changes nothing in the exchange.
     """
     if until_ns is not None and until_ns <= (from_ns or 0):
-        raise click.UsageError("--until must be later than --from")
+        raise click.UsageError("--to must be later than --from")
 
     def moved(default: Address) -> Address:
         if not 1 <= default.port + config.base_port <= 65_535:

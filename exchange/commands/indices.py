@@ -12,6 +12,7 @@ import click
 from exchange.commands import options
 from exchange.commands.nodes import act_or_fail, ask, ask_all
 from exchange.commands.options import FILE, Failed, acting_verb, cli, config_verb
+from exchange.commands.parameters import emptiable_option, plain_price
 from exchange.config.file import Config
 from exchange.config.keys import ConfigError
 from exchange.index_members import Row, row_of_word, rows_of_file
@@ -28,8 +29,8 @@ _members_argument: Final = click.argument("members", nargs=-1, metavar="[MEMBER]
 _file_option: Final = click.option(
     "--file", type=FILE, help="CSV with all members: symbol, and by value shares and free_float."
 )
-_title_option: Final = click.option(
-    "--title", help=f"The full name, of at most {LONGEST_TITLE} characters."
+_title_option: Final = emptiable_option(
+    "--title", help=f'The full name, of at most {LONGEST_TITLE} characters; "" removes it.'
 )
 
 
@@ -45,7 +46,7 @@ def indices() -> None:
 
 
 def _level(text: str) -> int:
-    if not (level := parse_price(text)):
+    if not (level := parse_price(plain_price(text))):
         raise click.BadParameter(f"{text[:40]!r} is not a level such as 1000 or 4512.75")
     return level
 

@@ -23,6 +23,7 @@ from exchange.commands.nodes import (
     proposals_in,
 )
 from exchange.commands.options import COUNT, FILE, Failed, Function, acting_verb, check_symbol, cli
+from exchange.commands.parameters import emptiable_option, plain_price
 from exchange.commands.rates import BasisPoints, ask_about_rates
 from exchange.commands.reference import field_options, set_rows, take_rows
 from exchange.commands.risk import check_restrictable, set_restricted
@@ -81,7 +82,7 @@ def _with_values(function: Function) -> Function:
         option("--lot-size", type=quantity, help="Quantities are multiples of it."),
         option("--price-band-bps", type=BasisPoints(1, 1_000_000), help="See [[instruments]]."),
         option("--max-quantity", type=quantity, help="Largest quantity of one order."),
-        option("--sector", help="For limits on a sector."),
+        emptiable_option("--sector", help='For limits on a sector; "" removes it.'),
         option("--margin-bps", type=BasisPoints(0, 1_000_000), help="Margin in 1/100 percent."),
         option("--initial-bps", type=BasisPoints(0, 1_000_000), help="0: that of the exchange."),
         option("--short-bps", type=BasisPoints(0, 1_000_000), help="0: that of the exchange."),
@@ -236,7 +237,7 @@ def read_securities(
 
 def price_of(said: str, *, may_be_zero: bool = False) -> int:
     """A price in 1/10,000. Raises BadParameter."""
-    price = parse_price(said)
+    price = parse_price(plain_price(said))
     if price is None or not (price or may_be_zero):
         raise click.BadParameter(f"{said!r} is not a price above 0 with a point, such as 0.05")
     return price

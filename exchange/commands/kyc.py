@@ -16,6 +16,7 @@ import click
 
 from cluster import system
 from cluster.server.small_files import PRIVATE, write_file
+from exchange.commands.dates import local_calendar
 from exchange.commands.nodes import (
     act,
     act_or_fail,
@@ -38,7 +39,7 @@ from exchange.commands.options import (
     yes_option,
 )
 from exchange.config.file import Config
-from exchange.output import Table, counted, listed, report, warn
+from exchange.output import Table, counted, listed, report, time_text, warn
 from oms.commands import CommandKind, NotePersonalData, SetKycStates
 from oms.events import EventKind
 from oms.events.kyc import ROWS_MAX, STATE_NAMES, DataChange, KycState, KycStateSet
@@ -107,11 +108,11 @@ def list_states(config: Config, states: tuple[int, ...]) -> None:
 def show(config: Config, account: str) -> None:
     """Show the KYC state of ACCOUNT, and who has set it."""
     facts = _facts_of(config, account)
-    lines = []
+    lines, zone = [], local_calendar(config).zone
     if facts["decided_ns"]:
-        lines.append(f"last command of an operator: {_time_text(facts['decided_ns'])}")
+        lines.append(f"last command of an operator: {time_text(facts['decided_ns'], zone)}")
     if facts["reported_ns"]:
-        when = _time_text(facts["reported_ns"])
+        when = time_text(facts["reported_ns"], zone)
         lines.append(f"last result of the provider: {when}, delivery {facts['delivery_id']}")
     report(facts, _table("KYC state", [facts]), *lines)
 

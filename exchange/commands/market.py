@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 import contextlib
-from collections.abc import Callable
+from collections.abc import Callable, Sequence
 from datetime import datetime
 from typing import Any, Final
 
@@ -11,7 +11,7 @@ import click
 
 from cluster import admin, system
 from exchange.commands.dates import local_calendar
-from exchange.commands.nodes import act_or_fail, ask, on_nodes
+from exchange.commands.nodes import act, act_or_fail, ask, end_if_waiting, on_nodes, proposals_in
 from exchange.commands.options import (
     Failed,
     acting_verb,
@@ -60,7 +60,7 @@ _POLL_S: Final = 0.05
 _CANCEL_TIMEOUT_S: Final = 60.0
 """Long enough to cancel hundreds of thousands of orders."""
 
-_symbol_argument = click.argument("symbol", default="", metavar="[SYMBOL]")
+_symbols_argument = click.argument("symbols", nargs=-1, metavar="[SYMBOL]...")
 
 
 @cli.group(epilog="Example: exchange market halt AAPL")
@@ -73,23 +73,23 @@ def market() -> None:
 
 def _add_change(name: str, state: TradingState | None, help_text: str) -> None:
     """Add a verb that sets the state of instruments; None resumes trading."""
-    help_text += " Applies to all instruments, or to SYMBOL."
+    help_text += " Applies to all instruments, or to each SYMBOL."
 
     @acting_verb(market, name, f"exchange market {name} AAPL", help_text)
-    @_symbol_argument
-    def change(config: Config, symbol: str) -> None:
-        _check_known(config, symbol)
-        events = act_or_fail(config, state_change(symbol, state))
+    @_symbols_argument
+    def change(config: Config, symbols: tuple[str, ...]) -> None:
+        _check_known(config, symbols)
+        events = _change_each(config, symbols, state)
         states: dict[str, int] = {}  # the first of each: trading may pause at once
         for action in _actions(events):
-            if symbol in ("", action.symbol):  # others may change during a long auction
+            if not symbols or action.symbol in symbols:  # others may change during a long auction
                 states.setdefault(action.symbol, action.trading_state)
                 if action.trading_state == state:  # an earlier change may have been under way
                     states[action.symbol] = action.trading_state
-        all_held, ended = ([], []) if symbol else _held_and_ended(config)
+        all_held, ended = ([], []) if symbols else _held_and_ended(config)
         resumed = (states[each] for each in states if each not in ended)
         wanted = next(resumed, None) if state is None else state
-        changed = [each for each in states if states[each] == wanted]
+        changed = [each for each in states if states[each] == wanted or (symbols and state is None)]
         now = None if wanted is None else TradingState(wanted).name.lower()
         held = [each for each in all_held if each not in changed]
         ended = [each for each in ended if each not in changed]
@@ -101,7 +101,11 @@ def _add_change(name: str, state: TradingState | None, help_text: str) -> None:
             return
         if begins_day:
             tell("a new trading day has started for all instruments and sessions")
-        tell(f"{_words(now or name)}: {listed(changed) or 'nothing changed'}")
+        for reached in dict.fromkeys(states[each] for each in changed):
+            names = [each for each in changed if states[each] == reached]
+            tell(f"{_words(TradingState(reached).name.lower())}: {listed(names)}")
+        if not changed:
+            tell(f"{_words(now or name)}: nothing changed")
         if ended:
             tell(f"ended by a delisting, merger or expiry: {listed(ended)}")
         if held := [each for each in held if each not in ended]:
@@ -147,13 +151,30 @@ _add_change(
 )
 
 
-def _check_known(config: Config, symbol: str) -> None:
+def _change_each(
+    config: Config, symbols: Sequence[str], state: TradingState | None, **options: Any
+) -> list[Any]:
+    """Give one command for each symbol, or one for all instruments, and return all their events."""
+    events: list[Any] = []
+    done: list[str] = []
+    waiting: list[int] = []
+    for symbol in dict.fromkeys(symbols or [""]):
+        answer = act(config, state_change(symbol, state), **options)
+        waiting += proposals_in(answer, f"it was accepted for {listed(done)}" if done else "")
+        events += answer
+        done.append(symbol)
+    end_if_waiting(waiting)
+    return events
+
+
+def _check_known(config: Config, symbols: Sequence[str]) -> None:
     """Raise UsageError for a symbol that neither the file nor the running exchange has."""
     known = [instrument.symbol for instrument in config.instruments]
-    if symbol and symbol not in known:
+    if not {*symbols} <= {*known}:
         with contextlib.suppress(admin.Unreachable, admin.NoQuorum):
             known = list(dict.fromkeys([*known, *_by_symbol(ask(config, "market"))]))
-        check_symbol(symbol, known)
+        for symbol in symbols:
+            check_symbol(symbol, known)
 
 
 def _actions(events: list[Any]) -> list[TradingAction]:
@@ -288,21 +309,26 @@ def time_zone(config: Config) -> None:
 
 
 @acting_verb(market, "emergency-close", "exchange market emergency-close --yes")
-@_symbol_argument
+@_symbols_argument
 @yes_option
-def emergency_close(config: Config, symbol: str, yes: bool) -> None:
+def emergency_close(config: Config, symbols: tuple[str, ...], yes: bool) -> None:
     """Close at once and cancel every order.
 
-    Applies to all instruments, or to SYMBOL. An auction in progress does not trade. New orders are
-    rejected with a specific reason, also after restarts and on later days. Only `market open`,
+    Applies to all instruments, or to each SYMBOL. An auction in progress does not trade. New orders
+    are rejected with a specific reason, also after restarts and on later days. Only `market open`,
     `resume` or another market command ends this state; the schedule does not.
     """
-    _check_known(config, symbol)
-    question = f"close {symbol or 'every instrument'} and cancel all its open orders?"
+    _check_known(config, symbols)
+    question = f"close {listed(symbols) or 'every instrument'} and cancel all its open orders?"
     confirm(yes, question, "nothing was closed")
-    command = state_change(symbol, TradingState.EMERGENCY_CLOSED)
     closing = _Completion(lambda event: event[0] == EventKind.EMERGENCY_CLOSED, _is_answer_for_all)
-    events = act_or_fail(config, command, timeout_s=_CANCEL_TIMEOUT_S, is_done=closing.is_done)
+    events = _change_each(
+        config,
+        symbols,
+        TradingState.EMERGENCY_CLOSED,
+        timeout_s=_CANCEL_TIMEOUT_S,
+        is_done=closing.is_done,
+    )
     closed = [action.symbol for action in _actions(events)]
     canceled = sum(OrdersCanceled(*e).canceled for e in events if _is_answer_for_all(e))
     what = listed(closed) or "nothing, all were already closed"
@@ -339,7 +365,7 @@ def protect(config: Config) -> None:
 
 
 @config_verb(market, "status", "exchange market status AAPL MSFT")
-@click.argument("symbols", nargs=-1, metavar="[SYMBOL]...")
+@_symbols_argument
 def status(config: Config, symbols: tuple[str, ...]) -> None:
     """Show the day and each instrument.
 

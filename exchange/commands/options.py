@@ -17,7 +17,7 @@ from cluster import system
 from cluster.admin import Unreachable, exchange_of_majority
 from cluster.codec import REASON_LENGTH
 from exchange.command_tree import cli as cli  # noqa: PLC0414
-from exchange.commands.parameters import Option
+from exchange.commands.parameters import Option, wants_help
 from exchange.config.file import FILE_NAME, Config, load
 from exchange.config.settings import node_addresses
 from exchange.config.text_file import first_line
@@ -114,8 +114,7 @@ class _ConfigOption(Option):
     def handle_parse_result(
         self, ctx: click.Context, opts: Mapping[str, Any], args: list[str]
     ) -> tuple[Any, list[str]]:
-        help_option = ctx.command.get_help_option(ctx)
-        if help_option and opts.get(help_option.name or "") is True:
+        if wants_help(ctx, opts):
             return None, args
         return super().handle_parse_result(ctx, opts, args)
 

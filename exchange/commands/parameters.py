@@ -6,17 +6,28 @@ See docs/reference/command-line.md.
 from __future__ import annotations
 
 from collections.abc import Mapping, Sequence
+from functools import partial
 from typing import Any
 
 import click
+from click.types import FloatParamType, IntParamType
+
+from exchange.typed_numbers import is_identifier, ungrouped
 
 
 class Option(click.Option):
-    """An option whose `old_names` still work, but appear neither in --help nor in completion."""
+    """An option whose `old_names` still work, but appear neither in --help nor in completion.
+    If it `may_be_empty`, its help must say what "" means."""
 
-    def __init__(self, *arguments: Any, old_names: Sequence[str] = (), **values: Any) -> None:
+    def __init__(
+        self,
+        *arguments: Any,
+        old_names: Sequence[str] = (),
+        may_be_empty: bool = False,
+        **values: Any,
+    ) -> None:
         super().__init__(*arguments, **values)
-        self.old_names = old_names
+        self.old_names, self.may_be_empty = old_names, may_be_empty
 
     def add_to_parser(self, parser: Any, ctx: click.Context) -> None:
         super().add_to_parser(parser, ctx)
@@ -43,3 +54,63 @@ class Option(click.Option):
     def other_sources(self) -> Sequence[str]:
         """The other names under which the parser may have stored the value."""
         return self.old_names
+
+
+emptiable_option = partial(click.option, cls=Option, may_be_empty=True)
+"""An option for which "" has a meaning, such as the removal of a value."""
+
+
+class Command(click.Command):
+    """The class of all commands. It refuses empty values, and reads numbers with separators."""
+
+    def make_parser(self, ctx: click.Context) -> Any:
+        """Its parser checks the values as they were typed, before a type or a default sees them."""
+        parser: Any = super().make_parser(ctx)
+        parse = parser.parse_args
+
+        def parse_and_check(args: list[str]) -> tuple[dict[str, Any], list[str], list[Any]]:
+            values, rest, order = parse(args)
+            for param in () if ctx.resilient_parsing or wants_help(ctx, values) else self.params:
+                for name in values.keys() & {param.name, *getattr(param, "old_names", ())}:
+                    try:
+                        values[name] = _checked(param, values[name])
+                    except ValueError as error:
+                        raise click.BadParameter(str(error), ctx, param) from None
+            return values, rest, order
+
+        parser.parse_args = parse_and_check
+        return parser
+
+
+def _checked(param: click.Parameter, value: Any) -> Any:
+    if isinstance(value, list | tuple):
+        return type(value)(_checked(param, each) for each in value)
+    if not isinstance(value, str):
+        return value
+    if not value.strip() and not getattr(param, "may_be_empty", False):
+        remedy = "Give a value" if param.required else "Give a value, or leave it out"
+        raise ValueError(f"it is empty, perhaps because a variable is not set. {remedy}")
+    if takes_separators(param):
+        return ungrouped(value, has_fractions=isinstance(param.type, FloatParamType))
+    return value
+
+
+def wants_help(ctx: click.Context, values: Mapping[str, Any]) -> bool:
+    """Whether --help is among the parsed values."""
+    option = ctx.command.get_help_option(ctx)
+    return option is not None and values.get(option.name or "") is True
+
+
+def takes_separators(param: click.Parameter) -> bool:
+    """Whether it is one number that counts or measures something."""
+    is_one = param.nargs == 1 and not param.multiple
+    is_number = isinstance(param.type, IntParamType | FloatParamType)
+    return is_one and is_number and not is_identifier(max(param.opts, key=len))
+
+
+def plain_price(text: str) -> str:
+    """A price or a rate without separators. Raises BadParameter if it could mean two numbers."""
+    try:
+        return ungrouped(text, has_fractions=True)
+    except ValueError as error:
+        raise click.BadParameter(str(error)) from None

@@ -16,7 +16,7 @@ from cluster import system
 from cluster.access import OPERATOR
 from cluster.errors import ClientRefused
 from cluster.server.plain_text import no_formula
-from exchange.commands.dates import local_calendar, time_option
+from exchange.commands.dates import local_calendar, time_range, time_range_options
 from exchange.commands.events import event_reader
 from exchange.commands.options import Failed, Function, cli, config_verb, reraised
 from exchange.config.file import Config
@@ -300,8 +300,7 @@ def _short(moment: str) -> str:
 
 @config_verb(cli, "trades", "exchange trades --symbol AAPL --from 09:30 --to 09:35")
 @click.argument("match", type=click.IntRange(1, NEVER_NS), required=False)
-@click.option("--from", "start", metavar="TIME", help="The first day, or the earliest time.")
-@click.option("--to", "end", metavar="TIME", help="The last day, or the time before which to end.")
+@time_range_options
 @_selection
 def trades(
     config: Config, match: int | None, start: str | None, end: str | None, **options: Any
@@ -314,10 +313,7 @@ def trades(
     """
     calendar = local_calendar(config)
     zone = calendar.zone
-    from_ns = time_option("--from", start, calendar) if start else 0
-    to_ns = time_option("--to", end, calendar) if end else NEVER_NS
-    if to_ns <= from_ns:
-        raise click.UsageError(f"--to {end} is not after --from {start}")
+    from_ns, to_ns = time_range(start, end, calendar)
     output = _Output("trades", _TRADE_COLUMNS, zone, options)
     query = TradeQuery(_members(options), options["symbol"], from_ns, to_ns, match or 0)
 

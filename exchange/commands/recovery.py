@@ -91,8 +91,6 @@ def wish_of(options: dict[str, Any], *, has_nodes: bool) -> Wish | None:
     wish = Wish(**options)
     if (wish.time is None) == (wish.at is None):
         raise click.UsageError("name the moment once: --time TIME, --time latest or --at EVENT")
-    if wish.archive == "":
-        raise click.UsageError("--archive is empty: name a folder or s3://BUCKET/PREFIX")
     if not has_nodes:
         raise click.UsageError(
             "--process takes no moment: its folders catch up from the restored nodes. Leave out "

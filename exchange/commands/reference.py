@@ -14,6 +14,7 @@ from exchange.commands import options
 from exchange.commands.dates import DATE_OF_RULES
 from exchange.commands.nodes import act_in_parts, ask_all, end_if_waiting
 from exchange.commands.options import FILE, Function, acting_verb, cli, config_verb
+from exchange.commands.parameters import emptiable_option
 from exchange.config.csv_file import read_csv_members
 from exchange.config.file import Config, read_table
 from exchange.config.keys import LABEL, SYMBOL, ConfigError
@@ -68,7 +69,8 @@ def field_options(scope: str) -> Callable[[Function], Function]:
 
     def decorate(function: Function) -> Function:
         for field in reversed(list(FIELDS[scope])):
-            function = click.option(f"--{field.replace('_', '-')}", help=_HELP[field])(function)
+            about = f'{_HELP[field]} "" removes it.'
+            function = emptiable_option(f"--{field.replace('_', '-')}", help=about)(function)
         return function
 
     return decorate

@@ -22,6 +22,7 @@ from exchange.commands.dates import (
     month_option,
     names_date,
     time_option,
+    time_range_options,
     today,
 )
 from exchange.commands.events import event_reader
@@ -159,12 +160,7 @@ def filter_options() -> list[Callable[[Function], Function]]:
     return [
         click.option("--day", type=LOCAL_DATE, help="2030-01-31, or yesterday.  [default: today]"),
         click.option("--month", metavar="MONTH", help="2030-01, this or last."),
-        click.option(
-            "--from", "start", metavar="TIME", help="The first day, or the earliest time."
-        ),
-        click.option(
-            "--to", "end", metavar="TIME", help="The last day, or the time before which to end."
-        ),
+        time_range_options,
         click.option("--firm", **name, help="Only those of this firm."),
         click.option("--account", **name, help="Only those of this account."),
         click.option("--session", **name, help="Only those of this session."),
@@ -194,7 +190,7 @@ def _options(statuses: Sequence[str], about_status: str) -> Callable[[Function],
         click.option("--output", type=_FILE, metavar="FILE", help=f"Write {', '.join(_SUFFIXES)}."),
     ]
     if statuses:
-        options.insert(9, click.option("--status", type=click.Choice(statuses), help=about_status))
+        options.insert(8, click.option("--status", type=click.Choice(statuses), help=about_status))
 
     def decorate(function: Function) -> Function:
         for option in reversed(options):

@@ -8,6 +8,7 @@ import click
 
 from exchange.commands.nodes import act_or_fail, ask
 from exchange.commands.options import acting_verb, cli, config_verb
+from exchange.commands.parameters import plain_price
 from exchange.config.file import Config
 from exchange.output import Table, report
 from matching.types import Side
@@ -103,7 +104,7 @@ def resolve(config: Config, child: int, filled: int, price: str | None) -> None:
     number lets the order buy or sell more than its quantity. The venue knows the child by a ClOrdID
     that ends with the number CHILD.
     """
-    units = parse_price(price) if price else 0
+    units = parse_price(plain_price(price)) if price else 0
     if units is None:
         raise click.BadParameter(f"{price} is not a price such as 10.01", param_hint="--price")
     act_or_fail(config, ResolveChild(CommandKind.RESOLVE_CHILD, child, filled, units))

@@ -45,7 +45,9 @@ def set_aside(
         found = []
         for holding in holdings:
             sentence, is_later = compared(holding, nodes)
-            click.echo(f"{holding.describe()}.\n  {sentence}", err=wants_json())
+            click.echo(
+                f"{holding.describe(config.trading_day.time_zone)}.\n  {sentence}", err=wants_json()
+            )
             found.append(holding._asdict() | {"is_later": is_later})
         own = {path.name for path in paths if (path / "wal").is_dir()}
         silent = [node for node in config.voter_ids if node not in nodes]

@@ -16,6 +16,7 @@ from exchange.commands.clearing_reader import LedgerReader, refusal_by_the_ledge
 from exchange.commands.dates import DATE_OF_RULES, local_calendar
 from exchange.commands.nodes import act_in_parts, act_or_fail, ask, ask_all, end_if_waiting
 from exchange.commands.options import ExitWith, Failed, Function, acting_verb
+from exchange.commands.parameters import plain_price
 from exchange.commands.payments import ask_about, await_confirmation, is_terminal
 from exchange.config.file import Config
 from exchange.config.keys import Kind
@@ -208,7 +209,7 @@ def _close_out_options(function: Function) -> Function:
 
 
 def _read_price(_: click.Context, __: click.Parameter, said: str) -> int:
-    if not (price := parse_price(said)):
+    if not (price := parse_price(plain_price(said))):
         allowed = f"a price above 0 and up to {format_price(HIGHEST_PRICE)}, such as 100.25"
         raise click.BadParameter(f"{said!r} is not {allowed}")
     return price

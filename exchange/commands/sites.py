@@ -7,6 +7,7 @@ import json
 import sys
 from collections import Counter
 from collections.abc import Collection, Generator, Iterable, Mapping, Sequence
+from datetime import UTC
 from itertools import groupby
 from pathlib import Path
 from typing import Any, Final
@@ -21,7 +22,6 @@ from cluster.membership import Promotion
 from cluster.settings import Address, WaitForDisk
 from cluster.sites import promotion
 from cluster.sites.fence import WITNESS, Fence, write_fence
-from cluster.sites.later_history import utc_text
 from cluster.sites.link import Links, name_of
 from cluster.sites.losses import (
     Loss,
@@ -54,7 +54,7 @@ from exchange.config.keys import ConfigError
 from exchange.config.process_table import NODE
 from exchange.config.settings import any_client_tls, client_tls, node_addresses
 from exchange.config.sites import check_here
-from exchange.output import counted, joined, report, say
+from exchange.output import counted, joined, report, say, shown_zone, time_text
 from exchange.processes import running_pid
 from exchange.site_files import compare_sites
 from gateway.operations.described import described, outcome_text
@@ -153,8 +153,8 @@ def promote(
                 "orders too. Switch it off or cut it from its members, then repeat with "
                 "--other-site-is-off. Nothing was changed"
             )
-        last = f"event {longest.event_seq}, of {utc_text(longest.time_ns)}"
-        say(f"site {site} has the log up to {last}")
+        when = time_text(longest.time_ns, config.trading_day.time_zone)
+        say(f"site {site} has the log up to event {longest.event_seq}, of {when}")
         confirm(yes, f"Promote site {site}? All later events are LOST", "nothing was changed")
 
     gaps = _warn_of_records(config) if site == sites.here else []
@@ -379,12 +379,12 @@ def _print_json(events: Iterable[LostEvent], certain: int) -> None:
 
 def _print_text(by: Promotion, events: list[LostEvent], certain: int, *, is_whole: bool) -> None:
     click.echo(f"site {by.site} was promoted in epoch {by.epoch}, after event {by.kept_event_seq}")
-    commands = _commands(events)
+    commands, zone = _commands(events), shown_zone() or UTC
     for each in events:
         if each.event[0] in _SHOWN:
             text = commands.get(each.event_seq) or _describe(each.event)
             doubt = "" if each.event_seq <= certain else "  (may never have been reported)"
-            click.echo(f"{each.event_seq}  {utc_text(each.time_ns)}  {text}{doubt}")
+            click.echo(f"{each.event_seq}  {time_text(each.time_ns, zone)}  {text}{doubt}")
     if not events:
         click.echo("nothing was lost" if is_whole else "the list is empty, but INCOMPLETE")
         return

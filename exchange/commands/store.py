@@ -60,17 +60,18 @@ def status(config: Config) -> None:
     facts = {"location": place, "days": days, "size_bytes": size_bytes} | state._asdict()
     del facts["carry"]
     facts["zones"] = [each._asdict() for each in records.calendar.changes]
-    since = f"event {state.first_event_seq} at {time_text(state.first_time_ns)}"
+    zone = records.calendar.zone
+    since = f"event {state.first_event_seq} at {time_text(state.first_time_ns, zone)}"
     shown = {
         "location": place,
-        "last event": f"{state.event_seq} at {time_text(state.time_ns)}",
+        "last event": f"{state.event_seq} at {time_text(state.time_ns, zone)}",
         "complete from": "the start of the exchange" if state.first_event_seq == 1 else since,
         "days": f"{len(days)}, {days[0]} to {days[-1]}, in {records.zone}" if days else 0,
         "size": f"{size_bytes / 1e6:,.1f} MB",
     }
     empty = f"{location} has no events yet"
     facts["gaps"] = [gap._asdict() for gap in gaps]
-    marks = (gap.sentence("the store is") for gap in gaps)
+    marks = (gap.sentence("the store is", zone) for gap in gaps)
     report(facts, Table.of_values("The store", shown) if state.event_seq else empty, *marks)
 
 

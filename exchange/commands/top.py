@@ -9,10 +9,12 @@ import select
 import signal
 import sys
 import threading
+from datetime import tzinfo
 
 import click
 
 from cluster import system
+from exchange.commands.dates import local_calendar
 from exchange.commands.options import (
     EXIT_BUG,
     EXIT_NO_QUORUM,
@@ -53,15 +55,15 @@ def top(config: Config, symbol: str | None, interval: float, once: bool) -> int:
         raise click.UsageError("--interval must be a number from 0.5 to 5")
     logging.getLogger("cluster").addHandler(logging.NullHandler())  # the screen has the problems
     if once:
-        return system.run(_print_once(config, symbol, interval))
+        return system.run(_print_once(config, local_calendar(config).zone, symbol, interval))
     if wants_json():
         raise click.UsageError("--json needs --once")
     if not (sys.stdin.isatty() and sys.stdout.isatty()):
         raise click.UsageError("the full screen needs a terminal: add --once for text or JSON")
-    return system.run(_show(config, symbol, interval))
+    return system.run(_show(config, local_calendar(config).zone, symbol, interval))
 
 
-async def _show(config: Config, symbol: str | None, interval_s: float) -> int:
+async def _show(config: Config, zone: tzinfo, symbol: str | None, interval_s: float) -> int:
     from exchange.top.monitor import Monitor
 
     try:
@@ -72,7 +74,7 @@ async def _show(config: Config, symbol: str | None, interval_s: float) -> int:
     async with Monitor(config) as monitor:
         if symbol is not None:
             symbol = _known(symbol, (await monitor.market(None, 1, 1))["instruments"])
-        screen = Top(monitor, symbol, interval_s)
+        screen = Top(monitor, zone, symbol, interval_s)
         # Textual restores the terminal only if the application ends by itself.
         for number in (signal.SIGTERM, signal.SIGINT, signal.SIGQUIT):
             asyncio.get_running_loop().add_signal_handler(number, screen.exit)
@@ -90,7 +92,7 @@ def _end_with_the_terminal() -> None:
     os._exit(EXIT_PROBLEM)
 
 
-async def _print_once(config: Config, symbol: str | None, interval_s: float) -> int:
+async def _print_once(config: Config, zone: tzinfo, symbol: str | None, interval_s: float) -> int:
     from rich.console import Console
 
     from exchange.top import panels
@@ -108,7 +110,7 @@ async def _print_once(config: Config, symbol: str | None, interval_s: float) -> 
         print_json(cluster | market)
     else:
         console = Console(highlight=False, width=None if sys.stdout.isatty() else _WIDTH)
-        for line in panels.report(cluster, market, min(console.width, _WIDTH), _DEPTH):
+        for line in panels.report(cluster, market, zone, min(console.width, _WIDTH), _DEPTH):
             line.rstrip()
             console.print(line, soft_wrap=True)
     if not any(node["reachable"] for node in cluster["nodes"]):

@@ -6,7 +6,7 @@ import contextlib
 import logging
 import signal
 from collections.abc import Callable, Sequence
-from datetime import UTC, datetime
+from datetime import datetime
 from typing import Any, Final, NamedTuple
 from urllib.parse import urlsplit
 
@@ -14,10 +14,21 @@ import click
 
 from cluster import system
 from cluster.errors import Unreachable
+from exchange.commands.dates import local_calendar, time_range, time_range_options
 from exchange.commands.options import EXIT_OK, EXIT_USAGE, ExitWith, Failed, cli, config_verb
 from exchange.config.file import Config
 from exchange.installation import DISTRIBUTION
-from exchange.output import Table, counted, print_json, report, say, tell, wants_json, warn
+from exchange.output import (
+    Table,
+    counted,
+    print_json,
+    report,
+    say,
+    shown_zone,
+    tell,
+    wants_json,
+    warn,
+)
 from exchange.tracing.collector import Collector
 from exchange.tracing.spans import BESIDE, STAGES, Trace, summary
 
@@ -34,9 +45,10 @@ class _Receiver(NamedTuple):
     send: Callable[[Sequence[Trace]], int]
 
 
-@config_verb(cli, "cluster trace", "exchange cluster trace --since 60 --otlp http://127.0.0.1:4318")
+@config_verb(cli, "cluster trace", "exchange cluster trace --from 5m --otlp http://127.0.0.1:4318")
 @click.argument("name", required=False, metavar="[ID]")
-@click.option("--since", type=click.IntRange(1, 10**9), metavar="SECONDS", help="Only recent ones.")
+@time_range_options
+@click.option("--since", type=click.IntRange(1, 10**9), hidden=True)
 @click.option("--gateway", metavar="NAME", help="Only of this process, such as gateway-fix.")
 @click.option("--session", metavar="NAME", help="Only of this session.")
 @click.option("--symbol", help="Only requests that name this instrument.")
@@ -49,6 +61,8 @@ class _Receiver(NamedTuple):
 def trace(
     config: Config,
     name: str | None,
+    start: str | None,
+    end: str | None,
     since: int | None,
     slowest: int,
     otlp: str | None,
@@ -71,12 +85,14 @@ def trace(
         raise click.UsageError("choose --otlp or --zipkin")
     url = otlp or zipkin
     receiver = _receiver(config, "otlp" if otlp else "zipkin", url) if url else None
-    first_ns = system.time_ns() - since * 10**9 if since else 0
+    if since and start:
+        raise click.UsageError("--from and --since exclude each other")
+    first_ns, end_ns = time_range(f"{since}s" if since else start, end, local_calendar(config))
 
     def is_wanted(each: Trace) -> bool:
         facts = each.request._asdict() | {"gateway": each.root.process}
         return (
-            each.root.start_ns >= first_ns
+            first_ns <= each.root.start_ns < end_ns
             and all(value in (None, facts[key]) for key, value in only.items())
             and (name is None or _is_named(each, name))
         )
@@ -181,7 +197,7 @@ def _follow(
 
 
 def _time_text(time_ns: int) -> str:
-    return f"{datetime.fromtimestamp(time_ns / 1e9, UTC):%H:%M:%S.%f}"[:-3]
+    return f"{datetime.fromtimestamp(time_ns / 1e9, shown_zone()):%H:%M:%S.%f}"[:-3]
 
 
 def _ms(microseconds: float) -> str:
@@ -196,7 +212,9 @@ def _stages_table(traces: Sequence[Trace], stages: list[dict[str, Any]]) -> Tabl
         | {"share": "" if row["share"] is None else f"{100 * row['share']:3.0f} %"}
         for row in stages
     ]
-    title = f"{counted(len(traces), 'sampled request')} from {first} to {last} UTC, in ms"
+    title = (
+        f"{counted(len(traces), 'sampled request')} from {first} to {last} {shown_zone()}, in ms"
+    )
     return Table(title, rows)
 
 
@@ -235,8 +253,8 @@ def _spans_table(each: Trace) -> Table:
             }
         )
     title = (
-        f"{each.trace_id}: {_row(each)['request']} at {_time_text(start_ns)} UTC; log entry "
-        f"{each.log_index} with {counted(each.entry_commands, 'command')}"
+        f"{each.trace_id}: {_row(each)['request']} at {_time_text(start_ns)} {shown_zone()}; "
+        f"log entry {each.log_index} with {counted(each.entry_commands, 'command')}"
     )
     if each.clock_shift_ns:
         title += f"; the leader's clock is corrected by {each.clock_shift_ns / 1e6:+.3f} ms"

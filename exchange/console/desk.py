@@ -24,7 +24,7 @@ _UNKNOWN_MAX: Final = 100
 _NOTHING_DONE: Final = (50310000, 50310002, 50310003)
 """The codes with status 503 that state that the request has changed nothing
 (docs/reference/rest.md)."""
-_AMOUNTS: Final = ("price", "stopPrice", "trailAmount")
+_AMOUNTS: Final = ("price", "stopPrice", "trailAmount", "trailPercent")
 _CLOSED: Final = ("FILLED", "CANCELLED", "EXPIRED", "REJECTED")
 
 Order = Mapping[str, Any]

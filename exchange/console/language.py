@@ -10,6 +10,8 @@ import re
 from collections.abc import Iterator, Sequence
 from typing import Any, Final
 
+from exchange.typed_numbers import ungrouped
+
 SIDES: Final = {"buy": "BUY", "sell": "SELL", "short": "SELL_SHORT"}
 _TIMES: Final = {
     **{word: word.upper() for word in ("day", "gtc", "ioc", "fok")},
@@ -17,6 +19,7 @@ _TIMES: Final = {
 }
 _FLAGS: Final = {"hidden": "hidden", "post-only": "postOnly", "aon": "allOrNone"}
 _PRICES: Final = {"stop": "stopPrice", "trail": "trailAmount"}
+_TRAILS: Final = {"trailAmount", "trailPercent"}
 _QUANTITIES: Final = {"show": "displayQuantity", "min": "minQuantity"}
 ORDER_WORDS: Final = ("market", *_TIMES, *_FLAGS, *_PRICES, *_QUANTITIES)
 CHANGE_WORDS: Final = ("qty", "price", *_PRICES, "day", "gtc")
@@ -29,15 +32,30 @@ class Mistake(Exception):
 
 
 def quantity(word: str) -> int:
-    if not re.fullmatch("[0-9]{1,12}", word) or not int(word):
+    digits = ungrouped(word)
+    if not re.fullmatch("[0-9]{1,12}", digits) or not int(digits):
         raise Mistake(f"{word!r} is not a quantity: write a whole number above 0, such as 100")
-    return int(word)
+    return int(digits)
 
 
 def _price(word: str) -> str:
-    if not re.fullmatch(r"[0-9]{1,12}(\.[0-9]{1,8})?", word) or not word.strip("0."):
+    try:
+        digits = ungrouped(word, has_fractions=True)
+    except ValueError as error:
+        raise Mistake(str(error)) from None
+    if not re.fullmatch(r"[0-9]{1,12}(\.[0-9]{1,8})?", digits) or not digits.strip("0."):
         raise Mistake(f"{word!r} is not a price: write a number above 0, such as 100.05")
-    return word
+    return digits
+
+
+def _set_price(body: dict[str, Any], word: str, value: str) -> None:
+    """Set the price that `word` names. A trail may be a percentage."""
+    field = _PRICES.get(word, word)
+    if word == "trail" and body.keys() & _TRAILS:
+        raise Mistake("'trail' contradicts or repeats an earlier word of the line")
+    if word == "trail" and value.endswith("%"):
+        field, value = "trailPercent", value[:-1]
+    _set(body, field, _price(value), word)
 
 
 def symbol(word: str) -> str:
@@ -64,21 +82,21 @@ def new_order(side: str, words: Sequence[str]) -> dict[str, Any]:
         elif word in _FLAGS:
             _set(body, _FLAGS[word], True, word)
         elif word in _PRICES:
-            _set(body, _PRICES[word], _price(_value(word, rest)), word)
+            _set_price(body, word, _value(word, rest))
         elif word in _QUANTITIES:
             _set(body, _QUANTITIES[word], quantity(_value(word, rest)), word)
         elif word == "market" or not word[0].isalpha():
             _set(body, "price", None if word == "market" else _price(word), word)
         else:
             raise Mistake(f"{word!r} is unknown; an order takes {', '.join(ORDER_WORDS)}")
-    if "price" not in body and not body.keys() & _PRICES.values():
+    if "price" not in body and not body.keys() & {"stopPrice", *_TRAILS}:
         raise Mistake(f"give a price or `market`; {_ORDER_EXAMPLE}")
     if is_market := body.get("price") is None:
         body.pop("price", None)
     kind = "MARKET" if is_market else "LIMIT"
     if "stopPrice" in body:
         kind = "STOP" if is_market else "STOP_LIMIT"
-    return body | {"type": "TRAILING_STOP" if "trailAmount" in body else kind}
+    return body | {"type": "TRAILING_STOP" if body.keys() & _TRAILS else kind}
 
 
 def change(words: Sequence[str]) -> tuple[str, dict[str, Any]]:
@@ -91,7 +109,7 @@ def change(words: Sequence[str]) -> tuple[str, dict[str, Any]]:
         if word == "qty":
             _set(body, "quantity", quantity(_value(word, rest)), word)
         elif word == "price" or word in _PRICES:
-            _set(body, _PRICES.get(word, word), _price(_value(word, rest)), word)
+            _set_price(body, word, _value(word, rest))
         elif word in ("day", "gtc"):
             _set(body, "timeInForce", word.upper(), word)
         else:

@@ -5,7 +5,8 @@ from __future__ import annotations
 import difflib
 import re
 from collections.abc import Callable, Mapping, Sequence
-from functools import partial
+from datetime import UTC, tzinfo
+from functools import cached_property, partial
 from typing import Any, Final
 from urllib.parse import quote, urlencode
 
@@ -14,10 +15,11 @@ from exchange.console.desk import Desk, Order, Refused, Unknown
 from exchange.console.ladder import print_book
 from exchange.console.language import Mistake
 from exchange.output import counted, print_table, tell
+from oms.calendar import zone_named
 
 HELP: Final = """\
 buy|sell|short QTY SYMBOL PRICE|market   enter an order: buy 100 AAPL 100.05
-    further words: day gtc ioc fok opg cls, stop PRICE, trail AMOUNT,
+    further words: day gtc ioc fok opg cls, stop PRICE, trail AMOUNT|PERCENT%,
     show QTY, min QTY, hidden, post-only, aon
 replace ORDER [qty N] [price P] [stop P] [trail A] [day|gtc]
 cancel ORDER                             cancel one order
@@ -180,7 +182,7 @@ class Session:
         columns |= {"status": "status"}
         if any(order.get("session") for order in page["orders"]):
             columns["session"] = "session"
-        _table(
+        self._table(
             _title("Orders" if wants_all else "Open orders", page, "orders"),
             page["orders"],
             columns,
@@ -193,15 +195,15 @@ class Session:
 
     def _fills(self) -> None:
         page = self.desk.read(f"/v1/portfolio/history?limit={_ROWS}")
-        columns = {"UTC": "timestamp", "order": "orderId", "side": "side", "shares": "quantity"}
+        columns = {"time": "timestamp", "order": "orderId", "side": "side", "shares": "quantity"}
         columns |= {name: name for name in ("symbol", "price", "fee")}
-        _table(_title("Fills", page, "trades"), page["trades"], columns)
+        self._table(_title("Fills", page, "trades"), page["trades"], columns)
 
     def _positions(self) -> None:
         facts = self.desk.read("/v1/portfolio")
         columns = {"symbol": "symbol", "shares": "quantity", "average": "avgPrice"}
         columns |= {"mark": "lastPrice", "value": "value", "unrealized": "unrealizedPnL"}
-        _table(f"Positions of {facts['account']}", facts["holdings"], columns)
+        self._table(f"Positions of {facts['account']}", facts["holdings"], columns)
         sums = {"cash": "cashBalance", "total": "totalValue", "today": "dayPnL"}
         sums["buying power"] = "buyingPower"
         tell(", ".join(f"{name} {facts[key]}" for name, key in sums.items() if facts[key]))
@@ -225,17 +227,25 @@ class Session:
 
     def _trades(self, word: str) -> None:
         page = self._market("trades", word, f"?limit={_ROWS}")
-        columns = {"UTC": "timestamp", "price": "price", "shares": "quantity"}
-        _table(f"Trades of {page['symbol']}", page["trades"], columns)
+        columns = {"time": "timestamp", "price": "price", "shares": "quantity"}
+        self._table(f"Trades of {page['symbol']}", page["trades"], columns)
+
+    def _table(self, title: str, rows: Sequence[Order], columns: Mapping[str, str]) -> None:
+        def cell(row: Order, key: str) -> Any:
+            return f"{row[key][:23]}Z" if key == "timestamp" else row.get(key)
+
+        cells = [[cell(row, key) for key in columns.values()] for row in rows]
+        print_table(title, [*columns], cells, lambda: self._zone)
+
+    @cached_property
+    def _zone(self) -> tzinfo:
+        """The gateway names it, because a member has no exchange.toml."""
+        try:
+            return zone_named(self.desk.read("/v1/time").get("timeZone") or "UTC")
+        except ValueError:  # this machine does not know it
+            return UTC
 
 
 def _title(name: str, page: Mapping[str, Any], key: str) -> str:
     part = f", the newest {len(page[key]):,} of {page['total']:,}" if page["nextCursor"] else ""
     return name + part + (" (MAY BE STALE: the gateway has no leader)" if page.get("stale") else "")
-
-
-def _table(title: str, rows: Sequence[Order], columns: Mapping[str, str]) -> None:
-    def cell(row: Order, key: str) -> Any:
-        return row[key][:23].replace("T", " ") if key == "timestamp" else row.get(key)
-
-    print_table(title, [*columns], [[cell(row, key) for key in columns.values()] for row in rows])

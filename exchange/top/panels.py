@@ -7,6 +7,7 @@ from __future__ import annotations
 
 import math
 from collections.abc import Iterable, Mapping, Sequence
+from datetime import datetime, tzinfo
 from decimal import Decimal
 from typing import Any, Final
 
@@ -66,7 +67,11 @@ def _age(seconds: float) -> str:
     return f"{seconds:.0f} s"
 
 
-def headline(cluster: Facts, width: int, is_paused: bool = False) -> Text:
+def _in_zone(time: str, zone: tzinfo) -> datetime:
+    return datetime.fromisoformat(time).astimezone(zone)
+
+
+def headline(cluster: Facts, zone: tzinfo, width: int, is_paused: bool = False) -> Text:
     """The state of the cluster on the left, and the time of the facts on the right."""
     nodes, processes = cluster["nodes"], cluster["processes"]
     answering = sum(node["reachable"] for node in nodes)
@@ -81,7 +86,7 @@ def headline(cluster: Facts, width: int, is_paused: bool = False) -> Text:
             Text(f"{ready}/{len(processes)} services", "" if ready == len(processes) else _BAD),
         ]
     )
-    right = Text(f"{cluster['time'][11:19]} UTC")
+    right = Text(f"{_in_zone(cluster['time'], zone):%H:%M:%S %Z}")
     if is_paused:
         right = Text("PAUSED", f"{_WARN} reverse") + " " + right
     name = Text(f"exchange {plain(cluster['cluster_id'] or '')}  ", _HEAD)
@@ -204,17 +209,20 @@ def ladder(market: Facts, width: int, height: int) -> list[Text]:
     return [*above, middle, *(line(level, True) for level in bids)]
 
 
-def trades(market: Facts, width: int, height: int) -> list[Text]:
+def trades(market: Facts, zone: tzinfo, width: int, height: int) -> list[Text]:
     """The newest first. The sign compares a price with that of the trade before."""
     if (found := market["trades"]) is None:
         return [_missing(market)]
     if not found:
         return [Text("no trades", _HEAD)]
-    rows: list[Sequence[Cell]] = [("UTC", "price", "shares")]
+    rows: list[Sequence[Cell]] = [
+        (f"{_in_zone(found[0]['timestamp'], zone):%Z}", "price", "shares")
+    ]
     for trade, before in list(zip(found, [*found[1:], found[-1]], strict=True))[: height - 1]:
         change = Decimal(trade["price"]).compare(Decimal(before["price"]))
         sign, style = {1: ("+", "green"), -1: ("-", "red"), 0: (" ", "")}[int(change)]
-        time = trade["timestamp"][11 : 23 if width >= 32 else 19]
+        time = _in_zone(trade["timestamp"], zone).isoformat(timespec="milliseconds")
+        time = time[11 : 23 if width >= 32 else 19]
         rows.append((time, (trade["price"] + sign, style), f"{trade['quantity']:,}"))
     return _grid(rows, "<>>", width)
 
@@ -248,16 +256,16 @@ def is_market_current(cluster: Facts) -> bool:
     return any(each["name"] == "marketdata" and each["ready"] for each in cluster["processes"])
 
 
-def report(cluster: Facts, market: Facts, width: int, depth: int) -> Iterable[Text]:
+def report(cluster: Facts, market: Facts, zone: tzinfo, width: int, depth: int) -> Iterable[Text]:
     """All panels below each other, for a pipe or a ticket."""
-    yield headline(cluster, width)
+    yield headline(cluster, zone, width)
     yield from problems(cluster)
     sections = {
         "Nodes": nodes(cluster, width),
         "Per second": rates(cluster, [], width),
         "Latency, ms": latency(cluster, width, 100),
         ladder_title(market, is_market_current(cluster)): ladder(market, 50, 2 * depth + 1),
-        "Trades": trades(market, 40, depth + 1),
+        "Trades": trades(market, zone, 40, depth + 1),
     }
     for title, lines in sections.items():
         yield from (Text(), Text(title, "bold"), *filter(None, lines))

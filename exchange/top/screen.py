@@ -6,6 +6,7 @@ import asyncio
 import contextlib
 from collections import deque
 from collections.abc import Callable
+from datetime import tzinfo
 from typing import Any, Final
 
 from rich.text import Text
@@ -82,8 +83,11 @@ class Top(App[None]):
         Binding("p,space", "pause", "pause"),
     ]
 
-    def __init__(self, monitor: Monitor, symbol: str | None, interval_s: float) -> None:
+    def __init__(
+        self, monitor: Monitor, zone: tzinfo, symbol: str | None, interval_s: float
+    ) -> None:
         super().__init__()
+        self._zone = zone
         self._monitor, self._symbol, self._interval_s = monitor, symbol, interval_s
         self._cluster: Facts | None = None
         self._market: Facts = {"instruments": None, "book": None, "trades": None}
@@ -106,14 +110,16 @@ class Top(App[None]):
         with Horizontal(id="market"):
             yield Lines("instruments", self._instruments, "Instruments")
             yield Lines("ladder", lambda *size: panels.ladder(self._market, *size), "Book")
-            yield Lines("trades", lambda *size: panels.trades(self._market, *size), "Trades")
+            yield Lines(
+                "trades", lambda *size: panels.trades(self._market, self._zone, *size), "Trades"
+            )
         yield Input(placeholder="Symbol, then Enter", id="find", compact=True, disabled=True)
         yield Footer()
 
     def _headline(self, width: int, _: int) -> list[Text]:
         if self._cluster is None:
             return [Text("connecting")]
-        return [panels.headline(self._cluster, width, self._is_paused)]
+        return [panels.headline(self._cluster, self._zone, width, self._is_paused)]
 
     def _instruments(self, width: int, height: int) -> list[Text]:
         return panels.instruments(self._market, self._symbol, width, height)

@@ -3,20 +3,19 @@
 from __future__ import annotations
 
 import math
-from datetime import datetime
 from pathlib import Path
 from typing import Final
 
 import click
 
 from cluster import system
+from exchange.commands.dates import clock_option
 from exchange.commands.nodes import operator_name
 from exchange.commands.options import EXIT_USAGE, FILE, ExitWith, Failed, changing_verb, reraised
 from exchange.config.file import Config
 from exchange.output import report
 from oms.state.reference_data import is_symbol
 
-_CLOCK: Final = click.DateTime(("%H:%M", "%H:%M:%S"))
 _SLOWEST: Final = 0.001
 
 
@@ -38,12 +37,6 @@ def symbols_in(ctx: click.Context, param: click.Parameter, texts: tuple[str, ...
         if not is_symbol(symbol):
             raise click.BadParameter(f"{symbol!r} is not a symbol; write a list as AAPL,MSFT")
     return list(dict.fromkeys(symbols))
-
-
-def _time_ns(ctx: click.Context, param: click.Parameter, moment: datetime | None) -> int | None:
-    if moment is None:
-        return None
-    return (moment.hour * 3600 + moment.minute * 60 + moment.second) * 1_000_000_000
 
 
 def register(cli: click.Group) -> None:
@@ -74,22 +67,8 @@ def register(cli: click.Group) -> None:
         callback=_speed,
         help="Multiple of the recorded speed.",
     )
-    @click.option(
-        "--from",
-        "from_ns",
-        type=_CLOCK,
-        metavar="HH:MM",
-        callback=_time_ns,
-        help="Play earlier rows at full speed; they build the book.",
-    )
-    @click.option(
-        "--until",
-        "until_ns",
-        type=_CLOCK,
-        metavar="HH:MM",
-        callback=_time_ns,
-        help="End at this time of the file.",
-    )
+    @clock_option("--from", "Play earlier rows at full speed; they build the book.")
+    @clock_option("--to", "End at this time of the file.")
     @click.option(
         "--add-instruments", is_flag=True, help="List missing instruments at the file's prices."
     )
@@ -147,7 +126,7 @@ def register(cli: click.Group) -> None:
         from replicated_exchange.play.rows import FlowError
 
         if from_ns is not None and until_ns is not None and from_ns >= until_ns:
-            raise click.UsageError("--from must lie before --until")
+            raise click.UsageError("--from must lie before --to")
         flow = FlowFile(file, symbols, until_ns)
         with reraised(FlowError, lambda text: ExitWith(EXIT_USAGE, f"{file}: {text}")):
             survey = run.survey_of(flow)

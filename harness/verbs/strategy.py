@@ -25,6 +25,7 @@ from exchange.commands.options import (
     Failed,
     config_verb,
 )
+from exchange.commands.parameters import Command
 from exchange.config.file import Config
 from exchange.output import say
 from harness.verbs import strategy_files as files
@@ -40,7 +41,7 @@ _OF_A_BACKTEST: Final = {
 """Why a running exchange cannot take these options."""
 
 
-class _LiveCommand(click.Command):
+class _LiveCommand(Command):
     def parse_args(self, ctx: click.Context, args: list[str]) -> list[str]:
         try:
             return super().parse_args(ctx, args)

@@ -35,7 +35,8 @@ def symbols_of(
     for part in (part.strip() for text in texts for part in text.split(",")):
         symbol, has_price, text = part.partition("=")
         price = parse_price(text)
-        if not is_symbol(symbol) or symbol.isdigit() or (has_price and not price):
+        is_number = symbol.replace(".", "").isdigit()  # the rest of a price such as 1,250.00
+        if not is_symbol(symbol) or is_number or (has_price and not price):
             raise click.BadParameter(
                 f"{part!r} is not understood; write a list as AAPL=187.25,MSFT"
             )

@@ -50,7 +50,7 @@ def survey_of(file: FlowFile) -> Survey:
             show(file.bytes_read, f"{survey.rows:,} rows")
     if not survey.profiles and file.cut_at_ns is not None:
         raise FlowError(
-            f"it has no order before its row of {clock_text(file.cut_at_ns)}: give a later --until"
+            f"it has no order before its row of {clock_text(file.cut_at_ns)}: give a later --to"
         )
     if file.format_name == "ITCH 5.0" and (
         absent := [symbol for symbol in file.symbols if symbol not in survey.profiles]

@@ -98,7 +98,7 @@ def test_a_line_with_a_doubt_sends_nothing(gateway: Gateway, session: Session, c
         "buy 10 AAPL gtc": "a price or `market`",
         "buy 10 AAPL 94,99": "is not a price",
         "buy 10 AAPL 0.00": "is not a price",
-        "buy 1,000 AAPL 95": "is not a quantity",
+        "buy 1,00 AAPL 95": "is not a quantity",
         "buy AAPL 10 95": "is not a quantity",
         "buy 10 AAPL 95 96": "contradicts",
         "buy 10 AAPL 95 market": "contradicts",

@@ -34,7 +34,8 @@ async def test_a_script_can_repeat_a_payment_and_a_person_is_asked(tmp_path, mon
         assert (again.returncode, again.json()["is_repeated"]) == (0, True)
         assert "nothing new was booked" in again.stderr
         assert "other values" in await exchange.refusal(*wire[:3], "501", *wire[4:])
-        assert "1 to 80" in await exchange.refusal(*wire[:5], "", code=2)
+        assert "it is empty" in await exchange.refusal(*wire[:5], "", code=2)
+        assert "1 to 80" in await exchange.refusal(*wire[:5], "x" * 81, code=2)
         assert "--reference '=0077'" in await exchange.output("audit", "list")
         lines = (await exchange.verb("accounts", "statement", "ACC1"))["lines"]
         assert [line["note"] for line in lines if line["reason"] == "deposit"] == ["=0077"]

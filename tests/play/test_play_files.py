@@ -247,7 +247,7 @@ def test_damaged_compression_is_refused_with_the_row(read, flow, compress):
 def test_an_end_before_the_first_order_is_named(tmp_path):
     path = tmp_path / NAME
     path.write_text(SAMPLE)
-    with pytest.raises(FlowError, match=r"before its row of 09:30:00.*: give a later --until"):
+    with pytest.raises(FlowError, match=r"before its row of 09:30:00.*: give a later --to"):
         survey_of(FlowFile(path, until_ns=9 * 3_600 * 10**9))
 
 

@@ -265,11 +265,11 @@ def test_moments_that_the_archive_cannot_give_are_refused(past, tmp_path):
         (("--time", "2027-03-03 23:00"), "is after the end"),
         (("--at", past.end + 1), f"It ends with event {past.end}"),
         (("--time", "noon"), "is not a time"),
-        (("--time", ""), "is not a time"),
+        (("--time", ""), "'--time': it is empty"),
         (("--time", "latest", "--at", 5), "name the moment once"),
         ((), "name the moment"),
         (("--time", "latest", "--process", "gateway-fix"), "--process takes no moment"),
-        (("--time", "latest", "--archive", ""), "--archive is empty"),
+        (("--time", "latest", "--archive", ""), "'--archive': it is empty"),
         (("--time", "latest", "--archive", tmp_path / "empty"), "has no readable part"),
         (("--time", "latest", "--archive", tmp_path / "absent"), "not an archive"),
     ):
