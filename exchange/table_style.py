@@ -59,6 +59,8 @@ def styled(
 
     if headings == ["what", "value"]:
         cells = [[plain(heading(what)), text(value, heading(what))] for what, value in rows]
+    elif headings in (["key", "value"], ["field", "value"]):  # as they stand in a file
+        cells = [[text(value, "key") for value in row] for row in rows]
     else:
         cells = [[text(*pair) for pair in zip(row, headings, strict=True)] for row in rows]
     is_right_aligned = [

@@ -24,6 +24,7 @@ from exchange.commands.options import (
     json_option,
     verb,
 )
+from exchange.commands.parameters import Command
 from exchange.output import print_json, print_table, say
 from oms.version import RULES_VERSION, SHARED_RULES_VERSION
 
@@ -38,6 +39,9 @@ def bench(context: click.Context) -> None:
     # Like Ctrl-C, SIGTERM stops the exchange and removes its folder.
     before = signal.signal(signal.SIGTERM, signal.default_int_handler)
     context.call_on_close(lambda: signal.signal(signal.SIGTERM, before))
+
+
+bench.command_class = Command
 
 
 def register(cli: click.Group) -> None:

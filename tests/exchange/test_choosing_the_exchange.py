@@ -6,13 +6,13 @@ import os
 
 import click
 import pytest
+from support.all_commands import all_parameters, chosen
 
 from exchange.cli import cli
 from exchange.commands import options
 from exchange.config.file import load
 from exchange.config.keys import ConfigError
 from exchange.output import config_words
-from tests.support.all_commands import all_parameters, chosen
 
 
 @pytest.fixture

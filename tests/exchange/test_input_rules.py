@@ -9,6 +9,8 @@ from zoneinfo import ZoneInfo
 import click
 import pytest
 from click.types import FloatParamType, IntParamType
+from support.all_commands import all_parameters, chosen, parsed
+from support.embedded import embedded_exchange
 
 from cluster import system
 from exchange.command_tree import all_commands
@@ -19,8 +21,6 @@ from exchange.commands.parameters import takes_separators
 from exchange.console import language
 from harness.verbs.strategy_files import symbols_of
 from oms.calendar import Calendar
-from tests.support.all_commands import all_parameters, chosen, parsed
-from tests.support.embedded import embedded_exchange
 
 ROOT = Path(__file__).parents[2]
 NO_RANGES = {
