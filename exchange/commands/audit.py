@@ -16,7 +16,6 @@ from exchange.commands.options import Failed, cli, config_verb, reraised
 from exchange.config.file import Config
 from exchange.output import Table, report, time_text
 from gateway.operations.described import described, outcome_text
-from oms.operators.outcomes import Outcome
 
 _LAST: Final = 50
 _ALL: Final = 1 << 63
@@ -101,12 +100,11 @@ def _reaching_back(
 
 def _table_row(row: dict[str, Any]) -> dict[str, Any]:
     added_by = f" (added by {row['added_by']})" if row["added_by"] else ""
-    is_answer = row["proposed_by"] and row["outcome"] != Outcome.PROPOSED
     return {
         "time": row["time"],
         "operator": row["operator"] + added_by,
         "certificate": row["certificate"],
-        "action": ": ".join([row["action"], *(row["details"][:1] if is_answer else ())]),
+        "action": row["summary"],
         "reason": row["reason"],
         "outcome": outcome_text(row),
     }

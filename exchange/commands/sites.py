@@ -403,7 +403,7 @@ def _commands(events: Iterable[LostEvent]) -> dict[int, str]:
     for event_seq, action in actions.found:
         row = described(action)
         reason_text = row["reason"] and f"reason {row['reason']!r}"
-        parts = filter(None, [row["action"], outcome_text(row), reason_text])
+        parts = filter(None, [row["summary"], outcome_text(row), reason_text])
         texts[event_seq] = f"operator {action.operator!r}: {'; '.join(parts)}"
     return texts
 

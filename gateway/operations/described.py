@@ -1,4 +1,4 @@
-"""The audit list: the actions of operators, written as the equivalent verbs of `exchange`."""
+"""The audit list: the actions of operators, written as the equivalent commands of `exchange`."""
 
 from __future__ import annotations
 
@@ -8,6 +8,7 @@ from cluster.codec import GRANT, MEMBERS
 from cluster.confirmed_losses import confirmation_in
 from cluster.membership import change_text
 from cluster.replica import Action
+from gateway.operations.summaries import summary
 from oms.commands import CommandKind
 from oms.operators.confirmations import CONFIRMING
 from oms.operators.outcomes import Outcome
@@ -24,11 +25,13 @@ def described(action: Action) -> dict[str, Any]:
     if action.command == CONFIRMING and (confirmed := confirmation_in(reason)):
         gap, reason = confirmed
         record = record._replace(text=f"confirm-restore (events after {gap.kept})")
+    text = record.text or (change_text if kind == MEMBERS else command_text)(command)
     return {
         "operator": action.operator,
         "certificate": action.certificate,
         "added_by": record.added_by or None,
-        "action": record.text or (change_text if kind == MEMBERS else command_text)(command),
+        "action": text,
+        "summary": summary(text, record.details, command),
         "details": list(record.details),
         "reason": reason,
         "outcome": record.outcome or None,

@@ -41,7 +41,7 @@ _CLOSE_ENTRIES: Final = 100
 _AFTER_COMMAND_S: Final = 2.0
 _BYTES_MAX: Final = 32 << 20
 _PROBLEM_BYTES: Final = 500
-_AUDIT_TEXTS: Final = ("time", "operator", "action", "details", "reason", "outcomeText")
+_AUDIT_TEXTS: Final = ("time", "operator", "action", "summary", "details", "reason", "outcomeText")
 _PAUSE: Final = 10
 ROWS_SHOWN: Final = 200
 """Of sessions, instruments and limits. Those that matter come first."""
@@ -530,6 +530,7 @@ def _action(action: Action) -> dict[str, Any]:
     return {
         "time": _time(action.time_ns),
         **{name: row[name] for name in ("operator", "certificate", "action", "details", "reason")},
+        "summary": row["summary"],
         "addedBy": row["added_by"],
         "outcome": row["outcome"],
         "outcomeText": outcome_text(row),

@@ -6,6 +6,7 @@ from __future__ import annotations
 
 from typing import Any, Final
 
+from gateway.operations.summaries import summary
 from oms.events.users import UserRole
 from oms.operators.surveillance import CLOSE
 
@@ -19,9 +20,12 @@ def action_for(role: int, action: dict[str, Any]) -> dict[str, Any]:
     command = action["details"][0] if is_answer else action["action"]
     if not _is_withheld(role, command):
         return action
+    text = action["action"] if is_answer else _without_values(command)
+    details = [_without_values(command)] if is_answer else []
     return action | {
-        "action": action["action"] if is_answer else _without_values(command),
-        "details": [_without_values(command)] if is_answer else [],
+        "action": text,
+        "summary": summary(text, details),
+        "details": details,
         "reason": "",
         "outcomeText": action["outcome"] or "",  # a refusal may quote the values
     }

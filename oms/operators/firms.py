@@ -64,6 +64,7 @@ COMMANDS: Final = (
         kind=CommandKind.REMOVE_SESSIONS,
         handler=members.remove_sessions,
         text=_removal_text,
+        rows=lambda _, command: (f"session {name}" for name in command[1] if command[1][1:]),
         alone=True,
     ),
     OperatorCommand(

@@ -15,6 +15,8 @@ from oms.operators.outcomes import Outcome, Result, result_of, task_in
 from oms.operators.table import DECLARED, command_text
 from oms.state.exchange_state import ExchangeState
 
+AND_MORE: Final = "and more"
+"""The last of the details, if not all of them are kept."""
 _LINES_KEPT: Final = 10
 _LINE_LENGTH: Final = 300
 _LOAN: Final = re.compile(r"clearing lend (\S+) (\S+) (\S+) (\d+)")
@@ -106,4 +108,4 @@ def _lines(state: ExchangeState, command: Command) -> list[str]:
 
 def _first(lines: Sequence[str]) -> tuple[str, ...]:
     kept = tuple(line[:_LINE_LENGTH] for line in lines[:_LINES_KEPT])
-    return (*kept, "and more") if len(lines) > _LINES_KEPT else kept
+    return (*kept, AND_MORE) if len(lines) > _LINES_KEPT else kept

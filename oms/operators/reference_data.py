@@ -96,7 +96,8 @@ def _additions_text(instruments: Any, accounts: Any, sessions: Any, funds: Any =
     return f"apply {name} {type_text(account_type)} with {format_exactly(cash)}"
 
 
-def _additions(state: ExchangeState, command: Command) -> Iterator[str]:
+def addition_lines(command: Command) -> Iterator[str]:
+    """One line for each instrument, account and session of an AddReferenceData."""
     _, instruments, accounts, sessions, funds, *_ = *command, ()
     for symbol, tick_size, lot_size, price, *more in instruments:
         rules = options_text(_RULES, (tick_size, lot_size, *more))
@@ -188,7 +189,7 @@ COMMANDS: Final = (
         text=_additions_text,
         alone=False,
         check=check_additions,
-        rows=_additions,
+        rows=lambda _, command: addition_lines(command),
         is_idempotent=True,
     ),
     OperatorCommand(

@@ -67,10 +67,15 @@ export function AuditTable({ rows }) {
       <caption class="hidden">What operators did, the newest first</caption>
       <thead><tr>${["Time, UTC", "Operator", "Action", "Reason", "Outcome"].map((head) => html`<th scope="col">${head}</th>`)}</tr></thead>
       <tbody>${rows.map((each) => html`
-        <tr>
+        <tr key=${each.time + each.summary}>
           <td>${each.time.slice(0, 10)} ${timeText(each.time)}</td>
           <td><strong>${each.operator}</strong>${each.certificate && each.certificate !== each.operator && html` <small>through ${each.certificate}${each.addedBy && `, added by ${each.addedBy}`}</small>`}</td>
-          <td>${each.action}${each.action.startsWith("approvals ") && each.details.length > 0 && html` <small>${each.details[0]}</small>`}</td>
+          <td>${each.details.length === 0 ? each.summary : html`
+            <details>
+              <summary>${each.summary}</summary>
+              <ul>${each.details.map((/** @type {string} */ line) => html`<li>${line}</li>`)}</ul>
+            </details>
+          `}</td>
           <td>${each.reason}</td>
           <td class=${each.outcome === "refused" ? "down" : ""}>${each.outcomeText}</td>
         </tr>

@@ -1,0 +1,82 @@
+"""The line of the audit trail that names an action and its objects.
+
+It is made when the trail is read, from the text and the details that the nodes have recorded. So
+the commands that earlier releases have applied get it too.
+"""
+
+from __future__ import annotations
+
+import re
+from collections.abc import Sequence
+from typing import Final
+
+from oms.commands import Command, CommandKind
+from oms.operators.declaration import EFFECT, WARNING
+from oms.operators.market import STATE_VERBS
+from oms.operators.records import AND_MORE
+from oms.operators.reference_data import addition_lines
+
+_GROUPS: Final = {
+    "config": "apply",
+    "market": "bust fair-access routes indices",
+    "risk": "kill-switch reinstate",
+    "sim": "provoke",
+    "compliance": "alerts kyc reference approvals",
+    "cluster": "nodes access",
+    "recovery": "confirm-restore",
+}
+"""A recorded text lacks the group of its command."""
+_GROUP_OF: Final = {name: group for group, names in _GROUPS.items() for name in names.split()}
+_ADDS: Final = re.compile(r"apply( [^[].* with \S+)?")
+_LACKS_OBJECTS: Final = re.compile(
+    r".* \(([\d,]+ [a-z ]+|[a-z ]+: [\d,]+(, [a-z ]+: [\d,]+)*)\)"  # it only counts a table
+    r"|bust \d+ trade|risk start|market (protect|postpone-close)|nodes (add|replace)"
+    r"|apply \[routing|users add \S+$|competition reset"
+)
+_FOR_ALL: Final = re.compile(f"market (resume|{'|'.join(STATE_VERBS.values())})")
+_ADDED: Final = (
+    (re.compile(r"instrument (.+) --reference-price (\S+).*"), r"instrument \1 at \2"),
+    (re.compile(r"account (.+) --firm .* --type (\S+) --cash (\S+).*"), r"\2 account \1 with \3"),
+)
+_OBJECTS_MAX: Final = 6
+
+
+def summary(text: str, details: Sequence[str], command: Command = ()) -> str:
+    """The command under its present name, and the objects that its text does not name. `command` is
+    the recorded one, in which a long table is only a length."""
+    objects = [line for line in details if not line.startswith((EFFECT, WARNING))]
+    if text.startswith(("approvals approve", "approvals reject")) and details:
+        return f"{in_group(text)}: {summary(details[0], details[1:])}"
+    if _ADDS.fullmatch(text) and (added := objects or _additions(command)):
+        return f"add {_listed([*map(_addition, added)])}"
+    if objects and _LACKS_OBJECTS.match(text):
+        return f"{in_group(text)}: {_listed(objects)}"
+    return f"{text} (all instruments)" if _FOR_ALL.fullmatch(text) else in_group(text)
+
+
+def in_group(text: str) -> str:
+    """A recorded text as it is typed now."""
+    group = _GROUP_OF.get(text.partition(" ")[0].removesuffix(":"))
+    return f"{group} {text}" if group else text
+
+
+def _additions(command: Command) -> list[str]:
+    """For a command whose record is lost, as when only its event is left."""
+    if not command or command[0] != CommandKind.ADD_REFERENCE_DATA:
+        return []
+    counts = zip(command[1:], ("instruments", "accounts", "sessions"), strict=False)
+    tables = (() if isinstance(rows, int) else rows for rows in command[1:])
+    counted = [f"{rows:,} {what}" for rows, what in counts if rows and isinstance(rows, int)]
+    return [*addition_lines((command[0], *tables)), *counted]
+
+
+def _addition(line: str) -> str:
+    return next((found.expand(new) for old, new in _ADDED if (found := old.fullmatch(line))), line)
+
+
+def _listed(objects: Sequence[str]) -> str:
+    """The details end with AND_MORE if the nodes have kept only the first ones."""
+    shown, left = objects[:_OBJECTS_MAX], len(objects) - _OBJECTS_MAX
+    if left > 0:
+        shown = [*shown, AND_MORE if objects[-1] == AND_MORE else f"and {left} more"]
+    return "; ".join(shown)
