@@ -39,13 +39,31 @@ def reader(network, tmp_path, request):
 
 
 def test_first_trade_and_the_guides_that_continue_it(reader):
-    for name in ("start/first-trade.md", "operate/backup.md", "use/bot.md", "use/backtest.md"):
+    for name in ("start/first-trade.md", "operate/backup.md"):
         reader.follow(GUIDES / name)
 
 
 @pytest.mark.long
 def test_fix_engine(reader):
     reader.follow(GUIDES / "use/fix-engine.md")
+
+
+@pytest.mark.long
+@pytest.mark.parametrize("name", ["use/python-tests.md", "use/bot.md", "use/backtest.md"])
+def test_guides_for_python(reader, name):
+    reader.follow(GUIDES / name)
+
+
+@pytest.mark.long
+def test_interfaces(reader):
+    for name in (
+        "connect/rest.md",
+        "connect/fix.md",
+        "connect/ouch.md",
+        "connect/market-data.md",
+        "connect/events.md",
+    ):
+        reader.follow(GUIDES / name)
 
 
 @pytest.mark.long
