@@ -297,6 +297,6 @@ def test_the_fixture_is_fresh_reports_events_and_costs_other_runs_no_import(tmp_
     )
     line = [sys.executable, "-m", "pytest", "--strict-markers", "-p", "no:anyio"]
     done = subprocess.run(line, cwd=tmp_path, capture_output=True, text=True, check=False)
-    assert "1 failed, 1 passed" in done.stdout, done.stdout + done.stderr
+    assert "1 failed, 2 passed" in done.stdout, done.stdout + done.stderr
     assert re.search(r"Last events of the exchange.*OrderAccepted.*quantity=7", done.stdout, re.S)
     assert not done.stderr

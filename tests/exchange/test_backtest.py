@@ -321,8 +321,9 @@ def test_wrong_options_are_refused_with_their_cause(words, sentence):
 
 
 def test_the_examples_of_the_manual_run(capsys):
-    page = (EXAMPLE.parents[1] / "docs/reference/backtest.md").read_text()
-    exec("\n".join(re.findall(r"```python\n(.*?)```", page, re.DOTALL)), {})  # noqa: S102
+    page = (EXAMPLE.parents[1] / "docs/use/backtest.md").read_text()
+    program = "\n".join(re.findall(r"```python\n(.*?)```", page, re.DOTALL))
+    exec(program.replace("from reverter import Reverter\n", ""), {})  # noqa: S102
     runs = [line.split() for line in capsys.readouterr().out.splitlines()]
     assert [delay for delay, _, _ in runs] == ["0.1", "50"]
     assert all(int(fills) > 0 for _, _, fills in runs)

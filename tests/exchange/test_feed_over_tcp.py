@@ -1,4 +1,4 @@
-"""The feed over TCP on a running exchange, and the examples of docs/reference/market-data.md."""
+"""The feed over TCP on a running exchange, and the examples of the pages on market data."""
 
 from __future__ import annotations
 
@@ -25,7 +25,7 @@ from harness.report import settle
 from harness.trading.traders import Trader
 from marketdata.stream_client import read_stream
 
-PAGE = Path(__file__).resolve().parents[2] / "docs/reference/market-data.md"
+DOCS = Path(__file__).resolve().parents[2] / "docs"
 
 
 async def first_line_of_example(code: str, config: Config) -> str:
@@ -86,7 +86,8 @@ async def test_nothing_is_lost_or_doubled_when_the_leader_and_market_data_are_ki
         assert (summary["summary"]["messages"], summary["summary"]["findings"]) == (position, 0)
 
         bids = repr(feed.depth.book("AAPL").bids(5))
-        examples = re.findall(r"```python\n(.*?)```", PAGE.read_text(), re.DOTALL)
+        pages = [(DOCS / part / "market-data.md").read_text() for part in ("connect", "reference")]
+        examples = re.findall(r"```python\n(.*?)```", "".join(pages), re.DOTALL)
         lines = await asyncio.gather(*(first_line_of_example(each, config) for each in examples))
         assert lines == [f"{bids}\n"] * 2
         assert bids != "[]"

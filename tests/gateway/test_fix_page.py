@@ -1,4 +1,4 @@
-"""docs/reference/fix.md shows pieces of stories, and names only stories and settings that exist."""
+"""The pages about FIX show pieces of stories, and name only stories and settings that exist."""
 
 from __future__ import annotations
 
@@ -16,9 +16,12 @@ from gateway.fix.session_layer.settings import FixSessionSettings
 
 ROOT = Path(__file__).parents[2]
 STORIES = {story.name: story for story in read_stories("fix")}
-PAGE = (ROOT / "docs/reference/fix.md").read_text(encoding="utf-8")
+PAGE = "".join(
+    (ROOT / "docs" / part / "fix.md").read_text(encoding="utf-8")
+    for part in ("connect", "reference")
+)
 EXAMPLES = re.findall(r"<!-- (\w+) -->\n```\n(.*?)```", PAGE, re.DOTALL)
-assert EXAMPLES, "docs/reference/fix.md marks each example with the name of its story"
+assert EXAMPLES, "the pages mark each example with the name of its story"
 SECTIONS = (Addresses, Fix, TradingDaySection, FixSessionSettings, DropCopySessionSection)
 
 

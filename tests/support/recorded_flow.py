@@ -28,7 +28,7 @@ def public_file(name):
     path = Path(folder) / name
     if not path.is_file():
         pytest.skip(
-            f"{name} is missing: set {FOLDER_VARIABLE} to its folder (docs/reference/play.md)"
+            f"{name} is missing: set {FOLDER_VARIABLE} to its folder"
         )
     return path
 
