@@ -27,9 +27,7 @@ def public_file(name):
     folder = os.environ.get(FOLDER_VARIABLE) or Path(__file__).parents[3] / "shared" / "flows"
     path = Path(folder) / name
     if not path.is_file():
-        pytest.skip(
-            f"{name} is missing: set {FOLDER_VARIABLE} to its folder"
-        )
+        pytest.skip(f"{name} is missing: set {FOLDER_VARIABLE} to the folder that has it")
     return path
 
 
