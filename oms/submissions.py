@@ -81,7 +81,7 @@ _SIDE_FIELDS: Final[list[Any]] = [
     (name, _NAME if hint is str else hint, *([0] if name == "fee" else []))
     for name, hint in get_type_hints(oms_commands.ExecutedSide).items()
 ]
-"""The program of release d73f73d leaves the fee out."""
+"""The program of release 0.2 leaves the fee out."""
 _SIDE: Final = msgspec.defstruct(
     "ExecutedSide", _SIDE_FIELDS, array_like=True, forbid_unknown_fields=True, gc=False
 )

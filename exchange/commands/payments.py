@@ -76,7 +76,7 @@ def payment_facts(config: Config, command: Command, reference: str) -> Any:
     """The nodes' `warnings` about a payment or a delivery, and its refusal `by_limit`."""
     try:
         return ask(config, "payment", int(command[0]), *command[1:], reference)
-    except Unreachable:  # the nodes of release 21407493 have no such query, and no limit
+    except Unreachable:  # the nodes of release 0.3 have no such query, and no limit
         return {"warnings": [], "by_limit": ""}
 
 

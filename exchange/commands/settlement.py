@@ -355,7 +355,7 @@ def announce(
         if not is_terminal():
             raise Failed(f"{'; '.join(doubts)}, so {refusal}")
         ask_about(doubts, "Announce these dates?", refusal, yes=False)
-    # The nodes of release 21407493 list neither announcements nor dividends.
+    # The nodes of release 0.3 list neither announcements nor dividends.
     applied = ask_all(config, "dividends", symbol)["dividends"] if "announcements" in rules else []
     if applied and applied[-1]["payment_date"] and applied[-1]["cash"]:
         warn(

@@ -40,7 +40,7 @@ def upgrade(config: Config, finish: bool, yes: bool) -> None:
     obstacles = _obstacles(rows, newest) if active and newest > active else []
     was = active
     if finish and active is None:
-        raise Failed("the nodes run release d73f73d or an earlier one, which has no such step")
+        raise Failed("the nodes run release 0.2 or an earlier one, which has no such step")
     if finish and obstacles:
         raise Failed(f"rules {newest} cannot start, because {', and '.join(obstacles)}")
     if finish and active and newest > active:
@@ -102,9 +102,7 @@ def _obstacles(rows: list[Row], rules: int) -> list[str]:
 
 def _verdict(active: int | None, newest: int, obstacles: list[str]) -> str:
     if active is None:
-        return (
-            "the nodes run release d73f73d or an earlier one: see docs/operate/runbooks.md, Upgrade"
-        )
+        return "the nodes run release 0.2 or an earlier one: follow the steps in CHANGELOG.md"
     runs = f"the exchange runs under rules {active}"
     if newest <= active:
         return f"{runs}, and no node knows newer ones: there is nothing to finish"

@@ -212,9 +212,7 @@ def _calendar(machine: Machine, leader: dict[str, Any]) -> Check:
 def _versions(seen: Seen) -> Check:
     name = "peers.versions"
     ours = {key: value for key, value in build_labels().items() if key != "compiled"}
-    remedy = (
-        "Run the same release everywhere: docs/operate/upgrade.md has the steps of an upgrade."
-    )
+    remedy = "Run the same release everywhere: docs/operate/upgrade.md has the steps of an upgrade."
     faults = [
         Fault(f"{process} has {key} {build[key]}, and this command has {value}", remedy)
         for process, build in seen.builds.items()

@@ -105,9 +105,8 @@ class Steps:
         for node, status in statuses.items():
             if "newest_rules" not in status:
                 raise RollStopped(
-                    f"node {node} runs release d73f73d or an earlier one, whose nodes refuse those "
-                    "of later releases. Nothing was restarted: see docs/operate/runbooks.md, "
-                    "Upgrade"
+                    f"node {node} runs release 0.2 or an earlier one, whose nodes refuse those "
+                    "of later releases. Nothing was restarted: follow the steps in CHANGELOG.md"
                 )
         processes = self.config.local_processes() if self._is_local else self.config.processes()
         ordered = in_order(processes, statuses)

@@ -258,7 +258,7 @@ class Actions:
         return outcome
 
     async def _payment_facts(self, command: Command, reference: str) -> Any:
-        """The nodes of release 21407493 have no such query. If none answers, `give` reports it."""
+        """The nodes of release 0.3 have no such query. If none answers, `give` reports it."""
         values = int(command[0]), *command[1:], reference
         try:
             return await admin.ask_leader(self._nodes, "payment", *values, tls=self._tls)

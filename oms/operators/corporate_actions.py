@@ -89,7 +89,7 @@ def _busted_sides(state: ExchangeState, command: Command) -> Iterator[str]:
 
 def _check_bust(state: ExchangeState, command: Command) -> None:
     """Spare the second operator a bust that can only fail. Where one operator suffices, the handler
-    answers with BustRefused. The program of release d73f73d names no fees."""
+    answers with BustRefused. The program of release 0.2 names no fees."""
     lacks_fees = command[0] == CommandKind.BUST_TRADES and any(
         len(fields) < len(ExecutedSide._fields) for fields in command[1]
     )

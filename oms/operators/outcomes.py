@@ -74,7 +74,7 @@ def answer_to(command: Command, operator: str, reason: str, events: list[Event])
     earlier events, and the verdicts on other commands."""
     start = _start_of(command, operator, reason, events)
     if start is None:
-        return events  # the nodes of release 4fe7170 record no operator
+        return events  # the nodes of release 0.1 record no operator
     starts = _TASK_PROGRESSED, "", task_in(islice(events, start, None)), TaskStage.STARTS
     own, is_own = [events[start]], True
     for event in islice(events, start + 1, None):

@@ -13,7 +13,9 @@ NOTES = {"terminal", "keeps running", "fails", "eventually", "varies", "copies"}
 NOTES |= {"file", "edit", "needs", "not run"}
 
 _BLOCK = re.compile(r"(?:^<!-- ([^\n]*) -->\n)?^```(\w*)\n(.*?)^```$", re.DOTALL | re.MULTILINE)
-_TIME = r"\d{4}-\d\d-\d\d(?:T[\d:.]+(?:Z|[-+]\d\d:\d\d))?|\d{8}-\d\d:[\d:.]+|\d\d:\d\d:\d\d(?:\.\d+)?"
+_TIME = (
+    r"\d{4}-\d\d-\d\d(?:T[\d:.]+(?:Z|[-+]\d\d:\d\d))?|\d{8}-\d\d:[\d:.]+|\d\d:\d\d:\d\d(?:\.\d+)?"
+)
 _NUMBER = r"-?\d+(?:[.,]\d+)*"
 _WORD = r"[\w.+/-]+"
 
