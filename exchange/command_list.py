@@ -304,7 +304,7 @@ COMMANDS = {
     "site rejoin": ("exchange.commands.sites", "Prepare the old site to observe the promoted one."),
     "site set": ("exchange.commands.site_settings", "Change the settings while the exchange trades, or while they keep it from trading."),
     "site show": ("exchange.commands.site_settings", "Show the settings in force, and the files that differ from them."),
-    "status": ("exchange.commands.observe", "Show the leader, and the role, log and state of each node."),
+    "status": ("exchange.commands.status", "Show the leader, and the role, log and state of each node."),
     "top": ("exchange.commands.top", "Watch nodes, rates, latency, a book and its trades on one screen."),
     "trades": ("exchange.commands.records", "List the latest trades, with the match numbers that `exchange market bust` takes."),
     "up": ("exchange.commands.run", "Start an exchange on this machine."),

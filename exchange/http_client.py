@@ -1,45 +1,69 @@
-"""HTTP requests with a deadline to the exchange's own processes."""
+"""HTTP requests with a deadline to the exchange's own processes.
+
+A GET needs no library, because these processes answer HTTP/1.0 with a plain body and then close the
+connection. Importing aiohttp would cost `exchange status` a quarter of its time.
+"""
 
 from __future__ import annotations
 
 import asyncio
+import json
 import re
-from collections.abc import AsyncIterator
-from contextlib import asynccontextmanager, suppress
+import ssl
+from contextlib import closing, suppress
 from pathlib import Path
-from typing import Any
+from typing import Any, Final, NamedTuple
+from urllib.parse import quote
 
-from cluster.server.http_library import aiohttp
 from cluster.settings import Address
-from gateway.control import FILE_NAME, Refused, short_name
 
-CONNECT_ERRORS = (aiohttp.ClientError, TimeoutError, OSError)
+CONNECT_ERRORS: Final = (OSError,)
+"""TimeoutError is one of them."""
+_LONGEST_ANSWER: Final = 256 << 20
 
 
-@asynccontextmanager
-async def _get(
-    address: Address, path: str, timeout_s: float, scheme: str = "http"
-) -> AsyncIterator[aiohttp.ClientResponse]:
+class _Answer(NamedTuple):
+    status: int
+    is_json: bool
+    text: str
+
+
+async def _get(address: Address, path: str, timeout_s: float, has_https: bool = False) -> _Answer:
     """The requests carry no secrets, so a server's certificate is not verified."""
     host = "127.0.0.1" if address.host == "0.0.0.0" else address.host
-    async with (
-        aiohttp.ClientSession(timeout=aiohttp.ClientTimeout(total=timeout_s)) as session,
-        session.get(f"{scheme}://{host}:{address.port}{path}", ssl=False) as response,
-    ):
-        yield response
+    tls = None
+    if has_https:
+        tls = ssl.SSLContext(ssl.PROTOCOL_TLS_CLIENT)
+        tls.check_hostname, tls.verify_mode = False, ssl.CERT_NONE
+    target, received = quote(path, safe="/?&=,:%+"), bytearray()
+    async with asyncio.timeout(timeout_s):
+        reader, writer = await asyncio.open_connection(host, address.port, ssl=tls)
+        with closing(writer):
+            writer.write(f"GET {target} HTTP/1.0\r\nHost: {host}:{address.port}\r\n\r\n".encode())
+            while piece := await reader.read(1 << 20):
+                received += piece
+                if len(received) > _LONGEST_ANSWER:
+                    raise ConnectionError(f"the answer of {address} is too long")
+    head, has_end, body = received.partition(b"\r\n\r\n")
+    status = re.match(rb"HTTP/1\.[01] (\d{3})\b", head)
+    length = re.search(rb"(?i)\r\ncontent-length: *(\d{1,18})", head)
+    if not (status and has_end) or (length and int(length[1]) != len(body)):
+        raise ConnectionError(f"{address} has sent no complete HTTP answer")
+    is_json = b"\r\ncontent-type: application/json" in head.lower()
+    return _Answer(int(status[1]), is_json, body.decode(errors="replace"))
 
 
 async def get_json(address: Address, path: str, timeout_s: float = 2.0) -> Any:
     """The JSON at http://address/path. Raises one of CONNECT_ERRORS, also for an error status."""
-    async with _get(address, path, timeout_s) as response:
-        response.raise_for_status()
-        return await response.json(content_type=None)
+    answer = await _get(address, path, timeout_s)
+    if answer.status >= 400:
+        raise ConnectionError(f"http://{address}{path} answers with status {answer.status}")
+    return json.loads(answer.text)
 
 
 async def get_text(address: Address, path: str, timeout_s: float = 2.0) -> str:
     """The text at http://address/path. Raises one of CONNECT_ERRORS if there is no answer."""
-    async with _get(address, path, timeout_s) as response:
-        return await response.text()
+    return (await _get(address, path, timeout_s)).text
 
 
 async def build_of(
@@ -47,8 +71,7 @@ async def build_of(
 ) -> dict[str, str]:
     """The labels of a process's exchange_build_info; none if it does not show them."""
     with suppress(*CONNECT_ERRORS, ValueError):
-        async with _get(address, "/metrics", timeout_s, "https" if has_https else "http") as answer:
-            text = await answer.text()
+        text = (await _get(address, "/metrics", timeout_s, has_https)).text
         if labels := re.search(r"^exchange_build_info\{(.*)\}", text, re.MULTILINE):
             return dict(re.findall(r'(\w+)="([^"]*)"', labels[1]))
     return {}
@@ -59,8 +82,8 @@ async def tell_gateway(
 ) -> str | None:
     """Send a command of gateway/control.py to the gateway with this data folder. Returns None, or
     the reason for a refusal. Raises one of CONNECT_ERRORS if the gateway is not listening."""
-    async with _post(folder, order, {"session": session}, timeout_s) as response:
-        return None if response.status == 200 else (await response.text()).strip()
+    answer = await _post(folder, order, {"session": session}, timeout_s)
+    return None if answer.status == 200 else answer.text.strip()
 
 
 async def reload_gateway(
@@ -68,45 +91,48 @@ async def reload_gateway(
 ) -> dict[str, list[str]]:
     """Make the gateway with this data folder read its file; returns gateway.reload.Changes by name.
     Raises Refused, or one of CONNECT_ERRORS if the gateway is not listening."""
-    async with _post(folder, "remove" if only_removes else "reload", {}, timeout_s) as response:
-        if response.status != 200:
-            raise Refused((await response.text()).strip())
-        changes: dict[str, list[str]] = await response.json()
-        return changes
+    from gateway.control import Refused
+
+    answer = await _post(folder, "remove" if only_removes else "reload", {}, timeout_s)
+    if answer.status != 200:
+        raise Refused(answer.text.strip())
+    changes: dict[str, list[str]] = json.loads(answer.text)
+    return changes
 
 
-@asynccontextmanager
-async def _post(
-    folder: Path, route: str, body: dict[str, str], timeout_s: float
-) -> AsyncIterator[aiohttp.ClientResponse]:
+async def _post(folder: Path, route: str, body: dict[str, str], timeout_s: float) -> _Answer:
+    from cluster.server.http_library import aiohttp
+    from gateway.control import FILE_NAME, short_name
+
     timeout = aiohttp.ClientTimeout(total=timeout_s)
     with short_name(folder / FILE_NAME) as name:
-        async with (
-            aiohttp.ClientSession(connector=aiohttp.UnixConnector(name), timeout=timeout) as client,
-            client.post(f"http://gateway/{route}", json=body) as response,
-        ):
-            yield response
+        try:
+            connector = aiohttp.UnixConnector(name)
+            async with (
+                aiohttp.ClientSession(connector=connector, timeout=timeout) as client,
+                client.post(f"http://gateway/{route}", json=body) as response,
+            ):
+                is_json = response.content_type == "application/json"
+                return _Answer(response.status, is_json, await response.text())
+        except OSError:  # some errors of aiohttp are of both kinds
+            raise
+        except aiohttp.ClientError as error:
+            raise ConnectionError(str(error)) from error
 
 
 async def is_ready(address: Address, timeout_s: float = 1.0, *, has_https: bool = False) -> bool:
     """Whether /readyz answers 200."""
-    scheme = "https" if has_https else "http"
-    try:
-        async with _get(address, "/readyz", timeout_s, scheme) as response:
-            return response.status == 200
-    except CONNECT_ERRORS:
-        return False
+    return not await readiness(address, timeout_s, has_https=has_https)
 
 
 async def readiness(address: Address, timeout_s: float = 1.0, *, has_https: bool = False) -> str:
     """The reason that /readyz gives for not being ready, or "no answer"; "" for a ready process."""
     try:
-        async with _get(address, "/readyz", timeout_s, "https" if has_https else "http") as answer:
-            if answer.status == 200:
-                return ""
-            is_json = answer.content_type == "application/json"
-            text = (await answer.json()).get("reason") if is_json else await answer.text()
-            return str(text or "").strip() or f"status {answer.status}"
+        answer = await _get(address, "/readyz", timeout_s, has_https)
+        if answer.status == 200:
+            return ""
+        text = json.loads(answer.text).get("reason") if answer.is_json else answer.text
+        return str(text or "").strip() or f"status {answer.status}"
     except (*CONNECT_ERRORS, ValueError):
         return "no answer"
 

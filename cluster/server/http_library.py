@@ -13,7 +13,7 @@ from typing import Final
 
 from cluster import system
 
-__all__ = ["aiohttp", "forget_servers", "web"]
+__all__ = ["CLIENT_ERRORS", "aiohttp", "forget_servers", "web"]
 
 _AUTHORITIES: Final = "SSL_CERT_FILE"
 """Where OpenSSL looks for the file of the machine's authorities, if it is set."""
@@ -32,6 +32,8 @@ finally:
         os.environ.pop(_AUTHORITIES, None)
     else:
         os.environ[_AUTHORITIES] = _before
+
+CLIENT_ERRORS: Final = (aiohttp.ClientError, OSError)
 
 # The age of an idle connection is all that aiohttp's client does not take from the loop's clock. In
 # virtual time, the speed of the machine would decide whether it is used again.

@@ -1,24 +1,19 @@
-"""status, hash, verify, replay: read-only inspection of an exchange."""
+"""hash, verify, replay: read-only inspection of an exchange."""
 
 from __future__ import annotations
 
-from collections.abc import Sequence
 from pathlib import Path
 from typing import Any
 
 import click
 
-from cluster import system, topology
-from cluster.admin import NoQuorum, Unreachable, state_hash
-from cluster.settings import Durability
+from cluster.admin import state_hash
 from exchange.commands.archive import archive_key_option, is_archive, opened, replayed
 from exchange.commands.backup import EXISTING, key_option, keys_in
 from exchange.commands.nodes import on_nodes
 from exchange.commands.options import (
-    EXIT_NO_QUORUM,
     EXIT_OK,
     EXIT_PROBLEM,
-    EXIT_UNREACHABLE,
     FOLDER,
     Failed,
     cli,
@@ -28,156 +23,11 @@ from exchange.commands.options import (
     reraised,
     verb,
 )
-from exchange.config.differences import zone_warning
 from exchange.config.file import Config, load
-from exchange.config.keys import ConfigError
-from exchange.http_client import aliases_in, leader_of, node_statuses, without_aliases
 from exchange.output import Table, joined, report, time_text
-from exchange.records.posttrade_status import (
-    hold_warnings,
-    only_copy,
-    post_trade_lines,
-    post_trade_status,
-)
-from exchange.traders_status import read_status, status_line
 from oms.price import format_price
 
 SHORT_HASH = 16
-STATUS_HASH = 10  # what fits into 80 columns
-
-
-@config_verb(cli, "status", "exchange status --json")
-def status(config: Config) -> int:
-    """Show the leader, and the role, log and state of each node.
-
-    The leader sends ITCH line A, the standby line B. commit, applied and lag count log entries,
-    event_seq events. Further lines describe observers, sites and the witness, if there are any.
-    Exit 3 when no node answers, 4 when the answering nodes have no quorum.
-    """
-    facts = _status(config)
-    answering = [node for node in facts["nodes"] if node["reachable"]]
-    leader = f"leader: node {facts['leader']}" if facts["quorum"] else "NO QUORUM"
-    title = f"{leader}; durability: {facts['durability']}"
-    if not answering:
-        title = "no node answers: is the exchange up?"
-    members = facts["topology"]
-    lines = [] if topology.is_plain(members) or not answering else [*topology.lines(members)]
-    lines += [facts["problem"]] if facts["problem"] else []
-    lines += [f"WARNING: {title}. {text}" for title, text in topology.problems(members)]
-    lines += [
-        f"WARNING: node {node['answered_by']} answers at {node['http']}, the address of node "
-        f"{node['node_id']}. Correct addresses.node_http, or remove node {node['node_id']} with "
-        "`exchange cluster nodes`"
-        for node in facts["nodes"]
-        if "answered_by" in node
-    ]
-    answering.sort(key=lambda node: node["node_id"] != facts["leader"])
-    for node in answering:
-        for sentence in filter(None, map(node.get, ("disk_warning", "snapshot_problem"))):
-            lines.append(f"WARNING: node {node['node_id']}: {sentence}")
-    for node in answering[:1]:  # all have the same warnings; the leader knows most about the others
-        waits = filter(None, (each.get("waits_for") for each in answering))
-        sentences = dict.fromkeys([*waits, *node.get("warnings", ())])
-        lines += [f"WARNING: {sentence}" for sentence in sentences]
-        if sentence := zone_warning(config, node.get("time_zone")):
-            lines.append(f"WARNING: {sentence}")
-        lines += _mark_warnings(**node.get("far_marks", {}))
-    lines += hold_warnings(answering)
-    lines += [
-        f"WARNING: {node['signer_warning']}" for node in answering if "signer_warning" in node
-    ]
-    if config.addresses.posttrade is not None:
-        newest: Any = max(answering, key=lambda node: node.get("event_seq", 0), default={})
-        events = newest.get("event_seq", 0), newest.get("event_gaps", ())
-        here, address = config.sites.here, config.addresses.posttrade
-        is_waiting = bool(here) and newest.get("active_site", here) != here
-        facts["posttrade"] = system.run(post_trade_status(address, *events, waits=is_waiting))
-        if is_waiting:
-            lines.append(f"post-trade: serves at site {newest['active_site']}, and follows here")
-            lines += post_trade_lines(facts["posttrade"])
-        elif answering:
-            lines += post_trade_lines(facts["posttrade"])
-            oldest = min(node.get("first_event_seq", 0) for node in answering)
-            lines += only_copy(facts["posttrade"], oldest)
-    if config.sites.of_nodes and answering:
-        from exchange.site_files import compare_sites
-
-        files = system.run(compare_sites(config))
-        facts["differing_keys"] = None if files.unknown else files.keys
-        lines += files.warnings()
-    if (traders := read_status(config)) is not None:
-        facts["traders"] = traders
-        lines.append(status_line(traders))
-    report(facts, Table(title, map(_status_row, facts["nodes"])), *lines)
-    if not answering:
-        return EXIT_UNREACHABLE
-    return EXIT_OK if facts["quorum"] else EXIT_NO_QUORUM
-
-
-def _mark_warnings(total: int = 0, symbols: Sequence[str] = ()) -> list[str]:
-    if not total:
-        return []
-    more = f" and {total - len(symbols):,} more" if total > len(symbols) else ""
-    return [
-        f"WARNING: the marks of {', '.join(symbols)}{more} are far from their last prices, so "
-        "accounts may count at wrong values: see `exchange risk marks`"
-    ]
-
-
-def _status(config: Config) -> dict[str, Any]:
-    addresses = config.node_addresses("node_http")
-    answers = system.run(node_statuses(addresses))
-    statuses, aliases = without_aliases(answers), aliases_in(answers)
-    leader = leader_of(statuses)
-    hashes: dict[int, tuple[int, str] | None] = {}
-    has_quorum, problem = leader is not None, None
-    if leader is not None:
-        try:
-            hashes = on_nodes(config, state_hash, timeout_s=2.0, hashing_s=0.0)
-        except NoQuorum:
-            has_quorum = False
-        except (Unreachable, ConfigError) as error:
-            # Hashes need an operator's certificate, which not every machine has. A leader that
-            # reports ready over HTTP has just heard from a majority.
-            has_quorum = bool(statuses[leader]["ready"])
-            problem = f"no state hashes: {error}"
-    commit_index = max((node["commit_index"] for node in statuses.values()), default=0)
-    nodes = []
-    for node_id, address in addresses.items():
-        node: dict[str, Any] = {"node_id": node_id, "reachable": False}
-        if found := statuses.get(node_id):
-            node = {"reachable": True, **found, "lag": commit_index - found["applied_index"]}
-        elif node_id in aliases:
-            node["answered_by"], hashes[node_id] = aliases[node_id], None
-        node["http"] = str(address)
-        node["event_seq_of_hash"], node["state_hash"] = hashes.get(node_id) or (None, None)
-        nodes.append(node)
-    # Durability lists its modes from strongest to weakest; show the weakest.
-    promises = [Durability(node["durability"]) for node in statuses.values()]
-    return {
-        "cluster_id": next((node.get("cluster_id") for node in statuses.values()), None),
-        "leader": leader,
-        "quorum": has_quorum,
-        "durability": max(promises, key=list(Durability).index, default=None),
-        "nodes": nodes,
-        "topology": topology.topology(statuses.values(), config.node_ids, config.observer_ids),
-        "problem": problem,
-    }
-
-
-def _status_row(node: dict[str, Any]) -> dict[str, Any]:
-    is_up = node["reachable"]
-    return {
-        "node": node["node_id"],
-        "role": node.get("role", "down"),
-        "term": node.get("term"),
-        "commit": node.get("commit_index"),
-        "applied": node.get("applied_index"),
-        "event_seq": node.get("event_seq"),
-        "state hash": (node["state_hash"] or "")[:STATUS_HASH] if is_up else None,
-        "lag": node.get("lag"),
-        "uptime": f"{node['uptime_s']:.0f} s" if is_up else None,
-    }
 
 
 @config_verb(cli, "cluster hash", "exchange cluster hash")

@@ -42,7 +42,7 @@ async def _get(
 
 
 async def list_days(address: Address, query: Mapping[str, str]) -> dict[str, Any]:
-    """The answer of /v1/days. Raises HistoryError, and one of http_client.CONNECT_ERRORS."""
+    """The answer of /v1/days. Raises HistoryError, and one of aiohttp's CLIENT_ERRORS."""
     async with _get(address, "days", query) as response:
         days: dict[str, Any] = await response.json()
         return days

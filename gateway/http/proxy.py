@@ -5,12 +5,14 @@ from __future__ import annotations
 from collections.abc import Sequence
 from dataclasses import dataclass
 from ipaddress import ip_address
-from typing import Final
+from typing import TYPE_CHECKING, Final
 
 from cluster.server.admission.addresses import Network, may_come_from
-from cluster.server.http_library import web
 from cluster.server.known_hosts import is_protected, is_same_origin
 from gateway.http.errors import ApiError, Code
+
+if TYPE_CHECKING:  # every command reads the settings, and aiohttp takes long to load
+    from cluster.server.http_library import web
 
 _PROXIES_MAX: Final = 16
 _SHOWN_MAX: Final = 100

@@ -6,7 +6,7 @@ import json
 
 from click.testing import CliRunner
 
-from exchange.commands import observe
+from exchange.commands import status
 from exchange.commands.options import cli
 from exchange.new_folder import write_exchange_folder
 
@@ -17,8 +17,8 @@ def test_status_lists_each_node_once_and_names_the_address(tmp_path, monkeypatch
         first = facts | {"node_id": 1, "role": "leader", "durability": "majority-disk"}
         return {1: first, 2: first | {"node_id": 2, "role": "standby"}, 3: first}
 
-    monkeypatch.setattr(observe, "node_statuses", node_statuses)
-    monkeypatch.setattr(observe, "on_nodes", lambda *_, **__: dict.fromkeys((1, 2, 3), (9, "ab")))
+    monkeypatch.setattr(status, "node_statuses", node_statuses)
+    monkeypatch.setattr(status, "on_nodes", lambda *_, **__: dict.fromkeys((1, 2, 3), (9, "ab")))
     file = write_exchange_folder(tmp_path, changes={"addresses.posttrade": '""'})
     words = ["status", "--config", str(file)]
     facts = json.loads(CliRunner().invoke(cli, [*words, "--json"]).stdout)

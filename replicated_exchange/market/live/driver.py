@@ -14,10 +14,9 @@ from collections.abc import Callable, Sequence
 from typing import Any, Final, NamedTuple
 
 from cluster import system
-from cluster.server.http_library import aiohttp
+from cluster.server.http_library import CLIENT_ERRORS, aiohttp
 from cluster.settings import Address
 from exchange.config.simulated_traders import SEATS
-from exchange.http_client import CONNECT_ERRORS
 from exchange.output import listed
 from oms.events import TradingState
 from protocols import ouch50, soupbintcp
@@ -224,7 +223,7 @@ class Driver:
             try:
                 pause_s = await self._look()
                 self._has_listings = True
-            except CONNECT_ERRORS:
+            except CLIENT_ERRORS:
                 self._has_listings, pause_s = False, _RECONNECT_S
             for session in self._sessions.values():
                 session.end_if_stuck()

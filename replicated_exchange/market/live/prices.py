@@ -9,9 +9,8 @@ from collections.abc import Callable, Collection, Sequence
 from typing import Any, Final
 
 from cluster import system
-from cluster.server.http_library import aiohttp
+from cluster.server.http_library import CLIENT_ERRORS, aiohttp
 from cluster.settings import Address
-from exchange.http_client import CONNECT_ERRORS
 from marketdata.quotes import MAX_SYMBOLS
 from marketdata.ticks import HEARTBEAT_S
 from replicated_exchange.market.live.desk import Listing, Tick
@@ -46,7 +45,7 @@ class Prices:
     async def run(self) -> None:
         """Read ticks, over one connection after the other."""
         while True:
-            with contextlib.suppress(*CONNECT_ERRORS):
+            with contextlib.suppress(*CLIENT_ERRORS):
                 async with asyncio.timeout(_REQUEST_S):
                     socket = await self._http.ws_connect(f"{self._url}/v1/ticks")
                 try:
@@ -68,7 +67,7 @@ class Prices:
 
     async def follow(self, symbols: Collection[str]) -> None:
         """Subscribe to exactly these. A process that is still reading its books knows none, so
-        the request is repeated for each that has no tick. Raises one of CONNECT_ERRORS."""
+        the request is repeated for each that has no tick. Raises one of CLIENT_ERRORS."""
         if (socket := self._socket) is None:
             return
         left, self._followed = self._followed.difference(symbols), set(symbols)
@@ -80,13 +79,13 @@ class Prices:
                 await socket.send_json({"action": action, "symbols": sorted(some)})
 
     async def read_symbols(self) -> None:
-        """Renew `symbols`, if that is due. Raises one of CONNECT_ERRORS."""
+        """Renew `symbols`, if that is due. Raises one of CLIENT_ERRORS."""
         if system.monotonic() >= self._symbols_due_s:
             self.symbols = [row["symbol"] for row in (await self._get("/symbols"))["symbols"]]
             self._symbols_due_s = system.monotonic() + len(self.symbols) / _SYMBOLS_PER_S
 
     async def listings(self, symbols: Sequence[str]) -> dict[str, Listing]:
-        """Those of the symbols that exist. Raises one of CONNECT_ERRORS."""
+        """Those of the symbols that exist. Raises one of CLIENT_ERRORS."""
         assert len(symbols) <= MAX_SYMBOLS, f"{len(symbols)} symbols"
         if not symbols:
             return {}
