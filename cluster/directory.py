@@ -15,9 +15,8 @@ from contextlib import suppress
 from pathlib import Path
 from typing import Any, Final, NamedTuple
 
-from crc32c import crc32c
-
 from cluster import system
+from cluster.checksum import crc32c
 from cluster.codec import CodecError, pack
 from cluster.membership import Member, Membership, membership_of, with_addresses
 from cluster.server.small_files import write_file

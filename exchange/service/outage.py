@@ -17,7 +17,6 @@ from cluster.codec import TOOL_PREFIX
 from oms.commands import Command, CommandKind, PostponePhases
 from oms.events import TradingState
 from oms.state.trading_day import TradingDay
-from oms.state.trading_state import AUCTIONS, COLLECTING
 
 if TYPE_CHECKING:  # only a node needs the state, which takes long to load
     from oms.state.exchange_state import ExchangeState
@@ -80,6 +79,8 @@ class CallsAfterOutage:
     def _missed_indications(self, state: ExchangeState, now_ns: int) -> bool:
         """Whether an auction call was interrupted. A leader publishes an indication every
         second, except while an instrument is busy, for example with the auction itself."""
+        from oms.state.trading_state import AUCTIONS
+
         return any(
             0 < listing.indicated_ns < now_ns - self.outage_ns
             for listing in state.listings.values()
@@ -112,6 +113,8 @@ class CallsAfterOutage:
         Of the calls that were missed entirely, only the first and the closing auction take place:
         an intraday auction right after another has nothing to trade.
         """
+        from oms.state.trading_state import COLLECTING
+
         found: list[tuple[int, int]] = []
         state_before, since_ns, is_late = day.phase, now_ns, True
         for number in range(day.begun, len(day.phases)):

@@ -9,9 +9,10 @@ from __future__ import annotations
 from collections import Counter, OrderedDict
 from collections.abc import Iterable, Iterator, Sequence
 from dataclasses import dataclass, field
-from typing import Any, Final, NamedTuple
+from typing import TYPE_CHECKING, Any, Final, NamedTuple
 
-from oms.state.order_state import Order
+if TYPE_CHECKING:  # every command reads AccessRule, and the ledger takes long to load
+    from oms.state.order_state import Order
 
 MILLISECOND_NS: Final = 1_000_000
 LONGEST_WAIT_MS: Final = 1_000
@@ -27,7 +28,7 @@ class AccessRule(NamedTuple):
     batch_ms: int = 0
 
 
-class DelayedOrders(OrderedDict[int, Order]):
+class DelayedOrders(OrderedDict[int, "Order"]):
     """The waiting orders of an instrument by order_id, in the sequence of their turns."""
 
     __slots__ = ()
