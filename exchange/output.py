@@ -118,24 +118,30 @@ def print_table(
 ) -> None:
     """Print a table on stdout, or one line if it has no rows. Long cells wrap. Cells may hold
     untrusted text, so markup in them is not interpreted."""
-    from rich import box, table
-    from rich.console import Console
-    from rich.text import Text
-
     from exchange.table_style import styled
 
     if not rows:
         tell(f"{title}: none")
         return
-    grid = table.Table(box=box.SIMPLE_HEAD, show_edge=False, padding=(0, 1, 0, 0))
     shown = styled(title, columns, rows, zone_of or shown_zone)
+    tell(shown.title)
+    # In a pipe, keep each row on one line.
+    width = shutil.get_terminal_size().columns if sys.stdout.isatty() else 250
+    is_utf8 = (sys.stdout.encoding or "utf-8").lower().startswith("utf")
+    if is_utf8 and (lines := shown.plain_lines(width)):  # rich takes 30 ms to load
+        click.secho(lines[0], bold=True)
+        click.echo("\n".join(lines[1:]))
+        return
+    from rich import box, table
+    from rich.console import Console
+    from rich.text import Text
+
+    grid = table.Table(box=box.SIMPLE_HEAD, show_edge=False, padding=(0, 1, 0, 0))
     for heading, is_right in zip(shown.headings, shown.is_right_aligned, strict=True):
         grid.add_column(heading, overflow="fold", justify="right" if is_right else "left")
     for row in shown.rows:
         grid.add_row(*map(Text, row))
-    tell(shown.title)
-    # In a pipe, keep each row on one line.
-    Console(highlight=False, width=None if sys.stdout.isatty() else 250).print(grid)
+    Console(highlight=False, width=width).print(grid)
 
 
 def shown_zone() -> tzinfo | None:

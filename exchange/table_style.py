@@ -29,6 +29,19 @@ class Styled(NamedTuple):
     rows: list[list[str]]
     is_right_aligned: list[bool]
 
+    def plain_lines(self, width: int) -> list[str]:
+        """The lines of the table; none if a cell would wrap, or has characters whose width on a
+        terminal must be looked up."""
+        rows = [self.headings, *self.rows]
+        sizes = [max(1, *map(len, column)) for column in zip(*rows, strict=True)]
+        whole, text = sum(sizes) + 2 * len(sizes) - 1, "".join(map("".join, rows))
+        if whole > width or not (text.isascii() and text.isprintable()):
+            return []
+        sides = (">" if is_right else "<" for is_right in self.is_right_aligned)
+        form = " ".join(f"{{:{side}{size}}} " for side, size in zip(sides, sizes, strict=True))
+        heading, *lines = (form.format(*row) for row in rows)
+        return [heading, "─" * whole, *lines]
+
 
 def styled(
     title: str,

@@ -8,7 +8,6 @@ from typing import Any
 from cluster import system, topology
 from cluster.admin import NoQuorum, Unreachable, state_hash
 from cluster.settings import Durability
-from exchange.commands.nodes import on_nodes
 from exchange.commands.options import (
     EXIT_NO_QUORUM,
     EXIT_OK,
@@ -19,6 +18,7 @@ from exchange.commands.options import (
 from exchange.config.differences import zone_warning
 from exchange.config.file import Config
 from exchange.config.keys import ConfigError
+from exchange.config.settings import client_tls, node_addresses
 from exchange.http_client import aliases_in, leader_of, node_statuses, without_aliases
 from exchange.output import Table, report
 from exchange.records.posttrade_status import (
@@ -119,7 +119,10 @@ def _status(config: Config) -> dict[str, Any]:
     has_quorum, problem = leader is not None, None
     if leader is not None:
         try:
-            hashes = on_nodes(config, state_hash, timeout_s=2.0, hashing_s=0.0)
+            asked = state_hash(
+                node_addresses(config), tls=client_tls(config), timeout_s=2.0, hashing_s=0.0
+            )
+            hashes = system.run(asked)
         except NoQuorum:
             has_quorum = False
         except (Unreachable, ConfigError) as error:

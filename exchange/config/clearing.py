@@ -12,7 +12,8 @@ from typing import Annotated, Any, Final, TypeAlias
 from exchange.config.csv_dates import readings_of
 from exchange.config.keys import NAMES, SYMBOL, ConfigError, Kind, list_of, toml_text
 from exchange.config.trading_day import read_date
-from oms.commands import Command, CommandKind, ExpectLedger, SetClearingMember, SetClearingRules
+from oms.commands.clearing import ExpectLedger, SetClearingMember, SetClearingRules
+from oms.commands.kinds import Command, CommandKind
 from oms.settlement_dates import (
     DEFAULT_CYCLE,
     DEFAULT_PENALTY_PPM,

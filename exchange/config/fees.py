@@ -19,7 +19,8 @@ from oms.accounts.fee_rates import (
     parse_rate,
     row_problem,
 )
-from oms.commands import CommandKind, SetFees
+from oms.commands.fees import SetFees
+from oms.commands.kinds import CommandKind
 
 Rates: TypeAlias = tuple[tuple[str, Rate], ...]
 """Names of LIQUIDITIES with their rates."""

@@ -8,7 +8,8 @@ from pathlib import Path
 from typing import Annotated, Final
 
 from exchange.config.keys import PATH, Kind, list_of, toml_text
-from oms.commands import Command, CommandKind, SetKycRules, SetKycStates
+from oms.commands.kinds import Command, CommandKind
+from oms.commands.kyc import SetKycRules, SetKycStates
 from oms.events.kyc import ROWS_MAX, KycState
 
 _FOLDERS: Final = Kind(

@@ -10,7 +10,8 @@ from msgspec import Meta
 
 from exchange.config.keys import ConfigError
 from exchange.config.members import InstrumentSection
-from oms.commands import CommandKind, SetProtection
+from oms.commands.kinds import CommandKind
+from oms.commands.market import SetProtection
 from oms.state.protection_rules import (
     NO_PROTECTION,
     SECOND_NS,

@@ -16,7 +16,9 @@ from exchange.config.keys import AMOUNT, PRICE_OR_ZERO, SYMBOL, ConfigError, uni
 from exchange.config.members import AccountSection
 from gateway.settings import ACCOUNT
 from oms.accounts.margin import HIGHEST_RATE_BPS, ONE_RATE, US_RULES, MarginRules, rule_problems
-from oms.commands import CommandKind, SetMarginRules, StartLedger
+from oms.commands.accounts import StartLedger
+from oms.commands.kinds import CommandKind
+from oms.commands.margin import SetMarginRules
 
 _SECOND_NS = 1_000_000_000
 _UNIT = 10_000

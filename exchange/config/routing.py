@@ -12,7 +12,8 @@ from cluster.settings import Text
 from exchange.config.keys import NAMES, ConfigError, Kind, matching
 from gateway.router.settings import VenueSettings
 from oms.accounts.fee_rates import HIGHEST_PER_SHARE, HIGHEST_PER_VALUE, Rate, parse_rate
-from oms.commands import CommandKind, SetRouting
+from oms.commands.kinds import CommandKind
+from oms.commands.routing import SetRouting
 from oms.events.routing import DEFAULT_ANSWER_MS, MOST_VENUES, VENUE_NAME
 
 

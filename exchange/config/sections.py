@@ -24,7 +24,7 @@ from gateway.settings import CUT_OFF_AFTER_S
 from gateway.web.settings import WebSettings
 from marketdata import settings as feed
 from marketdata.settings import LOOPBACK, GlimpseSettings, LineSettings, ServerSettings
-from oms.events import TradingState
+from oms.events.codes import TradingState
 
 
 class LogLevel(StrEnum):

@@ -44,18 +44,14 @@ from gateway.operations.settings import OperationsSettings, Watched
 from gateway.ouch.settings import OuchGatewaySettings
 from gateway.web.settings import PostTradeSettings, WebGatewaySettings
 from marketdata.settings import FeedSettings, LineSettings, MarketDataSettings, unicast_lines
-from oms.commands import (
-    Command,
-    CommandKind,
-    LoadReferenceData,
-    SetAccessRules,
-    SetApprovals,
-    SetPaymentLimit,
-    SetTimeZone,
-    SetTradingState,
-    StateOpening,
-)
-from oms.events import TradingState
+from oms.commands.bookings import SetPaymentLimit, StateOpening
+from oms.commands.dates import SetTimeZone
+from oms.commands.fair_access import SetAccessRules
+from oms.commands.kinds import Command, CommandKind
+from oms.commands.market import SetTradingState
+from oms.commands.operators import SetApprovals
+from oms.commands.reference_data import LoadReferenceData
+from oms.events.codes import TradingState
 from oms.events.routing import OF_THE_ROUTER
 from oms.state.protection_rules import NO_PROTECTION
 

@@ -13,7 +13,7 @@ from msgspec import Meta
 from exchange.config import keys
 from exchange.config.keys import ConfigError, Kind, list_of, matching, read_time, toml_text
 from exchange.service.trading_day import Phase
-from oms.events import TradingState
+from oms.events.codes import TradingState
 
 CALLS_MAX: Final = 24
 _WEEKDAYS: Final = ("Mon", "Tue", "Wed", "Thu", "Fri", "Sat", "Sun")

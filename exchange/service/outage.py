@@ -14,8 +14,9 @@ from dataclasses import dataclass
 from typing import TYPE_CHECKING, Final
 
 from cluster.codec import TOOL_PREFIX
-from oms.commands import Command, CommandKind, PostponePhases
-from oms.events import TradingState
+from oms.commands.kinds import Command, CommandKind
+from oms.commands.market import PostponePhases
+from oms.events.codes import TradingState
 from oms.state.trading_day import TradingDay
 
 if TYPE_CHECKING:  # only a node needs the state, which takes long to load

@@ -12,8 +12,9 @@ from datetime import date, time, timedelta, tzinfo
 from typing import TYPE_CHECKING, NamedTuple
 
 from exchange.service.outage import CallsAfterOutage
-from oms.commands import ClockTick, Command, CommandKind, ScheduleTradingDay
-from oms.events import TradingState
+from oms.commands.kinds import Command, CommandKind
+from oms.commands.market import ClockTick, ScheduleTradingDay
+from oms.events.codes import TradingState
 from oms.local_time import local_date, local_time_ns
 from oms.queries.public_facts import WeeklyHours
 from oms.state.trading_day import TradingDay

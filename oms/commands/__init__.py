@@ -14,38 +14,14 @@ Queries go through the log, so their answers are never stale. `request_id` is th
 identifier, which the answer repeats. It is not a ClOrdID and uses none. An undefined session gets
 no answer to any query except QueryOrder.
 
-Each subject has a file, and kinds.py has the numbers. This file only exports their names.
+Each subject has a file, and kinds.py has the numbers. This file exports the names of all_names.py.
 """
 
-from oms.commands.accounts import *
-from oms.commands.audit import *
-from oms.commands.bookings import *
-from oms.commands.busts import *
-from oms.commands.clearing import *
-from oms.commands.competition import *
-from oms.commands.corporate_actions import *
-from oms.commands.dates import *
-from oms.commands.disks import *
-from oms.commands.fair_access import *
-from oms.commands.faults import *
-from oms.commands.fees import *
-from oms.commands.firms import *
-from oms.commands.identifiers import *
-from oms.commands.indices import *
-from oms.commands.kinds import *
-from oms.commands.kyc import *
-from oms.commands.limits import *
-from oms.commands.linked_orders import *
-from oms.commands.margin import *
-from oms.commands.market import *
-from oms.commands.marks import *
-from oms.commands.numbered_orders import *
-from oms.commands.operators import *
-from oms.commands.orders import *
-from oms.commands.queries import *
-from oms.commands.reference_data import *
-from oms.commands.routing import *
-from oms.commands.sessions import *
-from oms.commands.surveillance import *
-from oms.commands.users import *
-from oms.commands.watchlists import *
+from typing import TYPE_CHECKING
+
+from oms.exports import export_on_first_use
+
+if TYPE_CHECKING:
+    from oms.commands.all_names import *
+else:
+    export_on_first_use(globals())

@@ -14,42 +14,15 @@ stop price or an expire time, which FIX requires in every report. A `fee` of 0 i
 All events of a linked order have its terms, and end with `link`, an oms.linked_orders.Link.
 
 Each subject has a file, kinds.py has the numbers, and codes.py the enumerations that events carry.
-This file only exports their names. table.py lists all events with their categories, and schema.py
-gives them a form in JSON.
+This file exports the names of all_names.py. table.py lists all events with their categories, and
+schema.py gives them a form in JSON.
 """
 
-from oms.events.accounts import *
-from oms.events.bookings import *
-from oms.events.busts import *
-from oms.events.clearing import *
-from oms.events.codes import *
-from oms.events.corporate_actions import *
-from oms.events.dates import *
-from oms.events.disks import *
-from oms.events.fair_access import *
-from oms.events.faults import *
-from oms.events.fees import *
-from oms.events.firms import *
-from oms.events.identifiers import *
-from oms.events.indices import *
-from oms.events.kinds import *
-from oms.events.kyc import *
-from oms.events.lasting_terms import *
-from oms.events.limits import *
-from oms.events.linked_orders import *
-from oms.events.margin import *
-from oms.events.market import *
-from oms.events.marks import *
-from oms.events.numbered_orders import *
-from oms.events.operators import *
-from oms.events.order_fields import *
-from oms.events.orders import *
-from oms.events.queries import *
-from oms.events.restores import *
-from oms.events.routing import *
-from oms.events.sessions import *
-from oms.events.surveillance import *
-from oms.events.tasks import *
-from oms.events.users import *
-from oms.events.waiting import *
-from oms.events.watchlists import *
+from typing import TYPE_CHECKING
+
+from oms.exports import export_on_first_use
+
+if TYPE_CHECKING:
+    from oms.events.all_names import *
+else:
+    export_on_first_use(globals())

@@ -11,7 +11,7 @@ from typing import TYPE_CHECKING, Any, Final, NamedTuple
 from oms.accounts.limits import Scope
 from oms.accounts.statuses import Party
 from oms.calendar import TradeDateFacts
-from oms.events import TradingState
+from oms.events.codes import TradingState
 
 if TYPE_CHECKING:  # only a node needs the state, which takes long to load
     from oms.state.exchange_state import ExchangeState

@@ -7,7 +7,7 @@ from __future__ import annotations
 
 from typing import TYPE_CHECKING, Any, NamedTuple
 
-from oms.commands import as_tuples
+from oms.commands.kinds import as_tuples
 from oms.state.protection_rules import InstrumentProtection, ProtectionRules
 from oms.state.reference_data import Account, Instrument, SessionDefinition
 from oms.state.steps import Steps, Stepwise, mapped

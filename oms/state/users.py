@@ -6,7 +6,7 @@ import re
 from collections.abc import Iterable, Iterator, Sequence
 from typing import Any, Final, NamedTuple
 
-from oms.commands import as_tuples
+from oms.commands.kinds import as_tuples
 from oms.events.users import TO_OPERATIONS_PAGES, TO_WEB_GATEWAYS, UserRole
 from oms.state.spellings import Spellings
 from oms.version import Rules

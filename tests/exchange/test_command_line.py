@@ -21,7 +21,6 @@ import click
 import pytest
 from click.testing import CliRunner
 from edited_files import set_key
-from exchange.verb_index import module_of
 from support.embedded import embedded_exchange
 from support.replayed_snapshots import make_snapshot
 
@@ -31,6 +30,7 @@ from cluster.storage.disk import RealDisk
 from cluster.storage.journal import Journal
 from exchange import healthcheck
 from exchange.cli import cli
+from exchange.command_index import with_new_name
 from exchange.commands import tape
 from exchange.commands.options import ExitWith
 from exchange.config.file import load, reference_data
@@ -91,7 +91,9 @@ def test_every_verb_has_help_with_an_example(words: tuple[str, ...]) -> None:
     assert f"Example: exchange {words[0]}" in result.output
 
 
-@pytest.mark.parametrize("words", [each for each in verbs(cli) if each[0] != "bench"], ids=" ".join)
+@pytest.mark.parametrize(
+    "words", [each for each in verbs(cli) if "bench" not in each], ids=" ".join
+)
 def test_every_verb_takes_the_values_of_its_options(words: tuple[str, ...]) -> None:
     """The verbs of `bench` have a wrapper that takes some of the values."""
     command: Any = cli
@@ -117,21 +119,16 @@ def test_a_node_loads_neither_other_verbs_nor_their_libraries(tmp_path: Path) ->
     assert not loaded & {"aiohttp", "rich", "harness", "exchange.commands.market"}
 
 
-@pytest.mark.parametrize("name", cli.list_commands(click.Context(cli)))
-def test_each_verb_is_found_without_importing_the_others(name: str) -> None:
-    """A verb in a module of another name needs an entry in `_MODULES` of exchange/verb_index.py."""
-    assert cli.commands[name].callback.__module__.rpartition(".")[2] == module_of(name)
-
-
 def test_the_verbs_of_the_contract_are_there() -> None:
-    assert {
+    old = {
         ("init",), ("check-config",), ("up",), ("node",), ("gateway", "fix"), ("marketdata",),
         ("demo",), ("status",), ("hash",), ("kill", "leader"), ("sessions",), ("tape",),
         ("verify",), ("market", "open"), ("market", "halt"), ("market", "resume"),
         ("market", "close"), ("bench", "throughput"), ("bench", "latency"), ("bench", "failover"),
         ("bench", "soak"),
         ("snapshot",), ("replay",),
-    } <= set(verbs(cli))  # fmt: skip
+    }  # fmt: skip
+    assert {tuple(with_new_name(words)) for words in old} <= set(verbs(cli))
 
 
 def test_init_and_check_config_agree(tmp_path: Path) -> None:

@@ -17,8 +17,11 @@ def test_status_lists_each_node_once_and_names_the_address(tmp_path, monkeypatch
         first = facts | {"node_id": 1, "role": "leader", "durability": "majority-disk"}
         return {1: first, 2: first | {"node_id": 2, "role": "standby"}, 3: first}
 
+    async def state_hash(*_, **__):
+        return dict.fromkeys((1, 2, 3), (9, "ab"))
+
     monkeypatch.setattr(status, "node_statuses", node_statuses)
-    monkeypatch.setattr(status, "on_nodes", lambda *_, **__: dict.fromkeys((1, 2, 3), (9, "ab")))
+    monkeypatch.setattr(status, "state_hash", state_hash)
     file = write_exchange_folder(tmp_path, changes={"addresses.posttrade": '""'})
     words = ["status", "--config", str(file)]
     facts = json.loads(CliRunner().invoke(cli, [*words, "--json"]).stdout)
