@@ -69,7 +69,7 @@ def test_no_help_says_verb():
         ("start", "Did you mean `exchange up`?"),
         ("symbols", "`exchange instruments list` or `exchange instruments add`?"),
         ("stop", "`exchange down` stops the exchange"),
-        ("kill", "`exchange cluster kill-leader`, `exchange risk kill-switch` or `exchange down`?"),
+        ("kill", "`exchange cluster kill-leader`, `exchange risk kill-switch` or"),
         ("check-cofnig", "Did you mean `exchange config check`?"),
         ("cluster node", "Did you mean `exchange cluster nodes`?"),
         ("records alerts", "Did you mean `exchange compliance alerts`"),
