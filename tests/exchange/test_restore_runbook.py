@@ -177,7 +177,7 @@ async def restore_and_rescue(venue, folder):
     assert '"Restore a backup" in docs/operate/runbooks.md' in restored["warning"]
     await venue.start(*nodes)
     await venue.exchange.verb("market", "halt")
-    for step in ("users revoke eve", "kill-switch --account ACC3"):
+    for step in ("users revoke eve", "risk kill-switch --account ACC3"):
         assert f"`exchange {step.split(' --')[0].replace('eve', 'NAME')}`" in RUNBOOKS
         await venue.exchange.verb(*step.split())
     await venue.start(*others)
