@@ -6,8 +6,11 @@ The state is `ok` only if every fact that trading needs is known and good.
 from __future__ import annotations
 
 from collections.abc import Iterator, Mapping
+from datetime import datetime
 from enum import StrEnum
 from typing import Any, Final, NamedTuple
+
+from oms.calendar import zone_named
 
 _NAMES_SHOWN: Final = 5
 _COLLECTING: Final = {"PRE_OPEN", "OPENING_AUCTION", "CLOSING_AUCTION", "AUCTION_CALL"}
@@ -105,7 +108,7 @@ def _of_market(overview: Mapping[str, Any]) -> Iterator[Reason]:
         elif _COLLECTING & states.keys():
             text += " Orders are collected for an auction."
         if following := market["nextPhase"]:
-            moment = f"{following['time'][11:19]} UTC"
+            moment = _clock_text(following["time"], overview["timeZone"])
             text += f" Next in the schedule: {_words(following['phase'])} at {moment}."
         is_planned = not halted or halted < market["total"] - market["ended"]
         level = Level.CLOSED if is_planned else Level.DOWN
@@ -153,6 +156,13 @@ def count_instruments(rows: Any, stopped: Any) -> dict[str, int]:
 def _some(names: list[str]) -> str:
     more = len(names) - _NAMES_SHOWN
     return ", ".join(names[:_NAMES_SHOWN]) + (f" and {more:,} more" if more > 0 else "")
+
+
+def _clock_text(time: str, zone: str) -> str:
+    """An RFC 3339 time as the clocks of a zone show it, with the zone's name as the page has it."""
+    is_place = "/" in zone and not zone.startswith("Etc/")
+    name = f"{zone.rpartition('/')[2].replace('_', ' ')} time" if is_place else zone
+    return f"{datetime.fromisoformat(time).astimezone(zone_named(zone)):%H:%M:%S} {name}"
 
 
 def _words(name: str) -> str:

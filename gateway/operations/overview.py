@@ -22,6 +22,7 @@ from cluster.server.http_library import aiohttp
 from cluster.settings import Address
 from cluster.topology import LAG_S_MAX, topology
 from cluster.topology import problems as member_problems
+from gateway.dates import Dates
 from gateway.http.errors import ApiError, Code
 from gateway.operations.described import described, outcome_text
 from gateway.operations.health import count_instruments, leader_of, overall_state
@@ -95,7 +96,9 @@ class Overview:
         node_ids: Collection[int],
         processes: Sequence[Watched],
         marketdata: Address,
+        dates: Dates,
     ) -> None:
+        self._dates = dates
         self._cluster = cluster
         self._node_ids = node_ids
         self._members = topology((), sorted(node_ids))
@@ -216,6 +219,7 @@ class Overview:
         members = self._members
         found = {
             "timestamp": now(),
+            "timeZone": str(self._dates.calendar.zone),
             "nodes": [
                 _node(node_id, nodes.get(node_id), leader) | _part_of(node_id, members)
                 for node_id in sorted(self._node_ids)

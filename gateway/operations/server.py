@@ -133,14 +133,14 @@ class OperationsSite:
             from_event_seq=0,
         )
         self._users.attach(self._cluster)
+        self._dates = Dates(partial(self._cluster.query, "node"), settings.time_zone)
         self._overview = Overview(
-            self._cluster, settings.nodes, settings.processes, settings.marketdata
+            self._cluster, settings.nodes, settings.processes, settings.marketdata, self._dates
         )
         self._readers = partial(
             EventReader, settings.client_id, settings.nodes, tls=tls, patience_s=_NODES_S
         )
         self._sampler = Sampler(self._cluster, settings.nodes, self._readers)
-        self._dates = Dates(partial(self._cluster.query, "node"), settings.time_zone)
         self._threads = CheckThreads()
         self._tasks: list[asyncio.Task[None]] = []
         self._stopped: asyncio.Future[None] | None = None
@@ -292,7 +292,7 @@ class OperationsSite:
     async def _show_overview(self, call: Call) -> dict[str, Any]:
         asked, user = call.query, call.identity.user
         found = await self._overview.read(asked.find, asked.session, asked.action, user.role)
-        return found | {"user": user.name, "timeZone": str(self._dates.calendar.zone)}
+        return found | {"user": user.name}
 
     async def _show_history(self, call: Call) -> dict[str, Any]:
         node_id = call.query.node and self._node_id(str(call.query.node))

@@ -84,7 +84,7 @@ async def press(page: Any, key: str) -> None:
 
 async def change_password(page: Any, old: str, new: str, again: str | None = None) -> None:
     """Fill the open form for a new password in, and send it."""
-    await page.get_by_label("Present password").fill(old)
+    await page.get_by_label("Current password").fill(old)
     await page.get_by_label("New password", exact=True).fill(new)
     await page.get_by_label("New password again").fill(again or new)
     await page.keyboard.press("Enter")

@@ -32,9 +32,9 @@ async def test_both_pages_show_a_call_until_it_is_met(lab: OperationsLab) -> Non
         terms = (("AAPL", "", 6_000, 0, False),)
         await web.act(SetSecurities(CommandKind.SET_SECURITIES, terms))
         banner = trading.locator(".banner")
-        await expect(banner).to_contain_text("Your account has a call")
+        await expect(banner).to_contain_text("Your account has a margin call")
         await expect(banner).to_contain_text("Deposit 2,200.00")
-        calls = operations.get_by_role("region", name="Calls")
+        calls = operations.get_by_role("region", name="Margin calls")
         await expect(calls.get_by_role("row").nth(1)).to_contain_text("ACC1")
         await expect(calls).to_contain_text("2,200.00")
 

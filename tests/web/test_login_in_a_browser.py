@@ -130,7 +130,7 @@ async def test_a_code_of_oathtool_logs_in_once_and_fails_at_a_second_gateway(lab
         await user_button(page, "ann").click()
         await expect(page.get_by_text("You have no second factor.")).to_be_visible()
         await picture(page, "password")
-        await page.get_by_role("button", name="Second factor …").click()
+        await page.get_by_role("button", name="Set up or change 2FA …").click()
         secret, recovery = await enrol(page, "trader")
         await page.get_by_role("button", name="Log out").click()
         code = oathtool(secret, ahead_s=30)
@@ -201,7 +201,7 @@ async def test_an_operator_enrols_after_the_provider_and_then_needs_a_code(lab, 
         await send_code(page, oathtool(secret, ahead_s=30))
 
         await page.get_by_role("link", name="Accounts", exact=True).click()
-        await page.get_by_role("button", name="Reset a second factor").click()
+        await page.get_by_role("button", name="Reset 2FA").click()
         await page.get_by_label("User", exact=True).fill("eve")
         await page.get_by_label("Reason").fill("lost her phone")
         await page.keyboard.press("Enter")

@@ -204,3 +204,10 @@ def test_the_state_is_ok_only_if_nothing_is_wrong(changes, level, title):
     found = overall_state(overview)
     assert found["level"] == level
     assert found["reasons"][0]["title"].startswith(title) if title else not found["reasons"]
+
+
+def test_the_next_phase_has_the_time_of_the_exchange():
+    following = {"phase": "PRE_OPEN", "time": "2027-03-02T13:00:00.000Z"}
+    market = count_instruments([], []) | {"total": 0, "states": {}, "nextPhase": following}
+    found = overall_state(WELL | {"market": market, "timeZone": "America/New_York"})
+    assert found["reasons"][0]["text"].endswith("pre open at 08:00:00 New York time.")

@@ -264,7 +264,7 @@ async def test_the_second_operator_reads_all_of_a_change_before_the_approval(
     async with opened(lab.url) as page:
         await log_in(page, "olga", lab.passwords["olga"])
         dialog, notices = page.get_by_role("dialog"), page.locator(".notices")
-        waiting = page.get_by_role("region", name="Waiting for a second operator")
+        waiting = page.get_by_role("region", name="Waiting for four-eyes approval")
         # A change has 200 rows, and the list has room for 500 lines.
         await expect(waiting.get_by_role("listitem")).to_have_count(400)
         await expect(waiting.get_by_role("link", name="All its lines")).to_have_count(2)

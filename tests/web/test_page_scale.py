@@ -180,9 +180,9 @@ def test_lists_have_their_true_counts_and_reach_every_row(desk: Desk) -> None:
 @pytest.mark.long
 def test_an_exchange_that_counts_no_cash_shows_no_zeros(desk: Desk) -> None:
     async def run() -> None:
-        await expect(desk.page.locator(".top .account")).to_contain_text("not counted")
+        await expect(desk.page.locator(".top .account")).to_contain_text("not tracked")
         await desk.page.locator("#tab-positions").click()
-        await expect(desk.page.locator("#list")).to_contain_text("counts no cash and no positions")
+        await expect(desk.page.locator("#list")).to_contain_text("does not track balances or positions")
         await expect(desk.page.locator(".effect")).not_to_contain_text("Position")
 
     desk.run(run)
@@ -204,7 +204,7 @@ def test_an_operator_finds_every_instrument_and_session(desk: Desk) -> None:
         await expect(instruments).to_contain_text("8,000 instruments. The first 200 are shown")
         await expect(rows.first).to_contain_text("FZZ")
         await page.get_by_label("Find an instrument").fill("f")
-        await expect(instruments).to_contain_text("677 of 8,000 instruments fit.")
+        await expect(instruments).to_contain_text("677 of 8,000 instruments match.")
         await expect(rows.first.locator("td").first).to_have_text("F")
         await page.get_by_role("link", name="Sessions", exact=True).click()
         await page.get_by_label("Find a session").fill("client9")

@@ -4,10 +4,11 @@ import { html, useEffect, useState } from "../../web/page/vendor/preact-htm.js";
 import { Dialog } from "../../web/page/dialog.js";
 import { findNames } from "../../web/page/find.js";
 import { notify } from "../../web/page/notices.js";
-import { countText, exactText, momentText, priceText } from "../../web/page/numbers.js";
+import { countText, exactText, priceText } from "../../web/page/numbers.js";
 import { Refusal, messageOf, requestOnce } from "../../web/page/requests.js";
 import { useStore } from "../../web/page/store.js";
 import { typedAmount, typedCount } from "../../web/page/typed-numbers.js";
+import { namedTime } from "../../web/page/times.js";
 import { reload, store } from "./state.js";
 
 const SUGGESTIONS = 30;
@@ -32,7 +33,7 @@ const MARKET_TEXTS = {
   open: "Continuous trading starts, whatever the schedule says.",
   halt: "Open orders stay, new ones are rejected. Only an operator ends a halt.",
   resume: "Trading continues in the phase that the schedule has now.",
-  close: "Trading ends for the rest of the day. Orders stay until then.",
+  close: "Trading ends for the rest of the day. Open orders stay until the day ends.",
   "emergency-close": "Trading ends at once and every open order is canceled. Only an operator opens it again.",
 };
 
@@ -58,7 +59,7 @@ const IS_NAMED = (/** @type {Record<string, string>} */ values) => values.scope 
 /** @type {Action} */
 export const KILL = {
   title: "Kill switch",
-  text: "Order entry is blocked at once, then open orders are canceled. Only an operator ends it.",
+  text: "Order entry is blocked at once, then open orders are canceled. Only an operator can lift it.",
   button: "Stop",
   path: "/v1/status",
   word: "STOP",
@@ -97,7 +98,7 @@ export const DEPOSIT = {
 
 /** @type {Action} */
 export const RESET_FACTOR = {
-  title: "Reset a second factor",
+  title: "Reset 2FA",
   text: "The user's logins end, and the next one needs no code. Make sure that the request comes from that person.",
   button: "Reset",
   path: "/v1/factor-resets",
@@ -108,7 +109,7 @@ export const RESET_FACTOR = {
 /** @type {Action} */
 export const LIMITS = {
   title: "Limits",
-  text: "Set by the exchange, for each day. Empty: as before. 0: no limit.",
+  text: "These are the exchange's daily limits. An empty field keeps its limit, and 0 removes it.",
   button: "Set",
   path: "/v1/limits",
   fields: [
@@ -116,9 +117,9 @@ export const LIMITS = {
     { name: "name", label: "Name", names: ({ scope }) => scope },
     { name: "maxGrossValue", label: "Bought and sold", isOptional: true, number: "amount", hint: "5,000,000.00" },
     { name: "maxNetValue", label: "Difference between bought and sold", isOptional: true, number: "amount", hint: "1,000,000.00" },
-    { name: "maxDayLoss", label: "Loss of the day", isOptional: true, number: "amount", hint: "50,000.00" },
+    { name: "maxDayLoss", label: "Daily loss", isOptional: true, number: "amount", hint: "50,000.00" },
     { name: "maxOrders", label: "Orders", isOptional: true, number: "count", hint: "100,000" },
-    { name: "maxOrdersPerS", label: "Orders in a second, of a session", isOptional: true, number: "count", hint: "500" },
+    { name: "maxOrdersPerS", label: "Orders per second and session", isOptional: true, number: "count", hint: "500" },
   ],
   body: ({ scope, name, maxGrossValue, maxNetValue, maxDayLoss, maxOrders, maxOrdersPerS }) =>
     ({ scope, name, maxGrossValue, maxNetValue, maxDayLoss, maxOrders: maxOrders ? Number(maxOrders) : null, maxOrdersPerS: maxOrdersPerS ? Number(maxOrdersPerS) : null }),
@@ -164,7 +165,7 @@ export function bust(trade) {
     title: `Bust trade ${trade.match_number}`,
     text: "The trade becomes void, and this cannot be undone. Both accounts get back their cash, shares and fees. Their orders do not regain the quantity.",
     lines: [
-      `${countText(trade.quantity)} ${trade.symbol} at ${priceText(trade.price)}, traded at ${momentText(trade.time_ns / 1e6)} UTC`,
+      `${countText(trade.quantity)} ${trade.symbol} at ${priceText(trade.price)}, traded at ${namedTime(trade.time_ns / 1e6)}`,
       `Buyer: ${trade.buy_account}, order ${trade.buy_order_id}`,
       `Seller: ${trade.sell_account}, order ${trade.sell_order_id}`,
     ],

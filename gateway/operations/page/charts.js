@@ -1,7 +1,8 @@
 /** Figures over time. Time that was not measured is hatched, and no line crosses it. */
 
 import { html, useLayoutEffect, useRef, useState } from "../../web/page/vendor/preact-htm.js";
-import { countText, timeText } from "../../web/page/numbers.js";
+import { countText } from "../../web/page/numbers.js";
+import { timeText, zoneText } from "../../web/page/times.js";
 import { queryText } from "./address.js";
 import { POLL_MS, Trouble, useAnswer } from "./parts.js";
 import { adjust } from "./state.js";
@@ -75,7 +76,7 @@ export function Charts({ charts, history, place }) {
     <div class="heading ranges whole">
       <h2>Over time</h2>
       <p class="key"><span><i class="gap"></i>not measured</span><span><i class="occurrence"></i>new leader or restart</span>
-        ${history.value && html`<span>UTC, in steps of ${stepText(history.value.stepS)}</span>`}</p>
+        ${history.value && html`<span>${zoneText()}, in steps of ${stepText(history.value.stepS)}</span>`}</p>
       <div class="choices" role="group" aria-label="Period">
         ${Object.entries(RANGES).map(([key, { name }]) => html`
           <button type="button" aria-pressed=${key === range} onClick=${() => adjust({ range: key })}>${name}</button>

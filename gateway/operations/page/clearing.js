@@ -16,7 +16,7 @@ const ACTION_MS = 40_000; // the answer waits for the ledger
 const TABS = { "": "Settlement", obligations: "Obligations", fails: "Fails", breaks: "Breaks", risk: "Risk" };
 const BUY_IN = {
   button: "Buy in", path: "/v1/clearing/buy-ins", lacks: "lacks", price: "Price paid",
-  text: "The account gets shares that were bought outside the exchange, and pays for them. They are delivered to those who wait.",
+  text: "The account gets shares that were bought outside the exchange, and pays for them. The shares go to the buyers who are waiting for them.",
 };
 const SELL_OUT = {
   button: "Sell out", path: "/v1/clearing/sell-outs", lacks: "cannot pay for", price: "Price received",
@@ -54,7 +54,7 @@ export function ClearingView({ overview, place: { name, query }, mayAct }) {
         ${Object.entries(TABS).map(([tab, text]) => html`<a href=${addressOf("clearing", tab)} aria-current=${tab === name ? "page" : undefined}>${text}</a>`)}
       </nav>
     </div>
-    ${waiting && html`<p class="trouble whole" role="alert">These values may be old, because the part “${waiting.name}” waits: ${waiting.problem}</p>`}
+    ${waiting && html`<p class="trouble whole" role="alert">These values may be old, because “${waiting.name}” in the post-trade process is waiting: ${waiting.problem}</p>`}
     ${fields && html`<${Filters} key=${name + queryText(query)} view=${`clearing/${name}`} what=${name} fields=${fields} query=${query} />`}
     ${Tab
       ? html`<${Tab} query=${only(query, (fields ?? []).map(([key]) => key))} mayAct=${mayAct} />`
@@ -147,6 +147,7 @@ function Settlement({ mayAct }) {
   const status = answer.value;
   if (!status) return html`<${Trouble} answer=${answer} />`;
   const { cycles, netting, comparison, runs, due } = status;
+  const nextDate = status.next_date || due[0]?.date; // the ledger dates the trades of a day at its close
   const otherCycles = Object.keys(cycles).length - 1;
   /** @param {any} run */
   const runCells = (run) => [
@@ -156,27 +157,27 @@ function Settlement({ mayAct }) {
   ];
   return html`
     <${Figures} figures=${[
-      ["Next settlement", dateText(status.next_date), status.next_date ? "" : "nothing is due"],
-      ["Cycle", `T+${cycles[""]}`, otherCycles ? `${countedText(otherCycles, "instrument")} with another` : ""],
+      ["Next settlement", dateText(nextDate), !nextDate ? "nothing is due" : status.next_date ? "" : "once today's trading has closed"],
+      ["Cycle", `T+${cycles[""]}`, otherCycles ? `${countedText(otherCycles, "instrument")} on another cycle` : ""],
       ["Netting saved", shareText(netting.saved), netting.saved === null ? "" : `of ${countText(2 * netting.trades)} deliveries`],
       ["Open fails", countText(status.fails), "", status.fails > 0],
       ["Penalties", moneyText(status.penalties), "to collect"],
       ["Differences", comparison || status.differences ? countText(status.differences) : "–", comparison ? `on ${dateText(comparison.date)}` : "not compared yet", status.differences > 0],
     ]} />
-    ${!status.is_started && html`<p class="empty whole">The ledger starts when the exchange first states cash and positions.</p>`}
+    ${!status.is_started && html`<p class="empty whole">The ledger starts when the exchange first reports its balances and positions.</p>`}
     ${status.refused.map((/** @type {any} */ each) => html`<p class="trouble whole">The ledger has refused event ${each.event_seq}: ${each.refusal}</p>`)}
     <${Panel} title="Not yet netted" kind="third" tools=${mayAct && html`<button type="button" onClick=${() => ask(settle(status.next_date))}>Settle</button>`}>
       ${due.length
         ? html`<${Table} caption="Not yet netted" heads=${["Due", "Trades#", "Instruments#"]} rows=${due}
             cells=${(/** @type {any} */ each) => [dateText(each.date), countText(each.trades), countText(each.instruments)]} />`
-        : html`<p class="empty">No trade waits.</p>`}
+        : html`<p class="empty">No trade is waiting for settlement.</p>`}
     <//>
     <${Panel} title="Last runs" kind="two-thirds" tools=${html`<${Refresh} answer=${answer} what="the runs" />`}
       foot=${status.run_count > runs.length && `The last ${runs.length} of ${countedText(status.run_count, "run")}.`}>
       <${Trouble} answer=${answer} />
       ${runs.length
         ? html`<${Table} caption="Last runs" heads=${["Date", "~State", "Trades#", "~Deliveries#", "~Saved#", "Delivered#", "Failed#"]} rows=${runs} cells=${runCells} />`
-        : html`<p class="empty">No run yet.</p>`}
+        : html`<p class="empty">No settlement has run yet.</p>`}
     <//>
     ${status.fails > 0 && html`<${Fails} query=${{}} mayAct=${mayAct} kind="whole" />`}
     ${status.debtors > 0 && html`<${Debts} />`}
@@ -212,7 +213,7 @@ function Obligations({ query }) {
   /** @param {any} each */
   const cells = (each) => [dateText(each.date), html`<strong>${each.symbol}</strong>`, account(each.account), amountText(each.symbol, each.quantity), exactText(each.amount)];
   return html`<${List} title="Obligations" kind="whole tall" answer=${answer} rows=${answer.value?.obligations} noun="obligation" verb="obligations --all"
-    heads=${["Due", "Symbol", "Account", "Shares#", "Money#"]} cells=${cells} more="The account receives amounts above 0, and gives the others." />`;
+    heads=${["Due", "Symbol", "Account", "Shares#", "Money#"]} cells=${cells} more="The account receives positive amounts and delivers negative ones." />`;
 }
 
 /** @param {TabProps & {kind?: string}} props */
@@ -254,7 +255,7 @@ function Breaks({ query }) {
       <//>
     `}
     <${List} title="Open breaks" kind="whole tall" answer=${answer} rows=${breaks} noun="break" verb="breaks --all" cells=${cells} more="The age is in settlement days."
-      empty=${sources.length ? "No open break." : "No statement has been reconciled yet: see exchange clearing reconcile --help."}
+      empty=${sources.length ? "No open breaks." : "No statement has been reconciled yet: see exchange clearing reconcile --help."}
       heads=${["~Source", "Account", "Asset", "~Ours#", "~Theirs#", "Difference#", "~Reason", "Age#", "~Owner", "~Note"]} />
   `;
 }

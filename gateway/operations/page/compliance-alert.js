@@ -1,8 +1,9 @@
 /** One alert: its finding, its picture, the evidence, the books and the parameters. */
 
 import { html } from "../../web/page/vendor/preact-htm.js";
-import { countText, countedText, exactText, momentText, priceText } from "../../web/page/numbers.js";
+import { countText, countedText, exactText, priceText } from "../../web/page/numbers.js";
 import { Table } from "../../web/page/table.js";
+import { namedTime, shownTime, zoneText, zoned } from "../../web/page/times.js";
 import { ask } from "./actions.js";
 import { addressOf } from "./address.js";
 import { Picture } from "./compliance-picture.js";
@@ -74,7 +75,7 @@ export function Alert({ id }) {
 /** @param {{alert: any}} props */
 function Finding({ alert }) {
   const { rule, symbol, accounts, closed, start_ns: startNs, time_ns: endNs } = alert;
-  const second = (/** @type {number} */ timeMs) => new Date(timeMs).toISOString().slice(0, 19);
+  const second = (/** @type {number} */ timeMs) => shownTime(timeMs).replace(" ", "T");
   const around = { symbol, since: second(startNs / 1e6 - AROUND_MS), until: second(endNs / 1e6 + AROUND_MS) };
   const links = [
     ...accounts.map((/** @type {string} */ account) => [addressOf("compliance", "", { status: "all", account }), `alerts of ${account}`]),
@@ -87,9 +88,9 @@ function Finding({ alert }) {
         ["Rule", words(rule)],
         ["Instrument", symbol || null],
         ["Accounts", html`<${Accounts} names=${accounts} />`],
-        ["Time, UTC", `${momentOf(startNs)} to ${momentOf(endNs)}`],
+        [zoned("Time"), `${momentOf(startNs)} to ${momentOf(endNs)}`],
         ["See also", links.map(([address, text], at) => html`${at > 0 && ", "}<a href=${address}>${text}</a>`)],
-        ["Closed", closed && `by ${closed.by}, ${momentText(closed.time_ns / 1e6)} UTC`],
+        ["Closed", closed && `by ${closed.by}, ${namedTime(closed.time_ns / 1e6)}`],
         ["Reason", closed?.reason],
       ]} />
     <//>
@@ -115,7 +116,7 @@ function Evidence({ steps }) {
   return html`
     <${Panel} title="Evidence" kind="whole" foot=${foot}>
       <${Table} caption="Evidence" rows=${steps} cells=${cells}
-        heads=${["~Event", "Time, UTC", "Step", ...(isCash ? ["Account", "Amount#"] : ["~Account", "Order", "Side", "Shares#", "Price#"]), "~Note"]} />
+        heads=${["~Event", zoned("Time"), "Step", ...(isCash ? ["Account", "Amount#"] : ["~Account", "Order", "Side", "Shares#", "Price#"]), "~Note"]} />
     <//>
   `;
 }
@@ -140,7 +141,7 @@ function Book({ title, book, alert }) {
     <tr>${cells(book.bids[at], "buy")}${cells(book.asks[at], "sell").reverse()}</tr>
   `);
   return html`
-    <${Panel} title=${title} kind="third unbounded" foot=${`Displayed shares, ${momentOf(book.time_ns)} UTC.${isMarked ? " Bold prices are in the evidence." : ""}`}>
+    <${Panel} title=${title} kind="third unbounded" foot=${`Displayed shares, ${momentOf(book.time_ns)} ${zoneText()}.${isMarked ? " Bold prices are in the evidence." : ""}`}>
       ${rows.length ? html`
         <table class="depth">
           <caption class="hidden">${title}, the best prices first</caption>

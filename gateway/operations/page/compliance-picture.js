@@ -2,6 +2,7 @@
 
 import { html, useState } from "../../web/page/vendor/preact-htm.js";
 import { UNITS, countText, exactText, priceText } from "../../web/page/numbers.js";
+import { shownTime } from "../../web/page/times.js";
 import { roundUp, useWidth } from "./charts.js";
 import { momentOf, orderLink } from "./records.js";
 
@@ -45,7 +46,7 @@ function stepText({ time_ns: timeNs, account, what, side, quantity, price, amoun
  * @param {number} spanNs
  */
 function tickText(timeNs, spanNs) {
-  const text = new Date(timeNs / 1e6).toISOString().replace("T", " ");
+  const text = `${shownTime(timeNs / 1e6)}${momentOf(timeNs).slice(-4)}`;
   return spanNs < HOUR_NS ? text.slice(11, spanNs < MINUTE_NS ? 23 : 19) : text.slice(5, 16);
 }
 

@@ -4,12 +4,13 @@
  */
 
 import { html } from "../../web/page/vendor/preact-htm.js";
-import { countText, countedText, momentText } from "../../web/page/numbers.js";
+import { countText, countedText } from "../../web/page/numbers.js";
+import { momentText, zoned } from "../../web/page/times.js";
 import { addressOf, queryText } from "./address.js";
 import { ALERTS, Accounts, Alert, AlertStatus, Named } from "./compliance-alert.js";
 import { StoredOrders } from "./compliance-orders.js";
 import { Facts, Panel, Trouble, useAnswer, words } from "./parts.js";
-import { Filters, OF_TIMES, Refresh, only } from "./records.js";
+import { Filters, OF_TIMES, Refresh, inZone, only } from "./records.js";
 
 const COUNT_MS = 10_000;
 const TABS = { "": "Alerts", orders: "Orders", rules: "Rules" };
@@ -56,7 +57,7 @@ export function OpenAlerts() {
  * @param {{query: Record<string, string>}} props
  */
 function Alerts({ query }) {
-  const answer = useAnswer(`${ALERTS}${queryText(query)}`, 0);
+  const answer = useAnswer(`${ALERTS}${queryText(inZone(query))}`, 0);
   const { alerts = [], total, open, next } = answer.value ?? {};
   const foot = answer.value && html`
     ${alerts.length < total && `${alerts.length} of `}${countedText(total, "alert")}. Open in the whole exchange: ${countText(open)}.
@@ -69,7 +70,7 @@ function Alerts({ query }) {
       ${alerts.length ? html`
         <table class="alerts">
           <caption class="hidden">Alerts, the newest first</caption>
-          <thead><tr>${["Alert", "Time, UTC", "Symbol", "Accounts", "Finding", "Status"].map((head) => html`<th scope="col">${head}</th>`)}</tr></thead>
+          <thead><tr>${["Alert", zoned("Time"), "Symbol", "Accounts", "Finding", "Status"].map((head) => html`<th scope="col">${head}</th>`)}</tr></thead>
           <tbody>${alerts.map((/** @type {any} */ each) => html`
             <tr key=${each.id}>
               <td><a href=${addressOf("compliance", each.id)}><strong>${each.id}</strong></a></td>
@@ -81,7 +82,7 @@ function Alerts({ query }) {
             </tr>
           `)}</tbody>
         </table>
-      ` : answer.value && html`<p class="empty">${queryText(query) ? "No alert fits." : "No open alert."}</p>`}
+      ` : answer.value && html`<p class="empty">${queryText(query) ? "No alert matches." : "No open alerts."}</p>`}
     <//>
   `;
 }

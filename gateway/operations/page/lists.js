@@ -1,8 +1,9 @@
 /** The lists that come with the overview: instruments and the audit trail. */
 
 import { html } from "../../web/page/vendor/preact-htm.js";
-import { countText, timeText } from "../../web/page/numbers.js";
+import { countText } from "../../web/page/numbers.js";
 import { Table } from "../../web/page/table.js";
+import { shownTime, zoned } from "../../web/page/times.js";
 import { ALL_INSTRUMENTS, ask, changeInstrument } from "./actions.js";
 import { addressOf } from "./address.js";
 import { Find, Panel, countOf, words } from "./parts.js";
@@ -65,10 +66,10 @@ export function AuditTable({ rows }) {
   return html`
     <table class="audit">
       <caption class="hidden">What operators did, the newest first</caption>
-      <thead><tr>${["Time, UTC", "Operator", "Action", "Reason", "Outcome"].map((head) => html`<th scope="col">${head}</th>`)}</tr></thead>
+      <thead><tr>${[zoned("Time"), "Operator", "Action", "Reason", "Outcome"].map((head) => html`<th scope="col">${head}</th>`)}</tr></thead>
       <tbody>${rows.map((each) => html`
         <tr key=${each.time + each.summary}>
-          <td>${each.time.slice(0, 10)} ${timeText(each.time)}</td>
+          <td>${shownTime(each.time)}</td>
           <td><strong>${each.operator}</strong>${each.certificate && each.certificate !== each.operator && html` <small>through ${each.certificate}${each.addedBy && `, added by ${each.addedBy}`}</small>`}</td>
           <td>${each.details.length === 0 ? each.summary : html`
             <details>

@@ -3,9 +3,10 @@
 import { html, render, useEffect, useErrorBoundary, useRef } from "../../web/page/vendor/preact-htm.js";
 import { LoginForm, PendingLogin, UserButtons } from "../../web/page/login.js";
 import { Banners, Notices } from "../../web/page/notices.js";
-import { countText, timeText } from "../../web/page/numbers.js";
+import { countText } from "../../web/page/numbers.js";
 import { useStore } from "../../web/page/store.js";
 import { otherTheme } from "../../web/page/theme.js";
+import { namedTime } from "../../web/page/times.js";
 import { ActionDialog, KILL, ask } from "./actions.js";
 import { addressOf } from "./address.js";
 import { ClearingView } from "./clearing.js";
@@ -81,7 +82,7 @@ function Guarded({ children }) {
  */
 function bannersOf(overview, problem) {
   if (problem) {
-    const old = overview ? ` The values are of ${timeText(overview.timestamp)} UTC.` : "";
+    const old = overview ? ` The values are of ${namedTime(overview.timestamp)}.` : "";
     return [{ kind: "bad", title: "This page is out of service", text: `${problem[0].toUpperCase()}${problem.slice(1)}${old} The exchange may still be trading.` }];
   }
   const urgent = overview?.state.reasons.filter((/** @type {any} */ each) => each.isUrgent) ?? [];
@@ -97,7 +98,7 @@ function Header({ user, overview, problem }) {
     <header class="top">
       <h1 class="brand"><img src="../../web/page/icon.svg" alt="" width="18" height="18" /> Operations</h1>
       <a class=${`level ${level}`} href="#/"><${Sign} level=${level} /><span role="status">${LEVELS[level].name}</span></a>
-      <time class="wide muted">${overview && `${timeText(overview.timestamp)} UTC`}</time>
+      <time class="wide muted">${overview && `${namedTime(overview.timestamp)}`}</time>
       <span class="space"></span>
       ${user.role === "operator"
         ? html`<button type="button" class="danger" onClick=${() => ask(KILL)}>Kill switch</button>`
@@ -119,15 +120,21 @@ function Navigation({ overview, problem, place, seesAlerts }) {
     if (text) location.hash = orderAddress(text);
   };
   const waiting = overview?.changes?.waiting.length;
+  const views = Object.entries(VIEWS).filter(([view]) => seesAlerts || view !== "compliance");
+  /** A phone has this menu instead of the list. @param {any} event */
+  const choose = (event) => { location.hash = addressOf(event.target.value); };
   return html`
     <nav aria-label="Views">
+      <select aria-label="View" value=${place.view} onChange=${choose}>
+        ${views.map(([view, name]) => html`<option value=${view}>${name}${!view && waiting > 0 ? ` (${countText(waiting)} to approve)` : ""}</option>`)}
+      </select>
       <form role="search" aria-label="Order" onSubmit=${findOrder}>
-        <input type="search" name="order" aria-label="Find an order by its number or name" placeholder="Find an order" title="The number of an order, or the client's name for it" maxlength="256" autocomplete="off" spellcheck=${false} />
+        <input type="search" name="order" aria-label="Find an order by its number or client order ID" placeholder="Find an order" title="The number of an order, or its client order ID" maxlength="256" autocomplete="off" spellcheck=${false} />
       </form>
       <ul>
-        ${Object.entries(VIEWS).filter(([view]) => seesAlerts || view !== "compliance").map(([view, name]) => html`
+        ${views.map(([view, name]) => html`
           <li><a href=${addressOf(view)} aria-current=${view === place.view ? "page" : undefined}>
-            ${name}${!view && waiting > 0 && html`<b title="Changes that wait">${countText(waiting)}<span class="hidden"> waiting</span></b>`}
+            ${name}${!view && waiting > 0 && html`<b title="Changes that wait for approval">${countText(waiting)}<span class="hidden"> waiting</span></b>`}
             ${view === "compliance" && html`<${OpenAlerts} />`}
           </a></li>
         `)}

@@ -42,7 +42,7 @@ function AccountList({ overview: { limits }, mayAct, place }) {
   ];
   const tools = html`
     <${Find} label="Find an account or firm" />
-    ${mayAct && html`<button type="button" onClick=${() => ask(RESET_FACTOR)}>Reset a second factor</button>`}
+    ${mayAct && html`<button type="button" onClick=${() => ask(RESET_FACTOR)}>Reset 2FA</button>`}
     ${mayAct && isCounted && html`
       <button type="button" onClick=${() => ask(LIMITS)}>Limits</button>
       <button type="button" onClick=${() => ask(DEPOSIT)}>Deposit</button>
@@ -51,7 +51,7 @@ function AccountList({ overview: { limits }, mayAct, place }) {
   const foot = answer.value && html`
     ${countOf({ shown: found, found, total }, "account")}
     ${accounts.length < found && accounts.length > 0 && ` These are ${countText(first + 1)} to ${countText(first + accounts.length)}.`}
-    ${!isCounted && " This exchange counts no cash and no positions."}
+    ${!isCounted && " This exchange does not track balances or positions."}
     ${first > 0 && html`<a href=${addressOf("accounts", "", { find, first: Math.max(0, first - ACCOUNTS_PER_PAGE) })}>Previous page</a>`}
     ${first + accounts.length < found && html`<a href=${addressOf("accounts", "", { find, first: first + accounts.length })}>Next page</a>`}
   `;
@@ -59,7 +59,7 @@ function AccountList({ overview: { limits }, mayAct, place }) {
     <${NearLimits} near=${limits?.near} />
     <${Panel} title="Accounts" kind="whole tall" tools=${tools} foot=${foot}>
       <${Trouble} answer=${answer} />
-      <${Table} caption="Accounts" heads=${["Account", "~Firm", "Status", ...(isCounted ? ["~Type", "~Cash#", "Equity#", "Day result#", "~Orders today#"] : [])]}
+      <${Table} caption="Accounts" heads=${["Account", "~Firm", "Status", ...(isCounted ? ["~Type", "~Cash#", "Equity#", "Daily P&L#", "~Orders today#"] : [])]}
         rows=${accounts} cells=${cells} keyOf=${(/** @type {any} */ each) => each.account} />
     <//>
   </div>`;
@@ -112,7 +112,7 @@ function Account({ overview, mayAct, place: { name, query } }) {
         ["Equity", moneyText(account.equity), `${account.type} account`],
         ["Cash", moneyText(account.cash), account.payouts === "blocked" ? "payouts are blocked" : `${moneyText(account.withdrawable)} withdrawable`],
         ["Buying power", account.buying_power < 0 ? "no limit" : moneyText(account.buying_power), `margin ${dueText(account.margin)}`, account.has_call],
-        ["Day result", moneyText(account.day_result, true), `${moneyText(account.unrealized, true)} unrealized in all`],
+        ["Daily P&L", moneyText(account.day_result, true), `${moneyText(account.unrealized, true)} unrealized P&L`],
         ["Bought and sold", moneyText(account.gross_value), "today, with open orders"],
         ["Orders", countText(account.orders), "today"],
       ]} />
@@ -122,7 +122,7 @@ function Account({ overview, mayAct, place: { name, query } }) {
       <${Positions} path=${path} name=${name} first=${Math.max(0, Math.floor(Number(query.first)) || 0)} />
       <${Limits} path=${path} />
     `}
-    ${account && !isCounted && html`<p class="empty whole">This exchange counts no cash and no positions.</p>`}
+    ${account && !isCounted && html`<p class="empty whole">This exchange does not track balances or positions.</p>`}
     ${account && html`
       <${AccountSessions} path=${path} />
       <${OpenOrders} query=${{ account: name }} />
@@ -211,7 +211,7 @@ function SessionList({ overview: { sessions, gateways }, mayAct }) {
 
 /** The facts that gateways report about a session, and their names. */
 const AT_A_GATEWAY = {
-  state: "State", peer: "Connected from", version: "Version", next_in: "Next number in", next_out: "Next number out",
+  state: "State", peer: "Connected from", version: "Version", next_in: "Next incoming number", next_out: "Next outgoing number",
   unanswered: "Unanswered requests", backlog: "Backlog", holder: "Held by", last_rejection: "Last rejection", copies_of: "Copies of",
 };
 

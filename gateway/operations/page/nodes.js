@@ -47,8 +47,8 @@ function memberFigures({ nodes, topology }) {
     ["Epoch", epoch == null ? "–" : countText(epoch), "rises when the voters change"],
     ["Rules version", activeRules == null ? "–" : String(activeRules), newestRules > activeRules ? `the nodes know ${newestRules}` : "active"],
   ];
-  if (waiting && isCutOff(waiting)) figures.push(["Second site", "not connected", `the lag of ${waiting.name} is unknown`, true]);
-  else if (waiting) figures.push(["Second site", secondsText(waiting.lagS), `lag of ${waiting.name}`, isBehind(waiting, topology)]);
+  if (waiting && isCutOff(waiting)) figures.push(["Disaster recovery site", "not connected", `the lag of ${waiting.name} is unknown`, true]);
+  else if (waiting) figures.push(["Disaster recovery site", secondsText(waiting.lagS), `lag of ${waiting.name}`, isBehind(waiting, topology)]);
   if (witness) figures.push(["Witness", witness.answers ? "answers" : "silent", witness.site ? `it names ${witness.site}` : "", !witness.answers]);
   return figures;
 }

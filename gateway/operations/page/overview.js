@@ -1,9 +1,10 @@
 /** The first view: the overall state, what waits for an operator, figures over time, and the processes. */
 
 import { html } from "../../web/page/vendor/preact-htm.js";
-import { countText, countedText, dueText, moneyText, timeText, toUnits } from "../../web/page/numbers.js";
+import { countText, countedText, dueText, moneyText, toUnits } from "../../web/page/numbers.js";
 import { Latency, TimeLine, millisecondsText } from "../../web/page/status.js";
 import { Table } from "../../web/page/table.js";
+import { namedTime, shownTime, zoned } from "../../web/page/times.js";
 import { Details, answerChange, ask, reinstate } from "./actions.js";
 import { addressOf } from "./address.js";
 import { Charts, rateText, recentRate, useHistory } from "./charts.js";
@@ -121,7 +122,7 @@ function Stopped({ rows, mayAct }) {
   if (!rows?.length) return null;
   return html`
     <${Panel} title="Stopped" kind="whole marked">
-      <${Table} caption="Who may not trade" heads=${["Who", "Name", "Instrument", "Status", ...(mayAct ? ["Action#"] : [])]}
+      <${Table} caption="Trading restrictions" heads=${["Who", "Name", "Instrument", "Status", ...(mayAct ? ["Action#"] : [])]}
         rows=${rows} keyOf=${(/** @type {any} */ each) => `${each.scope} ${each.name} ${each.symbol} ${each.set_by}`}
         cells=${(/** @type {any} */ each) => [
           each.scope, html`<${Party} scope=${each.scope} name=${each.name} />`, each.symbol || "all",
@@ -136,10 +137,10 @@ function Stopped({ rows, mayAct }) {
 function Calls({ calls }) {
   if (!calls?.total) return null;
   /** @param {string | null} time */
-  const moment = (time) => (time ? `${time.slice(0, 10)} ${timeText(time)}` : "–");
+  const moment = (time) => (time ? shownTime(time) : "–");
   return html`
-    <${Panel} title="Calls" kind="whole marked">
-      <${Table} caption="Accounts that have a call and may only reduce" heads=${["Account", "Reason", "Equity#", "Margin#", "Due#", "Since", "Liquidation from"]}
+    <${Panel} title="Margin calls" kind="whole marked">
+      <${Table} caption="Accounts that have a margin call and may only reduce positions" heads=${["Account", "Reason", "Equity#", "Margin#", "Due#", zoned("Since"), "Liquidation from"]}
         rows=${calls.rows} keyOf=${(/** @type {any} */ each) => each.account}
         cells=${(/** @type {any} */ each) => [
           html`<${Party} scope="account" name=${each.account} /> <small>${each.firm}</small>`, html`<span class="state halted">${each.reason}</span>`,
@@ -155,14 +156,14 @@ function Calls({ calls }) {
 function Changes({ changes, mayAct }) {
   if (!changes?.waiting.length) return null;
   return html`
-    <${Panel} title="Waiting for a second operator" kind="whole marked wrapping">
+    <${Panel} title="Waiting for four-eyes approval" kind="whole marked wrapping">
       <${Table} caption="Changes that wait" heads=${["~Number", "Change", "Proposed by", "~Reason", "~Time", ...(mayAct ? ["Action#"] : [])]}
         rows=${changes.waiting} keyOf=${(/** @type {any} */ each) => each.number}
         cells=${(/** @type {any} */ each) => [
           each.number,
           html`<strong>${each.change}</strong><${Details} lines=${each.details} />
             ${!each.details && html` <a href=${`/v1/changes/${each.number}`} target="_blank">All its lines</a>`}`,
-          each.operator, each.reason, timeText(each.time),
+          each.operator, each.reason, namedTime(each.time),
           ...(mayAct ? [html`
             <button type="button" onClick=${() => ask(answerChange(each, true))}>Approve<span class="hidden"> change ${each.number}</span></button>
             <button type="button" onClick=${() => ask(answerChange(each, false))}>Reject<span class="hidden"> change ${each.number}</span></button>
@@ -176,7 +177,7 @@ function Changes({ changes, mayAct }) {
 function Feed({ feed }) {
   return html`
     <${Panel} title="Feed lines" kind="third" foot=${feed ? `${countedText(feed.sequence, "message")}; ${feed.problem ?? "none is missing"}.` : "The market-data process does not answer."}>
-      <${Table} caption="Feed lines" heads=${["Line", "Messages missed and fetched#"]}
+      <${Table} caption="Feed lines" heads=${["Line", "Recovered messages#"]}
         rows=${feed?.lines ?? []} cells=${(/** @type {any} */ each) => [each.line, countText(each.missed)]} />
     <//>
   `;

@@ -1,9 +1,10 @@
 /** The parts of which all views are made. */
 
 import { html, useEffect, useState } from "../../web/page/vendor/preact-htm.js";
-import { countText, countedText, momentText } from "../../web/page/numbers.js";
+import { countText, countedText } from "../../web/page/numbers.js";
 import { isLoggedOut, messageOf, requestOnce } from "../../web/page/requests.js";
 import { useStore } from "../../web/page/store.js";
+import { namedTime } from "../../web/page/times.js";
 import { addressOf } from "./address.js";
 import { FIND_LENGTH, LEVELS, adjust, store } from "./state.js";
 
@@ -61,7 +62,7 @@ export function useAnswer(path, everyMs, subject = path) {
 export function Trouble({ answer: { value, problem, timeMs } }) {
   if (!problem) return value ? null : html`<p class="empty whole">Reading …</p>`;
   const sentence = `${problem[0].toUpperCase()}${problem.slice(1)}${problem.endsWith(".") ? "" : "."}`;
-  return html`<p class="trouble whole" role="alert">${sentence}${value && ` The values are of ${momentText(timeMs)} UTC.`}</p>`;
+  return html`<p class="trouble whole" role="alert">${sentence}${value && ` The values are of ${namedTime(timeMs)}.`}</p>`;
 }
 
 /** @param {{title: string, kind?: string, tools?: any, foot?: any, children?: any}} props */
@@ -131,7 +132,7 @@ export function Find({ label }) {
  * @param {string} noun
  */
 export function countOf({ shown, found, total }, noun) {
-  const fit = found < total ? `${countText(found)} of ${countedText(total, noun)} fit.` : `${countedText(total, noun)}.`;
+  const fit = found < total ? `${countText(found)} of ${countedText(total, noun)} match.` : `${countedText(total, noun)}.`;
   return `${fit}${shown < found ? ` The first ${shown} are shown: search for the others.` : ""}`;
 }
 
@@ -146,7 +147,7 @@ export function Party({ scope, name }) {
 
 /** @param {{status: string, hasCall?: boolean}} props */
 export function Status({ status, hasCall }) {
-  return html`<span class=${`state ${status === "ACTIVE" && !hasCall ? "" : "halted"}`}>${hasCall && status === "ACTIVE" ? "has a call" : words(status)}</span>`;
+  return html`<span class=${`state ${status === "ACTIVE" && !hasCall ? "" : "halted"}`}>${hasCall && status === "ACTIVE" ? "margin call" : words(status)}</span>`;
 }
 
 /** @param {string} name */

@@ -4,8 +4,9 @@
  */
 
 import { html } from "../../web/page/vendor/preact-htm.js";
-import { countText, countedText, exactText, momentText, moneyText, priceText, timeText } from "../../web/page/numbers.js";
+import { countText, countedText, exactText, moneyText, priceText } from "../../web/page/numbers.js";
 import { Table } from "../../web/page/table.js";
+import { momentText, namedTime, typedTime, zoned } from "../../web/page/times.js";
 import { ask, bust } from "./actions.js";
 import { addressOf, queryText } from "./address.js";
 import { Facts, Heading, Panel, Party, Trouble, useAnswer, words } from "./parts.js";
@@ -24,12 +25,12 @@ const OF_MEMBERS = [["symbol", "Symbol"], ["firm", "Firm"], ["account", "Account
 /** @type {Field[]} */
 export const OF_ORDERS = [...OF_MEMBERS, ["side", "Side", "select", [["", "both"], ["buy", "buy"], ["sell", "sell"]]]];
 /** @type {Field[]} */
-export const OF_TIMES = [["since", "From, UTC", "datetime-local"], ["until", "Before, UTC", "datetime-local"]];
+export const OF_TIMES = [["since", "From", "datetime-local"], ["until", "Before", "datetime-local"]];
 /** @type {Field[]} */
 const OF_TRADES = [...OF_MEMBERS, ["match", "Match number"], ...OF_TIMES];
 
 /**
- * The address of what a person has typed: the number of an order, or the client's name for it.
+ * The address of what a person has typed: the number of an order, or its client order ID.
  * @param {string} text
  */
 export function orderAddress(text) {
@@ -43,6 +44,14 @@ export function orderAddress(text) {
  */
 export function only(query, names) {
   return Object.fromEntries(names.map((name) => [name, query[name]]));
+}
+
+/**
+ * The times in an address are those of the exchange's clocks, and a request needs their zone.
+ * @param {Record<string, string>} query
+ */
+export function inZone(query) {
+  return { ...query, since: typedTime(query.since, 0), until: typedTime(query.until, -1) };
 }
 
 /** @param {ViewProps} props */
@@ -75,7 +84,7 @@ export function Filters({ view, what = view, fields, query }) {
   return html`
     <form class="filters whole" role="search" aria-label=${`Select ${what}`} onSubmit=${submit}>
       ${fields.map(([name, label, type, options]) => html`
-        <label class=${type}>${label}
+        <label class=${type}>${type === "datetime-local" ? zoned(label) : label}
           ${options
             ? html`<select name=${name}>${options.map(([value, text]) => html`<option value=${value} defaultSelected=${value === query[name]}>${text}</option>`)}</select>`
             : html`<input name=${name} type=${type} step=${type && 1} defaultValue=${query[name]} maxlength="64" placeholder="all" autocomplete="off" spellcheck=${false} />`}
@@ -90,7 +99,7 @@ export function Filters({ view, what = view, fields, query }) {
 /** @param {{answer: import("./parts.js").Answer, what: string}} props */
 export function Refresh({ answer, what }) {
   return html`
-    <small>${answer.isLoading ? "Reading …" : answer.value && `as of ${timeText(answer.timeMs)} UTC`}</small>
+    <small>${answer.isLoading ? "Reading …" : answer.value && `as of ${namedTime(answer.timeMs)}`}</small>
     <button type="button" onClick=${reload}>Refresh<span class="hidden"> ${what}</span></button>
   `;
 }
@@ -114,7 +123,7 @@ export function sideOf(side) {
 /** @param {any} order */
 export function typeOf({ type, time_in_force: time, terms = {}, link = "" }) {
   const more = Object.entries(terms).map(([name, value]) => {
-    if (name === "expire_time_ns") return `until ${momentText(value / 1e6)}`;
+    if (name === "expire_time_ns") return `until ${namedTime(value / 1e6)}`;
     return `${words(name)} ${PRICES.includes(name) ? priceText(value) : countText(value)}`;
   });
   return [`${words(type)} ${/^\w{3}$/.test(time) ? time.toUpperCase() : words(time)}`, ...more, link].filter(Boolean).join(", ");
@@ -139,16 +148,16 @@ export function OpenOrders({ query, kind = "" }) {
     <${Panel} title="Open orders" kind=${`whole ${kind}`} tools=${html`<${Refresh} answer=${answer} what="the orders" />`} foot=${foot}>
       <${Trouble} answer=${answer} />
       ${orders.length
-        ? html`<${Table} caption="Open orders" heads=${["Order", "~Name", "~Session", "~Account", "Symbol", "Side", "~Type", "Price#", "~Quantity#", "~Filled#", "Open#"]}
+        ? html`<${Table} caption="Open orders" heads=${["Order", "~Client order ID", "~Session", "~Account", "Symbol", "Side", "~Type", "Price#", "~Quantity#", "~Filled#", "Open#"]}
             rows=${orders} cells=${cells} keyOf=${(/** @type {any} */ each) => each.order_id} />`
-        : answer.value && html`<p class="empty">No open order.</p>`}
+        : answer.value && html`<p class="empty">No open orders.</p>`}
     <//>
   `;
 }
 
 /** @param {{query: Record<string, string>, mayAct: boolean, kind?: string}} props */
 export function Trades({ query, mayAct, kind = "" }) {
-  const answer = useAnswer(`/v1/trades${queryText(query)}`, 0);
+  const answer = useAnswer(`/v1/trades${queryText(inZone(query))}`, 0);
   const { trades = [], next, searched_from_ns: fromNs, is_start_deleted: isStartDeleted } = answer.value ?? {};
   /** @param {any} each */
   const cells = (each) => [
@@ -160,7 +169,7 @@ export function Trades({ query, mayAct, kind = "" }) {
       : mayAct && each.can_be_busted && html`<button type="button" onClick=${() => ask(bust(each))}>Bust<span class="hidden"> trade ${each.match_number}</span></button>`,
   ];
   const foot = (trades.length > 0 || next || isStartDeleted || query.before) && html`
-    ${countedText(trades.length, "trade")}${next && fromNs ? `, back to ${momentText(fromNs / 1e6)} UTC` : ""}.
+    ${countedText(trades.length, "trade")}${next && fromNs ? `, back to ${namedTime(fromNs / 1e6)}` : ""}.
     ${isStartDeleted && " The oldest events are deleted, so earlier trades may be missing."}
     ${query.before && html`<a href=${addressOf("trades", "", { ...query, before: "" })}>Newest trades</a>`}
     ${next && html`<a href=${addressOf("trades", "", { ...query, before: next })}>Search older trades</a>`}
@@ -170,8 +179,8 @@ export function Trades({ query, mayAct, kind = "" }) {
       <${Trouble} answer=${answer} />
       ${trades.length
         ? html`<${Table} caption="Trades, the newest first" rows=${trades} cells=${cells} keyOf=${(/** @type {any} */ each) => each.match_number}
-            heads=${["~Match", "Time, UTC", "Symbol", "Shares#", "Price#", "~Buyer", "~Order", "~Seller", "~Order", "~Aggressor", "#"]} />`
-        : answer.value && html`<p class="empty">${next ? "No trade so far." : "No trade."}</p>`}
+            heads=${["~Match", zoned("Time"), "Symbol", "Shares#", "Price#", "~Buyer", "~Order", "~Seller", "~Order", "~Aggressor", "#"]} />`
+        : answer.value && html`<p class="empty">${next ? "No trades yet." : "No trade."}</p>`}
     <//>
   `;
 }
@@ -180,15 +189,15 @@ export function Trades({ query, mayAct, kind = "" }) {
 function Order({ id, query }) {
   const answer = useAnswer(`/v1/orders/history${queryText({ ...query, id })}`, 0);
   const { orders, is_complete: isComplete, is_start_deleted: isStartDeleted, searched_from_ns: fromNs } = answer.value ?? {};
-  const asName = id && html` <a href=${addressOf("orders", "", { name: id })}>Search for the client's name ${id}</a>`;
+  const asName = id && html` <a href=${addressOf("orders", "", { name: id })}>Search for the client order ID ${id}</a>`;
   return html`<div class="view">
     <${Heading} list="orders" listName="Orders" title=${id ? `Order ${id}` : `Name ${query.name}`}><${Refresh} answer=${answer} what="the order" /><//>
     <${Trouble} answer=${answer} />
     ${orders?.length === 0 && html`
-      <p class="empty whole">No order has this ${id ? "number" : "name"}${isStartDeleted && " in the events that are kept"}.${asName}</p>
+      <p class="empty whole">No order has this ${id ? "number" : "client order ID"}${isStartDeleted && " in the events that are kept"}.${asName}</p>
     `}
     ${answer.value && !isComplete && html`
-      <p class="trouble whole">The search has ended at ${momentText(fromNs / 1e6)} UTC, and there may be more. <code>exchange orders --name NAME --session SESSION</code> searches further.</p>
+      <p class="trouble whole">The search has ended at ${namedTime(fromNs / 1e6)}, and there may be more. <code>exchange orders --name NAME --session SESSION</code> searches further.</p>
     `}
     ${orders?.map((/** @type {any} */ order) => html`<${OrderPanels} order=${order} />`)}
   </div>`;
@@ -218,7 +227,7 @@ function OrderPanels({ order }) {
     ]} /><//>
     <${Panel} title=${`History of ${order.order_id ? `order ${order.order_id}` : "the rejected order"}`} kind="two-thirds"
       foot=${!order.is_history_whole && "The history is incomplete: the nodes have deleted its start, or it is too long."}>
-      <${Table} caption="History" heads=${["Time, UTC", "Step", "~Name", "Shares#", "~Price#", "~Open#", "Details"]} rows=${order.history} cells=${cells} />
+      <${Table} caption="History" heads=${[zoned("Time"), "Step", "~Client order ID", "Shares#", "~Price#", "~Open#", "Details"]} rows=${order.history} cells=${cells} />
     <//>
   </div>`;
 }

@@ -4,6 +4,7 @@ import { LOGIN_ENDED, endLogin } from "../../web/page/login.js";
 import { abandonRequests, isLoggedOut, messageOf, requestOnce, whenLoggedOut } from "../../web/page/requests.js";
 import { Store } from "../../web/page/store.js";
 import { savedTheme, showTheme } from "../../web/page/theme.js";
+import { setExchangeZone } from "../../web/page/times.js";
 import { addressOf, presentPlace, queryText } from "./address.js";
 
 const REFRESH_MS = 1_000;
@@ -121,6 +122,7 @@ export async function refresh() {
     // All tabs of a browser share the cookie, and this one would act under another name.
     if (overview.user !== user.user) return leave(`${overview.user} has logged in to this browser. Log in again.`);
     answeredMs = Date.now();
+    setExchangeZone(overview.timeZone);
     store.set({ overview, problem: "" });
   } catch (error) {
     if (question !== questions || isLoggedOut(error)) return;

@@ -63,7 +63,7 @@ export function Blotter() {
     setTab(next);
     document.getElementById(`tab-${next}`)?.focus();
   };
-  const noPositions = isCounted === false ? "This exchange counts no cash and no positions." : "No positions.";
+  const noPositions = isCounted === false ? "This exchange does not track balances or positions." : "No positions.";
   return html`
     <section class="panel blotter" aria-label="Orders and positions">
       <header>

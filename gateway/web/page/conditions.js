@@ -32,9 +32,9 @@ const UNTIL_APPROVED = "You can trade and withdraw once it is approved.";
 
 /** The same for an account whose verification is not ACTIVE. @type {Record<string, string[]>} */
 const VERIFICATIONS = {
-  SUBMITTED: ["Not verified", "is not verified yet", `Your details are being checked. ${UNTIL_APPROVED}`],
-  ACTION_REQUIRED: ["Not verified", "needs more details for its verification", `Follow the request that you have received, or contact the exchange's operator. ${UNTIL_APPROVED}`],
-  APPROVAL_PENDING: ["Not verified", "waits for the approval of its verification", UNTIL_APPROVED],
+  SUBMITTED: ["Not verified", "is not verified yet", `Your KYC check is in progress. ${UNTIL_APPROVED}`],
+  ACTION_REQUIRED: ["Not verified", "needs more details for its KYC check", `Follow the request that you have received, or contact the exchange's operator. ${UNTIL_APPROVED}`],
+  APPROVAL_PENDING: ["Not verified", "is waiting for KYC approval", UNTIL_APPROVED],
   REJECTED: ["Not approved", "has not been approved", "It cannot trade. Contact the exchange's operator."],
   ACCOUNT_CLOSED: ["Account closed", "is closed", "It cannot trade. Its history and statements remain available."],
 };
@@ -77,7 +77,7 @@ export function conditionsOf({ user, outage, status, connected, wasConnected, sy
       : `Deposit or borrow them before the opening of ${date}.`;
     add("bad", "Fail", `Your account has failed to deliver ${lacking} ${only}`, effect);
   }
-  if (portfolio?.call) add("bad", "Call", "Your account has a call and may only reduce positions", portfolio.call);
+  if (portfolio?.call) add("bad", "Call", "Your account has a margin call and may only reduce positions", portfolio.call);
   if (status?.instrument?.symbol === symbol && status.instrument.state !== "TRADING") {
     const { state, reason, isHeld } = status.instrument;
     const [label, is, effect] = STATES[state];

@@ -92,7 +92,7 @@ export function Confirmations() {
       ${text && html`<p class="empty">${text}</p>`}
       ${rows.length > 0 && html`
         <${Table} caption="Confirmations, the newest first" rows=${rows} cells=${cells} keyOf=${(/** @type {Confirmation} */ row) => row.confirmationId}
-          heads=${["~Trade date", "Symbol", "Side", "Shares#", "~Price#", "~Amount#", "~Fee#", "Settles", "Status", "~Name"]} />
+          heads=${["~Trade date", "Symbol", "Side", "Shares#", "~Price#", "~Amount#", "~Fee#", "Settles", "Status", "~Client order ID"]} />
       `}
     </div>
   `;

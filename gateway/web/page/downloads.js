@@ -17,7 +17,7 @@ const FORMATS = { itch: "ITCH 5.0", csv: "CSV", parquet: "Parquet" };
 
 /** @param {DayFile} file */
 function link({ name, format, bytes, sha256 }) {
-  const facts = bytes === null ? "Written when you ask for it" : `${countText(bytes)} bytes, SHA-256 ${sha256}`;
+  const facts = bytes === null ? "Created on request" : `${countText(bytes)} bytes, SHA-256 ${sha256}`;
   return html`<a href=${`/v1/days/files/${encodeURIComponent(name)}`} download=${name} title=${facts}
     aria-label=${`${FORMATS[format]}: ${name}`}>${FORMATS[format]}</a>`;
 }

@@ -11,14 +11,14 @@ import { typedAmount, typedCount } from "./typed-numbers.js";
 
 /** @type {Record<string, {label: string, isMoney?: boolean, isOfFirms?: boolean}>} */
 export const LIMITS = {
-  maxDayLoss: { label: "Loss of the day", isMoney: true, isOfFirms: true },
+  maxDayLoss: { label: "Daily loss", isMoney: true, isOfFirms: true },
   maxGrossValue: { label: "Bought, sold and open", isMoney: true, isOfFirms: true },
   maxNetValue: { label: "Net bought or sold", isMoney: true, isOfFirms: true },
-  maxOrders: { label: "Orders of the day", isOfFirms: true },
+  maxOrders: { label: "Orders per day", isOfFirms: true },
   maxLong: { label: "Shares held" },
   maxShort: { label: "Shares sold short" },
-  maxOrdersPerS: { label: "Orders in a second" },
-  maxRepeats: { label: "Equal orders in a row" },
+  maxOrdersPerS: { label: "Orders per second" },
+  maxRepeats: { label: "Identical orders in a row" },
   maxVolumeBps: { label: "Daily volume, in bps" },
   maxConcentrationBps: { label: "One instrument, in bps" },
   maxSectorBps: { label: "One sector, in bps" },
@@ -144,7 +144,7 @@ export function LimitsDialog({ party, limits, onClose }) {
   return html`
     <${Dialog} title=${`Limits of ${partyText(party)}`} button=${waits ? "Sending …" : "Set"} isDisabled=${waits}
       problem=${problem} onSubmit=${submit} onClose=${onClose}>
-      <p class="muted">These are the firm's own limits. Those of the exchange and the clearing firm hold, too.</p>
+      <p class="muted">These are the firm's own limits. Those of the exchange and the clearing firm also apply.</p>
       <div class="limit-fields">
         ${names.map((name) => html`
           <label>${LIMITS[name].label}

@@ -5,13 +5,14 @@ import { once } from "./dialog.js";
 import { KillDialog, LIMITS, LimitsDialog, limitText, partyText } from "./firm-dialogs.js";
 import { UserButtons } from "./login.js";
 import { Banners } from "./notices.js";
-import { countText, direction, dueText, momentText, moneyText, toUnits } from "./numbers.js";
+import { countText, direction, dueText, moneyText, toUnits } from "./numbers.js";
 import { isLoggedOut, messageOf, requestOnce } from "./requests.js";
 import { logOut } from "./session.js";
 import { store } from "./state.js";
 import { useStore } from "./store.js";
 import { Section, Table } from "./table.js";
 import { otherTheme } from "./theme.js";
+import { momentText, zoned } from "./times.js";
 
 const REFRESH_MS = 2_000;
 const ACTIONS_EVERY = 5; // refreshes; each request counts against the user's rate limit
@@ -98,7 +99,7 @@ export function FirmDesk({ user }) {
         <${Accounts} found=${found} find=${find} called=${called} onFind=${onFind} cursors=${cursors} setCursors=${setCursors} open=${setDialog} />
         <${Section} title="Changes by risk users">
           ${found.actions.length ? html`
-            <${Table} caption="Changes, newest first" heads=${["Time (UTC)", "User", "Change", "Reason"]} rows=${found.actions}
+            <${Table} caption="Changes, newest first" heads=${[zoned("Time"), "User", "Change", "Reason"]} rows=${found.actions}
               cells=${(/** @type {any} */ each) => [momentText(each.time), each.user, each.action, each.reason]} />
           ` : html`<p class="empty">No risk user has changed anything.</p>`}
         <//>
@@ -136,9 +137,9 @@ function Totals({ firm }) {
       ${firm.isCounted ? html`
         <div><dt>Cash</dt><dd>${moneyText(toUnits(firm.cash))}</dd></div>
         <div><dt>Equity</dt><dd>${moneyText(toUnits(firm.equity))}</dd></div>
-        <div><dt>Day P&L</dt><dd>${result(firm.dayPnL)}</dd></div>
+        <div><dt>Daily P&L</dt><dd>${result(firm.dayPnL)}</dd></div>
         <div class=${firm.calls ? "bad" : ""}><dt>Calls</dt><dd>${countText(firm.calls)}</dd></div>
-      ` : html`<div><dt>Cash and positions</dt><dd>not counted</dd></div>`}
+      ` : html`<div><dt>Balances</dt><dd>not tracked</dd></div>`}
     </dl>
   `;
 }
@@ -166,7 +167,7 @@ function FirmLimits({ firm, whole, open }) {
               [["exchange", each.exchange], ["clearing firm", each.clearingFirm], ["firm", each.firm]]
                 .filter(([, value]) => value && value === each.value).map(([who]) => who).join(", "),
             ]} />
-        ` : html`<p class="empty">This exchange counts no cash and positions, so it has no limits.</p>`}
+        ` : html`<p class="empty">This exchange does not track balances, so it has no limits.</p>`}
       </div>
     </section>
   `;
@@ -232,8 +233,8 @@ function Accounts({ found: { firm, list }, find, called, onFind, cursors, setCur
       <div class="body scrolls" tabindex="0">
         ${list.accounts.length ? html`
           <${Table} caption="Accounts of the firm" rows=${list.accounts} cells=${cells} keyOf=${(/** @type {any} */ each) => each.account}
-            heads=${["Account", "~Type", "Status", "~Cash#", "~Equity#", "Day P&L#", "~Call#", "~Open orders#", "~Nearest limit", "~Use#", ""]} />
-        ` : html`<p class="empty">${find || called ? "No account of the firm fits." : "The firm has no account."}</p>`}
+            heads=${["Account", "~Type", "Status", "~Cash#", "~Equity#", "Daily P&L#", "~Call#", "~Open orders#", "~Nearest limit", "~Use#", ""]} />
+        ` : html`<p class="empty">${find || called ? "No account of the firm matches." : "The firm has no account."}</p>`}
       </div>
     </section>
   `;

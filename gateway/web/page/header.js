@@ -27,7 +27,7 @@ export function Header() {
   return html`
     <header class=${`top ${stale ? "stale" : ""}`}>
       <h1 class="brand"><img src="icon.svg" alt="Exchange" width="18" height="18" /></h1>
-      <nav class=${`views in-${view}`} aria-label="Views">
+      <nav class="views" aria-label="Views">
         ${[["trading", "Trade"], ...(isTeam ? [["ranking", "Ranking"]] : []), ["status", "Status"]].map(([name, text]) => html`
           <button type="button" aria-current=${view === name ? "page" : undefined}
             onClick=${() => store.set({ view: name })}>${text}</button>
@@ -95,10 +95,10 @@ function Account() {
   return html`
     <dl class="facts account">
       <div class="wide"><dt>Account</dt><dd>${account}</dd></div>
-      ${isCounted === false ? html`<div class="wide"><dt>Cash and positions</dt><dd>not counted</dd></div>` : html`
+      ${isCounted === false ? html`<div class="wide"><dt>Balances</dt><dd>not tracked</dd></div>` : html`
         <div class="wide minor"><dt>Cash</dt><dd>${moneyText(known?.cash)}</dd></div>
         <div class="wide"><dt>Total value</dt><dd>${moneyText(total)}</dd></div>
-        <div><dt>Day P&L</dt><dd class=${direction(dayPnL)}>${moneyText(dayPnL, true)}</dd></div>
+        <div><dt>Daily P&L</dt><dd class=${direction(dayPnL)}>${moneyText(dayPnL, true)}</dd></div>
       `}
     </dl>
   `;

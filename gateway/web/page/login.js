@@ -105,7 +105,7 @@ export function UserButtons({ user, logOut }) {
   const [shown, setShown] = useState("");
   const close = () => setShown("");
   return html`
-    <button type="button" class="quiet user" onClick=${() => setShown("password")} title="Change password or second factor" aria-label=${`${user}: change password or second factor`}>
+    <button type="button" class="quiet user" onClick=${() => setShown("password")} title="Change password or 2FA" aria-label=${`${user}: change password or second factor`}>
       <svg viewBox="0 0 16 16" width="14" height="14" aria-hidden="true"><circle cx="8" cy="5" r="3" /><path d="M2 15a6 5 0 0 1 12 0" /></svg>
       <span class="wide">${user}</span>
     </button>
@@ -142,14 +142,14 @@ function PasswordDialog({ user, onClose, onFactor }) {
     <${Dialog} title=${`Change the password of ${user}`} button=${waits ? "Sending …" : "Change password"}
       isDisabled=${waits} problem=${problem} onSubmit=${submit} onClose=${onClose}>
       <p class="muted">A password has 8 to 128 ASCII characters. The change ends your logins in all other browsers.</p>
-      <label>Present password <input name="old" type="password" autocomplete="current-password" required /></label>
+      <label>Current password <input name="old" type="password" autocomplete="current-password" required /></label>
       <label>New password <input name="new" type="password" autocomplete="new-password" required /></label>
       <label>New password again <input name="again" type="password" autocomplete="new-password" required /></label>
       ${factor?.isOn && html`<${CodeField} />`}
       <input hidden autocomplete="username" value=${user} />
       <p class="factor-state">
         <span>${factor && (factor.isOn ? `Your second factor is on. Recovery codes left: ${factor.recoveryCodes}.` : "You have no second factor.")}</span>
-        <button type="button" onClick=${onFactor}>Second factor …</button>
+        <button type="button" onClick=${onFactor}>Set up or change 2FA …</button>
       </p>
     <//>
   `;

@@ -19,7 +19,7 @@ import { Banners, Notices } from "./notices.js";
 import { Notifications } from "./notifications.js";
 import { countText } from "./numbers.js";
 import { cancelAll } from "./orders.js";
-import { Ranking } from "./ranking.js";
+import { Ranking, useIsTeam } from "./ranking.js";
 import { logIn, logOut, refreshStatus, resume, start } from "./session.js";
 import { mayTrade, store } from "./state.js";
 import { Status } from "./status.js";
@@ -81,11 +81,11 @@ function Workspace() {
         </div>
         <${Blotter} />
       </main>
-      <${PhoneTabs} tab=${tab} />
     `}
+    <${PhoneTabs} tab=${view === "trading" ? tab : view} />
     <footer class="page-footer">
       <${ZoneChoice} />
-      <button type="button" class="quiet" onClick=${() => store.set({ view: "downloads" })}>Download past days</button>
+      <button type="button" class="quiet" onClick=${() => store.set({ view: "downloads" })}>Historical data</button>
       <span>Press <kbd>?</kbd> for all keys</span>
       <a href="https://www.tradingview.com/" target="_blank" rel="noopener">Charts: TradingView Lightweight Charts™, © 2026 TradingView, Inc.</a>
     </footer>
@@ -117,11 +117,12 @@ function Question() {
 /** @param {{tab: string}} props */
 function PhoneTabs({ tab }) {
   const open = useStore(store, (state) => state.openOrders.total);
+  const tabs = useIsTeam() ? [...TABS, ["ranking", "Ranking"]] : TABS;
   return html`
     <nav class="phone-tabs" aria-label="Parts of the page">
-      ${TABS.map(([name, text]) => html`
+      ${tabs.map(([name, text]) => html`
         <button type="button" aria-current=${tab === name ? "page" : undefined}
-          onClick=${() => store.set({ tab: name })}>
+          onClick=${() => store.set(name === "ranking" ? { view: name } : { view: "trading", tab: name })}>
           ${text}${name === "orders" && open ? html` <b>${countText(open)}</b>` : ""}
         </button>
       `)}

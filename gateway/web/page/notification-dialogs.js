@@ -118,7 +118,7 @@ export function DeleteDialog({ destination, onDone }) {
   const submit = () => attempt(() => requestOnce("DELETE", pathOf(destination)).then(() => onDone()));
   return html`
     <${Dialog} title="Delete destination" button="Delete" isDanger ...${state} onSubmit=${submit} onClose=${() => onDone()}>
-      <p class="long-word">${destination.address} is erased, with all that waits for it or was not delivered.</p>
+      <p class="long-word">${destination.address} will be removed, together with its pending and undelivered notifications.</p>
     <//>
   `;
 }

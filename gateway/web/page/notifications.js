@@ -154,7 +154,7 @@ function Destinations({ found, show, act }) {
   return html`
     <${Panel} title="Send notifications to" button=${button("Add destination", () => show(DestinationDialog))}>
       <ul>${found.destinations.map(row)}</ul>
-      ${!found.destinations.length && html`<p class="empty">Add a destination to learn of fills, margin calls and price alerts while this page is closed.</p>`}
+      ${!found.destinations.length && html`<p class="empty">Add a destination to hear about fills, margin calls and price alerts while this page is closed.</p>`}
     <//>
   `;
 }

@@ -93,26 +93,6 @@ export function percentText(now, before) {
 }
 
 /**
- * The time of day of an RFC 3339 text or of ms since 1970, in UTC.
- * @param {string | number} time
- */
-export function timeText(time) {
-  const date = new Date(time);
-  return Number.isNaN(date.getTime()) ? "–" : date.toISOString().slice(11, 19);
-}
-
-/**
- * The same, with the date unless that is today.
- * @param {string | number} time
- */
-export function momentText(time) {
-  const date = new Date(time);
-  if (Number.isNaN(date.getTime())) return "–";
-  const day = date.toISOString().slice(0, 10);
-  return day === new Date().toISOString().slice(0, 10) ? timeText(time) : `${day} ${timeText(time)}`;
-}
-
-/**
  * A count with its noun, such as "1 order" or "2,000 orders".
  * @param {number} count
  * @param {string} noun

@@ -19,7 +19,7 @@ const CHANGES = [["recovery", "Make new recovery codes"], ["replace", "Move it t
 export function CodeField({ isOptional }) {
   return html`
     <label>Code <input name="code" autocomplete="one-time-code" autocapitalize="none" spellcheck=${false} maxlength="64"
-      required=${!isOptional} placeholder=${isOptional ? "only with a second factor" : ""} /></label>
+      required=${!isOptional} placeholder=${isOptional ? "only if you use 2FA" : ""} /></label>
   `;
 }
 
@@ -59,7 +59,7 @@ export function useEnrolment(cause, done) {
     }
     const content = html`
       <p>${cause === "required" && "This login needs a second factor. "}With a second factor, each login takes a code from an authenticator app on your phone.</p>
-      ${confirmWith === "password" && html`<label>Present password <input name="password" type="password" autocomplete="current-password" required /></label>`}
+      ${confirmWith === "password" && html`<label>Current password <input name="password" type="password" autocomplete="current-password" required /></label>`}
     `;
     return { name: "start", button: "Set up", content, send: (form) => enrol({ password: form.get("password") ?? "" }) };
   }
@@ -116,7 +116,7 @@ export function SecondFactorDialog({ user, onClose }) {
   const { step, problem, waits, submit } = useEnrolment("chosen", onClose);
   useLayoutEffect(() => /** @type {HTMLElement | null} */ (document.querySelector("dialog[open] :is(input, select)"))?.focus(), [step.name]);
   return html`
-    <${Dialog} title=${`Second factor of ${user}`} button=${step.button} isDisabled=${waits} problem=${problem} onSubmit=${submit} onClose=${onClose}>
+    <${Dialog} title=${`Two-factor authentication (2FA) for ${user}`} button=${step.button} isDisabled=${waits} problem=${problem} onSubmit=${submit} onClose=${onClose}>
       ${step.content}
     <//>
   `;

@@ -10,6 +10,7 @@ import { Refusal, abandonRequests, isLoggedOut, messageOf, requestOnce, whenLogg
 import { OF_A_LOGIN, store } from "./state.js";
 import { Stream } from "./stream.js";
 import { showTheme } from "./theme.js";
+import { loadExchangeZone } from "./times.js";
 
 const STATUS_MS = 1_500;
 const STATUS_ANSWER_MS = 5_000;
@@ -56,7 +57,7 @@ export async function logOut() {
 function enter(user) {
   store.set({ ...OF_A_LOGIN, user, loginReason: "" });
   if (user.pending) return;
-  if (user.firm) return; // a risk user has no orders and no stream
+  if (user.firm) return void loadExchangeZone(); // a risk user has no orders and no stream
   stream = new Stream({ onMessage, onConnected, resync: () => orders.reload(), forget });
   followOn(stream);
   void refreshInstruments();
@@ -95,7 +96,7 @@ function onMessage(message) {
 
 /** @param {any} update a CALL_UPDATE */
 function onCall({ call }) {
-  if (!call) notify("good", "The call of your account has ended.");
+  if (!call) notify("good", "The margin call of your account has ended.");
   refreshPortfolio(0);
   void refreshStatus();
 }

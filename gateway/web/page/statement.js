@@ -89,7 +89,7 @@ export function Statement() {
   const cursor = page?.nextCursor ?? null;
   const text = problem ? `The statement is incomplete: ${problem}`
     : !page ? "Loading …"
-    : !page.since ? "This exchange counts no cash and no positions."
+    : !page.since ? "This exchange does not track balances or positions."
     : `The statement reaches back to ${shownTime(page.since)}${page.lines.length ? "" : ", and has no lines yet"}.`;
   return html`
     ${page && page.lines.length > 0 && html`

@@ -4,14 +4,14 @@ import { html, useEffect, useState } from "./vendor/preact-htm.js";
 import { countText } from "./numbers.js";
 import { messageOf, requestOnce } from "./requests.js";
 import { Section, Table } from "./table.js";
-import { namedTime, shownTime } from "./times.js";
+import { namedTime, shownTime, zoned } from "./times.js";
 
 const REFRESH_MS = 2_000;
 const HOUR_MS = 3_600_000;
 const LINE_HOURS = 24;
 const STATES = { TRADING: "Trading", AUCTION: "Auction", HALTED: "Halted or closed" };
 const STAGES = {
-  batch_wait: "Wait for the batch before", replicate: "Replicate, sync to disk", apply: "Match",
+  batch_wait: "Wait for the previous batch", replicate: "Replicate, sync to disk", apply: "Match",
   egress: "Send feed and answers", fsync: "One sync of the disk",
 };
 
@@ -91,7 +91,7 @@ export function Status() {
           : html`<p class="empty">None.</p>`}
       <//>
       <${Section} title="Feed lines">
-        <${Table} caption="Feed lines" heads=${["Line", "Messages missed and fetched#"]}
+        <${Table} caption="Feed lines" heads=${["Line", "Recovered messages#"]}
           rows=${feed?.lines ?? []} cells=${(/** @type {any} */ each) => [each.line, countText(each.missed)]} />
       <//>
     </main>
@@ -120,7 +120,7 @@ export function TimeLine({ failovers, now }) {
       `)}
       <span>24 h ago</span><span>12 h</span><span>now</span>
     </div>
-    <${Table} caption="Failovers, the newest first" heads=${["Time", "From", "To"]}
+    <${Table} caption="Failovers, the newest first" heads=${[zoned("Time"), "From", "To"]}
       rows=${[...failovers].reverse()} cells=${(/** @type {any} */ each) => [
         shownTime(each.timestamp), `Node ${each.fromNode}`, `Node ${each.toNode}`,
       ]} />

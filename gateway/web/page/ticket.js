@@ -72,7 +72,7 @@ export function Ticket() {
     : review ? `${changes ? "Change" : "Send"}: ${review.text}`
     : `Review ${changes ? "change" : isBuy ? "buy order" : "sell order"}`;
   return html`
-    <section class="panel ticket" aria-labelledby="ticket-title">
+    <section class=${`panel ticket ${changes ? "changes" : ""}`} aria-labelledby="ticket-title">
       <header>
         <h2 id="ticket-title">${changes ? `Change order ${changes.orderId}` : "Order"} <span class="muted">${symbol}</span></h2>
         ${changes && html`<button type="button" class="quiet" onClick=${() => editTicket(EMPTY_TICKET)}>New order</button>`}
@@ -141,8 +141,8 @@ export function Ticket() {
           ${fields.stopLoss && html`<${Exits} key="exits" ticket=${ticket} />`}
           ${!changes && html`<${Conditions} key="conditions" ticket=${ticket} />`}
         </fieldset>
-        ${changes ? html`<${Changed} orderId=${changes.orderId} />` : html`<${Effect} />`}
         <div class="finish">
+          ${changes ? html`<${Changed} orderId=${changes.orderId} />` : html`<${Effect} />`}
           <p class="problem" role="alert">${ticket.problem}</p>
           <button type="submit" id="ticket-send" ref=${send} class=${`send ${review ? "reviewed" : ""}`} onClick=${onClick}
             disabled=${ticket.isSending || !mayTrade()}>

@@ -5,13 +5,17 @@ import { request } from "./requests.js";
 import { saveTexts } from "./saved.js";
 import { store } from "./state.js";
 import { useStore } from "./store.js";
-import { clockText, isZone } from "./zones.js";
+import { clockText, isZone, startOf, timesOf } from "./zones.js";
 
 const LOCAL = Intl.DateTimeFormat().resolvedOptions().timeZone;
 
 export async function loadExchangeZone() {
-  const { timeZone } = await request("GET", "/v1/time");
-  store.set({ exchangeZone: timeZone && isZone(timeZone) ? timeZone : "UTC" });
+  setExchangeZone((await request("GET", "/v1/time")).timeZone);
+}
+
+/** @param {string | undefined} zone one that this browser does not know is shown as UTC */
+export function setExchangeZone(zone) {
+  store.set({ exchangeZone: zone && isZone(zone) ? zone : "UTC" });
 }
 
 /** @param {import("./state.js").State} state */
@@ -28,12 +32,49 @@ export function shownTime(time) {
 }
 
 /**
- * The same for a sentence: with the zone, and without the date if that is today.
+ * The time of day alone.
+ * @param {string | number} time
+ */
+export function timeText(time) {
+  return shownTime(time).slice(11) || "–";
+}
+
+/**
+ * The time of day, with the date unless that is today.
+ * @param {string | number} time
+ */
+export function momentText(time) {
+  const text = shownTime(time);
+  return text.startsWith(today()) ? text.slice(11) : text || "–";
+}
+
+/**
+ * The same for a sentence: with the zone.
  * @param {string | number} time
  */
 export function namedTime(time) {
-  const text = shownTime(time);
-  return `${text.startsWith(today()) ? text.slice(11) : text} ${zoneText()}`;
+  return `${momentText(time)} ${zoneText()}`;
+}
+
+/**
+ * The heading of a column or a field of times, such as "Entered (New York)".
+ * @param {string} text
+ */
+export function zoned(text) {
+  return `${text} (${zoneText().replace(/ time$/, "")})`;
+}
+
+/**
+ * A time that was typed in the chosen zone, as the API takes it. Any other text stays as it is.
+ * @param {string | undefined} clock
+ * @param {0 | -1} which the first or the last one, where the clocks repeat an hour
+ */
+export function typedTime(clock, which) {
+  const zone = zoneOf(store.state);
+  if (!clock || !/^\d{4}-\d\d-\d\dT[\d:]+$/.test(clock) || Number.isNaN(Date.parse(`${clock}Z`))) return clock;
+  // A time that the clocks skip counts from the start of its day.
+  const atMs = timesOf(clock, zone).at(which) ?? startOf(clock.slice(0, 10), zone) + Date.parse(`1970-01-01${clock.slice(10)}Z`);
+  return Number.isNaN(atMs) ? clock : new Date(atMs).toISOString();
 }
 
 /** The chosen zone in words, such as "UTC" or "New York time". */
