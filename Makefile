@@ -229,7 +229,7 @@ services:  ## install PostgreSQL, Kafka, MinIO, Mailpit, Prometheus, Jaeger and 
 
 test-services: services $(VENV)/.services  ## the tests against these servers
 	$(PYTEST) -n 2 --dist loadgroup $(SLOWEST) -m "services$(AND_MARKS)" $(IN_SHARE) tests/deploy tests/exchange/test_alerts_fire.py tests/exchange/test_spans_in_jaeger.py tests/posttrade tests/marketdata/test_history_days.py tests/web/test_login_in_a_browser.py \
-	  tests/sites/test_site_drill.py tests/interop/test_routing_among_venues.py $(ARGS)
+	  tests/web/test_behind_nginx.py tests/sites/test_site_drill.py tests/interop/test_routing_among_venues.py $(ARGS)
 
 .PHONY: test-kubernetes
 test-kubernetes: services $(VENV)/.test  ## the Helm chart, also with new certificates and a restore (as root)

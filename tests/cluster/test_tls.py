@@ -220,6 +220,21 @@ def test_a_handshake_that_does_not_end_is_broken_off(
     run(scenario())
 
 
+@pytest.mark.embedded(start="now")
+async def test_a_client_that_cannot_start_logs_the_reason_for_each_node(certificates, caplog):
+    silent = await asyncio.get_running_loop().create_server(asyncio.Protocol, "127.0.0.1", 0)
+    nodes = {1: Address(*silent.sockets[0].getsockname()), 2: free_address()}
+    context = client_context(certificates.of("client-operator"))
+    client = ClusterClient("operator", nodes, on_batch=lambda batch: None, tls=context)
+    with caplog.at_level(logging.INFO, "cluster.client"), pytest.raises(TimeoutError):
+        await asyncio.wait_for(client.start(), 11)
+    await client.close()
+    silent.close()
+    (line,) = [each for each in caplog.messages if "still waits for a leader" in each]
+    assert f"node 1 at {nodes[1]}: the connection or its TLS handshake timed out" in line
+    assert f"node 2 at {nodes[2]}: nothing listens" in line
+
+
 def test_a_peer_that_does_not_read_is_cut_off_with_tls_too(
     certificates: Certificates, monkeypatch: pytest.MonkeyPatch
 ) -> None:

@@ -161,6 +161,9 @@ async def test_mail_needs_starttls_and_the_login_and_keeps_user_text_out_of_head
     assert mail["Subject"] == "Price alert: AAPL"
     assert mail["Message-ID"] == f"<{delivery.id}@example.test>"
     assert "é\\r\\n.\\r\\nBcc:" in mail.get_content()
+    async with server.running(tls):
+        await Mailer(office.settings, trust, "right", "https://trade.example.com").send(delivery)
+    assert server.mails[-1][1].get_content().split()[-1] == "https://trade.example.com/"
 
 
 async def test_the_receiver_of_the_manual_verifies_and_prints_each_notification_once(

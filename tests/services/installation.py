@@ -78,6 +78,14 @@ def oathtool() -> Path:
     return Path(_tool("oathtool", "install it (Debian: oathtool)"))
 
 
+def nginx() -> Path:
+    """The reverse proxy. `make services` leaves it out, because Debian's package starts a server
+    on port 80."""
+    if path := shutil.which("nginx") or shutil.which("nginx", path="/usr/sbin"):
+        return Path(path)
+    raise NotInstalled("`nginx` is not in the PATH: install it, or run `.ci/packages services`")
+
+
 def _tool(name: str, advice: str) -> str:
     if path := shutil.which(name):
         return path

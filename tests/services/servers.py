@@ -405,3 +405,30 @@ class OpenIdProvider(Server):
     def is_ready(self) -> bool:
         socket.create_connection((HOST, self.port), timeout=5).close()
         return True
+
+
+class Nginx(Server):
+    """nginx with the servers of `site`, which are moved from port 443 to a free one. Their files
+    in /etc/ssl/exchange are replaced by a certificate for `hosts`."""
+
+    def __init__(self, site: str, hosts: list[str]) -> None:
+        self._program = installation.nginx()
+        super().__init__()
+        authority, self.authority = make_authority(), self.folder / "ca.pem"
+        save(authority, self.folder, "ca")
+        save(issue(authority, hosts[0], serves_members=True, hosts=hosts[1:]), self.folder, "site")
+        site = site.replace("listen 443", f"listen {HOST}:{self.port}")
+        site = site.replace("/etc/ssl/exchange", str(self.folder))
+        kinds = "client_body", "proxy", "fastcgi", "uwsgi", "scgi"
+        folders = "".join(f"{kind}_temp_path {kind};\n" for kind in kinds)
+        (self.folder / "nginx.conf").write_text(
+            "daemon off; master_process off; pid nginx.pid; events {}\n"
+            f"http {{\naccess_log off;\n{folders}{site}}}\n"
+        )
+
+    def command_line(self) -> list[object]:
+        return [self._program, "-p", self.folder, "-c", "nginx.conf", "-e", "stderr"]
+
+    def is_ready(self) -> bool:
+        socket.create_connection((HOST, self.port), timeout=5).close()
+        return True

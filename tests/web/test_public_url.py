@@ -6,6 +6,7 @@ from support.operations_lab import operations_lab
 
 from cluster import system
 from exchange.config.keys import PUBLIC_URL, ConfigError
+from gateway.login.provider import Provider
 
 pytestmark = pytest.mark.embedded
 
@@ -17,6 +18,8 @@ def lab(tmp_path_factory, embedded_loop):
     changes = {
         "web.public_url": '"https://Trade.example.com:443/"',
         "web.trusted_proxies": '["127.0.0.1"]',
+        "login.provider_issuer": '"http://127.0.0.1:1"',  # no test asks it
+        "login.provider_client_id": '"exchange"',
         "operations.public_url": f'"{OPERATE}"',
     }
     with entered(embedded_loop, operations_lab(tmp_path_factory.mktemp("x"), changes)) as found:
@@ -68,6 +71,16 @@ async def test_wrong_passwords_delay_only_their_client_behind_a_proxy(lab):
 
     waits = [await seconds("203.0.113.7", "forgotten") for _ in range(6)]
     assert waits[-1] > 1 > await seconds("203.0.113.8", "")
+
+
+async def test_the_provider_sends_browsers_back_to_the_public_url(lab, monkeypatch):
+    async def redirect_uri(provider, flow):
+        return flow.redirect_uri
+
+    monkeypatch.setattr(Provider, "authorization_url", redirect_uri)
+    for url, page in ((lab.web.url(""), TRADE), (lab.url, OPERATE)):
+        async with lab.web.http.get(f"{url}/v1/login/provider", allow_redirects=False) as answer:
+            assert answer.headers["Location"] == f"{page}/v1/login/callback"
 
 
 def test_a_public_url_is_kept_as_browsers_write_an_origin():
