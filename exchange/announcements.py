@@ -50,11 +50,11 @@ def as_sentences(config: Config, event: Event, *, is_detached: bool = False) -> 
     elif event["event"] != "ready":
         tell(_SENTENCES[event["event"]].format_map(event))
     else:
-        places = [
+        places = dict.fromkeys(  # several gateways may share a public URL
             (title, _address(config, process))
             for kind, title in _TITLES.items()
             for process in config.processes(kind)
-        ]
+        )
         steps = [("Check it", command("status"))]
         if config.processes(WEB):
             account = f" --account {config.accounts[0].account}" if config.accounts else ""
@@ -78,6 +78,10 @@ def ending(code: int) -> str:
 
 def _address(config: Config, process: Process) -> str:
     kind = process.kind
+    if kind is WEB and config.web.public_url:
+        return config.web.public_url
+    if kind is OPERATIONS and config.operations.public_url:
+        return config.operations.public_url
     host, port = process.addresses[kind.ports[0]]
     host = "localhost" if host in ("127.0.0.1", "0.0.0.0") else host
     has_tls = listener_tls(config, kind) is not None

@@ -44,6 +44,12 @@ def test_first_trade_and_the_guides_that_continue_it(reader):
 
 
 @pytest.mark.long
+def test_pages_and_security(reader):
+    for name in ("use/pages.md", "operate/security.md"):
+        reader.follow(GUIDES / name)
+
+
+@pytest.mark.long
 def test_fix_engine(reader):
     reader.follow(GUIDES / "use/fix-engine.md")
 

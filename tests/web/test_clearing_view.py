@@ -9,6 +9,8 @@ from support.operations_lab import operations_lab
 
 from harness.local import WITH_POST_TRADE, wait_for
 from oms.commands import CommandKind
+from oms.events.codes import TradingState
+from oms.operators.market import state_change
 
 pytestmark = pytest.mark.embedded(start="now")
 
@@ -115,3 +117,18 @@ async def test_an_operator_settles_buys_in_and_sees_a_break_and_the_risk(lab, tm
         assert await overflowing(page) == []
         await page.set_viewport_size({"width": 390, "height": 844})
         assert await overflowing(page) == []
+
+        await lab.web.act(state_change("", TradingState.TRADING))
+        for name, side in (("ACC1", "BUY"), ("ACC2", "SELL")):
+            order = {"symbol": "AAPL", "side": side, "quantity": 1, "price": "100.00"}
+            await lab.web.ask(
+                await lab.web.add_user(f"of-{name}", name), "POST", "/v1/orders", order
+            )
+
+        async def due():
+            return (await lab.ask("vera", "GET", "/v1/clearing")).body["due"]
+
+        (waiting,) = await wait_for(due, "the ledger has the trade of the open day", 60, 0.2)
+        await show("Settlement")
+        first = date.fromisoformat(str(waiting["date"]))
+        await expect(page.locator(".figures")).to_contain_text(f"Next settlement{first}")

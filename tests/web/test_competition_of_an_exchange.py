@@ -199,5 +199,9 @@ async def test_the_page_shows_a_team_its_rank(tmp_path):
             await browser.expect(page.locator(".summary")).to_contain_text(
                 "rank 1 of 4. Final as of"
             )
-            await page.set_viewport_size({"width": 390, "height": 800})
+            await page.set_viewport_size({"width": 390, "height": 664})
+            await page.locator(".phone-tabs").get_by_text("Chart").click()
+            await browser.expect(rows).to_have_count(0)
+            await page.get_by_role("button", name="Ranking").click()
+            await browser.expect(rows).to_have_count(4)
             assert await browser.overflowing(page) == []

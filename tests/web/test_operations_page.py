@@ -4,7 +4,9 @@ from __future__ import annotations
 
 import asyncio
 import re
+from datetime import datetime, timedelta
 from typing import Any
+from zoneinfo import ZoneInfo
 
 import pytest
 from support.browser_lab import change_password, expect, log_in, moving_market, opened, overflowing
@@ -136,16 +138,29 @@ async def test_an_order_is_found_and_its_trade_is_busted(lab: OperationsLab) -> 
         await expect(region("Open orders")).to_contain_text("There is no account NOBODY")
         await show(page, "Accounts")
         await page.get_by_label("Find an account").fill("c4")
-        await expect(region("Accounts")).to_contain_text("1 of 9 accounts fit")
+        await expect(region("Accounts")).to_contain_text("1 of 9 accounts match")
         await show(page, "Node 2")
         await expect(region("Storage")).to_contain_text("Journal")
         await expect(region("Sync of the disk").get_by_role("slider")).to_be_visible()
 
-        await page.set_viewport_size({"width": 390, "height": 844})
+        await page.set_viewport_size({"width": 390, "height": 664})
         for view in ("trades", "accounts/ACC3"):
             await page.goto(f"{lab.url}/#/{view}")
             await expect(region("Trades")).to_contain_text("INTC")
             assert await overflowing(page) == []
+        assert (await page.locator("main").bounding_box())["y"] <= 80
+
+        # Times are shown and typed in the exchange's zone.
+        traded = datetime.fromtimestamp(made["time_ns"] // 10**9, ZoneInfo("America/New_York"))
+        await page.get_by_label("View", exact=True).select_option("Trades")
+        await expect(region("Trades")).to_contain_text("Time (New York)")
+        await expect(region("Trades")).to_contain_text(f"{traded:%H:%M:%S}.")
+        for later_s, text in ((0, "No trade"), (60, f"{traded:%H:%M:%S}.")):
+            before = (traded + timedelta(seconds=later_s)).isoformat()[:19].removesuffix(":00")
+            await page.get_by_label("Match number").fill(str(number))
+            await page.get_by_label("Before (New York)").fill(before)
+            await page.get_by_role("button", name="Search").click()
+            await expect(region("Trades")).to_contain_text(text)
 
 
 async def test_old_values_are_never_shown_as_a_good_state(lab: OperationsLab) -> None:

@@ -646,7 +646,7 @@ def test_fees_appear_in_the_ticket_the_fills_and_a_list_of_their_own(desk: Desk)
         await expect(desk.rows.first).to_contain_text("0.099")
         await page.locator("#tab-fees").click()
         await expect(page.locator("#list")).to_contain_text("0.099 today")
-        await expect(desk.rows.first).to_have_text(re.compile(r"Add\s*0.0010 a share"))
+        await expect(desk.rows.first).to_have_text(re.compile(r"Add\s*0.0010 per share"))
         await desk.review("b", "200", "91.00")
         await expect(page.locator(".effect")).to_contain_text(re.compile(r"Fee, about\s*0.20"))
         await page.set_viewport_size({"width": 390, "height": 844})
@@ -768,7 +768,7 @@ def test_small_windows_reach_every_part(desk: Desk) -> None:
         await expect(page.locator(".markets")).to_be_hidden()
         assert await overflowing(page) == []
 
-        await page.set_viewport_size({"width": 390, "height": 844})
+        await page.set_viewport_size({"width": 390, "height": 664})
         tabs = page.locator(".phone-tabs").get_by_role("button")
         for tab, part in (
             *(("Markets", "markets"), ("Chart", "depth"), ("Book", "ladder")),
@@ -780,5 +780,13 @@ def test_small_windows_reach_every_part(desk: Desk) -> None:
             assert await overflowing(page) == []
         orders, cancel = await tabs.nth(4).bounding_box(), await tabs.nth(5).bounding_box()
         assert cancel["x"] - orders["x"] - orders["width"] >= 12
+        lists = await page.get_by_role("tab").all()
+        assert len({(await each.bounding_box())["y"] for each in lists}) == 1
+        await tabs.filter(has_text="Trade").click()
+        price, effect, send = [
+            await each.bounding_box() for each in (desk.price, page.locator(".effect"), desk.send)
+        ]
+        assert price["y"] + price["height"] <= effect["y"] <= send["y"] - effect["height"]
+        assert send["y"] + send["height"] <= orders["y"]
 
     desk.run(run)

@@ -5,6 +5,7 @@ from support.embedded import entered
 from support.operations_lab import operations_lab
 
 from cluster import system
+from exchange.announcements import as_sentences
 from exchange.config.keys import PUBLIC_URL, ConfigError
 from gateway.login.provider import Provider
 
@@ -81,6 +82,11 @@ async def test_the_provider_sends_browsers_back_to_the_public_url(lab, monkeypat
     for url, page in ((lab.web.url(""), TRADE), (lab.url, OPERATE)):
         async with lab.web.http.get(f"{url}/v1/login/provider", allow_redirects=False) as answer:
             assert answer.headers["Location"] == f"{page}/v1/login/callback"
+
+
+def test_up_prints_the_public_urls(lab, capsys):
+    as_sentences(lab.web.exchange.config, {"event": "ready", "not_ready": []})
+    assert {TRADE, OPERATE} <= {*"".join(capsys.readouterr()).split()}
 
 
 def test_a_public_url_is_kept_as_browsers_write_an_origin():

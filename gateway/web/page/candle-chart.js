@@ -195,6 +195,17 @@ function IndicatorMenu({ chosen, onChoose, isDaily }) {
 }
 
 /**
+ * Show the newest candles. Few candles are drawn wider.
+ * @param {{chart: any, candles: Candle[]}} parts
+ */
+function fit({ chart, candles }) {
+  if (!candles.length) return;
+  const room = (chart.timeScale().width() || 300) - LABELS_PX;
+  const barSpacing = Math.max(CANDLE_PX_MIN, Math.min(CANDLE_PX_MAX, room / candles.length));
+  chart.timeScale().applyOptions({ barSpacing, rightOffset: LABELS_PX / barSpacing });
+}
+
+/**
  * An average with the decimals of the instrument's prices.
  * @param {number | null | undefined} units
  */
@@ -241,11 +252,19 @@ export function Chart({ symbol, interval, zone, candles, lines, onPoint, isIndex
     chart.priceScale("volume").applyOptions({ scaleMargins: { top: 0.84, bottom: 0 } });
     parts.current = { chart, prices, volumes, series: {}, shown: "", candles: [] };
     setIsMade(true);
+    // A phone hides the chart behind other tabs, and a chart without width forgets its scale.
+    let wasHidden = false;
+    const observer = new ResizeObserver(([{ contentRect: { width } }]) => {
+      if (wasHidden && width) requestAnimationFrame(() => parts.current && fit(parts.current));
+      wasHidden = !width;
+    });
+    observer.observe(/** @type {HTMLElement} */ (place.current));
     chart.subscribeCrosshairMove((/** @type {any} */ event) => {
       const { candles: known } = parts.current;
       onPoint(known.findIndex((/** @type {Candle} */ each) => each.time === event.time));
     });
     return () => {
+      observer.disconnect();
       parts.current = null;
       setTimeout(() => chart.remove()); // after the lines of the orders have left it
     };
@@ -276,12 +295,7 @@ export function Chart({ symbol, interval, zone, candles, lines, onPoint, isIndex
     known.candles = candles;
     chart.timeScale().applyOptions({ timeVisible: interval !== "1d" });
     const key = `${symbol} ${interval}`;
-    if (candles.length && known.shown !== key) {
-      // Few candles are drawn wider.
-      const room = (chart.timeScale().width() || 300) - LABELS_PX;
-      const barSpacing = Math.max(CANDLE_PX_MIN, Math.min(CANDLE_PX_MAX, room / candles.length));
-      chart.timeScale().applyOptions({ barSpacing, rightOffset: LABELS_PX / barSpacing });
-    }
+    if (known.shown !== key) fit(known);
     known.shown = candles.length ? key : "";
   }, [candles, theme]);
 

@@ -50,7 +50,7 @@ export function Downloads() {
     <main class="downloads">
       <section class="panel" aria-label="Downloads">
         <header>
-          <h2>Downloads</h2>
+          <h2>Historical data</h2>
           ${(problem || list?.next) && html`
             <button type="button" onClick=${() => load(list)}>${problem ? "Try again" : "Older days"}</button>
           `}

@@ -81,7 +81,7 @@ export function estimatedFee({ current }, liquidity, quantity, value) {
 
 /** @param {import("./state.js").FeeRate} rate */
 function rateText({ perShare, percentOfValue }) {
-  const parts = [Number(perShare) && `${perShare} a share`, Number(percentOfValue) && `${percentOfValue} %`];
+  const parts = [Number(perShare) && `${perShare} per share`, Number(percentOfValue) && `${percentOfValue} %`];
   return parts.filter(Boolean).join(" + ").replaceAll("-", "−") || "none";
 }
 

@@ -138,7 +138,7 @@ function Totals({ firm }) {
         <div><dt>Cash</dt><dd>${moneyText(toUnits(firm.cash))}</dd></div>
         <div><dt>Equity</dt><dd>${moneyText(toUnits(firm.equity))}</dd></div>
         <div><dt>Daily P&L</dt><dd>${result(firm.dayPnL)}</dd></div>
-        <div class=${firm.calls ? "bad" : ""}><dt>Calls</dt><dd>${countText(firm.calls)}</dd></div>
+        <div class=${firm.calls ? "bad" : ""}><dt>Margin calls</dt><dd>${countText(firm.calls)}</dd></div>
       ` : html`<div><dt>Balances</dt><dd>not tracked</dd></div>`}
     </dl>
   `;
@@ -220,9 +220,9 @@ function Accounts({ found: { firm, list }, find, called, onFind, cursors, setCur
     <section class="panel accounts" aria-label="Accounts">
       <header>
         <h2>Accounts</h2>
-        <input type="search" placeholder="Name starts with" aria-label="Find accounts" maxlength="64" spellcheck=${false}
+        <input type="search" placeholder="Account" aria-label="Find accounts" maxlength="64" spellcheck=${false}
           value=${find} onInput=${(/** @type {any} */ event) => onFind(event.target.value.trim(), called)} />
-        <button type="button" class="quiet" aria-pressed=${called} onClick=${() => onFind(find, !called)}>Only calls</button>
+        <button type="button" class="quiet" aria-pressed=${called} onClick=${() => onFind(find, !called)}>Margin calls</button>
         <span class="space"></span>
         ${(list.cursor || cursors.length > 1) && html`
           <span class="muted">${countText(list.accounts.length)} of ${countText(list.total)}</span>

@@ -148,7 +148,7 @@ function PasswordDialog({ user, onClose, onFactor }) {
       ${factor?.isOn && html`<${CodeField} />`}
       <input hidden autocomplete="username" value=${user} />
       <p class="factor-state">
-        <span>${factor && (factor.isOn ? `Your second factor is on. Recovery codes left: ${factor.recoveryCodes}.` : "You have no second factor.")}</span>
+        <span>${factor && (factor.isOn ? `Your second factor is on. Recovery codes left: ${factor.recoveryCodes}.` : "2FA is off.")}</span>
         <button type="button" onClick=${onFactor}>Set up or change 2FA …</button>
       </p>
     <//>
