@@ -87,7 +87,7 @@ function account(name) {
  * @param {{title: string, answer: Answer, rows?: any[], total?: number, noun: string, verb: string, empty?: string, heads: string[],
  *   cells: (row: any) => unknown[], kind?: string, more?: any}} props verb: the one of `exchange clearing` that lists all
  */
-function List({ title, answer, rows = [], total = answer.value?.total, noun, verb, empty = `No ${noun}.`, heads, cells, kind = "whole", more }) {
+function List({ title, answer, rows = [], total = answer.value?.total, noun, verb, empty = `No ${noun}s.`, heads, cells, kind = "whole", more }) {
   const count = total > rows.length
     ? html`The first ${rows.length} of ${countedText(total, noun)}. <code>exchange clearing ${verb}</code> lists all.`
     : `${countedText(rows.length, noun)}.`;

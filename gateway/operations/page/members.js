@@ -198,7 +198,7 @@ function SessionList({ overview: { sessions, gateways }, mayAct }) {
   `;
   return html`<div class="view">
     <${Panel} title="Sessions" kind="whole tall" tools=${html`<${Find} label="Find a session" />`} foot=${foot}>
-      <${Table} caption="Sessions" heads=${["Session", "~Gateway", "Account", "State", "~Address", "~Unanswered#", ...(mayAct ? ["Action#"] : [])]}
+      <${Table} caption="Sessions" heads=${["Session", "~Gateway", "~Account", "State", "~Address", "~Unanswered#", ...(mayAct ? ["Action#"] : [])]}
         rows=${sessions.rows} keyOf=${(/** @type {any} */ each) => `${each.gateway} ${each.session}`}
         cells=${(/** @type {any} */ each) => [
           html`<${Party} scope="session" name=${each.session} />`, each.gateway, each.account ? html`<${Party} scope="account" name=${each.account} />` : "–",

@@ -221,7 +221,7 @@ function OrderPanels({ order }) {
       ["Type", typeOf(order)],
       ["Filled", order.filled ? `${countText(order.filled)} at ${priceText(order.filled_value / order.filled)}, for ${moneyText(order.filled_value)}` : "0"],
       ["Open", countText(order.open)],
-      ["Client's name", order.name],
+      ["Client order ID", order.name],
       ["Session", html`<${Party} scope="session" name=${order.session} />`],
       ["Account", order.account ? html`<${Party} scope="account" name=${order.account} />` : null],
     ]} /><//>
