@@ -12,13 +12,12 @@ from typing import Any, Final, Protocol
 from cluster.consensus.member import Consensus
 from cluster.leadership import Leadership
 from cluster.member_view import MemberView
-from cluster.membership import Membership, change_command
+from cluster.membership import NOT_LEADING, Membership, change_command
 from cluster.node_plans import added_member, majority_problem, planned, without_leavers
 from cluster.replica import Replica
 from cluster.runtime import Runtime, Timer
 from cluster.service import Command
 
-NOT_LEADING: Final = "is not the leader"
 """Part of the refusal by a node that does not lead."""
 _LOOK_S: Final = 0.05
 _SILENCE_S: Final = 1.0

@@ -17,6 +17,8 @@ from cluster.codec import MEMBERS
 from cluster.identity import listed
 from cluster.service import Command
 
+NOT_LEADING: Final = "is not the leader"
+"""The refusal of a change by a node that cannot make it."""
 _RELEASED_FIELDS: Final = 13
 """Programs of rules 5 refuse a membership with more fields."""
 

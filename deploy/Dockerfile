@@ -58,7 +58,7 @@ COPY --from=build /built /tmp/built
 RUN python -m pip --python /opt/exchange/bin/python install --no-cache-dir --disable-pip-version-check \
       --no-index --no-deps /tmp/built/*.whl \
  && rm -rf /tmp/built
-ENV PATH=/opt/exchange/bin:$PATH
+ENV PATH=/opt/exchange/bin:$PATH EXCHANGE_IMAGE=1
 COPY deploy/entrypoint deploy/healthcheck /usr/local/bin/
 
 RUN chmod 755 /usr/local/bin/entrypoint /usr/local/bin/healthcheck \

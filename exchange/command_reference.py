@@ -2,16 +2,35 @@
 
 from __future__ import annotations
 
+import inspect
 import json
+import re
+from collections.abc import Iterator
 from pathlib import Path
 from typing import Final
 
 import click
 
-from exchange import command_tree
+from exchange import command_index, command_tree
 from exchange.command_tree import all_commands
 
 _ROOT: Final = Path(__file__).parents[1]
+_SHARED: Final = {
+    "--config": "The folder or the file of the exchange. The default is the nearest exchange.toml.",
+    "--json": "Print JSON on stdout.",
+    "--reason": "The reason for a change, which `exchange audit list` shows.",
+    "--yes": "Do not ask for confirmation.",
+}
+_INTRODUCTION: Final = """\
+# Commands
+
+`python -m exchange.command_reference` generates this page from the code. `exchange COMMAND --help`
+shows the same text. [Rules of the command line](command-line.md) explains exit codes, numbers,
+dates and JSON.
+
+Many commands have these options. The usage line of each command names those that it takes.
+"""
+_PAGE: Final = re.compile(r"\bdocs/(\w+/[\w-]+\.md)")
 
 
 def command_list() -> str:
@@ -32,9 +51,82 @@ def _summary(command: click.Command) -> str:
     return command.get_short_help_str(limit=1_000)
 
 
+def reference_page() -> str:
+    """The text of docs/reference/commands.md."""
+    commands = all_commands()
+    subjects = {"First commands": " ".join(command_index.FIRST_COMMANDS), **command_index.SUBJECTS}
+    parts = [_INTRODUCTION.strip(), "\n".join(f"* `{k}`: {text}" for k, text in _SHARED.items())]
+    rows, sections = ["| subject | command | purpose |", "|---|---|---|"], list[str]()
+    for subject, names in subjects.items():
+        for place, first in enumerate(names.split()):
+            link, about = f"[{first}](#exchange-{first})", _prose(_summary(commands[first]))
+            rows.append(f"| {'' if place else subject} | {link} | {about} |")
+            for name, command in commands.items():
+                if name.split()[0] == first:
+                    sections += _section(name, command)
+    return "\n\n".join([*parts, "\n".join(rows), *sections, *_old_names(commands)]) + "\n"
+
+
+def _section(name: str, command: click.Command) -> Iterator[str]:
+    context = click.Context(command)
+    options = [each for each in command.params if isinstance(each, click.Option)]
+    records = {each: record for each in options if (record := each.get_help_record(context))}
+    shared = [one for one in records if one.opts[0] in _SHARED and _is_usual(one)]
+    yield f"{'##' if ' ' not in name else '###'} exchange {name}"
+    if not isinstance(command, click.Group):
+        words = [piece for each in command.params for piece in each.get_usage_pieces(context)]
+        words += ["[OPTIONS]"] * (len(records) > len(shared))
+        words += [f"[{records[each][0]}]" for each in shared]
+        yield f"```text\n{' '.join(['exchange', name, *words])}\n```"
+    for paragraph in inspect.cleandoc(command.help or "").split("\n\n"):
+        is_laid_out = paragraph.startswith("\b\n")
+        yield f"```text{paragraph[1:]}\n```" if is_laid_out else _prose(paragraph)
+    if isinstance(command, click.Group):
+        yield "\n".join(
+            f"* [{last}](#exchange-{name.replace(' ', '-')}-{last}): {_prose(_summary(each))}"
+            for last, each in sorted(command.commands.items())
+        )
+        return
+    if own := [record for each, record in records.items() if each not in shared]:
+        yield "\n".join(f"* `{form}`{text and ': '}{_prose(text)}" for form, text in own)
+    yield f"```sh\n{(command.epilog or '').removeprefix('Example: ')}\n```"
+
+
+def _is_usual(option: click.Option) -> bool:
+    """Whether the help of a shared option says nothing that is special to its command."""
+    usual = ("Folder or file of the", "Print JSON on stdout.", "Reason, shown by", "Do not ask for")
+    return (option.help or "").startswith(usual)
+
+
+def _prose(text: str) -> str:
+    """A help text as one line of Markdown."""
+    pieces = re.split(r"(`[^`]*`)", " ".join(text.split()))
+    for place in range(0, len(pieces), 2):
+        piece = re.sub(r"([*\\]|\](?=\()|(?<!\w)_)", r"\\\1", pieces[place]).replace("<", "&lt;")
+        piece = re.sub(r"(?<![\w-])--[a-z][a-z0-9-]*", r"`\g<0>`", piece)
+        pieces[place] = _PAGE.sub(r"[\1](../\1)", piece)
+    return "".join(pieces)
+
+
+def _old_names(commands: dict[str, click.Command]) -> Iterator[str]:
+    yield "## Old names"
+    yield "These names keep working, with the same output, but `--help` does not list them."
+    rows = [f"| `{old}` | `{new}` |" for old, new in sorted(command_index.OLD_NAMES.items())]
+    options = {
+        f"| `{old}` | `{each.opts[0]}` |"
+        for command in commands.values()
+        for each in command.params
+        for old in getattr(each, "old_names", ())
+    }
+    yield "\n".join(["| old name | name |", "|---|---|", *rows, *sorted(options)])
+
+
 def files() -> dict[Path, str]:
     """The generated files with their texts."""
-    return {_ROOT / "exchange/command_list.py": command_list()}
+    return {
+        _ROOT / "exchange/command_list.py": command_list(),
+        _ROOT / "docs/reference/commands.md": reference_page(),
+    }
 
 
 if __name__ == "__main__":

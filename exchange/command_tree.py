@@ -18,7 +18,6 @@ import click
 
 from exchange import VERSION, command_index
 from exchange.command_list import COMMANDS
-from exchange.commands.parameters import Command
 from exchange.loading import loading
 
 if TYPE_CHECKING:
@@ -37,7 +36,6 @@ class _Group(click.Group):
     """A group that finds its commands by their full names."""
 
     group_class = type
-    command_class = Command
 
     def get_command(self, ctx: click.Context, cmd_name: str) -> click.Command | None:
         name = _full_name(ctx, cmd_name)

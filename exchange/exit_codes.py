@@ -24,6 +24,8 @@ def exit_code_of(words: Sequence[str] | None = None) -> int:
     except click.ClickException as error:
         error.show()
         code = _EXIT_USAGE
+    except SystemExit:  # the end of a completion
+        raise
     except BaseException as error:  # the only other catch-all is in wiring/running.py
         code = _explain(error)
     return code if isinstance(code, int) else 0

@@ -19,9 +19,10 @@ from collections.abc import Awaitable, Callable, Iterator, Mapping
 from contextlib import contextmanager
 from functools import partial
 from pathlib import Path
-from typing import Final
+from typing import TYPE_CHECKING, Final
 
-from cluster.server.http_library import web
+if TYPE_CHECKING:
+    from cluster.server.http_library import web
 
 FILE_NAME: Final = "control.sock"
 
@@ -67,6 +68,8 @@ class Control:
 
     async def start(self) -> None:
         """Start listening. Raises OSError if the socket cannot be created."""
+        from cluster.server.http_library import web
+
         application = web.Application(client_max_size=_MAX_BODY_BYTES)
         for page, order in self._orders.items():
             application.router.add_post(f"/{page}", partial(_handle_order, page, order))
@@ -96,6 +99,8 @@ class Control:
 
 
 async def _handle_reload(reload: Reload, only_removes: bool, request: web.Request) -> web.Response:
+    from cluster.server.http_library import web
+
     try:
         return web.json_response(await reload(only_removes))
     except Refused as refusal:
@@ -104,6 +109,8 @@ async def _handle_reload(reload: Reload, only_removes: bool, request: web.Reques
 
 
 async def _handle_order(page: str, order: Order, request: web.Request) -> web.Response:
+    from cluster.server.http_library import web
+
     try:
         name = str((await request.json())["session"])
     except (ValueError, KeyError, TypeError):

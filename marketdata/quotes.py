@@ -15,12 +15,11 @@ from cluster.server.http_library import web
 from marketdata.candles import INTERVALS, Candle
 from marketdata.depth import InstrumentBook, MarketDepth, PriceLevel
 from marketdata.live_books import LiveBooks
+from marketdata.settings import DEFAULT_DEPTH, MAX_DEPTH
 from oms.local_time import time_text
 from oms.price import format_price
 from protocols.itch50_messages import TradingStateCode
 
-DEFAULT_DEPTH: Final = 10
-MAX_DEPTH: Final = 1_000
 DEFAULT_CANDLES: Final = 500
 MAX_CANDLES: Final = 1_000
 MAX_SYMBOLS: Final = 500

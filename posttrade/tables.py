@@ -12,10 +12,10 @@ from functools import lru_cache
 from itertools import islice
 from typing import Any, BinaryIO, Final, NamedTuple, TypeAlias
 
+from cluster.extras import missing_extra
 from cluster.server.plain_text import no_formula, plain
 from oms.local_time import time_text
 from oms.price import decimal_text
-from posttrade import DISTRIBUTION
 from posttrade.headings import heading
 
 Rows: TypeAlias = Iterable[Sequence[Any]]
@@ -170,10 +170,7 @@ def require_parquet() -> Any:
     try:
         import pyarrow.parquet  # noqa: PLC0415
     except ImportError:
-        raise MissingExtra(
-            f"Parquet needs the package pyarrow, the extra [parquet] of {DISTRIBUTION}: run "
-            "`python -m pip install pyarrow` in the environment of `exchange`"
-        ) from None
+        raise MissingExtra(missing_extra("Parquet", "parquet")) from None
     return pyarrow
 
 

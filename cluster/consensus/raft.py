@@ -20,6 +20,7 @@ from pysyncobj.transport import Transport
 from pysyncobj.version import VERSION
 
 from cluster import system
+from cluster.extras import how_to_install
 from cluster.runtime import Message, Network
 from cluster.settings import NodeSettings
 from cluster.storage.epoch_entries import open_stop
@@ -43,8 +44,8 @@ _APPLY_ENTRIES: Final = 512
 
 if VERSION != STOCK_VERSION:  # this file uses private names of that version
     raise ImportError(
-        f"pysyncobj {VERSION} is installed; this program needs exactly {STOCK_VERSION}: "
-        f"pip install pysyncobj=={STOCK_VERSION}"
+        f"pysyncobj {VERSION} is installed; this program needs exactly {STOCK_VERSION}. "
+        + how_to_install(f"pysyncobj=={STOCK_VERSION}")
     )
 # pysyncobj looks these names up in its own module. It has no sockets to poll.
 stock.createJournal = lambda journal: journal

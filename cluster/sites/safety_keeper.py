@@ -13,8 +13,7 @@ from typing import Any, Final, NamedTuple, Protocol
 from cluster.codec import RENUMBER, ClientFrame, encode_batch, pack_commands
 from cluster.core import NodeCore
 from cluster.identity import listed
-from cluster.member_changes import NOT_LEADING
-from cluster.membership import Member, Membership, Safety, change_command
+from cluster.membership import NOT_LEADING, Member, Membership, Safety, change_command
 from cluster.new_history import unrecorded_loss
 from cluster.service import Command
 from cluster.settings import WaitForDisk

@@ -15,6 +15,7 @@ from pathlib import Path
 from types import ModuleType
 from typing import Any, BinaryIO, Final, NamedTuple
 
+from cluster.extras import missing_extra
 from cluster.server.small_files import PRIVATE, write_file
 from exchange.backups.manifest import BackupError
 
@@ -36,10 +37,7 @@ def _library() -> ModuleType:
     try:
         import pyrage  # noqa: PLC0415
     except ImportError as error:
-        raise BackupError(
-            "encrypted backups need the package pyrage: run `python -m pip install pyrage` in the "
-            "environment of this program"
-        ) from error
+        raise BackupError(missing_extra("an encrypted backup", "encrypt")) from error
     library: ModuleType = pyrage
     return library
 

@@ -18,7 +18,6 @@ import sqlite3
 import time
 from collections.abc import Iterator, Sequence
 from contextlib import ExitStack, closing, suppress
-from importlib.metadata import version
 from pathlib import Path
 from typing import Any, Final, NamedTuple
 
@@ -35,6 +34,7 @@ from cluster.storage.day_files import COMMAND_FILES, DayFileError, files_before
 from cluster.storage.disk import RealDisk
 from cluster.storage.event_store import EVENT_FILES
 from cluster.storage.segment import JournalError
+from exchange import VERSION
 from exchange.backups import post_trade
 from exchange.backups.containers import Container, as_folder, new_archive, new_folder
 from exchange.backups.contents import UNKNOWN, Unusable, check_not_ahead, open_file
@@ -353,7 +353,7 @@ class _Copier:
             if (position := self._add_postgres(store, node_id, event_seq)) is not None:
                 journals[STORE_FILE] = Format.STORE, position
         manifest = Manifest(
-            version("replicated-exchange"),
+            VERSION,
             _utc(system.time()),
             configured_exchange(config),
             store_postgres=postgres,

@@ -13,7 +13,7 @@ from exchange.config.file import Config
 from exchange.console.ladder import print_book
 from exchange.http_client import CONNECT_ERRORS, get_json, readiness
 from exchange.output import config_words, print_json, program, wants_json, warn
-from marketdata.quotes import DEFAULT_DEPTH, MAX_DEPTH
+from marketdata.settings import DEFAULT_DEPTH, MAX_DEPTH
 
 
 @config_verb(cli, "book", "exchange book AAPL --depth 5")

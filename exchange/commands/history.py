@@ -19,7 +19,6 @@ from typing import Any, Final, TypeVar
 import click
 
 from cluster import system
-from cluster.server.http_library import aiohttp
 from cluster.settings import Address
 from exchange.commands.dates import LOCAL_DATE, clock_option
 from exchange.commands.options import (
@@ -35,7 +34,6 @@ from exchange.config.file import Config, unicast_addresses
 from exchange.config.keys import ConfigError
 from exchange.config.settings import line_settings
 from exchange.output import Table, report, say, warn
-from exchange.records.history_client import HistoryError, download, list_days
 from exchange.records.posttrade_status import why_it_waits
 from marketdata import replay as replays
 from marketdata.settings import LineSettings
@@ -66,6 +64,9 @@ def _address(config: Config) -> Address:
 
 
 def _run(config: Config, work: Coroutine[None, None, _Result]) -> _Result:
+    from cluster.server.http_library import aiohttp
+    from exchange.records.history_client import HistoryError
+
     try:
         return system.run(work)
     except HistoryError as error:
@@ -94,6 +95,8 @@ def list_verb(config: Config, first: int | None, last: int | None) -> int:
 
     --json adds the name, size and SHA-256 of each file.
     """
+    from exchange.records.history_client import list_days
+
     query = {name: date_text(day) for name, day in (("from", first), ("to", last)) if day}
     found = _run(config, list_days(_address(config), query | {"limit": "100000"}))
     _warn_of_gaps(found)
@@ -147,6 +150,8 @@ def download_verb(
     Each file is checked against its SHA-256, which is written to NAME.sha256. Older files of the
     same names are replaced, and an interrupted download continues.
     """
+    from exchange.records.history_client import download, list_days
+
     address, date = _address(config), date_text(day)
     with reraised(OSError, Failed):
         folder.mkdir(parents=True, exist_ok=True)
@@ -278,6 +283,8 @@ def replay(
 
 
 def _file_of(config: Config, source: str, folder: Path) -> Path:
+    from exchange.records.history_client import download
+
     is_word = source in ("today", "yesterday") and not Path(source).is_file()
     if is_word or re.fullmatch(r"\d{4}-\d\d-\d\d", source):
         day = LOCAL_DATE.convert(source, None, click.get_current_context())

@@ -13,8 +13,7 @@ import click
 
 from cluster import admin, system
 from cluster.directory import FILE_NAME, Learned, keep_learned
-from cluster.member_changes import NOT_LEADING
-from cluster.membership import Member, Membership, membership_of
+from cluster.membership import NOT_LEADING, Member, Membership, membership_of
 from cluster.node_plans import added_member, added_row
 from cluster.server.tls import node_name
 from exchange.commands.nodes import act_or_fail, on_nodes

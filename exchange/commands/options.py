@@ -17,7 +17,7 @@ from cluster import system
 from cluster.admin import Unreachable, exchange_of_majority
 from cluster.codec import REASON_LENGTH
 from exchange.command_tree import cli as cli  # noqa: PLC0414
-from exchange.commands.parameters import Option, wants_help
+from exchange.commands.parameters import Command, Option, wants_help
 from exchange.config.file import FILE_NAME, Config, load
 from exchange.config.settings import node_addresses
 from exchange.config.text_file import first_line
@@ -64,8 +64,8 @@ def verb(
     `example`. The `shared` options follow the function's own."""
 
     def decorate(function: Function) -> click.Command:
-        command: click.Command
-        command = group.command(name, help=help_text, epilog=f"Example: {example}")(function)
+        make = group.command(name, cls=Command, help=help_text, epilog=f"Example: {example}")
+        command: click.Command = make(function)
         for add_to in shared:
             add_to(command)
         return command

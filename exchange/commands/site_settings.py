@@ -12,8 +12,7 @@ import click
 
 from cluster import system
 from cluster.admin import NoQuorum, Unreachable
-from cluster.member_changes import NOT_LEADING
-from cluster.membership import Safety
+from cluster.membership import NOT_LEADING, Safety
 from cluster.settings import Address, WaitForDisk
 from cluster.sites import safety
 from cluster.sites.fence import FORMER_WITNESS, WITNESS

@@ -14,6 +14,7 @@ from datetime import tzinfo
 import click
 
 from cluster import system
+from cluster.extras import missing_extra
 from exchange.commands.dates import local_calendar
 from exchange.commands.options import (
     EXIT_BUG,
@@ -28,7 +29,6 @@ from exchange.commands.options import (
     config_verb,
 )
 from exchange.config.file import Config
-from exchange.installation import DISTRIBUTION
 from exchange.output import print_json, wants_json
 
 _DEPTH = 10
@@ -69,8 +69,8 @@ async def _show(config: Config, zone: tzinfo, symbol: str | None, interval_s: fl
     try:
         from exchange.top.screen import Top
     except ImportError as error:
-        remedy = f"run `pip install '{DISTRIBUTION}[top]'`, or add --once"
-        raise ExitWith(EXIT_USAGE, f"the full screen needs Textual: {remedy}") from error
+        sentence = missing_extra("without --once, this command", "top")
+        raise ExitWith(EXIT_USAGE, sentence) from error
     async with Monitor(config) as monitor:
         if symbol is not None:
             symbol = _known(symbol, (await monitor.market(None, 1, 1))["instruments"])

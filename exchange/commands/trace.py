@@ -14,10 +14,10 @@ import click
 
 from cluster import system
 from cluster.errors import Unreachable
+from cluster.extras import missing_extra
 from exchange.commands.dates import local_calendar, time_range, time_range_options
 from exchange.commands.options import EXIT_OK, EXIT_USAGE, ExitWith, Failed, cli, config_verb
 from exchange.config.file import Config
-from exchange.installation import DISTRIBUTION
 from exchange.output import (
     Table,
     counted,
@@ -151,8 +151,7 @@ def _receiver(config: Config, protocol: str, url: str) -> _Receiver:
 
         exporter = export.exporter_for(protocol, parts.geturl())
     except ImportError as error:
-        remedy = f"run `pip install '{DISTRIBUTION}[trace]'` in the environment of `exchange`"
-        raise ExitWith(EXIT_USAGE, f"--{protocol} needs OpenTelemetry: {remedy}") from error
+        raise ExitWith(EXIT_USAGE, missing_extra(f"--{protocol}", "trace")) from error
     logging.getLogger("opentelemetry").setLevel(logging.ERROR)  # it warns at each retry
     shown = parts._replace(netloc=parts.netloc.rpartition("@")[2], query="").geturl()
     return _Receiver(shown, lambda traces: export.send(exporter, traces, config.cluster.id))

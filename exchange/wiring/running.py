@@ -13,7 +13,6 @@ import resource
 import signal
 from collections.abc import AsyncIterator, Awaitable
 from functools import partial
-from importlib import metadata
 from pathlib import Path
 from pkgutil import resolve_name
 from typing import Any
@@ -27,7 +26,7 @@ from cluster.client import ClientRefused
 from cluster.errors import NodeRemoved, Superseded
 from cluster.server.small_files import write_file
 from cluster.storage.segment import JournalError
-from exchange import DISTRIBUTION, log, processes, tuning
+from exchange import VERSION, log, processes, tuning
 from exchange.active_rules import OldProgram, RulesCheck
 from exchange.config import settings
 from exchange.config.differences import DIFFERS, differences, zone_warning
@@ -112,12 +111,8 @@ def factory_of(config: Config, process: Process) -> Factory:
 
 def build_labels() -> dict[str, str]:
     """The labels of exchange_build_info for this program."""
-    try:
-        version = metadata.version(DISTRIBUTION)
-    except metadata.PackageNotFoundError:  # it runs from a folder of source
-        version = "unknown"
     compiled = str(native.IS_COMPILED).lower()
-    return {"version": version, "rules": str(RULES_VERSION), "compiled": compiled}
+    return {"version": VERSION, "rules": str(RULES_VERSION), "compiled": compiled}
 
 
 def _run_until_stopped(

@@ -1,7 +1,6 @@
 """One line of the history as a self-contained HTML page with plots.
 
-matplotlib draws the plots as inline SVG. Only this module needs it: pip install
-'replicated-exchange[bench]'.
+matplotlib draws the plots as inline SVG.
 """
 
 from __future__ import annotations
@@ -11,6 +10,7 @@ import io
 from importlib import import_module
 from typing import Any, Final
 
+from cluster.extras import missing_extra
 from harness.bench.figures import Facts
 from harness.bench.stages import STAGES
 from harness.bench.suite import PARTS_OF_PEAK, WINDOWS, figure, summary
@@ -63,9 +63,7 @@ def _new_axes() -> Any:
     try:
         figures = import_module("matplotlib.figure")
     except ImportError as error:
-        raise ReportError(
-            "plots need matplotlib: pip install 'replicated-exchange[bench]'"
-        ) from error
+        raise ReportError(missing_extra("a report with plots", "plots")) from error
     plot = figures.Figure(figsize=(_WIDTH_INCHES, _HEIGHT_INCHES), layout="constrained")
     return plot.subplots()
 

@@ -8,10 +8,10 @@ import time
 from collections.abc import Awaitable, Callable
 from dataclasses import replace
 from datetime import UTC, datetime
-from importlib.metadata import version
 from pathlib import Path
 from typing import Any, Final
 
+from exchange import VERSION
 from exchange.output import say
 from harness.bench.calibration import calibrate
 from harness.bench.engine import run_engine
@@ -91,7 +91,7 @@ def _begin() -> Facts:
     return {
         "schema": SCHEMA,
         "at": datetime.now(UTC).isoformat(timespec="seconds"),
-        "version": version("replicated-exchange"),
+        "version": VERSION,
         "host": host_facts(),
         "calibration": calibration,
         "results": {},

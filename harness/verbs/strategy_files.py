@@ -12,6 +12,7 @@ from typing import TYPE_CHECKING, Any, Final
 
 import click
 
+from cluster.extras import how_to_install
 from exchange.commands.options import EXIT_USAGE, FILE, ExitWith, Failed, Function
 from exchange.output import Table, report, say, wants_json
 from oms.price import parse_price
@@ -22,6 +23,13 @@ if TYPE_CHECKING:
     from replicated_exchange.backtest import Result, Strategy
 
 _OUTPUT: Final = click.Path(path_type=Path, dir_okay=False, writable=True)
+_PACKAGES: Final = {
+    "sklearn": "scikit-learn",
+    "yaml": "PyYAML",
+    "talib": "TA-Lib",
+    "dateutil": "python-dateutil",
+}
+"""The packages of common modules with another name."""
 _OURS: Final = tuple(
     f"{Path(__file__).parents[2] / package}{os.sep}"
     for package in ("harness", "replicated_exchange")
@@ -180,3 +188,9 @@ def _print_trace(error: BaseException) -> None:
         if not frame.filename.startswith((*_OURS, "<frozen ", contextlib.__file__))
     ]
     sys.stderr.writelines(trace.format())
+    if isinstance(error, ModuleNotFoundError) and error.name and error.name.isidentifier():
+        package = _PACKAGES.get(error.name, error.name)
+        say(
+            "The strategy runs in the environment of `exchange`, which has no module "
+            f"{error.name}. Check that its package is called {package}. {how_to_install(package)}"
+        )

@@ -17,7 +17,7 @@ from datetime import UTC, datetime
 from pathlib import Path
 from typing import Any, Final, NamedTuple
 
-from posttrade import DISTRIBUTION
+from cluster.extras import missing_extra
 from posttrade.archive.storage import Conflict, missing, sha256_of
 from posttrade.consumer import Unavailable
 
@@ -47,9 +47,7 @@ class Bucket:
             import boto3  # noqa: PLC0415
             from botocore import config, exceptions  # noqa: PLC0415
         except ImportError as error:
-            raise Unavailable(
-                f"an archive in S3 needs boto3: run `python -m pip install '{DISTRIBUTION}[s3]'`"
-            ) from error
+            raise Unavailable(missing_extra("an archive in S3", "s3")) from error
         self.location = settings.url
         self._name, _, prefix = settings.url.removeprefix("s3://").partition("/")
         self._prefix = f"{prefix.strip('/')}/".lstrip("/")

@@ -9,9 +9,9 @@ from typing import TYPE_CHECKING, Any
 from msgspec.structs import replace
 
 from cluster import system
+from cluster.extras import missing_extra
 from cluster.gaps import Gap, Gaps
 from cluster.reader import Position, ReadBatch
-from posttrade import DISTRIBUTION
 from posttrade.bus.bookmark import Bookmark, Restore, decode, encode
 from posttrade.bus.formats import Topic
 from posttrade.bus.nodes import History, Nodes
@@ -232,8 +232,5 @@ def _connect(settings: BusSettings, timeout_s: float) -> Broker:
     try:
         from posttrade.bus.broker import Broker  # noqa: PLC0415  it needs the extra
     except ImportError:
-        raise Unavailable(
-            f"the bridge needs the package confluent-kafka, the extra [kafka] of {DISTRIBUTION}: "
-            "run `python -m pip install confluent-kafka` in the environment of `exchange`"
-        ) from None
+        raise Unavailable(missing_extra("the bridge to Kafka", "kafka")) from None
     return Broker(settings, timeout_s)

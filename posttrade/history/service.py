@@ -45,9 +45,10 @@ CLOCK_MARGIN_NS: Final = 5_000_000_000
 """The leader's clock may be behind that of this machine."""
 _PIECE_BYTES: Final = 256 << 10
 _NO_PARQUET: Final = (
-    "there are no Parquet files, because the post-trade process lacks pyarrow, the extra "
-    "[parquet]: its operator installs it with `python -m pip install pyarrow`"
+    "there are no Parquet files, because the post-trade process lacks the extra [parquet]. Its "
+    "operator finds the steps in docs/start/install.md"
 )
+"""Members read this, so it has no command with the paths of this machine."""
 _Result = TypeVar("_Result")
 
 logger = logging.getLogger(__name__)

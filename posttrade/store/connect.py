@@ -5,7 +5,7 @@ from __future__ import annotations
 from collections.abc import Iterator
 from contextlib import closing, contextmanager
 
-from posttrade import DISTRIBUTION
+from cluster.extras import missing_extra
 from posttrade.consumer import Unavailable
 from posttrade.same_history import foreign_store
 from posttrade.store.database import Database, Location
@@ -24,10 +24,7 @@ def connect(location: Location, *, writes: bool) -> Database:
     try:
         from posttrade.store.postgres import Postgres  # noqa: PLC0415
     except ImportError as error:
-        raise Unavailable(
-            "store.postgres needs the package psycopg: install it with "
-            f"`pip install '{DISTRIBUTION}[postgres]'`"
-        ) from error
+        raise Unavailable(missing_extra("store.postgres", "postgres")) from error
     return Postgres(location, writes=writes)
 
 

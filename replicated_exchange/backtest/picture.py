@@ -7,6 +7,7 @@ from importlib.util import find_spec
 from pathlib import Path
 from typing import Final
 
+from cluster.extras import missing_extra
 from replicated_exchange.backtest.result import Result
 from replicated_exchange.backtest.views import clock
 
@@ -22,7 +23,7 @@ def check_can_draw(path: Path) -> None:
     if path.suffix.lower() not in FORMATS:
         raise ValueError(f"--plot {path}: the name must end in {', '.join(FORMATS)}")
     if find_spec("matplotlib") is None:
-        raise ValueError("--plot needs matplotlib: pip install 'replicated-exchange[plots]'")
+        raise ValueError(missing_extra("--plot", "plots"))
 
 
 def draw(path: Path, title: str, result: Result) -> None:

@@ -153,7 +153,7 @@ def test_a_page_needs_matplotlib_and_says_so(
         raise ImportError(name)
 
     monkeypatch.setattr("harness.bench.html_report.import_module", absent)
-    assert "replicated-exchange[bench]" in refusal(facts)
+    assert "matplotlib>=" in refusal(facts)
 
 
 def test_a_page_without_plots_needs_no_matplotlib(

@@ -100,7 +100,7 @@ def test_every_verb_takes_the_values_of_its_options(words: tuple[str, ...]) -> N
     for word in words:
         command = command.commands[word]
     values = {param.name: None for param in command.params if param.expose_value}
-    inspect.signature(command.callback).bind(**values)
+    inspect.signature(command.callback or (lambda: None)).bind(**values)
 
 
 @pytest.mark.processes
@@ -349,10 +349,10 @@ def test_the_check_of_a_container_without_a_process_fails(tmp_path: Path) -> Non
     assert "no process is running here" in done.stderr
 
 
-@pytest.mark.parametrize("words", [(), ("bench",), ("kill",), ("market",)], ids=" ".join)
+@pytest.mark.parametrize("words", [(), ("dev", "bench"), ("cluster",), ("market",)], ids=" ".join)
 def test_no_verb_is_described_by_half_a_sentence(words: tuple[str, ...]) -> None:
     result = CliRunner().invoke(cli, [*words, "--help"], terminal_width=80)
-    verbs_part = result.output.partition("Commands:" if words else "Start:")[2]
+    verbs_part = result.output.partition("Commands:" if words else "demo")[2]
     assert verbs_part
     assert "..." not in verbs_part
 

@@ -350,5 +350,5 @@ def test_a_password_file_must_exist_and_be_private(tmp_path):
 def test_a_missing_extra_is_named(monkeypatch):
     monkeypatch.setitem(sys.modules, "confluent_kafka", None)
     monkeypatch.delitem(sys.modules, "posttrade.bus.broker", raising=False)
-    with pytest.raises(Unavailable, match="pip install confluent-kafka"):
+    with pytest.raises(Unavailable, match=r"Install it with: .*confluent-kafka"):
         Bridge(BusSettings(("127.0.0.1:9092",)), nodes=None).open()

@@ -213,7 +213,7 @@ async def test_a_day_that_is_over_gets_its_files_and_new_ones_after_a_bust(tmp_p
         history.follow(market.batches)
         await download(server.address, name, tmp_path)
         assert (tmp_path / name).read_text().count("AAPL") == 0
-        with pytest.raises(HistoryError, match="pip install pyarrow"):
+        with pytest.raises(HistoryError, match=r"lacks the extra \[parquet\]"):
             await download(server.address, "2026-01-05-trades.parquet", tmp_path)
     finally:
         running.cancel()

@@ -66,5 +66,5 @@ def test_parquet_has_exact_decimals_and_nanoseconds(monkeypatch):
 
 def test_without_pyarrow_the_error_names_the_command(monkeypatch):
     monkeypatch.setitem(sys.modules, "pyarrow.parquet", None)
-    with pytest.raises(tables.MissingExtra, match="pip install pyarrow"):
+    with pytest.raises(tables.MissingExtra, match=r"Install it with: .*pyarrow"):
         written(tables.write_parquet)
