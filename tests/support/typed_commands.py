@@ -12,9 +12,11 @@ import click
 from exchange.command_index import OLD_NAMES, with_new_name
 from exchange.command_tree import all_commands, cli
 
-_CERTAIN = r"`|<code>|^\$ |Example: |\$\(|&& |/bin/|\b(?:exec|--rm)(?: -\w+)* [\w-]+ (?:-- )?"
+_NAME = re.compile(r"exchange\s+(?=[a-z-])(?!exchange)")
+_CERTAIN = r"`|<code>|^\$ |Example: |\$\(|&& |(?:^\$? ?|&& )\S*/bin/|-u \w+ "
+_IN_A_CONTAINER = r"\b(?:exec|--rm)(?: -\w+)* [\w-]+ (?:-- )?"
 _LIKELY = r"^ *|[:;|] |\(|\b(?:type|run|and|with) "
-_START = re.compile(rf"(?:({_CERTAIN})|{_LIKELY})exchange\s+(?=[a-z-])", re.MULTILINE)
+_BEFORE = re.compile(rf"(?:({_CERTAIN}|{_IN_A_CONTAINER})|{_LIKELY})\Z")
 _PLACEHOLDER = re.compile(r"\.\.\.|…|\$|\{|^\[?[A-Z][A-Z_]*\]?$|VALUE|[|/]")
 _SHELL = re.compile(r"[|;&]+|\d?[<>].*|#.*")
 _OLD_FIRST_WORDS = {name.split()[0] for name in OLD_NAMES}
@@ -24,11 +26,14 @@ commands = cache(all_commands)
 def commands_in(text):
     """The words behind each `exchange`, and whether they certainly end with the command."""
     text = re.sub(r"\\\n *", "", text)
-    for found in _START.finditer(text):
-        rest, mark = text[found.end() :], found[1]
+    for name in _NAME.finditer(text):
+        before = text[text.rfind("\n", 0, name.start()) + 1 : name.start()]
+        if not (found := _BEFORE.search(before)):
+            continue
+        rest, mark = text[name.end() : name.end() + 2_000], found[1]
         is_quoted = mark in ("`", "<code>")
         line = re.split("`|</code>" if is_quoted else r"[`\n]|\)(?:\s|$)|[.,;:](?: |$)", rest)[0]
-        is_typed = bool(mark or not found[0].partition("exchange")[0].strip())
+        is_typed = bool(mark or not before.strip())
         if is_typed and not is_quoted and "`" not in rest.partition("\n")[0]:
             line = rest.partition("\n")[0].partition(")" if mark == "$(" else "\n")[0]
         try:
@@ -65,6 +70,7 @@ def problem_with(words, *, is_exact=True):
     missing, as where a sentence names a command. Unless `is_exact`, other words may follow."""
     if (new := with_new_name(words)) != words:
         return f"an old name; write {' '.join(new[:2])}"
+    commands()
     command, rest = cli, list(words)
     while rest and isinstance(command, click.Group) and not rest[0].startswith("-"):
         word = rest.pop(0)
@@ -72,6 +78,8 @@ def problem_with(words, *, is_exact=True):
             is_text = _PLACEHOLDER.search(word) or not is_exact
             return "" if is_text else f"no command {word!r}"
         command = command.commands[word]
+    if command.context_settings.get("ignore_unknown_options"):
+        return ""
     options = {
         name: each
         for each in command.get_params(click.Context(cli))
