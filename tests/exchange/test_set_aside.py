@@ -25,8 +25,14 @@ _BY_HAND = re.compile(
     re.IGNORECASE,
 )
 _SAYS_WHAT_IS_LOST = re.compile("loses nothing")
-_NOT_ABOUT_DATA = ("exchange/config/", "exchange/doctor/", "exchange/commands/monitoring.py")
-"""These speak of lines of the configuration, of other programs and of generated files."""
+_NOT_ABOUT_DATA = (
+    "exchange/config/",
+    "exchange/doctor/",
+    "exchange/commands/monitoring.py",
+    "exchange/command_list.py",
+)
+"""These speak of lines of the configuration, of other programs and of generated files. The last is
+generated from docstrings."""
 
 
 def messages(path):
