@@ -37,6 +37,7 @@ from exchange.config.file import Config
 from exchange.config.process_table import FIX
 from exchange.config.settings import client_tls, node_addresses
 from exchange.http_client import leader_of, node_statuses
+from exchange.lifecycle import supervisor_pid
 from exchange.output import config_words, joined, program, report, wants_json
 from exchange.processes import embedding_pid, running_pid
 
@@ -79,7 +80,8 @@ def kill_leader(config: Config) -> None:
             hint = "; from inside a container its process cannot be killed" if pid == 1 else ""
             raise Failed(f"{name} (pid {pid}) is still running after SIGKILL{hint}")
         system.sleep(0.005)
-    again = f"{program()} run node --id {leader}{config_words(config)}"
+    start = f"cluster roll {name}" if supervisor_pid(config) else f"run node --id {leader}"
+    again = f"{program()} {start}{config_words(config)}"
     report({"killed": name, "pid": pid}, f"killed {name} (pid {pid}); start it again with:", again)
 
 

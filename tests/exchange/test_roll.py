@@ -85,7 +85,7 @@ def test_a_node_that_is_down_is_first_the_leader_last_and_gateways_follow(config
     with pytest.raises(RollStopped, match="there is no process 'node-9'; there are node-3"):
         plan(["node-9"], has_all=False)
     del statuses[1]["newest_rules"]
-    with pytest.raises(RollStopped, match="node 1 runs release 0.2"):
+    with pytest.raises(RollStopped, match=r"node 1 runs release 0\.2"):
         plan((), has_all=False)
 
 
@@ -434,7 +434,7 @@ def test_the_pause_of_an_upgrade_from_d73f73d(tmp_path, capsys):
 
     async def story(drill: Drill) -> None:
         exchange = drill.exchange
-        with pytest.raises(ExitWith, match="runs release 0.2"):
+        with pytest.raises(ExitWith, match=r"runs release 0\.2"):
             await verb(exchange, "roll", "--command", "false {name}")
         leader, exchange.program = await exchange.leader(), None
         first, second = (node for node in (1, 2, 3) if node != leader)
