@@ -179,3 +179,7 @@ class Reader:
                 terminal.interrupt()
         for terminal in self._terminals.values():
             terminal.close()
+        for socket in self.folder.rglob("data/run/up.sock"):  # of `exchange up --detach`
+            subprocess.run(
+                [sys.executable, "-m", "exchange", "down", socket.parents[2]], check=False
+            )
