@@ -45,8 +45,12 @@ def test_first_trade_and_the_guides_that_continue_it(reader):
 
 @pytest.mark.long
 def test_pages_and_security(reader):
-    for name in ("use/pages.md", "operate/security.md"):
-        reader.follow(GUIDES / name)
+    try:
+        for name in ("use/pages.md", "operate/security.md"):
+            reader.follow(GUIDES / name)
+    finally:
+        down = ["exchange", "down", reader.folder / "pages"]
+        subprocess.run(down, env=reader.environment, check=False)
 
 
 @pytest.mark.long
