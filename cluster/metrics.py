@@ -32,12 +32,12 @@ _GAUGES: Final = {
     "is_leader": ("is_leader", "1 on the leader"),
     "is_observer": ("is_observer", "1 on an observer"),
     "epoch": ("epoch", "Epoch of the voters that this node knows"),
-    "voter_count": ("voters", "Number of the voters of that epoch"),
+    "voter_count": ("voters", "Number of voters in the node's epoch"),
     "active_rules": ("active_rules", "Rules version under which the cluster runs"),
     "newest_rules": ("newest_rules", "Newest rules version of this node's program"),
     "has_leader": ("has_leader", "1 while the node leads or follows a leader"),
     "hash_prefix": ("state_hash", "First 48 bits of the newest state hash; 0: none"),
-    "hash_log_index": ("state_hash_log_index", "Log index of the state that has this hash"),
+    "hash_log_index": ("state_hash_log_index", "Log index of the newest state hash"),
     "journal_bytes": ("journal_size_bytes", "Size of the journal on disk"),
     "journal_bytes_since_snapshot": (
         "journal_growth_bytes",
@@ -54,7 +54,7 @@ _GAUGES: Final = {
 _COUNTERS: Final = {
     "applied_commands": ("applied_commands_total", "Commands applied"),
     "executed_commands": ("executed_commands_total", "Commands applied since this node started"),
-    "python_commands": ("python_commands_total", "Those of them that left the compiled core"),
+    "python_commands": ("python_commands_total", "Executed commands that left the compiled core"),
     "duplicate_commands": ("duplicate_commands_total", "Commands dropped as duplicates"),
     "batches": ("batches_total", "Batches proposed by this node"),
     "elections": ("elections_total", "Elections that this node stood for"),
@@ -87,7 +87,7 @@ _OF_HOLDS: Final = {
 _OF_OBSERVER: Final = {
     "connected": ("observer_connected", "1 while an observer is connected to this voter"),
     "lag_entries": ("observer_lag_entries", "Committed entries that an observer's disk lacks"),
-    "lag_s": ("observer_lag_seconds", "Age of the oldest of those entries"),
+    "lag_s": ("observer_lag_seconds", "Age of the oldest entry that an observer lacks"),
 }
 _OF_SITE: Final = {
     "is_active": ("site_active", "1 for the site that takes orders, as this node knows"),
@@ -99,9 +99,9 @@ _OF_WITNESS: Final = {
     "silent_s": ("witness_silence_seconds", "Time since the witness last answered"),
 }
 _HISTOGRAMS: Final = {
-    "fsync": ("fsync_duration_seconds", "Writes to the journal"),
+    "fsync": ("fsync_duration_seconds", "Time of a write to the journal"),
     "replicate": ("commit_duration_seconds", "Time from proposal to commit"),
-    "apply": ("apply_duration_seconds", "Batches carried out"),
+    "apply": ("apply_duration_seconds", "Time to apply a batch"),
     "loop_delay": ("loop_delay_seconds", "Lateness of the event loop"),
 }
 _OLDER_NAMES: Final = {

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import asyncio
 from collections.abc import Iterator, Sequence
-from typing import Any, Protocol
+from typing import Any, Final, Protocol
 
 from prometheus_client import CollectorRegistry, generate_latest
 from prometheus_client.core import CounterMetricFamily, GaugeMetricFamily, Metric
@@ -19,6 +19,40 @@ from cluster.settings import Address
 from posttrade.gateway_port import GatewayPort, answer_refusals
 from posttrade.takeover import Takeover
 
+FIGURES: Final = {
+    "event_seq": "Last event that the part has written",
+    "behind": "Events that the part has yet to read",
+    "waits": "1 while the part cannot work; /status has the reason",
+    "failures": "Attempts of the part that have failed",
+    "first_event_seq": "First event that the store or the archive has",
+    "drafted": "Events that are prepared for the next part of the archive",
+    "parts": "Number of the newest part of the archive",
+    "days": "Days that have a file of historical data",
+    "fails": "Open fails in the ledger of clearing",
+    "debtors": "Accounts that owe more from settlement than they can pay",
+    "differences": "Differences between the ledger and the accounts at the last close",
+    "is_incomplete": "1 while the ledger lacks events",
+    "open_alerts": "Alerts of surveillance that nobody has closed",
+    "forgotten_total": "Entries that surveillance has dropped because a table was full",
+    "dead_letters": "Dead letters that the bridge to Kafka has published",
+    "sent_total": "Notifications sent",
+    "given_up_total": "Notifications that have failed for good",
+    "queued": "Notifications that wait for their delivery",
+    "failed": "Notifications in the list of failures",
+    "left_out": "Notifications left out of a full queue, until queue.overflowed reports them",
+    "destinations": "Destinations of notifications",
+    "mail_destinations_due": "Mail addresses for which a notification waits",
+    "alerts": "Active alerts that users have set for their notifications",
+}
+"""The facts of the parts that are metrics, with their help texts."""
+
+
+def new_family(key: str) -> GaugeMetricFamily | CounterMetricFamily:
+    """Return the metric for a key of FIGURES, without values."""
+    counts = key == "failures" or key.endswith("_total")
+    kind = CounterMetricFamily if counts else GaugeMetricFamily
+    return kind(f"exchange_posttrade_{key}", FIGURES[key], labels=["part"])
+
 
 class Part(Protocol):
     """A ConsumerRunner, or other work of the process. A part's outage holds up no other part."""
@@ -30,7 +64,7 @@ class Part(Protocol):
         """A sentence while the part cannot work; else ""."""
 
     def facts(self) -> dict[str, Any]:
-        """Its entry in /status. Each number is also the metric exchange_posttrade_KEY."""
+        """Its entry in /status. Each key of FIGURES is also a metric."""
 
     async def run(self) -> None:
         """Work until canceled. An exception stops the process."""
@@ -68,11 +102,9 @@ class Parts:
         families: dict[str, GaugeMetricFamily | CounterMetricFamily] = {}
         for part in self._parts:
             for key, value in (part.facts() | {"waits": bool(part.problem)}).items():
-                if isinstance(value, int | float):
+                if key in FIGURES:
                     if key not in families:
-                        counts = key == "failures" or key.endswith("_total")
-                        kind = CounterMetricFamily if counts else GaugeMetricFamily
-                        families[key] = kind(f"exchange_posttrade_{key}", key, labels=["part"])
+                        families[key] = new_family(key)
                     families[key].add_metric([part.name], value)
         return iter(families.values())
 

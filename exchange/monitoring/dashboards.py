@@ -112,7 +112,7 @@ DASHBOARDS: Final = {
                 "At the gateway that saw most of them. The objective is 1 in 100.", below=1),
         _figure("Failovers above 1 s", "none", _periods_above("1.0"), below=1),
         Panel("The alerts that fire", "none", {"": _FIRING},
-              "docs/reference/monitoring.md has the runbook of each.", _TABLE),
+              "docs/reference/metrics.md has the runbook of each.", _TABLE),
         Panel("Time to the answer", "s", {
             f"p{percent}": f"histogram_quantile({percent / 100}, sum by (le) ({_ANSWER_RATES}))"
             for percent in (50, 90, 99)

@@ -28,12 +28,14 @@ _WINDOWS: Final = ("5m", "30m", "1h", "6h")
 
 
 class Alert(NamedTuple):
-    """`holds` is how long `query` must have a result. `runbook` is an anchor of the runbooks."""
+    """`holds` is how long `query` must have a result. `runbook` is an anchor of the runbooks.
+    `condition` is the query in words, for the manual. `summary` is the text of a notification."""
 
     name: str
     severity: str
     holds: str
     runbook: str
+    condition: str
     summary: str
     query: str
 
@@ -90,6 +92,7 @@ ALERTS: Final = (
     # --- the cluster ---
     Alert(
         "ExchangeMajorityLost", PAGE, "5s", "quorum-lost-temporarily",
+        "half or more of the voters do not answer",
         "Only {{ $value }} of the voters answer, which is no majority.",
         f"""
         sum by (exchange) (0 * {_NODES} and exchange_node_is_observer == 1 or {_NODES})
@@ -98,21 +101,25 @@ ALERTS: Final = (
     ),
     Alert(
         "ExchangeNoLeader", PAGE, "5s", "quorum-lost-temporarily",
+        "no node that answers has a leader",
         "No node has a leader, so no order is acknowledged.",
         "max by (exchange) (exchange_node_has_leader) == 0",
     ),
     Alert(
         "ExchangeOneFailureFromOutage", PAGE, "5m", "a-node-or-its-disk-is-lost",
+        "exactly a majority of the voters may vote and has a leader",
         "The loss of one more node would stop trading.",
         "exchange:spare_nodes:count == 0 and exchange:nodes:count > 2",
     ),
     Alert(
         "ExchangeNodeDown", TICKET, "1m", "a-node-or-its-disk-is-lost",
+        "a node does not answer",
         "{{ $labels.process }} does not answer.",
         f"{_NODES} == 0",
     ),
     Alert(
         "ExchangeStateHashesDiffer", PAGE, "30s", "state-hashes-differ",
+        "the nodes' newest hashes are of the same log entry, and differ",
         "Nodes have different states after the same event.",
         """
         count by (exchange) (count_values by (exchange) ("hash", exchange_node_state_hash > 0)) > 1
@@ -123,26 +130,31 @@ ALERTS: Final = (
     ),
     Alert(
         "ExchangeLeaderChangesOften", TICKET, "0s", "the-leader-changes-often",
+        "a node has seen 4 changes of the leader in 15 minutes",
         "The leader has changed {{ $value | humanize }} times in 15 minutes.",
         "round(max by (exchange) (increase(exchange_node_leader_changes_total[15m]))) >= 4",
     ),
     Alert(
         "ExchangeFollowerLags", TICKET, "5m", "a-disk-is-slow-or-hangs",
+        "a follower lacks more than 1,000 log entries",
         "Node {{ $labels.peer }} lacks {{ $value }} log entries.",
         "max by (exchange, peer) (exchange_node_peer_lag_entries) > 1000",
     ),
     Alert(
         "ExchangeClockWrong", PAGE, "5m", "a-clock-is-wrong",
+        "a node's clock is more than 1 ms from the cluster's time",
         "The clock of {{ $labels.process }} is {{ $value | humanizeDuration }} off.",
         "abs(exchange_node_clock_error_seconds) > 0.001",
     ),
     Alert(
         "ExchangeSnapshotDoesNotLoad", PAGE, "0s", "a-snapshot-does-not-load",
+        "a snapshot of a node did not load, and the node has made no good one since",
         "A snapshot of {{ $labels.process }} does not load, so its journal grows.",
         "exchange_node_snapshot_unloadable == 1",
     ),
     Alert(
         "ExchangeSnapshotsFail", TICKET, "0s", "snapshots-or-checks-fail",
+        "a snapshot or a replay check has failed in the last hour",
         "{{ $labels.process }} could not take a snapshot or finish a replay check.",
         """
         increase(exchange_node_snapshot_failures_total[1h]) > 0
@@ -151,12 +163,15 @@ ALERTS: Final = (
     ),
     Alert(
         "ExchangeSignerWaits", TICKET, "5m", "snapshots-or-checks-fail",
+        "a node cannot sign checkpoints",
         "{{ $labels.process }} signs no checkpoints.",
         "exchange_node_signer_waits == 1",
     ),
     # --- observers and the second site ---
     Alert(
         "ExchangeObserverLags", TICKET, "5m", "an-observer-or-the-second-site-is-behind",
+        "an observer is not connected to the leader, or its disk lacks an entry that is older "
+        "than 5 s",
         "Observer {{ $labels.peer }} is not connected, or lacks entries older than 5 s.",
         f"""
         max by (exchange, peer) (
@@ -168,6 +183,7 @@ ALERTS: Final = (
     ),
     Alert(
         "ExchangeSecondSiteLags", PAGE, "30s", "an-observer-or-the-second-site-is-behind",
+        "all disks of the waiting site lack an entry that is older than 5 s",
         "A promotion of site {{ $labels.site }} would lose {{ $value | humanizeDuration }}.",
         f"""
         max by (exchange, site) (exchange_node_site_lag_seconds {_ON_LEADER}) > {LAG_S_MAX:g}
@@ -175,16 +191,19 @@ ALERTS: Final = (
     ),
     Alert(
         "ExchangeSecondSiteCutOff", PAGE, "30s", "an-observer-or-the-second-site-is-behind",
+        "no node of the waiting site reaches a voter",
         "No node of site {{ $labels.site }} reaches a voter.",
         "max by (exchange, site) (exchange_node_site_connected_nodes) == 0",
     ),
     Alert(
         "ExchangeWitnessSilent", PAGE, "1m", "the-witness-does-not-answer",
+        "the witness does not answer the leader",
         "The witness does not answer the leader, so trading depends on the link between the sites.",
         f"max by (exchange) (exchange_node_witness_reachable {_ON_LEADER}) == 0",
     ),
     Alert(
         "ExchangeNoSiteServes", PAGE, "1m", "no-site-or-both-sites-serve",
+        "no watched site has a gateway that is ready",
         "No site that Prometheus watches has a gateway that serves clients.",
         f"""
         group by (exchange) (up{{job="exchange", site!=""}})
@@ -193,32 +212,38 @@ ALERTS: Final = (
     ),
     Alert(
         "ExchangeBothSitesServe", PAGE, "15s", "no-site-or-both-sites-serve",
+        "both sites have a gateway that is ready",
         "Gateways of both sites serve clients.",
         f"count by (exchange) ({_SERVING_SITES}) > 1",
     ),
     Alert(
         "ExchangeWaitingProcessDown", TICKET, "5m", "a-process-is-down-or-not-ready",
+        "a gateway, market data or the post-trade process of the waiting site does not answer",
         f"{_PROCESS} does not answer, so it would be missing after a promotion.",
         f'up{{job="exchange"}} == 0 and {_AT_WAITING_SITE}',
     ),
     Alert(
         "ExchangeSiteNotWatched", TICKET, "5m", "no-site-or-both-sites-serve",
+        "the nodes name a site that no target has",
         "Prometheus has no gateway of site {{ $labels.site }} as a target.",
         'exchange:site_active:max unless on (exchange, site) up{job="exchange"}',
     ),
     Alert(
         "ExchangeEpochsDiffer", TICKET, "5m", "a-node-is-in-an-old-epoch",
+        "a node has a lower epoch than another one",
         "{{ $labels.process }} is still in epoch {{ $value }}.",
         "exchange_node_epoch < on (exchange) group_left () max by (exchange) (exchange_node_epoch)",
     ),
     # --- disks ---
     Alert(
         "ExchangeOrdersRefused", PAGE, "0s", "a-disk-is-full",
+        "a node has less free space than its reserve",
         "New orders are refused, because the disk of a node is nearly full.",
         "max by (exchange) (exchange_node_short_disks) > 0",
     ),
     Alert(
         "ExchangeDiskLow", PAGE, "10s", "a-disk-is-full",
+        "a node has less free space than twice its reserve, or than four times its journal",
         "The disk of {{ $labels.process }} has only {{ $value | humanize1024 }}B free.",
         """
         exchange_node_disk_free_bytes < 2 * exchange_node_disk_reserve_bytes
@@ -227,6 +252,7 @@ ALERTS: Final = (
     ),
     Alert(
         "ExchangeDiskFills", PAGE, "10m", "a-disk-is-full",
+        "the trend of the last hour reaches the reserve within 4 hours",
         "At the rate of the last hour, {{ $labels.process }} refuses orders within 4 hours.",
         """
         predict_linear(exchange_node_disk_free_bytes[1h], 4 * 3600)
@@ -236,12 +262,14 @@ ALERTS: Final = (
     ),
     Alert(
         "ExchangeDiskSlow", TICKET, "10m", "a-disk-is-slow-or-hangs",
+        "p99 of a node's journal writes is above 20 ms",
         "One journal write in 100 of {{ $labels.process }} takes {{ $value | humanizeDuration }}.",
         "histogram_quantile(0.99, rate(exchange_node_fsync_duration_seconds_bucket[5m])) > 0.02",
     ),
     # --- objectives ---
     Alert(
         "ExchangeAnswersSlow", PAGE, "2m", "answers-are-slow",
+        "more than 14 % of the answers were late, both in 5 minutes and in an hour",
         "{{ $value | humanizePercentage }} of the answers take more than 10 ms.",
         """
         exchange:late_answers:ratio_rate5m > 14 * 0.01
@@ -251,6 +279,7 @@ ALERTS: Final = (
     ),
     Alert(
         "ExchangeAnswerBudgetBurns", TICKET, "15m", "answers-are-slow",
+        "more than 6 % of the answers were late, both in 30 minutes and in 6 hours",
         "{{ $value | humanizePercentage }} of the answers take more than 10 ms.",
         """
         exchange:late_answers:ratio_rate30m > 6 * 0.01
@@ -260,6 +289,7 @@ ALERTS: Final = (
     ),
     Alert(
         "ExchangeFailoverSlow", TICKET, "0s", "the-leader-changes-often",
+        "a gateway was without a leader for more than 1 s in the last 15 minutes",
         "A gateway was without a leader for more than 1 s.",
         """
         max by (exchange) (
@@ -271,11 +301,14 @@ ALERTS: Final = (
     # --- gateways and market data ---
     Alert(
         "ExchangeProcessDown", PAGE, "15s", "a-process-is-down-or-not-ready",
+        "the witness, or a gateway or the market-data process of the active site, does not answer",
         f"{_PROCESS} does not answer.",
         f'up{{job="exchange", kind!~"node|posttrade"}} == 0 unless {_AT_WAITING_SITE}',
     ),
     Alert(
         "ExchangeProcessNotReady", PAGE, "1m", "a-process-is-down-or-not-ready",
+        "although there is a leader, a gateway or the market-data process of the active site is "
+        "not ready, or a process of that site waits",
         f"{_PROCESS} runs, but serves no clients.",
         f"""
         (exchange_gateway_ready == 0 or exchange_marketdata_ready == 0 or exchange_process_waits)
@@ -285,6 +318,7 @@ ALERTS: Final = (
     ),
     Alert(
         "ExchangeFeedLineSilent", TICKET, "5m", "a-feed-line-is-silent",
+        "the feed advances, but nothing arrives on one line",
         "The market-data process receives nothing on line {{ $labels.line }}.",
         """
         rate(exchange_marketdata_line_datagrams_total[1m]) == 0
@@ -295,11 +329,13 @@ ALERTS: Final = (
     # --- the post-trade process ---
     Alert(
         "ExchangeReaderDown", PAGE, "15s", "a-reader-is-stopped-or-behind",
+        "the post-trade process does not answer",
         "The post-trade process does not answer, so its records fall behind.",
         f'up{{job="exchange", kind="posttrade"}} == 0 unless {_AT_WAITING_SITE}',
     ),
     Alert(
         "ExchangeReaderWaits", PAGE, "1m", "a-reader-is-stopped-or-behind",
+        "a part of the post-trade process cannot write",
         "The part {{ $labels.part }} of the post-trade process cannot write.",
         f"exchange_posttrade_waits == 1 and on (exchange) {_LED}",
     ),
@@ -307,6 +343,7 @@ ALERTS: Final = (
     # position advances only with each of its parts.
     Alert(
         "ExchangeReaderLags", PAGE, "2m", "a-reader-is-stopped-or-behind",
+        "a part other than the archive lacks an event that is older than a minute",
         "The part {{ $labels.part }} of the post-trade process is more than a minute behind.",
         """
         exchange_posttrade_event_seq{part!="archive"}
@@ -315,37 +352,45 @@ ALERTS: Final = (
     ),
     Alert(
         "ExchangeArchiveWaits", TICKET, "5m", "the-archive-waits",
+        "the archive is silent, or far behind for the nodes' disks",
         "The nodes keep events that the archive lacks, so their disks fill.",
         "max by (exchange) (exchange_node_archive_warning) == 1",
     ),
     Alert(
         "ExchangeEventsAreHeld", TICKET, "5m", "the-nodes-hold-events-for-the-store",
+        "the store or the ledger is silent or far behind, or a node has deleted its next events",
         "The nodes keep or have deleted events that the part {{ $labels.part }} lacks.",
         "max by (exchange, part) (exchange_node_hold_warning) == 1",
     ),
     Alert(
         "ExchangeLedgerDiffers", PAGE, "0s", "the-ledger-differs",
+        "the ledger of clearing differs from the accounts",
         "The ledger of clearing differs from the accounts in {{ $value }} balances.",
         "exchange_posttrade_differences > 0",
     ),
     Alert(
         "ExchangeLedgerIncomplete", PAGE, "1m", "the-ledger-lacks-events",
+        "the ledger of clearing lacks events",
         "The ledger of clearing lacks events, so it does not know all fails and loans.",
         "exchange_posttrade_is_incomplete == 1",
     ),
     Alert(
         "ExchangeDeadLetters", TICKET, "0s", "messages-were-not-delivered",
+        "the bridge to Kafka has published a dead letter in the last hour",
         "The bridge to Kafka has published events as dead letters.",
         "delta(exchange_posttrade_dead_letters[1h]) > 0",
     ),
     Alert(
         "ExchangeNotificationsFail", TICKET, "0s", "messages-were-not-delivered",
+        "a notification was given up in the last hour",
         "Notifications were given up after their last attempt.",
         "increase(exchange_posttrade_given_up_total[1h]) > 0",
     ),
     # --- the business ---
     Alert(
         "ExchangeNoFills", TICKET, "10m", "orders-are-rejected-or-do-not-trade",
+        "an instrument is in continuous trading, and 5 minutes had more than 100 orders and no "
+        "trade",
         "Orders arrive in continuous trading, but none trades.",
         """
         sum by (exchange) (increase(exchange_orders_total{outcome="accepted"}[5m])) > 100
@@ -355,6 +400,7 @@ ALERTS: Final = (
     ),
     Alert(
         "ExchangeManyRejections", TICKET, "5m", "orders-are-rejected-or-do-not-trade",
+        "5 minutes had more than 100 orders, and most of them were rejected",
         "{{ $value | humanizePercentage }} of the new orders are rejected.",
         """
         sum by (exchange) (rate(exchange_orders_total{outcome="rejected"}[5m]))
@@ -364,26 +410,31 @@ ALERTS: Final = (
     ),
     Alert(
         "ExchangeMarginCallsOpen", TICKET, "1h", "margin-calls-stay-open",
+        "an account has a margin call",
         "Margin calls have been open for an hour; now there are {{ $value }}.",
         "max by (exchange) (exchange_node_open_calls) > 0",
     ),
     Alert(
         "ExchangeDebtsNotCovered", TICKET, "5m", "a-debt-is-not-covered",
+        "an account owes more from settlement than it can pay",
         "{{ $value }} accounts owe money from settlement that they cannot pay.",
         "exchange_posttrade_debtors > 0",
     ),
     Alert(
         "ExchangeMarksFarFromMarket", TICKET, "15m", "a-mark-is-far-from-the-market",
+        "a mark is more than 10 % from the last price",
         "The marks of {{ $value }} instruments are far from their last prices.",
         "max by (exchange) (exchange_node_far_marks) > 0",
     ),
     Alert(
         "ExchangeChildWithoutAnswer", PAGE, "10s", "a-child-has-no-answer",
+        "a child order at another venue is overdue",
         "{{ $value }} child orders at other venues wait for an operator.",
         f"max by (exchange) (exchange_node_overdue_children {_ON_LEADER}) > 0",
     ),
     Alert(
         "ExchangeVenueReportRefused", PAGE, "0s", "a-child-has-no-answer",
+        "a venue's report was not booked in the last 10 minutes",
         "A venue has reported a fill that is not booked.",
         """
         max by (exchange) (exchange_node_refused_venue_reports_total)
@@ -394,12 +445,14 @@ ALERTS: Final = (
     ),
     Alert(
         "ExchangeVenueAway", TICKET, "5m", "a-child-has-no-answer",
+        "the prices of a venue do not count",
         "The prices of {{ $value }} other venues do not count.",
         f"max by (exchange) (exchange_node_unusable_venues {_ON_LEADER}) > 0",
     ),
     # --- upkeep ---
     Alert(
         "ExchangeCertificateExpires", TICKET, "0s", "certificates-expire",
+        "a certificate or its certificate authority expires within 30 days",
         "{{ $labels.file }} expires in {{ $value | humanizeDuration }}.",
         """
         min by (exchange, file) (exchange_certificate_expiry_timestamp_seconds) - time()
@@ -408,6 +461,7 @@ ALERTS: Final = (
     ),
     Alert(
         "ExchangeCertificateExpiresSoon", PAGE, "0s", "certificates-expire",
+        "a certificate or its certificate authority expires within 3 days",
         "{{ $labels.file }} expires in {{ $value | humanizeDuration }}.",
         """
         min by (exchange, file) (exchange_certificate_expiry_timestamp_seconds) - time()
@@ -416,11 +470,13 @@ ALERTS: Final = (
     ),
     Alert(
         "ExchangeVersionsDiffer", TICKET, "2h", "upgrade",
+        "processes run different versions or rules",
         "The processes run {{ $value }} different versions.",
         "count by (exchange) (count by (exchange, version, rules) (exchange_build_info)) > 1",
     ),
     Alert(
         "ExchangeUpgradeUnfinished", TICKET, "2h", "upgrade",
+        "all nodes know newer rules than the active ones",
         "All nodes know rules {{ $value }}, and the exchange still runs under older ones.",
         """
         min by (exchange) (exchange_node_newest_rules)
@@ -429,6 +485,7 @@ ALERTS: Final = (
     ),
     Alert(
         "ExchangeNotWatched", PAGE, "1m", "prometheus-has-no-targets",
+        "Prometheus has no target of any exchange",
         "Prometheus has no target of an exchange, so no other alert can fire.",
         'absent(up{job="exchange"})',
     ),

@@ -43,8 +43,8 @@ def call_metrics(state: ExchangeState) -> list[tuple[str, str, str, int]]:
     orders, waiting = calls.liquidation_orders, len(state.work.waiting) + len(state.cancels.waiting)
     far = len(far_marks(state))
     return [
-        ("open_calls", "Accounts that have a call", "gauge", len(calls.open)),
-        ("calls_total", "Calls since the exchange started", "counter", calls.issued),
+        ("open_calls", "Accounts that have a margin call", "gauge", len(calls.open)),
+        ("calls_total", "Margin calls since the exchange started", "counter", calls.issued),
         ("liquidation_orders_total", "Orders sent for called accounts", "counter", orders),
         ("far_marks", "Instruments whose mark is far from the last price", "gauge", far),
         ("waiting_jobs", "Tasks that continue in later log entries", "gauge", waiting),

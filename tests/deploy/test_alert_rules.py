@@ -32,12 +32,6 @@ def test_each_alert_links_to_a_heading_of_the_runbooks():
         assert anchor in anchors(ROOT / page)
 
 
-def test_the_manual_has_the_severity_and_the_runbook_of_each_alert():
-    row = r"^\| \[(\w+)\]\(runbooks\.md#([\w-]+)\) \| (\w+) \|.* (\w+) \|$"
-    rows = re.findall(row, (ROOT / "docs/reference/monitoring.md").read_text(), re.MULTILINE)
-    assert set(rows) == {(each.name, each.runbook, each.severity, each.holds) for each in ALERTS}
-
-
 def test_each_alert_fires_in_a_case():
     firing = (names.split() for case in CASES for names in case.firing.values())
     assert {f"Exchange{name}" for names in firing for name in names} == NAMES
