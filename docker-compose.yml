@@ -9,7 +9,7 @@
 #   Operations at http://localhost:8090 for: docker compose exec cli exchange users add eve --role operator
 #   Simulated traders, with simulated money (docs/reference/traders.md): docker compose --profile traders up -d --build
 #   The store in PostgreSQL (docs/reference/containers.md): docker compose --profile postgres up -d --build
-#   Prometheus, Alertmanager and Grafana at http://localhost:3000 (docs/reference/monitoring.md): docker compose --profile monitoring up -d --build
+#   Prometheus, Alertmanager and Grafana at http://localhost:3000 (docs/operate/monitor.md): docker compose --profile monitoring up -d --build
 #   docker compose kill the leader's service: trading goes on. docker compose start brings it back.
 #   If only the host reaches the package index: BUILD_NETWORK=host docker compose build
 #

@@ -86,9 +86,10 @@ def test_upgrade_and_resize(reader):
     reader.follow(GUIDES / "operate/upgrade.md")
 
 
-@pytest.mark.skipif("GUIDES_INSTALL" not in os.environ, reason="make test-guides runs it")
-def test_settlement(reader):
-    reader.follow(GUIDES / "rules/clearing.md")
+@pytest.mark.long
+def test_settlement_and_the_guides_that_continue_it(reader):
+    for name in ("rules/clearing.md", "operate/monitor.md", "operate/reports.md"):
+        reader.follow(GUIDES / name)
 
 
 SCP = """#!/bin/sh

@@ -87,9 +87,9 @@ This page is generated from the code. [Monitor an exchange](../operate/monitor.m
 collect the metrics and receive the alerts.
 
 Each process serves its metrics at `/metrics` of its [HTTP port](configuration.md#addresses).
-Prometheus adds the [labels of the target](monitoring.md#labels). No metric has a session, an account
-or a symbol as a label. A histogram has the usual series `_bucket`, `_sum` and `_count`, and a summary
-has the last two.
+Prometheus adds the [labels of the target](monitoring.md#labels). No metric has a session, an
+account or a symbol as a label. A histogram has the usual series `_bucket`, `_sum` and `_count`, and
+a summary has the last two.
 
 ## Alerts
 
