@@ -119,11 +119,14 @@ def post_trade_families():
         yield name, (family.type, family.documentation, {"part"})
 
 
-def page_of(families):
-    lines = [HEAD.rstrip()]
+def alert_rows():
     for alert in ALERTS:
         link = f"[{alert.name}](../operate/runbooks.md#{alert.runbook})"
-        lines.append(f"| {link} | {alert.severity} | {alert.condition} | {alert.holds} |")
+        yield f"| {link} | {alert.severity} | {alert.condition} | {alert.holds} |"
+
+
+def page_of(families):
+    lines = [HEAD.rstrip(), *alert_rows()]
     lines += ["", "Alertmanager holds back the alerts that follow from another one:", ""]
     lines += ["| while this alert fires | these are not sent |", "|---|---|"]
     lines += [f"| {cause} | {', '.join(others)} |" for cause, others in SUPERSEDED.items()]
@@ -139,6 +142,7 @@ def page_of(families):
     return "\n".join(lines) + "\n"
 
 
+@pytest.mark.long
 @pytest.mark.embedded(start="now")  # for the certificates
 async def test_the_page_has_the_metrics_of_a_process_of_every_kind(tmp_path, request, monkeypatch):
     monkeypatch.setattr(process_metrics, "_lines", [])
@@ -169,11 +173,15 @@ def listed():
     return set(re.findall(r"^\| `(exchange_\w+)`", PAGE.read_text(), re.MULTILINE))
 
 
-def test_the_page_has_the_metrics_that_a_node_has_only_at_times():
+def test_the_page_has_each_alert():
+    assert re.findall(r"^\| \[Exchange.*", PAGE.read_text(), re.MULTILINE) == list(alert_rows())
+
+
+def test_the_page_has_the_metrics_that_a_process_has_only_at_times():
     tables = [table for name, table in vars(metrics).items() if name.startswith("_OF_")]
     names = {f"exchange_node_{name}" for table in tables for name, _ in table.values()}
     assert names
-    assert names <= listed()
+    assert names | dict(post_trade_families()).keys() <= listed()
 
 
 def test_the_page_has_each_metric_that_an_alert_a_dashboard_or_the_manual_names():
