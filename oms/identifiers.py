@@ -13,6 +13,8 @@ INSTRUMENT_KINDS: Final = (
 )
 CAPACITIES: Final = ("agency", "principal", "riskless_principal")
 LONGEST_NAME: Final = 350
+ROWS_MAX: Final = 300
+"""Values in one command."""
 
 _CURRENCIES: Final = frozenset(
     """

@@ -24,6 +24,7 @@ from exchange.commands.nodes import (
     proposals_in,
 )
 from exchange.commands.options import Failed, acting_verb, cli
+from exchange.commands.reference import apply_names
 from exchange.commands.sessions import check_reloaded, reload_gateways, reload_lines
 from exchange.config.differences import INSTRUMENT_RULES, ORDER_LIMITS, has_other_routing
 from exchange.config.fair_access import other_rules
@@ -64,7 +65,8 @@ _KYC_TEXTS: Final = (
     "--changes",
     is_flag=True,
     help="Also take over another firm of an account, other limits of one order, and other rules "
-    "of closed instruments, other delays and batches, and turn off what [kyc] no longer has.",
+    "of closed instruments, other names, delays and batches, and turn off what [kyc] no longer "
+    "has.",
 )
 def apply(config: Config, changes: bool) -> None:
     """Apply exchange.toml while others trade.
@@ -97,6 +99,10 @@ def apply(config: Config, changes: bool) -> None:
     if changes and has_other_routing(config, held):
         done["changed routing"] = [(each.name,) for each in config.venues] or [("off",)]
         waiting += proposals_in(act(config, routing_command(config.routing, config.venues)))
+    # A name needs its instrument, which may wait for approval.
+    symbols = {str(row[0]) for row in (held.instruments if waiting else wanted["instruments"])}
+    name_lines, proposed = apply_names(config, symbols, changes=changes)
+    waiting += proposed
     moves = move_accounts(config, held, is_wanted=changes)
     waiting += moves.waiting
     facts: dict[str, Any] = removal.facts | moves.facts
@@ -111,7 +117,7 @@ def apply(config: Config, changes: bool) -> None:
         act_or_fail(config, SetApprovals(CommandKind.SET_APPROVALS, config.operators.approvals))
         lines.append(rule_text(config.operators.approvals))
         warn_of_one_person(config)
-    lines += kyc_lines
+    lines += [*name_lines, *kyc_lines]
     lines += _sessions_that_stay(config, held)
     gateways = reload_gateways(config)
     lines += reload_lines(gateways)

@@ -25,11 +25,12 @@ from exchange.commands.nodes import (
 from exchange.commands.options import COUNT, FILE, Failed, Function, acting_verb, check_symbol, cli
 from exchange.commands.parameters import emptiable_option, plain_price
 from exchange.commands.rates import BasisPoints, ask_about_rates
-from exchange.commands.reference import field_options, set_rows, take_rows
+from exchange.commands.reference import field_options, names_of_nodes, set_rows, take_rows
 from exchange.commands.risk import check_restrictable, set_restricted
 from exchange.config.csv_file import read_csv_members
 from exchange.config.differences import INSTRUMENT_RULES
 from exchange.config.file import Config, read_table
+from exchange.config.instrument_names import names_in
 from exchange.config.keys import ConfigError
 from exchange.config.members import LARGEST_QUANTITY, InstrumentSection
 from exchange.config.risk import SecurityRow
@@ -62,9 +63,19 @@ def instruments() -> None:
 
 @options.config_verb(instruments, "list", "exchange instruments list")
 def list_instruments(config: Config) -> None:
-    """Show the rules of each instrument."""
+    """Show the name and the rules of each instrument."""
+    names = names_in(config) | names_of_nodes(config)
     rows = list(_by_symbol(config).values())
-    shown = ("symbol", *INSTRUMENT_RULES, *_TERMS, *_RATES, "status")
+    for row in rows:
+        row["name"] = names.get(row["symbol"], "")
+    shown = (
+        "symbol",
+        *(["name"] if any(names.values()) else []),
+        *INSTRUMENT_RULES,
+        *_TERMS,
+        *_RATES,
+        "status",
+    )
     columns = [name for name in shown if rows and name in rows[0]]
     table = [row | {"tick_size": format_price(row["tick_size"])} for row in rows]
     report(rows, Table("instruments", table, columns))

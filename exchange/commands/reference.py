@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from collections.abc import Callable, Mapping, Sequence
+from collections.abc import Callable, Container, Mapping, Sequence
 from dataclasses import dataclass
 from functools import partial
 from pathlib import Path
@@ -11,17 +11,17 @@ from typing import Annotated, Any, Final, TypeAlias
 import click
 
 from exchange.commands import options
-from exchange.commands.dates import DATE_OF_RULES
+from exchange.commands.dates import DATE_OF_RULES, today, trade_calendar
 from exchange.commands.nodes import act_in_parts, ask_all, end_if_waiting
 from exchange.commands.options import FILE, Function, acting_verb, cli, config_verb
 from exchange.commands.parameters import emptiable_option
 from exchange.config.csv_file import read_csv_members
 from exchange.config.file import Config, read_table
+from exchange.config.instrument_names import FROM_THE_START, name_rows, names_in
 from exchange.config.keys import LABEL, SYMBOL, ConfigError
-from exchange.output import Table, counted, joined, report, warn
+from exchange.output import Table, counted, joined, listed, report, warn
 from oms.commands import CommandKind, SetIdentifiers
-from oms.identifiers import CAPACITIES, FIELDS, INSTRUMENT_KINDS, value_problem
-from oms.operators.identifiers import ROWS_MAX
+from oms.identifiers import CAPACITIES, FIELDS, INSTRUMENT_KINDS, ROWS_MAX, value_problem
 from oms.settlement_dates import date_text
 from oms.state.identifiers import Identifiers
 
@@ -31,7 +31,7 @@ _HELP: Final = {
     "mic": "Market identifier code (ISO 10383).",
     "currency": "The one currency of all prices (ISO 4217). Nothing is converted.",
     "imid": "For CAT: CRD number and ID, as in 123:ABCD.",
-    "name": "Full name of the instrument.",
+    "name": "Name of the instrument, for the pages, REST, FIX and exports.",
     "kind": f"One of {', '.join(INSTRUMENT_KINDS)}.",
     "isin": "ISIN; its check digit is verified.",
     "lei": "Legal entity identifier; its check digits are verified.",
@@ -100,6 +100,32 @@ def identifiers_of_nodes(config: Config) -> Identifiers:
     return Identifiers((*key, *dated) for *key, values in fields for dated in values)
 
 
+def names_of_nodes(config: Config) -> dict[str, str]:
+    """Today's names of the instruments that have or had one on the exchange."""
+    known, date = identifiers_of_nodes(config), today(trade_calendar(config))
+    named = (name for _, name, field, start, _ in known.rows() if field == "name" and start <= date)
+    return {symbol: known.value("instrument", symbol, "name", date) for symbol in named}
+
+
+def apply_names(
+    config: Config, symbols: Container[str], *, changes: bool
+) -> tuple[list[str], list[int]]:
+    """Give the listed instruments the names of the file: those without a name, and with `changes`
+    all. Return sentences, and the numbers of the changes that wait."""
+    wanted = {symbol: name for symbol, name in names_in(config).items() if symbol in symbols}
+    held = names_of_nodes(config) if wanted else {}
+    new = {symbol: name for symbol, name in wanted.items() if symbol not in held}
+    other = {symbol: name for symbol, name in wanted.items() if held.get(symbol, name) != name}
+    waiting = set_rows(config, name_rows(new), FROM_THE_START)
+    lines = [f"new names: {listed(list(new))}"] if new else []
+    if other and changes:
+        waiting += set_rows(config, name_rows(other), today(trade_calendar(config)))
+        lines.append(f"changed names: {listed(list(other))}")
+    elif other:
+        lines.append(f"the file has other names for {listed(list(other))}: --changes applies them")
+    return lines, waiting
+
+
 @cli.group(
     "compliance reference",
     epilog="Example: exchange compliance reference instrument AAPL --isin US0378331005",
@@ -119,8 +145,8 @@ def _set(config: Config, scope: str, name: str, start: int, said: dict[str, Any]
     end_if_waiting(set_rows(config, rows, date))
     _warn_of_other_values(config, rows, date)
     values = {field: value for _, _, field, value in rows}
-    listed = ", ".join(f"{field} {value or 'none'}" for field, value in values.items())
-    sentence = f"{name or 'the exchange'} has {listed} from {date_text(date)}"
+    text = ", ".join(f"{field} {value or 'none'}" for field, value in values.items())
+    sentence = f"{name or 'the exchange'} has {text} from {date_text(date)}"
     report({"scope": scope, "subject": name, "from": date_text(date), **values}, sentence)
 
 
@@ -210,10 +236,10 @@ def import_instruments(config: Config, file: Path, start: int, columns: tuple[st
     from exchange.commands.accounts import check_known
 
     date, lines = start, dict[str, list[Row]]()
-    listed = {row["symbol"]: row for row in ask_all(config, "instruments")["instruments"]}
+    symbols = {row["symbol"]: row for row in ask_all(config, "instruments")["instruments"]}
     for place, table in read_csv_members(file, _Line, "symbol", columns, warn):
         line = read_table(place, _Line, table)
-        check_known(place, "instrument", line.symbol, listed)
+        check_known(place, "instrument", line.symbol, symbols)
         if line.symbol in lines:
             raise ConfigError(place, f"{line.symbol} stands there twice", "one line for each")
         values = {"name": line.name, "kind": line.kind.lower(), "isin": line.isin}

@@ -58,8 +58,8 @@ class InstrumentSection:
     """Instead of `delay_ms`: such orders form batches of this length, in which the firms take turns
     in a random sequence; 0: no batches."""
     name: Annotated[str, LABEL] = field(default="", compare=False)
-    """Name of the company, for the trading page and the lists of the web gateway. The log does not
-    hold it: a web gateway reads it when it starts."""
+    """Name of the company, for the pages, REST, FIX security lists and exports. It is the same name
+    that `exchange instruments change --name` sets."""
 
 
 @dataclass(frozen=True, slots=True)

@@ -27,6 +27,7 @@ from exchange.config.file import (
     tcp_addresses,
     with_learned,
 )
+from exchange.config.instrument_names import first_name_commands, names_in
 from exchange.config.keys import ConfigError, units_of
 from exchange.config.kyc import first_kyc_commands
 from exchange.config.process_table import Process, ProcessKind
@@ -207,6 +208,7 @@ def _first_commands(config: Config) -> Iterator[Command]:
     yield from clearing_commands(config.clearing, has_ledger=config.has_store, is_new=True)
     yield StateOpening(CommandKind.STATE_OPENING, only_if_due=False)
     yield from first_kyc_commands(config.kyc, [each.account for each in config.accounts])
+    yield from first_name_commands(config)
     protection = protection_command(config.protection, config.instruments)
     if protection[1:] != (NO_PROTECTION, ()):
         yield protection
@@ -330,7 +332,7 @@ def web_gateway_settings(config: Config, number: int) -> WebGatewaySettings:
         kyc_secret_file=config.kyc.webhook_secret_file,
         marketdata=config.addresses.marketdata_http,
         time_zone=config.trading_day.time_zone,
-        company_names={each.symbol: each.name for each in config.instruments if each.name},
+        company_names=names_in(config),
     )
 
 
@@ -363,6 +365,7 @@ def operations_settings(config: Config, number: int) -> OperationsSettings:
         nodes=node_addresses(config),
         processes=tuple(watched),
         marketdata=config.addresses.marketdata_http,
+        company_names=names_in(config),
         token_key=config.data_dir / "operations-logins.key",
         factor_key=config.data_dir / "operations-factors.key",
         login=config.login,

@@ -26,12 +26,15 @@ from gateway.fix.session_layer.settings import FixGatewaySettings
 from gateway.metrics import Gauge
 from gateway.process import ClusterFactory
 from gateway.session_process import SessionGateway
+from oms.queries.instrument_names import InstrumentNames
 from protocols.fix import NS_PER_SECOND
 
 _RECEIPTS: Final = "receipts"
 _RECEIPT_S: Final = 60
 _RECEIPT_WITH_SITES_S: Final = 5
 """How often a client is asked for a receipt. A disaster repeats the reports of about this time."""
+_NAMES_S: Final = 2.0
+"""A new name of an instrument appears in security lists after this time."""
 _KEEP_S: Final = 1.0
 _WHILE_CLOSING_S: Final = 0.05
 _AFTER_START_S: Final = (0.1,) * 20 + (1.0,) * 10
@@ -51,6 +54,7 @@ class FixGateway(SessionGateway[FixGatewaySettings]):
     )
     _order_entry_class: type[OrderEntry] = OrderEntry
     _currency_query: asyncio.Task[None] | None = None
+    _names_query: asyncio.Task[None] | None = None
 
     def __init__(
         self,
@@ -109,6 +113,7 @@ class FixGateway(SessionGateway[FixGatewaySettings]):
         ask = partial(cluster.query, "node")
         self._dates = Dates(ask, self.settings.market_zone or UTC)
         self._currency = Currency(ask, self._dates)
+        self._names = InstrumentNames(ask, {})
         await self._take_receipts()  # they name the FIX versions for the reports that come next
 
     # ---- receipts ----
@@ -118,6 +123,7 @@ class FixGateway(SessionGateway[FixGatewaySettings]):
         await self._take_receipts()
         self._fix.finish_rebuilding()
         self._receipt_tasks = [asyncio.create_task(self._keep_receipts(_KEEP_S))]
+        self._names_query = asyncio.create_task(self._follow_names())
         if self._notes is not None and self._notes.site:
             self._receipt_tasks.append(asyncio.create_task(self._take_late_receipts()))
         for task in self._receipt_tasks:
@@ -172,7 +178,7 @@ class FixGateway(SessionGateway[FixGatewaySettings]):
             if self._notes is not None:
                 self._notes.close()
 
-    # ---- the currency and the zone ----
+    # ---- the currency, the zone and the names of instruments ----
 
     def _ask_for_currency(self) -> None:
         """The answer takes one round trip, and so precedes that to the client's Logon."""
@@ -184,10 +190,16 @@ class FixGateway(SessionGateway[FixGatewaySettings]):
         calendar = self._dates.calendar
         for session in self._fix.sessions.values():
             session.set_market(code, calendar.zone if calendar.changes else None)
+            session.notes.names = self._names.by_symbol
+
+    async def _follow_names(self) -> None:
+        while True:
+            await self._names.read()
+            await asyncio.sleep(_NAMES_S)
 
     async def _end_clients(self) -> None:
-        if self._currency_query is not None:
-            self._currency_query.cancel()
+        for query in filter(None, (self._currency_query, self._names_query)):
+            query.cancel()
         await super()._end_clients()
 
     def _awaits_clients(self) -> bool:

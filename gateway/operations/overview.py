@@ -33,6 +33,7 @@ from oms.accounts.limits import IN_MONEY
 from oms.events.users import UserRole
 from oms.local_time import time_text
 from oms.price import money_text
+from oms.queries.instrument_names import InstrumentNames
 
 _TIMEOUT_S: Final = 1.0
 _NODE_TIMEOUT_S: Final = 0.5
@@ -97,6 +98,7 @@ class Overview:
         processes: Sequence[Watched],
         marketdata: Address,
         dates: Dates,
+        company_names: Mapping[str, str] | None = None,
     ) -> None:
         self._dates = dates
         self._cluster = cluster
@@ -110,6 +112,8 @@ class Overview:
         self._leader_until_s = 0.0
         self._nodes = _Part(1.0, self._ask_nodes)
         self._market = _Part(1.0, lambda: self._ask("market"), is_long=True)
+        names = InstrumentNames(lambda question: self._ask(*question), company_names or {})
+        self._names = _Part(2.0, names.read)
         self._statuses = _Part(2.0, lambda: self._ask("statuses"))
         self._proposals = _Part(2.0, lambda: self._ask("proposals"))
         self._calls = _Part(2.0, lambda: self._ask("calls", 0))
@@ -197,12 +201,22 @@ class Overview:
             asyncio.gather(*(part.read() for part in self._post_trade)),
         )
         nodes = nodes or {}
-        market, statuses, proposals, audit, limits, calls, feed, *sessions = await asyncio.gather(
+        (
+            market,
+            statuses,
+            proposals,
+            audit,
+            limits,
+            calls,
+            feed,
+            names,
+            *sessions,
+        ) = await asyncio.gather(
             *(
                 part.read()
                 for part in (
                     *(self._market, self._statuses, self._proposals, self._audit),
-                    *(self._limits, self._calls, self._feed),
+                    *(self._limits, self._calls, self._feed, self._names),
                     *self._sessions.values(),
                 )
             )
@@ -232,7 +246,9 @@ class Overview:
             "processes": list(map(_process, self._processes, problems)),
             "postTrade": [row for each in post_trade if each for row in _post_trade_parts(each)],
             "sessions": _sessions(by_gateway, session.upper()),
-            "market": None if market is None else _market(market, find.upper(), statuses),
+            "market": None
+            if market is None
+            else _market(market, find.upper(), statuses, names or {}),
             "stopped": statuses,
             "changes": None if proposals is None else _changes(proposals_for(role, proposals)),
             "limits": limits,
@@ -269,7 +285,7 @@ class Overview:
         )
         return found
 
-    async def _ask(self, question: str, *values: int) -> Any:
+    async def _ask(self, question: str, *values: int | str) -> Any:
         """Facts about the exchange from one node."""
         is_soon = system.monotonic() < self._leader_until_s
         node_id = None if is_soon else self._follower
@@ -469,7 +485,7 @@ def _sessions(by_gateway: Mapping[str, Any], find: str) -> dict[str, Any]:
     return {"total": len(rows), "found": len(fitting), "rows": fitting[:ROWS_SHOWN]}
 
 
-def _market(market: Any, find: str, stopped: Any) -> dict[str, Any]:
+def _market(market: Any, find: str, stopped: Any, names: Mapping[str, str]) -> dict[str, Any]:
     """The instrument named `find` comes first, then those that do not trade."""
     rows = market["instruments"]
     states: dict[str, int] = {}
@@ -488,6 +504,7 @@ def _market(market: Any, find: str, stopped: Any) -> dict[str, Any]:
         "rows": [
             {
                 "symbol": row["symbol"],
+                "name": names.get(row["symbol"], ""),
                 "state": row["trading_state"],
                 "reason": row["reason"],
                 "isHeld": row["is_held"],

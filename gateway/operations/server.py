@@ -135,7 +135,12 @@ class OperationsSite:
         self._users.attach(self._cluster)
         self._dates = Dates(partial(self._cluster.query, "node"), settings.time_zone)
         self._overview = Overview(
-            self._cluster, settings.nodes, settings.processes, settings.marketdata, self._dates
+            self._cluster,
+            settings.nodes,
+            settings.processes,
+            settings.marketdata,
+            self._dates,
+            settings.company_names,
         )
         self._readers = partial(
             EventReader, settings.client_id, settings.nodes, tls=tls, patience_s=_NODES_S

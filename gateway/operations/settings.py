@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+from collections.abc import Mapping
 from dataclasses import dataclass, field
 from datetime import UTC, tzinfo
 from pathlib import Path
@@ -39,6 +40,8 @@ class OperationsSettings:
     processes: tuple[Watched, ...]
     marketdata: Address
     """HTTP of the market-data process."""
+    company_names: Mapping[str, str] = field(default_factory=dict)
+    """Those of the file; see InstrumentNames."""
     token_key: Path
     """File with the key that signs logins."""
     factor_key: Path

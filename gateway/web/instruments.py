@@ -2,11 +2,12 @@
 
 from __future__ import annotations
 
-from collections.abc import Awaitable, Callable, Collection, Mapping
+from collections.abc import Awaitable, Callable, Collection
 from typing import Final
 
 from cluster import system
 from gateway.http.errors import ApiError, Code
+from oms.queries.instrument_names import InstrumentNames
 from oms.state.reference_data import Account, Instrument
 from oms.state.replicated_configuration import ReplicatedConfiguration
 
@@ -15,10 +16,9 @@ _FRESH_FOR_UNKNOWN_S: Final = 0.5
 
 
 class Instruments:
-    """`ask` returns what a node holds of its configuration, as plain values. `names` are the
-    companies by symbol, which the nodes do not hold."""
+    """`ask` returns what a node holds of its configuration, as plain values."""
 
-    def __init__(self, ask: Callable[[], Awaitable[object]], names: Mapping[str, str]) -> None:
+    def __init__(self, ask: Callable[[], Awaitable[object]], names: InstrumentNames) -> None:
         self._ask = ask
         self.names = names
         self._known: dict[str, Instrument] = {}

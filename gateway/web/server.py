@@ -76,6 +76,7 @@ from gateway.web.v1.ranking import RankingHandlers
 from gateway.web.v1.statement import StatementHandlers
 from gateway.web.v1.stream import Stream
 from oms.events.users import TO_WEB_GATEWAYS
+from oms.queries.instrument_names import InstrumentNames
 from oms.state.users import web_session
 
 _IDLE_S: Final = 75.0
@@ -177,7 +178,8 @@ class WebSite:
         self._kyc = KycWebhook(entry.cluster, settings.kyc_secret_file)
         entry.on_batches.append(self._kyc.on_batch)
         self.accounts = Accounts(entry, self.users)
-        self.instruments = Instruments(self._configuration, settings.company_names)
+        names = InstrumentNames(self._ask_node, settings.company_names)
+        self.instruments = Instruments(self._configuration, names)
         passwords = PasswordChecks(system.monotonic_ns, threads.run_aside)
         self._authentication = Authentication(
             *(self.users, tokens, passwords),

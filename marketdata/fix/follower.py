@@ -12,6 +12,7 @@ from __future__ import annotations
 import asyncio
 import logging
 from collections.abc import Collection, Coroutine, Sequence
+from functools import partial
 from typing import Final
 
 from cluster import system
@@ -26,11 +27,14 @@ from marketdata.indices import next_levels
 from marketdata.nodes import Nodes
 from marketdata.receiver import FeedReceiver
 from marketdata.settings import LineSettings
+from oms.queries.instrument_names import InstrumentNames
 from protocols.fix_application import Peer
 from protocols.itch50 import ItchError
 
 POLL_S: Final = 0.25
 """Interval of the queries for the revision, and on silent lines for the position."""
+NAMES_S: Final = 2.0
+"""The same for the names of the instruments."""
 GAP_S: Final = 1.0
 """Subscribers are informed when the feed has stood at a missing message for this long."""
 CATCH_UP_S: Final = 1.0
@@ -156,6 +160,7 @@ class _Run:
         )
         self._cluster = cluster
         self._nodes = nodes
+        self._names = InstrumentNames(partial(cluster.query, "node"), {})
         self._silent_after_s = silent_after_s
         self._tasks: set[asyncio.Task[None]] = set()
         self._has_stale_pages = asyncio.Event()
@@ -164,12 +169,20 @@ class _Run:
 
     async def start(self, max_waiting_trades: int) -> None:
         """Return once a node has supplied the books."""
+        names = await self._names.read()
         depth = await self._nodes.books(trades_kept=1)
         call_soon = asyncio.get_running_loop().call_soon
         hub = self.hub = Subscriptions(Market(depth), max_waiting_trades, system.time_ns, call_soon)
+        hub.market.take_names(names)
         self._polled_s = system.monotonic()
         self.receiver.continue_at(depth.next_sequence_number)
-        for follow in (self._read_levels, self._read_details, self._poll, self._watch):
+        for follow in (
+            self._read_names,
+            self._read_levels,
+            self._read_details,
+            self._poll,
+            self._watch,
+        ):
             self._spawn(follow(hub))
 
     async def close(self) -> None:
@@ -223,6 +236,13 @@ class _Run:
             hub.wake()
             # The pause bounds the leader's work, however often pages become stale.
             await asyncio.sleep(_STEP_S if is_taken else 10 * _STEP_S)
+
+    async def _read_names(self, hub: Subscriptions) -> None:
+        while True:
+            await asyncio.sleep(NAMES_S)
+            hub.market.take_names(await self._names.read())
+            if hub.market.restated:
+                hub.wake()
 
     async def _read_levels(self, hub: Subscriptions) -> None:
         """Read the indices at once, so that the first subscribers find them, then each second."""

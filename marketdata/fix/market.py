@@ -7,7 +7,7 @@ when a page arrives, so the trades since then are counted on top of it.
 
 from __future__ import annotations
 
-from collections.abc import Iterator, Sequence
+from collections.abc import Iterator, Mapping, Sequence
 from contextlib import contextmanager
 from operator import mul
 from typing import Final, NamedTuple
@@ -49,6 +49,7 @@ class Instrument:
 
     def __init__(self, symbol: str) -> None:
         self.symbol = symbol
+        self.name = ""
         self.book: InstrumentBook | None = None
         """None until the feed names the instrument."""
         self.page = -1
@@ -101,6 +102,7 @@ class Market:
         self.stale_pages: dict[int, None] = {0: None}
         """The pages of details that must be read."""
         self._all: dict[str, Instrument] = {}
+        self._names: dict[str, str] = {}
         self._by_locate: dict[bytes, Instrument] = {}
         self._total = 0
         self._day_number = 0
@@ -207,7 +209,19 @@ class Market:
     def _instrument(self, symbol: str) -> Instrument:
         if symbol not in self._all:
             self._all[symbol] = Instrument(symbol)
+            self._all[symbol].name = self._names.get(symbol, "")
         return self._all[symbol]
+
+    def take_names(self, names: Mapping[str, str]) -> None:
+        """Take the names of all instruments, also of those that the feed has not named yet."""
+        if names == self._names:
+            return
+        self._names = dict(names)
+        for symbol, instrument in self._all.items():
+            if instrument.name != (name := names.get(symbol, "")):
+                instrument.name = name
+                if symbol in self.listed:
+                    self.restated[instrument] = None
 
     def take_levels(self, rows: Sequence[IndexFacts], time_ns: int) -> None:
         """Take the levels of all indices that exist."""

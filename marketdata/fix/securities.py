@@ -11,6 +11,7 @@ from typing import Final
 from marketdata.fix.market import Instrument
 from oms.events import TradingState
 from oms.price import format_price
+from oms.queries.instrument_names import security_desc
 from protocols.fix_dictionary import FIX42, FIX44, FIX50SP2
 from protocols.fix_validation import FixDictionary
 
@@ -40,9 +41,9 @@ def status_of(instrument: Instrument, dictionary: FixDictionary) -> tuple[int, s
     return status, _ENDED if instrument.has_ended else instrument.reason
 
 
-def terms_of(instrument: Instrument, _: FixDictionary) -> tuple[int, int, bool]:
+def terms_of(instrument: Instrument, _: FixDictionary) -> tuple[int, int, bool, str]:
     """The content of lists and definitions. A change of it is reported to subscribers."""
-    return instrument.tick_size, instrument.lot_size, instrument.has_ended
+    return instrument.tick_size, instrument.lot_size, instrument.has_ended, instrument.name
 
 
 def status(instrument: Instrument, dictionary: FixDictionary, now: str, is_update: bool) -> str:
@@ -99,4 +100,5 @@ def no_definition(dictionary: FixDictionary, response_type: int, text: str) -> s
 
 def _instrument(instrument: Instrument, dictionary: FixDictionary) -> str:
     is_delisted = instrument.has_ended and dictionary is FIX50SP2
-    return f"55={instrument.symbol}\x01" + ("965=5\x01" if is_delisted else "")
+    delisted = "965=5\x01" if is_delisted else ""
+    return f"55={instrument.symbol}\x01{delisted}{security_desc(instrument.name)}"

@@ -8,13 +8,12 @@ from typing import Any, Final
 from oms.commands import Command, CommandKind
 from oms.events import Event, EventKind
 from oms.handlers.accounts import RefusedError
-from oms.identifiers import DEFAULT_CURRENCY, value_problem
+from oms.identifiers import DEFAULT_CURRENCY, ROWS_MAX, value_problem
 from oms.operators.declaration import OperatorCommand
 from oms.operators.settings import table_text
 from oms.settlement_dates import date_text, is_date
 from oms.state.exchange_state import ExchangeState
 
-ROWS_MAX: Final = 300
 DATES_MAX: Final = 100
 """Of one field of one instrument, firm or session."""
 

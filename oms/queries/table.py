@@ -11,7 +11,7 @@ from oms.operators import routing
 from oms.operators.fair_access import access_facts
 from oms.operators.identifiers import currency_on, identifiers_page
 from oms.operators.kyc import kyc_facts, kyc_page
-from oms.queries import orders
+from oms.queries import instrument_names, orders
 from oms.queries.accounts import (
     account_facts,
     accounts_page,
@@ -69,6 +69,7 @@ QUERIES: Final[dict[str, Callable[..., Any]]] = {
     "trading_day": day_and_sessions,
     "restored_s": attrgetter("restores.restored_s"),
     "currency": currency_on,
+    instrument_names.QUERY: instrument_names.names_page,
     "configuration": replicated_configuration,
     "children": routing.children_page,
 }

@@ -1,12 +1,15 @@
 """Reference data for regulators: its checks, its dates and its operator command."""
 
 import pytest
+from operator_lab import Operators
 from sample_commands import SAMPLES, open_exchange, spoiled
 
 from oms.commands import CommandKind
 from oms.events import EventKind
 from oms.identifiers import isin_problem, lei_problem, value_problem
 from oms.operators.identifiers import DATES_MAX
+from oms.queries import instrument_names
+from oms.queries.table import QUERIES
 from oms.state.identifiers import Identifiers
 
 SET = CommandKind.SET_IDENTIFIERS
@@ -68,3 +71,29 @@ def test_no_value_stops_the_exchange():
     for fields in spoiled(SAMPLES[SET][1:]):
         machine.apply((SET, *fields), 3)
     machine.check_invariants()
+
+
+async def test_a_copy_of_the_names_follows_changes_and_dates(monkeypatch):
+    monkeypatch.setattr(instrument_names, "LISTINGS_PER_PAGE", 1)
+    exchange, questions = Operators(approvals=1), []
+
+    async def ask(question):
+        questions.append(question)
+        return QUERIES[question[0]](exchange.state, *question[1:])
+
+    def set_name(date, symbol, name):
+        exchange.do(CommandKind.SET_IDENTIFIERS, date, (("instrument", symbol, "name", name),))
+        exchange.state.dates.date = 20270105
+
+    names = instrument_names.InstrumentNames(ask, {"AAPL": "Of the file"})
+    set_name(20270105, "INTC", "Intel")
+    set_name(20270106, "AAPL", "Tomorrow's")
+    assert await names.read() == {"AAPL": "Of the file", "INTC": "Intel"}
+    questions.clear()
+    set_name(20270105, "INTC", "Intel")  # and the state is restored from its snapshot
+    await names.read()
+    assert len(questions) == 1
+    set_name(20270105, "INTC", "")
+    assert await names.read() == {"AAPL": "Of the file"}
+    exchange.state.dates.date = 20270106
+    assert await names.read() == {"AAPL": "Tomorrow's"}

@@ -13,6 +13,7 @@ LastRptRequested(912)=Y.
 from __future__ import annotations
 
 from collections import Counter, deque
+from collections.abc import Mapping
 from typing import Final
 
 from oms.commands import Command, QueryOrders
@@ -30,10 +31,12 @@ class Notes:
     belong to the copy or to the original, so answers do not remove entries.
     """
 
-    __slots__ = ("_texts", "copies")
+    __slots__ = ("_texts", "copies", "names")
 
     def __init__(self) -> None:
         self.copies: dict[str, int] = {}
+        self.names: Mapping[str, str] = {}
+        """The names of the instruments, which no event has."""
         self._texts: dict[str, deque[str]] = {}
 
     def __bool__(self) -> bool:

@@ -68,6 +68,7 @@ from oms.events.linked_orders import ListMember, ListOccasion, ListReported
 from oms.events.table import EVENT_TYPES
 from oms.linked_orders import Link
 from oms.price import format_price
+from oms.queries.instrument_names import security_desc
 from oms.state.trading_state import DayStatistics
 from oms.terms import Terms
 from protocols.fix import format_utc_timestamp
@@ -601,11 +602,12 @@ def _security_list(event: Event, at: _Occasion) -> Message:
     body += f"560=0\x01393={listed.total}\x01893={is_last}\x01146={len(listed.rows)}\x01"
     for symbol, _, lot_size, tick_size, _, _ in listed.rows:
         tick = format_price(tick_size)
+        body += f"55={symbol}\x01{security_desc(at.notes.names.get(symbol, ''))}"
         if at.dialect.defines(1205):  # groups for ticks and lots
-            body += f"55={symbol}\x011205=1\x011206=0\x011208={tick}\x01"
+            body += f"1205=1\x011206=0\x011208={tick}\x01"
             body += f"1234=1\x011093={_ROUND_LOT}\x011231={lot_size}\x01"
         else:
-            body += f"55={symbol}\x01561={lot_size}\x0158=tick {tick}\x01"
+            body += f"561={lot_size}\x0158=tick {tick}\x01"
     return SECURITY_LIST, body
 
 

@@ -14,7 +14,7 @@ const ACTIONS_KEPT = 1_000;
 export function Instruments({ overview: { market }, mayAct }) {
   /** @param {any} each */
   const cells = (each) => [
-    html`<strong>${each.symbol}</strong>`,
+    html`<strong>${each.symbol}</strong>`, html`<bdi>${each.name}</bdi>`,
     html`<span class=${`state ${stateClass(each.state)}`}>${words(each.state)}</span>`,
     each.reason + (each.isHeld ? " held" : ""), each.last ?? "–", countText(each.volume),
     ["orders", "trades"].map((view) => html`<a href=${addressOf(view, "", { symbol: each.symbol })}>${view}<span class="hidden"> in ${each.symbol}</span></a>`),
@@ -32,7 +32,7 @@ export function Instruments({ overview: { market }, mayAct }) {
   `;
   return html`<div class="view">
     <${Panel} title="Instruments" kind="whole tall" tools=${tools} foot=${market ? countOf({ ...market, shown: market.rows.length }, "instrument") : "No node answers."}>
-      <${Table} caption="Instruments" heads=${["Symbol", "State", "~Reason", "Last#", "~Volume#", "~Lists#", ...(mayAct ? ["Action#"] : [])]}
+      <${Table} caption="Instruments" heads=${["Symbol", "~Name", "State", "~Reason", "Last#", "~Volume#", "~Lists#", ...(mayAct ? ["Action#"] : [])]}
         rows=${market?.rows ?? []} cells=${cells} keyOf=${(/** @type {any} */ each) => each.symbol} />
     <//>
   </div>`;

@@ -61,7 +61,8 @@ class AssetHandlers:
         async with self._reading:
             if system.monotonic() - self._read_s > _LIST_FRESH_S:
                 listings = await self._facts.all_listings()
-                self._all = [asset_of(each, self._facts.names) for each in listings]
+                names = await self._facts.names.read()
+                self._all = [asset_of(each, names) for each in listings]
                 self._read_s = system.monotonic()
         return [each for each in self._all if query.status in ("", each["status"])]
 
@@ -71,7 +72,7 @@ class AssetHandlers:
         found = await self._facts.listings([symbol] if is_symbol(symbol) else [])
         if not found:
             raise ApiError(Code.NOT_FOUND, f"asset not found for {symbol[:40]}")
-        return asset_of(found[symbol], self._facts.names)
+        return asset_of(found[symbol], await self._facts.names.read())
 
 
 def is_marginable(listing: ListingFacts) -> bool:

@@ -164,7 +164,8 @@ class WatchlistHandlers:
 
     async def _with_assets(self, watchlist: Watchlist) -> Json:
         listings = await self._facts.listings(watchlist.symbols.split())
-        assets = [asset_of(each, self._facts.names) for each in listings.values()]
+        names = await self._facts.names.read()
+        assets = [asset_of(each, names) for each in listings.values()]
         return _without_assets(watchlist) | {"assets": assets}
 
 

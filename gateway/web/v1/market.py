@@ -212,11 +212,12 @@ class MarketHandlers:
     async def instruments(self, call: Call) -> InstrumentList:
         """GET /v1/instruments."""
         listed, rules = await self._instruments.all(fresh_s=0.5), self._instruments.access_rules
+        names = await self._instruments.names.read()
         return InstrumentList(
             [
                 InstrumentAnswer(
                     symbol=each.symbol,
-                    name=self._instruments.names.get(each.symbol, ""),
+                    name=names.get(each.symbol, ""),
                     tickSize=price_text(each.tick_size),
                     lotSize=each.lot_size,
                     maxQuantity=each.max_quantity,
