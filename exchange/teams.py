@@ -19,7 +19,7 @@ from cluster.server.plain_text import no_formula
 from cluster.server.small_files import PRIVATE, write_file
 from exchange.config.csv_file import Warn, read_csv_members
 from exchange.config.file import read_table
-from exchange.config.keys import ConfigError, Kind, matching
+from exchange.config.keys import ConfigError, Kind, matching, several
 from exchange.config.text_file import read_text_file
 from gateway.http.api_keys import new_key
 from oms.operators.competition import LONGEST_TEAM_NAME, is_team_name
@@ -68,22 +68,46 @@ class Credentials(NamedTuple):
 
 
 def read_teams(path: Path, columns: Sequence[str], warn: Warn) -> list[TeamRow]:
-    """The teams of a file. Raises ConfigError."""
-    members = read_csv_members(path, TeamRow, "team", columns, warn)
-    if len(members) > TEAMS_MAX:
-        problem = f"has {len(members):,} teams; at most {TEAMS_MAX:,} are allowed"
-        raise ConfigError(str(path), problem, "a second exchange for the rest")
-    rows, first = [], dict[tuple[str, str], str]()
-    for place, table in members:
+    """The teams of a file, which has a line for each team or for each member. Raises
+    ConfigError."""
+    teams: dict[str, TeamRow] = {}
+    owners: dict[str, str] = {}
+    without_team = []
+    for place, table in read_csv_members(path, TeamRow, "team", columns, warn):
         row = read_table(place, TeamRow, table)
         if not row.team:
-            raise ConfigError(f"{place}.team", "is missing", "Bulls")
-        for key, name in (("team", row.team), ("account", row.account)):
-            if name and first.setdefault((key, team_key(name)), place) != place:
-                problem = f"{name!r} appears twice, first in {first[key, team_key(name)]}"
-                raise ConfigError(f"{place}.{key}", problem, "one line for each team")
-        rows.append(row)
-    return rows
+            if row.account:
+                raise ConfigError(f"{place}.team", "is missing", "Bulls")
+            without_team.append(place)
+            continue
+        known = teams.setdefault(team_key(row.team), row)
+        if not row.account:
+            continue
+        if known.account.upper() not in ("", row.account.upper()):
+            problem = f"{known.team} has the account {known.account} already, and a team has one"
+            raise ConfigError(f"{place}.account", problem, "--column skip=account")
+        if (owner := owners.setdefault(row.account.upper(), known.team)) != known.team:
+            problem = f"{row.account!r} appears twice, first for {owner}"
+            raise ConfigError(f"{place}.account", problem, "one account for each team")
+        teams[team_key(row.team)] = TeamRow(known.team, known.account or row.account)
+    if not teams:
+        raise ConfigError(str(path), "names no team", "Bulls")
+    if len(teams) > TEAMS_MAX:
+        problem = f"has {len(teams):,} teams; at most {TEAMS_MAX:,} are allowed"
+        raise ConfigError(str(path), problem, "a second exchange for the rest")
+    if without_team:
+        warn(f"skipped the lines without a team: {several(without_team, '; ')}")
+    _warn_of_similar_names([row.team for row in teams.values()], warn)
+    return list(teams.values())
+
+
+def _warn_of_similar_names(names: Sequence[str], warn: Warn) -> None:
+    """Members who enter their team themselves spell it in several ways."""
+    first: dict[str, str] = {}
+    for name in names:
+        letters = "".join(filter(str.isalnum, unicodedata.normalize("NFKD", name.casefold())))
+        if letters and (other := first.setdefault(letters, name)) != name:
+            warn(f"{other!r} and {name!r} count as two teams; spell them alike if they are one")
 
 
 def team_key(name: str) -> str:

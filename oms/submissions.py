@@ -72,6 +72,7 @@ _MAY_END_WITH: Final[dict[int, tuple[tuple[str, Any, Any], ...]]] = {
         ("force", bool, False),
     ),
     CommandKind.BUST_TRADES: (("earlier", _EARLIER, ()),),
+    CommandKind.CHANGE_ROUND: (("duration_s", int, 0),),
     CommandKind.ADD_USER: (("firm", Annotated[str, _LONGEST], ""),),
     CommandKind.REPLACE_NUMBERED_ORDER: (("terms", _CHANGE, ()),),
 }

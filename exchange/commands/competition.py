@@ -6,7 +6,9 @@ import contextlib
 import csv
 import fcntl
 import os
+import re
 import sys
+import unicodedata
 from collections.abc import Iterator, Sequence
 from pathlib import Path
 from typing import Any, Final, TypeAlias
@@ -46,8 +48,14 @@ from exchange.teams import (
 from exchange.typed_numbers import ungrouped
 from gateway.http.api_keys import digest_of
 from oms.accounts.limits import AccountType
-from oms.commands import AddTeams, ChangeRound, CommandKind, SetMarkRules
-from oms.operators.competition import TEAMS_TOGETHER, start_text
+from oms.commands import AddTeams, ChangeRound, CommandKind, RemoveTeam, SetMarkRules, SetRoundTimer
+from oms.operators.competition import (
+    LONGEST_ROUND_S,
+    TEAMS_TOGETHER,
+    TIME_UNITS,
+    duration_text,
+    start_text,
+)
 from oms.price import format_cents
 from oms.queries.competition import Ranked, ranked
 from oms.state.competition import ROUNDS_KEPT
@@ -59,6 +67,9 @@ _SHARES_FOR_A_MARK: Final = 2
 """A trade that moves a mark must be worth so many shares of the dearest instrument, or else the
 minimum is raised to five times as much."""
 _HASHING_THREADS: Final = 4
+_DURATION: Final = re.compile(
+    r"(?:(\d{1,9}) ?d)? ?(?:(\d{1,9}) ?h)? ?(?:(\d{1,9}) ?m(?:in)?)? ?(?:(\d{1,9}) ?s)?", re.ASCII
+)
 
 
 @cli.group(epilog="Example: exchange competition teams teams.csv --cash 100000")
@@ -78,6 +89,18 @@ def _shares(ctx: click.Context, param: click.Parameter, texts: Sequence[str]) ->
             raise click.BadParameter(f"{text!r} is not SYMBOL=COUNT with a new symbol: AAPL=100")
         found[symbol] = int(number)
     return tuple(sorted(row for row in found.items() if row[1])) if texts else None
+
+
+def _duration(ctx: click.Context, param: click.Parameter, text: str | None) -> int | None:
+    if text is None:
+        return None
+    found = _DURATION.fullmatch(text.strip().lower())
+    counts = zip(found.groups("0"), TIME_UNITS.values(), strict=True) if found else ()
+    seconds = sum(int(count) * length_s for count, length_s in counts)
+    if not 0 < seconds <= LONGEST_ROUND_S:
+        longest = duration_text(LONGEST_ROUND_S)
+        raise click.BadParameter(f"{text!r} is not a duration from 1s to {longest}, such as 1h30m")
+    return seconds
 
 
 _cash_option = click.option(
@@ -139,8 +162,9 @@ def teams(
 ) -> None:
     """Give each team of FILE an account, a user and a key.
 
-    FILE is CSV with the column team, and optionally account. Teams that the exchange has stay as
-    they are, so the command can be repeated: after an interruption, or for latecomers.
+    FILE is CSV with the column team, and optionally account. It may have one line for each team or
+    for each member. Teams that the exchange has stay as they are, so the command can be repeated:
+    after an interruption, or for latecomers.
     """
     rows = read_teams(file, columns, warn)
     check_counted(config)
@@ -188,7 +212,9 @@ def _alone_in(folder: Path) -> Iterator[None]:
         try:
             fcntl.flock(descriptor, fcntl.LOCK_EX | fcntl.LOCK_NB)
         except BlockingIOError:
-            raise Failed(f"another command writes keys into {folder}: wait for its end") from None
+            raise Failed(
+                f"another command is writing keys into {folder}; wait until it has finished"
+            ) from None
         yield
     finally:
         os.close(descriptor)
@@ -276,6 +302,60 @@ def _warn_of_missing_keys(
         )
 
 
+@acting_verb(competition, "remove", "exchange competition remove Bulls")
+@click.argument("team")
+@options.yes_option
+def remove(config: Config, team: str, yes: bool) -> None:
+    """Take a team out of the competition for good.
+
+    TEAM is its name or its account. Its orders are canceled, its account is halted, and its users
+    and keys are revoked. Its trades stand, and so do the final rankings of earlier rounds.
+    """
+    rows = _running(config)["teams"]
+    wanted = team_key(" ".join(unicodedata.normalize("NFC", team).split()))
+    found = [row for column in (0, 1) for row in rows if team_key(row[column]) == wanted]
+    if not found:
+        raise Failed(f"there is no team {team!r}: `exchange accounts ranking` lists the teams")
+    name, account, *_ = found[0]
+    options.confirm(yes, f"Remove {name} (account {account}) for good?", "nothing is changed")
+    act_or_fail(config, RemoveTeam(CommandKind.REMOVE_TEAM, account))
+    report(
+        {"team": name, "account": account, "teams": len(rows) - 1},
+        f"{name} is removed: its users are revoked, and account {account} is halted",
+        "delete it from your list too, or `exchange competition teams` adds it again as a new team",
+    )
+
+
+@acting_verb(competition, "timer", "exchange competition timer 30m")
+@click.argument("duration", required=False, callback=_duration)
+@click.option("--cancel", is_flag=True, help="Stop the timer. The round goes on.")
+@_round_option
+def timer(config: Config, duration: int | None, cancel: bool, number: int | None) -> None:
+    """End the round after DURATION, or show the time that is left.
+
+    DURATION is written like 90s, 30m, 1h30m or 5d, and counts from now. With four-eyes approval it
+    counts from the approval. The exchange itself ends the round, so you can close the terminal.
+    """
+    if duration and cancel:
+        raise click.UsageError("choose a duration or --cancel")
+    if duration or cancel:
+        number = number or _running(config)["round"]
+        act_or_fail(config, SetRoundTimer(CommandKind.SET_ROUND_TIMER, number, duration or 0))
+    report(*_timer(config))
+
+
+def _timer(config: Config) -> tuple[dict[str, Any], str]:
+    present = _running(config)
+    facts = {"round": present["round"], "ends": None, "remaining_s": None}
+    if not (ends_ns := present.get("ends_ns")):  # a node of an earlier release has no timer
+        state = "is over" if present["has_ended"] else "has no timer"
+        return facts, f"round {present['round']} {state}"
+    ends = time_text(ends_ns, local_calendar(config).zone)
+    left_s = max(0, -((system.time_ns() - ends_ns) // 10**9))
+    sentence = f"round {present['round']} ends in {duration_text(left_s) or '0s'}, at {ends}"
+    return facts | {"ends": ends, "remaining_s": left_s}, sentence
+
+
 @acting_verb(competition, "end", "exchange competition end")
 @_round_option
 def end(config: Config, number: int | None) -> None:
@@ -293,9 +373,15 @@ def end(config: Config, number: int | None) -> None:
 @_round_option
 @_cash_option
 @_shares_option
+@click.option("--duration", callback=_duration, help="End the new round after this time: 30m.")
 @options.yes_option
 def reset(
-    config: Config, number: int | None, cash: str | None, shares: Shares | None, yes: bool
+    config: Config,
+    number: int | None,
+    cash: str | None,
+    shares: Shares | None,
+    duration: int | None,
+    yes: bool,
 ) -> None:
     """End the round, and start the next with equal accounts.
 
@@ -307,7 +393,8 @@ def reset(
     if number == present["round"] and not present["has_ended"]:
         question = f"End round {number}, and reset {counted(len(present['teams']), 'team')}?"
         options.confirm(yes, question, "nothing is changed")
-    act_or_fail(config, ChangeRound(CommandKind.CHANGE_ROUND, number, True, *start))
+    command = ChangeRound(CommandKind.CHANGE_ROUND, number, True, *start)
+    act_or_fail(config, (*command, duration) if duration else command)
     facts, table = _ranking(config, number)
     own = {account for _, account, _, _ in present["teams"]}
     statuses = ask(config, "statuses")
@@ -315,7 +402,8 @@ def reset(
     if stopped:
         warn(f"{listed(stopped)} keep a status from before: see `exchange risk kill-switch --list`")
     sentence = f"round {number + 1} has started, and each team has {start_text(*start)}"
-    report(facts | {"next_round": number + 1}, table, sentence)
+    timer_lines = _timer(config)[1:] if duration else ()
+    report(facts | {"next_round": number + 1}, table, sentence, *timer_lines)
 
 
 def _running(config: Config) -> dict[str, Any]:
@@ -363,6 +451,8 @@ def _ranking(config: Config, number: int) -> tuple[dict[str, Any], Table]:
     started = time_text(found["started_ns"], zone)
     ended = found["ended_ns"] and time_text(found["ended_ns"], zone)
     title = f"round {found['round']}, " + (f"final as of {ended}" if ended else f"since {started}")
+    if found.get("ends_ns"):
+        title += f", until {time_text(found['ends_ns'], zone)}"
     shown = (
         {"rank": row.rank, "team": row.team, "account": row.account}
         | {"result": format_cents(row.result), "%": _percent(row.return_bps)}

@@ -66,9 +66,11 @@ _USUAL: Final = {
         "credit/debit_indicator debit_credit_indicator credit_debit_indicator debit/credit_mark",
         "side": "l/s long/short short/long long_short long/short_indicator long_short_indicator "
         "shrtlngind position_side",
-        "team": "teams team_name name group",
+        "team": "teams team_name group groups group_name",
     }.items()
 }
+_LAST_RESORT: Final = {"team": "name"}
+"""Beside another heading for the key, this one means something else, such as a member's name."""
 _ONLY_SHOWN: Final = ("name", "description", "market_value", "tax_lot", "debit", "credit")
 """Of several columns for such a key the first is read, and a misspelled one is skipped."""
 _OF_OTHERS: Final = (
@@ -133,6 +135,7 @@ def candidates(
             or [place for place, name in free if name == key and key not in usual]
             or [place for place, name in short if name == key or name in usual]
             or [place for place, name in joined if name in _unspaced_headings(key)]
+            or [place for place, name in joined if name == _LAST_RESORT.get(key)]
         )
         if places:
             found[key] = places

@@ -34,6 +34,7 @@ from oms.events.table import Category, kinds_of
 from oms.handlers.fair_access import next_release_ns
 from oms.handlers.market import clock_is_due
 from oms.operators import routing
+from oms.operators.competition import due_end
 from oms.operators.outcomes import Outcome
 from oms.operators.records import Record, begin_record, end_record
 from oms.queries.clearing import payout_warnings
@@ -80,6 +81,9 @@ class ExchangeService(Service):
         int(CommandKind.WITHDRAW_ANNOUNCEMENT): NewCommand(6),
         int(CommandKind.STATE_RECEIVABLES): NewCommand(6),
         int(CommandKind.EXPECT_LEDGER): NewCommand(6),
+        int(CommandKind.CHANGE_ROUND): NewCommand(6, earlier_fields=5),
+        int(CommandKind.REMOVE_TEAM): NewCommand(6),
+        int(CommandKind.SET_ROUND_TIMER): NewCommand(6),
     }
     commands = SUBMITTED_COMMANDS
     operator_commands = OPERATOR_COMMANDS
@@ -192,7 +196,7 @@ class ExchangeService(Service):
             return ContinueWork(CommandKind.CONTINUE_WORK)
         if 0 < state.dates.ends_ns <= now_ns or state.dates.wanted_zone:
             return next_date(state, now_ns)
-        return None
+        return due_end(state, now_ns) if state.competition.ends_ns else None
 
     def due_commands(self, now_ns: int) -> Sequence[Command]:
         if opening_is_due(self.state):

@@ -25,11 +25,29 @@ class AddTeams(NamedTuple):
 
 class ChangeRound(NamedTuple):
     """Operator command: end a round of the competition, keep its ranking, and halt the teams. With
-    `starts_next`, book each team to `cash` and `shares`, and let it trade again. Answered by
-    StatusSet and bookings, or by CommandRefused."""
+    `starts_next`, book each team to `cash` and `shares`, and let it trade again. A further
+    field may give the duration of that round in seconds. Answered by StatusSet and bookings, or by
+    CommandRefused."""
 
     kind: int
     round: int
     starts_next: bool
     cash: int
     shares: tuple[tuple[str, int], ...]
+
+
+class RemoveTeam(NamedTuple):
+    """Operator command: take the team with this account out of the competition, halt the account
+    and revoke its users. Answered by StatusSet and the events of users, or by CommandRefused."""
+
+    kind: int
+    account: str
+
+
+class SetRoundTimer(NamedTuple):
+    """Operator command: let the leader end a round `duration_s` after this command is carried out;
+    0 stops the timer. Answered by no event of its own, or by CommandRefused."""
+
+    kind: int
+    round: int
+    duration_s: int

@@ -5,13 +5,14 @@ from __future__ import annotations
 from collections.abc import Iterator, Sequence
 from typing import Any, Final
 
-from oms.accounts.limits import AccountType
+from oms.accounts.limits import AccountType, Scope, Status
+from oms.accounts.statuses import Party
 from oms.commands import AddReferenceData, AddTeams, AddUser, ChangeRound, Command, CommandKind
 from oms.events import Event
 from oms.events.users import UserRole
 from oms.handlers.accounts import HIGHEST_TRANSFER, RefusedError, find
 from oms.handlers.reference_data import add_reference_data
-from oms.handlers.users import add_user
+from oms.handlers.users import add_user, revoke_user
 from oms.operators.accounts import ledger_of, type_text
 from oms.operators.declaration import OperatorCommand
 from oms.operators.reference_data import check_additions
@@ -19,18 +20,30 @@ from oms.price import format_exactly
 from oms.state.competition import TEAMS_MAX, Team
 from oms.state.exchange_state import ExchangeState
 from oms.state.users import USERS_MAX, User, user_problem, web_session
+from oms.trading.kill_switch import put_status
 from oms.trading.rounds import book_start, change_round, standings_now, stop_team
 
 TEAMS_TOGETHER: Final = 25
 """Teams in one command."""
 STARTING_SYMBOLS_MAX: Final = 20
 LONGEST_TEAM_NAME: Final = 60
+TIME_UNITS: Final = {"d": 86_400, "h": 3_600, "m": 60, "s": 1}
+LONGEST_ROUND_S: Final = 366 * 86_400
 _ORDER_LIMITS: Final = (999_999, 10**15)
 """Those of an account that exchange.toml gives no limits."""
 
 
 def is_team_name(name: str) -> bool:
     return 1 <= len(name) <= LONGEST_TEAM_NAME and name.isprintable() and name == name.strip()
+
+
+def duration_text(seconds: int) -> str:
+    """A duration as it is typed, such as 1h30m; "" for 0."""
+    parts = []
+    for unit, length_s in TIME_UNITS.items():
+        count, seconds = divmod(seconds, length_s)
+        parts += [f"{count}{unit}"] * bool(count)
+    return "".join(parts)
 
 
 def start_text(cash: int, shares: Sequence[Sequence[Any]]) -> str:
@@ -144,12 +157,81 @@ def _team_rows(state: ExchangeState, command: Command) -> Iterator[str]:
         yield f"team {name}: account {account} of firm {firm}, user {user}"
 
 
-def _check_round(state: ExchangeState, command: Command) -> None:
-    asked, competition = ChangeRound(*command), state.competition
-    if not competition.round:
+def _check_removal(state: ExchangeState, command: Command) -> None:
+    if command[1] not in state.competition.teams:
+        raise RefusedError(
+            f"no team has the account {command[1]}: `exchange accounts ranking` lists the teams"
+        )
+
+
+def _remove_team(state: ExchangeState, command: Command) -> list[Event]:
+    """The account stays, because its trades must settle. Its halt outlasts the round."""
+    _check_removal(state, command)
+    _, account = command
+    del state.competition.teams[account]
+    events = put_status(state, Party(int(Scope.ACCOUNT), account, ""), int(Status.HALTED))
+    for name in _user_names(state, account):
+        events += revoke_user(state, (CommandKind.REVOKE_USER, name))
+    return events
+
+
+def _user_names(state: ExchangeState, account: str) -> list[str]:
+    active = (user for user in state.users if user.role != UserRole.NOBODY)
+    return [user.name for user in active if user.account == account]
+
+
+def _removal_rows(state: ExchangeState, command: Command) -> Iterator[str]:
+    if (team := state.competition.teams.get(command[1])) is not None:
+        yield f"team {team.name} leaves, and its account is halted"
+        yield from (f"user {name} is revoked" for name in _user_names(state, command[1]))
+
+
+def _check_number(state: ExchangeState, number: int, duration_s: int = 0) -> None:
+    if not state.competition.round:
         raise RefusedError("there is no competition: `exchange competition teams` starts one")
-    if asked.round != competition.round:
-        raise RefusedError(f"the competition is in round {competition.round}, not {asked.round}")
+    if number != state.competition.round:
+        raise RefusedError(f"the competition is in round {state.competition.round}, not {number}")
+    if not 0 <= duration_s <= LONGEST_ROUND_S:
+        raise RefusedError(f"a timer runs for at most {duration_text(LONGEST_ROUND_S)}")
+
+
+def _check_timer(state: ExchangeState, command: Command) -> None:
+    _, number, duration_s = command
+    _check_number(state, number, duration_s)
+    if state.competition.has_ended:
+        raise RefusedError(
+            f"round {number} is over: `exchange competition reset --duration 30m` starts the next "
+            "one with a timer"
+        )
+
+
+def _set_timer(state: ExchangeState, command: Command) -> list[Event]:
+    _check_timer(state, command)
+    state.competition.set_timer(state.last_time_ns, command[2])
+    return []
+
+
+def _timer_text(number: int, duration_s: int) -> str:
+    return f"competition timer {duration_text(duration_s) or '--cancel'} --round {number}"
+
+
+def due_end(state: ExchangeState, now_ns: int) -> Command | None:
+    """The command with which the leader ends a round whose time is up. The leader gives it ahead of
+    all orders until it has ended the round or has become a task, so it must never be refused."""
+    competition = state.competition
+    if not competition.time_is_up(now_ns) or state.tasks.open:
+        return None
+    return ChangeRound(CommandKind.CHANGE_ROUND, competition.round, False, 0, ())
+
+
+def _ends_by_timer(state: ExchangeState, command: Command) -> bool:
+    """Both operators have agreed to the timer."""
+    return not command[2] and state.competition.time_is_up(state.last_time_ns)
+
+
+def _check_round(state: ExchangeState, command: Command) -> None:
+    asked, competition = ChangeRound(*command[:5]), state.competition
+    _check_number(state, asked.round, *command[5:])
     if asked.starts_next:
         _check_start(state, asked.cash, asked.shares)
     elif competition.has_ended:
@@ -160,22 +242,24 @@ def _check_round(state: ExchangeState, command: Command) -> None:
 
 def _change_round(state: ExchangeState, command: Command) -> list[Event]:
     _check_round(state, command)
-    asked, competition = ChangeRound(*command), state.competition
+    asked, competition = ChangeRound(*command[:5]), state.competition
     if not competition.has_ended:
         competition.end_round(state.last_time_ns, standings_now(state))
     if asked.starts_next:
         competition.cash, competition.shares = asked.cash, asked.shares
+        competition.next_duration_s = command[5] if command[5:] else 0
     return change_round(state, bool(asked.starts_next))
 
 
-def _round_text(number: int, starts_next: bool, cash: int, shares: Any) -> str:
+def _round_text(number: int, starts_next: bool, cash: int, shares: Any, duration_s: int = 0) -> str:
     if starts_next:
-        return f"competition reset --round {number} --cash {format_exactly(cash)}"
+        timer = f" --duration {duration_text(duration_s)}" if duration_s else ""
+        return f"competition reset --round {number} --cash {format_exactly(cash)}{timer}"
     return f"competition end --round {number}"
 
 
 def _round_rows(state: ExchangeState, command: Command) -> Iterator[str]:
-    asked = ChangeRound(*command)
+    asked = ChangeRound(*command[:5])
     if asked.starts_next:
         start = start_text(asked.cash, asked.shares)
         yield f"each team starts round {asked.round + 1} with {start}"
@@ -195,9 +279,27 @@ COMMANDS: Final = (
         kind=CommandKind.CHANGE_ROUND,
         handler=_change_round,
         text=_round_text,
-        alone=False,
+        alone=_ends_by_timer,
         check=_check_round,
         rows=_round_rows,
+        is_idempotent=True,
+    ),
+    OperatorCommand(
+        kind=CommandKind.REMOVE_TEAM,
+        handler=_remove_team,
+        text=lambda account: f"competition remove {account}",
+        alone=False,
+        check=_check_removal,
+        rows=_removal_rows,
+        is_idempotent=True,
+    ),
+    OperatorCommand(
+        kind=CommandKind.SET_ROUND_TIMER,
+        handler=_set_timer,
+        text=_timer_text,
+        alone=False,
+        check=_check_timer,
+        overtakes=lambda command, waiting: waiting[:2] == command[:2],
         is_idempotent=True,
     ),
 )

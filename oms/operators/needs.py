@@ -30,6 +30,8 @@ _BY_KIND: Final[dict[int, Needs]] = {
     Kind.REVERSE_BOOKING: Needs(_SOME),
     Kind.SET_ACCOUNT_TYPES: Needs(_SOME),
     Kind.ADD_TEAMS: Needs(_SOME),
+    Kind.REMOVE_TEAM: Needs(_SOME),  # a change of rounds counts the teams by their places
+    Kind.SET_ROUND_TIMER: Needs(_SOME),
     Kind.CHANGE_ROUND: Needs(_ALL),  # all teams count at the same marks
     Kind.SET_FEES: Needs(_SOME),
     Kind.SETTLE: Needs(_SOME),  # a day that ends or starts gives its trades their dates first

@@ -63,6 +63,7 @@ def round_facts(state: ExchangeState, number: int) -> dict[str, Any]:
         return facts | {"round": 0, "standings": []}
     if (past := competition.past.get(number)) is None:
         facts |= {"started_ns": competition.started_ns, "ended_ns": None}
+        facts["ends_ns"] = competition.ends_ns or None
         return facts | {"standings": [*map(tuple, standings_now(state))]}
     facts |= {"started_ns": past.started_ns, "ended_ns": past.ended_ns}
     return facts | {"standings": [*map(tuple, past.standings)]}
@@ -97,6 +98,7 @@ def competition_facts(state: ExchangeState) -> dict[str, Any]:
     return {
         "round": competition.round,
         "has_ended": competition.has_ended,
+        "ends_ns": competition.ends_ns or None,
         "is_changing": state.work.has(JobKind.CHANGE_ROUND),
         "cash": competition.cash,
         "shares": competition.shares,

@@ -41,9 +41,20 @@ class PastRound(NamedTuple):
 
 class Competition:
     """`round` is 0 until there is a team. A round has ended if it is in `past`. Each team starts a
-    round with `cash` and with `shares`, which are rows of (symbol, quantity)."""
+    round with `cash` and with `shares`, which are rows of (symbol, quantity). `ends_ns` is
+    the time at which the running round ends, and `next_duration_s` the length of the one that is
+    being started; each is 0 without a timer."""
 
-    __slots__ = ("cash", "past", "round", "shares", "started_ns", "teams")
+    __slots__ = (
+        "cash",
+        "ends_ns",
+        "next_duration_s",
+        "past",
+        "round",
+        "shares",
+        "started_ns",
+        "teams",
+    )
 
     def __init__(self, rows: Iterable[Sequence[Any]] = ()) -> None:
         """Start without a competition, or restore from the result of `rows`."""
@@ -52,7 +63,11 @@ class Competition:
         self.started_ns: int
         self.cash: int
         self.shares: tuple[tuple[str, int], ...]
-        self.round, self.started_ns, self.cash, self.shares, times = next(rest, (0, 0, 0, (), ()))
+        head = next(rest, (0, 0, 0, (), ()))
+        self.round, self.started_ns, self.cash, self.shares, times = head[:5]
+        self.ends_ns: int
+        self.next_duration_s: int
+        self.ends_ns, self.next_duration_s = head[5:] or (0, 0)
         self.teams: dict[str, Team] = {}
         """By account, in the order in which they have joined."""
         self.past = {number: PastRound(start, end, []) for number, start, end in times}
@@ -66,7 +81,8 @@ class Competition:
         if not self.round:
             return
         times = tuple((number, *each[:2]) for number, each in self.past.items())
-        yield self.round, self.started_ns, self.cash, self.shares, times
+        timer = self.ends_ns, self.next_duration_s  # the nodes of rules 5 know none
+        yield self.round, self.started_ns, self.cash, self.shares, times, *(timer * any(timer))
         for account, team in self.teams.items():
             yield 0, account, team.name, team.user, team.capital
         for number, each in self.past.items():
@@ -76,7 +92,15 @@ class Competition:
     def has_ended(self) -> bool:
         return self.round in self.past
 
+    def set_timer(self, now_ns: int, duration_s: int) -> None:
+        """0 stops the timer."""
+        self.ends_ns = duration_s and now_ns + duration_s * 10**9
+
+    def time_is_up(self, now_ns: int) -> bool:
+        return 0 < self.ends_ns <= now_ns
+
     def end_round(self, now_ns: int, standings: list[Standing]) -> None:
         """Keep the final ranking, and forget the oldest one beyond the bound."""
         self.past[self.round] = PastRound(self.started_ns, now_ns, standings)
+        self.ends_ns = 0
         self.past.pop(self.round - ROUNDS_KEPT, None)

@@ -15,7 +15,8 @@ from oms.trading.fails import is_restricted
 def entry_status(state: ExchangeState, session_name: str, symbol: str) -> dict[str, Any]:
     """The statuses that restrict a session's orders in an instrument, the strictest first, and the
     state of that instrument; None if it is unknown. Also the account's fails in it, or in all
-    instruments for "". O(fails). Raises ValueError for an unknown session.
+    instruments for "", and for a team the round, whether it is over, and the end of its timer.
+    O(fails). Raises ValueError for an unknown session.
     """
     session = state.sessions.get(session_name)
     if session is None:
@@ -41,7 +42,11 @@ def entry_status(state: ExchangeState, session_name: str, symbol: str) -> dict[s
     if listing is not None:
         trading_state = TradingState(listing.trading_state).name
         instrument = (symbol, trading_state, listing.trading_reason, listing.is_held)
+    competition, own_round = state.competition, None
+    if called.name in competition.teams:
+        own_round = competition.round, competition.has_ended, competition.ends_ns
     return {
+        "round": own_round,
         "is_counted": state.ledger is not None,
         "instruments": len(state.listings),
         "restrictions": [

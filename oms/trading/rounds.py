@@ -74,6 +74,8 @@ def _change_some(state: ExchangeState, subject: str, cursor: Cursor, room: int) 
         if stage == _Stage.RELEASE:
             competition.round += 1
             competition.started_ns = state.last_time_ns
+            competition.set_timer(state.last_time_ns, competition.next_duration_s)
+            competition.next_duration_s = 0
 
 
 def stop_team(state: ExchangeState, ledger: Ledger, name: str) -> list[Event]:

@@ -77,6 +77,11 @@ def test_interfaces(reader):
 
 
 @pytest.mark.long
+def test_competition(reader):
+    reader.follow(GUIDES / "use/competition.md")
+
+
+@pytest.mark.long
 def test_own_market(reader):
     reader.follow(GUIDES / "operate/own-market.md")
 

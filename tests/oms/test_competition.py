@@ -13,6 +13,7 @@ from oms.commands import CommandKind as Kind
 from oms.events import EventKind
 from oms.events.table import decode
 from oms.events.users import TO_WEB_GATEWAYS
+from oms.operators.competition import due_end
 from oms.queries.competition import competition_facts, ranked, round_facts, round_for_teams
 from oms.state import competition, work
 from oms.state_machine import ExchangeStateMachine
@@ -262,3 +263,52 @@ def test_a_team_that_overpays_loses_and_sets_no_price_for_the_next_round(contest
     assert (rank, team) == (3, "T1")
     assert -184 <= result <= -178.8
     assert contest.state.ledger.accounts["T2"].positions["AAPL"].cost <= 10_001 * UNIT
+
+
+def test_a_removed_team_cannot_trade_or_log_in_and_stays_in_final_rankings(contest):
+    contest.do(Kind.ADD_USER, "second", "T2", 2, ("hash", "K9", bytes(32)))
+    contest.reset()
+    contest.order("web-T2", BUY, 10, "90.00")
+    assert of_kind(contest.do(Kind.REMOVE_TEAM, "T2"), "ORDER_CANCELED")
+    assert [contest.state.users.get(name).keys for name in ("t2", "second")] == [(), ()]
+    contest.do(Kind.CHANGE_ROUND, 2, False, 0, ())
+    contest.do(Kind.REMOVE_TEAM, "T3")  # while the end of the round halts it
+    contest.reset()
+    assert [contest.may_trade(f"web-T{n}") for n in (1, 2, 3)] == [True, False, False]
+    assert [len(contest.ranking(number)) for number in (1, 2, 3)] == [3, 2, 1]
+    assert "no team has the account T2" in refusal(contest.do(Kind.REMOVE_TEAM, "T2"))
+
+
+def test_a_timer_counts_from_its_approval_and_ends_the_round_without_another(contest):
+    contest.act("ann", Kind.SET_APPROVALS, 2)
+    contest.act("ann", Kind.SET_ROUND_TIMER, 1, 60)
+    contest.now_ns += 100 * SECOND_NS
+    assert due_end(contest.state, contest.now_ns) is None
+    contest.act("bob", Kind.APPROVE_CHANGE, 1, True)
+    ends_ns = contest.state.last_time_ns + 60 * SECOND_NS
+    assert due_end(contest.state, ends_ns - 1) is None
+    end = due_end(contest.state, ends_ns)
+    for command in (end, (Kind.SET_ROUND_TIMER, 1, 0), (Kind.REMOVE_TEAM, "T1")):
+        assert of_kind(contest.act("ann", *command), "CHANGE_PROPOSED")
+    contest.now_ns = ends_ns
+    assert of_kind(contest.act("ann", Kind.CHANGE_ROUND, 1, True, *START), "CHANGE_PROPOSED")
+    contest.do(*end)
+    assert contest.state.competition.has_ended
+    assert due_end(contest.state, contest.now_ns) is None
+
+
+def test_a_timer_belongs_to_one_round(contest):
+    contest.do(Kind.CHANGE_ROUND, 1, True, *START, 90)
+    state = contest.state
+    assert state.competition.ends_ns == state.competition.started_ns + 90 * SECOND_NS
+    contest.do(Kind.SET_ROUND_TIMER, 2, 0)
+    assert contest.state.competition.ends_ns == 0
+    contest.do(Kind.SET_ROUND_TIMER, 2, 90)
+    contest.reset()
+    assert contest.state.competition.ends_ns == 0
+    assert "in round 3, not 2" in refusal(contest.do(Kind.SET_ROUND_TIMER, 2, 90))
+    for wrong in (-1, 2**62):
+        assert "at most 366d" in refusal(contest.do(Kind.SET_ROUND_TIMER, 3, wrong))
+        assert "at most 366d" in refusal(contest.do(Kind.CHANGE_ROUND, 3, True, *START, wrong))
+    contest.do(Kind.CHANGE_ROUND, 3, False, 0, ())
+    assert "round 3 is over" in refusal(contest.do(Kind.SET_ROUND_TIMER, 3, 90))

@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import asyncio
 import csv
 import io
 import json
@@ -44,7 +45,7 @@ def test_accounts_are_named_after_their_teams():
 @pytest.mark.parametrize(
     ("text", "said"),
     [
-        ("team\nBulls\nbulls", "line 3.team: 'bulls' appears twice"),
+        ("team,account\nBulls,T1\nbulls,T2", "line 3.account: Bulls has the account T1 already"),
         ("team,account\nBulls,T1\nBears,t1", "line 3.account: 't1' appears twice"),
         ("team,account\nBulls,=1", "'=1' is not 1..12 letters"),
         ("account\nT1\nT2", "has no column 'team'"),
@@ -57,6 +58,25 @@ def test_a_wrong_list_of_teams_is_refused(tmp_path, text, said):
     (tmp_path / "teams.csv").write_text(text)
     with pytest.raises(ConfigError, match=said):
         read_teams(tmp_path / "teams.csv", (), print)
+
+
+@pytest.mark.parametrize(
+    ("text", "teams", "warning"),
+    [
+        ("Name,Email,Team\nAnn,a@x,Bulls\nBob,b@x,Bears\nCy,c@x,BULLS ", ["Bulls", "Bears"], ""),
+        ("Name;Group\nAnn;1\nBob;2\nCy;1", ["1", "2"], ""),
+        ("Name\nAnn\nBob", ["Ann", "Bob"], ""),
+        ("Team Name,Name\nBulls,Ann\n,Bob\nBears,Cy", ["Bulls", "Bears"], "teams.csv, line 3"),
+        ("Student,Team\nAnn,Team 1\nBob,team1", ["Team 1", "team1"], "count as two teams"),
+        ("team,student\n" + "Bulls,Ann\n" * 2_001, ["Bulls"], ""),
+    ],
+    ids=["members", "groups", "singles", "merged cells", "spellings", "more lines than teams"],
+)
+def test_a_roster_may_have_a_line_for_each_member(tmp_path, text, teams, warning):
+    (tmp_path / "teams.csv").write_text(text)
+    warnings = []
+    assert [row.team for row in read_teams(tmp_path / "teams.csv", (), warnings.append)] == teams
+    assert warning in "".join(warnings)
 
 
 class Organizer:
@@ -177,6 +197,39 @@ async def test_teams_join_trade_and_start_again(tmp_path, monkeypatch):
         assert await status_of(keys["BULLS"].password) == 401
 
 
+async def test_a_timer_survives_its_leader_and_a_team_is_removed(tmp_path):
+    async with web_lab(tmp_path / "x") as lab:
+        organizer = Organizer(lab, tmp_path)
+        await organizer(f"{organizer.teams} --cash 10000")
+        bulls = organizer.keys["BULLS"]
+        await organizer.ranking(bulls)
+
+        async def own_round():
+            return (await lab.ask(bulls, "GET", "/v1/trading-status")).body["round"]
+
+        for wrong in ("30", "0m", "1.5h", "367d"):
+            assert "not a duration" in await lab.exchange.refusal(
+                "competition", "timer", wrong, code=2
+            )
+        timer = await organizer("competition timer 8s")
+        assert timer["remaining_s"] == 8
+        await lab.exchange.kill(f"node-{(await organizer('status'))['leader']}")
+        await asyncio.sleep(3)
+        running = await own_round()
+        assert (running["isOver"], 0 < running["remainingMs"] <= 5_000) == (False, True)
+        assert (await organizer.ranking(bulls))["ends"] == running["ends"]
+        await asyncio.sleep(running["remainingMs"] / 1_000 + 0.01)
+        order = {"symbol": "AAPL", "side": "BUY", "quantity": 1, "price": "100.00"}
+        assert (await lab.ask(bulls, "POST", "/v1/orders", order)).status != 201
+        assert await own_round() == {"number": 1, "isOver": True, "ends": None, "remainingMs": None}
+
+        assert "round 2 ends in 1h30m" in await organizer.text("competition reset --duration 90m")
+        assert (await organizer("competition timer --cancel"))["ends"] is None
+        assert (await organizer("competition remove bulls --yes"))["teams"] == 3
+        await asyncio.sleep(1)
+        assert (await lab.ask(bulls, "GET", "/v1/ranking")).status == 401
+
+
 @pytest.mark.slow
 async def test_the_page_shows_a_team_its_rank(tmp_path):
     browser = pytest.importorskip("support.browser_lab")
@@ -199,9 +252,15 @@ async def test_the_page_shows_a_team_its_rank(tmp_path):
             await browser.expect(page.locator(".summary")).to_contain_text(
                 "rank 1 of 4. Final as of"
             )
+            await organizer("competition timer 2d")
+            await browser.expect(page.get_by_role("timer")).to_contain_text("Round 2: 1 d 23:")
             await page.set_viewport_size({"width": 390, "height": 664})
             await page.locator(".phone-tabs").get_by_text("Chart").click()
             await browser.expect(rows).to_have_count(0)
             await page.get_by_role("button", name="Ranking").click()
             await browser.expect(rows).to_have_count(4)
             assert await browser.overflowing(page) == []
+            await organizer("competition timer 1s")
+            await browser.expect(page.get_by_text("Round 2 is over")).to_be_visible()
+            await browser.expect(page.get_by_text("is halted")).to_have_count(0)
+            await browser.expect(page.get_by_role("timer")).to_have_count(0)

@@ -182,7 +182,9 @@ def test_an_exchange_that_counts_no_cash_shows_no_zeros(desk: Desk) -> None:
     async def run() -> None:
         await expect(desk.page.locator(".top .account")).to_contain_text("not tracked")
         await desk.page.locator("#tab-positions").click()
-        await expect(desk.page.locator("#list")).to_contain_text("does not track balances or positions")
+        await expect(desk.page.locator("#list")).to_contain_text(
+            "does not track balances or positions"
+        )
         await expect(desk.page.locator(".effect")).not_to_contain_text("Position")
 
     desk.run(run)

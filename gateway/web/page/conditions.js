@@ -63,7 +63,11 @@ export function conditionsOf({ user, outage, status, connected, wasConnected, sy
   }
   const verification = VERIFICATIONS[status?.verification ?? ""];
   if (verification) add("bad", verification[0], `Your account ${verification[1]}`, verification[2]);
+  if (status?.round?.isOver) {
+    add("plain", "Round over", `Round ${status.round.number} is over`, "Your open orders are cancelled, and the ranking is final. You can trade again when the next round starts.");
+  }
   for (const { scope, name, symbol: only, status: which } of status?.restrictions ?? []) {
+    if (status?.round?.isOver && scope === "account" && !only) continue; // the end of a round halts the teams
     if (only && only !== symbol) continue;
     if (portfolio?.call && which === "REDUCING") continue; // the banner of the call says it
     const [label, is, effect] = STATUSES[which];

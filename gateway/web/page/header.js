@@ -8,7 +8,7 @@ import { openMarkets } from "./markets.js";
 import { NotificationsButton } from "./notifications.js";
 import { countText, direction, moneyText, percentText, priceText } from "./numbers.js";
 import { AFTER_TRADES_MS, heldPrices, refreshPortfolio } from "./portfolio.js";
-import { useIsTeam } from "./ranking.js";
+import { Countdown, useIsTeam } from "./ranking.js";
 import { logOut } from "./session.js";
 import { store } from "./state.js";
 import { useStore } from "./store.js";
@@ -35,6 +35,7 @@ export function Header() {
       </nav>
       ${view === "trading" && html`<${Instrument} />`}
       <span class="space"></span>
+      <${Countdown} />
       <${Account} />
       <${Connection} />
       <span class="tools">

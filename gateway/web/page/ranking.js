@@ -3,10 +3,14 @@
 import { html, useEffect, useState } from "./vendor/preact-htm.js";
 import { countText, direction, moneyText, toUnits } from "./numbers.js";
 import { messageOf, requestOnce } from "./requests.js";
+import { store } from "./state.js";
+import { useStore } from "./store.js";
 import { Table } from "./table.js";
 import { namedTime } from "./times.js";
 
 const REFRESH_MS = 3_000;
+const TICK_MS = 250;
+const LAST_S = 60;
 
 /**
  * @typedef {{rank: number, team: string, result: string, returnPercent: string | null, value: string, isOwn: boolean}} Team
@@ -31,6 +35,38 @@ export function useIsTeam() {
     };
   }, []);
   return isTeam;
+}
+
+/**
+ * The time that is left, as in 4:05, 1:04:05 or 2 d 1:04:05.
+ * @param {number} seconds
+ */
+function remainingText(seconds) {
+  const [days, hours] = [Math.floor(seconds / 86_400), Math.floor(seconds / 3_600) % 24];
+  const [minutes, rest] = [Math.floor(seconds / 60) % 60, seconds % 60].map((each) => String(each).padStart(2, "0"));
+  if (!days && !hours) return `${Number(minutes)}:${rest}`;
+  return `${days ? `${days} d ` : ""}${hours}:${minutes}:${rest}`;
+}
+
+/** The timer of the round. It counts from the gateway's answer, because the browser's clock may be wrong. */
+export function Countdown() {
+  const round = useStore(store, (state) => state.status?.round);
+  const [seconds, setSeconds] = useState(/** @type {number | null} */ (null));
+  useEffect(() => {
+    const remainingMs = round?.remainingMs ?? null;
+    if (remainingMs === null) return setSeconds(null);
+    const endMs = performance.now() + remainingMs;
+    const tick = () => setSeconds(Math.max(0, Math.ceil((endMs - performance.now()) / 1_000)));
+    tick();
+    const ticks = setInterval(tick, TICK_MS);
+    return () => clearInterval(ticks);
+  }, [round]);
+  if (!round?.ends || seconds === null) return null;
+  return html`
+    <span class=${`countdown ${seconds <= LAST_S ? "last-minute" : ""}`} role="timer" title=${`Round ${round.number} ends at ${namedTime(round.ends)}`}>
+      <span class="wide">Round ${round.number}: </span><strong>${remainingText(seconds)}</strong> left
+    </span>
+  `;
 }
 
 /** @param {string} amount */

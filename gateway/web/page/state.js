@@ -33,6 +33,7 @@ import { savedTheme } from "./theme.js";
  *   instruments: number | null, restrictions: Restriction[], isDiskNearlyFull: boolean | null,
  *   instrument: {symbol: string, state: string, reason: string, isHeld: boolean} | null,
  *   verification: string | null,
+ *   round: {number: number, isOver: boolean, ends: string | null, remainingMs: number | null} | null,
  *   closeOuts: {symbol: string, lacking: number, date: string, isRestricted: boolean}[],
  *   nextPhase: {timestamp: string, state: string} | null}} TradingStatus
  * @typedef {{title: string, text: string, button: string, act: () => void}} Question

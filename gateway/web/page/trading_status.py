@@ -8,6 +8,7 @@ from typing import Annotated, Any, Final, Literal
 
 from msgspec import Meta, Struct
 
+from cluster import system
 from gateway.http.amounts import price_text
 from gateway.http.endpoint import Call, Route
 from gateway.http.errors import ApiError, Code
@@ -69,12 +70,22 @@ class Phase(Struct):
     state: str
 
 
+class RoundState(Struct):
+    """The round of the user's team. While a timer runs, `ends` is its end, and `remainingMs` the
+    time until then, which does not depend on the client's clock."""
+
+    number: int
+    isOver: bool
+    ends: str | None
+    remainingMs: int | None
+
+
 class TradingStatus(Struct):
     """Whether the user's orders are accepted. Without a leader none is, and the fields after
     `hasMarketData` are null or empty. `isCounted`: the exchange counts cash and positions.
     `instruments` is their number. `isDiskNearlyFull`: the exchange rejects all new orders,
     because a node is short of room. `verification` is the state of the account's verification;
-    orders need ACTIVE."""
+    orders need ACTIVE. `round` is null unless the account is a team of a competition."""
 
     user: str
     hasLeader: bool
@@ -87,6 +98,7 @@ class TradingStatus(Struct):
     isDiskNearlyFull: bool | None
     closeOuts: list[CloseOut]
     verification: Verification | None = None
+    round: RoundState | None = None
 
 
 class ClosesQuery(Struct, forbid_unknown_fields=True):
@@ -106,6 +118,13 @@ class CloseList(Struct):
     """The closes of those symbols that are listed."""
 
     closes: list[Close]
+
+
+def _round_state(number: int, is_over: bool, ends_ns: int) -> RoundState:
+    if not ends_ns:
+        return RoundState(number, is_over, None, None)
+    remaining_ms = max(0, ends_ns - system.time_ns()) // 1_000_000
+    return RoundState(number, is_over, time_text(ends_ns), remaining_ms)
 
 
 class TradingStatusHandlers:
@@ -158,6 +177,7 @@ class TradingStatusHandlers:
                 for name, lacking, date, is_restricted in facts.get("close_outs", ())
             ],
             verification=facts.get("verification", "ACTIVE"),
+            round=_round_state(*facts["round"]) if facts.get("round") else None,
         )
 
     async def closes(self, call: Call) -> CloseList:

@@ -45,7 +45,8 @@ class TeamResult(Struct):
 
 class Ranking(Struct):
     """Only the users of teams get a ranking. For all others `round` is null and the lists empty.
-    `ended` is null until the ranking is final. `total` counts the teams beyond `limit`, too."""
+    `ended` is null until the ranking is final, and `ends` is null unless a timer runs. `total`
+    counts the teams beyond `limit`, too."""
 
     round: int | None
     rounds: list[int]
@@ -54,6 +55,7 @@ class Ranking(Struct):
     total: int
     own: TeamResult | None
     teams: list[TeamResult]
+    ends: str | None = None
 
 
 class _Round(NamedTuple):
@@ -98,7 +100,8 @@ class RankingHandlers:
         facts = found.facts
         ended = time_text(facts["ended_ns"]) if facts["ended_ns"] else None
         times = time_text(facts["started_ns"]), ended
-        return Ranking(facts["round"], facts["rounds"], *times, len(found.rows), own, teams)
+        ends = time_text(facts["ends_ns"]) if facts.get("ends_ns") else None
+        return Ranking(facts["round"], facts["rounds"], *times, len(found.rows), own, teams, ends)
 
     async def _round(self, number: int) -> _Round:
         """A round as the nodes have it after the start of this call."""
