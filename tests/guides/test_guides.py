@@ -92,6 +92,17 @@ def test_upgrade_and_resize(reader):
 
 
 @pytest.mark.long
+def test_the_rules_in_one_exchange(reader):
+    for name in (
+        "rules/orders.md",
+        "rules/trading-day.md",
+        "rules/accounts.md",
+        "rules/corporate-actions.md",
+    ):
+        reader.follow(GUIDES / name)
+
+
+@pytest.mark.long
 def test_settlement_and_the_guides_that_continue_it(reader):
     for name in ("rules/clearing.md", "operate/monitor.md", "operate/reports.md"):
         reader.follow(GUIDES / name)
