@@ -185,7 +185,7 @@ TITLES: Final[dict[Code, tuple[str, str]]] = {
         "Its log has the reason. Check the outcome before you send the request again.",
     ),
 }
-"""Title, and what to do: docs/reference/rest.md has the same table."""
+"""Title, and what to do: docs/reference/reject-reasons.md is generated from this table."""
 
 
 _OAUTH_ERRORS: Final = {

@@ -108,7 +108,7 @@ async def test_a_token_stands_for_a_key_until_that_is_revoked(site: Site) -> Non
 
 
 def test_the_page_of_errors_and_the_docs_have_each_code() -> None:
-    text = (ROOT / "docs/reference/rest.md").read_text()
+    text = (ROOT / "docs/reference/reject-reasons.md").read_text()
     for code, (title, advice) in TITLES.items():
         assert f"| {int(code)} | {status_of(code)} | {title} | {advice} |" in text
     assert set(TITLES) == set(Code)
