@@ -89,6 +89,15 @@ def test_a_test_follows_each_guide(page):
     assert any(re.search(f'"{page}"', test.read_text()) for test in tests)
 
 
+@pytest.mark.parametrize("name", [n for n in WITH_COMMANDS if n.startswith(("use/", "connect/"))])
+def test_a_command_runs_each_python_example(name):
+    page = GUIDES / name
+    steps = steps_of(page)
+    files = [step.notes["file"] for step in steps if step.notes.get("file", "").endswith(".py")]
+    assert len(files) == page.read_text().count("```python"), "mark it: <!-- file: NAME.py -->"
+    assert [file for file in files if not any(file in step.command for step in steps)] == []
+
+
 def test_the_example_of_the_state_machine_prints_what_its_page_shows(capsys):
     page = (ROOT / "docs/internals/state-machine.md").read_text()
     program, shown = re.findall(r"^```\w*\n(.*?)^```$", page, re.DOTALL | re.MULTILINE)[:2]

@@ -9,6 +9,8 @@ from threading import Thread
 from typing import Any
 
 import pytest
+from support.guide_pages import steps_of
+from support.guide_reader import GUIDES
 from support.web_lab import Key, WebLab, web_lab
 
 from harness.deadlines import scaled
@@ -110,6 +112,18 @@ def limit(**fields: Any) -> LimitOrderRequest:
         "limit_price": 90.05,
     }
     return LimitOrderRequest(**(plain | fields))
+
+
+def test_the_example_of_the_manual_prints_what_its_page_shows(venue, monkeypatch, capsys):
+    steps = steps_of(GUIDES / "use/bot.md")
+    (file,) = (step for step in steps if step.notes.get("file") == "with_alpaca.py")
+    (command,) = (step for step in steps if "with_alpaca.py" in step.command)
+    key = venue.run(venue.lab.add_user("reader", "ACC9"))  # the other tests list their orders
+    monkeypatch.setenv("APCA_API_KEY_ID", key.key_id)
+    monkeypatch.setenv("APCA_API_SECRET_KEY", key.secret)
+    program = "\n".join(file.shown).replace("http://127.0.0.1:8080", venue.lab.url(""))
+    exec(program, {})  # noqa: S102
+    assert capsys.readouterr().out.splitlines() == command.shown
 
 
 def test_an_order_is_entered_found_replaced_and_canceled(venue: Venue) -> None:
