@@ -123,9 +123,9 @@ def check_introduction(
     events. An EventFilter then withholds those that are not for the role."""
     if grant.role == Role.NOBODY and client_id.startswith(TOOL_PREFIX):
         raise Denied(
-            "the certificate is not an operator's: tls.operator in exchange.toml names the "
-            "certificate in use, and exchange cluster access grant NAME --role operator makes "
-            "an operator"
+            "the certificate is not an operator's: choose another one with tls.operator in "
+            "exchange.toml, or give it that role with exchange cluster access grant NAME --role "
+            "operator"
         )
     if grant.role == Role.NOBODY:
         raise _without_role(client_id)
@@ -140,8 +140,8 @@ def check_introduction(
         if grant.role not in (Role.GATEWAY, Role.READER, Role.RECORDER):
             raise Denied(f"{refusal} events of session {owner}: its users have no such session")
         raise Denied(
-            f"{refusal} events of session {owner}: exchange cluster access grant {client_id} "
-            f"--role {grant.role}, with --session for each of its sessions, allows it"
+            f"{refusal} events of session {owner}: to allow it, run exchange cluster access grant "
+            f"{client_id} --role {grant.role}, with --session for each of its sessions"
         )
 
 

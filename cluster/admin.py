@@ -209,7 +209,7 @@ async def find_leader(addresses: Addresses, tls: Tls, wait_s: float = 0.5) -> in
         if ready := [node for node, one in facts.items() if one["ready"]]:
             return max(ready, key=lambda node: facts[node]["term"])
         if is_late:
-            raise NoQuorum(f"no node leads; nodes that answer: {', '.join(map(str, facts))}")
+            raise NoQuorum(f"there is no leader; nodes that answer: {', '.join(map(str, facts))}")
         await asyncio.sleep(0.005)
 
 
@@ -369,7 +369,7 @@ async def transfer(
         if (new := await find_leader(addresses, tls, wait_s=_TRANSFER_S)) != old:
             return old, new, system.monotonic() - begun_s
         await asyncio.sleep(0.005)
-    raise NoQuorum(f"node {old} still leads after {_TRANSFER_S} s")
+    raise NoQuorum(f"node {old} is still the leader after {_TRANSFER_S} s")
 
 
 async def take_snapshot(address: Address, node_id: int, *, tls: Tls = None) -> dict[str, Any]:
@@ -402,7 +402,9 @@ async def check_replay(address: Address, node_id: int, *, tls: Tls = None) -> in
     comparison. Raises ValueError with the reason if it refuses, fails or stops."""
     before = await status(address, node_id=node_id, tls=tls)
     if "replay_checks_failed" not in before:
-        raise ValueError("its release checks its journal with every snapshot: omit --check")
+        raise ValueError(
+            "it runs a release that checks the journal at every snapshot: omit --check"
+        )
     index: int = await query(address, "node", ("check",), node_id=node_id, tls=tls)
     try:
         while True:  # the node limits the time of a check

@@ -300,8 +300,8 @@ class NodeClock:
             found.append(_about_log(self._log_ahead_ns))
         if found and not self.knows_time:
             found.append(
-                "a new exchange takes no orders while its clocks are split: set the clocks, or "
-                "start the missing node"
+                "a new exchange takes no orders while the clocks of its nodes disagree: set the "
+                "clocks, or start the missing node"
             )
         return found
 
@@ -337,13 +337,13 @@ class NodeClock:
         which = "behind" if error_ns < 0 else "ahead"
         text = f"the clock of node {node_id} is {_duration(error_ns)} {which}"
         if len(self._others.nodes) == 1:
-            text += ", or the other one is wrong: of two the earlier one counts"
-        return f"{text}. While another node can lead, node {node_id} does not"
+            text += ", or the other clock is wrong (with only two clocks, the earlier one is used)"
+        return f"{text}. Node {node_id} will be the leader only if no other node can"
 
 
 def _about_log(ahead_ns: int) -> str:
     return (
-        f"the time of the log is {_duration(ahead_ns)} ahead of the clocks: it runs slower by "
+        f"the time of the log is {_duration(ahead_ns)} ahead of the clocks: it is slowed by "
         f"1/{_SLOWER} until they agree"
     )
 

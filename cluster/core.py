@@ -297,7 +297,7 @@ class NodeCore:
     def restate(self) -> None:
         """Let the service repeat its state for a reader that has missed events."""
         if not self.is_ready:
-            raise ValueError(f"node {self.node_id} does not lead: try again")
+            raise ValueError(f"node {self.node_id} is not the leader: try again")
         self.submit_own(*self.service.restating_commands())
 
     # --- the log ---

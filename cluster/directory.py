@@ -96,7 +96,9 @@ def keep_in_background(folder: Path, new: Learned) -> None:
         try:
             keep_learned(folder, new)
         except OSError as error:
-            logger.warning("the next start will not know the present nodes: %s", error)
+            logger.warning(
+                "the current list of nodes could not be saved for the next start: %s", error
+            )
 
     system.start_thread(keep, "keep nodes", is_daemon=False)
 

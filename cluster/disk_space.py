@@ -148,13 +148,13 @@ class DiskSpace:
         self.warning = None
         if self.reserve.is_short:
             self.warning = (
-                f"{has}, and its reserve is {self.reserve.bytes >> 20} MiB. Free space until "
+                f"{has}, and its reserve is {self.reserve.bytes >> 20} MiB. Make room until "
                 f"{-(-self.reserve.enough_bytes >> 20)} MiB are free, or enlarge the disk"
             )
         elif free_bytes < _FILES_AHEAD * file_bytes:
             self.warning = (
-                f"{has}, and the next file of the log needs {file_bytes >> 20} MiB. Free space, or "
-                "this node will stop"
+                f"{has}, and the next file of the log needs {file_bytes >> 20} MiB. Free some disk "
+                "space, or this node will stop"
             )
         if self.warning is not None and not warned:
             logger.warning("%s", self.warning)

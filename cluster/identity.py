@@ -81,14 +81,12 @@ def read_introduction(value: Any) -> Introduction:
     later release knows are ignored."""
     known = value[: len(_TYPES)] if type(value) is tuple else ()
     if tuple(map(type, known)) != _TYPES[: max(len(known), _RELEASED_FIELDS)]:
-        raise PeerMismatch(
-            "its introduction has unexpected fields: run the same release on all nodes"
-        )
+        raise PeerMismatch("its handshake has unexpected fields: run the same release on all nodes")
     read = Introduction(*known)
     numbers = [*read.members, *read.committed, *read.last, *read.remembered]
     fits = all(len(getattr(read, name)) == length for name, length in _LENGTHS.items())
     if not fits or any(type(number) is not int for number in numbers):
-        raise PeerMismatch("its introduction is malformed")
+        raise PeerMismatch("its handshake is malformed")
     return read
 
 
@@ -223,9 +221,10 @@ class Introductions:
         differs = our_term != term and is_committed and index <= self.log.commit_index
         if differs or (our_term == term and crc32c(self.log.entry(index)[0]) != checksum):
             raise PeerMismatch(
-                f"it has another log entry {index} than this node, of term {term}, here of term "
-                f"{our_term}: one of the two folders belongs to another exchange, or is a copy "
-                "that was traded on. `exchange recovery verify` on both shows where they diverge"
+                f"it has a different log entry {index} than this node (term {term} there, term "
+                f"{our_term} here): one of the two folders belongs to another exchange, or is a "
+                "copy that was traded on. `exchange recovery verify` on both shows where they "
+                "diverge"
             )
 
     def has_other_history(self, peer_id: int) -> bool:
@@ -273,7 +272,7 @@ def check_identity(known: Identity, configured: Identity, where: object) -> str 
     identity; None if it fits. An empty value fits everything."""
     if known.cluster_id and configured.cluster_id not in ("", known.cluster_id):
         return (
-            f"{where} belongs to exchange {known.cluster_id}, and exchange.toml is of exchange "
+            f"{where} belongs to exchange {known.cluster_id}, but exchange.toml is for exchange "
             f"{configured.cluster_id} (cluster.id). Nothing was changed. Put the right folder "
             "there, or start this one with its own exchange.toml"
         )
@@ -281,8 +280,8 @@ def check_identity(known: Identity, configured: Identity, where: object) -> str 
         return (
             f"{where} belongs to a cluster of nodes {listed(known.members)}, and exchange.toml "
             f"names nodes {listed(configured.members)} (addresses.node_raft). Nothing was changed. "
-            "The file keeps the nodes with which the exchange has started, because two majorities "
-            "could lose orders otherwise: change them with `exchange cluster nodes` "
+            "The file must keep the nodes with which the exchange started, because two different "
+            "majorities could lose orders. Change the nodes with `exchange cluster nodes` "
             "(docs/reference/nodes.md)"
         )
     return None

@@ -230,7 +230,7 @@ class Leadership:
         their waiting commands again to the next leader. `recorded` are operator, reason and
         certificate. Raises ValueError if the epoch is ending already."""
         if self.is_ending_epoch:
-            raise ValueError("the voters are changing at this moment: repeat the command")
+            raise ValueError("the set of voting nodes is being changed: repeat the command")
         self._stop = (STOP, *change_command(new, *recorded)[1:])
         self._runtime.call_soon(self._propose_next)
 
@@ -358,10 +358,12 @@ class Leadership:
             node_id, leader_id = self.settings.node_id, self.raft.leader_id
             raise ValueError(f"node {node_id} is not the leader; node {leader_id} is")
         if to == self.settings.node_id:
-            raise ValueError(f"node {to} leads already")
+            raise ValueError(f"node {to} is already the leader")
         target, connected = self._best_peer() if to is None else to, self.raft.network.connected
         if target is None or target not in connected:
-            raise ValueError(f"node {target} is not connected to the leader; {connected} are")
+            raise ValueError(
+                f"node {target} is not connected to the leader; connected nodes: {connected}"
+            )
         if not self.raft.clock.may_lead(target):
             raise ValueError(f"the clock of node {target} is wrong: see exchange status")
         if self._transfer_to is not None:

@@ -103,7 +103,7 @@ class MemberChanges:
                 members, rules = [*map(added_member, added)], self._core.replica.rules
                 new = planned(current, members, removed, vote=vote, rules=rules)
                 if new.wanted and (problem := majority_problem(new.wanted, self.faults())):
-                    raise ValueError(f"{problem}. Repair or replace the nodes that fail first")
+                    raise ValueError(f"{problem}. First repair or replace the failed nodes")
                 if added or removed:
                     self._check_sites(current, new)
                 return new.row()
@@ -116,7 +116,8 @@ class MemberChanges:
         counted = {each.id for each in new.observers if current.find(each.id) is None}
         unborn = dict.fromkeys(
             counted - {*new.joining, *new.wanted},
-            "would count before it has started, until `exchange cluster upgrade --finish`",
+            "would count towards the majority before it has started (run `exchange cluster "
+            "upgrade --finish` first)",
         )
         if problem := site.change_problem(new, self.all_faults() | unborn):
             raise ValueError(problem)

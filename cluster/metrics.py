@@ -26,7 +26,7 @@ _GAUGES: Final = {
     "snapshot_index": ("snapshot_index", "Log index of the newest snapshot"),
     "snapshot_unloadable": (
         "snapshot_unloadable",
-        "1 from a snapshot that does not load until the next good one",
+        "1 after a snapshot has failed to load, until the next good snapshot",
     ),
     "may_vote": ("may_vote", "1 when the node may vote"),
     "is_leader": ("is_leader", "1 on the leader"),
@@ -54,7 +54,10 @@ _GAUGES: Final = {
 _COUNTERS: Final = {
     "applied_commands": ("applied_commands_total", "Commands applied"),
     "executed_commands": ("executed_commands_total", "Commands applied since this node started"),
-    "python_commands": ("python_commands_total", "Executed commands that left the compiled core"),
+    "python_commands": (
+        "python_commands_total",
+        "Executed commands that ran in Python instead of the compiled core",
+    ),
     "duplicate_commands": ("duplicate_commands_total", "Commands dropped as duplicates"),
     "batches": ("batches_total", "Batches proposed by this node"),
     "elections": ("elections_total", "Elections that this node stood for"),
@@ -65,18 +68,24 @@ _COUNTERS: Final = {
         "Time that the event loop spent collecting status for HTTP pages",
     ),
     "snapshots_taken": ("snapshots_total", "Snapshots taken"),
-    "snapshots_failed": ("snapshot_failures_total", "Snapshots that were not made"),
+    "snapshots_failed": ("snapshot_failures_total", "Snapshots that failed"),
     "cpu_of_snapshots_s": ("snapshot_cpu_seconds_total", "CPU time of snapshots and their forks"),
     "cpu_of_hashes_s": ("hash_cpu_seconds_total", "CPU time of state hashes and their forks"),
     "forks": ("forks_total", "Children forked for snapshots and state hashes"),
-    "replay_checks_passed": ("replay_checks_total", "Replays of the journal that gave the state"),
+    "replay_checks_passed": ("replay_checks_total", "Replay checks that passed"),
     "replay_checks_failed": ("replay_check_failures_total", "Replay checks without a result"),
 }
 _OF_ARCHIVE: Final = {
     "event_seq": ("archived_event_seq", "Last event that the archive has reported since the start"),
-    "backlog_bytes": ("archive_backlog_bytes", "Size of what the node keeps for the archive"),
+    "backlog_bytes": (
+        "archive_backlog_bytes",
+        "Size of the data that the node keeps for the archive",
+    ),
     "silent_s": ("archive_silence_seconds", "Time since the archive's last report"),
-    "warning": ("archive_warning", "1 while the archive is silent, or far behind for the disk"),
+    "warning": (
+        "archive_warning",
+        "1 while the archive is silent, or its backlog is filling the disk",
+    ),
 }
 _OF_HOLDS: Final = {
     "event_seq": ("held_event_seq", "Last event that a reader has reported since the start"),
@@ -90,7 +99,7 @@ _OF_OBSERVER: Final = {
     "lag_s": ("observer_lag_seconds", "Age of the oldest entry that an observer lacks"),
 }
 _OF_SITE: Final = {
-    "is_active": ("site_active", "1 for the site that takes orders, as this node knows"),
+    "is_active": ("site_active", "1 for the site that takes orders, according to this node"),
     "connected": ("site_connected_nodes", "Nodes of a waiting site that reach this voter"),
     "lag_s": ("site_lag_seconds", "Age of the oldest committed entry that a waiting site lacks"),
 }
@@ -102,7 +111,7 @@ _HISTOGRAMS: Final = {
     "fsync": ("fsync_duration_seconds", "Time of a write to the journal"),
     "replicate": ("commit_duration_seconds", "Time from proposal to commit"),
     "apply": ("apply_duration_seconds", "Time to apply a batch"),
-    "loop_delay": ("loop_delay_seconds", "Lateness of the event loop"),
+    "loop_delay": ("loop_delay_seconds", "Delay of the event loop"),
 }
 _OLDER_NAMES: Final = {
     "journal_bytes": "Same as journal_size_bytes",

@@ -305,8 +305,8 @@ class Node:
             query = self._queries[kind]
             return getattr(query, "steps", query)(self.state, *values)
         raise ValueError(
-            f"unknown node query {safe_repr(kind)} with {len(values)} values; there are "
-            f"{known_queries(self._service)}"
+            f"unknown node query {safe_repr(kind)} with {len(values)} values; the known queries "
+            f"are {known_queries(self._service)}"
         )
 
     @property

@@ -63,7 +63,9 @@ def planned(
     wanted = sorted({*current.voter_ids, *(each.id for each in added if vote)} - {*removed})
     if not VOTERS_MIN <= len(wanted) <= VOTERS_MAX:
         remedy = (
-            "`exchange cluster nodes replace` exchanges a node" if removed else "remove nodes first"
+            "to replace a node, use `exchange cluster nodes replace`"
+            if removed
+            else "remove nodes first"
         )
         raise ValueError(
             f"{len(wanted)} nodes would vote; {VOTERS_MIN} to {VOTERS_MAX} are allowed: {remedy}"
@@ -110,7 +112,7 @@ def _normalized(address: Address) -> tuple[str, int]:
 def _canceled(current: Membership) -> Membership:
     waiting = (one.id for one in current.observers if _waits(current, one))
     if not (current.wanted or current.joining or {*waiting} & {*current.leaving}):
-        raise ValueError("no change of the nodes waits, so there is nothing to cancel")
+        raise ValueError("no change of the nodes is pending, so there is nothing to cancel")
     # Observers that were there before the change, such as those of a second site, stay.
     new = {*current.wanted} - {*current.voter_ids}
     observers = tuple(

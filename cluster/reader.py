@@ -348,9 +348,7 @@ class Search:
             if not self.answering:
                 raise Unreachable(f"no node answers: is the exchange up?{details[1:]}")
             nodes = ", ".join(map(str, sorted(self.answering)))
-            raise NoQuorum(
-                f"no node leads or follows a leader; nodes that answer: {nodes}{details}"
-            )
+            raise NoQuorum(f"no node has a leader; nodes that answer: {nodes}{details}")
         self._next_round()
         await asyncio.sleep(min(max(_PAUSE_S, waited_s / 4), _PAUSE_S_MAX))
 

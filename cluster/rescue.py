@@ -114,9 +114,9 @@ def inspect(service: type[Service], folder: Path) -> Survivor:
         first = problems[0]
         raise RescueError(
             f"{first.file} at byte {first.offset}: {first.what} (`exchange recovery verify "
-            f"{folder}` shows "
-            "all problems). Use another survivor. If this is a snapshot and an older one is "
-            "beside it, take the damaged one out with `exchange recovery set-aside FILE` and repeat"
+            f"{folder}` shows all problems). Use the folder of another surviving node. If this is "
+            "a snapshot and an older one is beside it, take the damaged one out with `exchange "
+            "recovery set-aside FILE` and repeat"
         )
     return replayed(service, folder)
 
@@ -180,8 +180,9 @@ def check_target(target: Path) -> None:
     """Raise RescueError if the target folder, or a partial one, exists."""
     if target.exists():
         raise RescueError(
-            f"{target}: exists already; nothing is ever overwritten. It may be a better survivor: "
-            f"`exchange recovery set-aside {target.name}` shows what it has, and keeps it"
+            f"{target}: already exists and is not overwritten. It may have more data than the "
+            f"surviving node: `exchange recovery set-aside {target.name}` shows what it has, and "
+            "keeps it"
         )
     if (partial := partial_of(target)).exists():
         raise RescueError(

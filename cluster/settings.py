@@ -75,15 +75,16 @@ class ReplicationSettings:
     """Interval of the leader's heartbeats to the followers. After a second without a log entry it
     is 33 % of suspect_after_ms, or 50 ms if that is less, but never below this value."""
     suspect_after_ms: Annotated[int, Meta(ge=10, le=10_000)] = 100
-    """Followers start an election when the leader has been silent for this long; up to eight times
-    as long while the leader is often silent, as on an overloaded machine."""
+    """Followers start an election when the leader has been silent for this long. They wait up to
+    eight times as long if the leader is often silent, as on an overloaded machine."""
     gateway_grace_ms: Annotated[int, Meta(ge=100, le=3_600_000)] = 5_000
     """How long a gateway may be disconnected before its sessions count as closed, and orders with
     cancel on disconnect are canceled."""
     max_batch_bytes: Annotated[int, Meta(ge=4_096, le=16 << 20)] = 1 << 20
     """Largest batch of commands in one log entry."""
     max_pending_bytes: Annotated[int, Meta(ge=1 << 16, le=1 << 30)] = 64 << 20
-    """Commands that may wait on the leader; above this it stops reading from gateways."""
+    """Total size of the commands that may wait on the leader. Above this size, it stops reading
+    from gateways."""
     segment_bytes: Annotated[int, Meta(ge=1 << 16, le=1 << 30)] = 64 << 20
     """Size of a journal segment file."""
     snapshot_after_bytes: Annotated[int, Meta(ge=1 << 16, le=1 << 40)] = 128 << 20
@@ -95,15 +96,15 @@ class ReplicationSettings:
     snapshot
     --check`."""
     day_files_bytes: Annotated[int, Meta(ge=1 << 28, le=1 << 44)] = 16 << 30
-    """Events that a node keeps on disk, and as many bytes again of ITCH messages. The oldest are
-    removed first, and requests for removed ones are refused. An archive and store.holds_events hold
-    the removal back."""
+    """Size of the events that a node keeps on disk. It also keeps this much of ITCH messages. The
+    oldest are removed first, and requests for removed ones are refused. An archive and
+    store.holds_events delay the removal."""
     disk_reserve_segments: Annotated[int, Meta(ge=0, le=100_000)] = 4
     """The exchange refuses new orders while the disk of a node has no room for this many journal
     segments (at least 16 MiB) and one snapshot. 0: it never does."""
     clock_tick_ms: Annotated[int, Meta(ge=0, le=3_600_000)] = 1_000
-    """How often the leader checks whether something is due: an order expires, an auction is
-    indicated, a phase of the day starts. 0: never."""
+    """How often the leader checks whether something is due: the expiry of an order, an auction
+    indication, or the next phase of the day. 0: never."""
     max_clock_difference_ms: Annotated[int, Meta(ge=10, le=3_600_000)] = 1_000
     """A node whose clock differs by more than this from that of the majority does not lead while
     another node can; `exchange status` shows a warning."""
@@ -115,12 +116,12 @@ class SiteRules:
 
     lease_s: Annotated[int, Meta(ge=1, le=3_600)] = 10
     """With a witness, a site takes orders only while the witness or the other site has answered
-    within this time. A promotion waits for 1.2 times as long. This is the first value; `exchange
+    within this time. A promotion waits for 1.2 times as long. This is the initial value; `exchange
     site set` changes it."""
     wait_for_disk: WaitForDisk = WaitForDisk.NEVER
     """Whether an order is also on the disks of the second site before it is acknowledged: never,
     always (trading stops while that site does not answer), while-connected (trading continues
-    without it after a second). This is the first value; `exchange site set` changes it."""
+    without it after a second). This is the initial value; `exchange site set` changes it."""
 
 
 @dataclass(frozen=True, kw_only=True)

@@ -70,7 +70,7 @@ def not_ready(progress: Progress) -> str | None:
         return "it may not vote: after a first start or a lost disk it has to catch up first"
     behind = progress.behind_leader
     if behind is None:
-        return "it does not know yet how far the leader is"
+        return "it does not know the leader's log position yet"
     return None if behind <= CLOSE_ENTRIES else f"{behind} log entries behind the leader"
 
 

@@ -111,7 +111,7 @@ def lines(facts: Facts) -> Iterator[str]:
     for site in facts["sites"]:
         state = "active" if site["is_active"] else f"waits; {_lag_text(site)}"
         if (named := (facts["witness"] or {}).get("later_site")) and site["is_active"]:
-            state = f"active in an outdated log; the orders have moved to site {named}"
+            state = f"active only according to an outdated log; site {named} now takes the orders"
         elif named == site["name"]:
             state = "has taken over"
         yield f"site {site['name']} (nodes {listed(tuple(site['nodes']))}): {state}"

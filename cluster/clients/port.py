@@ -143,7 +143,7 @@ class ClientPort:
             if names.isdisjoint(members):
                 found = ", ".join(sorted(names))
                 raise PeerRefused(
-                    f"the certificate of {found} is neither a member's nor a client's"
+                    f"the certificate of {found} belongs neither to a node nor to a client"
                 )
         return ClientConnection(self, names)
 

@@ -165,7 +165,10 @@ class Epochs:
             self._enter(membership, observes=observes)
         elif self._node_id in membership.voter_ids and observes != is_observing:
             if is_behind:
-                logger.info("a peer is in a later epoch: observing until this node has its start")
+                logger.info(
+                    "a peer is in a later epoch: this node is an observer until it has the start "
+                    "of that epoch"
+                )
             self._take_part(membership, observes=observes)
 
     def _enter(self, membership: Membership, *, observes: bool) -> None:

@@ -76,15 +76,22 @@ class Founding:
                 return f"{found}. {self._remedy(ahead)}"
         elif ends:
             found = f"the exchange has a log on {nodes_text(ends)}"
-            return f"{found}, which empty voters must not continue. {self._remedy(ends)}"
+            return (
+                f"{found}, so voters with empty folders must not start trading. "
+                f"{self._remedy(ends)}"
+            )
         elif current.epoch:
             return ""  # the voters have just changed, and have promised nothing yet
         elif self._settings.local_log:
-            return f"no exchange is founded, because {self._settings.local_log}. {_NEW_EXCHANGE}"
+            return (
+                f"a new exchange is not created, because {self._settings.local_log}. "
+                f"{_NEW_EXCHANGE}"
+            )
         elif known := self.ask_witness():
             return (
-                f"no exchange is founded, because the witness knows {known}. Start the nodes that "
-                f"have this log, or restore a backup. {_NEW_EXCHANGE}, also on that of the witness"
+                f"a new exchange is not created, because the witness knows {known}. Start the "
+                f"nodes that have this log, or restore a backup. {_NEW_EXCHANGE}, also on that of "
+                "the witness"
             )
         return self._silence()
 
@@ -112,8 +119,8 @@ class Founding:
         state = "are copies" if self._is_copy else "are empty"
         return (
             f"the voters' folders {state}, and they wait for {' and '.join(self._silent)}, which "
-            "may know more of this exchange. Start them, and check the links. If they cannot know "
-            "more, `exchange cluster bootstrap` starts without them"
+            "may have later data of this exchange. Start them, and check the links. If you are "
+            "sure that they have no later data, `exchange cluster bootstrap` starts without them"
         )
 
     def _remedy(self, holders: Collection[int]) -> str:
@@ -140,7 +147,7 @@ class Founding:
         """Stop waiting for observers and a witness that are silent; return their names. This lasts
         until the process ends. Raises ValueError if the node waits for anything else."""
         if not self.can_be_waived:
-            raise ValueError(self.waits_for or "it waits for no observer and no witness")
+            raise ValueError(self.waits_for or "it is not waiting for an observer or a witness")
         self._waived_epoch, silent = self._members.current.epoch, " and ".join(self._silent)
         logger.warning("an operator has ended the wait for %s", silent)
         return silent

@@ -657,9 +657,9 @@ class Consensus:
         if self._acknowledgements_wait and self._membership.has_forgotten(peer_id) and may_vote:
             # For example by a snapshot of a virtual machine. Votes may be lost as well.
             logger.error(
-                "this node's disk was put back to an earlier state: entries that it acknowledged "
-                "to node %d are missing. It votes again once every other member has answered and "
-                "it has all their entries",
+                "this node's disk was rolled back to an earlier state: entries that it "
+                "acknowledged to node %d are missing. It votes again once every other member has "
+                "answered and it has all their entries",
                 peer_id,
             )
             if self.is_leader:

@@ -277,7 +277,7 @@ class Observer:
             )
         raise SafetyViolation(
             f"entry {index} is committed with term {own} here, and with term {term} on node "
-            f"{peer_id}: the voters have another history. {advice}"
+            f"{peer_id}: the log of this observer has diverged from that of the voters. {advice}"
         )
 
     def _write(self, command: bytes, index: int, term: int) -> None:

@@ -139,5 +139,5 @@ class Holds:
             return None
         return (
             f"{cause}. The node keeps {backlog >> 20} MiB of events for it, and has room for "
-            f"{room >> 20} MiB more before it deletes them all the same. {remedy}"
+            f"{room >> 20} MiB more before it deletes them anyway. {remedy}"
         )

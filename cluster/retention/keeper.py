@@ -168,7 +168,7 @@ class Keeper:
             cause = f"the archive has not reported for {silent_s:.0f} s"
             remedy = "Start the post-trade process, or read the problem in its /status"
         elif backlog * SHARE_OF_ROOM > backlog + room:
-            cause = "the archive is far behind for this disk"
+            cause = "the archive is far behind, and its backlog is filling this disk"
             remedy = (
                 "Run `exchange records archive flush`, lower archive.part_bytes or enlarge the disk"
             )

@@ -167,7 +167,9 @@ def check_private(private_key: Path) -> None:
         raise TlsError(f"{private_key}: {reason(error)}") from error
     if is_open:
         mode = stat.S_IMODE(private_key.stat().st_mode)
-        raise TlsError(f"{private_key}: mode {mode:04o} lets others use the key; chmod 600 it")
+        raise TlsError(
+            f"{private_key}: mode {mode:04o} lets others use the key; restrict it with chmod 600"
+        )
 
 
 def is_open_to_others(secret: Path) -> bool:

@@ -54,7 +54,7 @@ class Loss(NamedTuple):
     def sentence(self) -> str:
         return (
             f"site {self.by.site} was promoted in epoch {self.by.epoch}, and has this node's "
-            f"history up to event {self.by.kept_event_seq}. `exchange site lost` lists the later "
+            f"events up to event {self.by.kept_event_seq}. `exchange site lost` lists the later "
             "events. `exchange site rejoin` then sets this folder aside, and makes the node an "
             "observer"
         )

@@ -578,7 +578,7 @@ class SiteMember:
         if question.site != self.site:
             raise ValueError(f"it is a node of site {self.site}: see sites.of_nodes")
         if question.epoch <= self._core.members.current.epoch:
-            raise ValueError("another promotion has come first")
+            raise ValueError("another promotion has started first")
         self.grantor.seal(self._core.cluster_id, question.epoch, question.site)
         logger.warning("sealed for the promotion of site %s in epoch %d", self.site, question.epoch)
         self._fence_raised()
@@ -587,7 +587,7 @@ class SiteMember:
         """Take the whole log as committed, and append the first entry of the new history."""
         core, raft, journal = self._core, self._core.raft, self._core.raft.journal
         if not self.is_sealed or question.epoch != self.grantor.fence.epoch:
-            raise ValueError("another promotion has come first")
+            raise ValueError("another promotion has started first")
         # S5: a power failure may have shortened the log that was the longest.
         if question.term <= core.term or journal.last_index < question.last_index:
             raise ValueError("its log has changed since it was sealed")
@@ -676,19 +676,20 @@ class SiteMember:
             return ""
         if found := later_site(self._position(), self._fences):
             remedy = (
-                "Start the other site and restore the link: they then follow it, or stop and list "
-                "what they have lost"
+                "Start the other site and restore the link: these nodes then follow that site, or "
+                "stop and list the events that were lost"
             )
             if unrecorded_loss(self._core.raft.journal, self._core.term) is Loss.RESTORE:
                 remedy = (
-                    "They are restored from a backup. If that is to replace the exchange, run "
-                    "`exchange reset` at the witness and at the other site, and restart these nodes"
+                    "They were restored from a backup. If the backup should replace the exchange, "
+                    "run `exchange reset` at the witness and at the other site, and restart these "
+                    "nodes"
                 )
             return f"{found}. These nodes take no orders. {remedy}"
         if self._core.raft.is_leader and self._has_lease() and (found := self._lacks_events()):
             return (
-                f"{found}. The voters' disks may have been put back, so they take no orders. Bring "
-                "back their newer disks, or run `exchange site promote` at the other site"
+                f"{found}. The voters' disks may have been rolled back, so they take no orders. "
+                "Bring back their newer disks, or run `exchange site promote` at the other site"
             )
         return ""
 

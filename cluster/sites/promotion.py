@@ -158,8 +158,8 @@ def hand_over(
     leaders = [node for node, one in everyone.items() if one.is_ready]
     if not leaders:
         raise NotPromoted(
-            "no node takes orders, so none can hand over. Nothing was changed. If the other site "
-            "is lost, leave out --planned"
+            "no node takes orders, so a planned hand-over is not possible. Nothing was changed. If "
+            "the other site is lost, leave out --planned"
         )
     confirm()
     leader = max(leaders, key=lambda node: everyone[node].term)
@@ -217,8 +217,8 @@ def _check_start(request: Request, seen: Answers, own: Collection[int]) -> None:
         )
     if not _has_majority(logs):
         raise NotPromoted(
-            f"most nodes of site {site} must answer: {_problems(seen, own)}. {unchanged}. Start "
-            "them and repeat"
+            f"a majority of the nodes of site {site} must answer: {_problems(seen, own)}. "
+            f"{unchanged}. Start them and repeat"
         )
     best = max(logs.values(), key=_completeness)
     others = {target: one for target, one in _facts(seen, seen).items() if target not in own}

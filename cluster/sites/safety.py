@@ -83,8 +83,8 @@ def difference_text(whose: str, file: Safety, logged: Safety) -> str:
     if not found:
         return ""
     return (
-        f"{whose} has {'; '.join(found)}. The log decides: correct the file, or change the log "
-        "with `exchange site set`"
+        f"{whose} has {'; '.join(found)}. The values in the log apply: correct the file, or change "
+        "the log with `exchange site set`"
     )
 
 

@@ -22,8 +22,8 @@ from cluster.sites.messages import Facts, SetSafety
 from cluster.sites.second_disks import SecondDisks
 
 _UNDER_OLD_RULES: Final = (
-    "exchange.toml decides until `exchange cluster upgrade --finish`: change the files of both "
-    "sites and of the witness, and restart their processes"
+    "the values in exchange.toml apply until `exchange cluster upgrade --finish`: change the files "
+    "of both sites and of the witness, and restart their processes"
 )
 
 logger = logging.getLogger(__name__)
@@ -162,7 +162,8 @@ class SafetyKeeper:
         elif lacks_lease:
             yield (
                 "this site has no lease, so the other one may have been promoted. This change "
-                "would then be lost, and it gives no lease: --witness and --no-witness can"
+                "would then be lost. It also does not restore the lease: only --witness or "
+                "--no-witness can do that"
             )
 
     @property
@@ -289,6 +290,6 @@ class SafetyKeeper:
             sites = ", ".join(f"{node} at {site}" for node, site in logged.items())
             yield (
                 f"the exchange.toml of node {own_id} has other sites.of_nodes than the log, which "
-                f"has the nodes {sites}. The log decides: correct the file, or change the nodes "
-                "with `exchange cluster nodes`"
+                f"has the nodes {sites}. The values in the log apply: correct the file, or change "
+                "the nodes with `exchange cluster nodes`"
             )

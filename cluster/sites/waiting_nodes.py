@@ -41,7 +41,7 @@ def change_problem(
     if not VOTERS_MIN <= len(after) <= VOTERS_MAX:
         return (
             f"the waiting site would have {len(after)} nodes; a promotion needs {VOTERS_MIN} to "
-            f"{VOTERS_MAX}: `exchange cluster nodes replace` exchanges a node"
+            f"{VOTERS_MAX}: to replace a node, use `exchange cluster nodes replace`"
         )
     keeps_working_nodes = all(node in after or node in faults for node in before)
     if (reasons := absence(after, faults)) and not (
@@ -49,7 +49,6 @@ def change_problem(
     ):
         return (
             f"the waiting site would have the nodes {listed(tuple(sorted(after)))}, of which "
-            f"{quorum_of(after)} must work, but {reasons}. Repair or replace the nodes that fail "
-            "first"
+            f"{quorum_of(after)} must work, but {reasons}. First repair or replace the failed nodes"
         )
     return None

@@ -38,7 +38,7 @@ class Witness:
         self._written_s, self._has_warned = lease_s, False
         if (stored := self.grantor.fence.cluster_id) != cluster_id:
             raise JournalError(
-                f"{directory} belongs to exchange {stored}, and exchange.toml is of exchange "
+                f"{directory} belongs to exchange {stored}, but exchange.toml is for exchange "
                 f"{cluster_id} (cluster.id). Give each exchange its own witness"
             )
         self.active = ActiveSite(disk, directory, self.grantor.fence, lease_s, time, wall_clock_ns)
@@ -58,7 +58,9 @@ class Witness:
             granted_s = self._grant(question)
         elif isinstance(question, Seal):
             grantor.seal(self._cluster_id, question.epoch, question.site)
-            logger.warning("site %s is named for epoch %d", question.site, question.epoch)
+            logger.warning(
+                "site %s is recorded as the active site of epoch %d", question.site, question.epoch
+            )
         elif not isinstance(question, Look):
             raise ValueError("this is the witness, not a node: see [addresses] in exchange.toml")
         fence = grantor.fence
@@ -73,8 +75,8 @@ class Witness:
         if lease_s not in (0, self._written_s) and not self._has_warned:
             self._has_warned = True
             logger.warning(
-                "exchange.toml has sites.lease_s = %g, but the log has %g. The log decides: "
-                "correct the file, or change the log with `exchange site set`",
+                "exchange.toml has sites.lease_s = %g, but the log has %g. The value in the log "
+                "applies: correct the file, or change the log with `exchange site set`",
                 self._written_s,
                 lease_s,
             )

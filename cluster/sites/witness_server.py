@@ -117,8 +117,8 @@ class WitnessServer:
                 raise ValueError(f"leases are for nodes, and the certificate is that of {found}")
         elif not set(names_in(names)) & set(self._settings.operators):
             raise ValueError(
-                f"{found} may not promote a site: sites.operators in the witness's exchange.toml "
-                "names who may"
+                f"{found} may not promote a site: add the operator to sites.operators in the "
+                "witness's exchange.toml"
             )
 
     # --- pages ---

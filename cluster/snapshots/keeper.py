@@ -110,7 +110,7 @@ class SnapshotKeeper:
         grown. Raises SnapshotRefused."""
         index = self.position()
         if self.is_running:
-            raise SnapshotRefused("a snapshot is being taken already")
+            raise SnapshotRefused("a snapshot is already being taken")
         if index == 0:
             raise SnapshotRefused("there is no state to take a snapshot of yet")
         if index <= self.last_index:

@@ -60,8 +60,8 @@ def rebuild(
     rebuilt = Rebuilt(replica, base, base[1], 0)
     if entries and entries[0][1] > base[1] + 1:
         raise JournalError(
-            f"{wal_dir}: begins with entry {entries[0][1]}, and no snapshot reaches that far. "
-            "Ask for a later event, or take the folder of another node"
+            f"{wal_dir}: begins with entry {entries[0][1]}, and no snapshot reaches that far. Ask "
+            "for a later event, or use the folder of another node"
         )
     for entry in entries[max(0, base[1] + 1 - entries[0][1]) if entries else 0 :]:
         command, index, term = entry
@@ -74,12 +74,12 @@ def rebuild(
         rebuilt.replayed += 1
     if upto_index is not None and rebuilt.entry[1] != upto_index:
         raise JournalError(
-            f"{wal_dir}: ends with entry {rebuilt.entry[1]}, {upto_index} was asked for"
+            f"{wal_dir}: ends with entry {rebuilt.entry[1]}, but entry {upto_index} was requested"
         )
     if upto_event_seq is not None and replica.next_event_seq <= upto_event_seq:
         raise JournalError(
             f"{wal_dir}: the last event that is known to be committed is "
-            f"{replica.next_event_seq - 1}, {upto_event_seq} was asked for"
+            f"{replica.next_event_seq - 1}, but event {upto_event_seq} was requested"
         )
     return rebuilt
 

@@ -80,7 +80,7 @@ class ReplayCheck:
         """Start a check and return its log index. Raises ValueError with the reason."""
         index, replica = self.position(), self.storage.replica
         if self.is_running:
-            raise ValueError("a replay check is running already")
+            raise ValueError("a replay check is already running")
         if index == 0:
             raise ValueError("there is no state to check yet")
         self.is_running = True
@@ -118,7 +118,7 @@ class ReplayCheck:
     def _replay_when_durable(self, ours: StateMark) -> None:
         left_s = self._deadline_s - self.runtime.time()
         if self._closed or left_s <= 0:
-            self._no_result(ours.log_index, "its time was over before the replay could start")
+            self._no_result(ours.log_index, "it timed out before the replay could start")
         elif self.storage.journal.durable_index < ours.log_index:
             self.runtime.call_later(_DURABLE_EVERY_S, partial(self._replay_when_durable, ours))
         else:
@@ -136,7 +136,7 @@ class ReplayCheck:
             self.is_running, self.problem = False, None
             self.passed += 1
             self.last_index = ours.log_index
-            text = "the journal from entry %d on gives the state after entry %d"
+            text = "a replay of the journal from entry %d reproduces the state after entry %d"
             logger.info(text, replayed.base_index + 1, ours.log_index)
 
     def _no_result(self, index: int, why: object) -> None:
@@ -151,8 +151,8 @@ class ReplayCheck:
         aside: a node that is restarted automatically then has the state of its journal."""
         diverged = ReplicaDiverged(
             f"at entry {ours.log_index} (event {ours.event_seq}) this node's state was "
-            f"{ours.state_hash}, a replay of its journal gives {replayed.state_hash}. This node's "
-            "state cannot be trusted: keep its folder for analysis and follow the runbook "
+            f"{ours.state_hash}, but a replay of its journal gives {replayed.state_hash}. This "
+            "node's state cannot be trusted: keep its folder for analysis and follow the runbook "
             "'State hashes differ' in docs/operate/runbooks.md"
         )
         snapshots, base_index = self.storage.snapshots, replayed.base_index

@@ -84,7 +84,7 @@ class ReplayProcess:
         finally:
             os.close(lifeline)
             os.close(held)
-        lines = output.decode(errors="replace").strip().splitlines() or ["it said nothing"]
+        lines = output.decode(errors="replace").strip().splitlines() or ["it printed no output"]
         if process.returncode:
             raise ChildFailed(f"{lines[-1]} (exit code {process.returncode})")
         return Replayed(*json.loads(lines[-1]))

@@ -38,9 +38,9 @@ CREATE TABLE IF NOT EXISTS log_position (
     shard INTEGER NOT NULL, epoch INTEGER NOT NULL, number INTEGER NOT NULL
 )"""
 _EMPTY: Final = (
-    "%s is empty, so it gets only the history that the nodes still keep. For the rest, stop this "
-    "process, keep its folder with `exchange recovery set-aside`, and run "
-    "`exchange restore BACKUP --process %s`"
+    "%s is empty, so it gets only the events that the nodes still keep. For the rest, stop this "
+    "process, keep its folder with `exchange recovery set-aside`, and run `exchange restore BACKUP "
+    "--process %s`"
 )
 
 Migration: TypeAlias = str | Callable[[sqlite3.Connection], None]
@@ -61,10 +61,10 @@ class DamagedDatabase(OSError, JournalError):
 
     def __init__(self, path: Path, finding: str) -> None:
         super().__init__(
-            f"{path} is damaged ({finding}). Stop this process, and run "
-            f"`exchange recovery set-aside {path.parent.name}`. To keep "
-            f"the history, run `exchange restore BACKUP --process {path.parent.name}`. Then start "
-            "the process: it reads what the nodes still keep"
+            f"{path} is damaged ({finding}). Stop this process, and run `exchange recovery "
+            f"set-aside {path.parent.name}`. To get its older records back, run `exchange restore "
+            f"BACKUP --process {path.parent.name}`. Then start the process: it reads what the "
+            "nodes still keep"
         )
         self.finding = finding
 

@@ -712,7 +712,7 @@ EPOCHS = (
         "is_void",
         always(False),
         also=((node_storage, "is_void", always(False)), (core, "is_void", always(False))),
-        noticed_by="another log entry",
+        noticed_by="a different log entry",
     ),
     Mutation(
         "E6",

@@ -218,7 +218,7 @@ class Fabric:
             peer.life.run(peer.members.on_removed, str(removal))
             return False
         except PeerMismatch as stranger:
-            if self.has_one_history and "another log entry" in str(stranger):
+            if self.has_one_history and "a different log entry" in str(stranger):
                 raise Violation(f"node {end.node_id} refuses {peer.node_id}: {stranger}") from None
             self._world.count("peers refused")
             self._world.note("nodes %d and %d: %s", one.node_id, other.node_id, stranger)

@@ -74,7 +74,7 @@ async def test_leadership_is_handed_over_under_load_without_an_outage(cluster):
         await load.new_order_is_answered()
     target = next(node for node in NODES if node != load.client.leader_id)
     assert (await admin.transfer(cluster.addresses, target))[1] == target
-    with pytest.raises(ValueError, match="leads already"):
+    with pytest.raises(ValueError, match="is already the leader"):
         await admin.transfer(cluster.addresses, target)
     await load.finish()
     assert len(await cluster.state_hashes()) == 1

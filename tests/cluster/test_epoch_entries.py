@@ -75,7 +75,7 @@ def test_a_void_entry_is_not_compared_with_that_of_the_next_epoch():
     new = node_with(journal_of("stop 1", "empty 1", "empty 4", "batch 4", committed=5), 1)
     old.check(2, new.introduction(1))
     new.check(1, old.introduction(2))
-    with pytest.raises(PeerMismatch, match="another log entry 5"):
+    with pytest.raises(PeerMismatch, match="a different log entry 5"):
         replace(old, is_void=lambda index: False).check(2, new.introduction(1))
 
 

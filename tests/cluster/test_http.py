@@ -98,7 +98,7 @@ def test_the_pages_say_what_the_node_says():
         ({}, None),
         ({"leader_id": None}, "no leader"),
         ({"may_vote": False}, "it may not vote"),
-        ({"behind_leader": None}, "it does not know yet"),
+        ({"behind_leader": None}, "it does not know the leader's log position yet"),
         ({"behind_leader": 100}, None),
         ({"behind_leader": 101}, "101 log entries behind"),
     ],

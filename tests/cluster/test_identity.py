@@ -40,11 +40,11 @@ def test_a_member_that_knows_no_id_yet_is_let_in():
         ),
         (
             {"log": ShortLog([(b"begin", 0), (b"of another exchange", 1)], commit_index=2)},
-            "another log entry 2 than this node",
+            "a different log entry 2 than this node",
         ),
         (
             {"log": ShortLog([(b"begin", 0), (b"of another exchange", 9)], commit_index=2)},
-            "of term 9, here of term 1",
+            "term 9 there, term 1 here",
         ),
     ],
 )

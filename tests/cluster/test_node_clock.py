@@ -188,7 +188,9 @@ def test_of_two_that_have_never_met_the_third_the_earlier_clock_counts(
     nodes.clocks[1].log_reached(NOW)
     assert nodes.clocks[1].knows_time
     (warning,) = nodes.clocks[1].warnings
-    assert f"the clock of node {wrong[0]} is 2.0 hours ahead, or the other one is wrong" in warning
+    assert (
+        f"the clock of node {wrong[0]} is 2.0 hours ahead, or the other clock is wrong" in warning
+    )
 
 
 @pytest.mark.parametrize("others", [(0, 0), (5 * HOUR, 9 * HOUR), (-HOUR, HOUR), (HOUR, HOUR)])

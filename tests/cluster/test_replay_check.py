@@ -54,7 +54,7 @@ def test_a_sound_node_passes_and_all_of_its_journal_is_replayed(snapshots):
     lab.grow(index := lab.applied_index + 2)
     assert lab.check.begin() == index
     lab.grow(index + 3)
-    with pytest.raises(ValueError, match="running already"):
+    with pytest.raises(ValueError, match="already running"):
         lab.check.begin()
     lab.runtime.run_jobs()
     assert (lab.fatal, lab.check.passed, lab.check.last_index) == ([], 1, index)
@@ -153,7 +153,7 @@ def test_the_process_gives_the_state_or_one_sentence(folders):
     assert process.run(15, scaled(60)) == (STORY.next_event_seqs[15] - 1, STORY.hashes[15], 0)
     with pytest.raises(ChildFailed) as caught:
         process.run(21, scaled(60))
-    text = f"{folders.wal}: ends with entry 20, 21 was asked for (exit code 1)"
+    text = f"{folders.wal}: ends with entry 20, but entry 21 was requested (exit code 1)"
     assert str(caught.value) == text
     with pytest.raises(ChildFailed, match="the replay took more than 0 s"):
         process.run(15, 0.001)

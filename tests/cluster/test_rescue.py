@@ -97,7 +97,7 @@ def damage_segment(folder: Path) -> str:
     content = bytearray(path.read_bytes())
     content[len(content) // 3] ^= 1
     path.write_bytes(content)
-    return "Use another survivor"
+    return "Use the folder of another surviving node"
 
 
 def damage_snapshot(folder: Path) -> str:

@@ -446,7 +446,7 @@ async def test_a_majority_is_destroyed_and_the_survivor_is_made_a_majority_again
     await stop(cluster, survivor)
     disaster.folder(third).with_suffix(".kept").rename(disaster.folder(third))
     cluster.start(third)
-    refusal = quoted("it has another log entry")
+    refusal = quoted("it has a different log entry")
     await until(lambda: refusal in cluster.log(third), "the old disk is refused")
     cluster.start(survivor)
     await load.new_order_is_answered()

@@ -57,7 +57,7 @@ def test_one_at_a_time():
     lab.grow(LENGTH)
     lab.runtime.advance(10)
     assert len(lab.runtime.jobs) == 1
-    with pytest.raises(ValueError, match="a snapshot is being taken already"):
+    with pytest.raises(ValueError, match="a snapshot is already being taken"):
         lab.keeper.take()
     lab.runtime.run_jobs()
     assert lab.keeper.last_index == index

@@ -348,11 +348,13 @@ def test_without_a_place_it_goes_as_far_as_entries_are_known_to_be_committed():
 def test_what_cannot_be_reached_is_said():
     disk = disk_with(15, 28, first=15, committed=33)
     store = SnapshotStore(disk, SNAPSHOTS)
-    with pytest.raises(JournalError, match="ends with entry 40, 41 was asked for"):
+    with pytest.raises(JournalError, match="ends with entry 40, but entry 41 was requested"):
         rebuild(ExchangeService, disk, FOLDERS.wal, store, upto_index=41)
     last_event = STORY.next_event_seqs[33] - 1
     assert last_event + 1 < STORY.next_event_seqs[LENGTH]
-    with pytest.raises(JournalError, match=f"committed is {last_event}, {last_event + 1} was ask"):
+    with pytest.raises(
+        JournalError, match=f"committed is {last_event}, but event {last_event + 1} was"
+    ):
         rebuild(ExchangeService, disk, FOLDERS.wal, store, upto_event_seq=last_event + 1)
     with pytest.raises(JournalError, match="begins with entry 15, and no snapshot reaches that"):
         rebuild(ExchangeService, disk, FOLDERS.wal, store, upto_event_seq=1)

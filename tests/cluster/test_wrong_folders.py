@@ -184,7 +184,7 @@ async def test_a_disk_that_is_put_back_in_place_is_noticed_by_who_remembers_more
             put_back_in_place(folder, before)
             cluster.start(node)
             await until(
-                lambda: "was put back to an earlier state" in cluster.log(node), "it is noticed"
+                lambda: "was rolled back to an earlier state" in cluster.log(node), "it is noticed"
             )
 
 
@@ -213,6 +213,6 @@ async def test_a_leader_that_had_to_step_down_remembers_as_much(tmp_path: Path) 
             put_back_in_place(folder, before)
             cluster.start(node)
             await until(
-                lambda: "was put back to an earlier state" in cluster.log(node), "it is noticed"
+                lambda: "was rolled back to an earlier state" in cluster.log(node), "it is noticed"
             )
             cluster.start(third)

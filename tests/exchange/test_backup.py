@@ -349,7 +349,7 @@ async def test_nodes_restored_one_by_one_are_one_cluster_and_refuse_one_that_was
         """Each of the others, by node 3 or by them."""
         found = await exchange.statuses()
         told = [reason for status in found.values() for reason in status["peers_refused"].values()]
-        return any("it has another log entry" in reason for reason in told)
+        return any("it has a different log entry" in reason for reason in told)
 
     async with started(exchange, "node-1", "node-2"):
         exchange.spawn("node-3")

@@ -438,7 +438,7 @@ def test_replay_at_an_event_goes_as_far_as_that(tmp_path: Path) -> None:
         assert (facts["open_orders"], facts["snapshot_index"]) == (orders, snapshot_index)
     beyond = run("replay", str(folder), "--at", str(last_event + 1))
     assert beyond.returncode == 1
-    assert f"committed is {last_event}, {last_event + 1} was asked for" in beyond.stderr
+    assert f"committed is {last_event}, but event {last_event + 1} was requested" in beyond.stderr
 
 
 def test_replay_of_what_is_not_there_any_more_ends_with_1_and_what_to_do(tmp_path: Path) -> None:

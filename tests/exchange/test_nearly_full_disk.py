@@ -83,7 +83,7 @@ async def operators_see_it(lab):
     local = lab.exchange
     status = await verb("status", "--config", str(local.config.source))
     assert REFUSAL in status.stdout
-    assert "Free space until 24 MiB are free" in status.stdout
+    assert "Make room until 24 MiB are free" in status.stdout
     async with lab.http.get(f"http://{local.node_http[2]}/metrics") as metrics:
         assert "\nexchange_node_short_disks 1\n" in await metrics.text()
     page = OperationsLab(lab, {"olga": (await add_user(local, "olga", "")).password})

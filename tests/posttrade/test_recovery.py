@@ -186,7 +186,7 @@ async def test_a_node_that_was_restored_to_a_later_moment_is_refused(past, tmp_p
         await lab.trade(200)
         exchange.spawn("node-3")
         await asyncio.sleep(1)
-        assert "it has another log entry" in (await exchange.command("status")).stdout
+        assert "it has a different log entry" in (await exchange.command("status")).stdout
 
 
 def test_an_interrupted_replay_leaves_nothing_and_can_be_repeated(past, tmp_path):

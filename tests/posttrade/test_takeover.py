@@ -372,7 +372,10 @@ async def test_a_store_in_postgres_prevents_a_new_exchange(tmp_path, outside):
         await asyncio.gather(*map(lab.local.restart, NODES))
         await asyncio.sleep(10)
         status = await lab.local.command("status")
-        assert "no exchange is founded, because events of its earlier log are in" in status.stdout
+        assert (
+            "a new exchange is not created, because events of its earlier log are in"
+            in status.stdout
+        )
 
 
 @embedded

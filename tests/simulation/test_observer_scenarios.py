@@ -136,7 +136,7 @@ def test_an_observer_stops_at_entries_of_another_history(run: Run, step: int, ad
     observer = run.observers[0]
     index, term = observer.core.raft.commit_index, observer.core.term + step
     message = {"prevLogIdx": index, "prevLogTerm": term, "entries": ((b"\1", index + 1, term),)}
-    with pytest.raises(Violation, match=f"another history.*{advice}"):
+    with pytest.raises(Violation, match=f"has diverged.*{advice}"):
         observer.core.raft._received(1, 0, {"type": "committed_entries", **message})
 
 

@@ -283,7 +283,10 @@ def test_a_new_exchange_with_two_clocks_that_differ_waits_for_the_third():
         restart_two_with_one_clock_behind(run)
         assert run.checks.log == []
         for member in run.members[:2]:
-            assert "takes no orders while its clocks are split" in member.core.clock.warnings[-1]
+            assert (
+                "takes no orders while the clocks of its nodes disagree"
+                in member.core.clock.warnings[-1]
+            )
         run.members[2].start()
         run.world.run_until(run.world.now_s + 2.0)
         assert answers(run) > 0

@@ -142,7 +142,7 @@ async def test_after_a_hand_over_new_disks_at_the_old_site_get_no_lease(tmp_path
         assert await takes_no_orders(east)
         stored = await get_json(witness.config.addresses.witness_http, "/status")
         assert (stored["site"], stored["site_epoch"]) == ("west", 1)
-        assert "the orders have moved to site west" in await run(east, "status", code=4)
+        assert "site west now takes the orders" in await run(east, "status", code=4)
         net.cut()
         await until_ready(east)
 
