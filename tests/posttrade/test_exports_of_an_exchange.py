@@ -37,7 +37,9 @@ async def test_from_reference_data_to_the_file_of_a_regulator(tmp_path):
         verb(f"short-codes add FIRM1 4711 lei {CLIENT_LEI} {since}")
         with pytest.raises(ExitWith, match="there is no firm 'FIRM'"):
             verb(f"reference firm FIRM --lei {LEI}")
-        assert verb("reference list")["instrument"] == [
+        of_file = {"instrument": "MSFT", "name": config.instruments[1].name, "kind": "", "isin": ""}
+        assert of_file in (instruments := verb("reference list")["instrument"])
+        assert [each for each in instruments if each["isin"]] == [
             {"instrument": "AAPL", "name": "Äpfel & Co", "kind": "", "isin": ISIN},
             {"instrument": "NEWCO", "name": "", "kind": "etf", "isin": OTHER_ISIN},
         ]

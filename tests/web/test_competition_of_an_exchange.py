@@ -253,13 +253,19 @@ async def test_the_page_shows_a_team_its_rank(tmp_path):
                 "rank 1 of 4. Final as of"
             )
             await organizer("competition timer 2d")
-            await browser.expect(page.get_by_role("timer")).to_contain_text("Round 2: 1 d 23:")
+            await browser.expect(page.get_by_role("timer")).to_contain_text("Round 2: 1 d 23 h")
             await page.set_viewport_size({"width": 390, "height": 664})
             await page.locator(".phone-tabs").get_by_text("Chart").click()
             await browser.expect(rows).to_have_count(0)
             await page.get_by_role("button", name="Ranking").click()
             await browser.expect(rows).to_have_count(4)
             assert await browser.overflowing(page) == []
+            await page.locator(".phone-tabs").get_by_text("Chart").click()
+            await organizer.trade(bulls, other, 1, "100.00")
+            await browser.expect(page.locator(".top .last")).to_have_text("100.00")
+            price = await page.locator(".top .last").bounding_box()
+            timer = await page.get_by_role("timer").bounding_box()
+            assert price["x"] + price["width"] <= timer["x"]
             await organizer("competition timer 1s")
             await browser.expect(page.get_by_text("Round 2 is over")).to_be_visible()
             await browser.expect(page.get_by_text("is halted")).to_have_count(0)

@@ -31,6 +31,7 @@ def test_a_user_sees_the_statuses_that_apply_to_the_account_and_no_others(site: 
         "isDiskNearlyFull": False,
         "closeOuts": [],
         "verification": "ACTIVE",
+        "round": None,
     }
     system.run(site.lab.verb("kill-switch", "--session", "web-ACC1", "--status", "reducing"))
     system.run(site.lab.verb("kill-switch", "--account", "ACC1", "--symbol", "MSFT"))

@@ -38,14 +38,14 @@ export function useIsTeam() {
 }
 
 /**
- * The time that is left, as in 4:05, 1:04:05 or 2 d 1:04:05.
+ * The time that is left, as in 4:05, 1:04:05 or 2 d 5 h.
  * @param {number} seconds
  */
 function remainingText(seconds) {
   const [days, hours] = [Math.floor(seconds / 86_400), Math.floor(seconds / 3_600) % 24];
   const [minutes, rest] = [Math.floor(seconds / 60) % 60, seconds % 60].map((each) => String(each).padStart(2, "0"));
-  if (!days && !hours) return `${Number(minutes)}:${rest}`;
-  return `${days ? `${days} d ` : ""}${hours}:${minutes}:${rest}`;
+  if (days) return `${days} d ${hours} h`;
+  return hours ? `${hours}:${minutes}:${rest}` : `${Number(minutes)}:${rest}`;
 }
 
 /** The timer of the round. It counts from the gateway's answer, because the browser's clock may be wrong. */
@@ -64,7 +64,7 @@ export function Countdown() {
   if (!round?.ends || seconds === null) return null;
   return html`
     <span class=${`countdown ${seconds <= LAST_S ? "last-minute" : ""}`} role="timer" title=${`Round ${round.number} ends at ${namedTime(round.ends)}`}>
-      <span class="wide">Round ${round.number}: </span><strong>${remainingText(seconds)}</strong> left
+      <span class="wide">Round ${round.number}: </span><strong>${remainingText(seconds)}</strong><span class="wide"> left</span>
     </span>
   `;
 }
