@@ -9,6 +9,7 @@ from typing import Any, Final
 import click
 
 from exchange.commands.payments import ask_about
+from exchange.typed_numbers import ungrouped
 
 LEAST_PLAUSIBLE_BPS: Final = 500
 """A third of the rate of portfolio margin."""
@@ -24,6 +25,7 @@ class BasisPoints(click.IntRange):
     def convert(self, value: Any, param: click.Parameter | None, ctx: click.Context | None) -> Any:
         if found := _PERCENT.fullmatch(str(value).strip()):
             value = int(found[1] + (found[2] or "").ljust(2, "0"))
+        value = ungrouped(str(value))
         try:
             int(value)
         except ValueError:
