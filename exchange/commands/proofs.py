@@ -275,7 +275,8 @@ def verify(file: Path, keys: Sequence[str], signatures: int | None) -> None:
         report(facts, f"{heading} is secret or the answer to a query", *lines)
         return
     heading += f" at {_exact_time(facts['time_ns'])}"
-    report(facts, heading, *lines, Table.of_values(event["type"], _readable(event)))
+    fields = [{"field": name, "value": value} for name, value in _readable(event).items()]
+    report(facts, heading, *lines, Table(event["type"], fields))
 
 
 @verb(audit, "consistency", "exchange audit consistency monday.txt tuesday.txt --key keys.txt")

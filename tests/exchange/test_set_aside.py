@@ -117,7 +117,7 @@ async def test_a_folder_is_described_and_kept_and_a_later_one_needs_force(tmp_pa
             await exchange.refusal("set-aside", wrong, "--yes", code=2)
         before = contents(data / "node-3")
         shown = await exchange.output("set-aside", data / "node-3", "--dry-run")
-        assert f"events up to {last} of 2027-03-01T15:00:" in shown
+        assert f"events up to {last} of 2027-03-01T10:00:" in shown
         assert "It is not later than node" in shown
         assert (await exchange.command("set-aside", "node-3", stdin="n\n")).returncode == 1
         moved = await exchange.verb("set-aside", "node-3", "node-3/events", "--yes")

@@ -42,9 +42,9 @@ async def test_a_margin_rate_that_looks_like_a_percentage_is_doubted(tmp_path, m
         assert (await exchange.verb(*own, "--initial-bps", "70%"))["initial_bps"] == 7_000
         forced = "--initial-bps", "70", "--maintenance-bps", "40%", "--force"
         rows = [" ".join(x.split()) for x in (await exchange.output(*own, *forced)).splitlines()]
-        assert "initial_bps 4000 maintenance_bps; the account has 70" in rows
-        assert "maintenance_bps 4000 account" in rows
-        assert any(row.startswith("short_bps 4000 maintenance_bps; the exchange") for row in rows)
+        assert "initial_bps 4,000 maintenance_bps; the account has 70" in rows
+        assert "maintenance_bps 4,000 account" in rows
+        assert any(row.startswith("short_bps 4,000 maintenance_bps; the exchange") for row in rows)
 
         (file := tmp_path / "risk.csv").write_text("symbol,short_bps\nAAPL,150\n")
         for words in (

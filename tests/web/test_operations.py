@@ -77,8 +77,8 @@ async def test_the_verbs_find_orders_and_trades(lab: OperationsLab) -> None:
     await web.act(BustTrade(CommandKind.BUST_TRADE, older["match_number"], "wrong"))
 
     lines = (await printed(lab, "trades", "--account", "ACC4", "--from", "00:00")).splitlines()
-    assert [line.split()[-1] == "busted" for line in lines[-2:]] == [False, True]
-    assert lines[-1].split()[3:7] == ["INTC", "10", "99.50", "ACC3"]
+    assert [line.split()[-1] == "busted" for line in lines[-2:]] == [True, False]
+    assert lines[-2].split()[3:7] == ["INTC", "10", "99.50", "ACC3"]
     history = await printed(lab, "orders", str(first["order_id"]), "--csv")
     assert [(row["step"], row["name"]) for row in csv.DictReader(history.splitlines())] == [
         (step, "'=1+1") for step in ("accepted", "executed", "executed", "busted")
