@@ -18,6 +18,7 @@ from exchange.commands.risk import risk
 from exchange.config.file import Config
 from exchange.output import Table, report, say, time_text
 from oms.accounts.margin import (
+    AMOUNTS,
     HIGHEST_RATE_BPS,
     OF_THE_EXCHANGE,
     PORTFOLIO_MARGIN,
@@ -70,9 +71,13 @@ def margin(config: Config, us: bool, liquidate: str | None, yes: bool, **said: A
     if not facts.pop("is_counted"):
         raise Failed(NOT_COUNTED)
     facts["liquidate"] = bool(facts.pop("liquidates"))
-    shown = {name: rule_text(name, value) for name, value in facts.items()}
+    shown = {name: _cell(name, value) for name, value in facts.items()}
     shown["liquidate"] = "yes" if facts["liquidate"] else "no"
     report(facts, Table.of_values("margin rules", shown))
+
+
+def _cell(name: str, value: int) -> str | int:
+    return rule_text(name, value) if name in AMOUNTS else value
 
 
 def _units(name: str, said: Any) -> Any:
@@ -134,7 +139,7 @@ def account_margin(
         report({"account": account}, f"{account} is a {found['type']} account, which has no margin")
         return
     rows = [
-        {"name": name, "value": rule_text(name, found[name]), "of": _source_of(name, found)}
+        {"name": name, "value": _cell(name, found[name]), "of": _source_of(name, found)}
         for name in OwnMargin._fields
     ]
     facts = {
