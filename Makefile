@@ -144,6 +144,7 @@ docs: $(VENV)/.docs  ## build the manual as a site with search; fails on a broke
 	@echo "make: read it at http://localhost:8000 after: $(PYTHON) -m http.server -b localhost -d build/manual/site"
 
 reference: $(VENV)/.runtime  ## write the generated pages of the manual again
+	$(BIN)/python -m exchange.command_reference
 	$(BIN)/exchange config keys > docs/reference/configuration.md
 	$(BIN)/exchange records events reference > docs/reference/event-types.md
 

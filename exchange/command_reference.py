@@ -118,6 +118,10 @@ def _old_names(commands: dict[str, click.Command]) -> Iterator[str]:
         for each in command.params
         for old in getattr(each, "old_names", ())
     }
+    rows += [
+        "| `--since` of `trace` | `--from` |",
+        "| `--minutes` of `fair-access report` | `--from` |",
+    ]
     yield "\n".join(["| old name | name |", "|---|---|", *rows, *sorted(options)])
 
 
