@@ -1,8 +1,8 @@
 """Types the commands of the guides of release 21407493, and lists its commands and options.
 
-    python tests/exchange/released_commands.py RELEASE/.venv/bin/python
+    python tests/exchange/released_commands.py RELEASE/.venv/bin/python [PART...]
 
-records what that release gives. The guides' commands run on one exchange, with free ports and with
+records what that release gives. The guides' commands run in three parts, with free ports and with
 --json. `exchange up` starts the single processes of the guide to three machines. The commands of
 the guide to two sites are not typed here: tests/sites uses their old names.
 """
@@ -109,55 +109,77 @@ class Terminal:
         return self.start([*line, "--wait", "600"], wanted)[0]
 
 
-def follow_the_guides(python, home):
+def offline(at):
+    at.type("init venue --symbols symbols.csv")
+    at.type("init secure --tls --operator olga")
+    at.type("backtest joiner.py --flow DEMO.csv --symbols DEMO --set wait=3")
+    at.type("backtest joiner.py --symbols DEMO --minutes 0.1 --runs 2")
+
+
+def faults(at):
+    at.type("init fixtest", "--base-port", base := free_base_port())
+    file = at.folder / "fixtest" / "exchange.toml"
+    file.write_text(file.read_text().replace("\n[fix]\n", "\n[fix]\ntest_exchange = true\n"))
+    at.up("fixtest")
+    at.folder = file.parent
+    at.order(base + 9001, "buy 200 AAPL 99.50 --sender CLIENT3", "new")
+    at.type("provoke gap CLIENT3 --reports")
+    at.type("provoke fill CLIENT3 --quantity 40")
+
+
+def trading(at):
+    at.type("init day1", "--base-port", base := free_base_port())
+    running = at.up("day1")
+    at.type("sessions --config day1/exchange.toml")
+    at.folder /= "day1"
+    at.type("check-config")
+    at.type("status")
+    at.type("users add ann --account ACC2")
+    at.type("users add olga --role operator")
+    at.type("accounts import-positions ../shares.csv")
+    at.order(base + 9001, "buy 100 AAPL 100.00 --sender CLIENT2", "new")
+    at.order(base + 9001, "sell 100 AAPL 100.00", "filled").wait(scaled(60))
+    for command in (
+        "play ../DEMO.csv --symbols DEMO --add-instruments --speed max --keep-orders",
+        *("accounts list", "accounts show ACC2", "clearing obligations"),
+        *("accounts withdraw ACC1 1010000.00", "market opening-auction", "market open"),
+        *("market status", "market end-day", "accounts statement ACC1", "clearing settle"),
+        *("clearing fails", "clearing buy-in ACC1 AAPL 40 --price 101.00", "clearing collect"),
+        *("clearing transfers ACC2", "clearing check", "hash", "backup backup1"),
+    ):
+        at.type(command)
+    at.type("init ../copy", "--base-port", free_base_port())
+    at.type("restore backup1 --as-copy --yes --config ../copy/exchange.toml")
+    at.type("traders --seconds 1 --symbols TSLA")
+    at.type("kill leader")
+    at.stop("up --dir day1", *running)
+
+
+PARTS = {"offline": offline, "faults": faults, "trading": trading}
+
+
+def follow_the_guides(part, python, home):
     """The results of the steps, with the `exchange` that lies beside this Python."""
+    for name, text in FILES.items():
+        (home / name).write_text(text)
     with ExitStack() as stack:
-        at = Terminal(python, home, stack)
-        for name, text in FILES.items():
-            (home / name).write_text(text)
-        base = free_base_port()
-        at.type("init venue --symbols symbols.csv")
-        at.type("init secure --tls --operator olga")
-        at.type("init day1", "--base-port", base)
-        file = home / "day1" / "exchange.toml"
-        file.write_text(file.read_text().replace("\n[fix]\n", "\n[fix]\ntest_exchange = true\n"))
-        at.type("backtest joiner.py --flow DEMO.csv --symbols DEMO --set wait=3")
-        at.type("backtest joiner.py --symbols DEMO --minutes 0.1 --runs 2")
-        running = at.up("day1")
-        at.type("sessions --config day1/exchange.toml")
-        at.folder = home / "day1"
-        at.type("check-config")
-        at.type("status")
-        at.type("users add ann --account ACC2")
-        at.type("users add olga --role operator")
-        at.type("accounts import-positions ../shares.csv")
-        at.order(base + 9001, "buy 100 AAPL 100.00 --sender CLIENT2", "new")
-        at.order(base + 9001, "sell 100 AAPL 100.00", "filled").wait(scaled(60))
-        buyer = at.order(base + 9001, "buy 200 MSFT 99.50 --sender CLIENT3", "new")
-        at.type("provoke gap CLIENT3 --reports")
-        at.type("provoke fill CLIENT3 --quantity 40")
-        buyer.terminate()
-        for command in (
-            "play ../DEMO.csv --symbols DEMO --add-instruments --speed max --keep-orders",
-            *("accounts list", "accounts show ACC2", "clearing obligations"),
-            *("accounts withdraw ACC1 1010000.00", "market opening-auction", "market open"),
-            *("market status", "market end-day", "accounts statement ACC1", "clearing settle"),
-            *("clearing fails", "clearing buy-in ACC1 AAPL 40 --price 101.00", "clearing collect"),
-            *("clearing transfers ACC2", "clearing check", "hash", "backup backup1"),
-        ):
-            at.type(command)
-        at.type("init ../copy", "--base-port", free_base_port())
-        at.type("restore backup1 --as-copy --yes --config ../copy/exchange.toml")
-        at.type("traders --seconds 1 --symbols TSLA")
-        at.type("kill leader")
-        at.stop("up --dir day1", *running)
+        PARTS[part](at := Terminal(python, home, stack))
         return at.results
 
 
+def write(record):
+    rows = {name: ",\n".join(map(json.dumps, each)) for name, each in record.items()}
+    lists = ",\n".join(f'"{name}": [\n{text}\n]' for name, text in rows.items())
+    RECORD.write_text(f"{{{lists}}}\n")
+
+
 if __name__ == "__main__":
-    with tempfile.TemporaryDirectory() as scratch:
-        listed = subprocess.check_output([sys.argv[1], "-c", _LIST_COMMANDS], cwd=scratch)
-        steps = follow_the_guides(sys.argv[1], Path(scratch))
-    rows = ",\n".join(json.dumps(each) for each in steps)
-    commands = ",\n".join(json.dumps(each) for each in json.loads(listed).items())
-    RECORD.write_text(f'{{"guides": [\n{rows}\n], "commands": [\n{commands}\n]}}\n')
+    _, python, *parts = sys.argv
+    record = json.loads(RECORD.read_text()) if parts else {}
+    for part in parts or PARTS:
+        with tempfile.TemporaryDirectory() as scratch:
+            record[part] = follow_the_guides(part, python, Path(scratch))
+            if not parts:
+                listed = subprocess.check_output([python, "-c", _LIST_COMMANDS], cwd=scratch)
+                record["commands"] = list(json.loads(listed).items())
+    write(record)

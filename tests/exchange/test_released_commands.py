@@ -5,7 +5,7 @@ import sys
 
 import click
 import pytest
-from released_commands import RECORD, follow_the_guides
+from released_commands import PARTS, RECORD, follow_the_guides
 
 from exchange.command_index import with_new_name
 from exchange.command_tree import all_commands
@@ -55,12 +55,13 @@ def test_every_command_and_option_still_parses():
 
 @pytest.mark.long
 @pytest.mark.processes
-def test_the_commands_of_the_guides_give_their_exit_codes_and_json_keys(tmp_path):
-    found = follow_the_guides(sys.executable, tmp_path)
+@pytest.mark.parametrize("part", PARTS)
+def test_the_commands_of_the_guides_give_their_exit_codes_and_json_keys(part, tmp_path):
+    found = follow_the_guides(part, sys.executable, tmp_path)
     differences = {
         command: (code, now_code, sorted({*keys} - {*now_keys}))
         for (command, code, keys), (_, now_code, now_keys) in zip(
-            RECORDED["guides"], found, strict=True
+            RECORDED[part], found, strict=True
         )
         if code != now_code or {*keys} - {*now_keys}
     }

@@ -78,7 +78,7 @@ def problem_with(words, *, is_exact=True):
             is_text = _PLACEHOLDER.search(word) or not is_exact
             return "" if is_text else f"no command {word!r}"
         command = command.commands[word]
-    if command.context_settings.get("ignore_unknown_options"):
+    if command.ignore_unknown_options:
         return ""
     options = {
         name: each
