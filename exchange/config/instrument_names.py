@@ -6,7 +6,8 @@ from collections.abc import Iterator
 from typing import Final
 
 from exchange.config.file import Config
-from oms.commands import CommandKind, SetIdentifiers
+from oms.commands.identifiers import SetIdentifiers
+from oms.commands.kinds import CommandKind
 from oms.identifiers import ROWS_MAX
 from oms.settlement_dates import FIRST_DATE
 
