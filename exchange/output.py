@@ -146,11 +146,9 @@ def print_table(
 
 def shown_zone() -> tzinfo | None:
     """The zone of the exchange that the current command has chosen, if it has one."""
-    from exchange.commands.dates import local_calendar
-
     context = click.get_current_context(silent=True)
-    config = context.params.get("config") if context else None
-    return local_calendar(config).zone if isinstance(config, Config) else None
+    zone_of = context.meta.get("zone_of") if context else None
+    return zone_of() if zone_of else None
 
 
 def tell(sentence: str) -> None:

@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 import re
-from collections.abc import Callable, Sequence
+from collections.abc import Callable
 from contextlib import suppress
 from datetime import date, datetime, time
 from typing import Any, Final
@@ -11,7 +11,7 @@ from typing import Any, Final
 import click
 
 from cluster import system
-from exchange.commands.options import Failed, Function, reraised
+from exchange.commands.options import Failed, Function, calendar_from, reraised
 from exchange.commands.parameters import Option
 from exchange.config.file import Config
 from oms.calendar import Calendar
@@ -23,7 +23,6 @@ _DAYS_AGO: Final = {"today": 0, "yesterday": 1}
 _AGO: Final = re.compile("([0-9]{1,10})([smh])")
 _UNIT_S: Final = {"s": 1, "m": 60, "h": 3_600}
 _NEVER_NS: Final = 2**63 - 1
-_KEY: Final = "zone_changes"
 
 
 def trade_calendar(config: Config) -> Calendar:
@@ -31,25 +30,13 @@ def trade_calendar(config: Config) -> Calendar:
     from exchange.records.store_location import store_zone
 
     with reraised(ValueError, Failed):
-        return Calendar(store_zone(config), _zone_changes(config))
+        return calendar_from(store_zone(config), config)
 
 
 def local_calendar(config: Config) -> Calendar:
     """The calendar of reports, the history and the archive. It differs from `trade_calendar` only
     for the time in which an exchange of an earlier release had neither a schedule nor a zone."""
-    with reraised(ValueError, Failed):
-        return Calendar(config.trading_day.time_zone, _zone_changes(config))
-
-
-def _zone_changes(config: Config) -> Sequence[Sequence[Any]]:
-    """A command asks once."""
-    from exchange.records.own_records import zone_changes
-
-    context = click.get_current_context(silent=True)
-    known: dict[str, Sequence[Sequence[Any]]] = context.meta if context else {}
-    if _KEY not in known:
-        known[_KEY] = zone_changes(config)
-    return known[_KEY]
+    return calendar_from(config.trading_day.time_zone, config)
 
 
 def today(calendar: Calendar) -> int:

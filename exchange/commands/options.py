@@ -7,6 +7,7 @@ import copy
 import difflib
 import sys
 from collections.abc import Callable, Iterable, Iterator, Mapping, Sequence
+from datetime import tzinfo
 from functools import partial, wraps
 from pathlib import Path
 from typing import Any, Final, TypeVar
@@ -22,6 +23,7 @@ from exchange.config.file import FILE_NAME, Config, load
 from exchange.config.settings import node_addresses
 from exchange.config.text_file import first_line
 from exchange.output import LONGEST_LIST, joined, say
+from oms.calendar import Calendar
 
 EXIT_OK = 0
 EXIT_PROBLEM = 1
@@ -123,7 +125,21 @@ def _chosen(path: Path | None) -> Config:
     config = load(path)
     if path is None and config.source and config.source.parent != Path.cwd():
         say(f"using {config.source}")
+    if context := click.get_current_context(silent=True):
+        context.meta["zone_of"] = lambda: calendar_from(config.trading_day.time_zone, config).zone
     return config
+
+
+def calendar_from(first_zone: tzinfo, config: Config) -> Calendar:
+    """The calendar with the exchange's changes of zone. A command asks for them once."""
+    from exchange.records.own_records import zone_changes
+
+    context = click.get_current_context(silent=True)
+    known = context.meta if context else {}
+    with reraised(ValueError, Failed):
+        if "zone_changes" not in known:
+            known["zone_changes"] = zone_changes(config)
+        return Calendar(first_zone, known["zone_changes"])
 
 
 _json = partial(click.option, "--json", "as_json", is_flag=True, help="Print JSON on stdout.")
