@@ -82,7 +82,7 @@ def show_report(
     reader, races = event_reader(config, None, kinds=(int(EventKind.ORDER_RELEASED),)), Races()
     first = None
     if start and start.isascii() and start.isdigit():
-        first, start = click.IntRange(1, 2**63 - 1).convert(start, None, None), None
+        first, start = click.IntRange(1, 2**63 - 1)(start), None
     since_ns, end_ns = time_range(start, end, local_calendar(config))
     since_ns = max(since_ns, system.time_ns() - minutes * 60 * 10**9 if minutes else 0)
 
