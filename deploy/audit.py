@@ -105,9 +105,9 @@ def main() -> int:
         unknown += audit.unknown
     if unknown:
         print(
-            f"NOT AUDITED: no advisories could be had for {len(unknown)} of {count} packages. They "
-            "were only compared with the lower bounds in pyproject.toml. Repeat `make audit` where "
-            "pypi.org answers"
+            f"NOT AUDITED: no advisories could be fetched for {len(unknown)} of {count} packages. "
+            "They were only compared with the lower bounds in pyproject.toml. Repeat `make audit` "
+            "where pypi.org answers"
         )
     for problem in problems:
         print(problem)

@@ -58,7 +58,10 @@ def memory_mib(pid: int) -> float:
 def main(seconds: float) -> int:
     """Print a table. Returns 1 if the containers together exceed CORES_MAX."""
     if not (services := running_services()):
-        sys.exit("no container of this project runs: start them with `docker compose up -d`")
+        sys.exit(
+            "no container of this project is running: start the containers with `docker compose up "
+            "-d`"
+        )
     begun_s, before = time.monotonic(), {name: cpu_s(pid) for name, pid in services.items()}
     time.sleep(seconds)
     passed_s = time.monotonic() - begun_s

@@ -41,16 +41,16 @@ VALID_FOR = timedelta(days=730)
 CLOCKS_DIFFER_BY = timedelta(hours=1)
 """New certificates are backdated by this much, because the clocks of machines differ."""
 
-NOTE = """\
-Certificates of a DEVELOPMENT authority, made by `exchange init --tls`, valid for two years.
-
-Anyone who can read ca.key can sign certificates, and so impersonate any node. It is stored here
-unencrypted: use these files only for tests on your own machine. In production keep the key of the
-authority offline, and copy to each machine only ca.pem and the certificates and keys of its own
-processes. Members are shown members.pem, which is valid for connections to localhost; gateways on
-other machines need one with their own names, from an authority that the members trust. To replace
-certificates, put the new files here and restart one process after the other.
-"""
+NOTE = (
+    "Certificates of a DEVELOPMENT certificate authority, made by `exchange init --tls`, valid for "
+    "two years.\n\nAnyone who can read ca.key can sign certificates, and so impersonate any node. "
+    "It is stored here\nunencrypted: use these files only for tests on your own machine. In "
+    "production keep the key of the\nauthority offline, and copy to each machine only ca.pem and "
+    "the certificates and keys of its own\nprocesses. Members are shown members.pem, which is "
+    "valid for connections to localhost; gateways on\nother machines need one with their own "
+    "names, from an authority that the members trust. To replace\ncertificates, put the new files "
+    "here and restart one process after the other.\n"
+)
 
 
 class Issued(NamedTuple):
@@ -219,7 +219,10 @@ def check(files: TlsSettings, name: str) -> Found:
     client_context(files)  # the key belongs to the certificate
     signer = next((each for each in authorities if _has_signed(each, certificate)), None)
     if signer is None:
-        problem = f"was not signed by {files.authority}: both must come from the same authority"
+        problem = (
+            f"was not signed by {files.authority}: both must come from the same certificate "
+            "authority"
+        )
         raise TlsError(f"{files.certificate} {problem}")
     _check_dates(files.authority, signer)
     _check_dates(files.certificate, certificate)

@@ -30,7 +30,7 @@ SUBJECTS: Final = {
 """It lists the other commands by name."""
 
 GROUPS: Final = {
-    "records": ("Read and keep events, the archive and historical data.", "events read --follow"),
+    "records": ("Read events, and manage the archive and historical data.", "events read --follow"),
     "compliance": ("Surveillance, KYC, four-eyes approval and regulators' files.", "alerts list"),
     "config": ("Check, explain and apply exchange.toml.", "check"),
     "cluster": ("Change, upgrade and inspect the nodes.", "nodes list"),

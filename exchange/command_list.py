@@ -218,7 +218,7 @@ COMMANDS = {
     "market tape": ("exchange.commands.tape", "Print decoded ITCH messages, one per line."),
     "market time-zone": ("exchange.commands.market", "Count trade dates in the time zone of the file."),
     "orders": ("exchange.commands.records", "List open orders, or show one order with its history."),
-    "records": ("exchange.command_tree", "Read and keep events, the archive and historical data."),
+    "records": ("exchange.command_tree", "Read events, and manage the archive and historical data."),
     "records archive": ("exchange.commands.archive", "List and check the archived days."),
     "records archive flush": ("exchange.commands.archive", "Archive all events now, and wait until that is done."),
     "records archive list": ("exchange.commands.archive", "List the days of an archive."),

@@ -270,7 +270,7 @@ KINDS: Final = (
         *(Backup.DATABASE_BEFORE, *_RECORDS),
     ),
     Kind(
-        "the market data of past days",
+        "historical market data",
         (_HISTORY,),
         Format.HISTORY,
         *(Backup.DATABASE_BEFORE, *_RECORDS),

@@ -91,11 +91,14 @@ def local_log(config: Config, node_id: int) -> str:
     if any(each.match("node-*") for each in known):
         remedy = (
             "Keep these folders: they may be the only copy. If `exchange cluster nodes` has "
-            f"replaced this node, copy {NODES_FILE} from the folder of a present node or from "
+            f"replaced this node, copy {NODES_FILE} from the folder of a current node or from "
             f"another machine into {data}, and start again"
         )
     names = (each.name if each.parent == data else str(each) for each in known)
-    return f"the machine of {data} has {', '.join(names)} of its earlier log. {remedy}"
+    return (
+        f"the machine of {data} still has {', '.join(names)} from an earlier log of the exchange. "
+        f"{remedy}"
+    )
 
 
 def has_own_archive(config: Config) -> bool:
@@ -138,8 +141,9 @@ def exchange_of_gateway(config: Config, name: str) -> str:
     noted = noted_exchange(folder / FILE_NAME)
     if configured and noted and configured != noted:
         problem = (
-            f"{folder} belongs to exchange {noted}, but this is exchange {configured}: put the "
-            f"right folder there, after `exchange recovery set-aside {name}`, which keeps this one"
+            f"{folder} belongs to exchange {noted}, but this is exchange {configured}: run "
+            f"`exchange recovery set-aside {name}`, which keeps this folder, and put the right one "
+            "there"
         )
         raise ConfigError("cluster.id", problem, f'"{noted}"')
     return configured or noted

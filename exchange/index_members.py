@@ -81,7 +81,7 @@ def rows_of_file(path: Path, columns: Sequence[str], *, by_value: bool) -> Mappi
     for number, (place, table) in enumerate(lines):
         line = read_table(place, _Line, table)
         if not line.symbol or line.symbol in seen:
-            problem = f"{line.symbol} stands there twice" if line.symbol else "has no symbol"
+            problem = f"{line.symbol} appears twice" if line.symbol else "has no symbol"
             raise ConfigError(place, problem, "one line for each member")
         seen.add(line.symbol)
         # A bare list may have all its symbols on one line.
@@ -97,7 +97,7 @@ def _free_floats(lines: Sequence[Member]) -> dict[str, int]:
     for place, table in lines:
         if cell := table.get("free_float"):
             if not (found := _FREE_FLOAT.fullmatch(cell)):
-                problem = f"the free float {cell[:40]!r} is no percentage or factor"
+                problem = f"the free float {cell[:40]!r} is neither a percentage nor a factor"
                 raise ConfigError(place, problem, "85% or 0.85")
             numbers[place] = Decimal(found[1].replace(",", ".")), bool(found[2])
     are_percent = any(number > 1 for number, has_sign in numbers.values() if not has_sign)

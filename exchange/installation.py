@@ -31,7 +31,10 @@ def foreign_packages() -> list[str]:
         own = Path(__file__).parents[1] / name / "__init__.py"
         origin = Path(spec.origin) if spec is not None and spec.origin else own
         if not origin.is_file():
-            found.append(f"the package {name!r} is missing, as after the removal of another one")
+            found.append(
+                f"the package {name!r} is missing, perhaps because another distribution was "
+                "uninstalled"
+            )
         elif _MARK not in origin.read_bytes():
             found.append(f"{name!r} is not this program's package, but {origin}{_owner(name)}")
     return found
@@ -48,9 +51,9 @@ def exit_unless_whole() -> None:
     """End the program with the cause and the remedy if one of its packages is foreign."""
     if problems := foreign_packages():
         print(
-            f"exchange: {'; '.join(problems)}. Rename a file or folder of your own. If another "
-            "distribution has the name, install the exchange into an environment of its own: "
-            "`pipx install FOLDER` or `uv tool install FOLDER`",
+            f"exchange: {'; '.join(problems)}. If a file or folder of your own has that name, "
+            "rename it. If another distribution has the name, install the exchange into an "
+            "environment of its own: `pipx install FOLDER` or `uv tool install FOLDER`",
             file=sys.stderr,
         )
         sys.exit(_EXIT_USAGE)

@@ -88,7 +88,7 @@ def read_file(path: Path, kind: type[_File]) -> _File:
     with suppress(msgspec.DecodeError):
         if is_whole and _name((found := msgspec.json.decode(body, type=kind)).account) == path.stem:
             return found
-    raise OSError(f"{path}: damaged: it does not have its checksum. {_REPAIR}")
+    raise OSError(f"{path}: damaged: its checksum is wrong. {_REPAIR}")
 
 
 def _generation(key: Key | None, record: Record | None) -> int:
@@ -105,8 +105,8 @@ def _opened(key: Key, record: Record) -> dict[str, str]:
         plain = AESGCM(key.secret).decrypt(nonce, text, _bound_to(record.account, *record.rank))
     except InvalidTag:
         raise PersonalDataError(
-            f"the key of {key.account} does not open its record: check that kyc.mirrors names only "
-            "folders of this exchange"
+            f"the key of {key.account} does not decrypt its record: check that kyc.mirrors names "
+            "only folders of this exchange"
         ) from None
     return msgspec.json.decode(plain, type=dict[str, str])
 
@@ -202,7 +202,9 @@ class PersonalData:
                 count += bool(person and person.fields)
                 for path, wanted in self._differing(name, key, record):
                     remedy = _REPAIR if wanted else "`exchange compliance kyc repair` removes it"
-                    finding = "missing, damaged or outdated" if wanted else "left by an erasure"
+                    finding = (
+                        "missing, damaged or outdated" if wanted else "left over from an erasure"
+                    )
                     problems.append(f"{path} of {key.account}: {finding}. {remedy}")
             return count, problems
 

@@ -131,7 +131,7 @@ class Supervisor:
         that runs it from now on; "": the same as before. Raises Refused."""
         async with self._rolling:
             if name not in self._lines or name == TRADERS:
-                raise Refused("it is no child of this `exchange up`: restart it where it runs")
+                raise Refused("it was not started by this `exchange up`: restart it where it runs")
             if not self._was_ready or self._stop.is_set():
                 raise Refused("`exchange up` is starting or stopping")
             if (pid := running_pid(self._config, name)) not in (None, self._children[name].pid):

@@ -149,7 +149,7 @@ def read_credentials(path: Path) -> dict[str, Credentials]:
     try:
         header, *rows = filter(None, csv.reader(io.StringIO(read_text_file(path, example))))
     except csv.Error as error:
-        raise ConfigError(str(path), f"is no CSV file ({error})", example) from error
+        raise ConfigError(str(path), f"is not a CSV file ({error})", example) from error
     fields = list(Credentials._fields)
     if header != fields or any(len(row) != len(fields) or not all(row) for row in rows):
         problem = f"exists, and is not a file of credentials with the columns {','.join(fields)}"

@@ -24,7 +24,7 @@ _FRESH_S: Final = 10.0
 def guard_of(config: Config, *, takes_two_operators: bool) -> str:
     """A refusal if this exchange gets simulated money only on request; otherwise empty."""
     if takes_two_operators:
-        sign = "takes two operators"
+        sign = "requires four-eyes approval"
     elif config.tls.authority is not None:
         sign = "uses TLS"
     elif config.allow_plaintext_on_network:
@@ -33,8 +33,8 @@ def guard_of(config: Config, *, takes_two_operators: bool) -> str:
         return ""
     return (
         f"this exchange {sign}, so it may have real members, who could win simulated money from "
-        f"the traders. If it is for tests, type once while it runs: {program()} sim traders "
-        f"--add-accounts{config_words(config)}"
+        f"the traders. If it is a test exchange, run this once while it is up: {program()} sim "
+        f"traders --add-accounts{config_words(config)}"
     )
 
 

@@ -77,7 +77,7 @@ groups:
         labels:
           severity: page
         annotations:
-          summary: "Only {{ $value }} of the voters answer, which is no majority."
+          summary: "Only {{ $value }} of the voters answer, which is not a majority."
           runbook_url: "docs/operate/runbooks.md#quorum-lost-temporarily"
       - alert: ExchangeNoLeader
         expr: |-
@@ -416,7 +416,7 @@ groups:
         labels:
           severity: page
         annotations:
-          summary: "The ledger of clearing differs from the accounts in {{ $value }} balances."
+          summary: "The clearing ledger differs from the accounts in {{ $value }} balances."
           runbook_url: "docs/operate/runbooks.md#the-ledger-differs"
       - alert: ExchangeLedgerIncomplete
         expr: |-
@@ -425,7 +425,7 @@ groups:
         labels:
           severity: page
         annotations:
-          summary: "The ledger of clearing lacks events, so it does not know all fails and loans."
+          summary: "The clearing ledger lacks events, so it does not know all fails and loans."
           runbook_url: "docs/operate/runbooks.md#the-ledger-lacks-events"
       - alert: ExchangeDeadLetters
         expr: |-
@@ -443,7 +443,7 @@ groups:
         labels:
           severity: ticket
         annotations:
-          summary: "Notifications were given up after their last attempt."
+          summary: "Notifications have failed after their last attempt."
           runbook_url: "docs/operate/runbooks.md#messages-were-not-delivered"
       - alert: ExchangeNoFills
         expr: |-
@@ -522,7 +522,7 @@ groups:
         labels:
           severity: ticket
         annotations:
-          summary: "The prices of {{ $value }} other venues do not count."
+          summary: "The prices of {{ $value }} other venues cannot be used."
           runbook_url: "docs/operate/runbooks.md#a-child-has-no-answer"
       - alert: ExchangeCertificateExpires
         expr: |-

@@ -58,7 +58,7 @@ class ArchivedMoments:
             )
         if others := {part.exchange_id for part in self.parts} - {exchange_id}:
             raise BackupError(
-                f"{self._place} is the archive of exchange {min(others)}, and the backup is of "
+                f"{self._place} is the archive of exchange {min(others)}, but the backup is from "
                 f"exchange {exchange_id}. Name the archive of the backup's exchange"
             )
         name = self.parts[-1].time_zone
@@ -91,9 +91,9 @@ class ArchivedMoments:
         end = max(self.parts, key=lambda part: part.last_time_ns)
         if time_ns > end.last_time_ns:
             raise BackupError(
-                f"{text} is after the end of {self._place}, whose last event is of "
-                f"{time_text(end.last_time_ns, self.zone)}. Name an earlier time, or use "
-                "--time latest"
+                f"{text} is after the end of {self._place}, whose last event is from "
+                f"{time_text(end.last_time_ns, self.zone)}. Name an earlier time, or use --time "
+                "latest"
             )
         if not (started := [part for part in self.parts if part.first_time_ns <= time_ns]):
             raise BackupError(f"{text} is before the start of {self._place}. Name a later time")
@@ -107,8 +107,8 @@ class ArchivedMoments:
             later = next((one for one in self.parts if one.number == part.number + 1), None)
             if part.number + 1 in self.unreadable or (later and later.missing_events):
                 raise BackupError(
-                    f"{self._place} lacks the events around {text}: {_VERIFY}. The moment before "
-                    f"the hole is --at {part.last_event}"
+                    f"{self._place} lacks the events around {text}: {_VERIFY}. The last event "
+                    f"before the gap is --at {part.last_event}"
                 )
             return Span(part, part.last_event)
         event_seq = part.first_event
@@ -134,16 +134,16 @@ class ArchivedMoments:
                 if is_after_gap and wanted < after < part.first_event:
                     when = time_text(part.first_time_ns, self.zone)
                     raise BackupError(
-                        f"the backup is not on the way to this moment: a restore or a rescue has "
-                        f"returned to event {wanted} at {when}, and the backup has event {after}. "
-                        f"Use a backup from before event {wanted + 1} or from after that time, or "
-                        "name a moment before that time"
+                        "this point in time cannot be reached from the backup: a restore or a "
+                        f"rescue went back to event {wanted} at {when}, and the backup has event "
+                        f"{after}. Use a backup from before event {wanted + 1} or from after that "
+                        "time, or choose a point before that time"
                     )
         if wanted > after:
             raise BackupError(
-                f"{self._place} has a hole between the backup and this moment: it lacks event "
-                f"{wanted} or its command; {_VERIFY}. Use a backup that has this event, or name a "
-                "moment before the hole"
+                f"{self._place} has a gap between the backup and this point in time: it lacks "
+                f"event {wanted} or its command; {_VERIFY}. Use a backup that has this event, or "
+                "choose a point before the gap"
             )
         return spans[::-1]
 

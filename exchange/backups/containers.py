@@ -86,7 +86,7 @@ def as_folder(backup: Path, keys: Keys | None, parent: Path | None) -> Iterator[
             folder = stack.enter_context(scratch_folder(parent))
             free, needed = _DISK.free_bytes(folder), backup.stat().st_size
             if free < needed:
-                remedy = "Free some" if parent else "Name another folder in TMPDIR"
+                remedy = "Free some" if parent else "Set TMPDIR to another folder"
                 raise BackupError(
                     f"not enough space to decrypt {backup}: {folder.parent} has {free:,} bytes "
                     f"free, {needed:,} are needed. {remedy}"

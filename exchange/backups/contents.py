@@ -100,11 +100,11 @@ def open_file(path: Path, form: Format, *, is_in_use: bool = False) -> int:
             with _database(path, is_in_use) as connection:
                 check_integrity(connection)
                 if not connection.execute("SELECT 1 FROM sqlite_master").fetchone():
-                    raise Unusable("damaged: it is empty, and has lost all its history")
+                    raise Unusable("damaged: it is empty, and has lost all its records")
                 return _DATABASES[form](connection)
         return _FILES[form](path)
     except DamagedDatabase as error:
-        raise Unusable(f"damaged, as its process has found: {error.finding}") from error
+        raise Unusable(f"marked as damaged by its process: {error.finding}") from error
     except sqlite3.Error as error:
         raise Unusable(f"{'damaged' if is_damage(error) else 'cannot be read'}: {error}") from error
     except OSError as error:
@@ -217,7 +217,7 @@ def _check_process_folder(folder: Path, report: VerifyReport) -> bool:
     return bool(names)
 
 
-UNKNOWN: Final = "no process of the exchange writes this"
+UNKNOWN: Final = "no process of the exchange writes this file"
 
 
 def _checked_names(data: Path) -> list[Path]:

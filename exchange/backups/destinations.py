@@ -54,8 +54,8 @@ def _warning(config: Config, lines: list[str], as_copy: bool) -> str:
     if any(_of_readers(config)):
         advice.append(
             "The post-trade process writes nothing there until you run `exchange recovery "
-            "confirm-restore`. Only an empty destination, and an archive beside exchange.toml "
-            "that loses no events, do not wait."
+            "confirm-restore`. The exceptions are an empty destination, and an archive beside "
+            "exchange.toml that loses no events."
         )
     if any(_others(config)):
         advice.append("The feed, and any venue, mirror or witness, is used from the start.")

@@ -168,4 +168,4 @@ def _refusal(path: Path, keys: Keys, error: BaseException) -> str:
             f"{path}: was not encrypted for the key in {keys.path}, or its header is damaged. Use "
             "the secret key that belongs to this backup"
         )
-    return f"{path}: was changed or cut short, and cannot be decrypted. Use another backup"
+    return f"{path}: was changed or truncated, and cannot be decrypted. Use another backup"

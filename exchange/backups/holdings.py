@@ -107,7 +107,10 @@ def compared(holding: Holding, nodes: dict[int, dict[str, Any]]) -> tuple[str, b
     if not holding.event_seq:
         return f"Node {node} has events up to {last}.", False
     if (own := nodes[node].get("cluster_id")) and holding.exchange_id not in ("", own):
-        return f"It is of exchange {holding.exchange_id}, and the nodes are of {own}.", False
+        return (
+            f"It belongs to exchange {holding.exchange_id}, but the nodes belong to {own}.",
+            False,
+        )
     if gap := gaps.around(holding.event_seq):
         return (
             f"Its events after {gap.kept} were lost in a restore, a rescue or a promotion, and it "

@@ -37,10 +37,10 @@ def extent_of_reset(paths: Iterable[Path], zone: tzinfo) -> str:
     for log in logs_by_length(path for path in paths if (path / "wal").is_dir()):
         events = counted(Gaps(log.gaps).count(0, log.event_seq), "event")
         return (
-            f"{log.folder} has the history of exchange {log.cluster_id}: {events}, up to event "
+            f"{log.folder} has the data of exchange {log.cluster_id}: {events}, up to event "
             f"{log.event_seq} of {time_text(log.time_ns, zone)}."
         )
-    return "No folder of a node with a readable log is among them."
+    return "None of them is a node's folder with a readable log."
 
 
 def lost_by_restore(

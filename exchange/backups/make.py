@@ -190,7 +190,9 @@ def _source(path: Path, folder: Path) -> _Source:
         return _Source(folder, is_part=False)
     part = read_manifest(folder)
     if not part.is_part:
-        raise BackupError(f"--include {path}: a whole backup. A part is made with --no-node")
+        raise BackupError(
+            f"--include {path}: this is a whole backup, not a part. Make a part with --no-node"
+        )
     for file, what in damaged_files(folder, part):
         raise BackupError(f"{file}: {what}. Make this part again")
     return _Source(
@@ -365,8 +367,9 @@ class _Copier:
                 check_not_ahead(Path(name), form, position, manifest)
             except Unusable as error:
                 raise BackupError(
-                    f"{name} {error}: it is of another history. `exchange status` shows what its "
-                    "process needs. Leave its part out, or run `exchange recovery set-aside` for it"
+                    f"{name} {error}: its data does not match the log of the nodes. `exchange "
+                    "status` shows what its process needs. Leave its part out, or run `exchange "
+                    "recovery set-aside` for it"
                 ) from error
         for source, path, name, form in self._of_processes(Backup.DATABASE_CUT_BACK):
             is_current = path.name == file_name(manifest.feed_session)
@@ -374,9 +377,7 @@ class _Copier:
                 source, path, name, form, manifest.feed_message if is_current else None
             )
         if not self._files:
-            raise BackupError(
-                f"{config.data_dir}: contains no files of a process that a backup takes"
-            )
+            raise BackupError(f"{config.data_dir}: contains no files that belong in a backup")
         exchange_id = self._one_exchange(manifest.exchange_id)
         if config.source is not None:
             self._copy(config.source, CONFIG_NAME)

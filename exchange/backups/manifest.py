@@ -107,14 +107,14 @@ class Manifest:
         for name, position in self.behind.items():
             if processes is None or (Path(name).parts[0] in processes):
                 text = (
-                    f"cannot catch up from this backup: it continues behind event {position}, and "
-                    f"the backup starts with event {self.first_event_seq}"
+                    f"cannot catch up from this backup: it resumes after event {position}, but the "
+                    f"backup starts with event {self.first_event_seq}"
                 )
                 yield name, f"{text}. Only an archive can supply the events between them"
         for name, finding in self.left_out.items():
             if processes is None or (Path(name).parts[0] in processes):
                 remedy = f"`exchange restore BACKUP --process {Path(name).parts[0]}`"
-                text = f"is NOT in this backup ({finding}). To keep its history, run {remedy}"
+                text = f"is NOT in this backup ({finding}). To get its records back, run {remedy}"
                 yield name, f"{text} with an earlier backup"
 
     def facts(self) -> dict[str, Any]:

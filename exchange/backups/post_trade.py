@@ -46,8 +46,8 @@ def configured_folders(config: Config) -> dict[str, str]:
     """The folders that the post-trade process of exchange.toml fills, with their content."""
     folders = {
         STORE: (config.store.enabled, "the store with the ledger"),
-        "history": (config.history.enabled, "the market data of past days"),
-        "surveillance": (config.surveillance.enabled, "the alerts of surveillance"),
+        "history": (config.history.enabled, "the historical market data"),
+        "surveillance": (config.surveillance.enabled, "the surveillance alerts"),
         "notifications": (config.notifications.is_enabled, "notifications"),
     }
     runs = bool(config.processes(POST_TRADE))
@@ -73,7 +73,7 @@ def later_event_in(location: Location, manifest: Manifest, *, as_copy: bool) -> 
     BackupError if the restore must not use this database, or cannot."""
     own = "Give the copy an empty database in store.postgres, or remove that key to use SQLite"
     if as_copy and location.postgres == manifest.store_postgres:
-        raise BackupError(f"--as-copy: {location} is that of the real exchange. {own}")
+        raise BackupError(f"--as-copy: {location} belongs to the real exchange. {own}")
     try:
         with closing(connect(location._replace(exchange_id=""), writes=False)) as database:
             database.begin()
@@ -82,12 +82,12 @@ def later_event_in(location: Location, manifest: Manifest, *, as_copy: bool) -> 
             (owner,) = (database.has_table("store") and database.one(query)) or ("",)
     except Unavailable as error:
         raise BackupError(
-            f"{error}. The restore needs the database, to load the store and the ledger. Without "
-            "it, restore with --no-gateways and each --process but posttrade, and leave the "
-            "post-trade process stopped"
+            f"{error}. The restore needs the database, to load the store and the ledger. To "
+            "restore without it, use --no-gateways, name each process except posttrade with "
+            "--process, and leave the post-trade process stopped"
         ) from error
     if as_copy and owner == manifest.exchange_id:
-        raise BackupError(f"--as-copy: {location} is that of the real exchange. {own}")
+        raise BackupError(f"--as-copy: {location} belongs to the real exchange. {own}")
     if owner not in ("", location.exchange_id or manifest.exchange_id):
         raise BackupError(
             f"{location} belongs to exchange {owner}: name an empty database in store.postgres"

@@ -75,7 +75,8 @@ def restored_folders(
             say(notice)
     if PERSONAL_DATA in names:
         say(
-            "no backup has the keys of personal data: `exchange compliance kyc repair` fetches them"
+            "backups never contain the keys of personal data: `exchange compliance kyc repair` "
+            "fetches them"
         )
     return names
 
@@ -167,7 +168,7 @@ def _load_postgres(config: Config, file: Path, store: Location) -> None:
     with scratch_folder(config.data_dir) as scratch:
         if post_trade.save_present_rows(store, scratch / STORE_FILE):
             folder = set_aside(config.data_dir, [scratch / post_trade.STORE])
-            say(f"copied the present rows of {store} to {folder / STORE_FILE}")
+            say(f"copied the current rows of {store} to {folder / STORE_FILE}")
     post_trade.load_store(file, store)
     say(f"loaded {store}")
 
@@ -309,7 +310,7 @@ def not_created(config: Config, names: Sequence[str], error: Exception, needed: 
         reason = f"the disk is full. The restore needs about {needed:,} bytes in {config.data_dir}"
         with suppress(OSError):
             reason += f", and {_DISK.free_bytes(config.data_dir):,} are free"
-        reason += ". Free space, and repeat it"
+        reason += ". Free some disk space, and repeat the restore"
     return BackupError(f"{joined(names)}: not created: {reason}")
 
 
@@ -341,7 +342,7 @@ def folders_ahead(data: Path, event_seq: int) -> Iterator[str]:
     for name, finding in sorted(found.items()):
         yield (
             f"{data / name} {finding}. Run `exchange recovery set-aside {name}`, which keeps it. "
-            f"`exchange restore BACKUP --process {name}` brings back its history."
+            f"`exchange restore BACKUP --process {name}` brings back its records."
         )
 
 

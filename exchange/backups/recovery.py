@@ -159,7 +159,7 @@ class _Replay:
 
     def _other_history(self) -> BackupError:
         return BackupError(
-            f"{self._archive.location} holds another history than the backup, as after `exchange "
+            f"{self._archive.location} does not match the backup, for example after `exchange "
             "reset`. Name the archive that the exchange had when the backup was made"
         )
 
@@ -226,7 +226,7 @@ class _Replay:
         return BackupError(
             f"the replay of part {part.number} of {self._archive.location} does not give the "
             f"archived event {event_seq}. Check the archive with `exchange records archive verify "
-            f"--replay`. The last moment that agrees is --at {self._events.next_event_seq - 1}"
+            f"--replay`. The last event that matches is --at {self._events.next_event_seq - 1}"
         )
 
     def _store(self, batch: AppliedBatch, messages: Sequence[bytes]) -> None:

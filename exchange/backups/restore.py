@@ -79,7 +79,7 @@ def check_target(config: Config, node_ids: Iterable[int], *, with_gateways: bool
         if path.exists() and (not path.is_dir() or any(path.iterdir())):
             raise BackupError(
                 f"{path}: already exists and is not overwritten. `exchange reset --for-restore` "
-                "shows what the folders have, and sets them aside"
+                "shows what the folders contain, and sets them aside"
             )
 
 
@@ -90,7 +90,7 @@ def restored_identity(config: Config, manifest: Manifest, *, as_copy: bool) -> I
     if not as_copy:
         if configured not in ("", manifest.exchange_id):
             raise BackupError(
-                f"the backup is of exchange {manifest.exchange_id}, but exchange.toml is of "
+                f"the backup is from exchange {manifest.exchange_id}, but exchange.toml is for "
                 f"exchange {configured} (cluster.id). Select the right file with --config, or use "
                 "--as-copy to create another exchange, such as a test system, from this data"
             )

@@ -20,8 +20,8 @@ _NUMBERS: Final = (
     "clients that resume in the lost part are refused."
 )
 _NOTIFICATIONS: Final = (
-    "Notifications return to the backup, too: deleted or paused webhooks and mail addresses get "
-    "them again, and renewed secrets are the old ones. Check `exchange users notifications "
+    "The notification settings are restored too: deleted or paused webhooks and mail addresses are "
+    "active again, and renewed secrets have their old values. Check `exchange users notifications "
     "list` BEFORE the post-trade process starts."
 )
 

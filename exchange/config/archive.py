@@ -29,7 +29,7 @@ _LOCK: Final = keys.choice({"compliance": "COMPLIANCE", "governance": "GOVERNANC
 @dataclass(frozen=True, slots=True)
 class ArchiveSection:
     """The [archive](archive.md), which the post-trade process writes. With `folder` or `s3`, the
-    nodes delete nothing that it lacks; they need the same table."""
+    nodes delete nothing that is not yet archived. The nodes need this table too."""
 
     folder: Path | None = None
     """The folder of the archive, outside the data folder; "": none."""
@@ -44,14 +44,15 @@ class ArchiveSection:
     s3_secret_key_file: Path | None = None
     """File with its secret key."""
     s3_authority: Path | None = None
-    """PEM certificate of the authority that has signed that of the server; "": the public ones."""
+    """PEM certificate of the certificate authority that has signed the server's certificate; "":
+    the public authorities."""
     s3_lock: Annotated[str, _LOCK] = "COMPLIANCE"
     """The object lock: compliance (nobody can delete an object before its term ends), governance
     (users with a special permission can), none (the bucket has no lock)."""
     retention_days: Annotated[int, Meta(ge=1, le=36_525)] = 2_557
-    """The term for which each part must be kept: seven years. The exchange deletes no part."""
+    """How long each part must be kept; the default is seven years. The exchange deletes no part."""
     key: Path | None = None
-    """File of `exchange config backup-key` with which the parts are encrypted; "": they are not.
+    """Key file from `exchange config backup-key` that encrypts the parts; "": no encryption.
     Writing needs only the public key."""
     part_bytes: Annotated[int, Meta(ge=1 << 12, le=4 << 30)] = 256 << 20
     """A part of a day is archived when its events have this size before compression."""
@@ -68,7 +69,9 @@ class ArchiveSection:
 def check_archive(archive: ArchiveSection, has_process: bool) -> None:
     """Raise ConfigError for keys that contradict each other."""
     if archive.folder and archive.s3:
-        raise ConfigError("archive.s3", "an archive has either a folder or a bucket", 's3 = ""')
+        raise ConfigError(
+            "archive.s3", "set either archive.folder or archive.s3, not both", 's3 = ""'
+        )
     if archive.s3:
         check_bucket_keys(archive)
     if archive.is_configured and not has_process:
@@ -79,7 +82,9 @@ def check_archive(archive: ArchiveSection, has_process: bool) -> None:
 def check_bucket_keys(archive: ArchiveSection) -> Path:
     """Return the file of the secret key. Raises ConfigError unless both keys are named."""
     if not archive.s3_access_key:
-        raise ConfigError("archive.s3_access_key", "a bucket needs it", '"exchange"')
+        raise ConfigError("archive.s3_access_key", "is required with archive.s3", '"exchange"')
     if archive.s3_secret_key_file is None:
-        raise ConfigError("archive.s3_secret_key_file", "a bucket needs it", '"s3.secret"')
+        raise ConfigError(
+            "archive.s3_secret_key_file", "is required with archive.s3", '"s3.secret"'
+        )
     return archive.s3_secret_key_file

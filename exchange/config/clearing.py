@@ -106,7 +106,7 @@ def _read_date_in_a_file(cell: object) -> str:
     return day.isoformat()
 
 
-_DATE_IN_A_FILE: Final = Kind(_read_date_in_a_file, "a date with only one meaning", '"2027-10-11"')
+_DATE_IN_A_FILE: Final = Kind(_read_date_in_a_file, "an unambiguous date", '"2027-10-11"')
 WEEKEND: Final = Kind(
     read_weekend,
     "at most six of Mon, Tue, Wed, Thu, Fri, Sat and Sun, in a list",
@@ -123,8 +123,8 @@ _HOLIDAYS: Final = Kind(
 
 @dataclass(frozen=True, slots=True)
 class ClearingSection:
-    """The [rules of settlement](settlement-rules.md) with which a new exchange starts. On one that
-    trades already, `exchange clearing set --from-file` applies them."""
+    """The [rules of settlement](settlement-rules.md) with which a new exchange starts. On an
+    existing exchange, `exchange clearing set --from-file` applies them."""
 
     settled_cash: bool = False
     """Whether only settled cash can be withdrawn. `exchange init` turns it on."""
@@ -136,15 +136,15 @@ class ClearingSection:
     cycle: Annotated[int, CYCLE] = DEFAULT_CYCLE
     """Settlement days from a trade to its settlement."""
     cycles: Annotated[BySymbol, _by_symbol(CYCLE)] = ()
-    """Other cycles of single instruments."""
+    """Settlement cycles of individual instruments, which replace `cycle`."""
     weekend: Annotated[tuple[int, ...], WEEKEND] = tuple(sorted(SATURDAY_AND_SUNDAY))
     """Days of the week on which nothing settles."""
     holidays: Annotated[tuple[int, ...], _HOLIDAYS] = ()
-    """Dates on which nothing settles. `trading_day.holidays` has those without trading."""
+    """Dates on which nothing settles. `trading_day.holidays` lists the dates without trading."""
     penalty_bps: Annotated[int, PENALTY] = DEFAULT_PENALTY_PPM
     """Penalty for each day of a fail, in 1/100 percent of its value."""
     penalties_bps: Annotated[BySymbol, _by_symbol(PENALTY)] = ()
-    """Other penalties of single instruments."""
+    """Penalties of individual instruments, which replace `penalty_bps`."""
     market_makers: Annotated[tuple[str, ...], NAMES] = ()
     """Accounts that have three settlement days to close out a fail."""
     allocators: Annotated[tuple[str, ...], NAMES] = ()
@@ -191,7 +191,7 @@ def check_clearing(
                 problem = f"{name!r} is not one of [[accounts]]"
                 raise ConfigError(f"clearing.{key}", problem, '["ACC1"]')
     if section.allocators and not is_counted:
-        problem = "allocations move cash and positions, which are not counted"
+        problem = "allocations move cash and positions, but this exchange does not track balances"
         raise ConfigError("clearing.allocators", problem, "risk.enabled = true")
 
 

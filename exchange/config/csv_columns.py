@@ -160,11 +160,11 @@ def places_of_keys(
     for key, (first, *others) in found.items():
         for other in () if key in _ONLY_SHOWN else others:
             if names[other] == names[first]:
-                raise HeaderError(f"the column {names[first]!r} is there twice")
+                raise HeaderError(f"the column {names[first]!r} appears twice")
             if any(row[first : first + 1] != row[other : other + 1] for row in rows):
                 raise HeaderError(
                     f"both {header[first]!r} and {header[other]!r} may be the column {key!r}: "
-                    f"choose one, as with {option.format(f'{key}={header[other]}')}"
+                    f"choose one, for example with {option.format(f'{key}={header[other]}')}"
                 )
     taken = {place for places in found.values() for place in places}
     guarded = known if guarded is None else guarded
@@ -175,8 +175,8 @@ def places_of_keys(
         if not is_known and (near := _near_key(name, missing)):
             read, skip = (option.format(f"{each}={header[place]}") for each in (near, SKIP))
             raise HeaderError(
-                f"has the unknown column {name!r}, which resembles {near!r}: rename it, read it "
-                f"as that with {read}, or leave it out with {skip}"
+                f"has the unknown column {name!r}, which resembles {near!r}: rename it, read it as "
+                f"that column with {read}, or leave it out with {skip}"
             )
     return {key: places[0] for key, places in found.items()}
 

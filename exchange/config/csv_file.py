@@ -115,11 +115,14 @@ def read_csv_members(
                 row for row in rows_in(text, delimiter) if row.line > header.line and has_data(row)
             ]
             if len(header.cells) == 1 and header.line > 1:  # it may be a name in a bare list
-                warn(f"{path.name}: line {header.line} is the header, and those above are skipped")
+                warn(
+                    f"{path.name}: line {header.line} is the header, and the lines above it are "
+                    "skipped"
+                )
         where = f"{path.name}, line {header.line}"
         places = places_of_keys(header.cells, [row.cells for row in rows], known, chosen, option)
     except csv.Error as error:
-        raise ConfigError(str(path), f"is no CSV file ({error})", example) from error
+        raise ConfigError(str(path), f"is not a CSV file ({error})", example) from error
     except HeaderError as error:
         raise ConfigError(where, str(error), example) from error
     rows, left_out = _without_footer(rows, known[identity], places[identity])
@@ -237,7 +240,7 @@ def _without_test_issues(
 def row_problem(header: list[str], cells: list[str], skipped: set[int], delimiter: str) -> str:
     if any(cells[len(header) :]):
         hint = ". A value with a comma needs quotes" if delimiter == "," else ""
-        return f"has {len(cells)} values, and the header {len(header)} columns{hint}"
+        return f"has {len(cells)} values, but the header has {len(header)} columns{hint}"
     for place in sorted(skipped):
         cell = cells[place] if place < len(cells) else ""
         if cell and not header[place] and place:  # the first may number the rows
@@ -338,5 +341,5 @@ def _check_for_total(members: list[Member], identity: str) -> None:
         number(last, key) == sum(number(row, key) or 0 for _, row in others) for key in last
     )
     if has_a_sum or not name.isupper():
-        problem = f"{name!r} looks like a line of sums: remove it, or move it up if it is a name"
+        problem = f"{name!r} looks like a line of totals: remove it, or move it up if it is a name"
         raise ConfigError(place, problem, f"a last line with an ordinary {identity}")

@@ -167,8 +167,8 @@ class Notation:
                 reading = f"{whole}.{decimals}".removesuffix(".000")
                 self.warnings.setdefault(
                     "point",
-                    f"{number.place}: {number.cell!r} is read as {reading}, because "
-                    f"commas divide the cells. If it means {whole}{decimals}, write that",
+                    f"{number.place}: {number.cell!r} is read as {reading}, because commas "
+                    f"separate the cells. If it means {whole}{decimals}, write that",
                 )
             return mark
         if len(self._witnesses) == 1:
@@ -185,7 +185,7 @@ def _check_one_currency(found: dict[str, Number]) -> None:
     if len(codes) > 1:
         first, second, *_ = codes.values()
         problem = (
-            f"{second.cell!r} is in another currency than {first.cell!r} ({first.place}). An "
+            f"{second.cell!r} is not in the same currency as {first.cell!r} ({first.place}). An "
             "exchange has one currency: convert the amounts"
         )
         raise ConfigError(second.place, problem, first.cell)

@@ -56,7 +56,7 @@ def differences(config: Config, held: ReplicatedConfiguration) -> list[str]:
         found += _compare(name, some, known, "cannot log on")
     if left := sessions_left(config, held):
         found.append(
-            f"sessions of the exchange that the file does not have: {several(left)}: they can "
+            f"sessions that are on the exchange but not in the file: {several(left)}: they can "
             "trade until `exchange config apply` logs them out and cancels their orders"
         )
     found += _of_fair_access(config, held)
@@ -73,15 +73,18 @@ def zone_warning(config: Config, zone: str | None) -> str:
         return ""
     if zone:
         return (
-            f"trading_day.time_zone is {ours} in {FILE_NAME}, but the exchange counts its trade "
-            f"dates in {zone}: correct the file, or move the exchange with {command}"
+            f"trading_day.time_zone is {ours} in {FILE_NAME}, but the trade dates of the exchange "
+            f"are in {zone}: correct the file, or change the zone of the exchange with {command}"
         )
     effect = "a trade outside the schedule may get a wrong date"
     if not config.trading_day.enabled:
-        effect = "all trades of a trading day get the UTC date of its start, and operators settle"
+        effect = (
+            "all trades of a trading day get the UTC date of its start, and operators must start "
+            "each settlement run"
+        )
     return (
         f"the exchange has no time zone yet, so {effect}: once the upgrade is finished, {command} "
-        f"moves it to {ours}"
+        f"sets it to {ours}"
     )
 
 
@@ -130,13 +133,13 @@ def _compare(
     found = []
     if missing := [who for who in ours if who not in theirs]:
         found.append(
-            f"{section} of the file that the exchange does not have: {several(missing)}: "
-            f"they {consequence}; {_APPLY}"
+            f"{section} that are in the file but not on the exchange: {several(missing)}: they "
+            f"{consequence}; {_APPLY}"
         )
     if left := [who for who in theirs if who not in ours]:
         found.append(
-            f"{section} of the exchange that the file does not have: {several(left)}: the exchange "
-            "keeps them"
+            f"{section} that are on the exchange but not in the file: {several(left)}: the "
+            "exchange keeps them"
         )
     return [*found, *_compare_fields(section, ours, theirs)]
 

@@ -139,7 +139,7 @@ def _at_client_port(config: Config, server: _Server) -> Iterator[Finding]:
     if server.is_in_network and tls is None:
         crossing = "passwords" if kind in _WITHOUT_ORDERS else "passwords and orders"
         yield Finding(
-            f"{crossing} cross the network in clear on {server}: set "
+            f"{crossing} cross the network unencrypted on {server}: set "
             f"{kind.listener}certificate and {kind.listener}key",
             is_unsafe=True,
         )
@@ -176,7 +176,7 @@ def _at_client_port(config: Config, server: _Server) -> Iterator[Finding]:
     in_clear = [name for name, client in clients.items() if _has_password_in_clear(client)]
     if in_clear and server.is_in_network:
         yield Finding(
-            f"{kind.clients}.password is stored in clear for {several(in_clear)}: use "
+            f"{kind.clients}.password is stored as plain text for {several(in_clear)}: use "
             f"password_hash ({hashed_by})"
         )
 
@@ -228,8 +228,8 @@ def _at_other_ports(config: Config, servers: list[_Server]) -> Iterator[Finding]
     for_web = by_key.get("posttrade_web")
     if for_web and for_web.is_in_network and config.tls.authority is None:
         yield Finding(
-            f"the records and secrets of web users cross the network in clear on {for_web}: set "
-            "tls.authority (exchange init --tls creates certificates)",
+            f"the records and secrets of web users cross the network unencrypted on {for_web}: "
+            "set tls.authority (exchange init --tls creates certificates)",
             is_unsafe=True,
         )
     keys = config.marketdata
@@ -285,7 +285,8 @@ def _in_files(config: Config, servers: list[_Server]) -> Iterator[Finding]:
         with contextlib.suppress(OSError):  # other checks report a missing file
             if is_open_to_others(path):
                 yield Finding(
-                    f"other users of this machine can read {path}, which has secrets: chmod 600 it",
+                    f"other users of this machine can read {path}, which has secrets: restrict it "
+                    "with chmod 600",
                     is_unsafe=is_in_network,
                 )
 

@@ -54,26 +54,28 @@ _RATES: Final = Kind(
 )
 _TIER: Final = Kind(
     matching(TIER_NAME.pattern),
-    "up to 16 small letters, digits, '-' and '_', starting with a letter",
+    "up to 16 lower-case letters, digits, '-' and '_', starting with a letter",
     '"standard"',
 )
 
 
 @dataclass(frozen=True, slots=True)
 class FeeSection:
-    """The tiers of the [fee schedule](fees.md) with which a new exchange starts. On one that trades
-    already, `exchange fees set --from-file` applies them."""
+    """The tiers of the [fee schedule](fees.md) with which a new exchange starts. On an existing
+    exchange, `exchange fees set --from-file` applies them."""
 
     tier: Annotated[str, _TIER] = ""
     """Name of the tier. Accounts that no tier names are in "standard"."""
     rates: Annotated[Rates, _RATES] = ()
-    """Fees, and rebates below 0. Rates that a tier omits are those of "standard"."""
+    """The fee rates; a negative rate is a rebate. Rates that a tier omits are those of
+    "standard"."""
     below_one: Annotated[Rates, _RATES] = ()
     """Other rates for prices below 1.00."""
     accounts: Annotated[tuple[str, ...], NAMES] = ()
     """Accounts in this tier."""
     monthly_shares: Annotated[int, Meta(ge=0, le=10**15)] = 0
-    """Shares in a month from which `exchange fees propose` proposes this tier; 0: it never does."""
+    """Monthly volume, in shares, from which `exchange fees propose` proposes this tier; 0:
+    never."""
 
 
 def fees_command(sections: Sequence[FeeSection]) -> SetFees:
@@ -92,7 +94,9 @@ def check_fees(sections: Sequence[FeeSection], accounts: Container[str], is_coun
     """Raise ConfigError for a schedule that the exchange would refuse."""
     if sections and not is_counted:
         raise ConfigError(
-            "fees", "they are booked on cash, which is not counted", "risk.enabled = true"
+            "fees",
+            "fees are charged to cash, but this exchange does not track balances",
+            "risk.enabled = true",
         )
     _, _, rates, tiers, _ = fees_command(sections)
     for section in sections:

@@ -94,8 +94,8 @@ class Config:
     log_format: sections.LogFormat = sections.LogFormat.TEXT
     """With "json", each line is an object with time, level, process, logger and message."""
     instrument_columns: Annotated[tuple[str, ...], keys.COLUMNS] = ()
-    """Columns of the CSV file of instruments whose headings are not usual ones. The key "skip"
-    leaves a column out."""
+    """Maps keys to columns of the CSV file of instruments, for headings that are not recognized.
+    The key "skip" leaves a column out."""
     account_columns: Annotated[tuple[str, ...], keys.COLUMNS] = ()
     """The same for the CSV file of accounts."""
     addresses: Addresses = field(default_factory=Addresses)

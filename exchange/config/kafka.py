@@ -34,27 +34,27 @@ class Kafka:
     """The [bridge to Kafka](kafka.md) in the post-trade process."""
 
     brokers: Annotated[tuple[str, ...], _BROKERS] = ()
-    """Some brokers of the Kafka cluster; []: no bridge. base_port does not move them."""
+    """Bootstrap brokers of the Kafka cluster; []: no bridge. base_port is not added."""
     topic_prefix: Annotated[str, _PREFIX] = "exchange"
     """The topics are PREFIX.orders, .trades, .ticks, .dead-letters and .position."""
     partitions: Annotated[int, Meta(ge=1, le=1_000)] = 6
-    """Partitions with which the bridge creates the topics of orders, trades and ticks."""
+    """Number of partitions with which the bridge creates the topics of orders, trades and ticks."""
     replication_factor: Annotated[int, Meta(ge=0, le=100, examples=[3])] = 0
-    """Copies with which the bridge creates a topic; 0: the default of the brokers."""
+    """Replication factor with which the bridge creates a topic; 0: the default of the brokers."""
     first_event: Annotated[int, Meta(ge=0, le=2**53, examples=[1_000])] = 0
     """The bridge publishes no event before this one; 0: it starts with the oldest."""
     tls: bool = False
     """true: connect with TLS, and check the certificates and names of the brokers."""
     authority: Path | None = None
-    """Certificates of the brokers' authority, in PEM; "": those of the system."""
+    """Certificates of the brokers' certificate authority, in PEM; "": those of the system."""
     certificate: Path | None = None
     """Certificate of the bridge in PEM, for brokers that ask for one."""
     private_key: Path | None = None
     """Its key in PEM, without a password."""
     sasl: Annotated[str, keys.choice({name: name for name in _MECHANISMS})] = ""
-    """The mechanism of the login; "": none."""
+    """The SASL mechanism; "": none."""
     user: Annotated[str, _USER] = ""
-    """The name in that login."""
+    """The SASL user name."""
     password_file: Path | None = None
     """File with its password."""
 

@@ -250,7 +250,7 @@ def choice(by_name: Mapping[str, object]) -> Kind:
 FLAG = Kind(_reader(bool), "true or false", "true")
 SYMBOL = Kind(
     _reader(str, lambda symbol: is_symbol(symbol) and "=" not in symbol),
-    f"a symbol of 1..{LONGEST_SYMBOL} printable ASCII characters without blanks and '='",
+    f"a symbol of 1..{LONGEST_SYMBOL} printable ASCII characters without spaces and '='",
     '"AAPL" or "BRK.B"',
 )
 LABEL = Kind(_read_label, f"a text, of which {LONGEST_LABEL} characters are kept", '"Apple Inc."')
@@ -366,7 +366,7 @@ CASELESS_HASH = Kind(
 )
 DATABASE_URL = Kind(
     _read_database_url,
-    'a URL of PostgreSQL without a password, or ""',
+    'a PostgreSQL URL without a password, or ""',
     '"postgresql://exchange@db.example.com/records"',
 )
 PATH = Kind(_read_path, "a path, absolute or relative to this file", '"data"')

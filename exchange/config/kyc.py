@@ -22,14 +22,14 @@ _FOLDERS: Final = Kind(
 
 @dataclass(frozen=True, slots=True)
 class KycSection:
-    """The [verification of customers](kyc.md). `exchange config apply` gives the first two keys to
-    an exchange that trades already."""
+    """[KYC](kyc.md), the verification of customers. `exchange config apply` applies the first two
+    keys to an existing exchange."""
 
     required: bool = False
     """Whether new accounts start as SUBMITTED, and cannot trade until they are ACTIVE."""
     webhook_secret_file: Path | None = None
-    """File with the secret that signs a provider's webhook, or two during a change of the secret,
-    one on each line. Without it only operators set states."""
+    """File with the secret that signs a provider's webhook. While you change the secret, it has
+    both, one on each line. Without this file, only operators set KYC states."""
     mirrors: Annotated[tuple[Path, ...], _FOLDERS] = ()
     """Folders on other disks that each get a copy of the personal data and its keys. Personal data
     is stored only if there is at least one."""

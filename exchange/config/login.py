@@ -69,7 +69,7 @@ _APP_NAME = Kind(
 )
 _CLASS = Kind(
     matching(RATE_CLASS.pattern),
-    "up to 16 small letters, digits, '-' and '_', starting with a letter",
+    "up to 16 lower-case letters, digits, '-' and '_', starting with a letter",
     '"market-maker"',
 )
 
@@ -79,10 +79,10 @@ class Login(LoginSettings):
     """[Logins](login.md) to the web gateways and to the operations page."""
 
     second_factor_roles: Annotated[tuple[UserRole, ...], _ANY_ROLES] = ()
-    """Users with these roles must have a second factor. API keys need none."""
+    """Users with these roles must use two-factor authentication (2FA). API keys do not need it."""
     second_factor_above_equity: Annotated[int | Decimal | None, _EQUITY] = None
-    """The users of an account must have one if its equity at their login is above this amount; "":
-    no equity requires one."""
+    """The users of an account must use 2FA if its equity is above this amount when they log in; "":
+    no such threshold."""
     authenticator_name: Annotated[str, _APP_NAME] = "Exchange"
     """The name of this exchange in authenticator apps."""
     provider_issuer: Annotated[str, _ISSUER] = ""
@@ -90,9 +90,9 @@ class Login(LoginSettings):
     provider_name: Annotated[str, Text(40, "Example ID")] = "single sign-on"
     """The provider's button reads "Log in with" and this name."""
     provider_client_id: Annotated[str, _CLIENT_ID] = ""
-    """The client as which the exchange is registered with the provider."""
+    """The client ID of the exchange at the provider."""
     page_urls: Annotated[tuple[str, ...], _PAGES] = ()
-    """Further addresses of pages behind a proxy that ends TLS, to which the provider may send
+    """Further addresses of pages behind a proxy that terminates TLS, to which the provider may send
     browsers back. `web.public_url` and `operations.public_url` need no entry."""
 
 
@@ -116,7 +116,7 @@ def check_login(login: Login, classes: Sequence[RateClass], *, counts_cash: bool
         problem = "is needed with provider_issuer"
         raise ConfigError("login.provider_client_id", problem, _CLIENT_ID.example)
     if login.second_factor_above_equity is not None and not counts_cash:
-        problem = "the exchange counts no equity"
+        problem = "this exchange does not track balances, so accounts have no equity"
         raise ConfigError("login.second_factor_above_equity", problem, "risk.enabled = true")
     for role, count in Counter(role for each in classes for role in set(each.roles)).items():
         if count > 1:

@@ -28,8 +28,8 @@ _QUANTITY = Meta(ge=1, le=LARGEST_QUANTITY, examples=[100_000])
 class InstrumentSection:
     """Instruments that can be traded. A new exchange takes its instruments, its accounts, and the
     names and accounts of its sessions from the file. `exchange config apply` adds what is new in it
-    later, and with `--changes` takes over other rules and limits. `exchange config check` lists all
-    differences."""
+    later, and with `--changes` it also applies changed rules and limits. `exchange config check`
+    lists all differences."""
 
     symbol: Annotated[str, SYMBOL] = ""
     """Name of the instrument, at most 8 characters."""

@@ -53,8 +53,8 @@ def check_notifications(section: Notifications, has_post_trade: bool) -> None:
     if section.mail_server and not section.mail_from:
         raise ConfigError("notifications.mail_from", "is needed with mail_server", _SENDER.example)
     if bool(section.mail_user) != bool(section.mail_password_file):
-        problem = "and mail_user are set together or not at all"
+        problem = "and mail_user must be set together or not at all"
         raise ConfigError("notifications.mail_password_file", problem, '"mail.password"')
     if section.mail_user and section.mail_security is MailSecurity.NONE:
-        problem = '"none" would send the password of mail_user in clear'
+        problem = '"none" would send the password of mail_user unencrypted'
         raise ConfigError("notifications.mail_security", problem, '"starttls"')

@@ -35,7 +35,7 @@ KEY_OF_RULE: Final = {
 @dataclass(frozen=True, slots=True)
 class Protection:
     """Price protection of instruments with `luld_bps`, `volatility_bps` or `index_weight`. Changes
-    take effect by `exchange market protect`, not by a restart."""
+    take effect with `exchange market protect`, not by a restart."""
 
     window_s: Annotated[int, _LENGTH] = NO_PROTECTION.window_ns // SECOND_NS
     """Length of the period whose trades give the reference price, and in which a price move is
@@ -66,7 +66,7 @@ class Protection:
     from 9:30 to 15:25, and to 12:25 on a day that ends at 13:00 instead of 16:00."""
     short_sale_decline_bps: Annotated[int, _DECLINE] = 0
     """Decline of an instrument since its previous close, in 1/100 percent, after which short sales
-    do not trade at the best bid on that day and the next; 0: never. Usual is 1000."""
+    do not trade at the best bid on that day and the next; 0: never. The usual value is 1000."""
 
 
 def protection_command(
@@ -87,7 +87,7 @@ def protection_command(
 def check_protection(section: Protection, instruments: Sequence[InstrumentSection]) -> None:
     """Refuse circuit breakers whose levels do not rise or that have no index."""
     levels = section.breaker_level_1_bps, section.breaker_level_2_bps, section.breaker_level_3_bps
-    name, example = "protection.breaker_level_1_bps", "700, then 1300 and 2000 of levels 2 and 3"
+    name, example = "protection.breaker_level_1_bps", "700, then 1300 and 2000 for levels 2 and 3"
     if not any(levels):
         return
     if not 0 < levels[0] < levels[1] < levels[2]:

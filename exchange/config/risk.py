@@ -29,25 +29,26 @@ class Risk:
     """Cash, positions and limits of accounts."""
 
     enabled: bool = False
-    """Whether a new exchange counts cash and positions, and checks orders against them. On one that
-    trades already, `exchange risk start` begins it."""
+    """Whether a new exchange tracks cash and positions, and checks orders against them. On an
+    existing exchange, `exchange risk start` turns this on."""
     revalue_s: Annotated[int, Meta(ge=0, le=3_600)] = 1
     """How often positions may be valued again at a new mark."""
     initial_bps: Annotated[int, Meta(ge=0, le=HIGHEST_RATE_BPS, examples=[5_000])] = 0
-    """Margin of orders and withdrawals, in 1/100 percent; 0: that of the instrument. An exchange
-    starts to count with this key and the next seven; `exchange risk margin` changes them later."""
+    """Initial margin for orders and withdrawals, in 1/100 percent; 0: the rate of the instrument.
+    This key and the next seven are read when an exchange starts to track balances; `exchange risk
+    margin` changes them later."""
     short_bps: Annotated[int, Meta(ge=0, le=HIGHEST_RATE_BPS, examples=[3_000])] = 0
-    """Margin that a short position must keep, in 1/100 percent; 0: that of the instrument."""
+    """Maintenance margin of a short position, in 1/100 percent; 0: the rate of the instrument."""
     short_minimum: Annotated[int, PRICE_OR_ZERO] = 0
-    """Least margin of a share sold short."""
+    """Minimum margin per share sold short."""
     low_price_minimum: Annotated[int, PRICE_OR_ZERO] = 0
-    """Least margin of a share sold short whose price is below `short_minimum`."""
+    """Minimum margin per share sold short whose price is below `short_minimum`."""
     min_equity: Annotated[int | Decimal, AMOUNT] = 0
-    """Least equity of an account that borrows cash or shares."""
+    """Minimum equity of an account that borrows cash or shares."""
     liquidate: bool = False
-    """Whether the exchange closes positions of accounts that do not meet their call."""
+    """Whether the exchange closes positions of accounts that do not meet their margin call."""
     call_deadline_s: Annotated[int, Meta(ge=0, le=30 * 86_400)] = ONE_RATE.call_deadline_s
-    """Time from a call to the liquidation."""
+    """Time from a margin call to the liquidation."""
     collar_bps: Annotated[int, Meta(ge=0, le=5_000)] = ONE_RATE.collar_bps
     """Distance of a liquidation's limit from the mark, in 1/100 percent."""
     payment_limit: Annotated[int | Decimal, AMOUNT] = 0
@@ -60,9 +61,9 @@ class Operators:
     """Operators of the exchange."""
 
     approvals: Annotated[int, Meta(ge=1, le=2, examples=[2])] = 1
-    """How many operators a change takes, unless it only lowers the risk. A new exchange starts with
-    it, and `exchange config apply` raises it. Only `exchange compliance approvals require 1` lowers
-    it."""
+    """How many operators a change needs, unless it only lowers the risk; 2 turns on four-eyes
+    approval. A new exchange starts with it, and `exchange config apply` raises it. Only `exchange
+    compliance approvals require 1` lowers it."""
 
 
 @dataclass(frozen=True, slots=True)

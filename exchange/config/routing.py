@@ -35,15 +35,15 @@ _NO_FEE: Final = Rate()
 
 @dataclass(frozen=True, slots=True)
 class RoutingSection:
-    """[Routing](routing.md) to the venues of [[venues]]. `exchange config apply --changes` gives
-    both to an exchange that trades already."""
+    """[Routing](routing.md) to the venues of [[venues]]. `exchange config apply --changes` applies
+    both tables to an existing exchange."""
 
     protection: bool = False
     """true: no order trades here at a worse price than the best round lot of a venue, unless it is
     an intermarket sweep."""
     answer_ms: Annotated[int, Meta(ge=100, le=600_000)] = DEFAULT_ANSWER_MS
-    """A child without a final report after this time is overdue: its venue gets no further ones,
-    and an alert calls an operator."""
+    """A child order without a final report after this time is overdue: its venue gets no further
+    orders, and an alert fires."""
     client_id: Annotated[str, Text(16, "router")] = "router"
     """Name under which the router connects to the nodes."""
 

@@ -107,8 +107,8 @@ class Addresses:
     """Where the post-trade process answers web gateways; "": they offer nothing that needs it.
     `exchange init` writes "127.0.0.1:8096"."""
     witness: Address | None = None
-    """The witness of a [second site](disaster-recovery.md); "": there is none. This is the first
-    value; `exchange site set` changes it."""
+    """The witness for [disaster recovery](disaster-recovery.md); "": there is none. This is the
+    initial value; `exchange site set` changes it."""
     witness_http: Address | None = None
     """HTTP of the witness, for operators."""
     line_a: Annotated[Address, keys.GROUP] = feed.LINE_A
@@ -164,13 +164,13 @@ class Tls:
     `[operations]` and `[marketdata]`. The HTTP ports for monitoring and market data have no TLS."""
 
     authority: Path | None = None
-    """PEM certificate of the authority that signs the certificates of this exchange's nodes and
-    clients, and no others; "": no TLS, and the nodes listen on loopback only."""
+    """PEM certificate of the certificate authority that signs the certificates of this exchange's
+    nodes and clients, and no others; "": no TLS, and the nodes listen on loopback only."""
     certificates: Path = Path("tls")
     """Folder with NAME.pem and NAME.key (mode 0600) of each process on this machine; NAME is node-1
     ..., client-GATEWAY_ID, client-CLIENT_ID of market data, client-operator."""
     operator: Annotated[str, Text(20, "alice")] = OPERATOR
-    """The operator commands of `exchange` use the certificate client-NAME.pem; this is NAME."""
+    """Name of the operator. The commands of `exchange` use the certificate client-NAME.pem."""
     roles: bool = False
     """true: a client certificate permits only what its role needs, and nothing without a role
     (`exchange cluster access list`). false: every client certificate permits everything."""
@@ -196,8 +196,8 @@ class Fix(FixSettings):
     tls_key: Path | None = None
     """Its private key (PEM, mode 0600)."""
     tls_client_authority: Path | None = None
-    """PEM certificate of the authority that must have signed the certificates of clients; "":
-    clients need no certificate."""
+    """PEM certificate of the certificate authority that must have signed the certificates of
+    clients; "": clients need no certificate."""
     session_start: time = time(0)
     """When sessions open, each day. Equal to session_end: they are open around the clock."""
     session_end: time = time(0)
@@ -220,15 +220,15 @@ class Ouch(OuchSettings):
     session: Annotated[str, keys.COUNTED_SESSION] = "EXCH000001"
     """SoupBinTCP session of the first trading day; its number grows by one each trading day."""
     firm: Annotated[str, Text(4, "ABCD", may_be_empty=True)] = ""
-    """Value accepted in the field Firm, besides blanks."""
+    """Value accepted in the field Firm, besides spaces."""
     tls_certificate: Path | None = None
     """PEM certificate that the gateways present to clients, followed by the intermediate ones; "":
     clients use plain TCP."""
     tls_key: Path | None = None
     """Its private key (PEM, mode 0600)."""
     tls_client_authority: Path | None = None
-    """PEM certificate of the authority that must have signed the certificates of clients; "":
-    clients need no certificate."""
+    """PEM certificate of the certificate authority that must have signed the certificates of
+    clients; "": clients need no certificate."""
 
 
 @dataclass(frozen=True)
@@ -285,7 +285,7 @@ class Store:
     """File with the password of that database; "": none, or the one in ~/.pgpass."""
     holds_events: bool = False
     """true: the nodes delete no event that the store or the ledger lacks, until a disk is nearly
-    full. They need the same key. `exchange init` writes true."""
+    full. The nodes need this key too. `exchange init` writes true."""
     kept_days: Annotated[int, Meta(ge=0, le=36_500)] = 0
     """Calendar days after which the orders, trades and transfers of a day are removed; 0: never.
     Open orders and unsettled trades stay, and so do days that the archive has not reached.
@@ -294,10 +294,10 @@ class Store:
 
 @dataclass(frozen=True, slots=True)
 class History:
-    """The [market data of past days](historical-data.md), which the post-trade process records."""
+    """[Historical market data](historical-data.md), which the post-trade process records."""
 
     enabled: bool = True
-    """false: the post-trade process records and serves no history."""
+    """false: the post-trade process neither records nor serves historical data."""
     kept_days: Annotated[int, Meta(ge=1, le=36_500)] = 400
     """Calendar days for which a day is kept."""
     max_bytes: Annotated[int, Meta(ge=1 << 20, le=1 << 50)] = 16 << 30
@@ -328,7 +328,7 @@ class Trace:
     """[Traces](traces.md) of sampled orders."""
 
     one_in: Annotated[int, Meta(ge=0, le=1_000_000)] = 1_000
-    """One in so many requests of each gateway is traced, and its first 100; 0: none. All processes
+    """Each gateway traces its first 100 requests, and then one in this many; 0: none. All processes
     need the same value."""
 
 

@@ -22,8 +22,8 @@ _NAMES: Final = Kind(list_of(matching("[A-Za-z0-9_-]+")), "a name, in a list", '
 
 @dataclass(frozen=True)
 class Sites(SiteRules):
-    """A [second site](disaster-recovery.md). All machines need the same values, except for
-    `here`."""
+    """A second site for [disaster recovery](disaster-recovery.md). All machines need the same
+    values, except for `here`."""
 
     of_nodes: Annotated[tuple[str, ...], _SITES] = ()
     """The site of each node, starting with node 1; []: the exchange has one site. A new exchange
@@ -67,7 +67,7 @@ def check_sites(sites: Sites, node_count: int, cluster_id: str, *, has_witness: 
         problem = f"{sites.here!r} is not {' or '.join(sizes)}"
         raise ConfigError("sites.here", problem, toml_text(sites.of_nodes[0]))
     if not cluster_id:
-        problem = "is not set, but both sites and the witness must know their exchange"
+        problem = "is not set, but both sites and the witness need the id of their exchange"
         raise ConfigError("cluster.id", problem, "the id that `exchange status` shows")
 
 

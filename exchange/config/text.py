@@ -65,7 +65,7 @@ _SHOWN: Final[dict[str, dict[str, str]]] = {
     },
     "fix_sessions": {"comp_id": "SenderCompID(49) of the client", "account": ""},
     "market_data_sessions": {"comp_id": "subscribes to market data over FIX"},
-    "ouch_users": {"username": "", "password": "in clear: only for tests", "account": ""},
+    "ouch_users": {"username": "", "password": "plain text: only for tests", "account": ""},
 }
 """The keys in the file and their comments, by table; of a list, those of its first member."""
 _ALWAYS: Final = {
@@ -80,7 +80,7 @@ _RETENTIONS: Final = {
     "fix_market_data": "books and trades over FIX",
     "posttrade": "the store of orders and trades",
     "settled_cash": "only settled cash can be withdrawn",
-    "intraday_candle_days": "for which candles below a day are kept; 0: no limit",
+    "intraday_candle_days": "how long intraday candles are kept; 0: no limit",
 }
 """Comments of keys that are written only for a new exchange."""
 _NEW_EXCHANGE: Final = """

@@ -61,7 +61,7 @@ def read_text_file(path: Path, example: str, *, is_lenient: bool = False) -> str
         found = f"byte 0x{text_bytes[error.start]:02x} is not {encoding.upper()}"
         if encoding == "utf-8":
             letter = text_bytes[error.start : error.start + 1].decode("cp1252", "replace")
-            found += f" ({letter!r} in the encoding of Windows)" if letter.isprintable() else ""
+            found += f" ({letter!r} in the Windows encoding)" if letter.isprintable() else ""
         problem = f"line {line}: {found}; save the file as UTF-8 in your editor"
         raise ConfigError(str(path), problem, example) from error
 

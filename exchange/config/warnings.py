@@ -71,7 +71,7 @@ def port_warnings(config: Config) -> list[str]:
         return []
     return [
         f"base_port = {config.base_port}: this exchange cannot run beside one with base_port = 0, "
-        f"with which it shares ports: {several(shared)}. 10000 would share none"
+        f"because they share ports: {several(shared)}. base_port = 10000 avoids that"
     ]
 
 
@@ -94,7 +94,7 @@ def _reference_data_warnings(config: Config) -> list[str]:
     for table in ("fix_sessions", "ouch_users", "accounts"):
         for name in config.by_name(table):
             if name != name.strip():
-                problem = "a blank at the end of a name is part of it"
+                problem = "a space at the end of a name counts as part of the name"
                 found[problem].append(f"{table}.{LISTS[table][1]} {name!r}")
     return [f"{problem}: {several(who)}" for problem, who in found.items()]
 

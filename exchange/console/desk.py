@@ -141,7 +141,7 @@ class Desk:
         """The order on which a request has taken effect, which settles it; else None and why."""
         is_mass_cancel = request.method == "DELETE" and not request.path.startswith("/v1/orders/")
         if is_mass_cancel:
-            return None, "a mass cancel leaves no order to look for; repeat it"
+            return None, "the outcome of a mass cancel cannot be looked up; repeat it"
         try:
             if request.method == "POST":
                 orders = self.read(f"/v1/orders?clientOrderId={request.name}")["orders"]

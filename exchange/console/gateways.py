@@ -88,7 +88,7 @@ class Gateways:
             try:
                 connection.connect()
             except ssl.SSLCertVerificationError as error:
-                remedy = "--cacert names the authority"
+                remedy = "name its certificate authority with --cacert"
                 raise NotSent(
                     f"{self.url} is not trusted: {error.verify_message}; {remedy}"
                 ) from None

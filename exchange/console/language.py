@@ -120,7 +120,7 @@ def change(words: Sequence[str]) -> tuple[str, dict[str, Any]]:
 
 def _value(word: str, rest: Iterator[str]) -> str:
     if (value := next(rest, None)) is None:
-        raise Mistake(f"`{word}` needs a number behind it")
+        raise Mistake(f"`{word}` must be followed by a number")
     return value
 
 

@@ -60,7 +60,7 @@ class Updates(threading.Thread):
                 self._take(json.loads(frame.data))
             if socket.close_code == _NOT_KEPT:
                 self._position = {}
-                self._on_note("some order updates are lost: `orders all` shows the present state")
+                self._on_note("some order updates are lost: `orders all` shows the current state")
 
     def _take(self, message: dict[str, Any]) -> None:
         kind = message.get("type")
@@ -70,10 +70,10 @@ class Updates(threading.Thread):
             self._on_update(message)
         elif kind == "CALL_UPDATE":
             self._on_note(
-                "MARGIN CALL: see `positions`" if message["call"] else "the call has ended"
+                "MARGIN CALL: see `positions`" if message["call"] else "the margin call has ended"
             )
         elif kind == "SUBSCRIBED":
             self.has_tried.set()
             if self._is_interrupted:
                 self._is_interrupted = False
-                self._on_note("order updates continue")
+                self._on_note("order updates have resumed")

@@ -14,7 +14,7 @@ from exchange.doctor.machine import Machine
 
 ERROR_S_MAX: Final = 0.001
 SET_THE_CLOCK: Final = (
-    "Run chrony or ptp4l with a near time source, and wait until `chronyc tracking` shows an "
+    "Run chrony or ptp4l with a nearby time source, and wait until `chronyc tracking` shows an "
     "offset below 1 ms."
 )
 _FAST_SOURCES: Final = ("tsc", "arch_sys_counter")

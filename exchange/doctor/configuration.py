@@ -20,10 +20,10 @@ from exchange.wiring.running import WARN_DAYS
 def checks(machine: Machine) -> Iterator[Check]:
     """The group `configuration`."""
     names = [each.name for each in machine.processes]
-    remedy = "Change the keys as the finding says; `exchange config check` shows all warnings."
+    remedy = "Change the keys that the finding names; `exchange config check` shows all warnings."
     unsafe = [Fault(one.text, remedy) for one in findings(machine.config, names) if one.is_unsafe]
     yield of_faults("configuration.exposure", unsafe, "no port or file is unsafe")
-    yield of_faults("configuration.data", _data(machine), "the data folder fits the file")
+    yield of_faults("configuration.data", _data(machine), "the data folder matches exchange.toml")
 
 
 def _data(machine: Machine) -> Iterator[Fault]:
@@ -57,7 +57,11 @@ def certificate_checks(machine: Machine) -> Iterator[Check]:
         why = "the processes of this machine use no TLS"
         yield from (skipped(f"certificates.{name}", why) for name in ("valid", "expiry"))
         return
-    yield of_faults("certificates.valid", faults, "each fits its name, its key and the authority")
+    yield of_faults(
+        "certificates.valid",
+        faults,
+        "each certificate matches its name, its key and the certificate authority",
+    )
     if not found:
         yield skipped("certificates.expiry", "no certificate is valid")
         return

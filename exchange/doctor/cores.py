@@ -27,7 +27,7 @@ def checks(machine: Machine) -> Iterator[Check]:
     yield _count(machine, frozenset().union(machine.cores_of("self"), *actual.values()) & allowed)
     yield _governor(machine, allowed)
     yield _steal(machine)
-    yield of_faults("cores.throttled", _throttled(machine), "no CPU quota has held a process back")
+    yield of_faults("cores.throttled", _throttled(machine), "no CPU quota has throttled a process")
     tuning = machine.config.tuning
     if tuning.cores or tuning.other_cores:
         faults = _misplaced(machine, planned, actual, allowed)
@@ -98,7 +98,8 @@ def _throttled(machine: Machine) -> Iterator[Fault]:
     for name, folder in machine.control_groups("cpu"):
         if count := int(machine.fields(folder / "cpu.stat").get("nr_throttled", 0)):
             yield Fault(
-                f"the CPU quota of /{folder} has stopped {name} or its neighbours {count:,} times",
+                f"the CPU quota of /{folder} has throttled {name} or other processes of its "
+                f"cgroup {count:,} times",
                 "Remove the quota (CPUQuota= of systemd, --cpus of Docker, limits.cpu of "
                 "Kubernetes), or assign whole cores instead.",
             )
@@ -128,8 +129,8 @@ def _misplaced(
 
 def _shared(machine: Machine, actual: Placement) -> Iterator[Fault]:
     remedy = (
-        "Give each node a physical core in tuning.cores that no other entry and not "
-        "tuning.other_cores has (docs/reference/tuning.md)."
+        "Give each node a physical core in tuning.cores that is in no other entry and not in "
+        "tuning.other_cores (docs/reference/tuning.md)."
     )
     tuning = machine.config.tuning
     helpers = tuning.shared_cores(machine.cores_of("self"))

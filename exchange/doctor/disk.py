@@ -127,7 +127,9 @@ def _flushes(machine: Machine, folders: list[Path]) -> Check:
             times_s = sorted(_flush_times(folder))
         except OSError as error:
             text = f"a probe file in {folder} cannot be written ({error.strerror})"
-            faults.append(Fault(text, "Make room on the disk, and see its rights and `dmesg`."))
+            faults.append(
+                Fault(text, "Make room on the disk, and check its permissions and `dmesg`.")
+            )
             continue
         median_s, slow_s = (times_s[math.ceil(len(times_s) * part) - 1] for part in (0.5, 0.99))
         text = f"{len(times_s)} flushes: p50 {1000 * median_s:.2f} ms, p99 {1000 * slow_s:.2f} ms"

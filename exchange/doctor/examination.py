@@ -31,7 +31,10 @@ def named(words: Collection[str]) -> set[str]:
     """The checks that these names of checks and groups mean. Raises ValueError."""
     if unknown := set(words) - {*GROUPS, *NAMES}:
         groups = ", ".join(GROUPS)
-        raise ValueError(f"{min(unknown)!r} is no check, such as disk.flush, and none of {groups}")
+        raise ValueError(
+            f"{min(unknown)!r} is neither a check, such as disk.flush, nor one of the groups "
+            f"{groups}"
+        )
     return {name for name in NAMES if name in words or name.partition(".")[0] in words}
 
 

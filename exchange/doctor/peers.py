@@ -120,12 +120,12 @@ def judge(machine: Machine, seen: Seen) -> Iterator[Check]:
     active = next((site["name"] for site in members["sites"] if site["is_active"]), None)
     yield sites.processes(machine, seen.not_ready, active)
     lacks = _quorum(seen.statuses, len(members["voters"]))
-    yield of_faults("peers.quorum", lacks, f"node {leader} leads")
+    yield of_faults("peers.quorum", lacks, f"node {leader} is the leader")
     yield _observers(members)
     if not seen.statuses:
         yield from (skipped(f"peers.{name}", "no node answers") for name in ("identity", "clocks"))
     else:
-        agreed = "all nodes belong to this exchange and have its durability"
+        agreed = "all nodes belong to this exchange and have the same cluster.durability"
         yield of_faults("peers.identity", _identity(machine, seen.statuses), agreed)
         yield of_faults("peers.clocks", _clocks(seen.statuses), "the nodes agree within 1 ms")
     yield _versions(seen)
@@ -147,7 +147,10 @@ def _nodes(seen: Seen) -> Iterator[Fault]:
         voters = {peer for peer, each in seen.statuses.items() if each["role"] != "observer"}
         for peer in sorted(voters - {node, *status["peers_connected"]}):
             if why := status.get("peers_refused", {}).get(str(peer)):
-                remedy = "Remove the difference that the node reports, and restart the odd node."
+                remedy = (
+                    "Remove the difference that the node reports, and restart the node that "
+                    "differs."
+                )
                 yield Fault(f"node {node} refuses node {peer}: {why}", remedy)
             else:
                 pair = " and ".join(map(str, sorted((node, peer))))
@@ -158,7 +161,10 @@ def _nodes(seen: Seen) -> Iterator[Fault]:
 def _quorum(statuses: Statuses, count: int) -> Iterator[Fault]:
     voters = sum(status["may_vote"] for status in statuses.values())
     if leader_of(statuses) is None:
-        remedy = f"Bring {count // 2 + 1} connected nodes up (docs/operate/runbooks.md)."
+        remedy = (
+            f"Start at least {count // 2 + 1} nodes that can reach each other "
+            "(docs/operate/runbooks.md)."
+        )
         yield Fault("no node that answers is the leader", remedy)
     elif voters <= count // 2 + 1:
         remedy = "Start the missing nodes, and stop no other until `/readyz` of each answers 200."
@@ -205,7 +211,7 @@ def _calendar(machine: Machine, leader: dict[str, Any]) -> Check:
         return skipped(name, "no leader reports its time zone")
     found, _, remedy = zone_warning(machine.config, zone).rpartition(": ")
     if not found:
-        return Check(name, True, f"trade dates are those of {zone}")
+        return Check(name, True, f"trade dates are in the time zone {zone}")
     return Check(name, False, found, f"{remedy[0].upper()}{remedy[1:]}.")
 
 

@@ -68,8 +68,8 @@ def records(standby: dict[str, Any] | None) -> Check:
         return skipped(name, "this file has no post-trade process that waits for its site")
     lines = post_trade_lines(standby)
     remedy = (
-        "Mend that before a promotion: see 'Records at the waiting "
-        "site' in docs/reference/disaster-recovery.md."
+        "Fix that before a promotion: see 'Records at the waiting site' in "
+        "docs/reference/disaster-recovery.md."
     )
     faults = [
         Fault(each.removeprefix(_WARNING), remedy) for each in lines if each.startswith(_WARNING)

@@ -101,7 +101,7 @@ def _periods_above(edge: str) -> str:
 # fmt: off
 DASHBOARDS: Final = {
     "objectives": ("Exchange: objectives", (
-        _figure("Alerts that fire", "none", 'count(ALERTS{@, alertstate="firing"}) or vector(0)',
+        _figure("Firing alerts", "none", 'count(ALERTS{@, alertstate="firing"}) or vector(0)',
                 below=1),
         _figure("Nodes that may still fail", "none", "exchange:spare_nodes:count{@}", least=1),
         _figure("Answers within 10 ms", "percentunit", _TIMELY_SHARE,
@@ -111,16 +111,16 @@ DASHBOARDS: Final = {
         _figure("Failovers above 250 ms", "none", _periods_above("0.25"),
                 "At the gateway that saw most of them. The objective is 1 in 100.", below=1),
         _figure("Failovers above 1 s", "none", _periods_above("1.0"), below=1),
-        Panel("The alerts that fire", "none", {"": _FIRING},
+        Panel("Details of the firing alerts", "none", {"": _FIRING},
               "docs/reference/metrics.md has the runbook of each.", _TABLE),
-        Panel("Time to the answer", "s", {
+        Panel("Response time", "s", {
             f"p{percent}": f"histogram_quantile({percent / 100}, sum by (le) ({_ANSWER_RATES}))"
             for percent in (50, 90, 99)
         }, "The slowest answer of each session and batch, at the FIX and OUCH gateways."),
         Panel("Burn rate of the error budget", "none", {
             window: f"exchange:late_answers:ratio_rate{window}{{@}} / 0.01"
             for window in ("5m", "1h", "6h")
-        }, "At 1 the budget lasts exactly. Above 14 for both 5m and 1h, an alert pages."),
+        }, "At 1, the errors use exactly the budget. Above 14 for both 5m and 1h, an alert pages."),
         Panel("Time without a leader", "s", _each(f"increase({_LEADERLESS}_sum{{@}}[~])"),
               "As each gateway saw it. A period counts when it ends."),
         Panel("Leader changes", "none", {
@@ -180,7 +180,7 @@ DASHBOARDS: Final = {
               "New orders are refused when one node is below 0."),
         Panel("Journal since the last snapshot", "bytes",
               _each("exchange_node_journal_growth_bytes{@}"), "A restart replays this part."),
-        Panel("Commands that leave the compiled core", "percentunit",
+        Panel("Commands that run in Python", "percentunit",
               _each("rate(exchange_node_python_commands_total{@}[~])"
                     " / rate(exchange_node_executed_commands_total{@}[~])")),
         Panel("Processes by version", "none", {
@@ -221,7 +221,7 @@ DASHBOARDS: Final = {
             + " or rate(exchange_web_requests_total{@}[~])")),
         Panel("Messages sent per second", "short", _each(_of_gateways(
             "rate(exchange_PROTOCOL_messages_out_total{@}[~])", "fix ouch fix_market_data"))),
-        Panel("Time to the answer, p99", "s", _each(f"histogram_quantile(0.99, {_ANSWER_RATES})")),
+        Panel("Response time, p99", "s", _each(f"histogram_quantile(0.99, {_ANSWER_RATES})")),
         Panel("Round trip to the cluster, mean", "s",
               _each("rate(exchange_gateway_cluster_seconds_sum{@}[~])"
                     " / rate(exchange_gateway_cluster_seconds_count{@}[~])")),

@@ -93,7 +93,7 @@ ALERTS: Final = (
     Alert(
         "ExchangeMajorityLost", PAGE, "5s", "quorum-lost-temporarily",
         "half or more of the voters do not answer",
-        "Only {{ $value }} of the voters answer, which is no majority.",
+        "Only {{ $value }} of the voters answer, which is not a majority.",
         f"""
         sum by (exchange) (0 * {_NODES} and exchange_node_is_observer == 1 or {_NODES})
           <= exchange:nodes:count / 2
@@ -365,13 +365,13 @@ ALERTS: Final = (
     Alert(
         "ExchangeLedgerDiffers", PAGE, "0s", "the-ledger-differs",
         "the ledger of clearing differs from the accounts",
-        "The ledger of clearing differs from the accounts in {{ $value }} balances.",
+        "The clearing ledger differs from the accounts in {{ $value }} balances.",
         "exchange_posttrade_differences > 0",
     ),
     Alert(
         "ExchangeLedgerIncomplete", PAGE, "1m", "the-ledger-lacks-events",
         "the ledger of clearing lacks events",
-        "The ledger of clearing lacks events, so it does not know all fails and loans.",
+        "The clearing ledger lacks events, so it does not know all fails and loans.",
         "exchange_posttrade_is_incomplete == 1",
     ),
     Alert(
@@ -383,7 +383,7 @@ ALERTS: Final = (
     Alert(
         "ExchangeNotificationsFail", TICKET, "0s", "messages-were-not-delivered",
         "a notification was given up in the last hour",
-        "Notifications were given up after their last attempt.",
+        "Notifications have failed after their last attempt.",
         "increase(exchange_posttrade_given_up_total[1h]) > 0",
     ),
     # --- the business ---
@@ -446,7 +446,7 @@ ALERTS: Final = (
     Alert(
         "ExchangeVenueAway", TICKET, "5m", "a-child-has-no-answer",
         "the prices of a venue do not count",
-        "The prices of {{ $value }} other venues do not count.",
+        "The prices of {{ $value }} other venues cannot be used.",
         f"max by (exchange) (exchange_node_unusable_venues {_ON_LEADER}) > 0",
     ),
     # --- upkeep ---

@@ -127,7 +127,7 @@ def read_statement(
     for key, group in _by_account_and_asset(path, lines, known, warn).items():
         total = _sum_of(key, group, adds_lines, warn) * (_UNIT if key[1] == CASH else 1)
         if abs(total) > _HIGHEST:
-            raise ConfigError(group[-1].place, "makes a balance that no account can hold")
+            raise ConfigError(group[-1].place, "gives a balance that is too large for an account")
         if key[1] == CASH and total != round(total):
             warn(f"{group[0].place}: the cash is rounded to four decimals")
         balances[key] = round(total) if key[1] == CASH or total == int(total) else total
@@ -161,8 +161,8 @@ def _name_accounts(
             raise ConfigError(str(path), problem)
         if len(alike := [t for t in unnamed if t.header.cells == unnamed[0].header.cells]) > 1:
             problem = (
-                f"{alike[0]} and {alike[1]} may be of two accounts: choose one with --table, or "
-                "leave --account out and list a name from each title in --accounts"
+                f"{alike[0]} and {alike[1]} may belong to two accounts: choose one with --table, "
+                "or leave --account out and list a name from each title in --accounts"
             )
             raise ConfigError(str(path), problem)
     for table in () if account else unnamed:
@@ -219,9 +219,9 @@ def _of_one_date(
         of_list = lists[line.table.number, line.account, line.currency]
         if of_list and line.table.number not in dated:
             problem = (
-                "is a second movement without a date, so the balance of no date is known: choose "
-                f"the column with {COLUMN_OPTION.format('date=HEADING')}, or keep one line with "
-                "the closing balance"
+                "is a second movement without a date, so the date of the closing balance is "
+                f"unknown: choose the column with {COLUMN_OPTION.format('date=HEADING')}, or keep "
+                "one line with the closing balance"
             )
             raise ConfigError(line.place, problem)
         cell = line.date if line.table.number in dated else str(wanted or today)
@@ -240,7 +240,7 @@ def _of_one_date(
         raise ConfigError(str(path), "has only pending movements: download a longer period")
     for of_list in lists.values():
         closing = closing_line(list(of_list), calendars, wanted)
-        found = f"{closing.balance}" + f"; it is of {closing.date}" * bool(of_list[closing].date)
+        found = f"{closing.balance}" + f"; its date is {closing.date}" * bool(of_list[closing].date)
         warn(f"{closing.place} has the last running balance up to {wanted}, {found}")
         end = max(dates[each.date] for dates in calendars for each in of_list)
         if (age := (wanted - end).days) > _RECENT_DAYS:
@@ -261,12 +261,12 @@ def _stated_on(
         if line.date not in readings:
             readings[line.date], places[line.date] = readings_of(line.date), f"{line.place}.date"
             if not readings[line.date]:
-                raise ConfigError(places[line.date], f"{line.date!r} is no date", "2027-01-05")
+                raise ConfigError(places[line.date], f"{line.date!r} is not a date", "2027-01-05")
     if wanted is None:
         wanted = _only_date(readings, places)
     cells = [cell for cell, dates in readings.items() if wanted in dates]
     if not cells:
-        problem = f"has no line of {wanted}, only of {several(list(readings))}: check the date"
+        problem = f"has no line for {wanted}, only for {several(list(readings))}: check the date"
         raise ConfigError(str(path), problem)
     doubtful = [cell for cell in cells if len(readings[cell]) > 1]
     if len({tuple(map(int, re.findall("[0-9]+", cell)[:2])) for cell in doubtful}) > 1:
@@ -315,7 +315,7 @@ def _by_account_and_asset(
         if len(currencies) > 1:
             first = " in ".join(next(iter(currencies.items())))
             problem = f"has cash in {currency}, after {first}. An exchange has one currency"
-            raise ConfigError(line.place, f"{problem}: remove the lines of the other")
+            raise ConfigError(line.place, f"{problem}: remove the lines in the other currency")
         groups[line.account, asset].append(line)
     for currency in currencies.keys() - {"USD"}:
         warn(f"{path.name} has cash in {currency}, which is compared with the ledger unconverted")
@@ -329,8 +329,8 @@ def _sum_of(key: Key, lines: list[Line], adds_lines: bool, warn: Warn) -> Decima
     first, *others = lines = [line for line in lines if amounts[line] or _is_level(line)] or lines
     if other := next((line for line in others if line.table is not first.table), None):
         problem = (
-            f"has a balance of {what}, and so has {first.table}: choose the tables that count "
-            f"with --table {first.table.number} or --table {other.table.number}"
+            f"has a balance of {what}, and so has {first.table}: choose the tables to use with "
+            f"--table {first.table.number} or --table {other.table.number}"
         )
         raise ConfigError(other.place, problem)
     parts = [line for line in amounts if not line.is_sweep]

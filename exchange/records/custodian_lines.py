@@ -238,7 +238,7 @@ def _without_sums(
             summed |= names & {_summed(row.cell(at)) for at in texts}
         name = assets[0] if assets else cells.get("description", "")
         if summed and (not is_whole or summed & names):
-            warn(f"{place}: skipped a line of sums")
+            warn(f"{place}: skipped a line of totals")
         elif _PENDING.fullmatch(name) and name not in known.symbols and table.has(*ASSETS):
             warn(f"{place}: skipped the pending activity, which has not settled")
         else:

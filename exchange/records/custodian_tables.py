@@ -113,7 +113,7 @@ def read_tables(
         )
         _check_choices(tables, chosen, numbers)
     except csv.Error as error:
-        raise ConfigError(str(path), f"is no CSV file ({error})", _FILE_EXAMPLE) from error
+        raise ConfigError(str(path), f"is not a CSV file ({error})", _FILE_EXAMPLE) from error
     except HeaderError as error:
         raise ConfigError(str(path), str(error), _FILE_EXAMPLE) from error
     kept, lacks = [], []
@@ -353,7 +353,7 @@ def _find_columns(table: Table, choices: Mapping[str, str], note: Warn) -> str:
                     f"has no balance, and {heading!r} may be movements, which are never added up: "
                     f"download a statement with balances. If they are balances, say so with {read}"
                 )
-            note(f"{heading!r} is taken for balances and not for movements: confirm it with {read}")
+            note(f"{heading!r} is read as balances, not as movements: confirm it with {read}")
         places["balance"] = places["movement"]
     for key in () if marks else MOVEMENTS:
         places.pop(key, None)

@@ -63,8 +63,8 @@ async def download(address: Address, name: str, folder: Path) -> dict[str, Any]:
         if _sha256_of(part) != sha256:
             part.unlink()
             raise HistoryError(
-                f"{name} does not have its checksum. Download it again. If that fails too, delete "
-                "it below DATA/history/files. That loses nothing: it is written again"
+                f"{name} has a wrong checksum. Download it again. If that fails too, delete it "
+                "below DATA/history/files. That loses nothing: it is written again"
             )
         part.replace(path)
     (folder / f"{name}.sha256").write_text(f"{sha256}  {name}\n")

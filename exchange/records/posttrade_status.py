@@ -65,7 +65,7 @@ def _lag(part: dict[str, Any]) -> str:
     so its distance to the nodes says nothing."""
     if part["problem"] and "event_seq" in part:
         return f"waits after event {part['event_seq']}"
-    drafted = f" ({part['drafted']:,} in no part yet)" if part.get("drafted") else ""
+    drafted = f" ({part['drafted']:,} not yet archived)" if part.get("drafted") else ""
     return f"{counted(part['behind'], 'event')} behind{drafted}"
 
 

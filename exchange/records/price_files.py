@@ -113,7 +113,7 @@ def _dates(lines: list[tuple[str, _Line]]) -> list[date]:
 
     for (place, line), dates in zip(lines, readings, strict=True):
         if not dates:
-            raise ConfigError(f"{place}.date", f"{line.date!r} is no date", "2030-01-31")
+            raise ConfigError(f"{place}.date", f"{line.date!r} is not a date", "2030-01-31")
         if len(dates) == 1 and dates[0].day != dates[0].month:
             starts_with_day.add(is_day_first(line.date, dates[0]))
     for (place, line), dates in zip(lines, readings, strict=True):

@@ -33,7 +33,7 @@ def calendars_of(
     readings = {line.date: readings_of(line.date) for line in lines}
     for line in lines:
         if not readings[line.date]:
-            raise ConfigError(f"{line.place}.date", f"{line.date!r} is no date", "2027-01-05")
+            raise ConfigError(f"{line.place}.date", f"{line.date!r} is not a date", "2027-01-05")
     found = []
     for part in ("month", "day"):
         dates = {
@@ -65,7 +65,10 @@ def closing_line(
     if first is None or last is None or first.balance != last.balance:
         line = next(each for each in lines if len(readings_of(each.date)) > 1)
         one, other = sorted(readings_of(line.date))
-        problem = f"{line.date!r} may be {one} or {other}: name with --date a date of a movement"
+        problem = (
+            f"{line.date!r} may be {one} or {other}: give the date of one of the movements with "
+            "--date"
+        )
         raise ConfigError(f"{line.place}.date", problem, str(one))
     return first
 

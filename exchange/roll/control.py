@@ -40,7 +40,10 @@ async def serving(data_dir: Path, restart: Restart) -> AsyncIterator[None]:
         with contextlib.closing(writer), contextlib.suppress(*ended):
             if one_roll.locked():
                 writer.write(
-                    _line(problem="another `exchange cluster roll` is running: wait for its end")
+                    _line(
+                        problem="another `exchange cluster roll` is running: wait until it has "
+                        "finished"
+                    )
                 )
                 return
             async with one_roll:

@@ -36,10 +36,10 @@ class Kubernetes:
         def late() -> str:
             for each in self._get("statefulsets"):
                 if each["status"].get("observedGeneration") != each["metadata"]["generation"]:
-                    return f"{each['metadata']['name']} has not been looked at"
+                    return f"{each['metadata']['name']} has not been reconciled yet"
             return ""
 
-        wait_until(late, "Kubernetes has not taken the upgrade", self._timeout_s, _POLL_S)
+        wait_until(late, "Kubernetes has not applied the upgrade", self._timeout_s, _POLL_S)
         revisions = {each["status"].get("updateRevision") for each in self._get("statefulsets")}
         if not revisions:
             raise RollStopped(

@@ -120,7 +120,9 @@ class Steps:
         try:
             require_known(rules)
         except OldProgram as error:
-            raise RollStopped(f"{error}. Only a backup leads back to older rules") from error
+            raise RollStopped(
+                f"{error}. To return to older rules, you must restore a backup"
+            ) from error
         if rules < SHARED_RULES_VERSION:
             raise RollStopped(
                 f"this program can join only an exchange under rules {SHARED_RULES_VERSION} or "

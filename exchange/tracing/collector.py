@@ -45,7 +45,7 @@ class Collector:
         await asyncio.gather(*map(self._read_node, self._nodes))
         if all(node.name in self.problems for node in self._nodes):
             problems = "; ".join(self.problems[node.name] for node in self._nodes)
-            raise Unreachable(f"no node gives its samples: is the exchange up? {problems}")
+            raise Unreachable(f"no node returns trace samples: is the exchange up? {problems}")
         found = []
         for gateway, samples in zip(self._gateways, of_gateways, strict=True):
             for sample in samples:
@@ -66,7 +66,9 @@ class Collector:
         try:
             return [ClientSample(*row) for row in await get_json(gateway.http, path, _TIMEOUT_S)]
         except (*CONNECT_ERRORS, ValueError, TypeError):
-            self.problems[gateway.name] = f"{gateway.name} gives no samples at {gateway.http}"
+            self.problems[gateway.name] = (
+                f"{gateway.name} returns no trace samples at {gateway.http}"
+            )
             return []
 
     async def _read_node(self, node: Process) -> None:
@@ -86,7 +88,7 @@ class Collector:
                     break
                 page = await self._page(node, page[-1].serial)
         except (Unreachable, ValueError) as error:
-            self.problems[node.name] = f"{node.name} gives no samples: {error}"
+            self.problems[node.name] = f"{node.name} returns no trace samples: {error}"
         for name in list(islice(kept, max(len(kept) - _KEPT, 0))):
             del kept[name]
 
@@ -110,7 +112,9 @@ class Collector:
             try:
                 times_ns = (await get_json(process.http, path, _TIMEOUT_S))["applied_ns"]
             except (*CONNECT_ERRORS, ValueError):
-                self.problems[process.name] = f"{process.name} gives no times at {process.http}"
+                self.problems[process.name] = (
+                    f"{process.name} returns no trace times at {process.http}"
+                )
                 break
             pairs = zip(asked, times_ns, strict=True)
             applied |= {number: (process.name, time_ns) for number, time_ns in pairs if time_ns}

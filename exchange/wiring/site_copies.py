@@ -176,7 +176,7 @@ class _Notifications:
         await asyncio.to_thread(self._database.wipe_log)
         self._known, self._merged_stamp = epochs, found.heading.stamp
         if other.is_final:
-            logger.info("the %s of site %s are here", NOTIFICATIONS, found.heading.site)
+            logger.info("the %s of site %s have arrived", NOTIFICATIONS, found.heading.site)
         return epochs
 
     async def _oldest_event(self) -> int:

@@ -43,7 +43,8 @@ def test_observers_come_and_go_without_an_epoch_and_a_canceled_number_is_not_use
             THREE,
             [],
             [3],
-            "2 nodes would vote; 3 to 7 are allowed: `exchange cluster nodes replace`",
+            "2 nodes would vote; 3 to 7 are allowed: to replace a node, use `exchange cluster "
+            "nodes replace`",
         ),
         (THREE, [*map(node, range(4, 9))], [], "8 nodes would vote"),
         (THREE, [*map(node, range(4, 18))], [], "at most 16 nodes"),

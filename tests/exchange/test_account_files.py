@@ -45,7 +45,7 @@ def test_a_position_has_the_shares_and_the_cost_of_its_line(
     [
         (f"{HEADER}ACC1,AAPL,100,", "line 2.price: is missing"),
         ("account,symbol,price\nACC1,AAPL,10", "line 2.quantity: is missing"),
-        (f"{HEADER}ACC1,AAPL,1,10\nTotal,,1,10", "looks like a line of sums"),
+        (f"{HEADER}ACC1,AAPL,1,10\nTotal,,1,10", "looks like a line of totals"),
         (HEADER, "has a header but no rows"),
         (f"{HEADER}ACC1,AAPL,1.5,10", "is not a whole number"),
         (f"{HEADER}ACC1,AAPL,999999999999,999", "the shares cost more than"),
@@ -84,7 +84,7 @@ def test_a_line_of_sums_does_not_become_an_account(
 ) -> None:
     path = saved(tmp_path, f"account,cash\nA,10\nB,20\n{last}\n")
     if names is None:
-        with pytest.raises(ConfigError, match=r"line 4.* looks like a line of sums"):
+        with pytest.raises(ConfigError, match=r"line 4.* looks like a line of totals"):
             read_csv_members(path, AccountSection, "account")
     else:
         found = read_csv_members(path, AccountSection, "account")

@@ -102,7 +102,7 @@ def test_a_line_with_a_doubt_sends_nothing(gateway: Gateway, session: Session, c
         "buy AAPL 10 95": "is not a quantity",
         "buy 10 AAPL 95 96": "contradicts",
         "buy 10 AAPL 95 market": "contradicts",
-        "buy 10 AAPL 95 stop": "needs a number",
+        "buy 10 AAPL 95 stop": "must be followed by a number",
         "buy 10 AAPL 95 \x1b[2J": "'\\x1b[2j' is not a price",
         "replace 7 95": "is unknown",
         "cancel 7 8": "one order",

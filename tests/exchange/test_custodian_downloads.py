@@ -243,7 +243,7 @@ def test_movements_are_no_balances(read, text):
 def test_an_amount_alone_stays_a_balance_with_a_warning(read):
     warnings = []
     assert read("Account,Amount\nACC1,12500.75\n", warn=warnings.append).balances == CASH
-    assert "not for movements" in warnings[0]
+    assert "not as movements" in warnings[0]
     text = "Account,Memo,Amount\nACC1,Close,12500.75\n"
     assert read(text, columns=["balance=Amount"]).balances == CASH
 
@@ -324,7 +324,7 @@ def test_movements_without_dates_are_refused(read, text):
 def test_the_date_of_the_running_balance_is_named_and_an_old_one_is_doubted(read, days, is_old):
     text, said = "Date,Amount,Balance\n" + "".join(f"{day},0.00,12500.75\n" for day in days), []
     assert read(text, account="ACC1", warn=said.append) == (DAY, CASH)
-    assert any(each.endswith(f"it is of {days[0]}") for each in said)
+    assert any(each.endswith(f"its date is {days[0]}") for each in said)
     assert any("365 days before" in each for each in said) is is_old
 
 

@@ -84,9 +84,9 @@ def test_a_date_that_may_be_two_needs_the_operator(file):
         ("2027-01-15,ACC2,MSFT,1,200", "has 5 values"),
         ("2027-01-15,,MSFT,1", "has no account"),
         ("2027-01-15,ACC2,,1", "has no asset"),
-        ("2027-02-30,ACC2,MSFT,1", "is no date"),
+        ("2027-02-30,ACC2,MSFT,1", "is not a date"),
         ("2027-01-15,ACC2,EUR,1", "one currency"),
-        ("2027-01-15,ACC1,USD,99999999999999", "no account can hold"),
+        ("2027-01-15,ACC1,USD,99999999999999", "too large for an account"),
     ],
 )
 def test_a_wrong_line_is_named(file, line, problem):

@@ -439,7 +439,7 @@ def test_changed_and_missing_bytes_are_refused_and_the_whole_is_restored(data, e
         encrypted.write_bytes(content)
         answer = typed("restore", encrypted, "--key", key, "--yes")
         assert not answer.is_ok
-        assert "was changed or cut short" in answer.text or "header is damaged" in answer.text
+        assert "was changed or truncated" in answer.text or "header is damaged" in answer.text
         assert files_in(data) == before
     assert not typed("verify", encrypted, "--key", key).is_ok
     encrypted.write_bytes(whole)

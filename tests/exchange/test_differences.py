@@ -58,13 +58,13 @@ def held_by(config: Config, *later: Command) -> ReplicatedConfiguration:
 
 
 SAID = [
-    "instruments of the file that the exchange does not have: NEWCO: they cannot be traded; "
+    "instruments that are in the file but not on the exchange: NEWCO: they cannot be traded; "
     "`exchange config apply` adds what is new in the file",
     "instruments.max_quantity: AAPL 40 in the file, 999999 on the exchange; `exchange config apply "
     "--changes` applies the file",
     "accounts.max_order_quantity: ACC2 50 in the file, 999999 on the exchange; `exchange "
     "config apply --changes` applies the file",
-    "fix_sessions of the file that the exchange does not have: CLIENT10: they cannot log on; "
+    "fix_sessions that are in the file but not on the exchange: CLIENT10: they cannot log on; "
     "`exchange config apply` adds what is new in the file",
     "protection.pause_s: 120 in the file, 300 on the exchange; `exchange market protect` "
     "applies the file",
@@ -100,7 +100,7 @@ def test_thousands_of_differences_are_a_sentence_for_each_key() -> None:
     gone = differences(parse({"instruments": instruments[:1]}), held)
     assert len(gone) == 1
     assert (
-        "instruments of the exchange that the file does not have: S1, S2, S3 and 7,996" in gone[0]
+        "instruments that are on the exchange but not in the file: S1, S2, S3 and 7,996" in gone[0]
     )
 
 

@@ -421,7 +421,7 @@ def test_the_verb_finds_real_limits_and_a_real_port(tmp_path):
     ("words", "code", "expected"),
     [
         ("--only ports --skip ports.outgoing_range", 0, "2 checks: 2 ok, 0 failed, 0 skipped"),
-        ("--only dsk", 2, "'dsk' is no check"),
+        ("--only dsk", 2, "'dsk' is neither a check"),
         ("--only disk --skip disk", 2, "leave no check"),
         ("--process node-4", 2, "the processes are node-1"),
         ("--time-server a:0", 2, "not HOST or HOST:PORT"),

@@ -62,7 +62,7 @@ def reasons(config: Config, *processes: str) -> list[str]:
         (
             "operations",
             "[addresses]\noperations = '10.0.0.1:8090'\n",
-            ["passwords cross the network in clear"],
+            ["passwords cross the network unencrypted"],
         ),
         ("operations", "[addresses]\noperations = '127.0.0.1:8090'\n", []),
         (
@@ -174,7 +174,7 @@ def test_on_loopback_everything_starts_and_the_nodes_warn_of_plain_connections()
         ),
         (
             f"[addresses]\nfix = '10.0.0.1:9001'\n{FIX}{ONE}password = 'secret'\n",
-            "fix_sessions.password is stored in clear for A",
+            "fix_sessions.password is stored as plain text for A",
         ),
         ("[addresses]\nfix_http = '10.0.0.1:9201'\n", "addresses.fix_http (10.0.0.1:9201) show"),
         ("[[drop_copy_sessions]]\ncomp_id = 'RISK1'\n", "RISK1.sessions is empty"),
@@ -200,7 +200,10 @@ def test_a_name_that_looks_like_loopback_is_a_name(host: str, is_refused: bool) 
 def test_a_file_of_secrets_is_for_its_owner(tmp_path: Path) -> None:
     changes = {"marketdata.glimpse_password": '"secret"'}
     path = write_exchange_folder(tmp_path, changes=changes)
-    sentence = f"other users of this machine can read {path}, which has secrets: chmod 600 it"
+    sentence = (
+        f"other users of this machine can read {path}, which has secrets: "
+        "restrict it with chmod 600"
+    )
     assert sentence not in check_exposure(load(path))
     path.chmod(0o644)
     assert sentence in check_exposure(load(path))
@@ -217,14 +220,14 @@ def test_a_key_that_others_can_read_is_named_with_the_rest(tmp_path: Path) -> No
     key.chmod(0o640 if key.stat().st_uid else 0o644)
     found = reasons(load(path), "gateway-ouch-1")
     assert len(found) == 3
-    assert f"{key}, which has secrets: chmod 600 it" in found[-1]
+    assert f"{key}, which has secrets: restrict it with chmod 600" in found[-1]
 
 
 def test_the_containers_start_with_a_warning_of_each() -> None:
     config = load(Path(__file__).resolve().parents[2] / "deploy" / "exchange.toml")
     said = {process: check_exposure(config, [process]) for process in certificate_names(config)}
     for process in ("gateway-fix", "gateway-ouch-1", "marketdata"):
-        assert any("in clear" in sentence for sentence in said[process]), process
+        assert any("network unencrypted" in sentence for sentence in said[process]), process
 
 
 OUCH = (

@@ -54,7 +54,7 @@ def test_a_new_exchange_starts_with_the_schedule_of_its_file():
         (GOLD + RATES + 'accounts = ["NOBODY"]', "'NOBODY' is not one of"),
         (GOLD + RATES + 'accounts = ["ACC1", "ACC1"]', "'ACC1' appears twice"),
         (STANDARD, "'standard' appears twice"),
-        (GOLD.replace("gold", "Gold") + RATES, "small letters"),
+        (GOLD.replace("gold", "Gold") + RATES, "lower-case letters"),
     ],
 )
 def test_a_wrong_schedule_in_the_file_is_refused(more, words):

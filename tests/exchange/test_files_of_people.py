@@ -109,7 +109,7 @@ def test_a_bare_list_is_read_with_a_word_about_its_prices(listed, text):
         ("symbol\nF\nSee also: other lists\nT", "line 3.symbol"),
         ('symbol,price\nA,"1,234"', "may be 1234 or 1.234: no other number of the file shows"),
         ("symbol;price\nA;1.5\nB;2,5\nC;1.234", "two decimal marks, a point in '1.5'"),
-        ("symbol,price\nA,$5\nB,€6", "'€6' is in another currency than '\\$5'"),
+        ("symbol,price\nA,$5\nB,€6", "'€6' is not in the same currency as '\\$5'"),
         ("symbol,price\nA,1$2", "'1\\$2' is not a price"),
         ("symbol,price\nA,N/A", "'N/A' is not a price"),
         ("symbol,price,note\nA,1,050.25", "the comma divides 1,050.25 into two values"),
@@ -181,7 +181,7 @@ def test_other_cash_is_refused(listed, cell):
 def test_a_doubtful_number_that_earlier_releases_read_keeps_its_value(listed):
     config = listed("accounts", "account,cash\nA,250.000")
     assert opening_cash(config) == [250_0000]
-    assert "'250.000' is read as 250, because commas divide" in config.file_warnings[0]
+    assert "'250.000' is read as 250, because commas separate" in config.file_warnings[0]
 
 
 def test_the_limit_of_an_order_is_in_currency_under_its_new_key_only(listed):
@@ -218,7 +218,8 @@ def test_each_default_that_decides_a_risk_is_named(listed, tmp_path):
     assert listed("accounts", text, risk={"enabled": True}).file_warnings == [
         "list.csv: 2 of 2 have no type and get house (A, B): a house account trades without cash "
         "and shares",
-        "list.csv: 1 of 2 has no firm and gets FIRM1 (B): trades within one firm move no mark",
+        "list.csv: 1 of 2 has no firm and gets FIRM1 (B): trades within one firm do not move "
+        "the mark price",
         "list.csv: 1 of 2 has no order_value_limit and gets no limit (B)",
     ]
     assert load(write_exchange_folder(tmp_path / "new")).file_warnings == []
@@ -229,7 +230,9 @@ def test_the_export_of_a_broker_gives_positions(tmp_path):
     path.write_text(
         'Account Number,Ticker,Description,Qty,Price,Avg. Cost\nA,F,Cars,"(1,500)",$12.00,$10.50\n'
     )
-    with pytest.raises(ConfigError, match=r'choose one, as with --column "price=Avg\. Cost"'):
+    with pytest.raises(
+        ConfigError, match=r'choose one, for example with --column "price=Avg\. Cost"'
+    ):
         read_positions(path)
     found = read_positions(path, ["price=Avg. Cost"])
     assert list(found.values()) == [("A", "F", -1_500, -15_750_0000)]

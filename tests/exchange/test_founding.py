@@ -80,7 +80,7 @@ async def test_the_folder_of_a_gateway_prevents_a_founding_until_a_reset(tmp_pat
     async with started(new_embedded_exchange(tmp_path), *VOTERS, "gateway-fix") as exchange:
         await exchange.kill("gateway-fix")
         await lose_disks(exchange, *VOTERS)
-        assert "has gateway-fix of its earlier log" in await why_no_leader(exchange, *VOTERS)
+        assert "has gateway-fix from an earlier log" in await why_no_leader(exchange, *VOTERS)
         assert "gateway-fix" in await exchange.refusal("bootstrap", "--yes")
         for name in VOTERS:
             await exchange.kill(name)
@@ -103,8 +103,8 @@ async def test_replaced_nodes_found_nothing_beside_the_present_ones(tmp_path):
         (data / "nodes.json").unlink()
         exchange.config = load(exchange.config.source)
         status = await why_no_leader(exchange, *VOTERS)
-        assert "has node-4, node-5, node-6 of its earlier log" in status
-        assert "copy nodes.json from the folder of a present node" in status
+        assert "has node-4, node-5, node-6 from an earlier log" in status
+        assert "copy nodes.json from the folder of a current node" in status
 
 
 @pytest.mark.parametrize("remaining", ["store", "archive"])
@@ -120,7 +120,7 @@ async def test_records_that_have_outlived_the_nodes_prevent_a_new_exchange(tmp_p
             await exchange.stop()
             shutil.rmtree(exchange.config.data_dir)
             exchange.config.data_dir.mkdir(0o700)
-        assert f"{remaining} of its earlier log" in await why_no_leader(exchange, *VOTERS)
+        assert f"{remaining} from an earlier log" in await why_no_leader(exchange, *VOTERS)
 
         await exchange.stop()
         await exchange.verb("reset", "--yes")

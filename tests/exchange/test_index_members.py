@@ -40,10 +40,10 @@ def test_an_index_by_price_reads_only_symbols(tmp_path, text):
         ("AAPL,5,85\nMSFT,5,0.9", "line 3: the free float 0.9 may be a factor"),
         ("AAPL,5,120%", "not from 0.01% to 100%"),
         ("AAPL,5,0", "not from 0.01% to 100%"),
-        ("AAPL,5,4000000", "is no percentage or factor"),
+        ("AAPL,5,4000000", "is neither a percentage nor a factor"),
         ("AAPL,0,1", "line 2.shares"),
         ("AAPL,15.2B,1", "line 2.shares"),
-        ("AAPL,5,1\nAAPL,6,1", "line 3: AAPL stands there twice"),
+        ("AAPL,5,1\nAAPL,6,1", "line 3: AAPL appears twice"),
         (",5,1", "symbol"),
     ],
 )

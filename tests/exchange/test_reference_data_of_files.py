@@ -135,7 +135,7 @@ def test_a_new_exchange_begins_with_whatever_is_accepted(document: dict[str, Any
     [
         (
             "[[instruments]]\nsymbol = 'AAPL '",
-            ["instruments[1].symbol: 'AAPL ' is not a symbol of 1..8", "without blanks", "BRK.B"],
+            ["instruments[1].symbol: 'AAPL ' is not a symbol of 1..8", "without spaces", "BRK.B"],
         ),
         ("[[instruments]]\nsymbol = 'BRK B'", ["instruments[1].symbol: 'BRK B'", '"BRK.B"']),
         (
@@ -178,7 +178,7 @@ def test_what_is_allowed_and_unwise_is_said_once_for_all_instruments(tmp_path: P
         "A2 (415.23, 0.05) and 2 more",
         "lot_size is above max_quantity, so no order is possible: a1 (100, 50)",
         "symbols that differ only by case are different instruments: A1 and a1",
-        "a blank at the end of a name is part of it: fix_sessions.comp_id 'CLIENT1 '",
+        "a space at the end of a name counts as part of the name: fix_sessions.comp_id 'CLIENT1 '",
         'fix.time_zone = "EST" has no daylight saving time; "America/New_York" has',
     ]
 

@@ -35,5 +35,5 @@ def test_files_may_have_the_usual_forms_of_dates(cell):
 
 @pytest.mark.parametrize("cell", ["03/04/2027", "Christmas"])
 def test_a_date_with_two_meanings_or_none_is_refused(cell):
-    with pytest.raises(ConfigError, match="only one meaning"):
+    with pytest.raises(ConfigError, match="an unambiguous date"):
         read_table("line 2", HolidayRow, {"date": cell})

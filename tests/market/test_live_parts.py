@@ -176,7 +176,7 @@ def test_the_traders_take_no_name_of_a_member(config, exchange, name):
 
 def test_only_a_plain_local_exchange_gets_the_accounts_unasked():
     assert guard_of(Config(), takes_two_operators=False) == ""
-    assert "two operators" in guard_of(Config(), takes_two_operators=True)
+    assert "four-eyes approval" in guard_of(Config(), takes_two_operators=True)
     networked = Config(allow_plaintext_on_network=True)
     assert "network" in guard_of(networked, takes_two_operators=False)
 

@@ -340,6 +340,6 @@ def test_status_shows_what_is_in_no_part_and_no_distance_of_a_part_that_waits():
     archive = {"problem": "", "event_seq": 264, "behind": 0, "drafted": 250}
     store = {"problem": "refused", "event_seq": 542, "behind": 0}
     assert post_trade_lines({"reachable": True, "parts": {"archive": archive, "store": store}}) == [
-        "post-trade: archive 0 events behind (250 in no part yet), store waits after event 542",
+        "post-trade: archive 0 events behind (250 not yet archived), store waits after event 542",
         "WARNING: store waits: refused",
     ]

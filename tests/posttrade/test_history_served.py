@@ -204,7 +204,7 @@ async def test_a_day_that_is_over_gets_its_files_and_new_ones_after_a_bust(tmp_p
         await wait_for(has_files, "the files are written", 30)
         listed = (await monday())["files"][1]
         (tmp_path / f"{name}.{listed['sha256'][:12]}.part").write_text("damaged")
-        with pytest.raises(HistoryError, match="does not have its checksum"):
+        with pytest.raises(HistoryError, match="has a wrong checksum"):
             await download(server.address, name, tmp_path)
         (tmp_path / f"{name}.{listed['sha256'][:12]}.part").write_text("symbol,")
         assert (await download(server.address, name, tmp_path))["complete"]

@@ -63,7 +63,7 @@ def test_the_leader_is_killed_at_midnight_and_the_file_gets_another_zone():
         path = exchange.config_path
         path.write_text(path.read_text().replace(NEW_YORK, AUCKLAND))
         (check,) = doctor(exchange)
-        assert f"counts its trade dates in {NEW_YORK}" in check["found"]
+        assert f"the trade dates of the exchange are in {NEW_YORK}" in check["found"]
         moved = exchange.run("market time-zone")
         assert (moved["trade_date"], moved["ends"][:16]) == ("2027-03-02", "2027-03-03T00:00")
         assert doctor(exchange)[0]["ok"]

@@ -216,9 +216,9 @@ def rewritten(archive, folder, content=lambda part, name, data: data, manifest=l
     [
         ("changed byte", "was changed"),
         ("missing file", "is missing"),
-        ("missing part", "has a hole"),
+        ("missing part", "has a gap"),
         ("missing last part", "the end of"),
-        ("no commands", "has a hole"),
+        ("no commands", "has a gap"),
         ("other command", "does not give the archived event"),
         ("other exchange", "is the archive of exchange other"),
     ],
@@ -286,7 +286,7 @@ async def test_the_archive_of_the_exchange_after_a_reset_is_refused(past, tmp_pa
             await lab.trade(orders)
             assert (await lab.flush() > past.kept) == (orders == 60)
             words = "--archive", lab.config.archive.folder, "--time", "latest", "--yes"
-            assert "holds another history" in invoke(*words_for(past, tmp_path, *words))[1]
+            assert "does not match the backup" in invoke(*words_for(past, tmp_path, *words))[1]
 
 
 async def test_a_copy_trades_from_the_moment_and_leaves_the_archive_alone(past, tmp_path):
@@ -335,7 +335,7 @@ async def test_a_recovery_follows_earlier_restores_and_can_be_taken_back(tmp_pat
         events = await lab.events()
         await loses_all_disks(lab)
         _, text = await lab.attempt("restore", tmp_path / "b", "--time", "latest", "--yes")
-        assert f"has returned to event {first}" in text
+        assert f"went back to event {first}" in text
         facts, _ = await recovers("a", "--time", "latest")
         assert (facts["event_seq"], facts["lost_events"], facts["returning_events"]) == (end, 0, 0)
         assert (await lab.events())[: len(events)] == events

@@ -312,7 +312,7 @@ def test_downloads_are_read_as_they_are(tmp_path, text):
         ("Date,Close\n2030-01-02,5\n2030-01-02,6\n", "two prices on 2030-01-02"),
         ("Date,Close\n2030-01-02,0\n", "is 0"),
         ("Date,Close\n2030-01-02,-3\n", "a price"),
-        ("Date,Close\nsoon,5\n", "no date"),
+        ("Date,Close\nsoon,5\n", "not a date"),
         ("Date,Open\n2030-01-02,5\n", "--column close=HEADING"),
     ],
 )

@@ -270,7 +270,7 @@ async def test_a_restore_in_place_replaces_the_records_from_a_part(tmp_path):
             (venue.data / name).rename(apart / "data" / name)
         await venue.start(PROCESSES[3:4])
         alone = await venue.typed("backup", tmp_path / "alone")
-        assert "posttrade (the store with the ledger, the market data of past days, the al" in alone
+        assert "posttrade (the store with the ledger, the historical market data, the surv" in alone
         assert "has no store and no ledger" in await venue.typed("verify", tmp_path / "alone")
         await venue.typed("backup", tmp_path / "part", "--no-node", "--config", settings)
         words = ("backup", tmp_path / "late", "--include", tmp_path / "part")
@@ -328,7 +328,7 @@ async def test_a_restore_replaces_only_a_database_that_is_behind(tmp_path, new_s
         # A rehearsal is refused the real database, and gets the store in SQLite.
         copy = Venue(tmp_path / "copy", keys_of(real))
         words = ("restore", newer, "--key", tmp_path / "key", "--yes")
-        assert "that of the real exchange" in await copy.typed(*words, "--as-copy", code=1)
+        assert "belongs to the real exchange" in await copy.typed(*words, "--as-copy", code=1)
         async with a_venue(tmp_path / "rehearsal", restore=(*words, "--as-copy")) as rehearsal:
             assert await rehearsal.views() == original
 

@@ -172,7 +172,7 @@ def test_only_processes_of_its_own_site_keep_up_from_starting(monkeypatch):
         ("sites", "of_nodes", [], "is not set, but sites.here is"),
         ("sites", "here", "north", "'north' is not east or west"),
         ("sites", "wait_for_disk", True, "while-connected"),
-        ("cluster", "id", "", "must know their exchange"),
+        ("cluster", "id", "", "need the id of their exchange"),
         ("addresses", "witness_http", "", "addresses.witness_http: 0 addresses"),
     ],
 )
