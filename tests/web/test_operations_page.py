@@ -96,7 +96,7 @@ async def test_an_operator_halts_an_instrument_and_stops_a_firm(lab: OperationsL
 
         await show(page, "Audit trail")
         await page.get_by_label("Find an action").fill("OLGA runaway")
-        await expect(audit).to_contain_text(re.compile(r"1 of \d+ actions fit"))
+        await expect(audit).to_contain_text(re.compile(r"1 of \d+ actions match"))
         await expect(newest).to_contain_text("--status halted")
         await show(page, "Instruments")
         assert await overflowing(page) == []
@@ -235,7 +235,7 @@ async def test_amounts_are_sent_as_the_dialog_has_understood_them(lab: Operation
 
             await page.get_by_role("button", name="Limits", exact=True).click()
             await dialog.get_by_label("Name").fill("ACC1")
-            await dialog.get_by_label(re.compile(r"^\s*Orders(?! in)")).fill("100,000")
+            await dialog.get_by_label(re.compile(r"^\s*Orders(?! per)")).fill("100,000")
             await dialog.get_by_label(re.compile(r"^\s*Bought and sold")).fill("5 000 000")
             await dialog.get_by_label("Reason").fill("new member")
             await page.keyboard.press("Enter")
