@@ -128,7 +128,7 @@ async def test_a_code_of_oathtool_logs_in_once_and_fails_at_a_second_gateway(lab
     async with tab(browser, lab.web.url("/")) as page:
         await log_in(page, "ann", ann.password)
         await user_button(page, "ann").click()
-        await expect(page.get_by_text("You have no second factor.")).to_be_visible()
+        await expect(page.get_by_text("2FA is off.")).to_be_visible()
         await picture(page, "password")
         await page.get_by_role("button", name="Set up or change 2FA …").click()
         secret, recovery = await enrol(page, "trader")

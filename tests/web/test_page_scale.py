@@ -211,7 +211,7 @@ def test_an_operator_finds_every_instrument_and_session(desk: Desk) -> None:
         await page.get_by_role("link", name="Sessions", exact=True).click()
         await page.get_by_label("Find a session").fill("client9")
         sessions = page.get_by_role("region", name="Sessions")
-        await expect(sessions).to_contain_text(re.compile(r"1 of \d+ sessions fit"))
+        await expect(sessions).to_contain_text(re.compile(r"1 of \d+ sessions match"))
         await page.get_by_role("button", name="Kill switch").click()
         await page.get_by_role("dialog").get_by_label("Instrument").fill("BA")
         await expect(page.locator("#names-symbol option").first).to_have_attribute("value", "BAA")
