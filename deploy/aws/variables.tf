@@ -100,7 +100,7 @@ variable "subnets" {
 
   validation {
     condition     = length(distinct(var.subnets[*].zone)) == length(var.subnets)
-    error_message = "Each subnet must be in another zone."
+    error_message = "Each subnet must be in a different zone."
   }
 
   validation {
@@ -110,7 +110,7 @@ variable "subnets" {
 }
 
 variable "access" {
-  description = "The IPv4 networks of members (order entry, market data), operators (SSH, verbs, operations page) and monitoring (metrics), and those to which the machines may connect."
+  description = "The IPv4 networks of members (order entry, market data), operators (SSH, commands, operations page) and monitoring (metrics), and those to which the machines may connect."
   type = object({
     members    = optional(set(string), [])
     operators  = optional(set(string), [])

@@ -160,7 +160,7 @@ def test_up_lets_each_node_of_a_lost_site_write_its_list(tmp_path, monkeypatch):
 def test_only_processes_of_its_own_site_keep_up_from_starting(monkeypatch):
     monkeypatch.setattr(run, "running_pid", lambda _, name: PIDS.get(name))
     result = CliRunner().invoke(cli, ["up", "--config", str(EXAMPLES / "west.toml")])
-    assert ": node-4 (pid 4); stop them" in f"{result.output}{result.exception}"
+    assert ": node-4 (pid 4). `exchange down" in f"{result.output}{result.exception}"
 
 
 @pytest.mark.parametrize(
