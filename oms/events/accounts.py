@@ -8,16 +8,17 @@ from typing import (
 
 
 class AccountReported(NamedTuple):
-    """Answer to QueryAccount. `is_counted` is False while the ledger is disabled; all sums are then
-    0 and the account is unlimited. `equity_before` is the equity at the previous close plus
-    deposits since, so the day's result is equity - equity_before. `available` is the cash or
-    credit that nothing needs, or -1 if unlimited. `margin` is the initial margin.
+    """Answer to QueryAccount. `is_counted` is False if the exchange does not track balances; all
+    sums are then 0 and the account is unlimited. `equity_before` is the equity at the previous
+    close plus deposits since, so the daily P&L is equity - equity_before. `available` is the cash
+    or credit that no order or position uses, or -1 if unlimited. `margin` is the initial margin.
 
     `buying_power` is the value that `available` buys at the rate `initial_bps`. `call` is (), or
     the fields of AccountCalled from `reason` on. Rules 4 leave out all from `maintenance` on.
-    `unsettled` is the part of the cash that has not settled, or -1 if the exchange lets it leave.
-    `own_margin` is () for an account with the rates of the exchange. Otherwise it has the initial,
-    maintenance and short rate in an instrument without rates of its own, and the minimum equity.
+    `unsettled` is the part of the cash that has not settled, or -1 if unsettled cash may be
+    withdrawn. `own_margin` is () for an account with the rates of the exchange. Otherwise it has
+    the initial, maintenance and short rate in an instrument without rates of its own, and the
+    minimum equity.
 
     `positions` are rows of (symbol, quantity, cost, paid, mark, shares of open buy orders, of open
     sell orders, traded today). `remaining` more follow in later events.
@@ -52,11 +53,11 @@ class AccountReported(NamedTuple):
 
 class AccountDescribed(NamedTuple):
     """Part of the answer to DescribeAccount: all sessions of the account, and `positions` as rows
-    of (symbol, quantity). `is_counted` is False while the ledger is disabled. Otherwise an answer
-    has the account's `cash`, and `remaining` positions follow in later events.
+    of (symbol, quantity). `is_counted` is False if the exchange does not track balances. Otherwise
+    an answer has the account's `cash`, and `remaining` positions follow in later events.
 
     The account's web session also gets this event, with `request_id` "", when a session is added,
-    when the ledger starts, and with the positions that have changed without a trade.
+    when balance tracking starts, and with the positions that have changed without a trade.
     """
 
     kind: int
@@ -71,8 +72,8 @@ class AccountDescribed(NamedTuple):
 
 class PositionListed(NamedTuple):
     """One position in the answer to QueryPositions. The first event has no symbol; its `total` is
-    the number of positions that follow, or -1 if the ledger is disabled. `omitted` counts those
-    that do not fit into one answer."""
+    the number of positions that follow, or -1 if the exchange does not track balances. `omitted`
+    counts those that do not fit into one answer."""
 
     kind: int
     owner: str

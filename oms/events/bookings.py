@@ -11,7 +11,7 @@ class AccountBooked(NamedTuple):
     `symbol`, and `cost` to the cost of that position. `cash` and `position` are the new balances.
 
     `reference` is the number of the other half of a transfer or of the booking that is reversed,
-    the match number of a busted trade, or 0. `note` is for people.
+    the match number of a busted trade, or 0. `note` is free text.
     """
 
     kind: int
@@ -36,7 +36,7 @@ class BookingReported(AccountBooked):
 
 
 class BalancesStated(NamedTuple):
-    """The balances of one account at this place among the events. `occasion` is an Occasion, and
+    """The balances of one account at this point in the event stream. `occasion` is an Occasion, and
     `date` the trading date as YYYYMMDD. `positions` are rows of (symbol, quantity, cost, mark);
     `remaining` more follow in the next events."""
 
@@ -58,10 +58,11 @@ class BalancesReported(BalancesStated):
 
 
 class StatementEnded(NamedTuple):
-    """The balances of all `accounts` are stated for this Occasion; their number is 0 while cash and
-    positions are not counted. `date` is the trading date as YYYYMMDD. `day` counts the trading days
-    from 1 on, because an exchange without a schedule may have several on one date. From rules 6
-    on it `names_calls`: `called` are then up to 5,000 accounts that are below their margin."""
+    """The balances of all `accounts` are stated for this Occasion; their number is 0 if the
+    exchange does not track balances. `date` is the trading date as YYYYMMDD. `day` counts the
+    trading days from 1 on, because an exchange without a schedule may have several on one date.
+    From rules 6 on, `names_calls` is true, and `called` lists up to 5,000 accounts that are below
+    their margin."""
 
     kind: int
     owner: str
@@ -75,7 +76,7 @@ class StatementEnded(NamedTuple):
 
 class AccountsDefined(NamedTuple):
     """Accounts that are new or have changed, as rows of (account, firm, AccountType,
-    max_order_quantity, max_order_value). The type is 0 while cash and positions are not counted. A
+    max_order_quantity, max_order_value). The type is 0 if the exchange does not track balances. A
     firm exists from its first account on."""
 
     kind: int

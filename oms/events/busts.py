@@ -14,8 +14,8 @@ from oms.events.order_fields import OrderFields, named_tuple
 class ExecutionBusted(OrderFields):
     """One side of a voided trade, with the state of the order without that trade. `execution_seq`
     is the event number of its OrderExecuted. `days_before` is 1 for a trade of the previous day,
-    whose order's number may have been reused. `fee` is that of the OrderExecuted, and has returned
-    to the account's cash."""
+    whose order's number may have been reused. `fee` is that of the OrderExecuted, and has been
+    refunded to the account."""
 
     last_qty: int
     last_price: int

@@ -50,8 +50,8 @@ class SettlementOrdered(NamedTuple):
 
 
 class SettlementCycleSet(NamedTuple):
-    """Trades from `first_date` on settle after so many settlement days. The symbol "" stands for
-    all instruments without a cycle of their own."""
+    """Trades from `first_date` on settle after `days` settlement days. The symbol "" stands for all
+    instruments without a cycle of their own."""
 
     kind: int
     owner: str
@@ -78,7 +78,7 @@ class SettlementWeekendSet(NamedTuple):
 
 
 class PenaltyRateSet(NamedTuple):
-    """A fail costs so many millionths of its value a day. The symbol "" stands for all instruments
+    """A fail costs `ppm` millionths of its value per day. The symbol "" stands for all instruments
     without a rate of their own."""
 
     kind: int
@@ -147,7 +147,8 @@ class SharesLent(NamedTuple):
 
 
 class LoanRefused(NamedTuple):
-    """The ledger has not booked the SharesLent of the time `lent_ns`, so no shares have moved."""
+    """The ledger has refused the loan of the SharesLent event at `lent_ns`, so no shares have
+    moved."""
 
     kind: int
     owner: str
@@ -233,8 +234,8 @@ class AllocationRefusal(IntEnum):
 
 class AllocationAnswered(NamedTuple):
     """Answer to AllocateShares. `refusal` is 0 or an AllocationRefusal, which `text` explains.
-    `is_repeated`: an earlier copy of the request was booked. `shares` are rows of (account,
-    quantity, value); a cancel has none."""
+    `is_repeated` means that an earlier copy of the request was booked. `shares` are rows of
+    (account, quantity, value); a cancel has none."""
 
     kind: int
     owner: str

@@ -11,8 +11,8 @@ class CorporateActionApplied(NamedTuple):
     """A corporate action was applied to this many positions. `action` is 1 for a split, 2 for a
     dividend, 3 for a spin-off, 4 for a merger, 5 for an expiry and 6 for a rights issue. The terms
     are those of ApplyCorporateAction: `cash` is per share in 1/100,000,000. The prices are those at
-    which positions count. `paid` is the total, net of payments from short positions. AccountBooked
-    follows for each account."""
+    which positions are valued. `paid` is the total, net of payments from short positions.
+    AccountBooked follows for each account."""
 
     kind: int
     owner: str
@@ -30,9 +30,9 @@ class CorporateActionApplied(NamedTuple):
 
 class DividendCorrected(NamedTuple):
     """Dividend `number` has new terms. `cash` is per share in 1/100,000,000, and 0 reverses it. The
-    payment dates are 0 if it is paid. The prices are those at which positions count; they differ
-    only if the instrument has not traded since the dividend. `paid` is the sum of the differences
-    for its `positions`. AccountBooked with the reason DIVIDEND follows for each."""
+    payment dates are 0 if it is paid. The prices are those at which positions are valued; they
+    differ only if the instrument has not traded since the dividend. `paid` is the sum of the
+    differences for its `positions`. AccountBooked with the reason DIVIDEND follows for each."""
 
     kind: int
     owner: str

@@ -11,7 +11,7 @@ class TradeDateStarted(NamedTuple):
     date of an event is that of its time in `zone`, and at least `first_date`.
 
     It is the first event of a new exchange. It follows each midnight and each change of the zone,
-    behind the closing balances of the previous date and before any trade of the new one. Dates on
+    after the closing balances of the previous date and before any trade of the new one. Dates on
     which the exchange did not run have no event. `continues_day` means that the books of a running
     trading day were closed for it: the statistics of the instruments start again, and orders stay.
     """

@@ -35,8 +35,8 @@ class OrderDelayed(OrderFields):
 @named_tuple
 class OrderReleased(OrderFields):
     """The wait that started at `arrived_ns` and was due to end at `release_ns` is over. The order
-    has its turn now, under a new order reference number. `is_marketable` says whether its price
-    still reaches an order of the other side."""
+    is now matched, under a new order reference number. `is_marketable` says whether its price still
+    reaches an order of the other side."""
 
     arrived_ns: int
     release_ns: int

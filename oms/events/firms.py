@@ -16,10 +16,10 @@ class SessionRemoved(NamedTuple):
 
 
 class AccountMoved(NamedTuple):
-    """An account belongs to another firm, with its positions, open orders and sums of the day.
-    `kept` has a row (scope, name, symbol, status) for each status that the account or one of its
-    sessions has got in place of one that it would have left behind. `revoked` names the risk
-    users of the old firm if this was its last account."""
+    """An account belongs to another firm, with its positions, open orders and daily totals. A move
+    does not lift a restriction: `kept` has a row (scope, name, symbol, status) for each status that
+    was set on the account or one of its sessions for that reason. `revoked` names the risk users of
+    the old firm if this was its last account."""
 
     kind: int
     owner: str

@@ -26,8 +26,8 @@ class IndexCause(IntEnum):
 
 class IndexSet(NamedTuple):
     """An index has this level, in 1/10,000, this divisor and this number of members. `cause` is an
-    IndexCause, and `symbol` the instrument behind it, or "". `divisor` is decimal text with up to
-    12 decimals, and "0" for an index without members."""
+    IndexCause, and `symbol` the instrument that caused the change, or "". `divisor` is decimal text
+    with up to 12 decimals, and "0" for an index without members."""
 
     kind: int
     owner: str

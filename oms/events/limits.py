@@ -8,7 +8,7 @@ from typing import (
 
 
 class LimitsSet(NamedTuple):
-    """The effective limits of a firm or an account, over all setters."""
+    """The effective limits of a firm or an account, combined from all parties that may set them."""
 
     kind: int
     owner: str

@@ -6,9 +6,9 @@ from typing import NamedTuple
 
 
 class AccountCalled(NamedTuple):
-    """An account breaks the rule of its type or has a debt, and is REDUCING until CallEnded. Sent
-    with owner "" to subscribers of all events, and to each session of the account; again if the
-    reason changes.
+    """A margin call: an account does not meet the requirements of its type or has a debt. Its
+    status is REDUCING until CallEnded. Sent with owner "" to subscribers of all events, and to each
+    session of the account. It is sent again if the reason changes.
 
     `reason` is 1 (equity below the maintenance margin), 2 (a cash account lacks cash), 3 (it
     lacks shares) or 4 (a debt from settlement). `amount` is the deposit that ends the call. From
@@ -31,7 +31,8 @@ class AccountCalled(NamedTuple):
 
 
 class CallEnded(NamedTuple):
-    """A called account keeps the rule of its type again. Sent like AccountCalled."""
+    """A margin call has ended, because the account meets its requirements again. Sent like
+    AccountCalled."""
 
     kind: int
     owner: str
@@ -39,8 +40,8 @@ class CallEnded(NamedTuple):
 
 
 class LiquidationOrdered(NamedTuple):
-    """The exchange sends an IOC limit order for a called account, in the session `owner`. The
-    usual events of the order follow at once."""
+    """The exchange sends an IOC limit order for an account with a margin call, in the session
+    `owner`. The usual events of the order follow at once."""
 
     kind: int
     owner: str
@@ -69,7 +70,8 @@ class MarginRulesSet(NamedTuple):
 
 
 class MarginRatesSet(NamedTuple):
-    """The initial and short rates of an instrument after a change; 0 is that of the exchange."""
+    """The initial and short rates of an instrument after a change; 0 means the exchange's
+    default."""
 
     kind: int
     owner: str
@@ -79,8 +81,8 @@ class MarginRatesSet(NamedTuple):
 
 
 class AccountMarginSet(NamedTuple):
-    """The margin rates and the minimum equity of an account after a change; -1 is the value of the
-    exchange."""
+    """The margin rates and the minimum equity of an account after a change; -1 means the exchange's
+    default."""
 
     kind: int
     owner: str

@@ -6,8 +6,8 @@ from typing import Any, NamedTuple
 
 
 class MarkRulesSet(NamedTuple):
-    """From now on trades between two firms, and quotes, count for a mark if they are worth at least
-    `min_value`, in 1/10,000."""
+    """From now on, quotes and trades between two firms affect the mark price only if they are worth
+    at least `min_value`, in 1/10,000."""
 
     kind: int
     owner: str

@@ -21,8 +21,9 @@ class NumberRejected(NamedTuple):
 
 
 class MassCanceled(NamedTuple):
-    """A MassCancel canceled `canceled` orders. The OrderCanceled events follow, or precede this
-    event if there were many (docs/reference/trading-rules.md, "Cancel")."""
+    """A MassCancel was carried out, and `canceled` is the number of orders. The OrderCanceled
+    events follow, or precede this event if there were many (docs/reference/trading-rules.md,
+    "Cancel")."""
 
     kind: int
     owner: str

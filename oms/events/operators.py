@@ -40,8 +40,8 @@ class ChangeProposed(NamedTuple):
 
 
 class ChangeEnded(NamedTuple):
-    """A proposal no longer waits. `ending` is a ChangeEnding. The OperatorActed before it names the
-    operator who has ended it. A proposal that expires has no such event."""
+    """A proposal no longer awaits approval. `ending` is a ChangeEnding. The OperatorActed before it
+    names the operator who has ended it. A proposal that expires has no such event."""
 
     kind: int
     owner: str
@@ -51,7 +51,8 @@ class ChangeEnded(NamedTuple):
 
 
 class OpeningHeld(NamedTuple):
-    """An instrument has not opened, because its corporate action waits as change `number`."""
+    """An instrument has not opened, because its corporate action awaits approval as change
+    `number`."""
 
     kind: int
     owner: str
@@ -60,7 +61,7 @@ class OpeningHeld(NamedTuple):
 
 
 class ApprovalsSet(NamedTuple):
-    """The number of operators now required for a command that may not pass alone."""
+    """The number of operators now required for a command that is subject to four-eyes approval."""
 
     kind: int
     owner: str

@@ -12,8 +12,9 @@ from oms.events.order_fields import OrderFields, named_tuple
 
 @named_tuple
 class OrderAccepted(OrderFields):
-    """The order is live. If it traded at once, executions follow. `attribution_of(memo)` of
-    oms.attribution gives its capacity and parties, which JSON has as fields of their own."""
+    """The order is live. If it traded at once, executions follow.
+    `oms.attribution.attribution_of(memo)` gives its capacity and parties, which JSON has as fields
+    of their own."""
 
     memo: bytes = b""
     terms: tuple[Any, ...] = ()
@@ -22,8 +23,8 @@ class OrderAccepted(OrderFields):
 
 @named_tuple
 class OrderExecuted(OrderFields):
-    """One side of a trade. Two of them share a match number, resting side first. `fee` has left
-    the account's cash with this execution; a rebate is below 0."""
+    """One side of a trade. Both sides have the same match number, and the resting side comes first.
+    `fee` is deducted from the account's cash with this execution; a rebate is negative."""
 
     last_qty: int
     last_price: int
@@ -79,7 +80,8 @@ class OrderRejected(OrderFields):
 @named_tuple
 class OrderReduced(OrderFields):
     """The order was reduced by `canceled_qty` and keeps its priority. `prevented` is present after
-    self-trade prevention (see OrderCanceled). An exit is also reduced with the rest of its list."""
+    self-trade prevention (see OrderCanceled). An exit order is also reduced when the other orders
+    of its list are."""
 
     canceled_qty: int
     prevented: tuple[int, ...] = ()

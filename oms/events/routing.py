@@ -30,8 +30,8 @@ class RoutingSet(NamedTuple):
 
 
 class OrderRouted(NamedTuple):
-    """Shares of an order have moved to a child, which the router sends to a venue as an IOC limit
-    order. `child_id` is an order reference number that no order has."""
+    """Shares of an order have moved to a child order, which the router sends to a venue as an IOC
+    limit order. `child_id` is an order reference number that no order has."""
 
     kind: int
     owner: str
@@ -47,8 +47,8 @@ class OrderRouted(NamedTuple):
 
 
 class ChildRecalled(NamedTuple):
-    """The order of a child is being canceled. The router does not send the child, or asks the venue
-    to cancel it."""
+    """The parent of a child order is being canceled. The router does not send the child, or asks
+    the venue to cancel it."""
 
     kind: int
     owner: str
@@ -57,7 +57,7 @@ class ChildRecalled(NamedTuple):
 
 
 class ChildEnded(NamedTuple):
-    """A child has ended. `returned_qty` shares are again at the disposal of its order."""
+    """A child order has ended. `returned_qty` shares return to its parent order."""
 
     kind: int
     owner: str
@@ -89,9 +89,10 @@ def child_prefix(exchange_id: str) -> str:
 
 @named_tuple
 class OrderExecutedAway(OrderFields):
-    """A fill of a child at another venue. It starts with the fields of OrderExecuted, but has no
-    other side, and its `match_number` is 0. `fee` is the venue's. `exec_id` is the venue's ExecID,
-    or "status" or "operator" for shares that an answer to a query or an operator has stated."""
+    """A fill of a child order at another venue. It starts with the fields of OrderExecuted, but has
+    no other side, and its `match_number` is 0. `fee` is the venue's. `exec_id` is the venue's
+    ExecID, or "status" or "operator" for shares that an answer to a query or an operator has
+    stated."""
 
     last_qty: int
     last_price: int
@@ -107,9 +108,9 @@ class OrderExecutedAway(OrderFields):
 
 @named_tuple
 class CancelPending(OrderFields):
-    """The order trades no more here, and is canceled when its children at other venues have ended.
-    `request` is the ClOrdID of a cancel request, or "". If the children fill the order, the request
-    gets a CancelRejected."""
+    """The order no longer trades here, and is canceled when its child orders at other venues have
+    ended. `request` is the ClOrdID of a cancel request, or "". If the children fill the order, the
+    request gets a CancelRejected."""
 
     request: str
     reason: int

@@ -20,7 +20,7 @@ class SessionOpened(NamedTuple):
 
 
 class SessionClosed(NamedTuple):
-    """The session ended, which canceled `canceled` orders."""
+    """The session ended. `canceled` is the number of orders that this canceled."""
 
     kind: int
     owner: str

@@ -45,7 +45,8 @@ class UsersReported(NamedTuple):
 
 
 class UserRevoked(NamedTuple):
-    """A user of this account is revoked. A later user of the same name is another person."""
+    """A user of this account is revoked. A later user with the same name counts as a different
+    person."""
 
     kind: int
     owner: str

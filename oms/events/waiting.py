@@ -15,7 +15,7 @@ class SessionWaits(NamedTuple):
 
 
 class SessionContinues(NamedTuple):
-    """All commands of the session that have waited are carried out."""
+    """All waiting commands of the session have been carried out."""
 
     kind: int
     owner: str

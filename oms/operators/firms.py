@@ -33,9 +33,11 @@ def _move_rows(state: ExchangeState, command: Command) -> Iterator[str]:
         cancels = "; its open orders are canceled" if status == Status.HALTED else ""
         yield f"{party.describe()}: {word} while firm {firm} is{cancels}"
     if len(state.accounts_of[old_firm]) == 1:
-        yield f"firm {old_firm}: ends, with the limits and statuses that it has set for itself"
+        yield (
+            f"firm {old_firm}: is removed, with the limits and statuses that it has set for itself"
+        )
     for user in members.revoked_users(state, name):
-        yield f"user {user}: revoked, because firm {old_firm} ends"
+        yield f"user {user}: revoked, because firm {old_firm} is removed"
 
 
 def _status_text(scope: int, name: str, symbol: str, status: int) -> str:

@@ -198,8 +198,8 @@ def held_text(symbol: str, number: int) -> str:
 
 def _overtaken_text(ended: ChangeEnded) -> str:
     return (
-        f"change {ended.number} of {ended.proposed_by} no longer waits, because this command has "
-        "overtaken it"
+        f"change {ended.number} of {ended.proposed_by} no longer awaits approval, because this "
+        "command has superseded it"
     )
 
 
@@ -218,7 +218,7 @@ def _exits_texts(events: Sequence[Event]) -> Iterator[str]:
     if numbers := sorted(exits - busted):
         more = f" and {len(numbers) - _BUSTS_NAMED:,} more" if len(numbers) > _BUSTS_NAMED else ""
         named = ", ".join(f"order {each}" for each in numbers[:_BUSTS_NAMED])
-        yield f"exits that are reduced or canceled: {named}{more}"
+        yield f"exit orders that were reduced or canceled: {named}{more}"
 
 
 def _not_busted_text(refused: list[BustRefused]) -> str:

@@ -196,6 +196,6 @@ def routing_metrics(state: ExchangeState) -> list[tuple[str, str, str, int]]:
     return [
         ("open_children", "Child orders at other venues", "gauge", len(routing.children)),
         ("overdue_children", "Child orders that wait for an operator", "gauge", overdue),
-        ("unusable_venues", "Venues whose prices do not count now", "gauge", unusable),
-        ("refused_venue_reports_total", "Reports of venues not booked", "counter", refused),
+        ("unusable_venues", "Venues whose quotes are currently ignored", "gauge", unusable),
+        ("refused_venue_reports_total", "Venue reports that were not booked", "counter", refused),
     ]

@@ -45,10 +45,15 @@ def call_metrics(state: ExchangeState) -> list[tuple[str, str, str, int]]:
     return [
         ("open_calls", "Accounts that have a margin call", "gauge", len(calls.open)),
         ("calls_total", "Margin calls since the exchange started", "counter", calls.issued),
-        ("liquidation_orders_total", "Orders sent for called accounts", "counter", orders),
+        (
+            "liquidation_orders_total",
+            "Liquidation orders sent for accounts with a margin call",
+            "counter",
+            orders,
+        ),
         ("far_marks", "Instruments whose mark is far from the last price", "gauge", far),
         ("waiting_jobs", "Tasks that continue in later log entries", "gauge", waiting),
-        ("waiting_commands", "Commands of members that wait", "gauge", state.waiting.count),
+        ("waiting_commands", "Members' commands that are waiting", "gauge", state.waiting.count),
     ]
 
 

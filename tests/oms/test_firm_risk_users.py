@@ -389,8 +389,8 @@ def test_the_approver_of_a_move_sees_its_statuses_and_revocations():
         "account A: stays halted as in F, until an operator lifts that",
         "session A2 in AAPL: stays suspended as in F, until an operator lifts that",
         "account A in MSFT: halted while firm G is; its open orders are canceled",
-        "firm F: ends, with the limits and statuses that it has set for itself",
-        "user rita: revoked, because firm F ends",
+        "firm F: is removed, with the limits and statuses that it has set for itself",
+        "user rita: revoked, because firm F is removed",
     ]
     events = desk.act("otto", CommandKind.APPROVE_CHANGE, proposed.number, True)
     assert [note.split(";")[0] for note in result_of(events).notes] == [
