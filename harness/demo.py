@@ -202,7 +202,7 @@ async def run_demo(folder: Path | None, seed: int, keep: bool) -> dict[str, Any]
             await demo.run(stack)
             if keep:
                 wrong = {name: found for name, found in demo.findings.items() if found}
-                say(f"contradictions so far: {wrong or 'none'}; journals are read at the end")
+                say(f"discrepancies so far: {wrong or 'none'}; journals are read at the end")
                 await demo.go_on()
                 interrupted = asyncio.Event()
                 on_interrupt(interrupted.set)
@@ -235,7 +235,7 @@ def print_summary(facts: dict[str, Any]) -> None:
             for node, mark in facts["hashes"].items()
         ),
         *(
-            [f"contradictions in {name}", "\n".join(found)]
+            [f"discrepancies in {name}", "\n".join(found)]
             for name, found in facts["problems"].items()
         ),
         ["lost, duplicated, unequal", "nothing" if facts["ok"] else "see above"],

@@ -46,9 +46,17 @@ def register(cli: click.Group) -> None:
         callback=files.symbols_of,
         help="The instruments.  [default: AAPL=100; all of --flow]",
     )
-    @click.option("--minutes", type=float, help="Virtual time.  [default: 10; all of --flow]")
     @click.option(
-        "--seed", type=int, default=1, show_default=True, help="Gives the same market again."
+        "--minutes",
+        type=float,
+        help="Length of the run in virtual time.  [default: 10; all of --flow]",
+    )
+    @click.option(
+        "--seed",
+        type=int,
+        default=1,
+        show_default=True,
+        help="Random seed. The same seed gives the same market.",
     )
     @click.option(
         "--runs",
@@ -67,7 +75,7 @@ def register(cli: click.Group) -> None:
         type=click.DateTime(("%H:%M", "%H:%M:%S")),
         metavar="HH:MM",
         callback=_seconds,
-        help="Join --flow at this time; earlier rows build the book.",
+        help="Start trading at this time of --flow; earlier rows build the book.",
     )
     @click.option(
         "--cash",
@@ -81,28 +89,28 @@ def register(cli: click.Group) -> None:
         "--margin/--no-margin",
         default=True,
         show_default=True,
-        help="Borrow cash and shares by the US rules.",
+        help="Use a margin account under US rules.",
     )
     @click.option(
         "--delay-ms",
         type=float,
         default=1,
         show_default=True,
-        help="Time of a message in each direction.",
+        help="Network latency in each direction.",
     )
     @click.option(
         "--add-fee",
         default="-0.0020",
         show_default=True,
         metavar="RATE",
-        help="For shares that rested in the book: an amount a share, or 0.10% of the value.",
+        help="Maker fee, for adding liquidity: an amount per share, or a percentage such as 0.10%.",
     )
     @click.option(
         "--remove-fee",
         default="0.0030",
         show_default=True,
         metavar="RATE",
-        help="For shares that traded on arrival.",
+        help="Taker fee, for removing liquidity.",
     )
     @files.output_options
     def backtest(

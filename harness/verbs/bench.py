@@ -84,7 +84,9 @@ def _installation(ctx: click.Context, param: click.Parameter, path: Path | None)
     except (OSError, subprocess.SubprocessError):
         said = b""
     if b"exchange, version " not in said:
-        raise click.BadParameter(f"`{path} --version` names no exchange. Expected: {_PROGRAM_IS}")
+        raise click.BadParameter(
+            f"`{path} --version` does not print the version of an exchange. Expected: {_PROGRAM_IS}"
+        )
     return path.absolute()
 
 
@@ -100,7 +102,7 @@ def market_options(function: Function) -> Function:
         click.option(
             "--trace-one-in",
             type=click.IntRange(0, 1_000_000),
-            help="One in so many requests is traced; 0: none.  [default: 1000]",
+            help="Trace one request in this many; 0: none.  [default: 1000]",
         ),
         click.option(
             "--program",
@@ -173,7 +175,9 @@ def _run(run: Run, title: str) -> Facts:
 @_number("--messages", 200_000, 1_000, 10_000_000)
 @_number("--orders", 300_000, 1_000, 5_000_000, "Open orders.")
 @click.option(
-    "--spread", is_flag=True, help="Also by open orders and by instruments: takes minutes."
+    "--spread",
+    is_flag=True,
+    help="Also vary the number of open orders and instruments. This takes minutes.",
 )
 @click.option(
     "--flow", type=_FLOWS, help="Measure only this flow of `exchange dev bench throughput`."
@@ -184,12 +188,12 @@ def _run(run: Run, title: str) -> Facts:
 def engine(
     messages: int, orders: int, spread: bool, flow: str | None, entry: str, fees: bool, rules: int
 ) -> Facts:
-    """Matching and the state machine alone.
+    """Measure matching and the state machine alone.
 
-    CPU time of one process, on a day with a moving middle and a depth that follows
-    a power law; 15 % of the orders are IOC, 20 % are modified, nearly all of them
-    are canceled in the end. Then the flows of `exchange dev bench throughput`, with the
-    commands that the gateway of --entry makes, and the most expensive commands.
+    Reports the CPU time of one process, on a day with a moving midpoint and a depth that follows a
+    power law. 15 % of the orders are IOC, 20 % are modified, and nearly all are canceled in the
+    end. It then measures the flows of `exchange dev bench throughput`, with the commands that the
+    gateway of --entry makes, and the most expensive commands.
     """
     from harness.bench.engine import run_engine, run_flows
 
@@ -204,15 +208,18 @@ def engine(
 
 
 @_measurement("members", "--only pegs --json")
-@_number("--requests", 100_000, 1_000, 10_000_000, "Of the other members.")
+@_number(
+    "--requests", 100_000, 1_000, 10_000_000, "Number of requests that the other members send."
+)
 @click.option("--only", multiple=True, metavar="NAME", help="Measure only this row; repeatable.")
 @_number("--rules", RULES_VERSION, SHARED_RULES_VERSION, RULES_VERSION, "Version of the rules.")
 def members(requests: int, only: tuple[str, ...], rules: int) -> Facts:
-    """What one member's costly orders add for the others.
+    """Measure how one member's orders slow the others.
 
-    CPU time of the state machine for each request of the mixed flow, beside a member that keeps
-    special orders in the books, or sends one request for each hundred of the others. Compare each
-    member's `us_per_request` with that of `none`. `answered` counts the member's own requests.
+    Reports the CPU time of the state machine for each request of the mixed flow. Meanwhile, one
+    member keeps special orders in the books, or sends one request for each hundred of the others.
+    Compare each member's `us_per_request` with that of `none`. `answered` counts the member's own
+    requests.
     """
     from harness.bench.costly_members import MEMBERS, measure_members
 
@@ -224,10 +231,11 @@ def members(requests: int, only: tuple[str, ...], rules: int) -> Facts:
 @_measurement("embedded", "--json")
 @_number("--runs", 5, 1, 100)
 def embedded(runs: int) -> Facts:
-    """What an embedded exchange costs.
+    """Measure the CPU time of an embedded exchange.
 
-    The median CPU time, after the imports: until it is ready, for a virtual minute without orders,
-    and for a week with a schedule, four trades a day and their settlement, including its start.
+    Reports the median CPU time, without the imports, of the start, of a virtual minute without
+    orders, and of a week. The week includes the start, a schedule, four trades a day and their
+    settlement.
     """
     from harness.bench.embedded import measure_embedded
 
@@ -237,10 +245,10 @@ def embedded(runs: int) -> Facts:
 @_measurement("revaluation", "--accounts 100000 --json")
 @_number("--accounts", 100_000, 1, 1_000_000)
 def revaluation(accounts: int) -> Facts:
-    """How long a revaluation holds matching.
+    """Measure how long a revaluation delays matching.
 
-    CPU time of the state machine for each log entry: with margin accounts in 100 instruments and
-    in one, when all of them get a call, and at the end of the day.
+    Reports the CPU time of the state machine for each log entry: with margin accounts in 100
+    instruments and in one, when all of them get a margin call, and at the end of the day.
     """
     from harness.bench.revaluation import measure_revaluation
 
@@ -252,7 +260,7 @@ def revaluation(accounts: int) -> Facts:
     "file", required=False, type=click.Path(path_type=Path, exists=True, dir_okay=False)
 )
 @click.option("--symbol", help="The instrument of an ITCH file.")
-@_number("--seeds", 3, 1, 100, "Simulate with the seeds 1 to this one.")
+@_number("--seeds", 3, 1, 100, "Number of simulations, with seeds from 1.")
 @click.option(
     "--minutes",
     type=click.IntRange(1, 1_440),
@@ -264,8 +272,9 @@ def realism(
 ) -> int:
     """Compare the simulated market with recorded order flow.
 
-    The same statistics of both: cancels, lifetimes, bursts, spread and returns. FILE is a LOBSTER
-    message file or an ITCH 5.0 file; the simulation takes its price. No exchange is started.
+    Prints the same statistics for both: cancels, lifetimes, bursts, spread and returns. FILE is a
+    LOBSTER message file or an ITCH 5.0 file; the simulation takes its price. No exchange is
+    started.
     """
     from harness.bench.realism import compare, table_of
     from replicated_exchange.play.rows import FlowError
@@ -287,10 +296,10 @@ def realism(
 @_number("--pace", 1.0, 0.01, 10, "1 is about 25 requests a second in each instrument.")
 @_number("--seed", 1, 0, None)
 def market(hours: float, instruments: int, pace: float, seed: int) -> Facts:
-    """The simulated traders in the offline market.
+    """Measure the simulated traders in an offline market.
 
-    CPU time, a checksum of all events, and the positions and cash of the traders' accounts. No
-    exchange is started.
+    Reports the CPU time, a checksum of all events, and the positions and cash of the traders'
+    accounts. No exchange is started.
     """
     from harness.bench.offline_market import measure_market
 
@@ -298,12 +307,12 @@ def market(hours: float, instruments: int, pace: float, seed: int) -> Facts:
 
 
 @_measurement("growth", "--json")
-@_number("--orders", 10_000, 10, 100_000, "Orders of a day, and open orders, at size one.")
+@_number("--orders", 10_000, 10, 100_000, "Orders per day, and open orders, at the smaller size.")
 def growth(orders: int) -> Run:
-    """Memory, disk and start time of each process.
+    """Measure each process's memory, disk and start time.
 
-    At one size and at ten times that size: instruments, accounts, sessions, closed
-    days and open orders. The start time is the CPU time until the process is ready.
+    Runs twice, the second time with ten times as many instruments, accounts, sessions, closed days
+    and open orders. The start time is the CPU time until the process is ready.
     """
     from harness.bench.growth import run_growth
 
@@ -327,8 +336,8 @@ def growth(orders: int) -> Run:
 @click.option(
     "--whole",
     is_flag=True,
-    help="Run all processes of `exchange init`, and report how far each reader has followed. "
-    "With --rate, exit 1 if one falls behind.",
+    help="Run all processes of `exchange init`, and report the lag of each event reader. With "
+    "--rate, exit 1 if one falls behind.",
 )
 @click.option("--kill-leader", is_flag=True, help="Send SIGKILL to the leader halfway through.")
 @entry_option
@@ -337,11 +346,11 @@ def growth(orders: int) -> Run:
 @fix_options
 @market_options
 def throughput(warm_up: float, seconds: float | None, **options: Any) -> Run:
-    """Requests answered per second, or latency at a rate.
+    """Measure throughput, or latency at a fixed rate.
 
-    Each session keeps a window of unanswered requests full, unless there is a --rate: then
-    requests go out when they are due, and times count from there.
-    50 % new orders, 35 % cancels, 10 % replaces, 5 % orders that cross the market.
+    Each session keeps a window of unanswered requests full, unless there is a --rate: then requests
+    go out when they are due, and times count from there. The requests are 50 % new orders, 35 %
+    cancels, 10 % replaces and 5 % orders that cross the market.
     """
     from harness.bench.throughput import Load, run_throughput
 
@@ -354,7 +363,7 @@ def throughput(warm_up: float, seconds: float | None, **options: Any) -> Run:
 @click.option("--program", type=_PROGRAM, callback=_installation, help=f"Measure {_PROGRAM_IS}.")
 @json_option
 def guard(flows: tuple[str, ...], program: Path | None, as_json: bool) -> int:
-    """Count what makes an exchange slow, without timing it.
+    """Detect performance regressions by counts, not times.
 
     Runs each flow of `exchange dev bench throughput` over FIX and OUCH with a full window. Exit 1
     if the share of commands in Python, the waiting commands or the Python calls per request exceed
@@ -382,9 +391,10 @@ def guard(flows: tuple[str, ...], program: Path | None, as_json: bool) -> int:
 @fix_options
 @market_options
 def latency(**options: Any) -> Run:
-    """Time to the acknowledgement, one request in flight.
+    """Measure order latency with one request in flight.
 
-    The machine's own floor is measured in the same run.
+    The latency is the time to the acknowledgement. The same run measures the lowest latency that
+    the machine allows.
     """
     from harness.bench.latency import run_latency
 
@@ -401,9 +411,9 @@ def latency(**options: Any) -> Run:
 @durability_option
 @market_options
 def fanout(warm_up: float, **options: Any) -> Run:
-    """From an order's commit to a subscriber's socket.
+    """Measure market data latency from commit to socket.
 
-    On both multicast lines of the feed, while OUCH clients send --rate requests a second, and
+    Measures both multicast lines of the feed, while OUCH clients send --rate requests a second, and
     --readers ask the market-data process for whole books and read them slowly.
     """
     from harness.bench.fanout import Fanout, run_fanout
@@ -420,7 +430,7 @@ def fanout(warm_up: float, **options: Any) -> Run:
 @_number("--symbols", 8, 1, 100)
 @durability_option
 def subscribers(**options: Any) -> Run:
-    """CPU time of market data over FIX.
+    """Measure the CPU time of market data over FIX.
 
     OUCH clients send --rate requests a second, while --subscribers receive bids, offers and trades
     as incremental refreshes.
@@ -435,8 +445,9 @@ def subscribers(**options: Any) -> Run:
 @_choice("--fault", "kill", ["kill", "stop", "partition"])
 @durability_option
 def failover(**options: Any) -> Run:
-    """From the leader's failure to the next acknowledged order.
+    """Measure the failover time.
 
+    This is the time from the leader's failure to the next acknowledged order. Among the faults,
     kill is SIGKILL; stop is SIGSTOP, which leaves the process silent; partition drops all its
     packets. For a partition each node gets its own network namespace, which requires root and
     iproute2.
@@ -462,7 +473,7 @@ def failover(**options: Any) -> Run:
 @_number("--seconds", 5.0, 0.1, 600, "Seconds of trading without a snapshot, for comparison.")
 @durability_option
 def recovery(**options: Any) -> Run:
-    """Restart time of a node with many open orders.
+    """Measure the restart of a node with many open orders.
 
     Loads a snapshot of --orders open orders, replays --commands of the journal after
     it, and watches whether matching pauses while the next snapshot is taken.
@@ -474,7 +485,11 @@ def recovery(**options: Any) -> Run:
 
 @_measurement("reader", "--commands 1000000 --json")
 @_number(
-    "--commands", 300_000, 1_000, 10_000_000, "Commands whose events the reader catches up on."
+    "--commands",
+    300_000,
+    1_000,
+    10_000_000,
+    "Number of commands whose events the reader must read.",
 )
 @_number(
     "--per-entry",
@@ -486,7 +501,7 @@ def recovery(**options: Any) -> Run:
 @_number("--seconds", 6.0, 0.1, 600, "Seconds of trading in each of the three conditions.")
 @durability_option
 def reader(**options: Any) -> Run:
-    """The speed of an EventReader, and its cost for the nodes.
+    """Measure an EventReader and its load on the nodes.
 
     A reader of all events catches up on an idle exchange. Then a client trades without a reader,
     with one that follows, and with one that catches up again and again.
@@ -497,8 +512,8 @@ def reader(**options: Any) -> Run:
 
 
 @_measurement("store", "--commands 3000000 --json")
-@_number("--commands", 300_000, 1_000, 30_000_000, "Commands whose events the store takes.")
-@_number("--accounts", 500, 2, 900, "Accounts among which they are spread.")
+@_number("--commands", 300_000, 1_000, 30_000_000, "Number of commands whose events are stored.")
+@_number("--accounts", 500, 2, 900, "Number of accounts that send the commands.")
 @click.option("--postgres", default="", metavar="URL", help="An empty database.  [default: SQLite]")
 @click.option(
     "--password-file",
@@ -506,7 +521,7 @@ def reader(**options: Any) -> Run:
     help="File with the password of that database.",
 )
 def store(**options: Any) -> Run:
-    """The speed, memory and size of the reporting store.
+    """Measure the reporting store's speed, memory and size.
 
     The post-trade process catches up on the events of an idle exchange, which are all of one day.
     """
@@ -519,10 +534,10 @@ def store(**options: Any) -> Run:
 @_number("--requests", 200, 1, 10_000)
 @_number("--seconds", 8.0, 0.1, 3_600)
 def monitoring(**options: Any) -> Run:
-    """The cost of HTTP requests for the leader.
+    """Measure the cost of monitoring for the leader.
 
-    CPU time for one request of /metrics or /status, and per second with no reader and with 20
-    readers that never pause.
+    Reports the CPU time for one request of /metrics or /status, and per second with no reader and
+    with 20 readers that never pause.
     """
     from harness.bench.monitoring import run_monitoring
 
@@ -534,10 +549,10 @@ def monitoring(**options: Any) -> Run:
 @_number("--instruments", 8_000, 0, 60_000)
 @durability_option
 def reference_data(**options: Any) -> Run:
-    """Loading accounts and instruments while a client trades.
+    """Measure loading reference data during trading.
 
-    The time of `exchange config apply` with CSV files, and how long orders wait for their
-    answer before, during and after it.
+    Reports the time of `exchange config apply` with CSV files of accounts and instruments, and how
+    long orders wait for their answer before, during and after it.
     """
     from harness.bench.reference_data import run_reference_data
 
@@ -545,7 +560,13 @@ def reference_data(**options: Any) -> Run:
 
 
 @verb(bench, "stalls", "exchange dev bench stalls --orders 100000 --only hash,sweep-limit --json")
-@_number("--orders", 1_000_000, 10_000, 5_000_000, "Open orders. One command has a tenth as many.")
+@_number(
+    "--orders",
+    1_000_000,
+    10_000,
+    5_000_000,
+    "Number of open orders. A single command affects a tenth as many.",
+)
 @click.option(
     "--only",
     metavar="NAME,...",
@@ -556,7 +577,7 @@ def reference_data(**options: Any) -> Run:
 @durability_option
 @json_option
 def stalls(only: tuple[str, ...], as_json: bool, **options: Any) -> int:
-    """How long expensive commands make others wait.
+    """Measure how long expensive commands delay orders.
 
     Runs hashes, snapshots, auctions, sweeps, mass cancels, queries and the commands of operators
     while another client enters one order after the other in another instrument. Exit 1 if an order
@@ -590,13 +611,16 @@ def stalls(only: tuple[str, ...], as_json: bool, **options: Any) -> int:
 @_number("--seconds", 8.0, 0.1, 3_600)
 @_number("--warm-up", 2.0, 0, 60)
 @_number("--connections", 32, 1, 1_000)
-@_number("--readers", 0, 0, 2_000, "WebSockets that each follow a symbol meanwhile.")
+@_number(
+    "--readers", 0, 0, 2_000, "WebSocket clients that each subscribe to a symbol during the run."
+)
 @click.option("--program", type=_PROGRAM, callback=_installation, help=f"Measure {_PROGRAM_IS}.")
 @durability_option
 def web(warm_up: float, **options: Any) -> Run:
-    """Orders over REST at a rate, half of which trade.
+    """Measure REST order latency at a fixed rate.
 
-    Times count from when an order was due to its whole answer, fills included.
+    Half of the orders trade. The latency runs from the time at which an order was due until its
+    complete response, including the fills.
     """
     from harness.bench.web import WebLoad, run_web
 
@@ -615,7 +639,7 @@ def web(warm_up: float, **options: Any) -> Run:
 )
 @durability_option
 def soak(**options: Any) -> Run:
-    """Full load without any fault: no election may happen.
+    """Check that full load causes no leader election.
 
     Reports the memory and file sizes of each process at the start and the end. Each order is
     canceled, so the books do not grow. Exit 1 after an election, or if anything was lost,
@@ -638,10 +662,11 @@ def soak(**options: Any) -> Run:
 def everything(
     smoke: bool, warm_up: float, history: Path | None, as_json: bool, **options: Any
 ) -> int:
-    """Every measurement once, and a line of history.
+    """Run every benchmark once and record the results.
 
-    Throughput at several windows and rates and across a kill of the leader, latency, fanout,
-    failover, and the machine's own speed. Exit 1 if anything was lost, duplicated or unequal.
+    Measures throughput at several windows and rates and across a kill of the leader, latency,
+    fanout, failover, and the machine's own speed. Exit 1 if anything was lost, duplicated or
+    unequal.
     """
     from harness.bench import suite
 
@@ -677,11 +702,11 @@ def everything(
 def compare(
     program: Path, runs: int, as_json: bool, measurement: str, options: tuple[str, ...]
 ) -> int:
-    """This installation beside another one, in turns.
+    """Compare this installation with another one.
 
-    Runs a measurement with its OPTIONS for both, always with the clients of this installation.
-    Prints the medians, and their ratios: this program divided by the other. Exit 1 if any run lost
-    or duplicated anything.
+    Runs a measurement with its OPTIONS for both in turn, always with the clients of this
+    installation. Prints the medians, and their ratios: this program divided by the other. Exit 1 if
+    any run lost or duplicated anything.
     """
     from harness.bench.compare import SIDES, RunFailed, run_comparison
 
@@ -711,7 +736,7 @@ compare.ignore_unknown_options = True  # they belong to the measurement
 @click.argument("history", type=click.Path(path_type=Path, dir_okay=False, exists=True))
 @click.option("--html", "page", type=_FILE, required=True, help="The page to write.")
 def report(history: Path, page: Path) -> int:
-    """The last run of a history as a page with plots."""
+    """Write the last recorded run as a page with plots."""
     from harness.bench.html_report import ReportError, make_page
     from harness.bench.suite import read_history
 

@@ -25,7 +25,8 @@ def register(cli: click.Group) -> None:
     @click.option(
         "--keep",
         is_flag=True,
-        help="Then leave it running with simulated traders and both pages, until Ctrl-C.",
+        help="Afterwards, keep the exchange running with simulated traders, the trading page and "
+        "the operations page until Ctrl-C.",
     )
     @click.option(
         "--venues",

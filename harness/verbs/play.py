@@ -83,8 +83,8 @@ def register(cli: click.Group) -> None:
         "--taker",
         metavar="NAME",
         default="",
-        help="Session of the orders that execute them. The maker's own is fastest.  [default: a "
-        "free one of another firm, else of another account]",
+        help="Session of the orders that execute them. Using the maker's session is fastest.  "
+        "[default: a free one of another firm, else of another account]",
     )
     @click.option(
         "--passwords",
@@ -110,12 +110,13 @@ def register(cli: click.Group) -> None:
         """Send recorded order flow to a running exchange.
 
         FILE is a LOBSTER message file or an ITCH 5.0 file: plain, gzip or xz. One session enters
-        the recorded orders, and another one trades with them where the file has an execution. As
-        an operator, the play moves price bands to the file's prices and repeats recorded halts.
-        Use it on an exchange for tests only.
+        the recorded orders, and another one trades with them where the file has an execution. The
+        command also acts as an operator: it moves price bands to the file's prices and repeats
+        recorded halts. Use it only on a test exchange.
 
         Ctrl-C cancels the open orders and prints the result so far. Exit 0 when the whole file was
-        played, even with rejections; 1 if something prevents the play; 2 for a damaged file.
+        played, even with rejections; 1 if the file cannot be played on this exchange; 2 for a
+        damaged file.
         """
         from replicated_exchange.play import display, run
         from replicated_exchange.play.entries import Obstacle
@@ -126,7 +127,7 @@ def register(cli: click.Group) -> None:
         from replicated_exchange.play.rows import FlowError
 
         if from_ns is not None and until_ns is not None and from_ns >= until_ns:
-            raise click.UsageError("--from must lie before --to")
+            raise click.UsageError("--from must be earlier than --to")
         flow = FlowFile(file, symbols, until_ns)
         with reraised(FlowError, lambda text: ExitWith(EXIT_USAGE, f"{file}: {text}")):
             survey = run.survey_of(flow)

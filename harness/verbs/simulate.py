@@ -67,7 +67,9 @@ def register(cli: click.Group) -> None:
         missing rule goes unnoticed).
         """
         if rounds and (mutations or not whole):
-            raise click.UsageError("--rounds needs --whole, and does not go with --mutations")
+            raise click.UsageError(
+                "--rounds needs --whole, and cannot be combined with --mutations"
+            )
         if slips and not whole:
             raise click.UsageError("--slips needs --whole")
         if whole and seconds:
@@ -104,7 +106,7 @@ def _simulate_whole(
         cpu_s = sum(each["cpu_s"] for each in facts["runs"]) / len(seeds)
         rows: list[list[Any]] = [["seeds", len(seeds)], ["CPU time of a seed", f"{cpu_s:.1f} s"]]
         rows += [*map(list, facts["counts"].items()), ["violations", len(facts["violations"])]]
-        print_table("simulation of the whole", ["what", "number"], rows)
+        print_table("simulation of all services", ["what", "number"], rows)
     return EXIT_PROBLEM if facts["violations"] else EXIT_OK
 
 
@@ -113,7 +115,7 @@ def _print_campaign(facts: dict[str, Any]) -> None:
         ["seeds", facts["seeds"]],
         ["steps", facts["steps"]],
         ["virtual / real time", f"{facts['virtual_s']} s / {facts['wall_s']} s"],
-        ["slowest to heal", f"{facts['healing_s_max']} s"],
+        ["slowest recovery", f"{facts['healing_s_max']} s"],
         ["seeds per second", facts["seeds_per_s"]],
         *([what, number] for what, number in facts["work"].items()),
         ["faults", ", ".join(f"{number} {what}" for what, number in facts["faults"].items())],

@@ -31,7 +31,7 @@ from exchange.output import say
 from harness.verbs import strategy_files as files
 
 _OF_A_BACKTEST: Final = {
-    "--runs": "the market does not repeat",
+    "--runs": "a live market cannot be repeated",
     "--pace --scenario": "start simulated traders with `exchange sim traders`",
     "--flow --from": "play recorded flow with `exchange sim play`",
     "--cash --margin --no-margin": "the account of the API key has its own cash and type",
@@ -73,7 +73,11 @@ def register(cli: click.Group) -> None:
     )
     @click.option("--minutes", type=float, help="Stop after this time.  [default: at Ctrl-C]")
     @click.option(
-        "--seed", type=int, default=1, show_default=True, help="For the strategy's random numbers."
+        "--seed",
+        type=int,
+        default=1,
+        show_default=True,
+        help="Seed of the strategy's random numbers.",
     )
     @click.option(
         "--keep-orders", is_flag=True, help="Leave the open orders in the book at the end."
@@ -111,8 +115,8 @@ def register(cli: click.Group) -> None:
         addresses, tls = gateways_of(config, urls, cacert)
         if (key := api_key()) is None:
             raise click.UsageError(
-                "set APCA_API_KEY_ID and APCA_API_SECRET_KEY to an API key; "
-                "`exchange users add NAME --account ACCOUNT` makes one"
+                "set APCA_API_KEY_ID and APCA_API_SECRET_KEY to an API key; `exchange users add "
+                "NAME --account ACCOUNT` creates one"
             )
         warn_without_tls(addresses)
         files.check_outputs({"--fills": fills, "--plot": plot}, [file, config.source])

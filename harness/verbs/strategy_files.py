@@ -105,7 +105,7 @@ def load(file: Path, class_name: str, values: dict[str, str], plot: Path | None)
         module = loading.run_file(file)
     strategy = loading.with_parameters(loading.strategy_class(module, class_name), values)
     for name in loading.unknown_events(strategy):
-        say(f"warning: {name} is no event, so only a timer such as `every` can call it")
+        say(f"warning: {name} is not an event handler, so only a timer such as `every` can call it")
     return strategy
 
 

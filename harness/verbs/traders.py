@@ -57,7 +57,7 @@ def register(cli: click.Group) -> None:
         "--pace",
         type=float,
         callback=_between(*_PACES),
-        help="Rate of orders; 1 is that of a busy share.  [default: 1]",
+        help="Rate of orders; 1 is that of an actively traded stock.  [default: 1]",
     )
     @click.option(
         "--seconds",
@@ -69,9 +69,10 @@ def register(cli: click.Group) -> None:
     @click.option(
         "--add-accounts",
         is_flag=True,
-        help="Add the accounts even to an exchange with TLS, a network or two operators.",
+        help="Add the accounts even if the exchange has TLS, network addresses or four-eyes "
+        "approval.",
     )
-    @click.option("--remove", is_flag=True, help="Remove the traders' users and orders, and end.")
+    @click.option("--remove", is_flag=True, help="Remove the traders' users and orders, and exit.")
     @click.option("--certificate", type=FILE, help="Client certificate and key (PEM), if required.")
     @click.option(
         "--wait",
@@ -96,15 +97,15 @@ def register(cli: click.Group) -> None:
         wait_s: int,
         supervised: int | None,
     ) -> None:
-        """Let simulated traders make a market.
+        """Run simulated traders.
 
         Market makers and value, momentum and noise traders, and one that slices large orders, trade
         over OUCH on a running exchange. The first start adds their five house accounts, with
-        simulated money: use it on an exchange for tests only. Run it on the machine of an OUCH
+        simulated money: use the command only on a test exchange. Run it on the machine of an OUCH
         gateway.
 
-        They wait through outages, halts and nights. Ctrl-C cancels their orders and prints their
-        counts. Exit 1 if something prevents them from trading.
+        The traders wait through outages, halts and nights. Ctrl-C cancels their orders and prints
+        their counts. Exit 1 if something prevents them from trading.
         """
         from replicated_exchange.market.live import run, set_up
         from replicated_exchange.market.live.blotter import CannotTrade
@@ -120,7 +121,9 @@ def register(cli: click.Group) -> None:
         if supervised is not None:
             processes.end_with_parent(supervised)
         if len(symbols) > MOST_SYMBOLS:
-            raise click.UsageError(f"--symbols names {len(symbols):,}; the most is {MOST_SYMBOLS}")
+            raise click.UsageError(
+                f"--symbols names {len(symbols):,} instruments, but the maximum is {MOST_SYMBOLS}"
+            )
         if running := read_status(config):
             raise Failed(
                 f"the traders are running already, as pid {running['pid']}: stop them first"
@@ -178,7 +181,7 @@ def _scenario(config: Config, name: str, named: list[str], known: list[str]) -> 
     has_halts = any(each.kind is Kind.HALT for each in scenario)
     if has_halts and ask(config, "proposals")["approvals"] > 1:
         raise click.UsageError(
-            f"{name} has a halt, and resuming takes two operators on this exchange: choose a "
+            f"{name} has a halt, and resuming needs four-eyes approval on this exchange: choose a "
             "scenario without halts"
         )
     return scenario

@@ -270,7 +270,7 @@ def test_parameters_seeds_and_prints_beside_json(tmp_path):
     words = "--symbols", "T=17.50", "--minutes", "0.5", "--set", "size=7", "--json"
     done = CliRunner().invoke(cli, ["backtest", str(path), *words, "--runs", "3"])
     facts = json.loads(done.stdout)
-    assert "warning: on_tick is no event" in done.stderr
+    assert "warning: on_tick is not an event handler" in done.stderr
     assert [(one["seed"], one["shares"]) for one in facts["runs"]] == [(1, 7), (2, 7), (3, 7)]
     assert facts["parameters"] == {"depth": 0, "size": 7}
     assert len({one["profit"] for one in facts["runs"]}) > 1

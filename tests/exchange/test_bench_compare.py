@@ -141,4 +141,4 @@ def test_a_file_that_is_no_exchange_is_refused(text, tmp_path):
     (tmp_path / "other").chmod(0o755)
     done = compare(tmp_path / "other", "latency")
     assert (done.returncode, "Traceback" in done.stderr) == (2, False)
-    assert "names no exchange" in done.stderr
+    assert "does not print the version of an exchange" in done.stderr
