@@ -83,7 +83,9 @@ class Caretaker:
                     await self._remove_old_days()
                     self._alert = ""
                 except (Unavailable, OSError) as error:
-                    self._alert = f"the retention of the store has not finished: {error}"
+                    self._alert = (
+                        f"the removal of old days from the store has not finished: {error}"
+                    )
                     self._failures += 1
                     logger.warning("%s", self._alert)
                 due_s = system.time() + _REMOVAL_EVERY_S
@@ -103,7 +105,7 @@ class Caretaker:
             self._thread.submit(steps.close)
         self._removed_before = 0 if found.later else before
         if found.days:
-            logger.info("the days up to %d are removed, by store.kept_days", found.days[-1])
+            logger.info("the days up to %d were removed because of store.kept_days", found.days[-1])
 
     def _reach(self) -> tuple[int, retention.Reach | None]:
         """The first day that is not due, and None if there is nothing to do."""
@@ -153,5 +155,7 @@ class Caretaker:
     async def _until_stored(self, event_seq: int) -> None:
         while self._writer.number < event_seq:
             if self._writer.problem:
-                raise Unavailable("the open orders are corrected when the part store continues")
+                raise Unavailable(
+                    "the open orders will be corrected when the store is written again"
+                )
             await asyncio.sleep(_POLL_S / 10)

@@ -158,7 +158,7 @@ class ConsumerRunner:
         self.lacks_events = isinstance(error, ClientRefused) and error.code is Refusal.NOT_KEPT
         sentence = f"{error}. {_OVER_A_GAP}" if self.lacks_events else str(error)
         if sentence != self._problem:
-            logger.error("%s waits behind event %d: %s", self.name, self.number, sentence)
+            logger.error("%s is waiting after event %d: %s", self.name, self.number, sentence)
         self._problem = sentence
 
     def _note_progress(self) -> None:

@@ -118,7 +118,8 @@ async def _check_certificate(admission: Certificates, request: web.Request) -> N
     if (route.canonical if route else request.path).startswith(FOR_OPERATORS):
         if not await admission.is_operator(names):
             raise Refusal(
-                401, f"{found} is not an operator: `exchange cluster access grant` makes one"
+                401,
+                f"{found} is not an operator: grant that role with `exchange cluster access grant`",
             )
     elif not admission.gateways & names:
         raise Refusal(401, f"{found} is not the name of a web gateway in exchange.toml")
@@ -128,7 +129,7 @@ async def _check_certificate(admission: Certificates, request: web.Request) -> N
             raise Refusal(503, "the post-trade process cannot reach the exchange: try again")
         if not is_allowed:
             raise Refusal(
-                401, "this certificate lacks the role web: `exchange cluster access list`"
+                401, "this certificate lacks the role web: see `exchange cluster access list`"
             )
 
 

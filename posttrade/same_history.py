@@ -18,9 +18,9 @@ from posttrade.consumer import Unavailable
 _COMPARED_EVENTS: Final = 200
 """A reader does not get every event, so the check looks at several."""
 UNLESS_RESET: Final = (
-    "Without a reset the NODES may be the wrong ones: see docs/operate/runbooks.md, The voters "
-    "have another history. After one, `exchange records store rebuild --force` sets all its "
-    "rows aside"
+    "If there was no reset, the NODES may have the wrong data: see docs/operate/runbooks.md, The "
+    "voters have another history. After a reset, `exchange records store rebuild --force` sets "
+    "all its rows aside"
 )
 AFTER_A_JUMP: Final = 10**13
 """Event numbers above this one come from the jump of a restore (cluster/gaps.py)."""
@@ -31,8 +31,8 @@ async def check_store(nodes: EventReader, store: object, event_seq: int, time_ns
     if (await nodes.gaps()).around(event_seq):
         raise Unavailable(
             f"{store} has events that a restore or a rescue has lost. The post-trade process sets "
-            "them aside, in PostgreSQL only after `exchange recovery confirm-restore`: see "
-            "`exchange status`"
+            "them aside. With PostgreSQL, it first waits for `exchange recovery "
+            "confirm-restore`: see `exchange status`"
         )
     if event_seq > max((await nodes.extent()).end.number, AFTER_A_JUMP):
         raise of_a_copy(store)
@@ -49,8 +49,8 @@ def of_a_copy(destination: object) -> Unavailable:
 
 def foreign_store(store: object, cause: str = "") -> Unavailable:
     return Unavailable(
-        f"{store} has events that this exchange never had, as after `exchange reset`"
-        f"{cause and f' ({cause})'}. {UNLESS_RESET}"
+        f"{store} has events that this exchange never had, for example after `exchange "
+        f"reset`{cause and f' ({cause})'}. {UNLESS_RESET}"
     )
 
 

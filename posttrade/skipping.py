@@ -51,7 +51,7 @@ def gap_routes(
         for runner, gap in gaps:
             if gap is not None and gap.event_seq != agreed[runner.name]:
                 raise Unavailable(
-                    f"{runner.name} now misses the events up to {gap.event_seq}, and nothing was "
+                    f"{runner.name} now lacks the events up to {gap.event_seq}, and nothing was "
                     "skipped: free space on the disks of the nodes, and run the command again"
                 )
         if due := [(runner, gap) for runner, gap in gaps if gap is not None]:
@@ -66,7 +66,9 @@ def gap_routes(
         except ValueError:
             values = None
         if answer is None or not isinstance(values, dict):
-            raise Refusal(400, "ask list or skip, with a JSON object as the body")
+            raise Refusal(
+                400, "the request must be `list` or `skip`, with a JSON object as the body"
+            )
         response = web.StreamResponse(headers={"Content-Type": "application/x-ndjson"})
         await response.prepare(request)  # the client waits only briefly for the headers
         lines: list[Any]
@@ -74,7 +76,10 @@ def gap_routes(
             async with asyncio.timeout(PATIENCE_S):
                 lines = [await answer(values), {}]
         except (Unavailable, OSError, ClientRefused) as error:
-            late = "the nodes or a part have not answered: see `exchange status`, and try again"
+            late = (
+                "the nodes or a part of the post-trade process did not answer: see `exchange "
+                "status`, and try again"
+            )
             lines = [{"error": str(error) or late, "is_invalid": False}]
         await response.write_eof("".join(f"{json.dumps(line)}\n" for line in lines).encode())
         return response

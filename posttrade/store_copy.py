@@ -126,7 +126,9 @@ def load(path: Path, location: Location) -> None:
             _fill(target, table, source.rows(f"SELECT * FROM {table.name}"))
         target.begin()
         if not _is_loading(target):
-            raise Unavailable(f"another program has changed {location} meanwhile: repeat this")
+            raise Unavailable(
+                f"another program has changed {location} meanwhile: run the command again"
+            )
         upkeep.save_state(target, state)
         target.commit()
 

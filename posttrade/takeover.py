@@ -57,7 +57,7 @@ class LaterEvents(NamedTuple):
         after = f"event {self.after}{_at(' of ', self.after_time_ns)}"
         if not (self.events or self.detail):
             return (
-                f"{self.destination} ends with {after}, and would continue with the history of "
+                f"{self.destination} ends with {after}, and would continue with the events after "
                 "this restore or rescue"
             )
         if not self.events:
@@ -72,7 +72,7 @@ class LaterEvents(NamedTuple):
     def sentence(self) -> str:
         otherwise = "If this is a rehearsal, stop it, and restore with --as-copy"
         if self.is_of_copy:
-            otherwise = "If that copy is the real one, stop these nodes: they have an old history"
+            otherwise = "If that copy is the real one, stop these nodes: their data is out of date"
         state = "Nothing is written there. If this is the real exchange, run"
         if self.is_advancing or self.is_back:
             again = " again since the confirmation" * self.is_back
@@ -176,7 +176,9 @@ class Takeover:
         try:
             _, (promoted_after, confirmed) = await self._nodes.ask("losses")
         except ValueError as error:
-            raise Unavailable(f"the nodes list no confirmations ({error}): upgrade them") from None
+            raise Unavailable(
+                f"the nodes cannot list the confirmations ({error}): upgrade them"
+            ) from None
         self._confirmations = Counter(Gap(*gap) for gap, by in confirmed if by == CONFIRMING)
         self._confirmed.update(self._confirmations)
         return list(promoted_after)

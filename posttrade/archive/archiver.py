@@ -144,7 +144,9 @@ class Archiver:
     def _note_problem(self, sentence: str) -> None:
         self._failures += 1
         if sentence != self.problem:
-            logger.error("archive waits behind event %d: %s", self.facts()["event_seq"], sentence)
+            logger.error(
+                "archive is waiting after event %d: %s", self.facts()["event_seq"], sentence
+            )
         self.problem = sentence
 
     def _note_progress(self) -> None:
@@ -175,10 +177,10 @@ class Archiver:
             noted_location, number = json.loads(self._noted.read_bytes())
             if noted_location == location and number not in numbers:
                 raise Unavailable(
-                    f"{location} had {number} parts, and now lacks part {number}. Mount or restore "
-                    "it. Otherwise the events of those parts that the nodes have deleted are lost. "
-                    "To accept that, stop this process and run `exchange recovery set-aside "
-                    f"{self._noted}`"
+                    f"{location} had {number} parts, and now lacks part {number}. Mount or "
+                    "restore the archive. Otherwise its events are lost, unless the nodes still "
+                    "have them. To accept that loss, stop this process and run `exchange "
+                    f"recovery set-aside {self._noted}`"
                 )
 
     def _note_part(self, location: str, part: Manifest) -> None:
@@ -252,11 +254,11 @@ class Archiver:
             if leader.standing is not Standing.LEADS:
                 raise NodeFailure("the leader is not ready")
         raise Unavailable(
-            f"{archive.location} holds another history: its event {last.last_event} of exchange "
-            f"{last.exchange_id} has not happened here. If you have not run `exchange reset`, "
-            "these nodes have LOST that history: stop the exchange, and recover it with `exchange "
-            "restore BACKUP --time latest`. After a reset, give the exchange a new archive in "
-            "[archive]; the old one stays as it is"
+            f"{archive.location} holds events that the nodes never had, such as event "
+            f"{last.last_event} of exchange {last.exchange_id}. If you have not run `exchange "
+            "reset`, these nodes have LOST those events: stop the exchange, and recover it with "
+            "`exchange restore BACKUP --time latest`. After a reset, give the exchange a new "
+            "archive in [archive]; the old one stays as it is"
         )
 
     async def _copy_in(self, last: Manifest, leader: LogFacts) -> Gap | None:

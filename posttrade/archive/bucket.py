@@ -189,5 +189,7 @@ def _read_secret(path: Path) -> str:
     except OSError as error:
         raise Unavailable(f"archive.s3_secret_key_file: {path}: {error.strerror}") from error
     if not (secret and secret.isprintable()):
-        raise Unavailable(f"archive.s3_secret_key_file: {path} must have the key on its only line")
+        raise Unavailable(
+            f"archive.s3_secret_key_file: {path} must contain only the key, on one line"
+        )
     return secret

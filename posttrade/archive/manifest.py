@@ -137,7 +137,8 @@ def decode_manifest(data: bytes, key: str) -> Manifest:
             raise ValueError("wrong checksum")
         if (version := facts.pop("format")) != FORMAT_VERSION:
             raise Unavailable(
-                f"{key} has format {version}, and this program reads {FORMAT_VERSION}: update it"
+                f"{key} has format {version}, but this program reads format {FORMAT_VERSION}: "
+                "update the program"
             )
         files = {name: Stored(**file) for name, file in facts["files"].items()}
         pairs = {name: tuple(map(tuple, facts[name])) for name in ("epochs", "gaps")}

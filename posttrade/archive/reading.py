@@ -196,4 +196,4 @@ class Archive:
 def _check_epoch(after: Position, part: Manifest) -> None:
     if after.epoch not in (0, epoch := part.epoch_of(after.number)):
         text = f"event {after.number} has epoch {epoch} in the archive, not {after.epoch}"
-        raise ClientRefused(f"{text}: it is of another history", Refusal.OTHER_HISTORY)
+        raise ClientRefused(f"{text}: it comes from a different event log", Refusal.OTHER_HISTORY)

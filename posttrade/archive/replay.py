@@ -46,8 +46,8 @@ def advance(
         raise Unavailable(f"part {part.number} cannot be replayed: {error}") from error
     if replica.next_event_seq - 1 != part.last_event:
         raise Damaged(
-            f"the replay of part {part.number} ends with event {replica.next_event_seq - 1}, and "
-            f"the part with event {part.last_event}"
+            f"the replay of part {part.number} ends with event {replica.next_event_seq - 1}, but "
+            f"the part ends with event {part.last_event}"
         )
 
 
@@ -65,8 +65,8 @@ def replay(
         first -= 1
     if not parts[first].starts_replay:
         raise Unavailable(
-            f"{parts[-1].day} cannot be replayed at this moment: the archive has its events, but "
-            "not the snapshot and the commands before them. Ask for a later moment"
+            f"{parts[-1].day} cannot be replayed up to that time: the archive has its events, but "
+            "not the snapshot and the commands before them. Choose a later time"
         )
     rebuilt = start(service, archive, parts[first])
     for part in parts[first:]:

@@ -74,9 +74,9 @@ async def check_archive(nodes: EventReader, location: str, parts: Sequence[Manif
         raise of_a_copy(location)
     if spans and await is_foreign(nodes, spans[-1].last_event, spans[-1].part.last_time_ns):
         raise Unavailable(
-            f"{location} holds another history than the nodes, as after `exchange reset`: give "
-            "the exchange a new archive in [archive]. `exchange audit` reads the old one with "
-            "--archive"
+            f"{location} holds events that the nodes never had, for example after `exchange "
+            "reset`: give the exchange a new archive in [archive]. `exchange audit` reads the "
+            "old one with --archive"
         )
 
 

@@ -49,8 +49,8 @@ class Conflict(Unavailable):
 
     def __init__(self, location: str, key: str) -> None:
         super().__init__(
-            f"{location} has another {key}: a second post-trade process writes to this archive. "
-            "Stop it, or give it an archive of its own"
+            f"{location} already has a different {key}: a second post-trade process writes to "
+            "this archive. Stop it, or give it an archive of its own"
         )
 
 

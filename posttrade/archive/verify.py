@@ -71,7 +71,9 @@ class Verifier:
         has_expired = bool(parts) and 0 < parts[0].previous_kept_until_s < now_s
         oldest = parts[0].number if has_expired else 1
         if has_expired:
-            findings.notes.append(f"the parts before {oldest} were deleted after their term")
+            findings.notes.append(
+                f"the parts before {oldest} were deleted after their retention period"
+            )
         present = sorted({oldest - 1, *numbers, max([0, *numbers, *summed]) + 1})
         for before, after in pairwise(present):
             if after > before + 1 >= oldest:
@@ -79,7 +81,9 @@ class Verifier:
         for earlier, part in pairwise(parts):
             if part.number == earlier.number + 1 and part.previous != earlier.sha256:
                 key = manifest_key(earlier.number)
-                findings.problems.append(f"{key} was changed: the next manifest names another")
+                findings.problems.append(
+                    f"{key} was changed: the next manifest records a different checksum for it"
+                )
         if head and all(part.sha256 != head for part in parts):
             findings.problems.append(
                 f"no manifest has the SHA-256 {head}: parts are gone or changed"
@@ -92,13 +96,13 @@ class Verifier:
         storage = self._archive.storage
         known = {file.key for part in parts for file in part.files.values()}
         self.findings.notes += [
-            f"{key} belongs to no manifest; an upload may be under way, or was given up"
+            f"{key} is not listed in any manifest; an upload may be in progress, or was abandoned"
             for key in storage.keys(DAYS)
             if key not in known
         ]
         others = (key for prefix in (MANIFESTS, CHECKSUMS) for key in storage.keys(prefix))
         self.findings.notes += [
-            f"{key} is no file of an archive" for key in others if not number_in(key)
+            f"{key} is not an archive file" for key in others if not number_in(key)
         ]
         self.findings.notes += storage.remarks()
 
@@ -166,7 +170,9 @@ class Verifier:
         for ours, stored in zip_longest(replayed, self._archive.events(part)):
             if ours != stored:
                 number = (stored or ours)[0]
-                raise Damaged(f"the replay of part {part.number} gives another event {number}")
+                raise Damaged(
+                    f"the replay of part {part.number} differs from the archive at event {number}"
+                )
             self.findings.replayed_events += 1
 
 

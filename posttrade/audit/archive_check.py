@@ -130,7 +130,9 @@ class _Replay:
         if self._tree is None and event_seq == stretch.events.start:
             self._tree, self._edge = stretch.tree, Edge(stretch.start, stretch.tile)
         if self._tree != stretch.tree:
-            raise Invalid(f"the events before {event_seq} are missing, or of another tree")
+            raise Invalid(
+                f"the events before {event_seq} are missing, or belong to a different Merkle tree"
+            )
         if event_seq == stretch.events.start:
             _compare(stretch, list(self._edge.tiles().items()), with_leaves=True)
 
@@ -149,6 +151,6 @@ def _compare(stretch: Stretch, tiles: list[tuple[Tile, bytes]], with_leaves: boo
 
 def _changed(stretch: Stretch, size: int) -> Invalid:
     return Invalid(
-        f"the events up to {stretch.tree.first_event + size - 1} do not give the hashes of its "
-        "checkpoint: they or the tiles were changed"
+        f"the events up to {stretch.tree.first_event + size - 1} do not match the hashes of its "
+        "checkpoint: the events or the tiles were changed"
     )

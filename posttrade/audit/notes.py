@@ -58,7 +58,7 @@ class Key(NamedTuple):
         """Raises Invalid."""
         name, key_id, data = _key_fields(text)
         if (key := cls(name, data)).id.hex() != key_id:
-            raise Invalid(f"the key of {name} does not fit its id {key_id}: copy it again")
+            raise Invalid(f"the key of {name} does not match its ID {key_id}: copy it again")
         return key
 
     @property
@@ -143,7 +143,7 @@ class Checkpoint(NamedTuple):
             valid = [key for key in meant if (name, key_id) == (key.name, key.id)]
             valid = [key for key in valid if _verifies(key, value, self.body)]
             if meant and not valid:
-                raise Invalid(f"the signature of {meant[0].name} does not fit the checkpoint")
+                raise Invalid(f"the signature of {meant[0].name} does not match the checkpoint")
             signed += valid
         count, signers = (len({key.signer for key in each}) for each in (signed, keys))
         needed = needed or signers // 2 + 1
@@ -151,8 +151,8 @@ class Checkpoint(NamedTuple):
             names = ", ".join(each.name for each in self.signatures)
             nodes, have = "node" if signers == 1 else "nodes", "has" if count == 1 else "have"
             raise Invalid(
-                f"the keys are those of {signers} {nodes}, of which {count} {have} signed and "
-                f"{needed} must. The checkpoint has signatures of {names}"
+                f"the keys belong to {signers} {nodes}, of which {count} {have} signed and "
+                f"{needed} must sign. The checkpoint has signatures of {names}"
             )
         return list(dict.fromkeys(signed))
 

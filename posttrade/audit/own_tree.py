@@ -71,7 +71,7 @@ class OwnTree:
         except (Invalid, ValueError, FileNotFoundError) as error:
             raise Contradicted(folder, f"a file is damaged or missing ({error})") from error
         if (latest.origin, latest.root) != (tree.origin, self._edge.root()):
-            raise Contradicted(folder, "the tiles do not give the root of the checkpoint")
+            raise Contradicted(folder, "the tiles do not match the root of the checkpoint")
 
     @property
     def size(self) -> int:
@@ -120,7 +120,7 @@ class OwnTree:
         """The checkpoint of this or an earlier size, to be handed out."""
         if size <= self._since:
             first = self._tree.first_event + self._since
-            raise Lacking(f"it has hashed only the events from {first} on itself")
+            raise Lacking(f"it has hashed the events only from event {first} on")
         signed = self._key.sign(Checkpoint(self._tree.origin, size, self._root(size)))
         if not self._handed_out(size).exists():
             last = Tile(0, size // TILE_WIDTH)

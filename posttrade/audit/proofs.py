@@ -58,7 +58,9 @@ class Consistency(NamedTuple):
                 "rescue or a reset starts a new tree, which says nothing about the one before"
             )
         if old.size > size:
-            raise Invalid(f"the tree has {old.size:,} events first, and then {size:,}")
+            raise Invalid(
+                f"the older checkpoint has {old.size:,} events, but the newer one has only {size:,}"
+            )
         if old.size != self.old_size:
             raise Invalid(
                 f"the newer file has no path from a checkpoint of {old.size:,} events: "
@@ -82,11 +84,13 @@ def _path(text: str) -> list[bytes]:
 def parse(content: bytes) -> Inclusion | Consistency | Checkpoint:
     """Read a file of any of the three kinds. Raises Invalid."""
     if len(content) > FILE_BYTES_MAX:
-        raise Invalid(f"no proof is longer than {FILE_BYTES_MAX >> 20} MiB")
+        raise Invalid(
+            f"it is larger than {FILE_BYTES_MAX >> 20} MiB, which is too large for a proof"
+        )
     try:
         text = content.decode()
     except UnicodeDecodeError:
-        raise Invalid("it is not text in UTF-8") from None
+        raise Invalid("it is not UTF-8 text") from None
     if "\r\n" in text:
         raise Invalid("its lines end with CR LF, and must end with LF: copy it in binary mode")
     if found := _INCLUSION.match(text):
@@ -95,7 +99,10 @@ def parse(content: bytes) -> Inclusion | Consistency | Checkpoint:
     if found := _CONSISTENCY.match(text):
         return Consistency(int(found[1]), _path(found[2]), Checkpoint.parse(text[found.end() :]))
     if text.startswith(_FORMAT):
-        raise Invalid("a proof continues with the lines extra and index, a path and a checkpoint")
+        raise Invalid(
+            "the first line of a proof must be followed by the lines `extra` and `index`, a path "
+            "and a checkpoint"
+        )
     return Checkpoint.parse(text)
 
 

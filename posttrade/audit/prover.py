@@ -78,8 +78,8 @@ class Prover:
         tree = next((each for each in trees if each.origin == old.origin), None)
         if tree is None:
             raise Invalid(
-                f"the exchange has no tree {old.origin}. The checkpoint is of another exchange, or "
-                "of a history that a reset or a restore has discarded"
+                f"the exchange has no tree {old.origin}. The checkpoint belongs to another "
+                "exchange, or to events that a reset or a restore has discarded"
             )
         if old.size > tree.size_through(last):
             end = tree.first_event + tree.size_through(last) - 1
@@ -90,8 +90,8 @@ class Prover:
             )
         if tree.last_event:
             self.remarks.append(
-                f"this tree has ended with event {tree.last_event}. Get a checkpoint of the "
-                "present one without --since"
+                f"this tree ended with event {tree.last_event}. Get a checkpoint of the current "
+                "tree without --since"
             )
         checkpoint = self._signed(self._nodes, tree, last)
         tiled = TiledTree(checkpoint.size, partial(self._tile, self._nodes, tree))

@@ -93,7 +93,7 @@ class NodeClient:
             return Answer(State.AWAY, str(error))
         except ValueError as error:
             if str(error).startswith("unknown node query"):
-                return Answer(State.LACKS, "it signs nothing: see audit.checkpoint_s")
+                return Answer(State.LACKS, "it does not sign checkpoints: see audit.checkpoint_s")
             return Answer(State.FAILED, str(error))
 
 

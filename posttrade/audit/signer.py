@@ -96,9 +96,8 @@ class Signer:
             return PrivateKey.parse(path.read_text())
         except ValueError as error:
             raise OSError(
-                f"{path} is damaged. Put a copy there, or run `exchange recovery set-aside "
-                f"{path}` and "
-                "publish the node's new key"
+                f"{path} is damaged. Restore it from a copy, or run `exchange recovery set-aside "
+                f"{path}` and publish the node's new key"
             ) from error
 
     def _open(self, situation: Situation, tree: Tree) -> OwnTree:

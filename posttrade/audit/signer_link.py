@@ -67,7 +67,7 @@ class SignerLink:
             await asyncio.to_thread(self._end_process)
             self.close()
             why = f" ({error})" if isinstance(error, OSError) else ""
-            sentence = f"the process that signs has ended{why}; the next request starts another one"
+            sentence = f"the signing process has exited{why}; the next request starts another one"
             return Answer(State.FAILED, sentence), Progress()
         return Answer(*answer), Progress(*progress)
 

@@ -69,7 +69,12 @@ class SigningNode(Node):
         status["signed_event_seq"] = signed
         status["service_metrics"] = [
             *status["service_metrics"],
-            ("signed_event_seq", "Last event under a checkpoint of this node", "gauge", signed),
+            (
+                "signed_event_seq",
+                "Last event that a checkpoint of this node covers",
+                "gauge",
+                signed,
+            ),
             ("signer_waits", "1 while this node cannot sign", "gauge", int(bool(self._problem))),
         ]
         if self._problem:

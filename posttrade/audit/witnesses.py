@@ -72,7 +72,9 @@ class Witnesses:
         others = [node for node, each in signed.items() if each.root != root]
         missing = reasons(answers) + [f"node {node}: ITS ROOT DIFFERS" for node in others]
         if count + (0 if others else _lacking(answers)) < self.majority:
-            raise Unavailable(f"no majority of the nodes signs: {'; '.join(missing)}")
+            raise Unavailable(
+                f"fewer than a majority of the nodes have signed: {'; '.join(missing)}"
+            )
         self._good = signed.keys() - others
         signatures = (each.signatures[0] for each in signed.values() if each.root == root)
         return Signed(Checkpoint(tree.origin, size, root, tuple(signatures)), missing)

@@ -136,4 +136,4 @@ def decode(data: bytes) -> Bookmark:
             raise ValueError("has a wrong checksum")
         return msgspec.json.decode(stored.bookmark, type=Bookmark)
     except (msgspec.DecodeError, UnicodeError):
-        raise ValueError("is not one of a bridge") from None
+        raise ValueError("was not written by the Kafka bridge") from None

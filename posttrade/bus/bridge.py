@@ -61,7 +61,7 @@ class Bridge(Consumer):
         history = self._nodes.history()
         created = broker.prepare_topics()
         if created:
-            logger.info("kafka has created %s", ", ".join(created))
+            logger.info("the Kafka bridge has created %s", ", ".join(created))
         # A bridge that cannot continue must not fence one that can, so it looks twice.
         if earlier := self._stored(broker, history, is_settled=False):
             self._admit(self._continuation(earlier, history)[0])
@@ -73,7 +73,8 @@ class Bridge(Consumer):
             self._admit(Bookmark(history.exchange_id))
         elif created:
             logger.warning(
-                "kafka does not publish the deleted records of %s again", ", ".join(created)
+                "the Kafka bridge does not publish the deleted records of %s again",
+                ", ".join(created),
             )
         bookmark, records = self._continuation(stored or Bookmark(history.exchange_id), history)
         self._recorder = Recorder(
@@ -82,11 +83,13 @@ class Bridge(Consumer):
         self._commit(records, replace(bookmark, bridge=self._id))
         if stored and (old := stored.position) and (new := bookmark.position) and old != new:
             why = (
-                "for kafka.first_event"
+                "because of kafka.first_event"
                 if new.number > old.number
                 else "because a restore has lost events"
             )
-            logger.warning("kafka goes from event %d to %d %s", old.number, new.number, why)
+            logger.warning(
+                "the Kafka bridge moves from event %d to %d %s", old.number, new.number, why
+            )
         return bookmark.position
 
     def write(self, batches: Sequence[ReadBatch]) -> None:
@@ -103,7 +106,7 @@ class Bridge(Consumer):
         self._commit(records, bookmark)
         if dead:
             logger.error(
-                "kafka has published %d dead letters from event %d on: read %s.%s",
+                "the Kafka bridge has published %d dead letters from event %d on: read %s.%s",
                 *(len(dead), dead[0].event_seq, self._settings.topic_prefix, Topic.DEAD_LETTERS),
             )
 
@@ -224,7 +227,7 @@ class Bridge(Consumer):
     def _other_history(self, event_seq: int) -> str:
         return (
             f"the topics {self._settings.topic_prefix}.* have an event {event_seq} that this "
-            f"exchange has not, as after a reset: {_OTHER_TOPICS}"
+            f"exchange never had, for example after a reset: {_OTHER_TOPICS}"
         )
 
 

@@ -56,7 +56,9 @@ class Nodes:
             try:
                 _, page = _run(self._reader.ask("stock_locates", len(found)))
             except ValueError as error:
-                raise Unavailable(f"the nodes list no symbols ({error}): upgrade them") from None
+                raise Unavailable(
+                    f"the nodes cannot list the symbols ({error}): upgrade them"
+                ) from None
             found.update(page)
             if len(page) < LOCATES_PER_ANSWER:
                 return found
@@ -66,7 +68,9 @@ class Nodes:
         try:
             _, rows = _run(self._reader.ask("session_accounts", "*", session))
         except ValueError as error:
-            raise Unavailable(f"the nodes name no accounts ({error}): upgrade them") from None
+            raise Unavailable(
+                f"the nodes cannot list the accounts ({error}): upgrade them"
+            ) from None
         return str(rows[0][1]) if rows else ""
 
 

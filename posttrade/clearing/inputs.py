@@ -255,7 +255,8 @@ def _doubt_about(state: State, given: Input) -> str:
             if quantity > held - needed:
                 return (
                     f"{lender} holds {held:,} {symbol} and must deliver {needed:,} in the next "
-                    f"runs, so it would fail after a loan of {quantity:,}: --force lends them"
+                    f"runs, so it would fail after a loan of {quantity:,}: add --force to lend "
+                    "them anyway"
                 )
     return ""
 

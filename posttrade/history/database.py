@@ -63,10 +63,10 @@ def explained(path: Path) -> Iterator[None]:
     except (sqlite3.Error, zlib.error) as error:
         if isinstance(error, zlib.error) or is_damage(error):
             raise Unavailable(
-                f"{path} is damaged ({error}). Stop the post-trade process and run "
-                "`exchange recovery set-aside history`. Only the days that the nodes or the "
-                "archive have are then recorded again; `exchange restore BACKUP --process "
-                "history` has the rest"
+                f"{path} is damaged ({error}). Stop the post-trade process and run `exchange "
+                "recovery set-aside history`. Only the days that the nodes or the archive have "
+                "are then recorded again; `exchange restore BACKUP --process history` restores "
+                "the others"
             ) from error
         raise Unavailable(f"{path} cannot be used ({error}): check its disk") from error
 
@@ -80,7 +80,7 @@ def reading(folder: Path) -> Iterator[Database]:
             if version_of(connection, MIGRATIONS):
                 yield Database(connection)
                 return
-    raise Unavailable("the history is starting: try again")
+    raise Unavailable("the historical data service is starting: try again")
 
 
 class Database:

@@ -45,8 +45,8 @@ CLOCK_MARGIN_NS: Final = 5_000_000_000
 """The leader's clock may be behind that of this machine."""
 _PIECE_BYTES: Final = 256 << 10
 _NO_PARQUET: Final = (
-    "there are no Parquet files, because the post-trade process lacks the extra [parquet]. Its "
-    "operator finds the steps in docs/start/install.md"
+    "there are no Parquet files, because the post-trade process lacks the extra [parquet]. The "
+    "operator can install it as described in docs/start/install.md"
 )
 """Members read this, so it has no command with the paths of this machine."""
 _Result = TypeVar("_Result")
@@ -192,7 +192,7 @@ class HistoryService:
         try:
             return await self._read(work)
         except (Unavailable, OSError) as error:  # its text names paths, and is for operators
-            raise Refusal(503, "the history cannot be read at present: try again") from error
+            raise Refusal(503, "the historical data cannot be read now: try again") from error
 
     async def _list(self, request: web.Request) -> web.Response:
         """The days from `from` to `to`, the newest first."""
@@ -344,5 +344,9 @@ async def _in_a_child(*arguments: str) -> str | None:
             child.kill()
             await child.wait()
     lines = errors.decode(errors="replace").splitlines()
-    cause = lines[-1] if lines else f"the writer has ended with {child.returncode}"
+    cause = (
+        lines[-1]
+        if lines
+        else f"the process that writes the files has exited with code {child.returncode}"
+    )
     return cause if child.returncode else None

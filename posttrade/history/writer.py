@@ -131,12 +131,12 @@ class HistoryWriter(SkippingConsumer):
         with explained(self._path), database.connection:
             if kept is None or database.checkpoint(int(kept[1])) is None:
                 raise Unavailable(
-                    f"{self._folder} has days that this exchange does not continue ({sentence}). "
-                    "Stop the post-trade process and run `exchange recovery set-aside "
-                    "history`, which shows whether the nodes may be the wrong ones. The days "
-                    "in it are then not served"
+                    f"{self._folder} has historical data that does not match the events of this "
+                    f"exchange ({sentence}). Stop the post-trade process and run `exchange "
+                    "recovery set-aside history`, which shows whether the nodes may be the wrong "
+                    "ones. The days in it are then not served"
                 )
-            logger.warning("the history is cut back: %s", sentence)
+            logger.warning("the historical data is rolled back: %s", sentence)
             self._recorder = None
             database.drop_checkpoints_after(int(kept[1]))
 
@@ -166,7 +166,9 @@ class HistoryWriter(SkippingConsumer):
             if not is_old and database.used_bytes() + sum(sizes.values()) <= self._max_bytes:
                 return
             key = "kept_days" if is_old else "max_bytes"
-            logger.info("the history of %s is deleted, because of history.%s", day.date, key)
+            logger.info(
+                "the historical data of %s was deleted because of history.%s", day.date, key
+            )
             with database.connection:
                 database.drop_oldest(day)
             files.remove(day.date)

@@ -187,7 +187,10 @@ class StatingFollower:
                 is_confirmed = await self._confirm(found)
             except (ClientRefused, NoQuorum, Unreachable, TimeoutError, ValueError) as error:
                 cause = str(error) or "no leader answers"
-                problem = f"the nodes have not taken the ledger's fails ({cause}): it tries again"
+                problem = (
+                    f"the nodes have not accepted the ledger's list of fails ({cause}): the "
+                    "ledger will try again"
+                )
                 if problem != self._problem:
                     logger.warning("%s", problem)
                 self._problem, self._takes_receivables = problem, False

@@ -51,7 +51,7 @@ def accepts(text: str, gap: int) -> bool:
 def sentence(gap: int) -> str:
     """The alert for operators."""
     return (
-        f"the ledger lacks events up to {gap}, and so the fails, loans and penalties of that time. "
-        "The nodes release nothing that they withhold for fails and loans: see 'The ledger lacks "
-        "events' in docs/operate/runbooks.md"
+        f"the ledger lacks events up to {gap}, and with them the fails, loans and penalties of "
+        "that time. The nodes continue to withhold all cash and shares that they hold back for "
+        "fails and loans: see 'The ledger lacks events' in docs/operate/runbooks.md"
     )

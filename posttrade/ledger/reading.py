@@ -30,9 +30,10 @@ def saved_position(database: Database) -> LedgerPosition | None:
     row = database.one(f"SELECT * FROM {schema.POSITION.name}") or (0,)
     if row[0] != schema.VERSION:
         raise Unavailable(
-            f"the ledger in {database.location} has version {row[0]}, and this program knows "
-            f"{schema.VERSION}: update the program. `exchange clearing rebuild --force` would "
-            "set it aside, and lose all that the nodes and the archive cannot give again"
+            f"the ledger in {database.location} has version {row[0]}, but this program reads "
+            f"version {schema.VERSION}: update the program. `exchange clearing rebuild --force` "
+            "would set it aside, and lose everything that cannot be rebuilt from the nodes and "
+            "the archive"
         )
     return LedgerPosition(*row)
 

@@ -270,7 +270,10 @@ class LedgerWriter(SkippingConsumer):
         except (ValueError, OverflowError) as error:
             cause = str(error)
             if isinstance(error, OverflowError):
-                cause = "a balance is beyond 63 bits; reverse the bookings that are far too large"
+                cause = (
+                    "a balance does not fit into 63 bits; reverse the bookings that are far too "
+                    "large"
+                )
             raise Unavailable(
                 f"the ledger cannot book the events up to {self._house.state.ledger.event_seq} "
                 f"({cause}): see docs/reference/clearing.md, Failures"
@@ -321,8 +324,8 @@ class LedgerWriter(SkippingConsumer):
             latest, is_of_copy = gap.kept, True
         else:
             raise Unavailable(
-                f"the ledger in {self._location} has events that this exchange never had, as "
-                f"after `exchange reset` ({sentence}). {UNLESS_RESET}"
+                f"the ledger in {self._location} has events that this exchange never had, for "
+                f"example after `exchange reset` ({sentence}). {UNLESS_RESET}"
             )
         amount = passed.count(latest, after.number), time_ns
         later = LaterEvents(self._name, gap, latest, *amount, is_of_copy=is_of_copy)
@@ -334,7 +337,7 @@ class LedgerWriter(SkippingConsumer):
         if takeover:
             takeover.note_undone(later, kept)
         logger.warning(
-            "a restore or a rescue has lost event %d: the ledger continues behind event %d",
+            "a restore or a rescue has lost event %d: the ledger resumes after event %d",
             *(after.number, kept),
         )
 

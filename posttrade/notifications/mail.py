@@ -83,7 +83,7 @@ class Mailer:
     async def send(self, delivery: Delivery) -> Outcome:
         """Make one attempt."""
         if self._settings.mail_server is None:
-            return Outcome(Result.GONE, "the exchange sends no mail any more")
+            return Outcome(Result.GONE, "the exchange no longer sends mail")
         try:
             async with self._turns:
                 await self._submit(delivery)
@@ -106,7 +106,7 @@ class Mailer:
 
     def _away(self, error: Exception) -> Outcome:
         self.problem = (
-            f"the mail server {self._settings.mail_server} takes no mail "
+            f"the mail server {self._settings.mail_server} does not accept mail "
             f"({plain(str(error))[:200]}): check it, and the keys notifications.mail_*"
         )
         return Outcome(Result.SERVER_AWAY, _AWAY)

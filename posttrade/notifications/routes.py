@@ -62,7 +62,9 @@ class Requests:
             if action.startswith("delete"):
                 await asyncio.to_thread(self._database.wipe_log)
         except (TimeoutError, ClientRefused, ValueError) as error:
-            sentence = "notifications are behind the exchange, or cannot reach it: try again"
+            sentence = (
+                "the notification service lags behind the exchange, or cannot reach it: try again"
+            )
             raise Refusal(503, sentence) from error
         except Unavailable as error:
             raise Refusal(503, "notifications cannot be read or stored now: try again") from error

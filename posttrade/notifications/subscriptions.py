@@ -192,7 +192,10 @@ class Subscriptions:
         row = self._destination(destination)
         if row["status"] == "UNCONFIRMED":
             if row["wrong_codes"] >= WRONG_CODES_MAX or row["valid_until_ms"] <= self._now_ms:
-                raise Refusal(400, "the code has expired or was wrong too often: ask for a new one")
+                raise Refusal(
+                    400,
+                    "the code has expired or was entered incorrectly too often: ask for a new one",
+                )
             if not hmac.compare_digest(code.strip().encode(), row["secret"].encode()):
                 self._set(destination, wrong_codes=row["wrong_codes"] + 1)
                 return Refusal(400, "the code is wrong: enter the 8 digits of the latest mail")
@@ -212,7 +215,9 @@ class Subscriptions:
             if channel == "WEBHOOK":
                 return checked_url(address, settings.webhook_hosts, settings.webhook_networks)
             if settings.mail_server is None:
-                raise Forbidden("the exchange sends no mail: ask its operator for a mail server")
+                raise Forbidden(
+                    "the exchange cannot send mail: ask its operator to configure a mail server"
+                )
             return checked_mail_address(address)
         except Forbidden as error:
             raise Refusal(400, str(error)) from error
@@ -224,7 +229,9 @@ class Subscriptions:
     def _count_request(self, key: str, most: int, what: str) -> None:
         query = "SELECT count(*) FROM recent_requests WHERE key = ? AND time_ms > ?"
         if self._db.execute(query, (key, self._now_ms - HOUR_MS)).fetchone()[0] >= most:
-            raise Refusal(429, f"the exchange sends at most {most} {what} in an hour: try it later")
+            raise Refusal(
+                429, f"the exchange sends at most {most} {what} in an hour: try again later"
+            )
         self._db.execute("INSERT INTO recent_requests VALUES (?, ?)", (key, self._now_ms))
 
     # --- price alerts ---
@@ -298,7 +305,7 @@ def _topics_text(topics: Sequence[str]) -> str:
 
 def _require_confirmed(row: sqlite3.Row) -> None:
     if row["status"] == "UNCONFIRMED":
-        raise Refusal(400, "this address is not confirmed: enter the code that it has got")
+        raise Refusal(400, "this address is not confirmed: enter the code that was sent to it")
 
 
 def _require_active(row: sqlite3.Row) -> None:

@@ -107,12 +107,16 @@ def may_reach(text: str, networks: Networks) -> bool:
 
 def not_public(host: str) -> str:
     """The sentence does not have the resolved address, which would map the operator's network."""
-    return f"{host} leads to an address that is not public: ask the operator to allow its network"
+    return (
+        f"{host} resolves to an address that is not public: ask the operator to allow its network"
+    )
 
 
 def checked_mail_address(text: str) -> str:
     """Return one bare address, which is safe in a header and in SMTP. Raises Forbidden."""
     found = _MAIL.fullmatch(text) if len(text) <= 254 else None
     if found is None or len(found[1]) > 64:
-        raise Forbidden("give one mail address in ASCII and without a name: ann@example.com")
+        raise Forbidden(
+            "give one email address in ASCII, without a display name, such as ann@example.com"
+        )
     return f"{found[1]}@{found[2].lower()}"

@@ -62,7 +62,7 @@ class Period(NamedTuple):
     @classmethod
     def of(cls, text: str) -> Period:
         """Raises ValueError."""
-        problem = f"{text[:40]!r} is no day and no month: write 2030-01-31 or 2030-01"
+        problem = f"{text[:40]!r} is neither a day nor a month: write 2030-01-31 or 2030-01"
         found = _PERIOD.fullmatch(text)
         if found is None or int(found[1]) not in _YEARS:
             raise ValueError(problem)
@@ -102,7 +102,7 @@ class PeriodStatement:
         if origin is None:
             raise ValueError(
                 f"the store has no balances of {account}: check the name, and that the exchange "
-                "counts cash and positions"
+                "tracks balances"
             )
         self._origin = origin
         since, removed = store.day_of(origin.time_ns), store.last_removed_day()

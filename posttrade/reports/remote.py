@@ -21,8 +21,8 @@ ALERTS_PATH: Final = "/operators/alerts/"
 GAPS_PATH: Final = "/operators/gaps/"
 _SWITCHED_OFF: Final = {
     GAPS_PATH: "it runs an earlier release: restart it with this one",
-    PATH: "it writes no store: see store.enabled",
-    ALERTS_PATH: "it raises no alerts: see surveillance.enabled",
+    PATH: "its reporting store is disabled: see store.enabled",
+    ALERTS_PATH: "its surveillance is disabled: see surveillance.enabled",
 }
 _CONNECT_S: Final = 3.0
 
@@ -70,7 +70,7 @@ def _pieces(
                 while isinstance(items := json.loads(response.readline()), list):
                     yield items
     except (OSError, http.client.HTTPException, json.JSONDecodeError) as error:
-        cause = reason(error) if isinstance(error, OSError) else "its answer broke off"
+        cause = reason(error) if isinstance(error, OSError) else "its response was cut off"
         raise Unavailable(f"{remote} cannot be read ({cause}): check that it runs") from error
     if items:
         raise (ValueError if items["is_invalid"] else Unavailable)(items["error"])

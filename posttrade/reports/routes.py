@@ -79,13 +79,19 @@ class ReportRoutes:
     async def _for_member(self, request: web.Request) -> web.Response:
         question, values = await _asked(request, OF_ONE_ACCOUNT)
         if self._has_lost_events():
-            raise Refusal(503, "the exchange's records wait for an operator: try again later")
+            raise Refusal(
+                503,
+                "the exchange's records are unavailable until an operator acts: try again later",
+            )
         try:
             async with asyncio.timeout(MEMBER_TIMEOUT_S), self._turn(values["account"]):
                 with contextlib.closing(_Reading(self._location, question, values)) as reading:
                     state, item = await reading.take(2)
         except TimeoutError:
-            sentence = f"the records took more than {MEMBER_TIMEOUT_S:g} s: choose a shorter period"
+            sentence = (
+                f"reading the records took more than {MEMBER_TIMEOUT_S:g} s: choose a shorter "
+                "period"
+            )
             raise Refusal(503, sentence) from None
         except Unavailable:  # its text names the operator's files and servers
             raise Refusal(503, "the exchange's records cannot be read: try again later") from None
@@ -118,7 +124,7 @@ class ReportRoutes:
 async def _asked(request: web.Request, known: Mapping[str, Any]) -> tuple[str, dict[str, Any]]:
     question = request.match_info["question"]
     if question not in known:
-        raise Refusal(404, "the post-trade process does not know this question: update it")
+        raise Refusal(404, "the post-trade process does not support this query: update it")
     with contextlib.suppress(ValueError):
         if isinstance(values := json.loads(await request.read()), dict):
             return question, values

@@ -150,9 +150,10 @@ class Database(ABC):
             )
         if not version or version > VERSION:
             raise Unavailable(
-                f"{self.location} has version {version} of the schema, and this program knows "
-                f"1 to {VERSION}: update the program. `exchange records store rebuild --force` "
-                "would set it aside, and lose all that the nodes and the archive cannot give again"
+                f"{self.location} has version {version} of the schema, but this program reads "
+                f"versions 1 to {VERSION}: update the program. `exchange records store rebuild "
+                "--force` would set it aside, and lose everything that cannot be rebuilt from "
+                "the nodes and the archive"
             )
         state = StoreState(*self.one(f"SELECT {', '.join(STORE.columns)} FROM store") or ())
         state.check_exchange(self.location)

@@ -73,5 +73,5 @@ class StoreSource:
             batches = self._nodes.batches(Position(number=number - 1), Position(number=number))
             times = [batch.time_ns async for batch in batches if batch.events]
         if times is not None and times != [time_ns]:
-            problem = f"event {number} of the nodes is not the one that the store has"
+            problem = f"event {number} differs between the nodes and the store"
             raise ClientRefused(problem, Refusal.OTHER_HISTORY)

@@ -166,16 +166,17 @@ class Sqlite(Database):
             remedy = "check the file's permissions and its disk"
             if code in _DAMAGED:
                 remedy = (
-                    "`exchange restore BACKUP --process store` brings back a copy. Without one, "
-                    "`exchange records store rebuild --force` sets the file aside, and loses "
-                    "all that the nodes and the archive cannot give again"
+                    "`exchange restore BACKUP --process store` restores it from a backup. "
+                    "Without a backup, `exchange records store rebuild --force` sets the file "
+                    "aside, and loses everything that cannot be rebuilt from the nodes and the "
+                    "archive"
                 )
             elif code == sqlite3.SQLITE_FULL:
                 remedy = "free disk space, or remove old days with `exchange records store prune`"
             elif "integer overflow" in str(error):
                 remedy = (
-                    "the file is intact, but a sum is beyond 63 bits. Reverse bookings that are "
-                    "far too large, and choose a period without them"
+                    "the file is intact, but a sum does not fit into 63 bits. Reverse bookings "
+                    "that are far too large, and choose a period without them"
                 )
             elif code == sqlite3.SQLITE_BUSY:
                 remedy = "end the transaction of the other program that writes to it"

@@ -83,8 +83,8 @@ class StoreWriter(SkippingConsumer):
         database.commit()
         if state.event_seq and not calendar.changes and state.time_zone != str(self._zone):
             logger.warning(
-                "%s divides its days in %s, and the exchange in %s: `exchange records store "
-                "rebuild` divides them again",
+                "%s uses the time zone %s for its days, but the exchange uses %s: run `exchange "
+                "records store rebuild` to change it",
                 *(self._location, state.time_zone, self._zone),
             )
         self._mapper, self._days = Mapper(calendar, memory, self._firms), set()
@@ -162,9 +162,9 @@ class StoreWriter(SkippingConsumer):
         if state is None or (state.epoch, state.event_seq) != (ours.epoch, ours.event_seq):
             if self._location.postgres and state and 0 < state.event_seq < ours.event_seq:
                 alert = (
-                    f"another program has cut {self._location} back from event {ours.event_seq} to "
-                    f"{state.event_seq}. If a restored copy of this exchange uses that database, "
-                    "as in a rehearsal, stop it"
+                    f"another program has rolled {self._location} back from event "
+                    f"{ours.event_seq} to {state.event_seq}. If a restored copy of this exchange "
+                    "uses that database, as in a rehearsal, stop it"
                 )
                 self._alert = alert, system.monotonic() + _ALERT_S
             raise Unavailable(

@@ -46,8 +46,8 @@ CREATE TABLE checkpoints (
 )
 
 REBUILD: Final = (
-    "Stop the post-trade process and run `exchange recovery set-aside {folder}`. The next "
-    "start raises only the alerts of all events that the nodes and the archive have"
+    "Stop the post-trade process and run `exchange recovery set-aside {folder}`. The next start "
+    "raises the alerts again, but only for the events that the nodes or the archive still have"
 )
 
 

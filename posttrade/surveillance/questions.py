@@ -66,7 +66,7 @@ def answer(path: Path, question: str, values: Mapping[str, Any]) -> dict[str, An
 
 def _check(question: str, values: Mapping[str, Any]) -> None:
     if question not in _TYPES:
-        raise ValueError(f"there is no question {question!r}: ask {', '.join(_TYPES)}")
+        raise ValueError(f"there is no query {question!r}: use one of {', '.join(_TYPES)}")
     types = _TYPES[question] | {"at_least": int}
     for name, value in values.items():
         if name not in types:
@@ -123,7 +123,7 @@ def _place_of(cursor: str) -> tuple[int, str]:
         return _LARGEST, ""
     number, dot, alert_id = cursor.partition(".")
     if not (dot and number.isascii() and number.isdigit() and len(number) < 19):
-        raise ValueError(f"before cannot be {cursor!r}: give the `next` of the previous page")
+        raise ValueError(f"`before` cannot be {cursor!r}: give the `next` of the previous page")
     return int(number), alert_id
 
 

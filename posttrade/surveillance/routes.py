@@ -33,7 +33,7 @@ def alert_routes(path: Path) -> list[web.AbstractRouteDef]:
         if not isinstance(values, dict):
             raise Refusal(400, "the body must be a JSON object")
         if places.locked():
-            raise Refusal(503, f"{WAITING_MAX} questions about alerts are waiting: try again")
+            raise Refusal(503, f"{WAITING_MAX} alert queries are waiting: try again")
         lines: list[Any]
         try:
             async with places:

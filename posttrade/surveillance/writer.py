@@ -192,8 +192,8 @@ class AlertWriter(SkippingConsumer):
             (end,) = db.execute("SELECT event_seq FROM progress").fetchone()
             if (gap := self.gaps.around(end)) is None:
                 raise Unavailable(
-                    f"{self._path} has events that this exchange never had, as after `exchange "
-                    f"reset` ({sentence}). {REBUILD.format(folder=self._path.parent)}"
+                    f"{self._path} has events that this exchange never had, for example after "
+                    f"`exchange reset` ({sentence}). {REBUILD.format(folder=self._path.parent)}"
                 )
             db.execute("DELETE FROM alerts WHERE raised_seq > ?", (gap.kept,))
             db.execute("DELETE FROM notes WHERE event_seq > ?", (gap.kept,))

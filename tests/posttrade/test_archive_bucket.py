@@ -86,8 +86,8 @@ async def test_a_locked_bucket_keeps_every_day(s3_server, secret_file, tmp_path)
         # After a reset the exchange has the same id, but its events are others.
         await lab.verb("reset", "--yes")
         await lab.start()
-        await lab.problem("holds another history")
-        assert "another history" in (await lab.attempt("audit", "list", "--all"))[1]
+        await lab.problem("holds events that the nodes never had")
+        assert "events that the nodes never had" in (await lab.attempt("audit", "list", "--all"))[1]
         await lab.stop()
 
         versions = client.list_object_versions(Bucket=name)["Versions"]

@@ -176,7 +176,7 @@ def test_verify_finds_a_manifest_that_was_written_again(writer):
         (writer.root / name).unlink()
         (writer.root / name).write_bytes(content)
     assert problems(writer) == [
-        "manifests/00000002.json was changed: the next manifest names another"
+        "manifests/00000002.json was changed: the next manifest records a different checksum for it"
     ]
 
 
@@ -317,7 +317,7 @@ async def test_readers_refuse_the_records_of_another_history(writer):
     for nodes in Nodes(40, 48), restored:
         await check_archive(nodes, "it", parts)
     for reset in Nodes(29, 48), Nodes(40, 49):
-        with pytest.raises(Unavailable, match="another history"):
+        with pytest.raises(Unavailable, match="events that the nodes never had"):
             await check_archive(reset, "it", parts)
         with pytest.raises(Unavailable, match="never had"):
             await check_store(reset, "the store", *end)

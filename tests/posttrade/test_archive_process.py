@@ -232,8 +232,8 @@ def check_proofs_of_archive(copy, key, node_keys, trade, tmp_path):
 
     trusted = "--node-key", node_keys
     assert problems_after(lambda _, content: content, *trusted) == ""
-    assert "do not give the hashes" in problems_after(change_owner)
-    assert "does not fit the checkpoint" in problems_after(change_signature)
+    assert "do not match the hashes" in problems_after(change_owner)
+    assert "does not match the checkpoint" in problems_after(change_signature)
     assert problems_after(drop_checkpoints) == ""
     assert "no checkpoint covers" in problems_after(drop_checkpoints, *trusted)
 

@@ -151,7 +151,7 @@ def test_a_bridge_that_cannot_continue_is_refused_and_fences_nobody(bus):
     shorter = ListedNodes()
     shorter.batches = shorter.batches[:20]
     for after_reset in (shorter, ListedNodes(later_ns=1)):
-        assert "as after a reset" in refusal(bus.bridge(after_reset))
+        assert "for example after a reset" in refusal(bus.bridge(after_reset))
     assert "has no such event" in refusal(bus.bridge(first_event=10**9))
     ours.write(bus.batches[50:100])
     bus.check(100)

@@ -283,8 +283,8 @@ def test_a_bookmark_stays_small_and_refuses_a_changed_record():
     for changed, text in [
         (data.replace(b"yy", b"yz"), "checksum"),
         (data.replace(b'"version":1', b'"version":2'), "later release"),
-        (b"\xff", "not one of a bridge"),
-        (b"{}", "not one of a bridge"),
+        (b"\xff", "not written by the Kafka bridge"),
+        (b"{}", "not written by the Kafka bridge"),
     ]:
         with pytest.raises(ValueError, match=text):
             bookmarks.decode(changed)

@@ -413,8 +413,8 @@ def test_a_download_sums_more_trades_than_it_can_list(failing, monkeypatch):
     [
         ("A", "2023-10", "the statements of A start on 2023-11-14"),
         ("A", "2199-01", "2199-01 has not begun in UTC"),
-        ("A", "2024-02-30", "is no day and no month"),
-        ("A", "2024-13", "is no day and no month"),
+        ("A", "2024-02-30", "is neither a day nor a month"),
+        ("A", "2024-13", "is neither a day nor a month"),
         ("NOBODY\0", "2024-05", "the store has no balances of NOBODY"),
     ],
 )

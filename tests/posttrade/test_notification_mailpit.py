@@ -42,7 +42,7 @@ async def test_mail_waits_through_a_451_and_an_outage_and_arrives_once(mail_serv
             assert not dispatcher.problem
             with mail_server.away():  # it returns without the fault
                 await shows("lastError", "not available")
-                assert "takes no mail" in dispatcher.problem
+                assert "does not accept mail" in dispatcher.problem
             await shows("lastError", "None")
             assert (subjects(mail_server, address), dispatcher.problem) == (
                 ["Fill (300 notifications)"],

@@ -57,7 +57,9 @@ def test_a_majority_suffices_and_a_minority_does_not(lab):
     lab.down = {1}
     assert proved(lab, 5) == 2
     lab.down = {1, 2}
-    with pytest.raises(Unavailable, match="no majority of the nodes signs: node 1: no answer"):
+    with pytest.raises(
+        Unavailable, match="fewer than a majority of the nodes have signed: node 1: no answer"
+    ):
         lab.prover().checkpoint()
 
 
@@ -83,7 +85,7 @@ def test_a_node_without_the_oldest_events_takes_their_hashes_from_both_peers(lab
     lab.restart(3)
     assert lab.handle(3, "sign", lab.trees[0].name, 512) == (
         State.LACKS,
-        "it has hashed only the events from 513 on itself",
+        "it has hashed the events only from event 513 on",
     )
 
 

@@ -309,7 +309,7 @@ def test_the_store_does_not_continue_with_the_events_of_a_reset_exchange(in_sqli
     with pytest.raises(ClientRefused) as refused:
         follow(location, Nodes(later))
     assert refused.value.code is Refusal.OTHER_HISTORY
-    with pytest.raises(Unavailable, match="never had, as after `exchange reset`"):
+    with pytest.raises(Unavailable, match="never had, for example after `exchange reset`"):
         lose_history(location, [])
     with pytest.raises(Unavailable, match="never had"):  # and so does every reader
         state_of(location)

@@ -249,7 +249,7 @@ async def test_a_rehearsal_writes_nothing_where_there_are_no_later_events(tmp_pa
             await lab.trade(6)
             assert (await lab.attempt("archive", "flush", "--timeout", 3))[0] == 1
             for problem in (await waiting(lab, parts)).values():
-                assert "would continue with the history of this restore" in problem
+                assert "would continue with the events after this restore" in problem
         assert stored(lab) == files
         if "store" in parts:
             assert_equals_events(store_location(lab.config), events)
@@ -317,7 +317,7 @@ async def test_a_rehearsal_does_not_fight_the_running_exchange(tmp_path, postgre
             await real.trade(3)
             await asyncio.sleep(5)
         assert len(trades_aside(real)) == 1
-        assert "another program has cut" in await real.local.output("status")
+        assert "another program has rolled" in await real.local.output("status")
 
 
 @embedded
