@@ -147,6 +147,7 @@ reference: $(VENV)/.runtime  ## write the generated pages of the manual again
 	$(BIN)/python -m exchange.command_reference
 	$(BIN)/exchange config keys > docs/reference/configuration.md
 	$(BIN)/exchange records events reference > docs/reference/event-types.md
+	$(BIN)/python -m exchange.reject_reasons > docs/reference/reject-reasons.md
 
 compiled: .compiler  ## .venv-compiled: the exchange from a wheel, with its compiled core
 	@$(MAKE) --no-print-directory COMPILED=1 .venv-compiled/.test install

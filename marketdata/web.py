@@ -25,8 +25,6 @@ from marketdata.index_pages import IndexPages
 from marketdata.listing_page import listings_page
 from marketdata.live_books import LiveBooks
 from marketdata.quotes import (
-    DEFAULT_DEPTH,
-    MAX_DEPTH,
     QuotePages,
     known_book,
     levels_as_json,
@@ -34,6 +32,7 @@ from marketdata.quotes import (
     price_text,
 )
 from marketdata.rerequest import ReRequestCounters
+from marketdata.settings import DEFAULT_DEPTH, MAX_DEPTH
 from marketdata.stream import ItchStream
 from marketdata.ticks import TickStream
 from marketdata.trades import TradePrint
