@@ -175,8 +175,7 @@ def _position(cursor: str | None) -> Position | None:
     symbol, _, second = cursor.rpartition("@")
     if not (symbol and second.isascii() and second.isdigit() and len(second) <= 10):
         raise web.HTTPBadRequest(
-            text=f"{cursor[:40]!r} does not continue a page; send the value that the previous "
-            "page had."
+            text=f"{cursor[:40]!r} is not a valid cursor; send the one from the previous page."
         )
     return Position(symbol, int(second))
 

@@ -204,7 +204,7 @@ class CandleStore:
         """Store invented candles, whose numbers are below 0. Raises ValueError unless the file has
         seen nothing yet."""
         if self.next_number > 1 or self.symbol_after("") is not None:
-            raise ValueError("only an empty file of candles can get a past")
+            raise ValueError("generated historical data can only be added to an empty candle file")
         with self._database:
             self._join(minutes)
 

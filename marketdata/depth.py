@@ -389,7 +389,7 @@ class MarketDepth:
         book = self._books.get(locate)
         if book is None:
             if symbol in self._symbols:
-                raise FeedError(f"{symbol} has the stock locates {locate} and another")
+                raise FeedError(f"{symbol} has two stock locates, one of which is {locate}")
             book = InstrumentBook(message, self._trades_kept, self._orders)
             book.traded.tape = self._tape
             self._books[locate] = self._symbols[symbol] = book

@@ -186,7 +186,7 @@ class TradeHistory:
                     break
             await asyncio.sleep(INTERVAL_S)
         if (gap := self._nodes.gaps.around(stored - 1)) is not None:
-            log.warning("%s is cut back: %s", self._path, gap.describe("message", stored - 1))
+            log.warning("%s is rolled back: %s", self._path, gap.describe("message", stored - 1))
             await self._do(lambda store: store.cut_back(gap.kept))
             self.version += 1
         await self._do(lambda store: store.skip(first))
@@ -255,7 +255,9 @@ class TradeHistory:
             if start >= end:
                 break
             if await self._nodes.messages(start, 1):
-                log.info("candles: messages %d to %d are read from %d on", first, end - 1, start)
+                log.info(
+                    "candles: messages %d to %d are missing; reading from %d", first, end - 1, start
+                )
                 try:
                     await self._read(gap, start)
                 except (FeedError, ItchError) as error:

@@ -91,8 +91,8 @@ class QuotePages:
         depth = positive(request, "depth", DEFAULT_DEPTH, MAX_DEPTH)
         if len(books) * depth > MAX_DEPTH:
             raise web.HTTPBadRequest(
-                text=f"{len(books)} books with depth={depth} are more than {MAX_DEPTH} prices a"
-                " side; ask for fewer symbols or a smaller depth."
+                text=f"{len(books)} books with depth={depth} exceed the limit of {MAX_DEPTH} "
+                "price levels per side; ask for fewer symbols or a smaller depth."
             )
         return self._answer(
             request, lambda: {"books": [self._levels(book, depth) for book in books]}
@@ -168,7 +168,7 @@ class QuotePages:
         symbols = self._view.depth.symbols if named is None else named.split(",")
         if len(symbols) > MAX_SYMBOLS:
             raise web.HTTPBadRequest(
-                text=f"{len(symbols)} symbols are more than {MAX_SYMBOLS} for one request; name"
+                text=f"{len(symbols)} symbols exceed the limit of {MAX_SYMBOLS} per request; name"
                 " fewer; example: symbols=AAPL,MSFT."
             )
         return [self._book(symbol) for symbol in dict.fromkeys(symbols)]

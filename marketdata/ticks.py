@@ -97,7 +97,9 @@ class TickStream:
                 if message.type == aiohttp.WSMsgType.TEXT:
                     self._on_request(reader, message.data)
                 else:
-                    self._refuse(reader, "requests are JSON texts, not binary messages")
+                    self._refuse(
+                        reader, "send requests as JSON in text frames, not in binary frames"
+                    )
         finally:
             self._unsubscribe(reader, list(self._readers[reader]))
             self._follow_indices(reader, follows=False)

@@ -342,7 +342,9 @@ class StreamValidator:
         if shares == 0:
             self._find(Check.SHAPE, f"0 shares are taken off order {order.reference}")
         if shares > order.shares:
-            text = f"{shares} shares of order {order.reference}, which has {order.shares}"
+            text = (
+                f"{shares} shares are taken off order {order.reference}, which has {order.shares}"
+            )
             self._find(over, text)
         order.shares -= min(shares, order.shares)
         if order.shares == 0:

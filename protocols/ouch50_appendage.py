@@ -121,7 +121,9 @@ def split_elements(data: bytes) -> dict[int, bytes]:
     while offset < end:
         length = data[offset]
         if length == 0:
-            raise AppendageError(f"element of length 0 at byte {offset}: must count its tag")
+            raise AppendageError(
+                f"element of length 0 at byte {offset}: the length must include the tag"
+            )
         after = offset + 1 + length
         if after > end:
             raise AppendageError(

@@ -85,7 +85,7 @@ class FeedFollower:
                 sum(each.subscriptions for each in subscribers),
             ),
             "trades_waiting": (
-                "Trades that wait for slow clients",
+                "Trades queued for slow clients",
                 sum(each.waiting_trades for each in subscribers),
             ),
             "feed_sequence": (

@@ -31,7 +31,7 @@ ENTRY_TYPES: Final = {
     CLOSING: "closing price",
     HIGH: "high",
     LOW: "low",
-    AVERAGE: "average by volume",
+    AVERAGE: "VWAP",
     IMBALANCE: "imbalance",
     VOLUME: "volume",
 }

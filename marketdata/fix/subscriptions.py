@@ -182,7 +182,9 @@ class Subscriptions:
             self._take_restatements()
         for subscriber in too_slow:
             waiting = subscriber.waiting_trades
-            subscriber.peer.log_out(f"The client reads too slowly: {waiting} trades wait for it")
+            subscriber.peer.log_out(
+                f"The client reads too slowly: {waiting} trades are queued for it"
+            )
 
     def _take_restatements(self) -> None:
         market = self.market
@@ -265,7 +267,10 @@ class Subscriber:
                 message, seq, _OTHER, f"{name} has more than {requests.MAX_ID_LENGTH} bytes"
             )
         elif len(self._jobs) >= MAX_WAITING_REQUESTS or self._waiting_fields >= MAX_WAITING_FIELDS:
-            text = f"{len(self._jobs)} requests wait; read their answers and send this one again"
+            text = (
+                f"{len(self._jobs)} requests are pending; read their answers and send this one "
+                "again"
+            )
             peer.reject(message, seq, _OTHER, text)
         else:
             self._waiting_fields += len(message.tags)
@@ -375,11 +380,11 @@ class Subscriber:
         try:
             if kind == requests.UNSUBSCRIBE:
                 if key not in self._requests:
-                    raise Refusal(requests.UNKNOWN_ID, f"{name} is not that of a subscription")
+                    raise Refusal(requests.UNKNOWN_ID, f"{name} matches no active subscription")
                 yield from self._unsubscribe(key)
                 return
             if key in self._requests:
-                text = f"{name} is that of a subscription; end it with 263=2, or use another ID"
+                text = f"{name} is in use by a subscription; end it with 263=2, or use another ID"
                 raise Refusal(requests.DUPLICATE_ID, text)
             symbols, terms = requests.selection_of(message, self.peer)
             request = _Request(message.msg_type, head, terms, is_for_all=symbols is None)

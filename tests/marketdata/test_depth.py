@@ -196,7 +196,7 @@ def test_only_recent_trades_are_kept() -> None:
         (m.StockTradingAction(1, 0, 0, "AAPL", "Z", "", ""), "trading state 'Z'"),
         (m.StockTradingAction(4, 0, 0, "AAPL", "T", "", ""), "never named"),
         (directory(1, "MSFT"), "is MSFT and was AAPL"),
-        (directory(2, "AAPL"), "AAPL has the stock locates 2 and another"),
+        (directory(2, "AAPL"), "AAPL has two stock locates, one of which is 2"),
         (m.Trade(4, 0, 0, 0, "B", 1, "AAPL", 98, 1), "never named"),
         (m.CrossTrade(4, 0, 0, 1, "AAPL", 98, 1, "O"), "never named"),
         (m.BrokenTrade(4, 0, 0, 1), "never named"),

@@ -362,7 +362,7 @@ def test_an_auction_has_an_imbalance_and_is_one_trade(venue):
         (subscription("b", ["AAPL"], kind="263=0|266=N"), "281=7|", "individual orders"),
         (subscription("b", ["AAPL"], "06"), "281=8|", "may be 0 (bid)"),
         (subscription("b", ["AAPL"], ""), "281=8|", "may be 0 (bid)"),
-        (subscription("b", ["AAPL"], kind="263=2"), "", "not that of a subscription"),
+        (subscription("b", ["AAPL"], kind="263=2"), "", "matches no active subscription"),
     ],
 )
 def test_a_wrong_request_is_rejected_as_a_whole(venue, version, request_, reason, text):
@@ -389,7 +389,7 @@ def test_subscriptions_and_waiting_requests_are_bounded(venue, monkeypatch):
     client.has_room = False
     for _ in range(4):
         client.request("35=e|324=s|55=AAPL|263=0")
-    assert [each[:26] for each in client.news()] == ["35=j|380=0|58=3 requests w"]
+    assert [each[:26] for each in client.news()] == ["35=j|380=0|58=3 requests a"]
     client.resume()
     assert [each[:4] for each in client.news()] == ["35=f"] * 3
 
@@ -408,7 +408,7 @@ def test_a_slow_reader_gets_one_state_and_all_trades_or_a_logout():
             slow.resume()
             assert len(slow.news()) == 2
             assert stalled.logout is None
-    assert stalled.logout == "The client reads too slowly: 151 trades wait for it"
+    assert stalled.logout == "The client reads too slowly: 151 trades are queued for it"
     assert (len(fast.said), stalled.said) == (151, [])
     assert slow.books["a", "AAPL"] == fast.books["a", "AAPL"]
     assert [shares for _, shares in slow.books["a", "AAPL"].trades] == list(range(1, 152))

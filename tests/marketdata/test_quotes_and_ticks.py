@@ -103,7 +103,7 @@ def test_quotes_and_books_of_one_and_of_many(tmp_path: Path) -> None:
     [
         ("/v1/quotes/NONE", 404, "known symbols: AAPL"),
         ("/v1/quotes?symbols=AAPL,NONE", 404, "'NONE'"),
-        ("/v1/quotes?symbols=" + "A," * 600, 400, "more than 500"),
+        ("/v1/quotes?symbols=" + "A," * 600, 400, "exceed the limit of 500"),
         ("/v1/book/AAPL?depth=0", 400, "depth='0'"),
         ("/v1/book?depth=1000", 400, "smaller depth"),
         ("/v1/history/AAPL?interval=2m", 400, "1m, 5m, 15m, 1h, 1d"),

@@ -226,7 +226,7 @@ DAMAGED: list[tuple[Check, str, list[Message | bytes]]] = [
     ),
     (Check.DUPLICATE_REFERENCE, "order 2", [m.OrderReplace(*AAPL, NOON, 1, 2, 1, 99)]),
     (Check.DUPLICATE_REFERENCE, "order 1", [m.OrderReplace(*AAPL, NOON, 1, 1, 1, 99)]),
-    (Check.OVER_EXECUTION, "51 shares of order 2, which has 50", [executed(2, 51, 1)]),
+    (Check.OVER_EXECUTION, "51 shares are taken off order 2, which has 50", [executed(2, 51, 1)]),
     (Check.OVER_EXECUTION, "which has 1", [executed(2, 49, 1), executed(2, 2, 2)]),
     (Check.OVER_EXECUTION, "which has 50", [crossed_at(2, 51, 1)]),
     (Check.OVER_CANCEL, "which has 50", [m.OrderCancel(*AAPL, NOON, 2, 51)]),
