@@ -153,9 +153,11 @@ class MarketMaker:
 async def main() -> int:
     parser = argparse.ArgumentParser(description=__doc__.partition("\n")[0])
     parser.add_argument("symbol")
-    parser.add_argument("--size", type=int, default=100, help="shares of each quote")
-    parser.add_argument("--ticks", type=int, default=5, help="half of the spread")
-    parser.add_argument("--max-position", type=int, default=500, help="shares, long or short")
+    parser.add_argument("--size", type=int, default=100, help="size of each quote, in shares")
+    parser.add_argument("--ticks", type=int, default=5, help="half of the spread, in ticks")
+    parser.add_argument(
+        "--max-position", type=int, default=500, help="largest position, long or short"
+    )
     parser.add_argument("--url", default="http://127.0.0.1:8080")
     options = parser.parse_args()
     if min(options.size, options.ticks, options.max_position) < 1:

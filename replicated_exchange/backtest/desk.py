@@ -187,7 +187,7 @@ class Desk(Agent):
             self.call(listener.on_reject, shown, self._reason_of(report))
         elif kind is ReportKind.CHANGE_REJECTED:
             reason = self._reason_of(report)
-            self.call(listener.on_reject, shown, f"the order stays as it was: {reason}")
+            self.call(listener.on_reject, shown, f"the order is unchanged: {reason}")
         elif kind is ReportKind.EXECUTED:
             shown.status = "open" if order.leaves else "filled"
             facts = order.symbol, order.side, report.quantity, report.price, report.fee, report.code

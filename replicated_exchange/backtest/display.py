@@ -96,7 +96,7 @@ def several_runs(rows: Sequence[dict[str, Any]]) -> tuple[dict[str, Any], list[s
         {name: _money(x) if isinstance(x, float) else f"{x:,}" for name, x in row.items()}
         for row in rows
     )
-    gains = f"{sum(each > 0 for each in profits):,} of {len(rows):,} runs have gained"
+    gains = f"{sum(each > 0 for each in profits):,} of {len(rows):,} runs made a profit"
     summary = f"mean profit {_money(mean)}, standard error {_money(error)}; {gains}"
     return {"runs": rows, "mean_profit": mean, "standard_error": error}, [
         Table("runs", shown),

@@ -71,7 +71,8 @@ def with_parameters(strategy: type[Strategy], texts: Mapping[str, str]) -> type[
     for name, text in texts.items():
         if name not in known:
             raise ValueError(
-                f"{strategy.__name__} has no parameter {name!r}: it has {', '.join(known)}"
+                f"{strategy.__name__} has no parameter {name!r}: its parameters are "
+                f"{', '.join(known)}"
             )
         kind = type(known[name])
         values[name] = (

@@ -155,9 +155,11 @@ def _check(strategy: Strategy, settings: Settings) -> None:
         if not lowest <= value <= highest:
             raise ValueError(f"{name} is {value:,}: give {lowest:,} to {highest:,}")
     if isinstance(settings.symbols, str):
-        raise ValueError(f"symbols is one text: give a list, such as [{settings.symbols!r}]")
+        raise ValueError(f"symbols is a string: give a list, such as [{settings.symbols!r}]")
     if settings.flow and (settings.scenario or settings.pace != REALISTIC_PACE):
-        raise ValueError("scenario and pace are for simulated traders: leave them out with a flow")
+        raise ValueError(
+            "scenario and pace are for simulated traders: leave them out with recorded flow"
+        )
     if settings.flow and any(_prices(settings).values()):
         raise ValueError("recorded flow has its own prices: name only the symbols")
     if settings.start is not None and not settings.flow:
@@ -196,7 +198,7 @@ def _recorded(settings: Settings) -> tuple[OfflineMarket, RecordedFlow | None, i
     path, symbols = Path(settings.flow or ""), list(_prices(settings))
     survey = survey_of(FlowFile(path, symbols))
     if "" in survey.profiles:
-        raise ValueError(f"the name of {path} has no symbol: name one symbol for it")
+        raise ValueError(f"the name of {path} has no symbol: give exactly one symbol")
     if len(survey.profiles) > MOST_SYMBOLS:
         found = f"{path} has {len(survey.profiles):,} symbols"
         raise ValueError(f"{found}: select at most {MOST_SYMBOLS} of them")
@@ -237,8 +239,8 @@ def _fee_rates(settings: Settings) -> Sequence[RateRow]:
     for name, text in (("add", settings.add_fee), ("remove", settings.remove_fee)):
         if (rate := parse_rate(str(text))) is None:
             raise ValueError(
-                f"the {name} fee {text!r} is not a rate: write 0.0030 for an amount a share, 0.30% "
-                "for a part of the value, and a minus sign for a rebate"
+                f"the {name} fee {text!r} is not a rate: write 0.0030 for an amount per share, "
+                "0.30% for a percentage of the value, and a minus sign for a rebate"
             )
         rates.append((name, rate))
     return fees_command([FeeSection("standard", tuple(rates))]).rates

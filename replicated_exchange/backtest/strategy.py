@@ -168,9 +168,11 @@ class Strategy:
     ) -> Order:
         if unknown := options.keys() - OrderOptions.__optional_keys__:
             known = ", ".join(OrderOptions.__annotations__)
-            raise TypeError(f"an order has no option {min(unknown)!r}: it has {known}")
+            raise TypeError(f"an order has no option {min(unknown)!r}: the options are {known}")
         if price is None:  # a market order by accident would be expensive
-            raise ValueError('price is None, as on an empty side of a quote: give one, or "market"')
+            raise ValueError(
+                'price is None, perhaps from an empty side of a quote: give a price, or "market"'
+            )
         limit = 0 if price == "market" else price_units("price", price)
         named = options.get("time_in_force", "day")
         if (time_in_force := _TIMES_IN_FORCE.get(str(named).lower())) is None:

@@ -184,7 +184,9 @@ class AsyncTrader:
             return not ending.is_open and self._stream.position >= ending.sequence
 
         if not await self._stream.until(has_ended, timeout) and ending.is_open:
-            raise TimeoutError(f"{ending} is still open after {timeout:g} s: wait on, or cancel it")
+            raise TimeoutError(
+                f"{ending} is still open after {timeout:g} s: wait longer, or cancel it"
+            )
         return ending
 
     async def sync(self) -> None:
@@ -349,7 +351,7 @@ class AsyncTrader:
     async def get(self, path: str, /, **query: str | int) -> Any:
         """The JSON of any other GET of the API, such as `get("/v1/fees")`. It may be a list."""
         if not str(path).startswith("/"):
-            raise ValueError(f'path is {path!r}: give one of the API, such as "/v1/fees"')
+            raise ValueError(f'path is {path!r}: give a path of the REST API, such as "/v1/fees"')
         return await self._gateways.read(path, query)
 
     # ---- internal ----
@@ -437,8 +439,8 @@ def _path(order: Order | str) -> str:
     order_id = order.id if isinstance(order, Order) else str(order)
     if not order_id.removeprefix("R").isdecimal():
         raise ValueError(
-            f"{order!r} is no order: give an Order or its `id`. `order(client_order_id=...)` finds "
-            "one by its client order ID"
+            f"{order!r} is not an order: give an Order or its `id`. "
+            "`order(client_order_id=...)` finds one by its client order ID"
         )
     return f"/v1/orders/{order_id}"
 

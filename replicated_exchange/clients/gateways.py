@@ -231,11 +231,11 @@ def _json_object(data: bytes) -> Json:
 def _checked_key(name: str, value: str) -> str:
     """A key from a file often ends with a newline. No message shows the value."""
     if not isinstance(value, str) or not (text := value.strip()):
-        raise ValueError(f"{name} is empty or not text: `exchange users add` prints it")
+        raise ValueError(f"{name} is empty or not a string: `exchange users add` prints it")
     if not (text.isascii() and text.isprintable()):
         raise ValueError(
-            f"{name} contains a line break or a character that no key has: give it as "
-            "`exchange users add` has printed it"
+            f"{name} contains a line break or another invalid character: give it exactly as "
+            "`exchange users add` printed it"
         )
     return text
 
@@ -243,7 +243,9 @@ def _checked_key(name: str, value: str) -> str:
 def _checked_url(url: str) -> str:
     parts = urlsplit(str(url))
     if parts.scheme not in ("http", "https") or not parts.hostname or parts.query:
-        raise ValueError(f'url is {url!r}: give that of a web gateway, as "http://127.0.0.1:8080"')
+        raise ValueError(
+            f'url is {url!r}: give the URL of a web gateway, such as "http://127.0.0.1:8080"'
+        )
     return str(url).rstrip("/").removesuffix("/v1")
 
 

@@ -83,7 +83,7 @@ def time_text(name: str, value: datetime | str) -> str:
 def checked_text(name: str, value: str) -> str:
     """An empty text is refused, because the exchange would take it for "all"."""
     if not isinstance(value, str) or not value:
-        raise ValueError(f"{name} is {value!r}: give a text that is not empty")
+        raise ValueError(f"{name} is {value!r}: give a non-empty string")
     return value
 
 
@@ -143,12 +143,16 @@ def new_order(
     """The body of POST /v1/orders. Raises TypeError and ValueError."""
     _check_names("an order", options, OrderOptions.__annotations__)
     if price is None:  # a market order by accident would be expensive
-        raise ValueError('price is None, as on an empty side of a quote: give one, or "market"')
+        raise ValueError(
+            'price is None, perhaps from an empty side of a quote: give a price, or "market"'
+        )
     if quantity is None and options.get("notional") is None:
         raise ValueError("quantity is None: give a number of shares, or the option notional")
     short = options.get("short")
     if short not in _SALES or (short and is_buy):
-        raise ValueError(f'short is {short!r}: only a sale takes it, as True or "exempt"')
+        raise ValueError(
+            f'short is {short!r}: it is for sell orders only, and must be True or "exempt"'
+        )
     limit = None if price in ("market", "market_to_limit") else price
     body = _fields({"quantity": quantity, "price": limit, **options})
     body["symbol"] = checked_text("symbol", symbol)
@@ -201,4 +205,6 @@ def _check_names(what: str, given: Mapping[str, object], known: Mapping[str, obj
     for name in given:
         if name not in known:
             hint = "".join(f" Did you mean {each}?" for each in get_close_matches(name, known, 1))
-            raise TypeError(f"{what} has no option {name!r}: it has {', '.join(known)}.{hint}")
+            raise TypeError(
+                f"{what} has no option {name!r}: the options are {', '.join(known)}.{hint}"
+            )

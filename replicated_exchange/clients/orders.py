@@ -103,7 +103,9 @@ class Order:
 
     def _trader(self, method: str) -> Actions:
         if self._actions is None:
-            raise TypeError(f"this order is of an AsyncTrader: use `await trader.{method}(order)`")
+            raise TypeError(
+                f"this order belongs to an AsyncTrader: use `await trader.{method}(order)`"
+            )
         return self._actions
 
     def _take(self, found: Json) -> None:

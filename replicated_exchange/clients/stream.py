@@ -60,7 +60,7 @@ class Stream:
         self._task = asyncio.create_task(self._follow())
         self._task.add_done_callback(lambda _: self.wake())
         if not await self.until(lambda: self.is_connected, self._gateways.timeout_s):
-            raise Unavailable(f"the stream of updates does not open: {self._problem}")
+            raise Unavailable(f"the stream of updates cannot be opened: {self._problem}")
 
     async def close(self) -> None:
         await tasks.cancel(self._task)
@@ -146,7 +146,7 @@ class Stream:
                 logger.warning("%s", lost)
                 has_position, loss = False, str(lost)
             except (_Interrupted, ConnectionError, Unavailable) as error:
-                logger.info("the stream is interrupted, and opens again: %s", error)
+                logger.info("the stream is interrupted, and is reconnecting: %s", error)
             finally:
                 self._socket, self.is_connected = None, False
             await asyncio.sleep(next(waits))

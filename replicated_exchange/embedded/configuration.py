@@ -93,7 +93,7 @@ def write_positions(config: Config, positions: object) -> Path:
     if not isinstance(positions, Mapping) or not all(
         isinstance(each, Mapping) for each in positions.values()
     ):
-        raise ValueError('positions is a dict such as {"ACC1": {"AAPL": 100}}')
+        raise ValueError('positions must be a dict such as {"ACC1": {"AAPL": 100}}')
     prices = {each.symbol: format_price(each.reference_price) for each in config.instruments}
     path = config.data_dir.with_name("positions.csv")
     with path.open("w", newline="") as file:
@@ -169,7 +169,9 @@ def _update(document: Document, settings: Mapping[str, Any]) -> None:
         if isinstance(changes, Mapping) and isinstance(document.setdefault(table, {}), dict):
             document[table] = {**document[table], **changes}
         elif name:
-            raise ValueError(f"settings has {key!r}, but {table} is no table: set {table!r} itself")
+            raise ValueError(
+                f"settings has {key!r}, but {table} is not a table: set {table!r} itself"
+            )
         else:
             document[table] = value
 

@@ -46,7 +46,9 @@ class CommandFailed(Exception):
 
     def __init__(self, words: list[str], outcome: Outcome) -> None:
         said = (outcome.stderr.strip() or outcome.stdout.strip()).removeprefix("exchange: ")
-        super().__init__(f"`{shlex.join(words)}` has ended with {outcome.returncode}: {said}")
+        super().__init__(
+            f"`{shlex.join(words)}` failed with exit code {outcome.returncode}: {said}"
+        )
         self.returncode, self.stdout, self.stderr = outcome
 
 
@@ -183,7 +185,9 @@ class Exchange:
         if account not in self._credentials:
             user = f"trader{len(self._credentials) + 1}"
             if account not in (known := self._driver.run(self._accounts())):
-                raise ValueError(f"there is no account {account!r}: they are {listed(known)}")
+                raise ValueError(
+                    f"there is no account {account!r}: the accounts are {listed(known)}"
+                )
             added = self.run("users add", user, f"--account={account}")
             values = (added[name] for name in Credentials._fields[1:])
             self._credentials[account] = Credentials(user, *values)
@@ -206,7 +210,7 @@ class Exchange:
         """Run a command of `exchange`, such as run("market halt AAPL"), and return its JSON, or its
         text if it prints none. Further `words` are added unchanged. Raises CommandFailed."""
         if not isinstance(command, str):
-            raise TypeError(f'give the command as a text, such as "status", not {command!r}')
+            raise TypeError(f'give the command as a string, such as "status", not {command!r}')
         line = [*shlex.split(command), *map(str, words)]
         line = line[1:] if line[:1] == ["exchange"] else line
 
@@ -425,7 +429,8 @@ def _own_folder(folder: str | Path | None, at_close: contextlib.ExitStack) -> Pa
     path = Path(folder).resolve()
     if path.exists() and (not path.is_dir() or os.listdir(path)):
         raise ValueError(
-            f"folder {folder} is not empty: name a new one. `config` takes an exchange.toml"
+            f"folder {folder} is not empty: name a new one. To use an existing exchange.toml, "
+            "pass it as `config`"
         )
     path.mkdir(parents=True, exist_ok=True)
     return path
@@ -455,15 +460,20 @@ def _check_arguments(
         near = "".join(
             f" Did you mean {each}?" for each in difflib.get_close_matches(name, known, 1)
         )
-        raise TypeError(f"Exchange has no argument {name}: they are {', '.join(known)}.{near}")
+        raise TypeError(
+            f"Exchange has no argument {name}: the arguments are {', '.join(known)}.{near}"
+        )
     if start is not None:
         _ns_of(start, UTC)
     if seed is not None and (start is None or type(seed) is not int):
         raise ValueError(
-            'seed is a whole number, and needs virtual time: Exchange(start="2027-03-01T09:00", '
+            "seed must be a whole number, and needs virtual time: "
+            'Exchange(start="2027-03-01T09:00", '
             "seed=1)"
         )
     if not isinstance(settings, Mapping | None):
-        raise ValueError('settings is a dict of keys, such as {"trading_day.enabled": True}')
+        raise ValueError('settings must be a dict of keys, such as {"trading_day.enabled": True}')
     if not isinstance(traders, bool | str):
-        raise ValueError('traders is True, or options such as "--symbols AAPL --scenario crash"')
+        raise ValueError(
+            'traders must be True, or options such as "--symbols AAPL --scenario crash"'
+        )

@@ -128,7 +128,9 @@ class Services:
         """Raises ValueError unless a service of this name runs."""
         names = [each for each, started in self.running.items() if started.runs]
         if name not in names:
-            raise ValueError(f"{name!r} is not running; these are: {', '.join(names) or 'none'}")
+            raise ValueError(
+                f"{name!r} is not running; the running services are: {', '.join(names) or 'none'}"
+            )
         return self.running[name]
 
     async def stop(self) -> None:
@@ -173,7 +175,7 @@ class Services:
     async def last_events(self, count: int) -> list[dict[str, Any]]:
         """The last events of business and market in the files of a node, as JSON."""
         if (node := self.leader_now() or next(self.nodes(), None)) is None:
-            raise EmbeddedError("no node runs: restart one")
+            raise EmbeddedError("no node is running: restart one")
         store, kinds, span = node.events, kinds_of(RECORDED), count
         while True:
             span *= 4
@@ -219,7 +221,7 @@ class Services:
             if not self.has_majority:
                 self.check()
                 raise EmbeddedError("no node can lead without a majority: restart a node")
-            return "no node leads"
+            return "there is no leader"
 
         await self._until_none(obstacle)
         leader = self.leader_now()
@@ -273,7 +275,7 @@ class Services:
             if pending or not started.has_started:
                 return f"{started.process.name} waits for the nodes"
         if (leader := self.leader_now()) is None:
-            return "no node leads"
+            return "there is no leader"
         raft = leader.core.raft
         is_idle = raft.applied_index == raft.journal.last_index
         return "" if is_idle and leader.core.service.continuation() is None else "work remains"

@@ -124,7 +124,7 @@ class StrategyLink:
 
     async def listed(self, symbols: Sequence[str]) -> list[Instrument]:
         if self._trader.role != "trader":
-            raise ValueError(f"the key is that of a {self._trader.role}: use the key of a trader")
+            raise ValueError(f"the key belongs to a {self._trader.role}: use the key of a trader")
         return await self._trader._listed(symbols)
 
     async def start(self, instruments: list[Instrument], books: bool, trades: bool) -> Start:
@@ -150,7 +150,7 @@ class StrategyLink:
         loop, stream = asyncio.get_running_loop(), self._stream
         if requests:
             if len(self._requests) + len(requests) > WAITING_MAX:
-                raise ExchangeError(f"more than {WAITING_MAX:,} requests wait: send fewer")
+                raise ExchangeError(f"more than {WAITING_MAX:,} requests are queued: send fewer")
             self._requests.extend((loop.time(), each) for each in requests)
             stream.wake()
 

@@ -110,7 +110,7 @@ class StrategyRun:
         except KeyboardInterrupt:
             if self._is_finished:
                 raise
-            raise KeyboardInterrupt(self._link.warning("the end was interrupted")) from None
+            raise KeyboardInterrupt(self._link.warning("the shutdown was interrupted")) from None
         self._desk.stop()
         assert self.result is not None, "_finish sets it"
         return self.result
@@ -307,7 +307,7 @@ def _check(strategy: Strategy, symbols: Sequence[str], minutes: float | None) ->
             f"give 0 to {STREAMED_LEVELS}"
         )
     if isinstance(symbols, str):
-        raise ValueError(f"symbols is one text: give a list, such as [{symbols!r}]")
+        raise ValueError(f"symbols is a string: give a list, such as [{symbols!r}]")
     if isinstance(symbols, Mapping) and any(symbols.values()):
         raise ValueError("a running exchange has its own prices: name only the symbols")
     if minutes is not None and not (isinstance(minutes, int | float) and 0 < minutes < math.inf):

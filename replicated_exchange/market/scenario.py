@@ -179,7 +179,7 @@ def _percent(value: Any, kind: Kind) -> float:
 
 def _is_buy(value: Any) -> bool:
     if value not in ("buy", "sell"):
-        raise _WrongValueError('is not "buy" or "sell": it is the side of the false orders')
+        raise _WrongValueError('is not "buy" or "sell": it is the side of the spoof orders')
     return bool(value == "buy")
 
 
@@ -202,7 +202,7 @@ def _overlapping_halts(episodes: dict[int, Episode]) -> list[str]:
             is_shared = not halt.symbols or any(map(other.concerns, halt.symbols))
             if at_ns <= other.at_ns + other.lasts_ns and is_shared:
                 found = f"the halt starts before that of event {earlier} has ended"
-                problems.append(f"event {number}: {found}: make one halt of both")
+                problems.append(f"event {number}: {found}: merge the two halts")
                 break
     return problems
 

@@ -238,7 +238,7 @@ class OuchEntry(Entry):
     def _resend(self) -> None:
         self._session = self._session or self._client.session
         if self._session != self._client.session:  # a new day has new numbers
-            self.failure = "a new trading day has started, and the orders of the play have expired"
+            self.failure = "a new trading day has started, and the replayed orders have expired"
             self._on_report()
             return
         # An earlier probe may have overtaken requests that the gateway has dropped.

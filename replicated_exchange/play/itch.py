@@ -205,7 +205,7 @@ class ItchReader:
         """The time of a message, continued past midnight and never falling."""
         time_ns = itch50.timestamp_of(message)
         if time_ns >= DAY_NS:
-            raise ValueError(f"timestamp {time_ns} lies beyond a day")
+            raise ValueError(f"timestamp {time_ns} is beyond the end of a day")
         if time_ns + self._days_ns < self._time_ns - DAY_NS // 2:
             self._days_ns += DAY_NS
         self._time_ns = max(self._time_ns, time_ns + self._days_ns)

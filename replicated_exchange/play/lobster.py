@@ -142,13 +142,13 @@ class LobsterReader:
             raise self._error(f"time {time} is not {_COLUMNS[0][2]}")
         if time_ns < self._time_ns - _ROUNDING_NS:
             raise self._error(
-                f"time {time} lies before that of the previous row ({clock_text(self._time_ns)}); "
+                f"time {time} is before that of the previous row ({clock_text(self._time_ns)}); "
                 "a file must hold one day in its recorded order"
             )
         self._time_ns = time_ns = max(time_ns, self._time_ns)
         if kind == "7":
             if price not in _STATES:
-                raise self._error(f"a halt has the price {price}; allowed are -1, 0 and 1")
+                raise self._error(f"a halt has the price {price}; it must be -1, 0 or 1")
             return Row(self.number, time_ns, _STATES[price], self._symbol)
         if kind < "5" and not (0 < shares <= _LARGEST_SIZE and price > 0):
             raise self._error(

@@ -106,7 +106,10 @@ class Market:
         await self._patiently(submit)
         if waiting:
             approve = self.command(f"compliance approvals approve {' '.join(map(str, waiting))}")
-            raise Obstacle(f"a second operator must agree first, with {approve}: then play again")
+            raise Obstacle(
+                f"four-eyes approval is needed: a second operator must type {approve}. Then play "
+                "again"
+            )
 
     async def configuration(self) -> ReplicatedConfiguration:
         """Instruments, accounts and sessions. Raises Obstacle."""
@@ -142,7 +145,10 @@ class Market:
                 "file's prices, and --symbols selects others"
             )
         if len(states) + len(missing) > HIGHEST_STOCK_LOCATE:
-            raise Obstacle(f"the feed cannot number {len(missing):,} more symbols: use --symbols")
+            raise Obstacle(
+                f"the feed has no stock locate codes left for {len(missing):,} more symbols: use "
+                "--symbols"
+            )
         trading = TradingState.TRADING.name
         is_scheduled = facts["phase"] or facts["next_phase"]
         if facts["is_over"] or (missing and is_scheduled and facts["phase"] != trading):
@@ -154,8 +160,8 @@ class Market:
             state = states[stopped[0]].lower().replace("_", "-")
             which = f" {stopped[0]}" if len(stopped) == 1 else ""
             raise Obstacle(
-                f"a play needs continuous trading in {listed(stopped)}, and the state is {state}: "
-                f"type {self.command(f'market open{which}')}"
+                f"a replay needs continuous trading in {listed(stopped)}, and the state is "
+                f"{state}: type {self.command(f'market open{which}')}"
             )
         return missing
 
@@ -204,16 +210,19 @@ class Market:
                 change = self.command(f"instruments change {symbol} {' '.join(changes)}")
                 warnings.append(f"{symbol} will reject requests: close it and type {change}")
             if protection.luld_bps or protection.volatility_bps:
-                warnings.append(f"{symbol} has price protection, which a fast play can trigger")
+                warnings.append(f"{symbol} has price protection, which a fast replay can trigger")
         if self.takes_two_operators:
-            warnings.append("halts in the file are left out, because a resume takes two operators")
+            warnings.append(
+                "halts in the file are left out, because resuming needs four-eyes approval"
+            )
         return far, warnings
 
     def _band_remedy(self, symbol: str, band_bps: int) -> str:
         change = f"instruments change {symbol} --price-band-bps {min(band_bps, _WIDEST_BAND_BPS)}"
         return (
-            f"the file's prices are outside the price band of {symbol}, and the auction that would "
-            f"move it takes two operators: close {symbol}, type {self.command(change)}, and open it"
+            f"the file's prices are outside the price band of {symbol}, and the auction that "
+            f"would move it needs four-eyes approval: close {symbol}, type "
+            f"{self.command(change)}, and open it"
         )
 
     async def symbols_with_orders(self, account: str) -> set[str]:

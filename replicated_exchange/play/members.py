@@ -79,7 +79,7 @@ async def choose(market: Market, wishes: Wishes, symbols: Collection[str]) -> li
             raise Obstacle(candidates[name].problem)
     free = [each for each in candidates.values() if not each.problem]
     if not free:
-        raise Obstacle(f"no session can play. {candidates[names[0]].problem}")
+        raise Obstacle(f"no session is available for the replay. {candidates[names[0]].problem}")
 
     def best(other: _Candidate | None) -> _Candidate:
         return min(free, key=lambda each: (not each.is_house, *_likeness(each, other)))
@@ -133,7 +133,10 @@ def _stop_of(market: Market, statuses: Iterable[dict[str, Any]], parties: dict[s
             whose = f"{row['scope']} {row['name']}".strip()
             where = f" --symbol {row['symbol']}" if row["symbol"] else ""
             lift = market.command(f"risk kill-switch --{whose}{where} --status active")
-            return f"{parties['session']} is stopped, as {whose} is {row['status'].lower()}: {lift}"
+            return (
+                f"{parties['session']} cannot trade, because {whose} is {row['status'].lower()}: "
+                f"type {lift}"
+            )
     return ""
 
 

@@ -50,7 +50,7 @@ def survey_of(file: FlowFile) -> Survey:
             show(file.bytes_read, f"{survey.rows:,} rows")
     if not survey.profiles and file.cut_at_ns is not None:
         raise FlowError(
-            f"it has no order before its row of {clock_text(file.cut_at_ns)}: give a later --to"
+            f"it has no order before the row at {clock_text(file.cut_at_ns)}: give a later --to"
         )
     if file.format_name == "ITCH 5.0" and (
         absent := [symbol for symbol in file.symbols if symbol not in survey.profiles]
@@ -100,7 +100,9 @@ async def run(market: Market, file: FlowFile, survey: Survey, plan: Plan) -> Out
         await player.log_out()
     if market.interrupted:
         resume = market.command(f"market resume {next(iter(market.interrupted))}")
-        say(f"the play has left {listed(list(market.interrupted))} without trading: type {resume}")
+        say(
+            f"the replay has left {listed(list(market.interrupted))} without trading: type {resume}"
+        )
     if error is not None and not player.has_started:
         raise error
     is_complete = error is None and not player.is_stopping
@@ -123,9 +125,9 @@ async def _prepare(
     account = logins[0].account
     if occupied := sorted(await market.symbols_with_orders(account) & survey.profiles.keys()):
         say(
-            f"{account} has open orders in {listed(occupied)}, which will trade with the play. "
-            f"{market.command(f'kill-switch --account {account}')} cancels them, and the same "
-            "with `--status active` admits the account again"
+            f"{account} has open orders in {listed(occupied)}, which will trade with the "
+            f"replayed orders. {market.command(f'risk kill-switch --account {account}')} "
+            "cancels them, and the same command with `--status active` reinstates the account"
         )
     if moved:
         await player.move_bands(moved, survey.profiles)

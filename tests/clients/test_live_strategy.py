@@ -83,7 +83,7 @@ def test_events_of_orders_and_the_end(ann, bob):
         ("canceled", 5),
         ("rejected", "price 100.005 must be a multiple of 0.01"),
         ("canceled", 0),
-        ("open", "the order stays as it was: price 99.555 must be a multiple of 0.01"),
+        ("open", "the order is unchanged: price 99.555 must be a multiple of 0.01"),
         ("open", 4, 99.5, 9),
         [(99.5, 4, 11)],
         ("stop", 9, 1_000_000 - 500.5 - 398),

@@ -105,5 +105,5 @@ def test_wrong_and_edge_requests(ann, bob, tmp_path):
     assert found.rejections == expected.rejections
     assert online.told["post-only trades"] == [("cancel", "canceled", 101, 0, 0)]
     assert online.told["replace post-only trades"] == [("cancel", "canceled", 100.10, 0, 0)]
-    stays = "the order stays as it was: price 99.005 must be a multiple of 0.01"
+    stays = "the order is unchanged: price 99.005 must be a multiple of 0.01"
     assert online.told["replace off the grid"][0] == ("reject", "open", 99, 0, 10, stays)

@@ -157,8 +157,11 @@ def test_the_arguments_give_instruments_accounts_and_their_clients(shared):
 @pytest.mark.parametrize(
     ("call", "sentence"),
     [
-        (lambda x: x.trader("ACC1"), "no account 'ACC1': they are ANN, HOUSE"),
-        (lambda x: x.kill("node-4"), "these are: node-1, node-2, node-3, gateway-fix"),
+        (lambda x: x.trader("ACC1"), "no account 'ACC1': the accounts are ANN, HOUSE"),
+        (
+            lambda x: x.kill("node-4"),
+            "the running services are: node-1, node-2, node-3, gateway-fix",
+        ),
         (lambda x: x.restart("fix"), "the names are node-1"),
         (lambda x: x.address("feed"), "the keys are .*glimpse"),
         (lambda x: x.advance(seconds=-1), "cannot go back"),
@@ -180,15 +183,15 @@ def test_a_wrong_call_names_the_right_values(shared, call, sentence):
         ({"instruments": {"AAPL": {"tick": "0.01"}}}, "tick_size"),
         ({"accounts": {"ANN": "much"}}, "cash"),
         ({"accounts": Path("missing.csv")}, "missing.csv"),
-        ({"positions": {"ACC1": 100}}, "positions is a dict such as"),
+        ({"positions": {"ACC1": 100}}, "positions must be a dict such as"),
         ({"positions": {"ACC1": {"XYZ": 100}}}, "'XYZ' is not one of AAPL"),
         ({"settings": {"trading_day.enable": True}}, "enabled"),
-        ({"settings": {"accounts.cash": 1}}, "is no table"),
-        ({"settings": ["risk.enabled"]}, "is a dict"),
+        ({"settings": {"accounts.cash": 1}}, "is not a table"),
+        ({"settings": ["risk.enabled"]}, "must be a dict"),
         ({"config": "missing.toml"}, "missing.toml"),
         ({"start": "Monday"}, "is not a time such as"),
         ({"seed": 1}, "needs virtual time"),
-        ({"traders": 3}, "traders is True, or options"),
+        ({"traders": 3}, "traders must be True, or options"),
         ({"folder": PAGE.parent}, "is not empty"),
     ],
 )

@@ -298,7 +298,7 @@ def test_a_failure_shows_only_the_lines_of_the_user(tmp_path):
 @pytest.mark.parametrize(
     ("words", "sentence"),
     [
-        ("--set sise=1", "has no parameter 'sise': it has depth, size, position_limit"),
+        ("--set sise=1", "has no parameter 'sise': its parameters are depth, size, position_limit"),
         ("--set size=many", "give a number"),
         ("--class Other", "has Quoter: select one with --class"),
         ("--minutes nan", "minutes is nan"),

@@ -131,7 +131,9 @@ def test_a_backup_and_verify_name_unknown_files(data):
     verified = typed("verify", data)
     assert answer.is_ok
     for path in strangers:
-        assert f"{path}: no process of the exchange writes this file, so it is NOT in" in answer.text
+        assert (
+            f"{path}: no process of the exchange writes this file, so it is NOT in" in answer.text
+        )
         assert f"{path}: no process of the exchange writes this" in verified.text
     assert "gateway-fix/notes" not in read_manifest(Path("part")).files
 

@@ -199,7 +199,7 @@ def test_the_past_ends_at_the_reference_price_and_precedes_real_trades(tmp_path)
     config = load(write_exchange_folder(tmp_path, with_prices=True))
     config = replace(config, instruments=config.instruments[:2])
     write_past(config, seed=1, seconds=1_800)
-    with pytest.raises(ValueError, match="only a new exchange"):
+    with pytest.raises(ValueError, match="only be generated for a new exchange"):
         write_past(config, seed=1, seconds=60)
     path = config.data_dir / "marketdata" / file_name(config.marketdata.feed_session)
     with closing(CandleStore(path, config.trading_day.time_zone)) as store:
@@ -212,5 +212,5 @@ def test_the_past_ends_at_the_reference_price_and_precedes_real_trades(tmp_path)
         store.add({"AAPL": packed([Trade(1, last_s * SECOND_NS, 777, 1, 1)])}, [], 2)
         [(_, day)], _ = store.candles("AAPL", "1d", None, None, 1)
         assert (day.close, day.open == 777) == (777, False)
-        with pytest.raises(ValueError, match="only an empty file"):
+        with pytest.raises(ValueError, match="only be added to an empty candle file"):
             store.add_past({})

@@ -140,7 +140,7 @@ def test_the_symbol_of_a_lobster_file_is_in_its_name_or_given(read):
         ("34202,1,8,100,-5,1\n", "an order has size 100 and price -5"),
         ("34202,1,1.6E+07,100,5853300,1\n", "order id '1.6E.07' is not"),
         ("34202,7,0,0,5,-1\n", "a halt has the price 5"),
-        ("34200,1,8,100,5853300,1\n", "time 34200 lies before that of the previous row .09:30:01"),
+        ("34200,1,8,100,5853300,1\n", "time 34200 is before that of the previous row .09:30:01"),
         ("99999,1,8,100,5853300,1\n", "time 99999 is not seconds since midnight"),
         ("09:30:02,1,8,100,5853300,1\n", "time '09:30:02' is not seconds since midnight"),
         ("34202,1,8,100,5853300\n", "the line has 5 columns instead of 6"),
@@ -221,7 +221,10 @@ def test_a_damaged_itch_file_is_refused_with_row_and_cause(read, flow, has_lengt
         (b"\0\x23" + framed[2:], f"{place}a message of type A has the length prefix 35"),
         (itch_file([add._replace(side="X")], has_lengths), "row 2,001 .type A.: side b'X'"),
         (itch_file([add._replace(shares=0)], has_lengths), "row 2,001 .*shares is 0"),
-        (itch_file([add._replace(timestamp=DAY_NS)], has_lengths), "row 2,001 .*beyond a day"),
+        (
+            itch_file([add._replace(timestamp=DAY_NS)], has_lengths),
+            "row 2,001 .*beyond the end of a day",
+        ),
     ):
         with pytest.raises(FlowError, match=cause):
             read(start + rest, symbols)
@@ -247,7 +250,7 @@ def test_damaged_compression_is_refused_with_the_row(read, flow, compress):
 def test_an_end_before_the_first_order_is_named(tmp_path):
     path = tmp_path / NAME
     path.write_text(SAMPLE)
-    with pytest.raises(FlowError, match=r"before its row of 09:30:00.*: give a later --to"):
+    with pytest.raises(FlowError, match=r"before the row at 09:30:00.*: give a later --to"):
         survey_of(FlowFile(path, until_ns=9 * 3_600 * 10**9))
 
 

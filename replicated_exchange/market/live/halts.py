@@ -64,4 +64,4 @@ class Halts:
             if symbols and (changed := await self._market.set_states(symbols, _ACTIONS[state])):
                 self._say(f"scenario: {listed(changed)} is {state.name.lower().replace('_', '-')}")
         except Obstacle as refusal:
-            self._say(f"scenario: the state of {listed(symbols)} stays: {refusal}")
+            self._say(f"scenario: the state of {listed(symbols)} is unchanged: {refusal}")

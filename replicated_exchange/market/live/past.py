@@ -19,7 +19,10 @@ def write_past(config: Config, seed: int, seconds: int) -> None:
     """Store candles that end before the present minute, at the reference prices. Raises ValueError
     if the exchange has ever been started."""
     if any(config.data_dir.iterdir()):
-        raise ValueError(f"{config.data_dir} is not empty: only a new exchange gets a past")
+        raise ValueError(
+            f"{config.data_dir} is not empty: historical data can only be generated for a new "
+            "exchange"
+        )
     end_ns = int(system.time()) // MINUTE_S * MINUTE_S * SECOND_NS
     instruments, _, _ = reference_data(config)
     path = config.data_dir / MARKET_DATA.name / file_name(config.marketdata.feed_session)

@@ -62,7 +62,9 @@ async def trade(
     for error in filter(None, errors):
         raise error
     if has_left_orders and not keeps_orders:
-        say("the exchange does not answer, so orders may be left; the next start cancels them")
+        say(
+            "the exchange does not answer, so orders may still be open; the next start cancels them"
+        )
     cpu_s, seconds = time.process_time() - cpu_s, system.monotonic() - started_s
     facts = driver.facts()
     del facts["trading"], facts["waits_for"]

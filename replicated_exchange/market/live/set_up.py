@@ -86,8 +86,8 @@ def local_gateways(config: Config) -> list[Process]:
     found = [each for each in config.processes(OUCH) if (config.data_dir / each.name).is_dir()]
     if not found:
         raise CannotTrade(
-            f"{config.data_dir} has no folder of an OUCH gateway: run the traders on the machine "
-            "of one, as its user"
+            f"{config.data_dir} has no folder of an OUCH gateway: run the traders on the "
+            "machine of an OUCH gateway, as the user that runs it"
         )
     return found
 
@@ -163,7 +163,10 @@ def _give_shares(
     command = partial(AdjustPositions, CommandKind.ADJUST_POSITIONS)
     waiting = act_in_parts(config, rows, _STOCKED_MAX, lambda some: (*command(some), *forced))
     if rows and not waiting:
-        say(f"each has {SHARES:,} shares of {counted(len(instruments), 'instrument')} to deliver")
+        say(
+            f"each house account has {SHARES:,} shares of "
+            f"{counted(len(instruments), 'instrument')} to deliver"
+        )
     return waiting
 
 
@@ -201,7 +204,9 @@ def _reload(config: Config, gateway: Process, say: Callable[[str], None]) -> Non
     try:
         changes = system.run(reload_gateway(config.data_dir / gateway.name))
     except Refused as refusal:
-        raise CannotTrade(f"{gateway.name} does not take the traders: {refusal}") from refusal
+        raise CannotTrade(
+            f"{gateway.name} does not accept the simulated traders: {refusal}"
+        ) from refusal
     except CONNECT_ERRORS:
         return
     for line in reload_lines({gateway.name: changes}):
