@@ -38,7 +38,7 @@ class CutOffMonitor:
             return False
         if self.reason:
             why = cluster.denial or self.reason
-            logger.error("this process ends its connections and accepts no credentials: %s", why)
+            logger.error("this process closes its connections and accepts no credentials: %s", why)
         else:
             logger.info("this process accepts credentials again")
         return True

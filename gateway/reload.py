@@ -31,7 +31,9 @@ _CREDENTIALS: Final = (
 _MAX_PAST_EVENTS: Final = 100_000
 """They are processed in one turn of the loop, while all clients wait."""
 _AGAIN_S: Final = 0.05
-_NO_LEADER: Final = "the gateway does not reach the exchange; try again when it has a leader"
+_NO_LEADER: Final = (
+    "the gateway cannot reach the exchange; try again when the exchange has a leader"
+)
 
 logger = logging.getLogger(__name__)
 

@@ -115,7 +115,7 @@ _SESSION_RESTORED: Final = int(EventKind.SESSION_RESTORED)
 _TRADING_DAY_STARTED: Final = int(EventKind.TRADING_DAY_STARTED)
 _NOT_REACHED: Final = "the exchange is unavailable"
 """The logged reason for disconnecting a client whose Logon the cluster does not answer."""
-_STILL_WAITS: Final = "earlier requests of the session still wait for their turn"
+_STILL_WAITS: Final = "earlier requests of the session are still queued"
 _UNAVAILABLE: Final = "The exchange is temporarily unavailable"
 _REFUSED: Final = f"{_UNAVAILABLE}; the request was not entered. Send it again later"
 _CLOSED_BY_THE_EXCHANGE: Final = (

@@ -119,7 +119,10 @@ class ReceiptFile:
             if not is_missing_or_empty(self._path):
                 self.receipts = decoded(self._path.read_bytes())
         except ValueError as error:
-            text = "%s is not used: %s. A reset that the exchange demands may repeat more reports"
+            text = (
+                "%s is not used: %s. After a forced sequence reset, the client may get more "
+                "duplicate reports"
+            )
             logger.warning(text, self._path, error)
         self._written = encoded(self.receipts)
 

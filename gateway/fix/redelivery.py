@@ -130,7 +130,7 @@ class Redelivery:
             wanted = self.copy_piece(now_ns)
             assert not wanted, f"{self._store.path}: event {wanted} has another version"
         if not self._is_complete:
-            text = "%s: not all reports without a receipt can be sent again; the client gets News"
+            text = "%s: some unconfirmed reports cannot be resent; a News message warns the client"
             logger.warning(text, self._store.path.stem)
             self.add(_INCOMPLETE, now_ns)
         return self._file

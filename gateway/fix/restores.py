@@ -132,7 +132,8 @@ def restore_news(numbering: Numbering) -> Message:
     if numbering.has_moved:
         return news(
             f"The exchange has moved to this site at {when} UTC",
-            "No order or trade is lost. Reports that you may lack follow with PossResend(97)=Y",
+            "No order or trade is lost. Reports that you may have missed follow with "
+            "PossResend(97)=Y",
         )
     return news(
         f"The exchange was restored at {when} UTC",

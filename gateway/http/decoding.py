@@ -89,7 +89,9 @@ async def refuse_undefined(request: web.Request, query: Any, *, has_body: bool) 
     known = () if query is None else query.__struct_encode_fields__
     for name in request.query:
         if name not in known:
-            allowed = f"allowed are {', '.join(known)}" if known else "this request takes none"
+            allowed = (
+                f"the parameters are {', '.join(known)}" if known else "this request takes none"
+            )
             detail = f"unknown parameter `{name[:40]}` in the URL: {allowed}"
             raise ApiError(Code.INVALID_FIELD, detail)
     if not has_body and (await read_body(request)).strip() not in (b"", b"{}", b"null"):
@@ -104,7 +106,7 @@ def invalid(error: Exception, kind: Any, query: Mapping[str, str] | None = None)
     text = sentence(problem, path, query or {})
     if is_wrong_choice(problem):
         values = _allowed_values(kind, tuple(_FIELD_OF_PATH.findall(f".{path}")))
-        text += f"; allowed are {values}" if values else ""
+        text += f"; the allowed values are {values}" if values else ""
     return ApiError(Code.INVALID_FIELD, text)
 
 

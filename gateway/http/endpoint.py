@@ -228,7 +228,7 @@ class Endpoints:
             self._counters.refused += 1
             raise ApiError(
                 Code.TOO_MANY_REQUESTS,
-                f"more than {limit.burst} requests at once or {limit.per_minute} a minute: wait "
+                f"more than {limit.burst} requests at once or {limit.per_minute} per minute: wait "
                 f"{wait_s} s",
                 headers={"Retry-After": str(wait_s)},
             )
@@ -236,7 +236,7 @@ class Endpoints:
         if needed is not None and identity.user.role not in needed:
             role = UserRole(identity.user.role)
             called = _CALLED.get(role, f"a {role.name.lower()}")
-            detail = f"{identity.user.name} is {called}, and this needs the role {access}"
+            detail = f"{identity.user.name} is {called}, and this request needs the role {access}"
             raise ApiError(Code.NOT_ALLOWED, detail)
         return identity
 

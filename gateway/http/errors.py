@@ -58,11 +58,14 @@ TITLES: Final[dict[Code, tuple[str, str]]] = {
         "A field or parameter is invalid",
         "`detail` names it and what is allowed. Nothing was done.",
     ),
-    Code.INVALID_HTTP: ("A header cannot be followed", "`detail` names it. Nothing was done."),
+    Code.INVALID_HTTP: (
+        "A header is invalid or not supported",
+        "`detail` names it. Nothing was done.",
+    ),
     Code.NOT_AUTHENTICATED: (
         "The request has no valid credentials",
         "Send `APCA-API-KEY-ID` and `APCA-API-SECRET-KEY`, or `Authorization: Bearer TOKEN`. An "
-        "unknown key, a wrong secret and a revoked user are answered alike.",
+        "unknown key, a wrong secret and a revoked user all get this answer.",
     ),
     Code.WRONG_PASSWORD: (
         "User name, password or code is wrong",
@@ -71,8 +74,8 @@ TITLES: Final[dict[Code, tuple[str, str]]] = {
     ),
     Code.WRONG_SIGNATURE: (
         "The delivery has no valid signature",
-        "Sign it as Standard Webhooks specifies, with the agreed secret and the present time. All "
-        "causes are answered alike.",
+        "Sign it as Standard Webhooks specifies, with the agreed secret and the current time. "
+        "Every cause gets this answer.",
     ),
     Code.BUYING_POWER: (
         "The account does not have enough buying power or shares",
@@ -89,30 +92,33 @@ TITLES: Final[dict[Code, tuple[str, str]]] = {
         "Behind a proxy, set web.public_url or operations.public_url. Programs use an API key.",
     ),
     Code.NOT_THE_PASSWORD: (
-        "The present password or the code is wrong",
+        "The current password or the code is wrong",
         "Send the password that is valid now, and a new code if you have a second factor. Nothing "
         "was changed.",
     ),
     Code.WRONG_CODE: (
-        "The code is wrong, used or too late",
+        "The 2FA code is wrong, already used or expired",
         "Send the next code of the authenticator. After five wrong codes you must wait before the "
         "next. An enrolment expires after ten minutes.",
     ),
     Code.LOGIN_PENDING: (
-        "The login lacks its second factor",
+        "The login needs a second factor (2FA)",
         "`pending` of `GET /v1/me` says whether to set one up or to send a code.",
     ),
     Code.NOT_FOUND: ("Not found", "`detail` names the path, order or symbol."),
-    Code.WRONG_METHOD: ("The path has no such method", "The header `Allow` lists those it has."),
+    Code.WRONG_METHOD: (
+        "The path does not support this method",
+        "The header `Allow` lists the supported methods.",
+    ),
     Code.TOO_SLOW: ("The body took too long", "Send the whole body within five seconds."),
     Code.DELIVERY_REFUSED: (
         "The KYC result has no effect",
         "It is a replay, or a later result or decision exists. Do not send it again.",
     ),
     Code.CURSOR_GONE: (
-        "The cursor is not of this exchange's history",
-        "The exchange was restored or rescued, and has lost the row that the cursor names, or has "
-        "never had it. Discard the rows that you have read, and start with the first page.",
+        "The cursor is no longer valid",
+        "The exchange does not have the row that the cursor points to, usually because it was "
+        "restored or rescued. Discard the rows that you have read, and start with the first page.",
     ),
     Code.TOO_LARGE: ("The body is too large", "No request needs more than 64 KiB."),
     Code.WRONG_TYPE: (
@@ -121,7 +127,7 @@ TITLES: Final[dict[Code, tuple[str, str]]] = {
     ),
     Code.COMPRESSED: ("The body is compressed", "Send it without `Content-Encoding`."),
     Code.BEYOND_THE_FILE: (
-        "The range lies beyond the file",
+        "The range is beyond the end of the file",
         "The header `Content-Range` has the size. A download that you resume may be complete.",
     ),
     Code.NOT_CANCELABLE: (
@@ -130,8 +136,8 @@ TITLES: Final[dict[Code, tuple[str, str]]] = {
     ),
     Code.NAME_USED: (
         "The client order ID belongs to another order",
-        "Each ID names one order per trading day. The same order sent again is answered with the "
-        "first one.",
+        "A client order ID must be unique within the trading day. If you send the same order "
+        "again, the answer is the original order.",
     ),
     Code.ORDER_REJECTED: (
         "The exchange has rejected the order",

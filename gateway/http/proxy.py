@@ -41,7 +41,9 @@ class Proxy:
         if is_same_origin(origin, host):
             if not self.has_https or is_protected(origin):
                 return
-            problem = f"The page at {page} has no TLS, so the browser would not keep the login"
+            problem = (
+                f"The page at {page} does not use HTTPS, so the browser would not keep the login"
+            )
         elif "://" not in origin:
             raise ApiError(
                 Code.FOREIGN_PAGE,

@@ -108,8 +108,8 @@ def read_or_make_key(path: Path) -> bytes:
         key = b""
     if len(key) != _KEY_BYTES:
         raise OSError(
-            f"{path} does not hold 64 hexadecimal digits. Put a copy there, or run "
-            f"`exchange recovery set-aside {path.name}`, which ends all logins or second "
-            "factors of this key. Then restart all processes that use it"
+            f"{path} does not hold 64 hexadecimal digits. Restore the file from a copy, or run "
+            f"`exchange recovery set-aside {path.name}`, which invalidates all logins or second "
+            "factors that depend on this key. Then restart all processes that use it"
         )
     return key

@@ -132,8 +132,8 @@ class Codes:
             problem = str(error)
         if secret is None:
             self._log.warning(
-                "%s does not open the second factor of user %r (%s): copy the file from the "
-                "machine that has set the factor up, or use `exchange users reset-factor`",
+                "%s cannot decrypt the 2FA secret of user %r (%s): copy the file from the "
+                "machine on which 2FA was set up, or use `exchange users reset-factor`",
                 *(self._key_file, user.name, problem),
             )
         return secret

@@ -149,7 +149,10 @@ class FactorHandlers:
         """POST /v1/second-factor/removal."""
         user, logins = _person(call), self._logins
         if await logins.needs_factor(user):
-            detail = "the exchange requires a second factor of you: you can only replace it"
+            detail = (
+                "2FA is required for your user: you can replace the second factor, but not "
+                "remove it"
+            )
             raise ApiError(Code.NOT_ALLOWED, detail)
         changed = await logins.directory.set_factor(
             await self._use(user, call.body.code), 0, "", ()
@@ -161,7 +164,9 @@ class FactorHandlers:
     async def complete(self, call: Call) -> web.Response:
         """POST /v1/login/code."""
         if call.identity.pending is not Pending.CODE:
-            raise ApiError(Code.NOT_ALLOWED, "no login through the provider waits for a code")
+            raise ApiError(
+                Code.NOT_ALLOWED, "no single sign-on login is waiting for a code: log in again"
+            )
         return await self._logins.logged_in(await self._use(call.identity.user, call.body.code))
 
     async def _use(self, user: User, code: str) -> User:

@@ -164,13 +164,13 @@ class Provider:
             found = await self._ask(url, _Metadata)
             if found.issuer != issuer:
                 raise Unavailable(
-                    f"the provider calls itself {found.issuer!r:.200}: login.provider_issuer must "
-                    "be exactly that"
+                    f"the provider reports the issuer {found.issuer!r:.200}: "
+                    "login.provider_issuer must be exactly that"
                 )
             for each in (found.authorization_endpoint, found.token_endpoint, found.jwks_uri):
                 is_weaker = issuer.startswith("https:") and not each.startswith("https:")
                 if is_weaker or not (is_protected(each) and each.isascii() and each.isprintable()):
-                    raise Unavailable(f"the provider's endpoint {each!r:.200} is no HTTPS URL")
+                    raise Unavailable(f"the provider's endpoint {each!r:.200} is not an HTTPS URL")
             self._metadata = found, system.monotonic() + _METADATA_S
         return self._metadata[0]
 

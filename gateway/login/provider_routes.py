@@ -107,7 +107,7 @@ class ProviderHandlers:
         flow = msgspec.json.decode(ticket, type=Flow)
         state, code = query.get("state", ""), query.get("code", "")
         if not (state.isascii() and hmac.compare_digest(state, flow.state)):
-            raise Refused("the state is not that of this browser's latest login")
+            raise Refused("the state parameter does not match this browser's latest login")
         if query.get("iss", issuer) != issuer:  # RFC 9207
             raise Refused("the answer is from another issuer")
         if not (code and code.isascii()):

@@ -179,7 +179,7 @@ class Actions:
         """The routes of this file."""
         return [
             _route("/v1/market", self.change_market, "Open, halt, resume or close", MarketChange),
-            _route("/v1/status", self.set_status, "Stop or reinstate somebody", StatusChange),
+            _route("/v1/status", self.set_status, "Set or lift a kill switch", StatusChange),
             _route("/v1/changes/{number}", self.answer, "Approve or reject a change", Answer),
             _route("/v1/deposits", self.deposit, "Book cash", Deposit),
             _route("/v1/limits", self.set_limits, "Set limits", LimitsChange),
@@ -197,7 +197,7 @@ class Actions:
             if any(each[0] == EventKind.OPENING_HELD for each in events) and not changed:
                 return "nothing has changed"
             if not changed:
-                return f"nothing has changed: {asked.symbol or 'all'} had this state already"
+                return f"nothing has changed: {asked.symbol or 'all'} already had this state"
             who = f"{asked.symbol} is" if asked.symbol else f"{len(changed):,} instruments are"
             return f"{who} {_DONE[asked.action]}"
 
@@ -207,7 +207,10 @@ class Actions:
         """POST /v1/status."""
         asked: StatusChange = call.body
         if (asked.scope is ScopeName.EVERYBODY) is not (asked.name == ""):
-            detail = f"a name is needed for scope {asked.scope}, and must be empty for everybody"
+            detail = (
+                f"the name does not fit the scope {asked.scope}: leave it empty for the scope "
+                "everybody, and give one for any other scope"
+            )
             raise ApiError(Code.INVALID_FIELD, detail)
         await self._check_symbol(asked.symbol)
         scope, status = Scope[asked.scope.name], Status[asked.status.name]
@@ -220,7 +223,7 @@ class Actions:
             now = next(StatusSet(*each) for each in events if each[0] == EventKind.STATUS_SET)
             text = f"{who} is {Status(now.status).name.lower()}"
             if now.status != status:
-                text += f", because the {'firm' if now.by_firm else 'exchange'} has set that"
+                text += f", because the {'firm' if now.by_firm else 'exchange'} has set that status"
             return text + (f"; {now.orders:,} open orders are being canceled" if now.orders else "")
 
         return await self.give(call, command, done)
@@ -232,7 +235,10 @@ class Actions:
 
         def done(events: list[Event]) -> str:
             if any(each[0] == EventKind.SHARES_LENT for each in events):
-                return f"change {number} is under way: the audit trail shows if the ledger books it"
+                return (
+                    f"change {number} is under way: the audit trail will show whether the ledger "
+                    "has booked it"
+                )
             return f"change {number} is {result_of(events).outcome}"
 
         return await self.give(call, command, done)
@@ -280,11 +286,14 @@ class Actions:
         }
         new = {name: value for name, value in wanted.items() if value is not None}
         if not new:
-            raise ApiError(Code.INVALID_FIELD, "no limit is named, such as maxOrders: 10000")
+            raise ApiError(
+                Code.INVALID_FIELD,
+                "the request has no limit: give at least one, such as maxOrders: 10000",
+            )
         if not await self._overview.has_limits(int(scope), asked.name):
             raise ApiError(
                 Code.NOT_FOUND,
-                f"there is no {asked.scope} {asked.name}, or this exchange counts no positions",
+                f"there is no {asked.scope} {asked.name}, or this exchange does not track balances",
             )
         command = limits_change(Setter.EXCHANGE, scope, asked.name, new)
         return await self.give(call, command, lambda _: f"the limits of {asked.name} are set")
@@ -301,7 +310,10 @@ class Actions:
     async def _check_symbol(self, symbol: str) -> None:
         known = await self._overview.symbols() if symbol else None
         if known is not None and symbol not in known:
-            detail = f"there is no instrument {symbol}: symbols are written as in the list"
+            detail = (
+                f"there is no instrument {symbol}: write the symbol as the list of instruments "
+                "shows it"
+            )
             raise ApiError(Code.NOT_FOUND, detail)
 
     async def give(
@@ -340,7 +352,10 @@ class Actions:
         if result.problem:
             raise ApiError(Code.COMMAND_REFUSED, result.problem)
         if result.outcome == outcomes.Outcome.PROPOSED:
-            waits = f"change {result.change} has not taken effect: it waits for a second operator"
+            waits = (
+                f"change {result.change} has not taken effect: it needs four-eyes approval by a "
+                "second operator"
+            )
             return Outcome(waits, result.change)
         return Outcome("; ".join([done(events), *result.notes[:_NOTES_SHOWN]]))
 

@@ -43,7 +43,7 @@ class Busts:
 
     def routes(self) -> list[Route]:
         """The routes of this file."""
-        summary = "Declare a trade void"
+        summary = "Bust a trade"
         return [
             Route("POST", "/v1/busts", self._bust, summary, Access.OPERATOR, Bust, answer=Outcome)
         ]

@@ -82,7 +82,12 @@ class Clearing:
             ("/obligations", self._obligations, "List obligations", ListQuery),
             ("/fails", self._fails, "List fails", ListQuery),
             ("/debts", self._debts, "List the debts that are not covered", None),
-            ("/differences", self._differences, "List the differences from the accounts", None),
+            (
+                "/differences",
+                self._differences,
+                "List differences between ledger and accounts",
+                None,
+            ),
             ("/breaks", self._breaks, "List breaks with custodians", BreaksQuery),
             ("/risk", self._risk, "Show exposure and value at risk", RiskQuery),
         ]
@@ -165,7 +170,9 @@ class Clearing:
     async def _settle(self, call: Call) -> Outcome:
         day: datetime.date = call.body.date
         command = Settle(CommandKind.SETTLE, day.year * 10_000 + day.month * 100 + day.day)
-        outcome = await self._actions.give(call, command, lambda _: f"the run of {day} is ordered")
+        outcome = await self._actions.give(
+            call, command, lambda _: f"the settlement run of {day} is requested"
+        )
         await self._catch_up()
         return outcome
 
@@ -178,11 +185,15 @@ class Clearing:
     async def _close_out(self, call: Call, kind: int, input_name: str, verb: str) -> Outcome:
         asked: Purchase = call.body
         if not (price := parse_price(asked.price)):
-            raise ApiError(Code.INVALID_FIELD, f"price {asked.price} is no price such as 10.25")
+            raise ApiError(
+                Code.INVALID_FIELD, f"price {asked.price} is not valid: give a number such as 10.25"
+            )
         fields = {"account": asked.account, "symbol": asked.symbol}
         values = fields | {"quantity": asked.quantity, "price": price}
         if not await self._catch_up():
-            detail = "the ledger is behind the exchange, so the fail may have ended: try again"
+            detail = (
+                "the ledger is behind the exchange, so the fail may already be resolved: try again"
+            )
             raise ApiError(Code.EXCHANGE_AWAY, detail)
         (objection,) = await self._ask("clearing_objection", name=input_name, fields=values)
         if objection:

@@ -150,7 +150,9 @@ class Compliance:
         async with self._lookup.searching():
             found = await self._store("latest_orders", values)
         if found is None:
-            detail = "the store has not answered: select an account or a shorter time, or try again"
+            detail = (
+                "the store has not answered: select an account or a shorter period, or try again"
+            )
             raise ApiError(Code.NO_POST_TRADE, detail)
         state, *rows = found
         if not rows:
@@ -167,7 +169,7 @@ class Compliance:
         found = await self._ask("show", id=alert_id, at_least=at_least)
         alert: dict[str, Any] | None = found["alert"]
         if alert is None:
-            detail = f"there is no alert {alert_id[:64]}: ids look like layering-4711"
+            detail = f"there is no alert {alert_id[:64]}: alert IDs look like layering-4711"
             raise ApiError(Code.NOT_FOUND, detail)
         return alert
 
@@ -188,7 +190,9 @@ class Compliance:
         with contextlib.suppress(ApiError):  # the closing is in the log in any case
             first = await self._closing_of(alert_id)
         if not first:
-            return Outcome(f"{outcome.text}, and is shown as open until surveillance has read that")
+            return Outcome(
+                f"{outcome.text}, but is shown as open until surveillance has processed the change"
+            )
         if (first["by"], first["reason"]) != (call.identity.user.name, reason):
             raise _closed_already(alert_id, first)
         return outcome

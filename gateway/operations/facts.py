@@ -55,12 +55,18 @@ class Facts:
             Route("GET", f"{account}/sessions", self._account_sessions, "List its sessions"),
             Route("GET", "/v1/sessions/{name}", self._session, "Show a session"),
             Route("GET", "/v1/firms/{name}/limits", self._firm_limits, "Show a firm's limits"),
-            Route("GET", "/v1/statuses", self._statuses, "List who is stopped"),
+            Route("GET", "/v1/statuses", self._statuses, "List kill switches and restrictions"),
             Route(
-                "GET", "/v1/calls", self._calls, "List the accounts with a call", query=PageQuery
+                "GET",
+                "/v1/calls",
+                self._calls,
+                "List the accounts that must meet a call",
+                query=PageQuery,
             ),
-            Route("GET", "/v1/changes", self._changes, "List the changes that wait"),
-            Route("GET", "/v1/changes/{number}", self._change, "Show all of a change that waits"),
+            Route("GET", "/v1/changes", self._changes, "List the changes that await approval"),
+            Route(
+                "GET", "/v1/changes/{number}", self._change, "Show a change that awaits approval"
+            ),
             Route("GET", "/v1/instruments", self._instruments, "List instruments", query=PageQuery),
         ]
 
@@ -115,7 +121,10 @@ class Facts:
         number = change_number(call)
         found = await self._ask("proposal", number)
         if found is None:
-            raise ApiError(Code.NOT_FOUND, f"no change {number} waits: GET /v1/changes lists all")
+            raise ApiError(
+                Code.NOT_FOUND,
+                f"change {number} is not awaiting approval: GET /v1/changes lists all",
+            )
         return proposal_for(call.identity.user.role, found)
 
     async def _instruments(self, call: Call) -> Any:
@@ -132,7 +141,9 @@ def change_number(call: Call) -> int:
     """The number of a change in the path. Raises ApiError."""
     text = call.path("number")
     if not (text.isascii() and text.isdigit() and len(text) < 19):
-        raise ApiError(Code.NOT_FOUND, f"there is no change {text[:20]}: changes have numbers")
+        raise ApiError(
+            Code.NOT_FOUND, f"there is no change {text[:20]}: give the number of a change"
+        )
     return int(text)
 
 

@@ -75,7 +75,7 @@ def _of_nodes(overview: Mapping[str, Any]) -> Iterator[Reason]:
     for node in overview["nodes"]:
         name, view = f"Node {node['node']}", f"nodes/{node['node']}"
         if node.get("isShortOfDisk"):
-            text = f"{name} needs more room. New orders are rejected; cancels are accepted."
+            text = f"{name} needs more disk space. New orders are rejected; cancels are accepted."
             yield Reason(Level.DOWN, f"The disk of node {node['node']} is nearly full", text, view)
         elif not node["isReady"] and node in nodes:
             title = f"{name} {'is not ready' if node['role'] else 'does not answer'}"
@@ -102,9 +102,9 @@ def _of_market(overview: Mapping[str, Any]) -> Iterator[Reason]:
     states, halted = market["states"], market["halted"]
     if not market["tradable"]:
         listed = ", ".join(f"{count:,} {_words(state)}" for state, count in states.items())
-        text = f"States: {listed}." if states else "None is listed."
+        text = f"States: {listed}." if states else "No instrument is listed."
         if states.get("TRADING"):
-            text += " Those in the state trading are restricted for everybody."
+            text += " The open instruments are restricted for all members."
         elif _COLLECTING & states.keys():
             text += " Orders are collected for an auction."
         if following := market["nextPhase"]:

@@ -93,7 +93,10 @@ class Lookup:
     async def _order(self, call: Call) -> dict[str, Any]:
         asked: OrderQuery = call.query
         if bool(asked.id) is bool(asked.name):
-            raise ApiError(Code.INVALID_FIELD, "name the order with either id=4711 or name=A1")
+            raise ApiError(
+                Code.INVALID_FIELD,
+                "give either an order ID (id=4711) or a client order ID (name=A1)",
+            )
         async with self.searching():
             search = new_search(self._readers, self._store, _PATIENCE_S)
             found = await search.orders(asked.members(), asked.id, asked.name)

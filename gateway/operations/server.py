@@ -249,7 +249,7 @@ class OperationsSite:
             Counters(),
             lambda: self._cluster.last_event_seq,
             how_to_log_in="nobody is logged in, or the login has ended: log in with name and "
-            "password. `exchange users add NAME --role operator` makes a user",
+            "password. `exchange users add NAME --role operator` creates a user",
         )
         codes, has_tls = Codes(settings.factor_key), settings.tls is not None
         logins = Logins(authentication, settings.login, codes, _person, has_tls=has_tls)
@@ -268,7 +268,7 @@ class OperationsSite:
                 *("GET", "/v1/overview", self._show_overview, "Show the state of the exchange"),
                 query=OverviewQuery,
             ),
-            Route("GET", "/v1/names", self._show_names, "List whom an action can be for"),
+            Route("GET", "/v1/names", self._show_names, "List the possible targets of an action"),
             Route("GET", "/v1/history", self._show_history, "Show figures", query=HistoryQuery),
             Route("GET", "/v1/nodes/{number}", self._show_node, "Show the status of a node"),
             *Facts(self._cluster, self._overview.connections).routes(),

@@ -81,7 +81,8 @@ _ASK_AGAIN_S = 0.25
 _RELOAD_PATIENCE_S = 2.0
 _PARTIAL = (
     "the nodes have deleted events of this trading day, and this gateway has not saved the "
-    "session's messages: the user can log in at a gateway that has, or here on the next trading day"
+    "session's messages: the user can log in at a gateway that has saved them, or here on the "
+    "next trading day"
 )
 
 
@@ -464,7 +465,7 @@ class OuchOrderEntry(BaseOrderEntry[OuchGatewaySettings]):
             session.serve_previous_day(connection, request, day_before, self.clock_ns())
             return None
         else:
-            refusal = f"session {request.session!r} is not {today!r}"
+            refusal = f"session {request.session!r} is not the current session {today!r}"
         connection.reject(LoginRejectReason.SESSION_NOT_AVAILABLE, refusal)
         return None
 

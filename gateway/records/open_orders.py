@@ -29,7 +29,7 @@ async def open_orders(
     Raises ValueError for an unknown name or a wrong `after`, and as EventReader.ask does."""
     number, _, session = (after or "0:").partition(":")
     if not (number.isascii() and number.isdigit() and len(number) < 19):
-        raise ValueError(f"{after!r} is not the `next` of a page of orders")
+        raise ValueError(f"{after!r} is not a valid cursor: send the `next` of the previous page")
     question = (*members, symbol, SIDES[side], session, int(number), most)
     _, page = await nodes.ask("open_orders", *question)
     rows = [order_row(decode(each)) for each in page["orders"]]

@@ -45,12 +45,12 @@ WHY_NOT: Final[dict[int, str]] = {
     ),
     BustRefusal.BUSTED_ALREADY: "is already busted",
     BustRefusal.RIGHTS_EXERCISED: (
-        "cannot be busted: the buyer has since exercised rights to which it has led. Settle it "
-        "with `exchange accounts transfer`"
+        "cannot be busted: the buyer has since exercised rights that came from these shares. "
+        "Settle it with `exchange accounts transfer`"
     ),
     BustRefusal.FRACTION_UNKNOWN: (
-        "cannot be busted: a split by an earlier release has made a fraction of its shares, and "
-        "kept no record of the cash. Settle it with `exchange accounts transfer`"
+        "cannot be busted: a split under an earlier release left a fractional share, and the "
+        "cash in lieu was not recorded. Settle it with `exchange accounts transfer`"
     ),
 }
 """By BustRefusal: the end of a sentence that starts with the trade."""

@@ -52,8 +52,8 @@ class Counters:
     children_sent: Annotated[int, "Child orders sent to venues"] = 0
     children_returned: Annotated[int, "Child orders that ended without being sent"] = 0
     fills: Annotated[int, "Fills that venues have reported, repeated ones included"] = 0
-    status_requests: Annotated[int, "Questions to venues about children without an answer"] = 0
-    session_resets: Annotated[int, "Restarts of the message numbers at a venue"] = 0
+    status_requests: Annotated[int, "Status requests to venues for unanswered child orders"] = 0
+    session_resets: Annotated[int, "Sequence number resets at a venue"] = 0
 
 
 @dataclass(slots=True, eq=False)
@@ -273,7 +273,7 @@ class VenueChildren:
         if child is None:
             return []
         why = printable(message.get(58) or "")
-        logger.warning("%s refuses child %d: %s", self._venue.name, child.child_id, why)
+        logger.warning("%s refuses child order %d: %s", self._venue.name, child.child_id, why)
         return [self._command(CommandKind.END_CHILD, child.child_id, 0, 0)]
 
     def _of_report(self, message: FixMessage) -> list[Command]:
@@ -314,7 +314,7 @@ class VenueChildren:
         if is_status:
             return child_id in self.store.never_arrived
         why = printable(message.get(58) or "")
-        logger.warning("%s rejects child %d: %s", self._venue.name, child_id, why)
+        logger.warning("%s rejects child order %d: %s", self._venue.name, child_id, why)
         return message.get(103) != _DUPLICATE
 
 

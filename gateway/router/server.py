@@ -126,7 +126,7 @@ class RouterServer:
                 if address is not None:
                     self._start_task(self._dial(venue, initiator, address))
         logger.info(
-            "the router has %d venues and %d open children", len(self.router.venues), len(rows)
+            "the router has %d venues and %d open child orders", len(self.router.venues), len(rows)
         )
 
     async def _ask(self, *request: Any) -> Any:

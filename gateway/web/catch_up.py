@@ -43,7 +43,8 @@ async def catch_up(journal: Journal, cluster: ClusterClient) -> int:
         await _take_old_rows(journal, first_seq)
         if journal.last_seq + 1 < first_seq:
             logger.warning(
-                "the nodes no longer keep events %d to %d: lists may lack orders that closed then",
+                "the nodes no longer keep events %d to %d: orders that closed in that range "
+                "may be missing from lists",
                 *(journal.last_seq + 1, first_seq - 1),
             )
             journal.skip_to(first_seq)

@@ -77,7 +77,7 @@ class Downloads:
             raise ApiError(
                 Code.TOO_MANY_REQUESTS,
                 f"a key may have {DOWNLOADS_PER_KEY} downloads at once, and this gateway "
-                f"{DOWNLOADS_MAX}: wait until one has ended",
+                f"{DOWNLOADS_MAX}: wait until one has finished",
                 headers={"Retry-After": "5"},
             )
         self._running[key] += 1

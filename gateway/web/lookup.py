@@ -143,7 +143,7 @@ class Lookup:
         if (gap := self._journal.gaps.around(seq)) is not None:
             problem = gap.describe("event", seq)
         elif seq > self.last_seq + 1:
-            problem = f"the cursor names event {seq}, and the last one is {self.last_seq}"
+            problem = f"the cursor points to event {seq}, but the last event is {self.last_seq}"
         else:
             return
         raise ApiError(Code.CURSOR_GONE, f"{problem}. Start with the first page")

@@ -162,7 +162,7 @@ class OldLists:
             since_ns = min(since_ns, lack.since_ns)
             cause = f"the exchange does not keep all rows from before {time_text(since_ns)}"
         except NotServed:
-            cause = f"{_MAY_LACK}: this exchange has no store"
+            cause = f"{_MAY_LACK}: this exchange has no reporting store"
         except (ApiError, TimeoutError) as error:
             is_later_page = span.after_seq if span.is_ascending else span.before_seq < journal_seq
             if is_needed and is_reached and is_later_page:

@@ -308,7 +308,9 @@ class WebOrderEntry:
         if await self.answer(request):
             return request.events
         if changes:
-            raise Unanswered(name, "read what it changes at this gateway before you send it again")
+            raise Unanswered(
+                name, "check at this gateway whether it has taken effect before you send it again"
+            )
         detail = "the exchange does not answer, and this request changes nothing: send it again"
         raise ApiError(Code.EXCHANGE_AWAY, detail, headers=_RETRY)
 
@@ -323,8 +325,8 @@ class WebOrderEntry:
         except NotSent:
             pass
         raise NotKnown(
-            "this gateway has found nothing, but it cannot reach the exchange and may be behind: "
-            "ask again"
+            "this gateway has found nothing, but it cannot reach the exchange and its data may "
+            "be out of date: ask again"
         )
 
 

@@ -31,8 +31,9 @@ _TEXTS: Final[dict[int, str]] = {
     RejectReason.MARKET_CLOSED: _NOT_TRADING,
     RejectReason.HALTED: _NOT_TRADING,
     RejectReason.EMERGENCY_CLOSED: _NOT_TRADING,
-    RejectReason.UNKNOWN_SESSION: "the account cannot trade over the web: `exchange users add` "
-    "makes a user for it",
+    RejectReason.UNKNOWN_SESSION: (
+        "the account cannot trade over the web: `exchange users add` creates a user for it"
+    ),
     RejectReason.INVALID_DISPLAY: (
         "displayQuantity must be a multiple of the lot size and at least 1/20 of the quantity. The "
         "order must be able to rest, and must not be hidden"
@@ -43,8 +44,9 @@ _TEXTS: Final[dict[int, str]] = {
     ),
     RejectReason.ORDER_ENTRY_DISABLED: "order entry of this account is disabled",
     RejectReason.INVALID_INSTRUCTION: "{found_words} is not supported",
-    RejectReason.INVALID_SELF_TRADE: "selfTradeGroup and selfTradeAction go together: give both or "
-    "neither",
+    RejectReason.INVALID_SELF_TRADE: (
+        "selfTradeGroup and selfTradeAction must be sent together: give both or neither"
+    ),
     RejectReason.POST_ONLY_WOULD_TRADE: "the post-only order would trade at once at {found_money}",
     RejectReason.INVALID_EXPIRE_TIME: (
         "time in force GTD needs an expireTime in the future, and other orders must not have one"
@@ -109,14 +111,16 @@ _TEXTS: Final[dict[int, str]] = {
         "before you repeat it"
     ),
     RejectReason.SHORT_SALE_NOT_MARKED: "the account has {limit} shares, fewer than its orders "
-    "would sell ({found}): lower the quantity. A short sale is an order of its own, and needs a "
+    "would sell ({found}): lower the quantity. A short sale must be a separate order, and needs a "
     "margin account",
     RejectReason.SHORT_SALE_NOT_ALLOWED: "a cash account cannot sell short ({found})",
     RejectReason.SHARES_NOT_LOCATED: "the exchange has no located shares for this short sale: "
     "{found}. Sell only the shares that the account has, or ask the operator for a locate",
     RejectReason.STATUS_SUSPENDED: "{found} is suspended from trading",
-    RejectReason.ACCOUNT_NOT_ACTIVE: "account {found} cannot trade, because its verification has "
-    "the state {limit}: contact the exchange's operator",
+    RejectReason.ACCOUNT_NOT_ACTIVE: (
+        "account {found} cannot trade, because its KYC status is {limit}: contact the exchange's "
+        "operator"
+    ),
     RejectReason.RESTRICTED: "the instrument is on the restricted list: {found}",
     RejectReason.STATUS_REDUCING: "{found} may only enter orders that reduce a position",
     RejectReason.TOO_MANY_MASS_CANCELS: "{found} mass cancels of the account are waiting, and "
@@ -124,7 +128,7 @@ _TEXTS: Final[dict[int, str]] = {
     RejectReason.DUPLICATE_LIST_ID: "the list ID {found} is already used",
     RejectReason.INVALID_LINK: "{found}",
     RejectReason.NOTIONAL_TOO_SMALL: "notional {found_money} is less than {limit_money}, the value "
-    "of the smallest order: there are no fractions of shares",
+    "of the smallest order: fractional shares are not supported",
     RejectReason.NO_POSITION: "there is no position of {found} that this order would reduce",
     RejectReason.CLOSES_TOO_MUCH: "the order would close more than the position ({found}): "
     "{limit} shares are available. Lower the quantity, or cancel open orders",
@@ -167,7 +171,7 @@ def _text(reason: RejectReason, found: int | str, limit: int | str, symbol: str)
     if reason is RejectReason.INVALID_TIME_IN_FORCE:
         asked = TimeInForce(int(found)).name
         if limit == "":
-            return f"time in force {asked} does not go with the type of the order"
+            return f"time in force {asked} is not allowed for this order type"
         return (
             f"time in force {TimeInForce(int(limit)).name} cannot change to {asked}: cancel the "
             "order and enter another one"
@@ -197,7 +201,7 @@ def _stop_text(found: str, limit: int | str) -> str:
         return "the order has been triggered, so its stop price cannot change"
     if found == "too_wide":
         return (
-            f"this trail leaves no stop price above 0, because it counts down from "
+            f"this trail would put the stop price at or below 0, because it is subtracted from "
             f"{_money(limit)}: choose a smaller one"
         )
     what, _, value = found.rpartition(" ")
@@ -209,7 +213,10 @@ def _stop_text(found: str, limit: int | str) -> str:
     if what == "trail_percent":
         return f"the trail percentage {_money(value)} must be above 0 and below 100"
     if what == "other_unit":
-        return "a trailing stop keeps its unit: change an amount by an amount, a percentage by one"
+        return (
+            "a trailing stop cannot switch between an amount and a percentage: send the new "
+            "trail in the unit of the order"
+        )
     if what == "beside_percent":
         return "an order that trails by a percentage takes no stop price"
     what = "trail amount" if what else "stop price"
@@ -222,7 +229,10 @@ def _stop_text(found: str, limit: int | str) -> str:
     if what == "trail amount":
         return "only a trailing stop order takes a trail amount"
     if value == "0":
-        return "a stop order needs a stop price above 0, and only a trailing one a trail amount"
+        return (
+            "a stop order needs a stop price above 0, and only a trailing stop order takes a "
+            "trail amount"
+        )
     return f"only a stop order takes a stop price, and the request has {_money(value)}"
 
 

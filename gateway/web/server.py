@@ -105,7 +105,9 @@ class WebGateway(GatewayProcess[WebGatewaySettings]):
         entry, pacer = self._site.entry, self._site.pacer
         gauges = {
             "event_seq": Gauge("Number of the last event", lambda: entry.last_seq),
-            "tick_round_ms": Gauge("Last round of ticks", lambda: round(1_000 * pacer.round_s)),
+            "tick_round_ms": Gauge(
+                "Duration of the last round of ticks", lambda: round(1_000 * pacer.round_s)
+            ),
         }
         self._metrics.register(entry.counters, gauges)
 

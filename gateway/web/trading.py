@@ -59,8 +59,10 @@ _WITHOUT_NAME: Final[dict[int, str]] = {
     CommandKind.ENTER_ORDER: _SAME_NAME,
     CommandKind.ENTER_LINKED_ORDERS: _SAME_NAME,
     CommandKind.ENTER_NOTIONAL_ORDER: _SAME_NAME,
-    CommandKind.CLOSE_POSITION: "a second request could close twice, so first ask this gateway for "
-    "the order with the client order ID {name}",
+    CommandKind.CLOSE_POSITION: (
+        "a second request could close the position twice, so first ask this gateway for the "
+        "order with the client order ID {name}"
+    ),
     CommandKind.CHANGE_ORDER: "read the order at this gateway before you change it again",
     CommandKind.CANCEL_ORDER_BY_ID: "send it again, which does no harm",
     CommandKind.CANCEL_ORDERS: "send it again, which also cancels the orders entered since",
@@ -266,7 +268,7 @@ class Trading:
         `version`, refuse the change if that version is known to be replaced."""
         for what, value in ("stop price", change.stop_price), ("trail amount", change.trail_amount):
             if value == 0:
-                detail = f"the {what} must be above 0: leave it out to keep the present one"
+                detail = f"the {what} must be above 0: leave it out to keep the current value"
                 raise ApiError(Code.INVALID_FIELD, detail)
         own, values = name or new_name(), (key, *change[:5], *([1] if change.by_percent else []))
         memo = memo_of(values) if name else memo_of(values, own)
@@ -274,7 +276,7 @@ class Trading:
         if order is not None and order.version != version:
             use = await self.lookup.use_today(account, own)
             if use is None:
-                detail = "the order was replaced: change the latest one"
+                detail = "the order was replaced: change the order that replaced it"
                 raise ApiError(Code.NOT_CANCELABLE, detail, order_id=order.order_id)
             return await self._changed(account, key, own, memo, decode(use.event))
         head = int(CommandKind.CHANGE_ORDER), web_session(account), 0, own, key, int(bool(name))
@@ -434,8 +436,8 @@ class Trading:
 def _result_unknown(name: str, request: Request | None) -> NotKnown:
     if request is None:
         return NotKnown(
-            f"the exchange cannot be reached, so this request was not sent. An earlier copy "
-            f"may have been: send it again with the same client order ID, {name}"
+            "the exchange cannot be reached, so this request was not sent. An earlier attempt "
+            f"may have arrived: send it again with the same client order ID, {name}"
         )
     return NotKnown(
         f"client order ID {name} was used today, but this gateway does not have the result: "

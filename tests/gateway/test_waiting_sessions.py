@@ -61,7 +61,7 @@ def test_a_fix_logon_that_waits_too_long_is_logged_with_that_reason(tmp_path, ca
     player = fix_sweep(tmp_path)
     with caplog.at_level("INFO"):
         player.play(["kill", "-> 35=A|34=3|98=0|108=30", "advance 11"])
-    assert "earlier requests of the session still wait" in caplog.text
+    assert "earlier requests of the session are still queued" in caplog.text
 
 
 def ouch_sweep(tmp_path):

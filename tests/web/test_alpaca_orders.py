@@ -284,7 +284,7 @@ async def test_the_account_shows_what_its_type_allows(site: Site) -> None:
             {"type": "stop_limit", "stop_price": 101, "time_in_force": "opg"},
             "time_in_force opg",
         ),
-        ({"type": "market"}, "limit_price does not go with market"),
+        ({"type": "market"}, "limit_price is not allowed for market"),
     ):
         message = await cal.refusal("POST", "/v2/orders", order | {"qty": 1} | change)
         assert text in message
@@ -361,8 +361,12 @@ async def test_oco_oto_notional_and_percentages_in_both_interfaces(site: Site) -
     (row, *_) = (await ann.get("/v1/orders?symbol=BOTH"))["orders"]
     path = f"/v1/orders/{row['orderId']}"
     assert (await ann.ok("PATCH", path, {"trailPercent": 4}))["stopPrice"] == "96.00"
-    assert "keeps its unit" in (await ann.ask("PATCH", path, {"trailAmount": 4})).body["detail"]
-    too_wide = "no stop_price above 0, because it counts down from 100.00: choose a smaller one"
+    assert (
+        "cannot switch between" in (await ann.ask("PATCH", path, {"trailAmount": 4})).body["detail"]
+    )
+    too_wide = (
+        "stop_price at or below 0, because it is subtracted from 100.00: choose a smaller one"
+    )
     wide = sale | {"type": "trailing_stop", "trail_price": 100}
     assert too_wide in await ann.refusal("POST", "/v2/orders", wide)
 

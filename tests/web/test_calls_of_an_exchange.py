@@ -61,7 +61,7 @@ async def test_every_interface_reports_a_call_and_the_liquidation(tmp_path: Path
         )
         call = (await stream.next_with(type="CALL_UPDATE"))["call"]
         assert (call["reason"], call["amount"]) == ("MARGIN", "3200.00")
-        assert "Deposit 3,200.00" in (await news("has a call")).get(58)
+        assert "Deposit 3,200.00" in (await news("must meet a call")).get(58)
         asset = await get("/v2/assets/AAPL")
         assert (asset["margin_requirement_long"], asset["margin_requirement_short"]) == ("60", "70")
 

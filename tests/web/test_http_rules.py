@@ -246,7 +246,7 @@ async def test_a_wrong_choice_is_answered_with_the_allowed_values(
 ):
     answer = await site.lab.ask(site.ann, method, path, body)
     assert answer.status == 422
-    named = answer.body["detail"].partition("; allowed are ")[2].split(", ")
+    named = answer.body["detail"].partition("; the allowed values are ")[2].split(", ")
     assert allowed <= set(named)
     assert "" not in named
 

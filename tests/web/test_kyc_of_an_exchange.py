@@ -132,7 +132,10 @@ def test_a_delivery_counts_once_at_all_gateways(broker: Broker) -> None:
     assert broker.ask(broker.ann, "POST", "/v1/orders", ORDER).body["status"] == "OPEN"
     assert "later result" in broker.deliver(old).body["detail"]
     replay = broker.deliver(approval, gateway=2)
-    assert (replay.status, replay.body["detail"]) == (409, "this delivery has been taken already")
+    assert (replay.status, replay.body["detail"]) == (
+        409,
+        "this delivery has already been processed",
+    )
     assert broker.deliver(broker.signed("m3", "ACTIVE", "NOBODY")).status == 404
     assert broker.deliver(broker.signed("m4", "ACCOUNT_CLOSED")).status == 422
 

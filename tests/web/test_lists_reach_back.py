@@ -119,10 +119,11 @@ async def test_without_a_store_the_lists_say_what_they_may_lack(tmp_path):
     async with web_lab(tmp_path) as lab:
         ann = await traded_before_its_user(lab)
         for path in ("/v1/portfolio/history", "/v1/orders"):
-            assert "has no store" in (await lab.ask(ann, "GET", path)).body["incomplete"]
+            assert "has no reporting store" in (await lab.ask(ann, "GET", path)).body["incomplete"]
         for path in ("/v2/account/activities", "/v2/orders?status=all"):
             assert (
-                "has no store" in (await lab.ask(ann, "GET", path)).headers["Exchange-Incomplete"]
+                "has no reporting store"
+                in (await lab.ask(ann, "GET", path)).headers["Exchange-Incomplete"]
             )
         for path in ("/v1/orders?status=OPEN", "/v1/portfolio/history?from=2200-01-01"):
             assert "incomplete" not in (await lab.ask(ann, "GET", path)).body

@@ -101,7 +101,7 @@ async def enrol(page, name):
     secret = await page.locator(".factor-secret").text_content()
     await picture(page, f"{name}-scan")
     await send_code(page, "12345")
-    await expect(page.locator("form .problem", has_text="The code is wrong")).to_be_visible()
+    await expect(page.locator("form .problem", has_text="The 2FA code is wrong")).to_be_visible()
     await send_code(page, oathtool(secret))
     codes = page.get_by_label("Recovery codes").locator("li")
     await expect(codes).to_have_count(10)

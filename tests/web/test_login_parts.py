@@ -81,7 +81,7 @@ def test_only_recovery_codes_work_without_the_key_or_for_another_name(tmp_path, 
     assert not checker.takes_the_right_code(checker.ann._replace(name="bob"))
     checker.key.rename(tmp_path / "aside")
     assert not checker.takes_the_right_code()
-    assert "factors.key does not open the second factor of user 'ann'" in caplog.text
+    assert "factors.key cannot decrypt the 2FA secret of user 'ann'" in caplog.text
     assert not checker.key.exists()
     code, digest = checker.recovery.popitem()
     assert checker.codes.check(checker.ann, code.upper().replace("-", " ")) == Proof(0, digest)
@@ -169,8 +169,8 @@ def test_wrong_keys_refuse_every_token(keys):
 @pytest.mark.parametrize(
     ("changes", "problem"),
     [
-        ({"issuer": "other"}, "calls itself 'other'"),
-        ({"authorization_endpoint": "javascript:1"}, "no HTTPS URL"),
+        ({"issuer": "other"}, "reports the issuer 'other'"),
+        ({"authorization_endpoint": "javascript:1"}, "not an HTTPS URL"),
         ({"jwks_uri": None}, "Expected `str`"),
         ({"more": "x" * 300_000}, "more than 262,144 bytes"),
     ],

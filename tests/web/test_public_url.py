@@ -55,7 +55,7 @@ async def test_each_page_has_its_own_public_url(lab):
 async def test_a_refusal_names_the_cause_and_the_setting(lab):
     for headers, cause in [
         ({"Origin": "https://trade.example.com:8443"}, "arrived for '127.0.0.1:"),
-        ({"Origin": "http://trade.example.com", "Host": "trade.example.com"}, "has no TLS"),
+        ({"Origin": "http://trade.example.com", "Host": "trade.example.com"}, "does not use HTTPS"),
     ]:
         reply = await log_in(lab, **headers)
         assert reply.status == 403

@@ -336,8 +336,8 @@ def test_without_a_majority_every_request_ends_and_none_denies_what_may_happen(
             "send it again with the client order ID change",
             "send it again, which does no harm",
             "send it again, which also cancels the orders entered since",
-            "a second request could close twice, so first ask this gateway for the order with the "
-            f"client order ID {closing.client_id}",
+            "a second request could close the position twice, so first ask this gateway for "
+            f"the order with the client order ID {closing.client_id}",
         ]
         assert [(o.client_id, o.status) for o in lookup.pending("ACC1")][1:] == [
             ("pending", PENDING)
@@ -512,7 +512,7 @@ def test_accounts_and_sessions_that_are_added_later_are_followed_with_their_posi
         ({"time_in_force": TimeInForce.IOC}, {"instructions": 1}, "hidden with time in force IOC"),
         ({"order_type": MARKET, "price": 0}, {"instructions": 2}, "postOnly with type MARKET is"),
         ({"symbol": "MSFT"}, {"instructions": Instruction.POST_ONLY}, "with postOnly are not"),
-        ({}, {"self_trade_group": 1}, "selfTradeGroup and selfTradeAction go together"),
+        ({}, {"self_trade_group": 1}, "selfTradeGroup and selfTradeAction must be sent together"),
         ({"price": 200_0000}, {}, "price 200.00 is outside of the band 90.00 to 110.00"),
     ],
 )

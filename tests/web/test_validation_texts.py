@@ -34,7 +34,7 @@ def detail(work, *arguments):
     [
         (b'{"code": 16080930}', "code must be a string, and the request has a whole number"),
         (b'{"topics": []}', "topics must not be empty"),
-        (b'{"topics": ["C"]}', "topics[0] cannot be 'C'; allowed are A, B"),
+        (b'{"topics": ["C"]}', "topics[0] cannot be 'C'; the allowed values are A, B"),
         (b'{"other": 1}', "unknown field `other`: leave it out"),
         (b'{"name": "a\\n"}', "name must have only printable ASCII characters"),
         (b'{"name": "\\u00e9"}', "name must have only printable ASCII characters"),

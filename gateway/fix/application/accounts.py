@@ -125,5 +125,5 @@ def limit_news(event: Event) -> Message:
     is_money = near.control != ORDERS
     used, most = (format_amount(n) if is_money else f"{n:,}" for n in (near.used, near.limit))
     who = f"{Scope(near.scope).name.lower()} {near.name}"
-    headline = f"{near.percent} % of the limit of {who} on {near.control} is used"
+    headline = f"{near.percent} % of the {near.control} limit of {who} is used"
     return news(headline, f"{used} of {most}")

@@ -11,12 +11,18 @@ from oms.price import format_price
 
 def call_news(event: Event) -> Message:
     called = AccountCalled(*event)
-    return news(f"Account {called.account} has a call and can only reduce", call_text(called))
+    return news(
+        f"Account {called.account} must meet a call and can only reduce positions",
+        call_text(called),
+    )
 
 
 def call_ended_news(event: Event) -> Message:
     headline = f"The call of account {CallEnded(*event).account} has ended"
-    return news(headline, "Orders that add to a position pass again, unless another status applies")
+    return news(
+        headline,
+        "Orders that add to a position are accepted again, unless another restriction applies",
+    )
 
 
 def liquidation_news(event: Event) -> Message:

@@ -97,7 +97,10 @@ class Listings:
     def refusal(self, message: FixMessage) -> str | None:
         """Text(58) if a query in LONG_ANSWERS exceeds a limit, else None."""
         if message.get(584) in self._pages:
-            return f"MassStatusReqID(584) {message.get(584)} is being answered; use another one"
+            return (
+                f"MassStatusReqID(584) {message.get(584)} is in use by an unfinished request; use "
+                "another ID"
+            )
         count, (limit, what) = self._counts[message.msg_type], LONG_ANSWERS[message.msg_type]
         if count >= limit:
             return f"{count} {what} are still being answered; wait for the answers"

@@ -519,7 +519,10 @@ def _list_status(event: Event, at: _Occasion) -> Message:
     else:
         status = _LIST_REJECTED if members[0].ord_status == OrdStatus.REJECTED else _ALL_DONE
     if listed.occasion == ListOccasion.REPEATED:
-        text = "ListID(66) is already used, so no order was entered. This is the first list"
+        text = (
+            "ListID(66) is already used, so no order was entered. This is the status of the "
+            "original list"
+        )
     elif status == _LIST_REJECTED:
         text = "The list was rejected; the ExecutionReports of its orders have the reason"
     elif status == _CANCELING:
@@ -568,7 +571,7 @@ ENTRY_TYPES: Final = {
     _OPENING: "opening price",
     _HIGH: "highest",
     _LOW: "lowest",
-    _AVERAGE: "average by volume",
+    _AVERAGE: "VWAP",
     _VOLUME: "volume of the day",
 }
 """Supported MDEntryType(269) values of a MarketDataRequest(V)."""

@@ -61,11 +61,11 @@ CANCEL_TEXTS: Final[dict[int, str]] = {
     ),
     CancelReason.TRADING_STOPPED: (
         "Continuous trading ended while the order waited for its delay. Enter it again when the "
-        "instrument takes orders"
+        "instrument accepts orders"
     ),
     CancelReason.TOO_MANY_WAITING: (
-        "The firm has too many delayed orders in this instrument, or the account too many pegged "
-        "ones. Send fewer orders at a time"
+        "The firm has too many delayed orders in this instrument, or the account has too many "
+        "pegged orders. Send fewer orders at a time"
     ),
     CancelReason.LINKED: "Another order of its list has been filled, triggered, canceled or busted",
     CancelReason.TRADE_THROUGH: (
@@ -141,12 +141,15 @@ def _amount(found: int | str) -> str:
 def _stop_price(facts: Facts) -> str:
     if facts.found == "too_wide":
         return (
-            f"PegOffsetValue(211) leaves no stop price above 0, because it counts down from "
-            f"{money(facts.limit)}. Send a smaller one"
+            "PegOffsetValue(211) would put the stop price at or below 0, because it is "
+            f"subtracted from {money(facts.limit)}. Send a smaller offset"
         )
     if facts.limit == "":
         text = f"StopPx(99) {_amount(facts.found)} is not valid for this OrdType(40)"
-        return f"{text}: it must be above 0 for 3 and 4 and absent otherwise; only 3 may trail"
+        return (
+            f"{text}: it must be above 0 for 3 and 4 and absent otherwise; only 3 can be a "
+            "trailing stop"
+        )
     name = "PegOffsetValue(211)" if str(facts.found).startswith("trail") else "StopPx(99)"
     return f"{name} {_amount(facts.found)} is not a multiple of the tick {money(facts.limit)}"
 
@@ -227,7 +230,7 @@ _REJECTIONS: Final[dict[RejectCodes, dict[int, str | Callable[[Facts], str]]]] =
             "The exchange has blocked order entry for {found}; contact the exchange operator"
         ),
         RejectReason.ACCOUNT_NOT_ACTIVE: (
-            "Account(1) {found} cannot trade, because its verification has the state {limit}; "
+            "Account(1) {found} cannot trade, because its KYC status is {limit}; "
             "contact the exchange operator"
         ),
         RejectReason.RESTRICTED: (
@@ -240,8 +243,12 @@ _REJECTIONS: Final[dict[RejectCodes, dict[int, str | Callable[[Facts], str]]]] =
             "{found} mass cancels of this session are waiting, and {limit} are allowed; send the "
             "request again when some have been answered"
         ),
-        RejectReason.INVALID_LINK: "The orders with this ListID(66) do not fit together: {found}",
-        RejectReason.NOTIONAL_TOO_SMALL: "OrderQty(38) would be 0: the amount pays for no lot",
+        RejectReason.INVALID_LINK: (
+            "The orders with this ListID(66) are not a valid combination: {found}"
+        ),
+        RejectReason.NOTIONAL_TOO_SMALL: (
+            "OrderQty(38) would be 0: the amount is less than the value of one lot"
+        ),
         RejectReason.NO_POSITION: "There is no position of {found} that Side(54) would reduce",
         RejectReason.CLOSES_TOO_MUCH: (
             "OrderQty(38) would close more than the position: {found}; {limit} can be closed"

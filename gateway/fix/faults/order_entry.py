@@ -160,7 +160,7 @@ class FaultyOrderEntry(OrderEntry):
         if fault.variant:
             ended = session.fix.logout(fault.text or _LOGGED_OUT, now_ns)
         else:
-            ended = session.fix.turn_away("an operator has provoked it")
+            ended = session.fix.turn_away("an operator has requested this fault")
         self._act(session, ended, now_ns)
 
     # ---- messages of the client ----
@@ -288,7 +288,10 @@ class FaultyOrderEntry(OrderEntry):
             super()._send(session, msg_type, f"97=Y\x01{body}", sending_time)
         else:
             faults.damaged[seq] = fault.name
-        if faults.count(entry, f"it has hit message {seq}") and fault.name != FaultName.DUPLICATE:
+        if (
+            faults.count(entry, f"the fault was applied to message {seq}")
+            and fault.name != FaultName.DUPLICATE
+        ):
             fix.send_heartbeat(self.clock_ns())  # it reveals the gap
 
     # ---- time ----

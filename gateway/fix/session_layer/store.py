@@ -136,7 +136,7 @@ def _start_again(path: Path) -> str:
         f"`exchange recovery set-aside {path} {path.with_name('progress')}` resets the session. "
         "The client then cannot request its earlier messages, and must log on with "
         "ResetSeqNumFlag(141)=Y. Without the second file it would also lose the reports that "
-        "wait for it"
+        "are queued for it"
     )
 
 

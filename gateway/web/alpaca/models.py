@@ -217,13 +217,15 @@ def request_of(asked: NewOrder, symbol: str) -> OrderRequest:
         raise invalid("send either qty or notional" if notional else "qty is required, or notional")
     exits = _exits_of(asked)
     if notional and exits is not None:
-        raise invalid("notional goes with simple orders only: send qty")
+        raise invalid("notional is allowed for simple orders only: send qty")
     if exits is not None and exits.order_class == OrderClass.OCO:
         asked, exits = _as_take_profit(asked), exits._replace(take_profit=0)
     instructions = 0
     if is_given(asked.trail_percent):
         if asked.type != "trailing_stop" or is_given(asked.trail_price):
-            raise invalid("trail_percent goes with trailing_stop orders without a trail_price only")
+            raise invalid(
+                "trail_percent is allowed for trailing_stop orders without a trail_price only"
+            )
         positive_price("trail_percent", asked.trail_percent)
         asked = replace(asked, trail_price=asked.trail_percent)
         instructions = int(Instruction.TRAIL_PERCENT)
@@ -265,7 +267,7 @@ def _as_take_profit(asked: NewOrder) -> NewOrder:
     if asked.type != "limit":
         raise invalid("order_class oco needs the type limit")
     if price("limit_price", asked.limit_price) not in (None, price("limit_price", limit)):
-        raise invalid("limit_price of an oco order is that of take_profit: leave it out")
+        raise invalid("an oco order takes its limit_price from take_profit: leave it out")
     return replace(asked, limit_price=limit)
 
 
@@ -275,7 +277,7 @@ def change_of(asked: Replacement, order: Order) -> OrderChange:
     if asked.notional not in (None, ""):
         raise invalid("notional is not supported in a replace: send qty")
     if is_given(asked.trail) and not as_terms(order.terms).trail_amount:
-        raise invalid("trail goes with trailing_stop orders only: leave it out")
+        raise invalid("trail is allowed for trailing_stop orders only: leave it out")
     change = OrderChange(
         quantity("qty", asked.qty),
         price("limit_price", asked.limit_price),
@@ -302,5 +304,5 @@ def _price_of_type(asked: NewOrder, name: str) -> int:
         if not found:
             raise invalid(f"{name} is required for {asked.type} orders, and must be above 0")
     elif found and (name, asked.type) != ("stop_price", "trailing_stop"):
-        raise invalid(f"{name} does not go with {asked.type} orders: leave it out")
+        raise invalid(f"{name} is not allowed for {asked.type} orders: leave it out")
     return found

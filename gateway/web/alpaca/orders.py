@@ -91,7 +91,12 @@ class OrderHandlers:
                 status=207,
             ),
             Route(
-                *("GET", f"{path}:by_client_order_id", self.named, "Show an order by its name"),
+                *(
+                    "GET",
+                    f"{path}:by_client_order_id",
+                    self.named,
+                    "Show an order by client order ID",
+                ),
                 query=NameQuery,
                 answer=Json,
             ),
@@ -128,8 +133,8 @@ class OrderHandlers:
             if await self._lookup.use_today(account, name) is not None:
                 return sale._replace(is_any_sale=True)  # a copy, which gets the first result
             raise NotKnown(
-                "the exchange cannot be reached, so this request was not sent. An earlier copy "
-                f"may have been: send it again with the same client_order_id, {name}"
+                "the exchange cannot be reached, so this request was not sent. An earlier "
+                "attempt may have arrived: send it again with the same client_order_id, {name}"
             ) from error
         is_long = any(row[0] == sale.symbol and row[1] > 0 for row in report.positions)
         is_short = report.account_type == AccountType.MARGIN and not is_long

@@ -90,7 +90,7 @@ class PortfolioHistoryHandlers:
         path = f"/reports/{question}"
         found = msgspec.json.decode(await self._post_trade.call("POST", path, body=body))
         if found["event_seq"] < seq:
-            detail = "the exchange's records are behind: try again in a few seconds"
+            detail = "the exchange's records are not up to date yet: try again in a few seconds"
             raise ApiError(Code.NO_POST_TRADE, detail, headers={"Retry-After": "1"})
         return found
 
@@ -162,5 +162,5 @@ def _check_today(query: HistoryQuery) -> None:
     if refused:
         raise invalid(
             f"{refused[0]} is not supported, because this exchange has no reporting store: send "
-            "period=1D and timeframe=1D, or no parameter, for the result of the present day"
+            "period=1D and timeframe=1D, or no parameter, for today's P&L"
         )

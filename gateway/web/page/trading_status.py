@@ -143,7 +143,7 @@ class TradingStatusHandlers:
                 answer=TradingStatus,
             ),
             Route(
-                *("GET", "/v1/closes", self.closes, "List the closes of the day before"),
+                *("GET", "/v1/closes", self.closes, "List the previous closing prices"),
                 query=ClosesQuery,
                 answer=CloseList,
             ),

@@ -25,7 +25,7 @@ _CODES: Final[dict[int, Code]] = {
     AllocationRefusal.UNKNOWN_ORDER: Code.NOT_FOUND,
     AllocationRefusal.UNKNOWN_ALLOCATION: Code.NOT_FOUND,
 }
-_ADVICE: Final = "send the same request again, which books nothing twice"
+_ADVICE: Final = "send the same request again; it cannot be booked twice"
 
 
 OrderId = Annotated[str, Meta(pattern="^[1-9][0-9]{0,17}$(?!\\n)")]
@@ -127,10 +127,13 @@ class AllocationHandlers:
 
 def _command(session: str, body: NewAllocation) -> AllocateShares:
     if not body.shares and body.replaces is None:
-        detail = "shares is empty: name the accounts, or in replaces the allocation to cancel"
+        detail = (
+            "shares is empty: list the accounts, or set replaces to the allocation that you want "
+            "to cancel"
+        )
         raise ApiError(Code.INVALID_FIELD, detail)
     if body.shares and not body.orderIds:
-        raise ApiError(Code.INVALID_FIELD, "orderIds is empty: name the orders whose shares move")
+        raise ApiError(Code.INVALID_FIELD, "orderIds is empty: list the orders to allocate")
     price: StatedPrice | None = StatedPrice()
     if fields.is_given(body.averagePrice):
         price = stated_price(bytes(body.averagePrice).strip(b'"').decode("latin-1"))

@@ -136,7 +136,7 @@ class ConfirmationHandlers:
         query: ConfirmationQuery = call.query
         first, last = query.from_ or date.min, query.to or date.max
         if last < first:
-            raise ApiError(Code.INVALID_FIELD, f"to {last} is before from {first}")
+            raise ApiError(Code.INVALID_FIELD, f"`to` ({last}) is before `from` ({first})")
         page = await self._ask(
             *(call, "confirmation_page", _Page),
             first_day=_number(first),

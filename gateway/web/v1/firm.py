@@ -147,7 +147,9 @@ class FirmHandlers:
         """POST /v1/firm/kill-switch."""
         asked: KillSwitch = call.body
         if asked.scope != "firm" and not asked.name:
-            raise ApiError(Code.INVALID_FIELD, f"name is missing: it is that of the {asked.scope}")
+            raise ApiError(
+                Code.INVALID_FIELD, f"name is missing: give the name of the {asked.scope}"
+            )
         party = int(Scope[asked.scope.upper()]), asked.name or call.identity.user.firm, asked.symbol
         status = int(Status[asked.status.upper()])
         return await self._change(call, CommandKind.USE_KILL_SWITCH, *party, status)

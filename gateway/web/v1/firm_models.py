@@ -191,7 +191,10 @@ def limit_values(change: FirmLimitsChange) -> tuple[int | None, ...]:
     """The values of a ChangeFirmLimits. Raises ApiError."""
     values = tuple(_units(limit, getattr(change, key, None)) for limit, key in _KEYS.items())
     if all(value is None for value in values):
-        raise ApiError(Code.INVALID_FIELD, 'no limit is named, such as "maxDayLoss": "50000.00"')
+        raise ApiError(
+            Code.INVALID_FIELD,
+            'the request has no limit: give at least one, such as "maxDayLoss": "50000.00"',
+        )
     return values
 
 

@@ -48,11 +48,12 @@ _ANSWERED: Final = int(EventKind.KYC_REPORT_ANSWERED)
 _REFUSALS: Final[dict[int, tuple[Code, str]]] = {
     KycRefusal.NO_PROVIDER: (
         Code.EXCHANGE_AWAY,
-        "the exchange takes no KYC results yet: an operator must run `exchange config apply`",
+        "the exchange does not accept KYC results yet: an operator must run `exchange config "
+        "apply`",
     ),
     KycRefusal.UNKNOWN_ACCOUNT: (Code.NOT_FOUND, "the exchange has no such account"),
     KycRefusal.INVALID: (Code.INVALID_FIELD, "timestamp is in the future: check your clock"),
-    KycRefusal.REPLAYED: (Code.DELIVERY_REFUSED, "this delivery has been taken already"),
+    KycRefusal.REPLAYED: (Code.DELIVERY_REFUSED, "this delivery has already been processed"),
     KycRefusal.OUTDATED: (Code.DELIVERY_REFUSED, "the account has a later result or decision"),
     KycRefusal.RESERVED: (Code.DELIVERY_REFUSED, "only an operator can change this account now"),
 }

@@ -169,7 +169,7 @@ class NotificationHandlers:
                 "GET", _ROOT, self.overview, "Show destinations and alerts", answer=Notifications
             ),
             one(
-                *("POST", f"{_ROOT}/destinations", self.add, "Add a webhook or a mail address"),
+                *("POST", f"{_ROOT}/destinations", self.add, "Add a webhook or an email address"),
                 body=NewDestination,
                 status=201,
             ),
@@ -180,7 +180,7 @@ class NotificationHandlers:
             ),
             Route("DELETE", _ONE, passing("delete_destination"), "Erase a destination", status=204),
             one(
-                *("POST", f"{_ONE}/confirm", passing("confirm"), "Confirm a mail address"),
+                *("POST", f"{_ONE}/confirm", passing("confirm"), "Confirm an email address"),
                 body=Confirmation,
             ),
             one("POST", f"{_ONE}/code", passing("send_code"), "Send a new code", status=202),
@@ -197,7 +197,12 @@ class NotificationHandlers:
                 status=202,
             ),
             Route(
-                *("GET", f"{_ROOT}/failures", self.failures, "List what has failed for good"),
+                *(
+                    "GET",
+                    f"{_ROOT}/failures",
+                    self.failures,
+                    "List permanently failed notifications",
+                ),
                 query=FailuresQuery,
                 answer=FailureList,
             ),

@@ -293,7 +293,8 @@ def request_of(asked: NewOrder) -> OrderRequest:
     ):
         raise ApiError(
             Code.INVALID_FIELD,
-            "reduceOnly needs type MARKET and a quantity above 0, and no price or further terms",
+            "reduceOnly needs type MARKET and a quantity above 0, and takes no price or other "
+            "terms",
         )
     return wanted
 

@@ -90,7 +90,9 @@ class RankingHandlers:
             if query.round in found.facts["rounds"]:
                 found = await self._round(query.round)
             if found.facts["round"] != query.round:
-                raise ApiError(Code.NOT_FOUND, f"the exchange keeps no round {query.round}")
+                raise ApiError(
+                    Code.NOT_FOUND, f"the exchange has no results for round {query.round}"
+                )
         teams, own = found.rows[: query.limit], None
         if account in found.by_account:
             place, row = found.by_account[account]

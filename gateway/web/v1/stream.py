@@ -284,7 +284,9 @@ class Stream:
                     if message.type == aiohttp.WSMsgType.TEXT:
                         await self._on_request(reader, message.data)
                     else:
-                        self._complain(reader, "requests are JSON texts, not binary messages")
+                        self._complain(
+                            reader, "send requests as JSON in text frames, not in binary frames"
+                        )
             finally:
                 await self._leave(reader)
         return socket
@@ -293,7 +295,7 @@ class Stream:
         """End all connections."""
         for reader in list(self._readers):
             reader.close(
-                aiohttp.WSCloseCode.GOING_AWAY, "the gateway stops: connect to another one"
+                aiohttp.WSCloseCode.GOING_AWAY, "the gateway is stopping: connect to another one"
             )
         await asyncio.gather(*(reader.end() for reader in list(self._readers)))
 
@@ -359,7 +361,10 @@ class Stream:
 
     async def _follow_orders(self, reader: _Subscriber, request: Subscription) -> None:
         if request.action == "unsubscribe" or reader.resuming is not None:
-            text = "orders are followed until the connection ends: open another one"
+            text = (
+                "a subscription to orders lasts until the connection closes: open another "
+                "connection"
+            )
             self._complain(reader, text)
             return
         assert request.orders is not None, "asked for"
@@ -369,7 +374,10 @@ class Stream:
             if after > self._entry.last_seq:  # the reader may come from a gateway that is ahead
                 await self._entry.catch_up(account)
         except NotKnown:
-            reader.close(aiohttp.WSCloseCode.TRY_AGAIN_LATER, f"event {after} has not arrived here")
+            reader.close(
+                aiohttp.WSCloseCode.TRY_AGAIN_LATER,
+                f"event {after} has not reached this gateway yet",
+            )
             return
         if after > self._entry.last_seq:
             text = f"the last event of the exchange is {self._entry.last_seq}: read all lists again"
@@ -417,7 +425,7 @@ class Stream:
             rows = await self._entry.journal.read(account, query)
             reader.held = None
             if isinstance(rows, int):
-                reader.close(NOT_KEPT, f"events are kept from {rows} on")
+                reader.close(NOT_KEPT, f"the oldest available event is {rows}")
                 return
             is_level = len(rows) < _READ_TOGETHER
             if is_level:
