@@ -65,6 +65,8 @@ def keys_in(value, path=""):
         return {key for each in value for key in keys_in(each, f"{path}[]")}
     if not isinstance(value, dict):
         return set()
+    if path.endswith(".peer_lag_entries") and value:  # its keys depend on which node leads
+        return {f"{path}.NODE"}
     paths = {f"{path}.{name}".lstrip("."): each for name, each in value.items()}
     return {*paths, *(key for name, each in paths.items() for key in keys_in(each, name))}
 
