@@ -26,7 +26,7 @@ def access() -> None:
     """Show or change what each client certificate permits.
 
     Roles apply if the nodes use TLS and exchange.toml has tls.roles = true. A change takes effect
-    on all nodes and survives restarts. Where changes take two operators, it waits for the second.
+    on all nodes and survives restarts. With four-eyes approval, it waits for a second operator.
     """
 
 
@@ -98,7 +98,8 @@ def add(config: Config, name: str) -> None:
 @click.option(
     "--certificate",
     is_flag=True,
-    help="Also make client-NAME.pem and .key, with the development authority of `init --tls`.",
+    help="Also make client-NAME.pem and .key, with the development certificate authority of "
+    "`init --tls`.",
 )
 def grant(
     config: Config, name: str, role: str, sessions: tuple[str, ...], certificate: bool
@@ -111,7 +112,7 @@ def grant(
     commands of operators, as the post-trade process does.
     """
     if sessions and role in (Role.WEB, Role.PAGE):
-        raise click.UsageError(f"the role {role} serves its users: leave out --session")
+        raise click.UsageError(f"the role {role} takes no sessions: leave out --session")
     role, sessions = narrowed(Grant(role, sessions), first_grants(config).get(name))
     if role != Role.OPERATOR:
         _check_operator_left(on_nodes(config, admin.grants), name)
@@ -155,7 +156,8 @@ def _making_certificate(name: str) -> Iterator[None]:
         problem = f"no certificate was created for {name}: {error.strerror} ({error.filename})"
         if isinstance(error, FileNotFoundError):
             problem += (
-                f". Sign a certificate for the DNS name {client_name(name)} with the authority's "
-                f"key, then run: exchange cluster access grant {name} --role operator"
+                f". Sign a certificate for the DNS name {client_name(name)} with the key "
+                f"of the certificate authority, then run: exchange cluster access grant {name} "
+                "--role operator"
             )
         raise Failed(problem) from error

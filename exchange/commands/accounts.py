@@ -71,7 +71,7 @@ TYPES: Final = [each.name.lower() for each in AccountType]
 def accounts() -> None:
     """Show and change cash and positions of members.
 
-    Cash and positions are counted where exchange.toml has risk.enabled = true.
+    The exchange tracks cash and positions if exchange.toml has risk.enabled = true.
     """
 
 
@@ -79,7 +79,7 @@ def accounts() -> None:
 def list_accounts(config: Config) -> None:
     """Show each account: cash, equity, result of the day, status."""
     facts = ask_all(config, "accounts")
-    title, keys = "accounts; cash and positions are not counted", ["account", "firm"]
+    title, keys = "accounts; cash and positions are not tracked", ["account", "firm"]
     if facts["is_counted"]:
         title = "accounts"
         keys += ["type", "cash", "available", "equity", "day_result"]
@@ -94,7 +94,7 @@ def list_accounts(config: Config) -> None:
 @config_verb(accounts, "show", "exchange accounts show ACC1")
 @click.argument("account")
 def show(config: Config, account: str) -> None:
-    """Show an account with its positions and results."""
+    """Show an account with its positions and P&L."""
     found = _account(config, account)
     positions = ask_all(config, "positions", account)["positions"]
     money = ("average_cost", "cost", "value", "realized", "unrealized")
@@ -111,14 +111,18 @@ def show(config: Config, account: str) -> None:
 
 
 _quantity_option = click.option(
-    "--max-order-quantity", type=click.IntRange(1, LARGEST_QUANTITY), help="Shares of one order."
+    "--max-order-quantity",
+    type=click.IntRange(1, LARGEST_QUANTITY),
+    help="Largest quantity of one order.",
 )
-_value_option = click.option("--max-order-value", help="Price times shares of one order.")
+_value_option = click.option(
+    "--max-order-value", help="Largest value (price times quantity) of one order."
+)
 
 
 @acting_verb(accounts, "add", "exchange accounts add ACC77 --firm FIRM7 --type cash --cash 50000")
 @click.argument("account")
-@click.option("--firm", required=True, help="A firm exists from its first account on.")
+@click.option("--firm", required=True, help="The account's firm. A new name creates the firm.")
 @click.option("--type", "kind", type=click.Choice(TYPES), default="cash", show_default=True)
 @click.option("--cash", default="0", help="First deposit.")
 @_quantity_option
@@ -134,8 +138,8 @@ def add(
 ) -> None:
     """Open an account while the exchange trades.
 
-    `exchange users add` gives it a user of the web. FIX and OUCH sessions, and many accounts
-    at once, come from exchange.toml: `exchange config apply`.
+    `exchange users add` adds a user for REST and the trading page. FIX and OUCH sessions, and many
+    accounts at once, come from exchange.toml: `exchange config apply`.
     """
     section = read_table("accounts add", AccountSection, {"account": account, "firm": firm})
     units = amount_of(cash, may_be_zero=True, decimals=PAYMENT_DECIMALS)
@@ -182,7 +186,7 @@ def change(
 @click.argument("account")
 @click.argument("kind", type=click.Choice(TYPES))
 def set_type(config: Config, account: str, kind: str) -> None:
-    """Make an account one of cash, margin or house."""
+    """Set the type of an account: cash, margin or house."""
     rows = ((account, int(AccountType[kind.upper()])),)
     command = commands.SetAccountTypes(CommandKind.SET_ACCOUNT_TYPES, rows)
     with reporting_calls(config) as waiting:
@@ -196,7 +200,7 @@ def set_type(config: Config, account: str, kind: str) -> None:
 @click.argument("symbol")
 @click.argument("shares", type=COUNT)
 def locate(config: Config, account: str, symbol: str, shares: int) -> None:
-    """Let an account sell so many hard-to-borrow shares short today, in total."""
+    """Set an account's locate: the total of hard-to-borrow shares it may sell short today."""
     act_or_fail(config, commands.LocateShares(CommandKind.LOCATE_SHARES, account, symbol, shares))
     facts = {"account": account, "symbol": symbol, "located": shares}
     report(facts, f"{account} has {shares:,} shares of {symbol} located")
@@ -237,7 +241,7 @@ def _check_guards(
         if facts["by_limit"] and not force:
             raise Failed(f"{facts['by_limit']}. Nothing was booked")
         warnings |= dict.fromkeys(facts["warnings"])
-    question = "Book the file all the same?"
+    question = "Book the file anyway?"
     ask_about(list(warnings), question, "nothing was booked", yes=yes or force)
 
 
@@ -278,7 +282,7 @@ def _add_payment(name: str, sign: int, help_text: str) -> None:
 
 
 _add_payment("deposit", 1, "Add cash to an account.")
-_add_payment("withdraw", -1, "Take cash out that no open order and no position needs.")
+_add_payment("withdraw", -1, "Withdraw cash that no open order or position needs.")
 
 
 @acting_verb(accounts, "payment-limit", "exchange accounts payment-limit 5000000")

@@ -219,7 +219,7 @@ def close(config: Config, alert_ids: Sequence[str]) -> None:
     The log keeps your name, the time and the reason. --reason is required.
     """
     if not reason().strip():
-        raise click.UsageError("say with --reason what the review has found")
+        raise click.UsageError("add --reason with the result of the review")
     alert_ids, zone = list(dict.fromkeys(alert_ids)), trade_calendar(config).zone
     for alert in [_alert(config, each) for each in alert_ids]:
         if alert["closed"]:
@@ -305,7 +305,7 @@ def relate(config: Config, group: str, accounts: Sequence[str], remove: bool) ->
     with _as_usage():
         command = notes.relating(group, accounts)
     act_or_fail(config, command)
-    said = f"the group {group} has ended" if remove else f"{group} is {command.text}"
+    said = f"the group {group} is removed" if remove else f"{group} is {command.text}"
     report({"group": group, "accounts": command.text.split()}, said)
 
 

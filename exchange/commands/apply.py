@@ -64,21 +64,21 @@ _KYC_TEXTS: Final = (
 @click.option(
     "--changes",
     is_flag=True,
-    help="Also take over another firm of an account, other limits of one order, and other rules "
-    "of closed instruments, other names, delays and batches, and turn off what [kyc] no longer "
+    help="Also apply changed values: the firms and order limits of accounts, the rules "
+    "of closed instruments, names, delays and batches. Turn off what [kyc] no longer "
     "has.",
 )
 def apply(config: Config, changes: bool) -> None:
     """Apply exchange.toml while others trade.
 
-    New instruments, accounts and sessions take part at once; those that the exchange has keep their
+    New instruments, accounts and sessions are added at once. Existing ones keep their
     values, unless --changes is given. A new instrument is closed until the schedule or `exchange
     market open SYMBOL` opens it. The gateways of this machine take new clients and changed
     credentials; on other machines run `exchange sessions --reload` afterwards.
 
     A FIX session or OUCH user that the file no longer has is logged out everywhere, and all its
-    open orders are canceled. Away from the exchange's data folder, as in an operator's folder, the
-    file may be an old copy, so this needs --changes.
+    open orders are canceled. If the file is not beside the data folder, as in an operator's folder,
+    it may be an old copy, so this needs --changes.
     """
     for sentence in config.file_warnings:
         warn(sentence)
@@ -131,7 +131,7 @@ def apply(config: Config, changes: bool) -> None:
         lines.append(f"run `exchange sessions --reload` on the machines of {listed(others)}")
     facts |= {what.removeprefix("new ").replace(" ", "_"): some for what, some in names.items()}
     if not (lines or removal.has_printed or moves.has_printed):
-        lines = ["the exchange has all that exchange.toml names"]
+        lines = ["the exchange already has everything in exchange.toml"]
     report({**facts, "gateways": gateways}, *lines)
     check_reloaded(gateways)
 
@@ -149,7 +149,9 @@ def _apply_kyc(
             restart = "; restart web gateways that run with an older file" if place and ours else ""
             lines.append(_KYC_TEXTS[place][ours] + restart)
         elif ours != theirs:
-            lines.append(f"{_KYC_TEXTS[place][theirs]}, unlike in the file: --changes ends that")
+            lines.append(
+                f"{_KYC_TEXTS[place][theirs]}, unlike in the file: --changes applies the file"
+            )
     return lines, waiting
 
 
@@ -235,5 +237,7 @@ def _check_taken(config: Config, wanted: dict[str, Any]) -> None:
     deadline_s = system.monotonic() + admin.TIMEOUT_S
     while left := [row[0] for rows in _missing(wanted, _held(config)).values() for row in rows]:
         if system.monotonic() > deadline_s:
-            raise Failed(f"the exchange has not taken {listed(left)}: see `exchange config check`")
+            raise Failed(
+                f"the exchange has not applied {listed(left)}: see `exchange config check`"
+            )
         system.sleep(_AGAIN_S)

@@ -24,7 +24,7 @@ _NUMBER = click.IntRange(1, 2**63 - 1)
 
 @cli.group("compliance approvals", epilog="Example: exchange compliance approvals approve 7")
 def approvals() -> None:
-    """Let changes take two operators.
+    """Manage four-eyes approval: a second operator approves each change.
 
     One operator alone can then only lower the risk: halt, use the kill switch, lower a limit, raise
     a margin. Every other change waits until a second operator approves it.
@@ -42,7 +42,9 @@ def list_waiting(config: Config, numbers: tuple[int, ...]) -> None:
     facts = ask(config, "proposals")
     waiting = {one["number"]: one for one in facts["waiting"]}
     if unknown := [str(number) for number in numbers if number not in waiting]:
-        raise Failed(f"no change {listed(unknown)} waits: without a number, all are shown")
+        raise Failed(
+            f"no change {listed(unknown)} waits for approval: leave out the number to list all"
+        )
     found = (_whole(config, waiting[number]) for number in dict.fromkeys(numbers or waiting))
     facts["waiting"] = [one for one in found if one is not None]
     zone = local_calendar(config).zone
@@ -70,7 +72,7 @@ def _detail_lines(change: dict[str, Any]) -> list[str]:
 @acting_verb(approvals, "require", "exchange compliance approvals require 2")
 @click.argument("operators", type=click.IntRange(1, 2))
 def require(config: Config, operators: int) -> None:
-    """Set how many operators a change takes."""
+    """Turn four-eyes approval on (2 operators) or off (1)."""
     act_or_fail(config, SetApprovals(CommandKind.SET_APPROVALS, operators))
     report({"approvals": operators}, rule_text(operators))
     if operators > 1:
@@ -143,5 +145,7 @@ _add_answer(
     "cannot be carried out is refused and no longer waits; the command then stops with exit "
     "code 1.",
 )
-_add_answer("reject", False, "Drop changes that wait.")
-_add_answer("withdraw", False, "Drop changes that you have proposed. It does the same as reject.")
+_add_answer("reject", False, "Reject changes that wait for approval.")
+_add_answer(
+    "withdraw", False, "Withdraw changes that you have proposed. It does the same as reject."
+)

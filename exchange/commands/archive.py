@@ -188,7 +188,9 @@ def _row(title: str, name: object, facts: dict[str, Any]) -> dict[str, Any]:
 @click.option("--from", "first", type=LOCAL_DATE, help="Read files from this day on.")
 @click.option("--to", "last", type=LOCAL_DATE, help="Read files up to this day.")
 @click.option("--replay", is_flag=True, help="Also replay the commands and compare their events.")
-@click.option("--head", default="", metavar="SHA256", help="The head of an earlier check.")
+@click.option(
+    "--head", default="", metavar="SHA256", help="The head hash that an earlier check printed."
+)
 @archive_key_option
 @click.option(
     "--node-key",
@@ -204,7 +206,7 @@ def verify(config: Config, location: str, key: Path | None, **options: Any) -> i
 
     ARCHIVE is a folder or s3://BUCKET/PREFIX; the default is that of exchange.toml. The command
     needs no running exchange. Without the secret key it checks the encrypted bytes. Keep the head
-    that it prints in another place: with --head, a later check also finds an archive that was
+    hash that it prints in another place: with --head, a later check also finds an archive that was
     rewritten or cut short as a whole. The events are hashed again and compared with the checkpoints
     that the nodes have signed. Exit code 1 means a problem.
     """
@@ -308,8 +310,9 @@ async def _flush(config: Config, timeout_s: int | None) -> int:
         while (archived := await nodes.flush(wanted)) < wanted:
             if system.monotonic() > deadline_s:
                 raise Failed(
-                    f"after {timeout_s} s the nodes know the archive up to event {archived} of "
-                    f"{wanted}. `exchange status` shows whether the post-trade process waits"
+                    f"after {timeout_s} s the nodes report that the archive ends at event "
+                    f"{archived} of {wanted}. `exchange status` shows whether the post-trade "
+                    "process waits"
                 )
             status = None if watched is None else await post_trade_status(watched, wanted)
             part = status["parts"].get("archive", {}) if status else {}

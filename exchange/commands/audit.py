@@ -34,16 +34,16 @@ def audit() -> None:
 )
 @click.option("--all", "wants_all", is_flag=True, help="Show all commands.")
 @click.option("--from", "start", metavar="TIME", help="The first day, or the earliest time.")
-@click.option("--to", "end", metavar="TIME", help="The last day, or the time before which to end.")
+@click.option("--to", "end", metavar="TIME", help="The last day, or the end time (exclusive).")
 @click.option("--archive", metavar="ARCHIVE", help="Read only this archive, and ask no node.")
 @archive_key_option
 def list_actions(config: Config, last: int | None, wants_all: bool, **options: Any) -> None:
     """Show the commands of operators, oldest first.
 
     Each has the time, the person who gave it, the certificate with which it came, the --reason, and
-    its outcome: carried out, refused or proposed. A loan is under way until the ledger has judged
-    it. An approval names who proposed the change and who approved it. With tls.roles the nodes have
-    checked that the person is the certificate's owner, or a user of the operations page.
+    its outcome: carried out, refused or proposed. A loan is under way until the ledger has booked
+    or refused it. An approval names who proposed the change and who approved it. With tls.roles the
+    nodes have checked that the person is the certificate's owner, or a user of the operations page.
 
     The nodes remember the latest 1,000 commands. Earlier ones come from the archive and from the
     events that the nodes keep.

@@ -49,7 +49,9 @@ def keys_in(path: Path | None) -> Keys | None:
 @click.option(
     "--node", type=int, help="Copy this node's folder.  [default: a local observer or follower]"
 )
-@click.option("--no-node", is_flag=True, help="Make a part: all processes but the nodes.")
+@click.option(
+    "--no-node", is_flag=True, help="Make a partial backup: all processes except the nodes."
+)
 @click.option(
     "--include",
     type=EXISTING,
@@ -57,7 +59,7 @@ def keys_in(path: Path | None) -> Keys | None:
     metavar="PART",
     envvar="EXCHANGE_BACKUP_INCLUDE",
     show_envvar=True,
-    help="Add a part from another machine, or another data folder; repeatable.",
+    help="Add a partial backup from another machine, or another data folder; repeatable.",
 )
 @click.option("--encrypt", is_flag=True, help="Create one file, encrypted for --key.")
 @key_option
@@ -162,7 +164,11 @@ def backup_key(path: Path) -> None:
     is_flag=True,
     help="Create another exchange, with the cluster.id and feed_session of exchange.toml.",
 )
-@click.option("--force", is_flag=True, help="Restore although the witness sees the exchange run.")
+@click.option(
+    "--force",
+    is_flag=True,
+    help="Restore even if the witness reports that the exchange is running.",
+)
 @options.yes_option
 def restore_backup(
     config: Config,
@@ -216,7 +222,7 @@ def restore_backup(
         if as_copy and archive_owner(config) == manifest.exchange_id:
             raise BackupError(
                 f"--as-copy: {config.archive.s3 or config.archive.folder} is the archive of the "
-                "real exchange. Give the copy an empty place in [archive]. To recover from the "
+                "real exchange. Give the copy an empty location in [archive]. To recover from the "
                 "real archive, name it with --archive"
             )
         check_target(running, nodes, with_gateways=gateways)
@@ -272,8 +278,9 @@ def _announce_loss(config: Config, manifest: Manifest, *, reads_archive: bool, f
         click.echo(line, err=wants_json())
     if is_running and not force:
         raise Failed(
-            "nothing was created: two histories of one exchange would run. Stop the other one, or "
-            "use --as-copy for a rehearsal. If it cannot be stopped, repeat with --force"
+            "nothing was created: the exchange is still running elsewhere, and two copies of "
+            "it would trade. Stop it, or use --as-copy for a rehearsal. If it cannot be "
+            "stopped, repeat with --force"
         )
 
 
@@ -310,8 +317,8 @@ def _restore_processes(
 @click.option(
     "--for-restore",
     is_flag=True,
-    help="Keep store, history and alerts, which the restore replaces if its backup has them, "
-    "and the register of short codes.",
+    help="Keep the reporting store, historical data and alerts, which the restore replaces if "
+    "its backup has them, and the register of short codes.",
 )
 @options.yes_option
 def reset(config: Config, for_restore: bool, yes: bool) -> None:
@@ -343,7 +350,7 @@ def reset(config: Config, for_restore: bool, yes: bool) -> None:
     if not (yes and wants_json()):
         click.echo(extent, err=wants_json())
     what = joined([*names, *[f"the archive {archive}"] * bool(archive)])
-    question = f"The exchange loses ALL orders, accounts and history. Set {what} aside?"
+    question = f"The exchange loses ALL orders, accounts and trades. Set {what} aside?"
     confirm(yes, question, "nothing was moved")
     try:
         folder = str(set_aside(config.data_dir, paths)) if paths else None
@@ -354,7 +361,9 @@ def reset(config: Config, for_restore: bool, yes: bool) -> None:
     if renamed:
         lines.append(f"the old archive is now {renamed}, and the next start creates a new one")
     elif config.archive.is_configured and not (for_restore or has_own_archive(config)):
-        lines.append("the archive keeps the old history: name a new place in [archive]")
+        lines.append(
+            "the archive still holds the old exchange's data: set a new location in [archive]"
+        )
     if unsaved := [name for name in names if name in ("history", "store", "surveillance")]:
         lines.append(f"if a backup without a ledger is restored next, move {joined(unsaved)} back")
     report({"moved": names, "to": folder, "history": extent, "archive": renamed}, *lines)

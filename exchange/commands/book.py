@@ -23,7 +23,7 @@ from marketdata.settings import DEFAULT_DEPTH, MAX_DEPTH
     type=click.IntRange(1, MAX_DEPTH),
     default=DEFAULT_DEPTH,
     show_default=True,
-    help="Prices on each side.",
+    help="Price levels on each side.",
 )
 def book(config: Config, symbol: str, depth: int) -> None:
     """Show the order book of an instrument.

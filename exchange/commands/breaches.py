@@ -32,7 +32,8 @@ def breaches(config: Config, events: Iterable[Any]) -> list[dict[str, Any]]:
 
 def breach_lines(calls: list[dict[str, Any]]) -> list[str]:
     lines = [
-        f"{call['account']} is in breach, and can only reduce: {_BREACHES[call['reason']]}"
+        f"{call['account']} is in breach, and can only reduce positions: "
+        f"{_BREACHES[call['reason']]}"
         + (f"; {format_due(call['amount'])} are due" if call["amount"] else "")
         for call in calls
     ]
@@ -52,7 +53,7 @@ def reporting_calls(config: Config) -> Iterator[list[int]]:
         for name, call in after.items()
         if name not in before or before[name]["maintenance"] != call["maintenance"]
     ]
-    ended = [f"the call of {name} has ended" for name in before if name not in after]
+    ended = [f"the margin call of {name} has ended" for name in before if name not in after]
     for line in (*breach_lines(changed), *first_lines(ended)):
         say(line)
     say_effects(config, waiting)

@@ -37,7 +37,7 @@ def _match_numbers(text: str) -> range:
 @acting_verb(cli, "market bust", "exchange market bust 4711 4720-4731 --reason 'clearly erroneous'")
 @click.argument("trades", metavar="MATCH...", nargs=-1, required=True, type=_match_numbers)
 def bust(config: Config, trades: tuple[range, ...]) -> None:
-    """Declare trades void.
+    """Bust (cancel) trades.
 
     MATCH is a match number: TrdMatchID(880) or SecondaryExecID(527) in FIX, Match Number in OUCH
     and ITCH; a range of them, such as 4711-4720; or the number of an auction, in ITCH's Cross Trade

@@ -30,7 +30,7 @@ _FAILOVER_S: Final = 3.0
 
 @cli.group(epilog="Example: exchange clearing status")
 def clearing() -> None:
-    """Settle trades, and look after fails and the ledger."""
+    """Settle trades, and manage fails and the ledger."""
 
 
 def _date(number: int) -> date | None:
@@ -93,7 +93,7 @@ def status(config: Config) -> None:
         found = counted(facts["differences"], "balance", "differs", "differ")
         parts.append(f"WARNING: {found} from the accounts: run `exchange clearing check`")
     if not facts["is_started"]:
-        parts.append("the ledger starts when the exchange first states cash and positions")
+        parts.append("the ledger starts when the exchange first reports cash and positions")
     report(facts | {"warnings": reader.warnings}, *parts)
 
 
@@ -251,7 +251,7 @@ def transfers(
 ) -> None:
     """List an account's transfers in the ledger, the oldest first."""
     if first and last and last < first:
-        raise click.UsageError("--to is before --from: exchange them")
+        raise click.UsageError("--to is before --from: swap them")
     columns = (
         "time:time event_seq:number code debit credit symbol shares:count cash:money "
         "reference:number"
@@ -342,7 +342,7 @@ def _difference_line(row: dict[str, Any]) -> str:
 
 
 @config_verb(clearing, "rebuild", "exchange clearing rebuild")
-@click.option("--force", is_flag=True, help="Also if some rows cannot be written again.")
+@click.option("--force", is_flag=True, help="Proceed even if some rows cannot be rebuilt.")
 @click.option("--yes", is_flag=True, help="Do not ask for confirmation.")
 def rebuild(config: Config, force: bool, yes: bool) -> None:
     """Set the ledger aside, so that it is computed again.

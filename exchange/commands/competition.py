@@ -117,7 +117,7 @@ _round_option = click.option(
     "--round",
     "number",
     type=click.IntRange(1, 10**9),
-    help="The round that ends. With it, a repeated command cannot end the next one.",
+    help="Number of the round to end, so that repeating the command cannot end the next round.",
 )
 
 
@@ -281,7 +281,7 @@ def _protect_marks(config: Config, highest_mark: int) -> list[int]:
         return []
     waiting = proposals_in(act(config, SetMarkRules(CommandKind.SET_MARK_RULES, 5 * least)))
     say(
-        f"an instrument costs {format_cents(highest_mark)}, so the least value of a trade that "
+        f"an instrument costs {format_cents(highest_mark)}, so the minimum value of a trade that "
         f"moves a mark becomes {format_cents(5 * least)}; see `exchange risk marks`"
     )
     return waiting
@@ -298,7 +298,7 @@ def _warn_of_missing_keys(
     if users:
         warn(
             f"{path} has no valid key of {listed(users)}. The exchange keeps only hashes: "
-            "`exchange users password NAME` and `exchange users key NAME` draw new credentials"
+            "`exchange users password NAME` and `exchange users key NAME` generate new credentials"
         )
 
 
@@ -400,7 +400,10 @@ def reset(
     statuses = ask(config, "statuses")
     stopped = sorted({row["name"] for row in statuses if row["scope"] != "session"} & own)
     if stopped:
-        warn(f"{listed(stopped)} keep a status from before: see `exchange risk kill-switch --list`")
+        warn(
+            f"{listed(stopped)} are still stopped or restricted: see `exchange risk kill-switch "
+            "--list`"
+        )
     sentence = f"round {number + 1} has started, and each team has {start_text(*start)}"
     timer_lines = _timer(config)[1:] if duration else ()
     report(facts | {"next_round": number + 1}, table, sentence, *timer_lines)
@@ -417,9 +420,9 @@ def _running(config: Config) -> dict[str, Any]:
 @click.option("--round", "number", type=click.IntRange(1, 10**9), help="An earlier round.")
 @click.option("--csv", "as_csv", is_flag=True, help="Print CSV on stdout.")
 def ranking(config: Config, number: int | None, as_csv: bool) -> None:
-    """Rank the teams of the competition by their result.
+    """Rank the teams of the competition by their P&L.
 
-    The result is the change of the equity since the start of the round, without deposits and
+    The P&L is the change in equity since the start of the round, without deposits and
     withdrawals.
     """
     if as_csv and wants_json():

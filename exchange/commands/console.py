@@ -40,13 +40,13 @@ from exchange.output import tell, warn
 
 @verb(cli, "console", "exchange console --user ann", shared=(config_option,))
 @click.option("--user", metavar="NAME", help="Log in with a password instead of an API key.")
-@click.option("--code", "asks_code", is_flag=True, help="With --user: ask for the second factor.")
+@click.option("--code", "asks_code", is_flag=True, help="With --user: ask for the 2FA code.")
 @url_option
 @cacert_option
 def console(
     config: Config, user: str | None, asks_code: bool, urls: Sequence[str], cacert: Path | None
 ) -> int:
-    """Buy, sell, replace, cancel and look at a prompt.
+    """Enter, replace and cancel orders at an interactive prompt.
 
     The console trades through a web gateway, as a user of `exchange users add`. It takes the API
     key from APCA_API_KEY_ID and APCA_API_SECRET_KEY. `help` lists its commands. It never sends a
@@ -56,7 +56,7 @@ def console(
     if the outcome of a request is unknown at the end.
     """
     if asks_code and user is None:
-        raise click.UsageError("--code needs --user NAME; an API key has no second factor")
+        raise click.UsageError("--code needs --user NAME; an API key takes no 2FA code")
     if sys.stdin is None:
         raise click.UsageError("stdin is closed: the console needs a terminal, a pipe or a file")
     gateways = Gateways(*gateways_of(config, urls, cacert))
@@ -115,12 +115,10 @@ def _log_in(gateways: Gateways, user: str | None, asks_code: bool) -> dict[str, 
         raise ExitWith(EXIT_UNREACHABLE, str(error)) from error
     if answer.status != 200:
         may_lack_code = answer.status == 401 and user is not None and not asks_code
-        hint = " With a second factor, add --code." if may_lack_code else ""
+        hint = " If the user has 2FA, add --code." if may_lack_code else ""
         raise Failed(f"the gateway refuses the login: {answer.detail}{hint}")
     if answer.body.get("pending"):
-        raise Failed(
-            f"{user} must have a second factor: set it up at {gateways.url}, and add --code"
-        )
+        raise Failed(f"{user} must use 2FA: set it up at {gateways.url}, and add --code")
     return answer.body
 
 

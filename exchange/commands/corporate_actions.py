@@ -130,7 +130,9 @@ def dividends(config: Config, symbol: str) -> None:
 @acting_verb(instruments, "correct-dividend", "exchange instruments correct-dividend AAPL 0.25")
 @click.argument("symbol")
 @click.argument("amount", required=False, type=_cash)
-@click.option("--number", type=COUNT, help="Of `instruments dividends`.  [default: the latest]")
+@click.option(
+    "--number", type=COUNT, help="Its number in `instruments dividends`.  [default: the latest]"
+)
 @click.option("--record-date", type=DATE_OF_RULES, help="The right one.")
 @click.option("--payment-date", type=DATE_OF_RULES, help="The right one.")
 @click.option("--force", is_flag=True, help="Accept an implausible amount or date.")
@@ -143,7 +145,7 @@ def correct_dividend(
     payment_date: int | None,
     force: bool,
 ) -> None:
-    """Give a dividend the right AMOUNT per share, or the right dates.
+    """Correct the AMOUNT per share or the dates of a dividend.
 
     An AMOUNT of 0 reverses it. The accounts that got or paid the dividend get the difference,
     whatever they hold now. If SYMBOL has not traded since, its prices follow.
@@ -163,7 +165,7 @@ def correct_dividend(
     if old != new:
         lines.append(f"dividend {number} of {symbol} is {new} per share instead of {old}")
         positions = counted(done.positions, "position")
-        lines.append(f"{positions}; {format_exactly(done.paid)} paid, net of short ones")
+        lines.append(f"{positions}; {format_exactly(done.paid)} paid, net of short positions")
     if done.price_after != done.price_before:
         before, after = format_price(done.price_before), format_price(done.price_after)
         lines.append(f"the price of {symbol} goes from {before} to {after}")
@@ -179,7 +181,13 @@ def correct_dividend(
 @click.argument("into")
 @click.argument("new_shares", type=_shares)
 @click.argument("old_shares", type=_shares)
-@click.option("--cash", default="0", type=_cash, metavar="AMOUNT", help="Also paid per old share.")
+@click.option(
+    "--cash",
+    default="0",
+    type=_cash,
+    metavar="AMOUNT",
+    help="Cash that is also paid per old share.",
+)
 @click.option("--keep", is_flag=True, help="Holders keep SYMBOL: a spin-off.")
 @_with_guards
 def convert(config: Config, symbol: str, into: str, cash: int, keep: bool, **more: Any) -> None:
@@ -196,11 +204,15 @@ def convert(config: Config, symbol: str, into: str, cash: int, keep: bool, **mor
 @acting_verb(instruments, "expire", "exchange instruments expire OLDCO --cash 54.20")
 @click.argument("symbol")
 @click.option(
-    "--cash", default="0", type=_cash, metavar="AMOUNT", help="Paid per share; short ones pay it."
+    "--cash",
+    default="0",
+    type=_cash,
+    metavar="AMOUNT",
+    help="Cash paid per share; short positions pay it.",
 )
 @_with_guards
 def expire(config: Config, symbol: str, cash: int, **guards: bool) -> None:
-    """End an instrument and all positions in it.
+    """Expire an instrument, and remove all positions in it.
 
     For rights that have expired, worthless shares, and with --cash a takeover for cash.
     """
@@ -212,7 +224,9 @@ def expire(config: Config, symbol: str, cash: int, **guards: bool) -> None:
 @click.argument("rights")
 @click.argument("new_shares", type=_shares)
 @click.argument("for_rights", type=_shares)
-@click.option("--price", required=True, type=_cash, metavar="AMOUNT", help="Of one new share.")
+@click.option(
+    "--price", required=True, type=_cash, metavar="AMOUNT", help="Price of one new share."
+)
 @_with_guards
 def give_rights(config: Config, symbol: str, rights: str, price: int, **more: Any) -> None:
     """Give holders one of RIGHTS for each share of SYMBOL.
@@ -279,7 +293,7 @@ def _apply(config: Config, terms: ActionTerms, *, dry_run: bool, force: bool) ->
     counts = (e.canceled for e in events if e[:4] == (EventKind.ORDERS_CANCELED, "", "", symbol))
     canceled = next(counts, effect["open_orders"])
     positions = counted(done.positions, "position")
-    sentence = f"{positions}; {format_exactly(done.paid)} paid, net of short ones"
+    sentence = f"{positions}; {format_exactly(done.paid)} paid, net of short positions"
     if terms.action == ActionKind.SPLIT:
         sentence = (
             f"{symbol}: {terms.new_shares} for {terms.old_shares}; "
@@ -296,7 +310,7 @@ def _effect_parts(terms: ActionTerms, effect: dict[str, Any]) -> list[str | Tabl
     if not terms.ends_instrument:
         prices = f"the price of {terms.symbol} goes from {before} to {after}"
     if terms.into:
-        prices += f"; {terms.into} counts at {format_price(effect['into_price'])}"
+        prices += f"; {terms.into} is valued at {format_price(effect['into_price'])}"
     rows = [
         {"what": name.replace("_", " ")}
         | {

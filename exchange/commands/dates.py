@@ -142,8 +142,8 @@ def time_option(option: str, text: str, calendar: Calendar, day: int = 0) -> int
 
 def time_range_options(function: Function) -> Function:
     """--from and --to as the texts `start` and `end`, for `time_range`."""
-    start = "The first day, or the earliest time: 2030-01-31, 09:30, or 5m for so long ago."
-    end = "The last day, or the time before which to end."
+    start = "The first day, or the earliest time: 2030-01-31, 09:30, or 5m for five minutes ago."
+    end = "The last day, or the end time (exclusive)."
     function = click.option("--to", "end", metavar="TIME", help=end)(function)
     return click.option("--from", "start", metavar="TIME", help=start)(function)
 

@@ -39,7 +39,7 @@ def _read_server(_: click.Context, __: click.Parameter, text: str | None) -> tup
     "or have an address of this machine]",
 )
 @click.option("--only", multiple=True, metavar="NAME", help="Only this check or group; repeatable.")
-@click.option("--skip", multiple=True, metavar="NAME", help="Not this check or group; repeatable.")
+@click.option("--skip", multiple=True, metavar="NAME", help="Skip this check or group; repeatable.")
 @click.option(
     "--time-server",
     metavar="HOST[:PORT]",
@@ -56,8 +56,8 @@ def doctor(
     """Check this machine and its peers, with a remedy for each fault.
 
     The groups of checks are configuration, certificates, clock, disk, kernel, cores, limits, ports
-    and peers. The exchange may run or not. Nothing is changed: the only file written is a probe of
-    the disk, which has no name. Exit 1 if a check fails.
+    and peers. The exchange may run or not. Nothing is changed: the only file written is a temporary
+    one that tests the disk. Exit 1 if a check fails.
     """
     from exchange.doctor.examination import NAMES, examine, named
     from exchange.doctor.machine import Machine

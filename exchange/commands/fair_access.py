@@ -34,9 +34,9 @@ def fair_access() -> None:
 
 @acting_verb(fair_access, "set", "exchange market fair-access set AAPL MSFT --delay-ms 3")
 @click.argument("symbols", nargs=-1, required=True)
-@click.option("--delay-ms", type=_TIME, help="Each such order waits this long.")
-@click.option("--batch-ms", type=_TIME, help="Such orders form batches of this length.")
-@click.option("--off", is_flag=True, help="Such orders trade at once.")
+@click.option("--delay-ms", type=_TIME, help="Delay each marketable order by this time.")
+@click.option("--batch-ms", type=_TIME, help="Collect marketable orders in batches of this length.")
+@click.option("--off", is_flag=True, help="Turn the delay or the batches off.")
 def set_rule(
     config: Config, symbols: tuple[str, ...], delay_ms: int | None, batch_ms: int | None, off: bool
 ) -> None:
@@ -101,7 +101,9 @@ def show_report(
     facts = races.facts()
     if not facts["instruments"]:
         report(
-            facts, "no such order has waited: `exchange market fair-access show` lists the rules"
+            facts,
+            "no order has been delayed or batched: `exchange market fair-access show` lists "
+            "the rules",
         )
         return
     tables = (Table(f"{name}; times in ms", list(map(_shown, facts[name]))) for name in facts)

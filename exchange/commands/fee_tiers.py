@@ -33,7 +33,9 @@ def _thresholds(ctx: click.Context, param: click.Parameter, texts: Sequence[str]
         tier, _, shares = text.partition("=")
         shares = ungrouped(shares)
         if not (shares.isascii() and shares.isdigit() and len(shares) < 19 and int(shares)):
-            raise click.BadParameter(f"{text!r} is not a tier with its shares, such as {_EXAMPLE}")
+            raise click.BadParameter(
+                f"{text!r} is not a tier with its monthly volume, such as {_EXAMPLE}"
+            )
         found[tier] = int(shares)
     return found
 
@@ -45,12 +47,13 @@ def _thresholds(ctx: click.Context, param: click.Parameter, texts: Sequence[str]
     multiple=True,
     metavar="NAME=SHARES",
     callback=_thresholds,
-    help=f"Shares that earn a tier; repeatable.  [default: fees.monthly_shares of {FILE_NAME}]",
+    help="Monthly volume, in shares, that qualifies for a tier; repeatable.  [default: "
+    f"fees.monthly_shares of {FILE_NAME}]",
 )
 @click.option("--month", default="last", metavar="MONTH", help="2030-01, or this.  [default: last]")
 @click.option("--added", is_flag=True, help="Count only shares that added liquidity.")
 @click.option("--by-firm", is_flag=True, help="Give each account the volume of its whole firm.")
-@click.option("--force", is_flag=True, help="Also if the store lacks a part of the month.")
+@click.option("--force", is_flag=True, help="Proceed even if the store lacks a part of the month.")
 def propose(
     config: Config, given: dict[str, int], month: str, added: bool, by_firm: bool, force: bool
 ) -> None:
@@ -103,10 +106,10 @@ def propose(
 def _check(config: Config, thresholds: dict[str, int]) -> None:
     if not thresholds:
         raise click.UsageError(
-            f"name the shares that earn each tier, such as {_EXAMPLE}, or set fees.monthly_shares"
+            f"name the monthly volume of each tier, such as {_EXAMPLE}, or set fees.monthly_shares"
         )
     if STANDARD in thresholds or len(set(thresholds.values())) < len(thresholds):
-        raise click.UsageError(f"give each tier other shares, and none to {STANDARD}")
+        raise click.UsageError(f"give each tier a different volume, and none to {STANDARD}")
     facts = ask(config, "fees", "")
     known = {row["tier"] for row in facts["next_rates"] or facts["rates"]}
     if unknown := sorted(thresholds.keys() - known):

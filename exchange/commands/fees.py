@@ -26,7 +26,7 @@ _HELP: Final = {
     "add_reserve": "The reserve of icebergs.  [default: --add-hidden]",
     "add_midpoint": "Orders pegged to the midpoint.  [default: --add-hidden]",
     "remove": "Shares that traded on arrival.",
-    "remove_midpoint": "The same against a midpoint peg.  [default: --remove]",
+    "remove_midpoint": "Shares that traded on arrival against a midpoint peg.  [default: --remove]",
     "auction": "Both sides in an auction.",
     "opening_auction": "[default: --auction]",
     "closing_auction": "[default: --auction]",
@@ -48,7 +48,7 @@ def show(config: Config, account: str) -> None:
     facts = dict(ask(config, "fees", account))
     one = facts.pop("account")
     if not facts["is_counted"]:
-        report(facts | {"accounts": []}, "no fees: this exchange does not count cash")
+        report(facts | {"accounts": []}, "no fees: this exchange does not track balances")
         return
     if account and one is None:
         raise Failed(no_such("account", account))
@@ -94,10 +94,14 @@ def _rate_options(function: Function) -> Function:
 @click.option("--tier", help=f"The tier to change or create.  [default: {STANDARD}]")
 @_rate_options
 @click.option("--below-one", is_flag=True, help="These rates are for prices below 1.00.")
-@click.option("--account", "accounts", multiple=True, help="Put it into the tier; repeatable.")
+@click.option(
+    "--account", "accounts", multiple=True, help="Put this account into the tier; repeatable."
+)
 @click.option("--clear", is_flag=True, help="Remove all rates of the tier first.")
 @click.option("--from-file", is_flag=True, help=f"Replace everything by [[fees]] of {FILE_NAME}.")
-@click.option("--now", is_flag=True, help="From the next execution on, not the next trading day.")
+@click.option(
+    "--now", is_flag=True, help="Apply the change at once instead of on the next trading day."
+)
 def set_fees(
     config: Config,
     tier: str | None,

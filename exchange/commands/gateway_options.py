@@ -27,7 +27,7 @@ url_option = click.option(
     help="A web gateway; repeatable.  [default: those of the configuration]",
 )
 cacert_option = click.option(
-    "--cacert", type=FILE, help="The authority of the gateways' certificates (PEM)."
+    "--cacert", type=FILE, help="The certificate authority of the gateways (PEM file)."
 )
 
 
@@ -91,8 +91,10 @@ def _trust(authority: Path | None, own: Path | None) -> ssl.SSLContext:
         first, end, _ = own.read_text().partition("-----END CERTIFICATE-----")
         tls.load_verify_locations(cadata=first + end)  # the rest are authorities
     except (OSError, ValueError) as error:
-        problem = f"{authority or own} is no readable PEM certificate ({error})"
-        raise click.UsageError(f"{problem}: --cacert names the authority") from error
+        problem = f"{authority or own} is not a readable PEM certificate ({error})"
+        raise click.UsageError(
+            f"{problem}: name the file of the certificate authority with --cacert"
+        ) from error
     return tls
 
 

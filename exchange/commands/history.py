@@ -51,15 +51,15 @@ _Verb = TypeVar("_Verb", bound=Callable[..., Any])
 
 @cli.group("records history", epilog="Example: exchange records history list")
 def history() -> None:
-    """Download and replay the market data of past days."""
+    """Download and replay historical market data."""
 
 
 def _address(config: Config) -> Address:
     if config.addresses.posttrade is None:
-        problem = "is not set, so no post-trade process records the history"
+        problem = "is not set, so no post-trade process records historical data"
         raise ConfigError("addresses.posttrade", problem, '"127.0.0.1:8095"')
     if not config.history.enabled:
-        raise ConfigError("history.enabled", "is false, so no history is recorded", "true")
+        raise ConfigError("history.enabled", "is false, so no historical data is recorded", "true")
     return config.addresses.posttrade
 
 
@@ -84,7 +84,10 @@ def _run(config: Config, work: Coroutine[None, None, _Result]) -> _Result:
 def _warn_of_gaps(days: dict[str, Any]) -> None:
     for gap in days.get("gaps", ()):
         end = gap["to"] or "the start of the next trading day"
-        warn(f"the history is incomplete from {gap['from']} to {end}, because events were skipped")
+        warn(
+            f"the historical data is incomplete from {gap['from']} to {end}, because events "
+            "were skipped"
+        )
 
 
 @config_verb(history, "list", "exchange records history list --from 2030-01-01")
@@ -132,7 +135,7 @@ def list_verb(config: Config, first: int | None, last: int | None) -> int:
     type=click.Choice(("csv", "parquet")),
     default="csv",
     show_default=True,
-    help="Of trades, quotes and candles.",
+    help="File format of trades, quotes and candles.",
 )
 @click.option(
     "--to",
@@ -245,7 +248,10 @@ def replay(
 
     def moved(default: Address) -> Address:
         if not 1 <= default.port + config.base_port <= 65_535:
-            raise click.UsageError("give --line-a, --line-b and --rerequest with this base_port")
+            raise click.UsageError(
+                "the default ports do not fit this base_port: give --line-a, --line-b and "
+                "--rerequest"
+            )
         return Address(default.host, default.port + config.base_port)
 
     live, rerequest = line_settings(config), rerequest or moved(REPLAY_REREQUEST)

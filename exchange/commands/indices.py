@@ -40,8 +40,8 @@ _title_option: Final = emptiable_option(
 def indices() -> None:
     """Add, change and show indices.
 
-    A MEMBER is AAPL in an index by price. In one by value it is AAPL=5000000 with its shares, or
-    AAPL=5000000@85% with its free float as well.
+    A MEMBER is AAPL in a price-weighted index. In a value-weighted one it is AAPL=5000000 with its
+    shares, or AAPL=5000000@85% with its free float as well.
     """
 
 
@@ -135,8 +135,8 @@ def add(
 )
 @click.argument("name")
 @_members_argument
-@click.option("--remove", multiple=True, metavar="SYMBOL", help="A member that leaves.")
-@click.option("--replace", is_flag=True, help="All members that are not named leave.")
+@click.option("--remove", multiple=True, metavar="SYMBOL", help="Remove this member.")
+@click.option("--replace", is_flag=True, help="Remove all members that are not named.")
 @click.option("--level", help="Rebase the index to this level.")
 @_title_option
 @_file_option
@@ -170,7 +170,7 @@ def change(
 @acting_verb(indices, "remove", "exchange market indices remove TECH")
 @click.argument("name")
 def remove_index(config: Config, name: str) -> None:
-    """End an index. Its levels and candles are no longer served."""
+    """Remove an index. Its levels and candles are no longer served."""
     _act(config, RemoveIndex(CommandKind.REMOVE_INDEX, name), "{name} has ended at {level}")
 
 

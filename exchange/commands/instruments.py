@@ -56,8 +56,8 @@ _RATES: Final = ("initial_bps", "short_bps")
 def instruments() -> None:
     """Show and change what is listed; corporate actions.
 
-    Many new ones come from exchange.toml: exchange config apply. Corporate actions are for closed
-    instruments, between two trading days.
+    To add many instruments, put them into exchange.toml and run exchange config apply. Corporate
+    actions apply to closed instruments, between two trading days.
     """
 
 
@@ -93,11 +93,11 @@ def _with_values(function: Function) -> Function:
         option("--lot-size", type=quantity, help="Quantities are multiples of it."),
         option("--price-band-bps", type=BasisPoints(1, 1_000_000), help="See [[instruments]]."),
         option("--max-quantity", type=quantity, help="Largest quantity of one order."),
-        emptiable_option("--sector", help='For limits on a sector; "" removes it.'),
+        emptiable_option("--sector", help='The sector, for concentration limits; "" removes it.'),
         option("--margin-bps", type=BasisPoints(0, 1_000_000), help="Margin in 1/100 percent."),
         option("--initial-bps", type=BasisPoints(0, 1_000_000), help="0: that of the exchange."),
         option("--short-bps", type=BasisPoints(0, 1_000_000), help="0: that of the exchange."),
-        option("--average-volume", type=COUNT, help="Shares a day; 0: unknown."),
+        option("--average-volume", type=COUNT, help="Average daily volume in shares; 0: unknown."),
         option("--hard-to-borrow/--easy-to-borrow", help="Whether short sales need a locate."),
         option(
             "--restricted/--not-restricted", help="Whether everybody's new orders are rejected."
@@ -127,8 +127,8 @@ def _given(said: dict[str, Any]) -> tuple[dict[str, Any], dict[str, Any]]:
 def add(config: Config, symbol: str, reference_price: str, yes: bool, **said: Any) -> None:
     """List an instrument while the exchange trades.
 
-    It is closed until the schedule or `exchange market open SYMBOL` opens it. Many at once come
-    from exchange.toml: `exchange config apply`.
+    It is closed until the schedule or `exchange market open SYMBOL` opens it. To add many
+    instruments, put them into exchange.toml and run `exchange config apply`.
     """
     identifiers = take_rows("instrument", symbol, said)
     rules, terms = _given(said)
@@ -240,7 +240,7 @@ def read_securities(
         if not row.symbol:
             raise ConfigError(f"{place}.symbol", "is missing", "AAPL")
         if row.symbol in found:
-            problem = f"{row.symbol!r} stands there twice, first in {found[row.symbol][0]}"
+            problem = f"{row.symbol!r} appears twice, first in {found[row.symbol][0]}"
             raise ConfigError(f"{place}.symbol", problem, "one line for each instrument")
         found[row.symbol] = place, {name: getattr(row, name) for name in table if name != "symbol"}
     return found
@@ -277,11 +277,11 @@ def import_risk(config: Config, file: Path, columns: tuple[str, ...], yes: bool)
 @acting_verb(instruments, "delist", "exchange instruments delist OLDCO --reason 'bankruptcy'")
 @click.argument("symbol")
 def delist(config: Config, symbol: str) -> None:
-    """Let nobody trade an instrument any more, and cancel its open orders.
+    """Delist an instrument, and cancel its open orders.
 
-    Positions stay but give no credit, and the feed shows a halt. To list it again, type `exchange
-    risk kill-switch --everybody --symbol SYMBOL --status active`, then `exchange market resume
-    SYMBOL`.
+    Positions stay but no longer count as collateral, and the feed shows a halt. To list it again,
+    type `exchange risk kill-switch --everybody --symbol SYMBOL --status active`, then `exchange
+    market resume SYMBOL`.
     """
     check_symbol(symbol, list(_by_symbol(config)))
     everybody, halted = int(Scope.EVERYBODY), int(Status.HALTED)
@@ -289,5 +289,5 @@ def delist(config: Config, symbol: str) -> None:
     state = int(TradingState.HALTED)
     command = SetTradingState(CommandKind.SET_TRADING_STATE, symbol, state, DELISTING_REASON)
     calls = breaches(config, map(decode, act_or_fail(config, command)))
-    sentence = f"{symbol} has ended: nobody trades it any more, and it gives no credit"
+    sentence = f"{symbol} is delisted: it cannot be traded, and no longer counts as collateral"
     report({"symbol": symbol, "in_breach": calls}, sentence, *breach_lines(calls))

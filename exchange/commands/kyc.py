@@ -68,7 +68,7 @@ _STATE: Final = _State(list(_STATES))
     epilog="Example: exchange compliance kyc set ACC1 active --reason 'passport checked'",
 )
 def kyc() -> None:
-    """Show or set whose owner is verified; keep and erase personal data.
+    """Show or set the KYC state of accounts; store and erase personal data.
 
     The commands for personal data work on files: run them on the machine that has kyc.mirrors.
     """
@@ -233,7 +233,7 @@ def erase(config: Config, account: str, yes: bool) -> None:
     facts = ask(config, "kyc_of", account) if account.isascii() else None
     if facts is not None and facts["state"] not in _ENDED:
         raise Failed(
-            f"{account} is {facts['state']}, and its owner must stay known: "
+            f"{account} is {facts['state']}, and its KYC data must be kept: "
             f"`exchange compliance kyc set {account} account-closed` comes first"
         )
     confirm(yes, f"Erase the personal data of {account} for good?", "nothing was erased")

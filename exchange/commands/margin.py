@@ -37,25 +37,35 @@ _US_RATES: Final = MarginRules._fields[: MarginRules._fields.index("liquidates")
 
 @acting_verb(risk, "margin", "exchange risk margin --initial-bps 5000 --short-bps 3000")
 @click.option("--us", is_flag=True, help="The rates and minimums of Regulation T and FINRA.")
-@click.option("--initial-bps", type=_RATE, help="For orders and withdrawals, in 1/100 percent.")
-@click.option("--short-bps", type=_RATE, help="To keep a short position, in 1/100 percent.")
-@click.option("--short-minimum", help="Least margin of a share sold short.")
-@click.option("--low-price-minimum", help="The same for a share whose price is below that.")
-@click.option("--min-equity", help="Least equity of an account that borrows.")
+@click.option(
+    "--initial-bps",
+    type=_RATE,
+    help="Initial margin, for orders and withdrawals, in 1/100 percent.",
+)
+@click.option(
+    "--short-bps", type=_RATE, help="Maintenance margin of a short position, in 1/100 percent."
+)
+@click.option("--short-minimum", help="Minimum margin per share sold short.")
+@click.option(
+    "--low-price-minimum", help="The minimum for a share whose price is below that amount."
+)
+@click.option("--min-equity", help="Minimum equity of an account that borrows.")
 @click.option(
     "--liquidate",
     type=click.Choice(["yes", "no"]),
-    help="Whether the exchange closes positions of called accounts.",
+    help="Whether the exchange liquidates accounts with a margin call.",
 )
-@click.option("--call-deadline-s", type=click.IntRange(0), help="Time from a call to liquidation.")
+@click.option(
+    "--call-deadline-s", type=click.IntRange(0), help="Time from a margin call to liquidation."
+)
 @click.option("--collar-bps", type=_RATE, help="Distance of a liquidation's limit from the mark.")
 @yes_option
 def margin(config: Config, us: bool, liquidate: str | None, yes: bool, **said: Any) -> None:
     """Show the margin rules, or change those that are named.
 
-    No rate of an instrument is below its own --margin-bps, so 0 leaves that one rate. For the
-    rates of one instrument see `exchange instruments change`, and for those of one account
-    `exchange accounts margin`.
+    An instrument's own --margin-bps is the minimum of all its rates, so with 0 only that rate
+    applies. For the rates of one instrument see `exchange instruments change`, and for those of one
+    account `exchange accounts margin`.
     """
     changes: dict[str, Any] = {name: getattr(US_RULES, name) for name in _US_RATES if us}
     changes |= {name: _units(name, value) for name, value in said.items() if value is not None}
@@ -103,20 +113,20 @@ _own_option = partial(click.option, callback=_own_value, metavar="N|exchange")
 @acting_verb(accounts, "margin", "exchange accounts margin ACC1 --portfolio")
 @click.argument("account")
 @click.option("--portfolio", is_flag=True, help="All rates 15 %, and a minimum equity of 100,000.")
-@click.option("--reset", is_flag=True, help="All values of the exchange.")
-@_own_option("--initial-bps", help="For orders and withdrawals, in 1/100 percent.")
-@_own_option("--maintenance-bps", help="To keep a long position, in 1/100 percent.")
-@_own_option("--short-bps", help="To keep a short position, in 1/100 percent.")
-@_own_option("--min-equity", help="Least equity with which the account can borrow.")
-@click.option("--force", is_flag=True, help="Also a rate below 5 %.")
+@click.option("--reset", is_flag=True, help="Return to the exchange's values.")
+@_own_option("--initial-bps", help="Initial margin, for orders and withdrawals, in 1/100 percent.")
+@_own_option("--maintenance-bps", help="Maintenance margin of a long position, in 1/100 percent.")
+@_own_option("--short-bps", help="Maintenance margin of a short position, in 1/100 percent.")
+@_own_option("--min-equity", help="Minimum equity with which the account can borrow.")
+@click.option("--force", is_flag=True, help="Accept a rate below 5 %.")
 def account_margin(
     config: Config, account: str, portfolio: bool, reset: bool, force: bool, **said: int | None
 ) -> None:
     """Show the margin rates of an account, or give it rates of its own.
 
     They replace those of `exchange risk margin`, and may be higher or lower. The word `exchange`
-    returns to that value. The rates that an instrument has of its own, and the least margin of a
-    share sold short, still apply if they are higher. Named values go before --portfolio.
+    returns to that value. The rates that an instrument has of its own, and the minimum margin per
+    share sold short, still apply if they are higher. Values that you name override --portfolio.
     """
     if portfolio and reset:
         raise click.UsageError("choose --portfolio or --reset")
@@ -180,7 +190,7 @@ def calls(config: Config) -> None:
         | {"liquidation from": _time(each["deadline_ns"])}
         for each in facts["calls"]
     ]
-    report(facts, Table("calls", rows) if rows else "no account has a call")
+    report(facts, Table("calls", rows) if rows else "no account has a margin call")
 
 
 def _time(time_ns: int) -> str:

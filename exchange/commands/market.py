@@ -348,8 +348,8 @@ def protect(config: Config) -> None:
     others = [row for row in held.instrument_protections if row.symbol not in named] if held else []
     if held and (unlisted := sorted(named.keys() - {row.symbol for row in held.instruments})):
         say(
-            f"not listed, and so not protected: {listed(unlisted)}; type `exchange config "
-            "apply` first"
+            f"not listed yet, so no price protection is set: {listed(unlisted)}; type `exchange "
+            "config apply` first"
         )
     events = act_or_fail(
         config, protection_command(config.protection, [*config.instruments, *others])
@@ -360,7 +360,7 @@ def protect(config: Config) -> None:
         edges = [format_price(band.band_low), format_price(band.band_high)]
         bands[band.symbol] = edges if band.reference_price else None
     lines = [f"{name}: {' to '.join(each) if each else 'no band'}" for name, each in bands.items()]
-    sentence = f"protected as configured; {counted(canceled, 'order')} canceled"
+    sentence = f"price protection is set as configured; {counted(canceled, 'order')} canceled"
     report({"bands": bands, "canceled": canceled}, *first_lines(lines), sentence)
 
 

@@ -23,12 +23,12 @@ from oms.trading.mark_quotes import QUOTE_S_MAX
 @click.option(
     "--quote-s",
     type=click.IntRange(0, QUOTE_S_MAX),
-    help="Seconds for which a bid or an offer holds a mark back; 0 for none.",
+    help="Seconds for which a bid or an offer bounds the mark; 0 for none.",
 )
 @click.option(
     "--credit-step-bps",
     type=BasisPoints(1, BASIS_POINTS),
-    help="Most by which a credit value improves on one date, in 1/100 percent.",
+    help="Largest improvement of a credit value in one day, in 1/100 percent.",
 )
 def marks(
     config: Config, min_value: str | None, quote_s: int | None, credit_step_bps: int | None
@@ -71,8 +71,8 @@ def marks(
 def set_mark(config: Config, symbol: str, price: str, force: bool) -> None:
     """Set the mark and both credit values of an instrument, after a real jump or a listing.
 
-    All positions count at this price at once, so accounts may get margin calls. The next trades
-    move the mark as usual.
+    All positions are valued at this price at once, so accounts may get margin calls. The next
+    trades move the mark as usual.
     """
     asked = SetMark(CommandKind.SET_MARK, symbol, price_of(price), force)
     act_or_fail(config, asked)

@@ -33,11 +33,11 @@ _REMOVED_TOGETHER: Final = 20
 @acting_verb(accounts, "move", "exchange accounts move ACC3 FIRM2 --reason 'changes its broker'")
 @click.argument("account")
 @click.argument("firm")
-@click.option("--new-firm", is_flag=True, help="FIRM has no account yet.")
+@click.option("--new-firm", is_flag=True, help="Create FIRM, which has no account yet.")
 def move(config: Config, account: str, firm: str, new_firm: bool) -> None:
-    """Let an account belong to another firm, while it trades.
+    """Move an account to another firm, while it trades.
 
-    Its open orders and its sums of the day count for the new firm at once. A status that the old
+    Its open orders and its daily totals count for the new firm at once. A status that the old
     firm has, such as that of a kill switch, stays with the account until an operator lifts it. The
     move of a firm's last account revokes its risk users.
     """

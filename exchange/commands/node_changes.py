@@ -53,8 +53,8 @@ def nodes() -> None:
     """Show, add, remove or replace nodes while the exchange trades.
 
     The log holds the nodes from the first change on: leave exchange.toml as it is. Gateways and
-    tools learn the new addresses by themselves. Where changes take two operators, a change waits
-    for the second. See docs/reference/nodes.md.
+    tools learn the new addresses by themselves. With four-eyes approval, a change waits
+    for a second operator. See docs/reference/nodes.md.
     """
 
 
@@ -90,8 +90,8 @@ def add(
     The ports are those for nodes, for clients and for HTTP; by default they continue the ports in
     exchange.toml. A new node gets the next number, copies the log as an observer, and votes once it
     has caught up. `exchange up` starts a node on its machine; start any other one yourself.
-    Nodes of the waiting site observe. The command asks first if nodes have been added at all these
-    hosts before.
+    Nodes of the standby site remain observers. The command asks first if nodes have been added at
+    all these hosts before.
     """
     names = dict.fromkeys([*config.sites.of_nodes, *config.node_sites.values()])
     if site is not None and site not in names:
@@ -107,7 +107,7 @@ def remove(config: Config, node_ids: tuple[int, ...], wait_s: float) -> None:
     """Remove nodes, which then stop.
 
     The leader may be among them. At least three voters remain, and a majority of them must work.
-    The waiting site keeps three nodes too, of which all but one must work.
+    The standby site keeps three nodes too, of which all but one must work.
     The folders of removed nodes are kept, and their numbers are not used again.
     """
     _change(config, (), node_ids, wait_s)
@@ -251,8 +251,8 @@ def _prepare(config: Config, planned: Membership, added: Sequence[Member]) -> No
             except OSError as error:
                 say(
                     f"{name} needs {name}.pem and {name}.key in its tls.certificates: sign a "
-                    f"certificate for the DNS name {name} with the authority's key. None was made "
-                    f"here: {error.strerror} ({error.filename})"
+                    f"certificate for the DNS name {name} with the key of the certificate "
+                    f"authority. None was made here: {error.strerror} ({error.filename})"
                 )
 
 

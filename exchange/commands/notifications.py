@@ -93,7 +93,7 @@ def list_alerts(config: Config, user: str | None) -> None:
     "--limit", type=click.IntRange(1, 10**6), default=100, show_default=True, help="Rows."
 )
 def list_failures(config: Config, user: str | None, limit: int) -> None:
-    """Show the notifications that have failed for good, the newest first."""
+    """Show the notifications that have failed permanently, the newest first."""
     from posttrade.notifications.subscriptions import failure_facts, failure_rows
 
     with _file(config) as db:

@@ -157,7 +157,7 @@ async def _take_snapshots(config: Config, nodes: list[int], check: bool) -> list
 @click.argument("folder", metavar="DIR", type=FOLDER)
 @click.option("--as", "node_id", type=int, required=True, help="The node that the copy becomes.")
 @click.option("--to", type=PATH, help="Folder to create.  [default: node-N in the data folder]")
-@click.option("--force", is_flag=True, help="Rescue although a later history is in sight.")
+@click.option("--force", is_flag=True, help="Rescue even if another node or site has later events.")
 @yes_option
 def rescue(
     config: Config, folder: Path, node_id: int, to: Path | None, force: bool, yes: bool
@@ -194,9 +194,9 @@ def rescue(
             click.echo(line, err=wants_json())
         if (better or is_running) and not force:
             raise Failed(
-                "nothing was created: this rescue would end that later history for good. Rescue "
-                "from the best survivor, promote the other site, or let the exchange run. To lose "
-                "those events all the same, repeat with --force"
+                "nothing was created: this rescue would lose those later events permanently. "
+                "Rescue from the best survivor, promote the other site, or let the exchange "
+                "run. To lose those events anyway, repeat with --force"
             )
         confirm(yes, f"Create node {node_id} from it in {target}?", "nothing was created")
         term = make_member(ExchangeService, survivor, node_id, target, is_rescued)

@@ -234,7 +234,7 @@ def confirm(yes: bool, question: str, otherwise: str) -> None:
             raise Failed(otherwise)
     except click.Abort:
         if not sys.stdin.isatty():
-            click.echo("\nno terminal can answer this question: --yes confirms it", err=True)
+            click.echo("\nthis needs a confirmation, but there is no terminal: add --yes", err=True)
         raise
 
 

@@ -32,13 +32,14 @@ def _checked_reference(_: click.Context, __: click.Parameter, said: str | None) 
 reference_option = click.option(
     "--reference",
     callback=_checked_reference,
-    help="The bank's or your own name for it. It is booked once, and appears on the statement.",
+    help="The bank's or your own payment reference. Each reference is booked only once, and "
+    "appears on the statement.",
 )
 
 
 def payment_options(function: Function) -> Function:
     """--reference, --force and --yes, which `pay` takes."""
-    about = "Also above the exchange's limit, and without a question."
+    about = "Book it even above the payment limit, and without a confirmation."
     force = click.option("--force", is_flag=True, help=about)
     return reference_option(force(yes_option(function)))
 
@@ -104,7 +105,7 @@ def pay(config: Config, command: Command, *, reference: str, force: bool, yes: b
         await_confirmation(config)
     facts = payment_facts(config, command, reference)
     if force or not facts["by_limit"]:  # otherwise the nodes refuse it
-        question, otherwise = "Book it all the same?", "nothing was booked"
+        question, otherwise = "Book it anyway?", "nothing was booked"
         ask_about(facts["warnings"], question, otherwise, yes=yes or force)
     # Until an upgrade is finished, the nodes accept only the command without these fields.
     is_forced = force and bool(facts["by_limit"])

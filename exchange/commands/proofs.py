@@ -95,7 +95,7 @@ def checkpoint(config: Config, since: Path | None, key: Path | None, output: Pat
 
 @config_verb(audit, "prove", "exchange audit prove --trade 1 --side buy -o trade.tlog-proof")
 @click.option("--event", type=_NUMBER, help="Number of the event.")
-@click.option("--order", type=_NUMBER, help="Id of an order: prove its acceptance.")
+@click.option("--order", type=_NUMBER, help="ID of an order: prove its acceptance.")
 @click.option("--trade", type=_NUMBER, help="Match number of a trade: prove one side's execution.")
 @click.option("--side", type=click.Choice(["buy", "sell"]), help="That side.")
 @click.option("--archive", help="Use only this archive: a folder or s3://BUCKET/PREFIX.")
@@ -130,8 +130,8 @@ def prove(
     facts: dict[str, Any] = _event_facts(made) | {"is_lost": maker.is_lost}
     if not event and not _is_wanted(*wanted, read_leaf(made.leaf).event or (0,)):
         raise Failed(
-            f"event {event_seq} is not the one that was asked for: the store or the archive is of "
-            "another history than the nodes. Name the right archive with --archive"
+            f"event {event_seq} is not the one that was asked for: the store or the archive "
+            "does not match the log of the nodes. Name the right archive with --archive"
         )
     if facts["event"] is None:
         raise Failed(
@@ -253,7 +253,7 @@ def _write(
 def verify(file: Path, keys: Sequence[str], signatures: int | None) -> None:
     """Check a proof or a checkpoint, and print the proved event.
 
-    It needs neither the exchange nor a configuration. The exit code is 1 if the file is false.
+    It needs neither the exchange nor a configuration. The exit code is 1 if the file is not valid.
     """
     from exchange.records.audit_sources import read_keys
     from posttrade.audit.proofs import Consistency, Inclusion, checkpoint_in

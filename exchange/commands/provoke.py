@@ -40,7 +40,7 @@ _POLL_S: Final = 0.02
 _IN_TEXT: Final = ("session", "name")
 """Keys of --json that the column `fault` of the table includes."""
 _NOT_FOR_TESTS: Final = (
-    "this is not a test exchange, so it produces no faults. If no client trades in earnest here, "
+    "this is not a test exchange, so it produces no faults. If it is not used for real trading, "
     "set test_exchange = true under [fix] in exchange.toml and restart the FIX gateways"
 )
 
@@ -58,7 +58,7 @@ def _count(what: str) -> Callable[[Function], Function]:
 
 @cli.group("sim provoke", epilog="Example: exchange sim provoke fill CLIENT1 --quantity 40")
 def provoke() -> None:
-    """Make a FIX session of a test exchange meet a fault.
+    """Inject a fault into a FIX session of a test exchange.
 
     The exchange needs test_exchange = true under [fix]. A fault takes effect at once, or waits for
     the session's next requests or reports. The command returns when the gateway has it.
@@ -116,7 +116,7 @@ def reject(
 def delay(config: Config, session: str, ms: int, count: int) -> None:
     """Process the next orders, cancels or replaces late.
 
-    Later requests wait behind them. Heartbeats continue.
+    Later requests are queued after them. Heartbeats continue.
     """
     _provoke(config, session, Fault(FaultName.DELAY, times=count, amount=ms))
 
@@ -162,8 +162,8 @@ def disconnect(config: Config, session: str, logout: bool, after_order: bool, te
 def fill(config: Config, session: str, order: str, is_next: bool, quantity: int | None) -> None:
     """Trade with an order, in part or in full.
 
-    The account TESTPARTY takes the other side; the first fill adds it. The order must be the first
-    of its side of the book.
+    The account TESTPARTY takes the other side; the first fill adds it. The order must be first
+    in priority on its side of the book.
     """
     if order and is_next:
         raise click.UsageError("--order and --next exclude each other")

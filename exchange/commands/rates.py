@@ -46,4 +46,4 @@ def doubts_about_rates(values: Mapping[str, Any], whose: str) -> list[str]:
 def ask_about_rates(values_of: Mapping[str, Mapping[str, Any]], *, yes: bool) -> None:
     """Warn of such rates. At a terminal, raise ExitWith unless the operator wants them."""
     doubts = [each for whose in values_of for each in doubts_about_rates(values_of[whose], whose)]
-    ask_about(doubts, "Set it all the same?", "nothing was changed", yes=yes)
+    ask_about(doubts, "Set it anyway?", "nothing was changed", yes=yes)

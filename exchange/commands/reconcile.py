@@ -175,7 +175,9 @@ class _Books:
     metavar="N",
     help="Read only this table of the file. It may be repeated.",
 )
-@click.option("--add-lines", is_flag=True, help="Add lines of one asset that look like their sum.")
+@click.option(
+    "--add-lines", is_flag=True, help="Add up the lines of an asset even if one looks like a total."
+)
 @click.option("--dry-run", is_flag=True, help="Compare, and record nothing.")
 def reconcile(
     config: Config,
@@ -308,7 +310,9 @@ def _tag_of(source: str) -> str:
 @_text_option("--account", "Only those of this account.")
 @_text_option("--owner", "Only those of this person.")
 @click.option("--closed", is_flag=True, help="List the closed ones, the latest first.")
-@click.option("--all", "wants_all", is_flag=True, help=f"More than {TABLE_ROWS} rows in a table.")
+@click.option(
+    "--all", "wants_all", is_flag=True, help=f"Show all rows, not only the first {TABLE_ROWS}."
+)
 @click.option("--csv", "as_csv", is_flag=True, help="Print CSV for a spreadsheet.")
 def breaks(config: Config, closed: bool, wants_all: bool, as_csv: bool, **names: str) -> None:
     """List the open breaks with custodians and banks, the oldest first.
@@ -388,8 +392,8 @@ def correct(
     to, names, amount = to or account, books.their_names(accounts), found.theirs - found.ours
     if (names or {name: name for name in books.accounts}).get(to) != account:
         raise Failed(
-            f"{to} is no account that {found.source} keeps as {account}: name one with --to, and "
-            "the list of its names with --accounts"
+            f"{to} is not an account that {found.source} keeps as {account}: name one with "
+            "--to, and the list of its names with --accounts"
         )
     _check_same_shares(found, books.ledger)
     _check_still_open(found, books.holdings(found.seen_on, names))

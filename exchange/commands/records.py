@@ -184,14 +184,14 @@ def _members(options: Row) -> Members:
 
 @config_verb(cli, "orders", "exchange orders --account ACC1 --symbol AAPL")
 @click.argument("order", default="")
-@click.option("--name", default="", help="Show the orders to which a client gave this name.")
+@click.option("--name", default="", help="Show the orders with this client order ID.")
 @click.option("--side", type=click.Choice(["buy", "sell"]), help="Only purchases, or only sales.")
 @_selection
 def orders(config: Config, order: str, name: str, side: str | None, **options: Any) -> None:
     """List open orders, or show one order with its history.
 
-    ORDER is the exchange's number of an order: OrderID(37) in FIX. Any other text is the client's
-    name for it, as with --name: ClOrdID(11), the UserRefNum of OUCH, or the clientOrderId of the
+    ORDER is the exchange's order ID: OrderID(37) in FIX. Any other text is a client
+    order ID, as with --name: ClOrdID(11), the UserRefNum of OUCH, or the clientOrderId of the
     web. Finished and rejected orders are found as long as the reporting store or the nodes keep
     them.
     """
@@ -246,7 +246,7 @@ def _show_orders(config: Config, order_id: int, name: str, options: Row) -> None
         what = f"number {order_id}" if order_id else f"name {name!r}"
         whose = " among those selected" if any(_members(options)) else ""
         kept = " in the events that are kept" if found.is_start_deleted else ""
-        other = f"; for a client's name, use --name {order_id}" if order_id else ""
+        other = f"; for a client order ID, use --name {order_id}" if order_id else ""
         raise Failed(f"no order has the {what}{whose}{kept}{other}")
     remarks = [
         f"the history of order {row['order_id']} is incomplete: its start is deleted, or it is too "

@@ -60,7 +60,7 @@ _OPTIONS: Final = (
         "--at",
         type=click.IntRange(1),
         metavar="EVENT",
-        help="The same up to the log entry with this event.",
+        help="Continue the backup up to the log entry with this event.",
     ),
     click.option(
         "--archive",
@@ -90,11 +90,13 @@ def wish_of(options: dict[str, Any], *, has_nodes: bool) -> Wish | None:
         return None
     wish = Wish(**options)
     if (wish.time is None) == (wish.at is None):
-        raise click.UsageError("name the moment once: --time TIME, --time latest or --at EVENT")
+        raise click.UsageError(
+            "give exactly one point in time: --time TIME, --time latest or --at EVENT"
+        )
     if not has_nodes:
         raise click.UsageError(
-            "--process takes no moment: its folders catch up from the restored nodes. Leave out "
-            "--archive, --time and --at"
+            "--process takes no point in time: its folders catch up from the restored nodes. "
+            "Leave out --archive, --time and --at"
         )
     return wish
 
@@ -182,7 +184,7 @@ def _exact_time(time_ns: int, zone: tzinfo) -> str:
 def _crossing(gap: Gap, state: str, zone: tzinfo) -> str:
     what = "a promotion" if state == "promotion" else "a restore or rescue"
     when = time_text(ORIGIN_NS + gap.resumed // PER_MS * 10**6, zone)
-    text = f"CROSSED: {what} of {when}, which continued behind event {gap.kept}."
+    text = f"CROSSED: {what} of {when}, which resumed after event {gap.kept}."
     if state == "unconfirmed":
         return (
             f"{text} It was NOT confirmed up to this moment. If it was a rehearsal, its commands "
@@ -229,7 +231,9 @@ def _described(config: Config, result: Recovered, moments: ArchivedMoments) -> S
         before.append(_NOT_IN_COMMANDS)
     if secrets:
         names = listed([*dict.fromkeys(each.user or each.what for each in secrets)])
-        before.append(f"INVALID: the passwords, keys and factors set since the backup, of {names}.")
+        before.append(
+            f"INVALID: the passwords, keys and 2FA secrets set since the backup, of {names}."
+        )
         after = ["Once the nodes run, replace the credentials that were set since the backup:"]
         after += [f"  {command}" for each in secrets for command in each.commands]
     facts = {

@@ -52,7 +52,7 @@ from_option: Final = click.option(
     "start",
     default="today",
     type=DATE_OF_RULES,
-    help="The first day on which it holds; may be past.  [default: today]",
+    help="The first day on which the value applies; it may be in the past.  [default: today]",
 )
 
 
@@ -216,7 +216,7 @@ def of_firm(config: Config, firm: str, start: int, **said: Any) -> None:
 @field_options("session")
 @from_option
 def of_session(config: Config, session: str, start: int, **said: Any) -> None:
-    """Set what holds for a session's orders that do not state it.
+    """Set the default regulatory fields of a session's orders.
 
     SESSION is a FIX session, an OUCH user, or web-ACCOUNT for the web users of an account.
     """
@@ -241,7 +241,7 @@ def import_instruments(config: Config, file: Path, start: int, columns: tuple[st
         line = read_table(place, _Line, table)
         check_known(place, "instrument", line.symbol, symbols)
         if line.symbol in lines:
-            raise ConfigError(place, f"{line.symbol} stands there twice", "one line for each")
+            raise ConfigError(place, f"{line.symbol} appears twice", "one line for each")
         values = {"name": line.name, "kind": line.kind.lower(), "isin": line.isin}
         lines[line.symbol] = [("instrument", line.symbol, *v) for v in values.items() if v[1]]
         for scope, _, field, value in lines[line.symbol]:

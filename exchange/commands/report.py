@@ -430,7 +430,9 @@ def routes(config: Config, **options: Any) -> None:
 
 @config_verb(report, "volume", "exchange report volume --month 2030-01 --by firm,symbol")
 @_by(sums.VOLUME_GROUPS, "symbol")
-@click.option("--adjusted", is_flag=True, help="Convert shares by the later splits of the period.")
+@click.option(
+    "--adjusted", is_flag=True, help="Adjust share counts for later splits in the period."
+)
 @_options((), "")
 def volume(config: Config, by: list[str], adjusted: bool, **options: Any) -> None:
     """Sum trades, shares, value and fees.

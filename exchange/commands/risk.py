@@ -37,14 +37,14 @@ from oms.trading.consequences import breach_in
 _MILLISECOND_NS: Final = 1_000_000
 _SETTERS: Final = {each.name.lower().replace("_", "-"): each for each in Setter}
 _HELP: Final = {
-    "max_long": "Shares of one instrument, held and in open purchases.",
-    "max_short": "Shares of one instrument sold short, with open sales.",
-    "max_gross_value": "Bought and sold in a day, with open orders.",
+    "max_long": "Long position in one instrument, including open buy orders.",
+    "max_short": "Short position in one instrument, including open sell orders.",
+    "max_gross_value": "Value bought plus value sold in a day, including open orders.",
     "max_net_value": "Difference between bought and sold in a day.",
-    "max_day_loss": "Fall of the equity in a day, by trades, fees and prices.",
+    "max_day_loss": "Daily loss: the fall in equity from trades, fees and prices.",
     "max_orders": "Orders accepted in a day.",
     "max_orders_per_s": "Orders and replaces of one session in a second.",
-    "max_repeats": "Equal orders in a row within a second.",
+    "max_repeats": "Identical orders in a row within a second.",
     "max_volume_bps": "Share of the average daily volume, in 1/100 percent.",
     "max_concentration_bps": "Share of the equity in one instrument, in 1/100 percent.",
     "max_sector_bps": "Share of the equity in one sector, in 1/100 percent.",
@@ -55,7 +55,8 @@ _HELP: Final = {
 def risk() -> None:
     """Show and set limits of accounts and firms.
 
-    They hold where exchange.toml has risk.enabled = true. The page Accounts describes each one.
+    They apply if exchange.toml has risk.enabled = true. `exchange risk set --help` lists them, and
+    docs/rules/accounts.md explains them.
     """
 
 
@@ -122,20 +123,20 @@ def _limit_options(function: Function) -> Function:
     "setter",
     type=click.Choice(list(_SETTERS)),
     default="exchange",
-    help="The party that sets it.",
+    help="The party whose limits are set.",
 )
 @click.option(
     "--breach-action",
     type=click.Choice([each.name.lower() for each in BreachAction]),
-    help="What follows when the net value or the day's loss reaches its limit.",
+    help="The action when the net value or the daily loss reaches its limit.",
 )
 @_limit_options
 def set_limits(config: Config, name: str, scope: Scope, setter: str, **said: Any) -> None:
-    """Set limits in place of those that the same setter has set.
+    """Set risk limits of an account or a firm.
 
-    Those that are not named stay as they are; 0 removes one. The exchange, the clearing firm and
-    the firm can each set limits, and the lowest one holds. A limit on the net value or the loss
-    that is reached already takes its breach action at once.
+    Limits that you do not name stay as they are; 0 removes one. The exchange, the clearing firm and
+    the firm can each set limits, and the lowest one applies. If the net value or the daily loss
+    has already reached its new limit, the breach action follows at once.
     """
     new = {limit: _units(limit, value) for limit, value in said.items() if value is not None}
     if not new:
@@ -165,15 +166,16 @@ def _units(limit: str, value: Any) -> int:
 )
 @options.column_option
 def start(config: Config, positions: Path | None, columns: tuple[str, ...]) -> None:
-    """Count cash and positions from now on, on an exchange that did not.
+    """Start to track cash and positions on an exchange that runs without them.
 
-    Between two trading days, while all instruments are closed. Types and cash of the accounts
-    are those in exchange.toml, which should have risk.enabled = true from then on. An account that
-    the file does not name starts as a cash account without cash.
+    Run it between two trading days, while all instruments are closed. Types and cash of the
+    accounts are those in exchange.toml, which should have risk.enabled = true from then on. An
+    account that the file does not name starts as a cash account without cash.
     """
     if is_counted(config):
         raise Failed(
-            "this exchange counts already; `exchange accounts import-positions` adds shares"
+            "this exchange already tracks balances; `exchange accounts import-positions` adds "
+            "shares"
         )
     rows = known_positions(config, positions, columns) if positions else []
     named = config.by_name("accounts")
@@ -188,7 +190,7 @@ def start(config: Config, positions: Path | None, columns: tuple[str, ...]) -> N
     for command in margin_commands(config.risk):
         act_or_fail(config, command)
     book_positions(config, rows, force=True)  # opening balances are no payments
-    lines = [f"counted from now on; {counted(len(rows), 'position')}"]
+    lines = [f"balances are tracked from now on; {counted(len(rows), 'position')}"]
     if names := [each.account for each in others]:
         lines.append(
             f"cash accounts without cash, because exchange.toml does not name them: {listed(names)}"
@@ -270,9 +272,11 @@ def set_restricted(config: Config, scope: Scope, name: str, wanted: dict[str, bo
 )
 @click.argument("account")
 @click.option("--symbol", default="", help="One instrument.  [default: all]")
-@click.option("--window-ms", type=click.IntRange(1, 3_600_000), default=1_000, help="Period.")
-@click.option("--shares", type=COUNT, default=0, help="Traded in it at most.")
-@click.option("--value", default="0", help="Traded in it at most.")
+@click.option(
+    "--window-ms", type=click.IntRange(1, 3_600_000), default=1_000, help="Length of the window."
+)
+@click.option("--shares", type=COUNT, default=0, help="Limit on the shares traded in the window.")
+@click.option("--value", default="0", help="Limit on the value traded in the window.")
 @click.option(
     "--pause-ms",
     type=click.IntRange(0, 86_400_000),
@@ -288,7 +292,7 @@ def protect_quotes(
     value: str,
     pause_ms: int,
 ) -> None:
-    """Take the quotes of a market maker out when too much of them trades too fast.
+    """Set market maker protection: cancel quotes when too much trades too fast.
 
     Without --shares and --value the protection ends.
     """
@@ -308,7 +312,7 @@ _setter_option = click.option(
     "setter",
     type=click.Choice(["exchange", "firm"]),
     default="exchange",
-    help="firm replaces the status that the firm's risk users have set.",
+    help="Whose status to change: the exchange's, or the one set by the firm's risk users.",
 )
 
 
@@ -353,21 +357,21 @@ def kill_switch(
 
 
 @acting_verb(
-    cli, "risk reinstate", "exchange risk reinstate --firm FIRM1 --reason 'algorithm is mended'"
+    cli, "risk reinstate", "exchange risk reinstate --firm FIRM1 --reason 'algorithm is fixed'"
 )
 @click.option("--firm", help="All accounts of a firm.")
 @click.option("--account", help="An account.")
 @click.option("--session", help="A FIX session, OUCH user or web account.")
-@click.option("--everybody", is_flag=True, help="End the stop of everybody.")
-@click.option("--symbol", default="", help="End the stop in one instrument.")
+@click.option("--everybody", is_flag=True, help="End the kill switch that applies to everybody.")
+@click.option("--symbol", default="", help="End the kill switch in one instrument.")
 @_setter_option
 def reinstate(
     config: Config, everybody: bool, symbol: str, setter: str, **named: str | None
 ) -> None:
     """End a kill switch.
 
-    Name whom the kill switch has named; `exchange risk kill-switch --list` shows that. Canceled
-    orders do not return.
+    Name the same firm, account or session as in the kill switch; `exchange risk kill-switch --list`
+    shows that. Canceled orders do not return.
     """
     _set_status(config, named | {"everybody": "" if everybody else None}, symbol, "active", setter)
 
@@ -377,7 +381,7 @@ def _set_status(
 ) -> None:
     chosen = [(scope, name) for scope, name in named.items() if name is not None]
     if len(chosen) != 1:
-        problem = "say whom: one of --firm, --account, --session and --everybody"
+        problem = "give exactly one of --firm, --account, --session and --everybody"
         raise options.ExitWith(options.EXIT_USAGE, problem)
     [(scope, name)] = chosen
     whose, value = int(Scope[scope.upper()]), int(Status[status.upper()])

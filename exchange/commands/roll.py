@@ -48,9 +48,14 @@ def _words(ctx: click.Context, param: click.Parameter, text: str | None) -> list
     metavar="TEXT",
     help="Restart by this command, such as 'ssh {host} sudo systemctl restart exchange@{name}'.",
 )
-@click.option("--compose", is_flag=True, help="Create the containers of docker compose again.")
+@click.option("--compose", is_flag=True, help="Recreate the containers of docker compose.")
 @click.option("--kubernetes", "release", metavar="RELEASE", help="Evict this Helm release's pods.")
-@click.option("--namespace", default="default", show_default=True, help="That of the release.")
+@click.option(
+    "--namespace",
+    default="default",
+    show_default=True,
+    help="The Kubernetes namespace of the release.",
+)
 @click.option("--changed", is_flag=True, help="Only the pods that `helm upgrade` has changed.")
 @click.option("--check-program", is_flag=True, help="One step: fail unless this program can join.")
 @click.option("--prepare", metavar="NAME", help="One step: wait until NAME may stop, hand over.")

@@ -21,7 +21,7 @@ from oms.price import format_price, parse_price
     "market routes", epilog="Example: exchange market routes show", invoke_without_command=True
 )
 def routes() -> None:
-    """Other venues: their prices and the open children."""
+    """Show other venues, their prices and the open child orders."""
     context = click.get_current_context()
     if context.invoked_subcommand is None:
         with show.make_context("show", [], parent=context) as of_show:
@@ -31,7 +31,7 @@ def routes() -> None:
 @config_verb(routes, "show", "exchange market routes show AAPL")
 @click.argument("symbol", default="")
 def show(config: Config, symbol: str) -> None:
-    """Show the venues, their best prices, and the children without a final report.
+    """Show the venues, their best prices, and the child orders without a final report.
 
     Without SYMBOL the prices are those of the first 500 instruments of each venue.
     """
@@ -53,7 +53,8 @@ def show(config: Config, symbol: str) -> None:
     }
     report(
         facts | {"children": children},
-        f"protection is {'on' if facts['protects'] else 'off'}; open children: {len(children):,}",
+        f"protection is {'on' if facts['protects'] else 'off'}; open child orders: "
+        f"{len(children):,}",
         *(Table(title, rows) for title, rows in tables.items() if rows),
     )
 
@@ -98,7 +99,7 @@ def _child_row(child: dict[str, Any]) -> dict[str, Any]:
 )
 @click.option("--price", help="Price of the shares that are not booked yet.")
 def resolve(config: Config, child: int, filled: int, price: str | None) -> None:
-    """End a child that is overdue, as its venue has confirmed by other means.
+    """Close an overdue child order with the result that its venue has confirmed.
 
     The unfilled shares return to the order and can trade again. Ask the venue first: a wrong
     number lets the order buy or sell more than its quantity. The venue knows the child by a ClOrdID

@@ -57,14 +57,15 @@ _COLUMNS: Final = {
     help="Make this machine's gateways take clients and credentials from the file.",
 )
 def sessions(config: Config, disconnect: str | None, reset: str | None, reload: bool) -> None:
-    """Show the FIX and OUCH sessions: state, next numbers.
+    """Show the FIX and OUCH sessions: state and sequence numbers.
 
-    in, out: the next message numbers; waiting: unanswered requests. An OUCH session is shown from
-    the gateway where it is open. "unknown" is a session in the file that the exchange does not
-    have; it cannot log on. Run --disconnect, --reset and --reload on the gateway's machine, as its
-    user. A disconnected client may reconnect at once. --reset also disconnects and discards the
-    messages stored for resends: coordinate it with the client. --reload disconnects only the
-    clients that have left the file, and names the changes that need a restart.
+    The columns in and out are the next sequence numbers, and waiting counts the unanswered
+    requests. An OUCH session is shown from the gateway where it is open. "unknown" is a session in
+    the file that the exchange does not have; it cannot log on. Run --disconnect, --reset and
+    --reload on the gateway's machine, as its user. A disconnected client may reconnect at once.
+    --reset also disconnects and discards the messages stored for resends: coordinate it with the
+    client. --reload disconnects only the clients that have left the file, and names the changes
+    that need a restart.
     """
     if disconnect is not None and reset is not None:
         raise click.UsageError("--disconnect and --reset exclude each other")

@@ -18,7 +18,9 @@ from exchange.processes import running_pid
 @config_verb(cli, "recovery set-aside", "exchange recovery set-aside gateway-fix")
 @click.argument("names", nargs=-1, required=True, metavar="PATH...")
 @click.option("--dry-run", is_flag=True, help="Only show what each one holds.")
-@click.option("--force", is_flag=True, help="Also move a folder that is later than the nodes.")
+@click.option(
+    "--force", is_flag=True, help="Move a folder even if it has events that the nodes lack."
+)
 @yes_option
 def set_aside(
     config: Config, names: tuple[str, ...], dry_run: bool, force: bool, yes: bool
@@ -76,19 +78,19 @@ def _in_data_folder(data: Path, name: str) -> Path:
     inside = (each for each in places if data in each.parents and each.name != "..")
     path = next((each for each in inside if each.exists()), None)
     if path is None:
-        raise click.UsageError(f"{name!r} is no folder or file in {data}")
+        raise click.UsageError(f"{name!r} is not a folder or file in {data}")
     top, *below = path.relative_to(data).parts
     if top in (ASIDE, "run"):
         raise click.UsageError(f"{name}: {top} holds no data of a process")
     if top.startswith("personal-"):
         raise click.UsageError(
-            f"{name}: personal data that is set aside would outlast its erasure. "
+            f"{name}: personal data that is set aside could not be erased later. "
             "`exchange compliance kyc repair` replaces damaged files"
         )
     if top.startswith("node-") and below[:1] == ["wal"]:
         raise click.UsageError(
-            f"{name}: a node without a part of its journal would break its promises. Name all of "
-            f"{top}"
+            f"{name}: a node that lacks a part of its journal could lose acknowledged orders. "
+            f"Name all of {top}"
         )
     return path
 

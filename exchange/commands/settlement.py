@@ -63,7 +63,10 @@ def _checked_reference(_: click.Context, __: click.Parameter, said: str) -> str:
 
 
 def _reference_option(function: Function) -> Function:
-    about = "Your name for this booking. Without one, the same is booked once on a trading day."
+    about = (
+        "Your reference for this booking. Without one, identical bookings are made only once per "
+        "trading day."
+    )
     option = click.option("--reference", default="", callback=_checked_reference, help=about)
     return option(function)
 
@@ -92,15 +95,16 @@ def doubt_about_run(date: int, rules: Mapping[str, Any], today: int = 0) -> str:
     if date <= latest or not rules["next_run"]:  # the nodes refuse a run before the first close
         return ""
     return (
-        f"{date_text(date)} has not come, and no later run can go back from it. Fails would be "
-        f"charged up to that date: name {date_text(latest)} or an earlier date, or add --force"
+        f"{date_text(date)} is in the future, and no later run can settle an earlier date. "
+        f"Fails would be charged up to that date: name {date_text(latest)} or an earlier date, "
+        "or add --force"
     )
 
 
 @acting_verb(clearing, "settle", "exchange clearing settle 2027-01-05")
 @click.argument("date", required=False, type=DATE_OF_RULES)
 @click.option("--no-wait", is_flag=True, help="Do not wait for the result of the run.")
-@click.option("--force", is_flag=True, help="Accept a date that has not come.")
+@click.option("--force", is_flag=True, help="Accept a future date.")
 def settle(config: Config, date: int | None, no_wait: bool, force: bool) -> None:
     """Settle everything that is due on DATE or earlier.
 

@@ -36,9 +36,7 @@ from oms.settlement_dates import FIRST_DATE, WEEKDAYS, date_text
 
 _rules: Final = partial(SetClearingRules, CommandKind.SET_CLEARING_RULES)
 _FILE: Final = click.Path(dir_okay=False, path_type=Path)
-_symbol_option = click.option(
-    "--symbol", default="", help="This instrument, in place of all others."
-)
+_symbol_option = click.option("--symbol", default="", help="Set it for this instrument only.")
 
 
 def _yes_or_no(name: str, about: str) -> Callable[[Function], Function]:
@@ -142,7 +140,7 @@ def rules(config: Config) -> None:
     }
     if config.source and (keys := [key for key, is_same in agrees.items() if not is_same]):
         remedy = "`exchange clearing set --from-file` applies the file"
-        warn(f"[clearing] has other values of {listed(keys)} than the exchange: {remedy}")
+        warn(f"[clearing] differs from the exchange in {listed(keys)}: {remedy}")
     _show(facts)
 
 
@@ -153,7 +151,7 @@ def rules(config: Config) -> None:
 @_yes_or_no("--ledger", "Whether a ledger runs, which must confirm settled cash.")
 @click.option("--from-file", is_flag=True, help="Apply all that [clearing] in exchange.toml has.")
 def set_switches(config: Config, from_file: bool, **switches: Any) -> None:
-    """Turn settled cash, automatic runs or the restriction on or off.
+    """Turn settlement options on or off.
 
     Settled cash counts the trades from the current trading day on.
     """
@@ -292,7 +290,11 @@ def import_rules(config: Config, file: Path) -> None:
 
 @acting_verb(clearing, "member", "exchange clearing member ACC1 --credit 50000 --allocates yes")
 @click.argument("account")
-@click.option("--credit", metavar="AMOUNT", help="Its purchases settle until it owes so much.")
+@click.option(
+    "--credit",
+    metavar="AMOUNT",
+    help="Credit limit: its purchases settle until it owes this amount.",
+)
 @_yes_or_no("--market-maker", "It has three settlement days to close out a fail.")
 @_yes_or_no("--allocates", "It may allocate its orders to other accounts of its firm.")
 def member(

@@ -47,8 +47,8 @@ from protocols.fix import NS_PER_SECOND
 @click.option(
     "--tls",
     is_flag=True,
-    help="Also create DIR/tls with a development authority and a certificate for each process. "
-    "Members then need TLS and a password from DIR/passwords.csv.",
+    help="Also create DIR/tls with a development certificate authority and a certificate for "
+    "each process. Members then need TLS and a password from DIR/passwords.csv.",
 )
 @click.option(
     "--operator",
@@ -119,8 +119,8 @@ def init(
             f"{folder / PASSWORDS} has the password of each client; clients use TLS and trust "
             f"{folder / 'tls' / AUTHORITY}.",
             f"Commands act as operator {operator}. To add another person: {add}",
-            f"{folder / 'tls'} holds a DEVELOPMENT authority: anyone who can read its ca.key can "
-            "impersonate any node. For production see README.txt in this folder.",
+            f"{folder / 'tls'} holds a DEVELOPMENT certificate authority: anyone who can read "
+            "its ca.key can impersonate any node. For production see README.txt in this folder.",
         ]
     report({"config": str(path), "base_port": base_port, "tls": tls}, *lines)
 
@@ -150,8 +150,8 @@ def check_config(config: Config, processes: tuple[str, ...]) -> None:
     """Check a configuration and print its resolved values.
 
     Ports are shifted, defaults are filled in and the data folder is absolute. With [tls], each
-    certificate must exist, match its key and the authority, and be valid today. Local node folders
-    must belong to the configured feed session.
+    certificate must exist, match its key and the certificate authority, and be valid today. Local
+    node folders must belong to the configured feed session.
 
     Exit 2 for an invalid value (the message gives the key, the value and an example) or for
     settings that are unsafe on a network. Warnings go to stderr, including differences from the

@@ -125,7 +125,7 @@ def import_codes(
     for place, table in read_csv_members(file, _Line, "code", columns, warn):
         line = read_table(place, _Line, table)
         entry = Entry(firm, line.code, date, line.kind.lower(), line.identity)
-        if problem := entry.problem() or "the code stands there twice" * (line.code in entries):
+        if problem := entry.problem() or "the code appears twice" * (line.code in entries):
             raise ConfigError(place, problem, "77,algorithm,VWAP-2")
         entries[line.code] = entry
     _add(config, register, list(entries.values()))

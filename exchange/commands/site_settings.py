@@ -58,13 +58,17 @@ def _address(ctx: click.Context, param: click.Parameter, text: str | None) -> Ad
 
 
 @acting_verb(sites, "set", "exchange site set --wait-for-disk while-connected")
-@click.option("--witness", metavar="HOST:PORT", callback=_address, help="A witness that runs.")
+@click.option(
+    "--witness", metavar="HOST:PORT", callback=_address, help="Address of a running witness."
+)
 @click.option("--no-witness", is_flag=True, help="Continue without a witness.")
 @click.option("--lease-s", type=click.IntRange(1, 3_600), help="As sites.lease_s.")
 @click.option(
     "--wait-for-disk", type=click.Choice([*map(str, WaitForDisk)]), help="As sites.wait_for_disk."
 )
-@click.option("--force", is_flag=True, help="Also if the other site cannot learn of the change.")
+@click.option(
+    "--force", is_flag=True, help="Proceed even if the other site cannot learn of the change."
+)
 def set_settings(
     config: Config,
     witness: Address | None,
@@ -205,8 +209,8 @@ async def _change(config: Config, question: SetSafety, seen: _Seen) -> _Seen:
     if is_accepted:
         raise NoQuorum(f"the change has not ended within {_CHANGE_S:g} s; {_MAY_GO_ON}")
     raise NoQuorum(
-        f"no node leads, so most voters do not work; nodes that answer: {joined(seen.nodes)}. "
-        f"{_UNCHANGED}"
+        "there is no leader, so a majority of the voters is not working; nodes that answer: "
+        f"{joined(seen.nodes)}. {_UNCHANGED}"
     )
 
 

@@ -103,7 +103,7 @@ def _own_site(config: Config) -> str:
     help="Without a witness: state that no node of the other site runs or will be started.",
 )
 @click.option(
-    "--force", is_flag=True, help="Also if a site is seen to be active, or to have a later history."
+    "--force", is_flag=True, help="Promote even if a site is still active, or has later events."
 )
 @yes_option
 def promote(
@@ -224,11 +224,11 @@ def _left_behind(config: Config, site: str, leader_id: int) -> dict[str, str]:
     """What has not followed a planned hand-over, each with a sentence."""
     from exchange.wiring.site_copies import left_behind
 
-    remedy = "They follow when the post-trade processes of both sites run"
+    remedy = "They are copied when the post-trade processes of both sites run"
     if config.addresses.posttrade is None:
         remedy = "No post-trade process copies them: copy DATA/short-codes, if it exists"
     left = system.run(left_behind(config, site, leader_id))
-    return {each: f"The latest {each} have not followed. {remedy}" for each in left}
+    return {each: f"The latest {each} have not been copied to this site. {remedy}" for each in left}
 
 
 async def _perform(
@@ -336,7 +336,7 @@ def _kept_now(config: Config, loss: Loss) -> int:
 
 def _shortened(by: Promotion, kept: int) -> str:
     return (
-        f"the nodes of site {by.site} that answer now have this history only up to event {kept}, "
+        f"the nodes of site {by.site} that answer now have this log only up to event {kept}, "
         f"so they also lack events {kept + 1} to {by.kept_event_seq}, which the files lost-events "
         "do not list"
     )
@@ -478,7 +478,8 @@ def _is_replaced(site: str, losses: Collection[Loss], nodes: Collection[Facts]) 
 @click.option(
     "--force",
     is_flag=True,
-    help="Also if `exchange site lost` has no complete list here, or the promoted site has no log.",
+    help="Proceed even if `exchange site lost` has no complete list here, or the promoted site "
+    "has no log.",
 )
 @yes_option
 def rejoin(config: Config, force: bool, yes: bool) -> None:

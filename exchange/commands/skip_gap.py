@@ -21,7 +21,7 @@ _EFFECTS: Final = {
         "until `exchange clearing accept-gap`"
     ),
     "surveillance": "That period gets no alerts",
-    "history": "The history continues at the start of the next trading day",
+    "history": "The historical data resumes at the start of the next trading day",
     "kafka": "Set kafka.first_event = {next} in exchange.toml, and restart the post-trade process",
     "notifications": "Run `exchange users notifications skip`",
 }
@@ -30,11 +30,12 @@ _EFFECTS: Final = {
 @config_verb(cli, "recovery skip-gap", "exchange recovery skip-gap")
 @click.option("--yes", is_flag=True, help="Do not ask for confirmation.")
 def skip_gap(config: Config, yes: bool) -> None:
-    """Continue the records without events that are gone.
+    """Let the post-trade process skip events that have been deleted.
 
-    It first lists the events and the period that each part of the post-trade process misses. Store,
-    ledger, surveillance and history keep all their rows, and mark the period as incomplete. If an
-    archive has the events, configure it instead. The post-trade process must run.
+    It first lists the events and the period that each part of the post-trade process misses. The
+    store, the ledger, surveillance and the historical data keep all their rows, and mark the period
+    as incomplete. If an archive has the events, configure it instead. The post-trade process must
+    run.
     """
     from cluster.access import OPERATOR
     from exchange.records.store_reader import operators_port

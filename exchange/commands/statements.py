@@ -214,7 +214,9 @@ def transfer(
 
 @acting_verb(accounts, "reverse", "exchange accounts reverse 4711")
 @click.argument("booking", type=COUNT)
-@click.option("--force", is_flag=True, help="Also if the account has used the cash or the shares.")
+@click.option(
+    "--force", is_flag=True, help="Reverse it even if the account has used the cash or the shares."
+)
 def reverse(config: Config, booking: int, force: bool) -> None:
     """Reverse a deposit, a withdrawal, a delivery, a transfer or a correction.
 
@@ -228,7 +230,7 @@ def reverse(config: Config, booking: int, force: bool) -> None:
 @click.argument("account")
 @click.option("--note", default="", help="A text that each refusal repeats to the operator.")
 def block_payouts(config: Config, account: str, note: str) -> None:
-    """Let no cash and no shares leave an account.
+    """Block all payouts of cash and shares from an account.
 
     The account can still trade and receive bookings.
     """

@@ -106,7 +106,7 @@ def _mark_warnings(total: int = 0, symbols: Sequence[str] = ()) -> list[str]:
     more = f" and {total - len(symbols):,} more" if total > len(symbols) else ""
     return [
         f"WARNING: the marks of {', '.join(symbols)}{more} are far from their last prices, so "
-        "accounts may count at wrong values: see `exchange risk marks`"
+        "accounts may be valued wrongly: see `exchange risk marks`"
     ]
 
 

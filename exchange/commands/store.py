@@ -27,7 +27,7 @@ _yes_option = click.option("--yes", is_flag=True, help="Do not ask for confirmat
 
 @cli.group("records store", epilog="Example: exchange records store status")
 def store() -> None:
-    """Look after the database of orders and trades."""
+    """Manage the database of orders and trades."""
 
 
 def _location(config: Config) -> Location:
@@ -76,7 +76,7 @@ def status(config: Config) -> None:
 
 
 @config_verb(store, "rebuild", "exchange records store rebuild")
-@click.option("--force", is_flag=True, help="Also if some rows cannot be written again.")
+@click.option("--force", is_flag=True, help="Proceed even if some rows cannot be rebuilt.")
 @_yes_option
 def rebuild(config: Config, force: bool, yes: bool) -> None:
     """Set the store aside, so that it is written again.
@@ -121,7 +121,7 @@ def announce_loss(config: Config, location: Location, *, force: bool, of_ledger:
     except Unavailable as error:
         if not force:
             raise
-        warn(f"nobody can count the rows, and all may be missing afterwards: {error}")
+        warn(f"the rows cannot be counted, and all may be missing afterwards: {error}")
         return
     if not (starts := [each.first_event_seq for each in found if each and each.event_seq]):
         return
@@ -131,8 +131,7 @@ def announce_loss(config: Config, location: Location, *, force: bool, of_ledger:
         loss = _loss(config, location, of_ledger=of_ledger)
         if not force:
             remedy = (
-                "`exchange recovery skip-gap` keeps all rows; "
-                f"--force sets {what} aside all the same"
+                f"`exchange recovery skip-gap` keeps all rows; --force sets {what} aside anyway"
             )
             ending = Failed if isinstance(error, ExitWith) else Unreachable
             raise ending(f"{error}. {loss}. {remedy}") from None

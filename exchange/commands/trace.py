@@ -72,7 +72,7 @@ def trace(
 ) -> int:
     """Show where the time of sampled orders went, from the gateway to the feed.
 
-    Prints percentiles of each stage, and the slowest requests. With ID, which is a client's order
+    Prints percentiles of each stage, and the slowest requests. With ID, which is a client order
     ID or the start of a trace ID, prints the spans of that request. Exit 1 if no sample has that
     ID, or if the receiver of spans fails.
     """

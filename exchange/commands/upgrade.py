@@ -31,9 +31,9 @@ def upgrade(config: Config, finish: bool, yes: bool) -> None:
     """Show which program each process runs, or finish an upgrade.
 
     After `exchange cluster roll` onto a release with new rules, the exchange continues under the
-    old ones, and every process can go back. --finish makes the new rules active while trading
-    continues. It is refused unless all voters and observers, and all other processes that answer,
-    know them.
+    old ones, and every process can be rolled back. --finish makes the new rules active while
+    trading continues. It is refused unless all voters and observers, and all other processes that
+    answer, know them.
     """
     active, rows = _survey(config)
     newest = max((row["newest_rules"] or 0 for row in rows if row["role"]), default=0)
@@ -46,7 +46,7 @@ def upgrade(config: Config, finish: bool, yes: bool) -> None:
     if finish and active and newest > active:
         if unknown := [row["process"] for row in rows if not row["newest_rules"]]:
             warn(f"the program of {joined(unknown)} is unknown: it must know rules {newest}, too")
-        question = f"Switch from rules {active} to rules {newest}? Older programs cannot return."
+        question = f"Switch from rules {active} to rules {newest}? A rollback is then impossible."
         confirm(yes, question, f"the exchange stays under rules {active}")
         active = system.run(_finish(config, newest))
     facts = {"active_rules": active, "newest_rules": newest or None, "obstacles": obstacles}

@@ -41,7 +41,7 @@ _OPTIONAL_COLUMNS = ("second_factor", "recovery_codes", "subject", "rate_class")
 _ask_password_option = click.option(
     "--ask-password",
     is_flag=True,
-    help="Ask for the password instead of drawing one; its line may come from a pipe.",
+    help="Ask for the password instead of generating one. It may also come from a pipe.",
 )
 
 
@@ -49,7 +49,7 @@ _ask_password_option = click.option(
 def users() -> None:
     """Show or change who uses REST, WebSocket and the pages.
 
-    A change holds at once, at all gateways, and after every restart.
+    A change applies at once, at all gateways, and after every restart.
     """
 
 
@@ -149,7 +149,7 @@ def user_rows(config: Config) -> list[dict[str, Any]]:
 def set_password(config: Config, name: str, ask_password: bool) -> None:
     """Give NAME a new password; it is printed once.
 
-    All logins of the user end. API keys, the second factor and open orders stay. A user who logged
+    All logins of the user end. API keys, 2FA and open orders stay. A user who logged
     in through the provider no longer does.
     """
     hashed, shown = _new_password(ask_password)
@@ -161,7 +161,7 @@ def set_password(config: Config, name: str, ask_password: bool) -> None:
 @acting_verb(users, "reset-factor", "exchange users reset-factor ann --reason 'lost her phone'")
 @click.argument("name")
 def reset_factor(config: Config, name: str) -> None:
-    """Remove the second factor of NAME, who has lost it.
+    """Reset the 2FA of NAME, who has lost the second factor.
 
     All logins of the user end. Make sure that the request comes from that person.
     """
@@ -221,7 +221,7 @@ def add_key(config: Config, name: str) -> None:
 @click.argument("name", required=False)
 @click.option("--key", "key_id", help="Revoke only the key with this id.")
 def revoke(config: Config, name: str | None, key_id: str | None) -> None:
-    """Take the password and all keys from NAME, or revoke one key.
+    """Revoke the password and all keys of NAME, or one key.
 
     Connections of the user are closed. Open orders stay; another user of the account can cancel
     them.

@@ -80,9 +80,11 @@ _CENT: Final = 100
 @click.option(
     "--stress-bps",
     type=BasisPoints(1, HIGHEST_RATE_BPS),
-    help=f"Least move of a stress loss, in 1/100 percent.  [default: {STRESS_BPS}]",
+    help=f"Minimum price move of a stress loss, in 1/100 percent.  [default: {STRESS_BPS}]",
 )
-@click.option("--all", "wants_all", is_flag=True, help=f"More than {TABLE_ROWS} rows in a table.")
+@click.option(
+    "--all", "wants_all", is_flag=True, help=f"Show all rows, not only the first {TABLE_ROWS}."
+)
 @click.option("--csv", "as_csv", is_flag=True, help="Print CSV for a spreadsheet.")
 def risk(
     config: Config,

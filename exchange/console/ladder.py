@@ -6,7 +6,7 @@ from collections.abc import Mapping
 from itertools import zip_longest
 from typing import Any
 
-from exchange.output import print_table
+from exchange.output import print_table, tell
 
 
 def print_book(book: Mapping[str, Any]) -> None:
@@ -18,4 +18,7 @@ def print_book(book: Mapping[str, Any]) -> None:
         for bid, ask in zip_longest(book["bids"], book["asks"], fillvalue=no_level)
     ]
     title = f"Book of {book['symbol']} ({book['tradingState'].lower()})"
+    if not rows:
+        tell(f"{title}: no bids and no asks")
+        return
     print_table(title, ["orders", "shares", "bid", "ask", "shares", "orders"], rows)

@@ -64,7 +64,7 @@ def test_a_security_has_only_the_terms_that_its_line_names(tmp_path: Path) -> No
         "AAPL": {"hard_to_borrow": True},
         "MSFT": {"margin_bps": 3_000, "hard_to_borrow": False},
     }
-    with pytest.raises(ConfigError, match="'AAPL' stands there twice"):
+    with pytest.raises(ConfigError, match="'AAPL' appears twice"):
         read_securities(saved(tmp_path, text + "AAPL;1;no"))
 
 

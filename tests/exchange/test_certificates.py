@@ -43,7 +43,7 @@ def made(tmp_path_factory: pytest.TempPathFactory) -> Path:
     folder = tmp_path_factory.mktemp("exchange") / "x"
     result = CliRunner().invoke(cli, ["init", str(folder), "--tls", "--operator", "operator"])
     assert result.exit_code == 0
-    assert "DEVELOPMENT authority" in result.output
+    assert "DEVELOPMENT certificate authority" in result.output
     return folder
 
 

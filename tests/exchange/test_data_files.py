@@ -143,7 +143,7 @@ def test_a_reset_sets_everything_aside_but_logs_and_unknown_files(data):
     (data / "log" / "node-1.log").write_text("a line")
     (data / "notes").write_text("mine")
     before = files_in(data)
-    assert "--yes confirms it" in CliRunner().invoke(cli, ["reset"], input="").stderr
+    assert "no terminal: add --yes" in CliRunner().invoke(cli, ["reset"], input="").stderr
     assert "nothing was moved" in str(CliRunner().invoke(cli, ["reset"], input="n\n").exception)
     assert files_in(data) == before
     aside = Path(json.loads(typed("reset", "--yes", "--json").text)["to"])

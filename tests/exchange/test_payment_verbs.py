@@ -96,7 +96,7 @@ async def test_a_dividend_and_its_dates_are_corrected_by_one_command(tmp_path):
         correct = "instruments", "correct-dividend", "AAPL", "0.25", "--payment-date", "2027-03-05"
         assert (await exchange.output(*correct)).splitlines() == [
             "dividend 1 of AAPL is 0.25 per share instead of 2.50",
-            "1 position; -225.00 paid, net of short ones",
+            "1 position; -225.00 paid, net of short positions",
             "the price of AAPL goes from 97.50 to 99.75",
             "dividend 1 is paid on 2027-03-05",
         ]

@@ -265,8 +265,8 @@ async def test_destinations_and_short_codes_follow(tmp_path, embedded_loop, is_w
         east.spawn("posttrade")
         said = await hand_over(east)
         assert "Nothing was lost" not in said
-        assert "mail addresses and price alerts have not followed" in said
-        assert "short codes have not followed" in said
+        assert "mail addresses and price alerts have not been copied" in said
+        assert "short codes have not been copied" in said
         await ann.add_hook(east, "/d")
         await ann.trade(east, 103)
         await ann.gets("/d", 103)
@@ -274,7 +274,7 @@ async def test_destinations_and_short_codes_follow(tmp_path, embedded_loop, is_w
         await ann.gets("/c", 103)
         await ann.gets("/b", 102, 103)
         assert await ann.hooks(east) == ["/b", "/c", "/d"]
-        assert "not followed" not in await hand_over(east)
+        assert "not been copied" not in await hand_over(east)
         assert await codes(east) == await codes(west) == {"77": "VWAP", "78": "LATER"}
         assert len([1 for path, _ in ann.taken if path == "/d"]) == 1
         alerts = {

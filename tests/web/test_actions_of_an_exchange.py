@@ -126,7 +126,7 @@ async def a_bust_names_a_breach_and_exercised_rights(desk: Desk) -> None:
     await desk.trade("BUY", 10, "100.00", "MSFT")
     await desk.trade("SELL", 10, "100.00", "MSFT")
     printed = await desk.type("bust 3 999")
-    assert "ACC1 is in breach, and can only reduce: it lacks shares" in printed
+    assert "ACC1 is in breach, and can only reduce positions: it lacks shares" in printed
     assert "trade 999 is unknown" in printed
     await desk.type("bust 4")
     await desk.trade("BUY", 100, "100.00", "MSFT")

@@ -173,7 +173,7 @@ def test_personal_data_outlasts_the_data_folder_but_not_its_erasure(broker: Brok
     broker.verb("verify", backup)
     assert len([*(backup / RECORDS).iterdir()]) == 2
     assert not (backup / KEYS).exists()
-    assert "must stay known" in broker.verb("kyc", "erase", "ACC3", "--yes", code=1)
+    assert "KYC data must be kept" in broker.verb("kyc", "erase", "ACC3", "--yes", code=1)
     broker.verb("kyc", "set", "ACC3", "account-closed")
     broker.verb("kyc", "erase", "ACC3", "--yes", "--reason", "case 9")
     (last,) = broker.verb("audit", "list", "--last", "1")
