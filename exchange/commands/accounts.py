@@ -77,7 +77,7 @@ def accounts() -> None:
 
 @config_verb(accounts, "list", "exchange accounts list")
 def list_accounts(config: Config) -> None:
-    """Show each account: cash, equity, result of the day, status."""
+    """Show each account: cash, equity, daily P&L, status."""
     facts = ask_all(config, "accounts")
     title, keys = "accounts; cash and positions are not tracked", ["account", "firm"]
     if facts["is_counted"]:

@@ -290,7 +290,7 @@ def set_parameters(config: Config, words: Sequence[str]) -> None:
 @acting_verb(alerts, "relate", "exchange compliance alerts relate SMITH ACC1 ACC2")
 @click.argument("group")
 @click.argument("accounts", nargs=-1)
-@click.option("--remove", is_flag=True, help="End the group.")
+@click.option("--remove", is_flag=True, help="Remove the group.")
 def relate(config: Config, group: str, accounts: Sequence[str], remove: bool) -> None:
     """Declare that accounts have one owner.
 

@@ -194,8 +194,8 @@ def _cells(rows: Iterable[dict[str, Any]], columns: Sequence[Any]) -> Iterator[l
 def obligations(config: Config, account: str, symbol: str, day: int | None, **options: Any) -> None:
     """List the net shares and money that are not yet due or settled.
 
-    An account receives what is above 0, and gives what is below. `exchange clearing fails` lists
-    what a run has left open.
+    An account receives positive amounts, and delivers or pays negative ones. `exchange clearing
+    fails` lists what a run has left open.
     """
     columns = "date:day symbol account quantity:count amount:money"
     _list(config, "obligations", columns, options, account=account, symbol=symbol, date=day or 0)
@@ -208,9 +208,9 @@ def obligations(config: Config, account: str, symbol: str, day: int | None, **op
 def fails(config: Config, account: str, symbol: str, **options: Any) -> None:
     """List the deliveries that are late, the oldest first.
 
-    An account must deliver a quantity below 0, and waits for one above. `lacking` are the shares
-    that it does not have, or cannot pay for. `under_way` are those of them that it has bought or
-    sold since, in trades that are not yet due.
+    An account must deliver a negative quantity, and is owed a positive one. `lacking` are the
+    shares that it does not have, or cannot pay for. `under_way` are those of them that it has
+    bought or sold since, in trades that are not yet due.
     """
     columns = (
         "symbol account quantity:count lacking:count price:money since:day age:count "

@@ -133,8 +133,8 @@ def dividends(config: Config, symbol: str) -> None:
 @click.option(
     "--number", type=COUNT, help="Its number in `instruments dividends`.  [default: the latest]"
 )
-@click.option("--record-date", type=DATE_OF_RULES, help="The right one.")
-@click.option("--payment-date", type=DATE_OF_RULES, help="The right one.")
+@click.option("--record-date", type=DATE_OF_RULES, help="The correct record date.")
+@click.option("--payment-date", type=DATE_OF_RULES, help="The correct payment date.")
 @click.option("--force", is_flag=True, help="Accept an implausible amount or date.")
 def correct_dividend(
     config: Config,

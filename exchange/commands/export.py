@@ -182,7 +182,7 @@ def cat(config: Config, **options: Any) -> None:
     """Write order events in the form of the US Consolidated Audit Trail.
 
     Each line is a JSON object, as a member that runs an ATS reports it. The first line says that
-    the file is an extract, and no submission.
+    the file is an extract, not a submission.
     """
     job = _Export(config, options)
     file = Cat(Directory(job.identifiers, lambda firm, code, date: None), job.exchange_id)

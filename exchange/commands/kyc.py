@@ -256,7 +256,8 @@ def _report_check(data: PersonalData, *lines: str, **facts: int) -> None:
 
 @config_verb(kyc, "check", "exchange compliance kyc check")
 def check(config: Config) -> None:
-    """Open all personal data, and compare its copies. Exits with 1 for a problem."""
+    """Check that all personal data can be read, and compare its copies. Exits with 1 for a
+    problem."""
     with _personal_data(config) as data:
         _report_check(data)
 

@@ -172,7 +172,7 @@ def _source_of(name: str, found: dict[str, Any]) -> str:
 
 @config_verb(risk, "calls", "exchange risk calls")
 def calls(config: Config) -> None:
-    """List the accounts that have a call, the oldest call first.
+    """List the accounts that have a margin call, the oldest first.
 
     Such an account can only reduce its positions. `due` is the deposit that ends its call. The
     reason `debt` means a debt from settlement, or that no position is left to close.

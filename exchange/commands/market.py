@@ -286,7 +286,7 @@ def end_day(config: Config) -> None:
 
 @acting_verb(market, "time-zone", "exchange market time-zone")
 def time_zone(config: Config) -> None:
-    """Count trade dates in the time zone of the file.
+    """Take trade dates from the time zone in exchange.toml.
 
     From now on the trade date changes at midnight in trading_day.time_zone. An exchange of an
     earlier release then also closes its books and settles by itself. Earlier trades and records
@@ -338,7 +338,7 @@ def emergency_close(config: Config, symbols: tuple[str, ...], yes: bool) -> None
 
 @acting_verb(market, "protect", "exchange market protect --config my-exchange/exchange.toml")
 def protect(config: Config) -> None:
-    """Apply the price protection in the file.
+    """Apply the price protection in exchange.toml.
 
     [protection] and the instruments' luld_bps, volatility_bps and index_weight replace the current
     values. Instruments that the file does not name keep theirs. Resting orders outside a changed
@@ -367,15 +367,15 @@ def protect(config: Config) -> None:
 @config_verb(market, "status", "exchange market status AAPL MSFT")
 @_symbols_argument
 def status(config: Config, symbols: tuple[str, ...]) -> None:
-    """Show the day and each instrument.
+    """Show the trading day and the state of each instrument.
 
-    With SYMBOL only these instruments. held: an operator halted or closed the instrument, and the
-    schedule does not change that. ended: it is delisted, merged or expired.
-    high, low, average (weighted by shares) and volume are those of
-    the day. In an auction: the price at which it would trade now, the shares that would trade
-    (paired), and those left over (imbalance; below 0 on the sell side). reason is that of ITCH: T1
-    halted by an operator, T5 and LUDP paused for its price, MWC1 to MWC3 halted with the whole
-    market.
+    With SYMBOL, only these instruments are shown. `held` means that an operator halted or closed
+    the instrument, and the schedule does not change that. `ended` means that it is delisted, merged
+    or expired. high, low, average (weighted by shares) and volume are those of
+    the day. In an auction, the table has the price at which it would trade now, the shares that
+    would trade (paired), and those left over (imbalance; below 0 on the sell side). reason is that
+    of ITCH: T1 halted by an operator, T5 and LUDP paused for its price, MWC1 to MWC3 halted with
+    the whole market.
     """
     facts, zone = ask(config, "market"), local_calendar(config).zone
     known = _by_symbol(facts)

@@ -90,7 +90,7 @@ def add(
     The ports are those for nodes, for clients and for HTTP; by default they continue the ports in
     exchange.toml. A new node gets the next number, copies the log as an observer, and votes once it
     has caught up. `exchange up` starts a node on its machine; start any other one yourself.
-    Nodes of the standby site remain observers. The command asks first if nodes have been added at
+    Nodes of the waiting site remain observers. The command asks first if nodes have been added at
     all these hosts before.
     """
     names = dict.fromkeys([*config.sites.of_nodes, *config.node_sites.values()])
@@ -107,7 +107,7 @@ def remove(config: Config, node_ids: tuple[int, ...], wait_s: float) -> None:
     """Remove nodes, which then stop.
 
     The leader may be among them. At least three voters remain, and a majority of them must work.
-    The standby site keeps three nodes too, of which all but one must work.
+    The waiting site keeps three nodes too, of which all but one must work.
     The folders of removed nodes are kept, and their numbers are not used again.
     """
     _change(config, (), node_ids, wait_s)
@@ -127,7 +127,7 @@ def replace(config: Config, node_id: int, place: str, wait_s: float) -> None:
 
 @acting_verb(nodes, "cancel", "exchange cluster nodes cancel")
 def cancel(config: Config) -> None:
-    """End a change that waits: the present nodes stay, and the joining nodes are removed."""
+    """Cancel a pending change: the present nodes stay, and the joining nodes are removed."""
     _change(config, (), (), _RECORD_S)
 
 

@@ -51,7 +51,7 @@ KILL_TIMEOUT_S = 2.0
 
 @changing_verb(cli, "cluster kill-leader", "exchange cluster kill-leader")
 def kill_leader(config: Config) -> None:
-    """Kill the leader's process, to try a failover.
+    """Kill the leader's process, to test a failover.
 
     It sends SIGKILL to the leader of a local `exchange up`.
     """

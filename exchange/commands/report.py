@@ -411,7 +411,7 @@ def trades(config: Config, **options: Any) -> None:
 @config_verb(report, "executions", "exchange report executions --firm FIRM1 --month last --csv")
 @_of_trades
 def executions(config: Config, **options: Any) -> None:
-    """List the sides of trades, with liquidity and fee.
+    """List executions (one side of a trade each), with liquidity and fee.
 
     No row names the other side, so a member may get the report of its firm.
     """
@@ -421,7 +421,7 @@ def executions(config: Config, **options: Any) -> None:
 @config_verb(report, "routes", "exchange report routes --account ACC1 --day 2030-01-02")
 @_options([], "")
 def routes(config: Config, **options: Any) -> None:
-    """List the children that were sent to other venues.
+    """List the child orders that were sent to other venues.
 
     Each row has the shares that the venue has filled until now, their value and the venue's fee.
     """

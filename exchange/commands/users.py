@@ -117,7 +117,7 @@ def _lines(shown: dict[str, str]) -> list[str]:
 
 @config_verb(users, "list", "exchange users list")
 def list_users(config: Config) -> None:
-    """Show each user, the account or firm, the role, the ids of the keys, and how it logs in."""
+    """Show each user, the account or firm, the role, the IDs of the keys, and how it logs in."""
     rows = user_rows(config)
     shown = [row | {"firm": row.get("firm", ""), "keys": " ".join(row["keys"])} for row in rows]
     used = [key for key in _OPTIONAL_COLUMNS if any(key in row for row in rows)]

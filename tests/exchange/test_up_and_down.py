@@ -142,6 +142,7 @@ def test_an_exchange_in_the_background(config):
     assert (again.returncode, "is already running" in again.stderr) == (2, True)
     book = json.loads(run(config, "book", "aapl", "--json").stdout)
     assert (book["symbol"], book["bids"], book["tradingState"]) == ("AAPL", [], "TRADING")
+    assert run(config, "book", "AAPL").stdout == "Book of AAPL (trading): no bids and no asks\n"
     assert "'APPL' is not one of" in run(config, "book", "APPL").stderr
     assert run(config, "cluster", "roll", "gateway-fix").returncode == 0
     assert run(config, "cluster", "kill-leader").returncode == 0
