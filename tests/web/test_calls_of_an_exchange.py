@@ -109,7 +109,7 @@ async def test_operators_and_the_member_see_the_rates_of_an_account(tmp_path: Pa
         rates = await lab.verb(*words, "--portfolio", "--short-bps", "exchange")
         assert rates["own_rates"] == ["initial_bps", "maintenance_bps", "min_equity"]
         shown = await lab.exchange.output("accounts", "show", "ACC1")
-        assert ["maintenance_bps", "1500"] in map(str.split, shown.splitlines())
+        assert ["maintenance", "bps", "1,500"] in map(str.split, shown.splitlines())
         portfolio = (await lab.ask(ann, "GET", "/v1/portfolio")).body
         assert (portfolio["buyingPower"], portfolio["marginRates"]) == (
             "1000000.00",
