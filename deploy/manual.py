@@ -21,6 +21,7 @@ _CODE_OR_LINK: Final = re.compile(
     re.DOTALL | re.MULTILINE,
 )
 _HEADING_OR_ENTRY: Final = re.compile(r"^(##+) (.+)|^\* \[([^]]+)\]\(([^)#]+)\)", re.MULTILINE)
+_WHOLE_NAMES_IN_TABLES: Final = ".md-typeset td code { word-break: normal; }"
 _SETTINGS: Final = {
     "site_name": "Replicated exchange",
     "docs_dir": "pages",
@@ -30,6 +31,7 @@ _SETTINGS: Final = {
         "icon": {"logo": "lucide/chart-candlestick"},
         "features": ["navigation.indexes", "navigation.footer", "content.code.copy"],
     },
+    "extra_css": ["tables.css"],
     "markdown_extensions": [
         "tables",
         "pymdownx.highlight",
@@ -82,6 +84,7 @@ def build(root: Path, folder: Path) -> int:
     for page in (root / "docs").rglob("*.md"):
         (pages / page.relative_to(root / "docs")).write_text(for_site(root, page), "utf-8")
     (pages / "CHANGELOG.md").write_text(for_site(root, root / "CHANGELOG.md"), "utf-8")
+    (pages / "tables.css").write_text(_WHOLE_NAMES_IN_TABLES)
     settings = _SETTINGS | {"nav": navigation((pages / "README.md").read_text("utf-8"))}
     (folder / "mkdocs.yml").write_text(json.dumps(settings))  # JSON is YAML
     command = [sys.executable, "-m", "zensical", "build", "--strict"]
