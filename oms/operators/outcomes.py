@@ -134,7 +134,8 @@ def _records(acted: OperatorActed, command: Command, operator: str, reason: str)
 
 
 def result_of(events: Iterable[Event]) -> Result:
-    """Read the events of one operator command."""
+    """Read the events of one operator command. The state keeps the result of a task, so its
+    sentences may change only together with a switch in oms/version.py."""
     outcome, problem, change, proposed_by = Outcome.CARRIED_OUT, "", 0, ""
     notes: list[str] = []
     not_busted: list[BustRefused] = []
@@ -198,8 +199,8 @@ def held_text(symbol: str, number: int) -> str:
 
 def _overtaken_text(ended: ChangeEnded) -> str:
     return (
-        f"change {ended.number} of {ended.proposed_by} no longer awaits approval, because this "
-        "command has superseded it"
+        f"change {ended.number} of {ended.proposed_by} no longer waits, because this command has "
+        "overtaken it"
     )
 
 
@@ -218,7 +219,7 @@ def _exits_texts(events: Sequence[Event]) -> Iterator[str]:
     if numbers := sorted(exits - busted):
         more = f" and {len(numbers) - _BUSTS_NAMED:,} more" if len(numbers) > _BUSTS_NAMED else ""
         named = ", ".join(f"order {each}" for each in numbers[:_BUSTS_NAMED])
-        yield f"exit orders that were reduced or canceled: {named}{more}"
+        yield f"exits that are reduced or canceled: {named}{more}"
 
 
 def _not_busted_text(refused: list[BustRefused]) -> str:

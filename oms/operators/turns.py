@@ -23,13 +23,14 @@ from oms.operators.approvals import check_length, with_approval
 from oms.operators.needs import needs_of
 from oms.operators.outcomes import result_of
 from oms.operators.table import DECLARED
-from oms.refusals import refusal_event
+from oms.refusals import refusal_event, worded
 from oms.state.exchange_state import ExchangeState
 from oms.state.tasks import TASKS_MAX, LedgerUse, Needs, Task
 from oms.state.work import OF_A_TASK, Cursor, JobKind
 from oms.trading.kill_switch import watch_limits
 from oms.trading.market_changes import market_is_changing
 from oms.trading.work import Piece, queue_job, room_of_a_command, spend, step_of
+from oms.version import Rules
 
 _SWEEPS: Final = (JobKind.REVALUE, JobKind.CLOSE_ACCOUNTS)
 _MARKET_CHANGES: Final = (
@@ -153,10 +154,15 @@ def _start(state: ExchangeState, number: int, task: Task) -> list[Event]:
     if state.ledger is not None:
         events += watch_limits(state)
     spend(state, _START_UNITS)
-    outcome, problem, change, proposed_by, notes = result_of(events)
-    kept = str(outcome), problem[:_PROBLEM_KEPT], change, proposed_by, notes[: _NOTES_KEPT + 1]
-    state.tasks.keep_result(number, kept)
+    state.tasks.keep_result(number, kept_result(state.rules, events))
     return [_progress(number, TaskStage.STARTS), *events]
+
+
+def kept_result(rules: Rules, events: list[Event]) -> tuple[str, str, int, str, tuple[str, ...]]:
+    """The Result of a task, as the state keeps it."""
+    outcome, problem, change, proposed_by, notes = result_of(events)
+    notes = tuple(worded(rules, each) for each in notes[: _NOTES_KEPT + 1])
+    return str(outcome), problem[:_PROBLEM_KEPT], change, proposed_by, notes
 
 
 def _needs_left(state: ExchangeState, needs: Needs) -> Needs | None:

@@ -161,5 +161,5 @@ def test_the_bust_of_a_whole_entry_ends_its_exits_and_names_them():
     profit, stop = broker.state.sessions["A1"].open_orders
     events = broker.do(CommandKind.BUST_TRADE, 1, "wrong")
     assert story(events)[:2] == ["profit LINKED", "stop LINKED"]
-    named = f"exit orders that were reduced or canceled: order {profit}, order {stop}"
+    named = f"exits that are reduced or canceled: order {profit}, order {stop}"
     assert result_of(events).notes[-1] == named

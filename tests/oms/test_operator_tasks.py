@@ -14,18 +14,20 @@ from support.driver import Driver, of_kind
 from cluster import replica
 from gateway.operations.described import described
 from oms.accounts.entitlements import ActionKind as Action
-from oms.accounts.limits import Scope, Setter
+from oms.accounts.limits import Scope, Setter, Status
 from oms.accounts.margin import US_RULES
 from oms.commands import CommandKind as Kind
 from oms.commands import ExecutedSide
-from oms.events import BookingReason, EventKind
+from oms.events import BookingReason, ChangeEnding, EventKind
 from oms.events.codes import DELISTING_REASON
 from oms.events.table import decode
+from oms.operators import turns
 from oms.operators.limits import limits_change
 from oms.operators.outcomes import TaskWatch, answer_to, result_of
 from oms.state import work
 from oms.submissions import SUBMITTED_COMMANDS
 from oms.trading.action_checks import action_effect
+from oms.version import Rules
 
 NAMES = [f"A{number}" for number in range(24)]
 SYMBOLS = ("AAPL", "MSFT", "INTC")
@@ -396,3 +398,17 @@ def test_a_large_change_takes_one_proposal_and_one_approval(monkeypatch, name):
     assert exchange.audit()[-1]["approved_by"] == "bob"
     short = exchange.state.ledger.accounts["SHORT"]
     assert short.is_called if name == "margin" else short.positions["AAPL"].quantity == -1_500
+
+
+@pytest.mark.parametrize(("rules", "words"), [(5, "kill-switch"), (6, "risk kill-switch")])
+def test_the_state_keeps_the_notes_of_a_task_in_the_words_of_its_rules(rules, words):
+    """Otherwise a node of release 0.3 would have another state hash."""
+    events = [
+        (EventKind.ACCOUNT_MOVED, "", "A", "F", "G", 0, ((Scope.ACCOUNT, "A", "", Status.HALTED),)),
+        (EventKind.CHANGE_ENDED, "", 1, "ann", ChangeEnding.APPROVED),
+        (EventKind.CHANGE_ENDED, "", 2, "bob", ChangeEnding.OVERTAKEN),
+    ]
+    assert turns.kept_result(Rules(rules), events)[-1] == (
+        f"account A stays halted, as it was in F; `exchange {words} --status active` lifts that",
+        "change 2 of bob no longer waits, because this command has overtaken it",
+    )
