@@ -74,7 +74,7 @@ $(BIN)/python:
 
 # One stamp per set of packages; each is made again when one of SOURCES changes.
 $(VENV)/.runtime: $(SOURCES) | $(BIN)/python
-	@echo "make: installing into $(VENV) and compiling the core; this takes about half a minute"
+	@echo "make: installing into $(VENV) and compiling the core; this takes a minute or more"
 	@$(MAKE) --no-print-directory -j2 .project .dependencies
 	@touch $@
 
