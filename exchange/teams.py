@@ -157,6 +157,16 @@ def read_credentials(path: Path) -> dict[str, Credentials]:
     return {team_key(row[0]): Credentials(*row) for row in rows}
 
 
+def set_aside(path: Path) -> Path:
+    """Rename keys.csv to the first free one of keys.old-1.csv and so on. Raises ConfigError."""
+    names = (path.with_stem(f"{path.stem}.old-{number}") for number in count(1))
+    try:
+        return path.rename(next(each for each in names if not each.exists()))
+    except OSError as error:
+        problem = f"cannot be renamed ({error.strerror})"
+        raise ConfigError(str(path), problem, "--keys another-file.csv") from error
+
+
 def write_credentials(path: Path, rows: Iterable[Credentials]) -> None:
     """Replace the file at once, durably, and for its owner alone. Raises ConfigError."""
     text = io.StringIO()

@@ -30,6 +30,7 @@ from exchange.commands.payments import (
     takes_force,
 )
 from exchange.config.csv_file import read_csv_members
+from exchange.config.differences import OLD_IN_FILE
 from exchange.config.file import Config, read_table
 from exchange.config.keys import ConfigError, keys_of
 from exchange.config.members import LARGEST_QUANTITY, AccountSection
@@ -152,7 +153,7 @@ def add(
     funds = ((account, int(AccountType[kind.upper()]), units),)
     command = commands.AddReferenceData(CommandKind.ADD_REFERENCE_DATA, (), (row,), ())
     act_or_fail(config, (*command, funds))
-    report(_account(config, account), f"{account} is open; put it into exchange.toml, too")
+    report(_account(config, account), f"{account} is open")
 
 
 @acting_verb(accounts, "change", "exchange accounts change ACC1 --max-order-quantity 5000")
@@ -177,7 +178,8 @@ def change(
     ):
         sentence = f"{account} has these limits already: nothing is changed"
     else:
-        sentence = f"{account} has its new limits; put them into exchange.toml, too"
+        sentence = f"{account} has its new limits"
+        sentence += OLD_IN_FILE if account in config.by_name("accounts") else ""
     act_or_fail(config, commands.ChangeAccounts(CommandKind.CHANGE_ACCOUNTS, (row,)))
     report(_account(config, account), sentence)
 

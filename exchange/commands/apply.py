@@ -101,7 +101,8 @@ def apply(config: Config, changes: bool) -> None:
         waiting += proposals_in(act(config, routing_command(config.routing, config.venues)))
     # A name needs its instrument, which may wait for approval.
     symbols = {str(row[0]) for row in (held.instruments if waiting else wanted["instruments"])}
-    name_lines, proposed = apply_names(config, symbols, changes=changes)
+    added = {row[0] for row in new["instruments"]}
+    name_lines, proposed = apply_names(config, symbols, added, changes=changes)
     waiting += proposed
     moves = move_accounts(config, held, is_wanted=changes)
     waiting += moves.waiting

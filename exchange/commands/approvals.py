@@ -12,6 +12,7 @@ from exchange.commands.clearing_reader import refusal_by_the_ledger
 from exchange.commands.dates import local_calendar
 from exchange.commands.nodes import act, act_or_fail, ask, on_nodes
 from exchange.commands.options import Failed, acting_verb, cli, config_verb, yes_option
+from exchange.commands.parameters import selection_argument
 from exchange.commands.payments import ask_about
 from exchange.config.file import Config
 from exchange.output import Table, listed, report, say, time_text
@@ -32,7 +33,7 @@ def approvals() -> None:
 
 
 @config_verb(approvals, "list", "exchange compliance approvals list")
-@click.argument("numbers", type=_NUMBER, nargs=-1, metavar="[NUMBER]...")
+@selection_argument("numbers", type=_NUMBER, nargs=-1, metavar="[NUMBER]...")
 def list_waiting(config: Config, numbers: tuple[int, ...]) -> None:
     """Show the changes that wait for a second operator.
 

@@ -2,6 +2,10 @@
 
 from __future__ import annotations
 
+import csv
+import shutil
+import sys
+import textwrap
 from itertools import starmap
 from typing import Any, Final
 
@@ -9,16 +13,19 @@ import click
 
 from cluster import system
 from cluster.replica import ACTIONS_MAX, Action
+from cluster.server.plain_text import no_formula
 from exchange.commands.archive import archive_key_option, opened
 from exchange.commands.dates import local_calendar, time_option
 from exchange.commands.nodes import ask
 from exchange.commands.options import Failed, cli, config_verb, reraised
 from exchange.config.file import Config
-from exchange.output import Table, report, time_text
+from exchange.output import Table, report, shown_zone, tell, time_text, wants_json
+from exchange.table_style import Styled, styled
 from gateway.operations.described import described, outcome_text
 
 _LAST: Final = 50
 _ALL: Final = 1 << 63
+_COLUMNS: Final = ("time", "operator", "certificate", "action", "reason", "outcome")
 
 
 @cli.group(epilog="Example: exchange audit list")
@@ -37,19 +44,23 @@ def audit() -> None:
 @click.option("--to", "end", metavar="TIME", help="The last day, or the end time (exclusive).")
 @click.option("--archive", metavar="ARCHIVE", help="Read only this archive, and ask no node.")
 @archive_key_option
+@click.option("--csv", "as_csv", is_flag=True, help="Print CSV on stdout, with the details.")
 def list_actions(config: Config, last: int | None, wants_all: bool, **options: Any) -> None:
     """Show the commands of operators, oldest first.
 
     Each has the time, the person who gave it, the certificate with which it came, the --reason, and
-    its outcome: carried out, refused or proposed. A loan is under way until the ledger has booked
-    or refused it. An approval names who proposed the change and who approved it. With tls.roles the
-    nodes have checked that the person is the certificate's owner, or a user of the operations page.
+    its outcome: carried out, refused or proposed. A command that still waits for its result, as
+    `exchange clearing lend` waits for the ledger, is shown as "under way". An approval names who
+    proposed the change and who approved it. With tls.roles the nodes have checked that the person
+    is the certificate's owner, or a user of the operations page.
 
     The nodes remember the latest 1,000 commands. Earlier ones come from the archive and from the
     events that the nodes keep.
     """
     if last and wants_all:
         raise click.UsageError("choose --last or --all")
+    if options["as_csv"] and wants_json():
+        raise click.UsageError("choose --csv or --json")
     calendar = local_calendar(config)
     from_ns = time_option("--from", options["start"], calendar) if options["start"] else 0
     to_ns = time_option("--to", options["end"], calendar) if options["end"] else _ALL
@@ -62,7 +73,50 @@ def list_actions(config: Config, last: int | None, wants_all: bool, **options: A
     if options["archive"] or not (is_whole or is_recent):
         actions = _reaching_back(config, (count, from_ns, to_ns), of_nodes, options)
     rows = [{"time": time_text(one.time_ns, calendar.zone), **described(one)} for one in actions]
-    report(rows, Table("operators", map(_table_row, rows)))
+    if options["as_csv"]:
+        _print_csv(rows)
+    elif wants_json():
+        report(rows)
+    else:
+        _print_list([_table_row(row) for row in rows])
+
+
+def _print_csv(rows: list[dict[str, Any]]) -> None:
+    writer = csv.writer(sys.stdout, lineterminator="\n")
+    writer.writerow((*_COLUMNS, "details"))
+    for row in rows:
+        cells = (*_table_row(row).values(), "; ".join(row["details"]))
+        writer.writerow(no_formula(cell or "") for cell in cells)
+
+
+def _print_list(rows: list[dict[str, Any]]) -> None:
+    """A table without its empty columns, or paragraphs if the terminal is too narrow for it."""
+    columns = [name for name in _COLUMNS if any(row[name] for row in rows)]
+    if rows and sys.stdout.isatty():
+        cells = [[row[name] for name in columns] for row in rows]
+        shown = styled("operators", columns, cells, shown_zone)
+        width = shutil.get_terminal_size().columns
+        if not shown.plain_lines(width):
+            for line in paragraphs(shown, width):
+                tell(line)
+            return
+    report(rows, Table("operators", rows, columns))
+
+
+def paragraphs(table: Styled, width: int) -> list[str]:
+    """For each row, a line with the time, the person and the outcome, and below it the action."""
+    lines = [table.title]
+    wrapped = textwrap.TextWrapper(
+        max(width, 20), subsequent_indent=" " * 6, break_on_hyphens=False
+    )
+    for cells in table.rows:
+        row = dict.fromkeys(_COLUMNS, "") | dict(zip(table.headings, cells, strict=True))
+        certificate = row["certificate"] and f"certificate {row['certificate']}"
+        head = "  ".join(filter(None, (row["time"], row["operator"], certificate, row["outcome"])))
+        reason = row["reason"] and f"    reason: {row['reason']}"
+        for text in (head, f"    {row['action']}", reason):
+            lines += wrapped.wrap(text)
+    return lines
 
 
 def _reaching_back(

@@ -42,6 +42,7 @@ from exchange.teams import (
     draw_credentials,
     read_credentials,
     read_teams,
+    set_aside,
     team_key,
     write_credentials,
 )
@@ -182,10 +183,17 @@ def teams(
         new = [row for row in rows if team_key(row.team) not in known]
         held = {each["account"]: each for each in ask_all(config, "accounts")["accounts"]}
         kind = kind or (held[facts["teams"][0][1]]["type"] if facts["teams"] else "cash")
-        credentials = read_credentials(keys)
+        found = read_credentials(keys)
+        credentials = found if _is_of_this_competition(found, known) else {}
         if new:
+            is_stale = bool(found) and not credentials
             # The secrets are on the disk before they are valid, so no interruption loses one.
             _draw(config, new, credentials, held, known)
+            if is_stale:
+                warn(
+                    f"{keys} had no key of this competition: it is kept as {set_aside(keys)}, and "
+                    "the new teams get new passwords and keys"
+                )
             write_credentials(keys, credentials.values())
         own = [(row.team, credentials[team_key(row.team)]) for row in new]
         waiting = [*facts["proposals"], *_add(config, own, start, AccountType[kind.upper()], firm)]
@@ -220,6 +228,13 @@ def _alone_in(folder: Path) -> Iterator[None]:
         os.close(descriptor)
 
 
+def _is_of_this_competition(credentials: dict[str, Credentials], known: dict[str, Any]) -> bool:
+    """Whether a team has or awaits one of these keys. Otherwise the file may be from before a
+    reset or from another exchange, and its secrets must not become valid again."""
+    key_ids = {key_id for *_, own in known.values() for key_id in own}
+    return any(line.key_id in key_ids for line in credentials.values())
+
+
 def _draw(
     config: Config,
     new: Sequence[TeamRow],
@@ -227,7 +242,8 @@ def _draw(
     held: dict[str, Any],
     known: dict[str, Any],
 ) -> None:
-    """Add a line to `credentials` for each new team. A line of an interrupted run stays."""
+    """Add a line to `credentials` for each new team. A line of an interrupted run stays. That of a
+    removed team does not, because its account is still in use."""
     users = (user["name"] for user in user_rows(config))
     firms = (each["firm"] for each in held.values())
     in_use = {*held, *firms, *users, *config.by_name("accounts"), *(t[1] for t in known.values())}

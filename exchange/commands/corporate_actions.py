@@ -14,7 +14,7 @@ from exchange.commands.instruments import instruments
 from exchange.commands.market import market
 from exchange.commands.nodes import act_or_fail, ask, ask_all
 from exchange.commands.options import COUNT, Failed, Function, acting_verb, config_verb, second_name
-from exchange.commands.parameters import plain_price
+from exchange.commands.parameters import plain_price, selection_argument
 from exchange.config.file import Config
 from exchange.output import Table, counted, first_lines, report, wants_json
 from oms.accounts.entitlements import CASH_DECIMALS, CASH_PER_UNIT, ActionKind, ActionTerms
@@ -109,7 +109,7 @@ def dividend(config: Config, symbol: str, amount: int, **guards: bool) -> None:
 
 
 @config_verb(instruments, "dividends", "exchange instruments dividends AAPL")
-@click.argument("symbol", default="")
+@selection_argument("symbol", default="")
 def dividends(config: Config, symbol: str) -> None:
     """List the dividends that can be corrected."""
     found = ask_all(config, "dividends", symbol)["dividends"]

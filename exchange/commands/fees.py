@@ -9,6 +9,7 @@ import click
 
 from exchange.commands.nodes import act_or_fail, ask, ask_all
 from exchange.commands.options import Failed, Function, acting_verb, cli, config_verb
+from exchange.commands.parameters import selection_argument
 from exchange.config.fees import FeeSection, fees_command
 from exchange.config.file import FILE_NAME, Config
 from exchange.output import LONGEST_LIST, Table, report
@@ -39,7 +40,7 @@ def fees() -> None:
 
 
 @config_verb(fees, "show", "exchange fees show ACC1")
-@click.argument("account", default="")
+@selection_argument("account", default="")
 def show(config: Config, account: str) -> None:
     """Show the rates, and the fees that accounts have paid.
 

@@ -12,7 +12,7 @@ import click
 from exchange.commands import options
 from exchange.commands.nodes import act_or_fail, ask, ask_all
 from exchange.commands.options import FILE, Failed, acting_verb, cli, config_verb
-from exchange.commands.parameters import emptiable_option, plain_price
+from exchange.commands.parameters import emptiable_option, plain_price, selection_argument
 from exchange.config.file import Config
 from exchange.config.keys import ConfigError
 from exchange.index_members import Row, row_of_word, rows_of_file
@@ -199,7 +199,7 @@ def _shown(facts: IndexFacts) -> dict[str, Any]:
 
 
 @config_verb(indices, "show", "exchange market indices show TECH")
-@click.argument("name", default="")
+@selection_argument("name", default="")
 def show(config: Config, name: str) -> None:
     """Show all indices, or one with its members."""
     if not name:

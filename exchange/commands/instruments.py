@@ -28,7 +28,7 @@ from exchange.commands.rates import BasisPoints, ask_about_rates
 from exchange.commands.reference import field_options, names_of_nodes, set_rows, take_rows
 from exchange.commands.risk import check_restrictable, set_restricted
 from exchange.config.csv_file import read_csv_members
-from exchange.config.differences import INSTRUMENT_RULES
+from exchange.config.differences import INSTRUMENT_RULES, OLD_IN_FILE, not_routed
 from exchange.config.file import Config, read_table
 from exchange.config.instrument_names import names_in
 from exchange.config.keys import ConfigError
@@ -150,8 +150,10 @@ def add(config: Config, symbol: str, reference_price: str, yes: bool, **said: An
     end_if_waiting(waiting + _set_terms(config, _by_symbol(config), {symbol: terms}))
     sentence = (
         f"{symbol} is listed, and closed until the schedule or `exchange market open {symbol}` "
-        "opens it; put it into exchange.toml, too"
+        "opens it"
     )
+    for warning in not_routed(config, [symbol]):
+        warn(warning)
     report(_by_symbol(config)[symbol], sentence)
 
 
@@ -180,7 +182,7 @@ def change(config: Config, symbol: str, yes: bool, **said: Any) -> None:
         waiting = proposals_in(act(config, command))
     waiting += set_rows(config, identifiers, today(trade_calendar(config)))
     end_if_waiting(waiting + _set_terms(config, known, {symbol: terms}))
-    hint = "; put its new rules into exchange.toml, too" if rules else ""
+    hint = OLD_IN_FILE if rules and symbol in config.by_name("instruments") else ""
     now = _by_symbol(config)[symbol]
     names = (*rules, *terms, "status")
     if not identifiers and all(now.get(name) == known[symbol].get(name) for name in names):

@@ -11,6 +11,7 @@ import click
 from cluster import system
 from cluster.server.plain_text import plain
 from exchange.commands.options import COUNT, Failed, cli, config_option, verb
+from exchange.commands.parameters import selection_argument
 from exchange.config.file import Config
 from exchange.log_reader import LogReader, merged
 from exchange.output import config_words, joined, program
@@ -19,7 +20,7 @@ _POLL_S: Final = 0.2
 
 
 @verb(cli, "logs", "exchange logs gateway-fix --follow")
-@click.argument("processes", nargs=-1, metavar="[PROCESS]...")
+@selection_argument("processes", nargs=-1, metavar="[PROCESS]...")
 @click.option("--follow", "-f", is_flag=True, help="Go on printing new lines, until Ctrl-C.")
 @click.option(
     "--lines", "-n", type=COUNT, default=20, show_default=True, help="Last lines of each log."

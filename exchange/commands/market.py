@@ -21,6 +21,7 @@ from exchange.commands.options import (
     confirm,
     yes_option,
 )
+from exchange.commands.parameters import selection_argument
 from exchange.config.file import Config
 from exchange.config.protection import protection_command
 from exchange.node_queries import configuration
@@ -60,7 +61,7 @@ _POLL_S: Final = 0.05
 _CANCEL_TIMEOUT_S: Final = 60.0
 """Long enough to cancel hundreds of thousands of orders."""
 
-_symbols_argument = click.argument("symbols", nargs=-1, metavar="[SYMBOL]...")
+_symbols_argument = selection_argument("symbols", nargs=-1, metavar="[SYMBOL]...")
 
 
 @cli.group(epilog="Example: exchange market halt AAPL")

@@ -5,14 +5,25 @@ See docs/reference/command-line.md.
 
 from __future__ import annotations
 
+import re
 from collections.abc import Mapping, Sequence
 from functools import partial
-from typing import Any
+from typing import Any, Final
 
 import click
 from click.types import FloatParamType, IntParamType
 
 from exchange.typed_numbers import is_identifier, ungrouped
+
+_SELECTS: Final = re.compile(r"^Only |^\w+ only th(?!is archive)|instrument only|default: all\b")
+"""The help of an option without which a command applies to all."""
+
+
+class Selection(click.Argument):
+    """An argument without which a command applies to all."""
+
+
+selection_argument = partial(click.argument, cls=Selection)
 
 
 class Option(click.Option):
@@ -88,11 +99,19 @@ def _checked(param: click.Parameter, value: Any) -> Any:
     if not isinstance(value, str):
         return value
     if not value.strip() and not getattr(param, "may_be_empty", False):
-        remedy = "Give a value" if param.required else "Give a value, or leave it out"
-        raise ValueError(f"it is empty, perhaps because a variable is not set. {remedy}")
+        raise ValueError(f"it is empty, perhaps because a variable is not set. {_remedy(param)}")
     if takes_separators(param):
         return ungrouped(value, has_fractions=isinstance(param.type, FloatParamType))
     return value
+
+
+def _remedy(param: click.Parameter) -> str:
+    """It never advises leaving a value out, which may widen the command."""
+    about = getattr(param, "help", None) or ""
+    if param.required or not (isinstance(param, Selection) or _SELECTS.search(about)):
+        return "Give a value"
+    what = "all instruments" if param.name in ("symbol", "symbols") else "all"
+    return f"Give a value. Leaving it out means {what}"
 
 
 def wants_help(ctx: click.Context, values: Mapping[str, Any]) -> bool:

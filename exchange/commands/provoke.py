@@ -12,6 +12,7 @@ from cluster import system
 from cluster.admin import Unreachable
 from exchange.commands.nodes import act_or_fail, on_nodes
 from exchange.commands.options import Failed, Function, acting_verb, cli, config_verb
+from exchange.commands.parameters import selection_argument
 from exchange.config.file import Config
 from exchange.config.keys import several
 from exchange.http_client import CONNECT_ERRORS, get_json
@@ -225,7 +226,7 @@ def clear(config: Config, session: str) -> None:
 
 
 @config_verb(provoke, "list", "exchange sim provoke list CLIENT1")
-@click.argument("session", required=False)
+@selection_argument("session", required=False)
 def list_faults(config: Config, session: str | None) -> None:
     """Show the pending faults, and the last 20 of each session that have ended."""
     sessions = system.run(_faults(config, session))

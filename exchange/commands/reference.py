@@ -108,19 +108,21 @@ def names_of_nodes(config: Config) -> dict[str, str]:
 
 
 def apply_names(
-    config: Config, symbols: Container[str], *, changes: bool
+    config: Config, symbols: Container[str], added: Container[str], *, changes: bool
 ) -> tuple[list[str], list[int]]:
     """Give the listed instruments the names of the file: those without a name, and with `changes`
-    all. Return sentences, and the numbers of the changes that wait."""
+    all. Return sentences, and the numbers of the changes that wait. The name of an instrument that
+    was just `added` gets no sentence."""
     wanted = {symbol: name for symbol, name in names_in(config).items() if symbol in symbols}
     held = names_of_nodes(config) if wanted else {}
     new = {symbol: name for symbol, name in wanted.items() if symbol not in held}
     other = {symbol: name for symbol, name in wanted.items() if held.get(symbol, name) != name}
     waiting = set_rows(config, name_rows(new), FROM_THE_START)
-    lines = [f"new names: {listed(list(new))}"] if new else []
+    named = [symbol for symbol in new if symbol not in added]
+    lines = [f"instruments that got their name from the file: {listed(named)}"] if named else []
     if other and changes:
         waiting += set_rows(config, name_rows(other), today(trade_calendar(config)))
-        lines.append(f"changed names: {listed(list(other))}")
+        lines.append(f"renamed instruments: {listed(list(other))}")
     elif other:
         lines.append(f"the file has other names for {listed(list(other))}: --changes applies them")
     return lines, waiting

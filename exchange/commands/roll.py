@@ -18,6 +18,7 @@ from exchange.commands.options import (
     name_exchange,
     reraised,
 )
+from exchange.commands.parameters import selection_argument
 from exchange.config.file import Config
 from exchange.output import joined, report, tell, wants_json
 from exchange.roll.compose import Compose
@@ -38,7 +39,7 @@ def _words(ctx: click.Context, param: click.Parameter, text: str | None) -> list
 
 
 @config_verb(cli, "cluster roll", "exchange cluster roll --program /opt/exchange-2/bin/exchange")
-@click.argument("names", metavar="[NAME]...", nargs=-1)
+@selection_argument("names", metavar="[NAME]...", nargs=-1)
 @click.option("--all", "has_all", is_flag=True, help="Also the gateways and all other processes.")
 @click.option("--program", type=FILE, help="Under `exchange up`: another `exchange` to run.")
 @click.option("--systemd", is_flag=True, help="Restart the units exchange@NAME of this machine.")

@@ -14,6 +14,7 @@ from cluster import system
 from cluster.server.admission.passwords import hash_password
 from exchange.commands import options
 from exchange.commands.options import PATH, cli, config_verb, report_option, reraised, verb
+from exchange.commands.parameters import selection_argument
 from exchange.config.differences import DIFFERS, INSTRUMENT_RULES, differences
 from exchange.config.file import FILE_NAME, LISTS, TABLES, Config, load
 from exchange.config.keys import keys_of, toml_text
@@ -195,7 +196,7 @@ def _differences(config: Config) -> list[str]:
 
 
 @verb(cli, "config keys", "exchange config keys trading_day")
-@click.argument("table", type=click.Choice([*TABLES, *LISTS]), required=False)
+@selection_argument("table", type=click.Choice([*TABLES, *LISTS]), required=False)
 def settings(table: str | None) -> None:
     """Describe the keys of exchange.toml: all, or those of TABLE."""
     from exchange.config.reference import part_on, reference_page

@@ -13,6 +13,7 @@ import click
 from cluster.settings import Text
 from exchange.commands import options
 from exchange.commands.options import FILE, Failed, cli, config_verb, reraised
+from exchange.commands.parameters import selection_argument
 from exchange.commands.reference import from_option
 from exchange.config.csv_file import read_csv_members
 from exchange.config.file import Config, read_table
@@ -142,8 +143,8 @@ def _add(config: Config, path: Path | None, entries: list[Entry]) -> None:
 
 
 @config_verb(short_codes, "list", "exchange compliance short-codes list FIRM1")
-@click.argument("firm", default="")
-@click.argument("code", default="")
+@selection_argument("firm", default="")
+@selection_argument("code", default="")
 @register_option
 def list_codes(config: Config, firm: str, code: str, register: Path | None) -> None:
     """Show the identities of all codes, of a firm's, or of one."""

@@ -2,7 +2,8 @@
 
 Instruments, accounts, sessions and protection are replicated. They came from a file once, and a
 node that starts with another file does not change them. Each key yields one sentence, however many
-instruments it concerns.
+instruments it concerns. Instruments and accounts that only the exchange has are no difference,
+because commands add them.
 """
 
 from __future__ import annotations
@@ -15,14 +16,16 @@ from exchange.config.file import FILE_NAME, Config, reference_data
 from exchange.config.keys import several
 from exchange.config.protection import KEY_OF_RULE, protection_command
 from exchange.config.routing import routing_command
-from exchange.config.simulated_traders import ACCOUNTS, SESSIONS
-from oms.faults import COUNTERPARTY
+from exchange.config.simulated_traders import SESSIONS
 from oms.price import format_exactly, format_price
 from oms.state.protection_rules import InstrumentProtection
 from oms.state.replicated_configuration import ReplicatedConfiguration
 from oms.state.users import web_session
 
 DIFFERS: Final = f"{FILE_NAME} differs from the configuration in the cluster"
+OLD_IN_FILE: Final = (
+    f"; change {FILE_NAME} as well, or `exchange config apply --changes` restores the file's values"
+)
 _NEW_CLUSTER: Final = "this key applies only to a new cluster with empty data folders"
 _APPLY: Final = "`exchange config apply` adds what is new in the file"
 _CHANGE: Final = "`exchange config apply --changes` applies the file"
@@ -47,9 +50,8 @@ def differences(config: Config, held: ReplicatedConfiguration) -> list[str]:
     instruments, accounts, ours = map(_by_name, reference_data(config))
     theirs = _by_name(held.sessions)
     found = _compare("instruments", instruments, _by_name(held.instruments), "cannot be traded")
-    unlisted = {*ACCOUNTS, COUNTERPARTY.account}
-    of_members = (row for row in held.accounts if row[0] in accounts or row[0] not in unlisted)
-    found += _compare("accounts", accounts, _by_name(of_members), "cannot be used")
+    found += not_routed(config, [each.symbol for each in held.instruments])
+    found += _compare("accounts", accounts, _by_name(held.accounts), "cannot be used")
     for name in ("fix_sessions", "ouch_users"):
         some = {who: ours[who] for who in config.by_name(name)}
         known = {who: theirs[who] for who in some if who in theirs}
@@ -63,6 +65,18 @@ def differences(config: Config, held: ReplicatedConfiguration) -> list[str]:
     if has_other_routing(config, held):
         found.append(f"[routing] and [[venues]]: the exchange has other values; {_CHANGE}")
     return [*found, *_of_protection(config, held), *kyc_differences(config, held)]
+
+
+def not_routed(config: Config, symbols: Iterable[str]) -> list[str]:
+    """A sentence if the router lacks some of these: for a venue without `symbols`, it asks for the
+    prices of the file's instruments."""
+    venues, named = [v.name for v in config.venues if not v.symbols], config.by_name("instruments")
+    if not (venues and (left := [each for each in symbols if each not in named])):
+        return []
+    return [
+        f"the router has no prices of {several(left)} from {several(venues)}: add each instrument "
+        f"to {FILE_NAME}, and restart the router"
+    ]
 
 
 def zone_warning(config: Config, zone: str | None) -> str:
@@ -135,11 +149,6 @@ def _compare(
         found.append(
             f"{section} that are in the file but not on the exchange: {several(missing)}: they "
             f"{consequence}; {_APPLY}"
-        )
-    if left := [who for who in theirs if who not in ours]:
-        found.append(
-            f"{section} that are on the exchange but not in the file: {several(left)}: the "
-            "exchange keeps them"
         )
     return [*found, *_compare_fields(section, ours, theirs)]
 

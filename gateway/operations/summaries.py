@@ -15,6 +15,7 @@ from oms.operators.declaration import EFFECT, WARNING
 from oms.operators.market import STATE_VERBS
 from oms.operators.records import AND_MORE
 from oms.operators.reference_data import addition_lines
+from oms.settlement_dates import FIRST_DATE, date_text
 
 _GROUPS: Final = {
     "config": "apply",
@@ -34,10 +35,16 @@ _LACKS_OBJECTS: Final = re.compile(
     r"|apply \[routing|users add \S+$|competition reset"
 )
 _FOR_ALL: Final = re.compile(f"market (resume|{'|'.join(STATE_VERBS.values())})")
-_ADDED: Final = (
+_NAMES: Final = re.compile(r"reference instrument (\S+) --name ('[^']+'|\"[^\"]+\") --from (\S+)")
+"""Three commands can give an instrument its name, and the record does not say which one did."""
+_SHORTER: Final = (
+    (re.compile(r"user \S+: (\S+ of account \S+)"), r"\1"),
+    (re.compile(r"team (.+): account (\S+) of firm \2, user \S+"), r"\1 (\2)"),
+    (re.compile(r"team (.+): account (\S+) of firm (\S+), user \S+"), r"\1 (\2 of firm \3)"),
     (re.compile(r"instrument (.+) --reference-price (\S+).*"), r"instrument \1 at \2"),
     (re.compile(r"account (.+) --firm .* --type (\S+) --cash (\S+).*"), r"\2 account \1 with \3"),
 )
+"""Details, and their forms in a summary."""
 _OBJECTS_MAX: Final = 6
 
 
@@ -48,7 +55,10 @@ def summary(text: str, details: Sequence[str], command: Command = ()) -> str:
     if text.startswith(("approvals approve", "approvals reject")) and details:
         return f"{in_group(text)}: {summary(details[0], details[1:])}"
     if _ADDS.fullmatch(text) and (added := objects or _additions(command)):
-        return f"add {_listed([*map(_addition, added)])}"
+        return f"add {_listed(added)}"
+    if found := _NAMES.fullmatch(text):
+        since = "" if found[3] == date_text(FIRST_DATE) else f" from {found[3]}"
+        return f"name instrument {found[1]} {found[2]}{since}"
     if objects and _LACKS_OBJECTS.match(text):
         return f"{in_group(text)}: {_listed(objects)}"
     return f"{text} (all instruments)" if _FOR_ALL.fullmatch(text) else in_group(text)
@@ -70,8 +80,9 @@ def _additions(command: Command) -> list[str]:
     return [*addition_lines((command[0], *tables)), *counted]
 
 
-def _addition(line: str) -> str:
-    return next((found.expand(new) for old, new in _ADDED if (found := old.fullmatch(line))), line)
+def _shorter(line: str) -> str:
+    forms = (found.expand(new) for old, new in _SHORTER if (found := old.fullmatch(line)))
+    return next(forms, line)
 
 
 def _listed(objects: Sequence[str]) -> str:
@@ -79,4 +90,4 @@ def _listed(objects: Sequence[str]) -> str:
     shown, left = objects[:_OBJECTS_MAX], len(objects) - _OBJECTS_MAX
     if left > 0:
         shown = [*shown, AND_MORE if objects[-1] == AND_MORE else f"and {left} more"]
-    return "; ".join(shown)
+    return "; ".join(map(_shorter, shown))

@@ -21,10 +21,11 @@ from cluster.storage.journal import Journal
 from exchange.config.differences import DIFFERS, differences, unknown_sessions
 from exchange.config.file import Config, load, parse
 from exchange.config.protection import Protection, protection_command
+from exchange.config.routing import VenueSection
 from exchange.config.settings import node_settings
 from exchange.new_folder import write_exchange_folder
 from exchange.stored_configuration import stored_configuration
-from oms.commands import Command
+from oms.commands import Command, CommandKind
 from oms.state.replicated_configuration import ReplicatedConfiguration, replicated_configuration
 from oms.state_machine import ExchangeStateMachine
 from oms.version import RULES_VERSION
@@ -97,11 +98,17 @@ def test_thousands_of_differences_are_a_sentence_for_each_key() -> None:
     ]
     assert "S0 0.05 in the file, 0.01 on the exchange, S1" in found[0]
     assert "and 7,997 more" in found[0]
-    gone = differences(parse({"instruments": instruments[:1]}), held)
-    assert len(gone) == 1
-    assert (
-        "instruments that are on the exchange but not in the file: S1, S2, S3 and 7,996" in gone[0]
-    )
+
+
+def test_what_commands_have_added_matters_only_to_a_router() -> None:
+    config, rows = parse({}), (("NEWCO", 100, 1, 5_0000, 1_000, 999),)
+    added = (CommandKind.ADD_REFERENCE_DATA, rows, (("BULLS", "BULLS", 9, 9),), ())
+    held = held_by(config, added)
+    assert (len(held.instruments), held.accounts[-1][0]) == (len(config.instruments) + 1, "BULLS")
+    assert differences(config, held) == []
+    venues = VenueSection(name="EAST"), VenueSection(name="WEST", symbols=("*",))
+    found = differences(dataclasses.replace(config, venues=venues), held)
+    assert found[0].startswith("the router has no prices of NEWCO from EAST: add")
 
 
 def test_each_key_of_protection_is_compared_under_its_own_name() -> None:

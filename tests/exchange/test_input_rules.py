@@ -47,6 +47,20 @@ def test_no_value_may_be_empty_unless_its_help_says_what_that_means(text):
             assert refusal.value.param is parameter, name
 
 
+def test_the_refusal_of_an_empty_value_says_where_none_means_all():
+    remedies = {}
+    for name, command, parameter in with_values():
+        if not getattr(parameter, "may_be_empty", False):
+            with pytest.raises(click.BadParameter) as refusal:
+                parsed(command, parameter, "")
+            remedies[name] = refusal.value.message.partition("Give a value")[2]
+    for name in ("market halt symbols", "market close symbols", "risk kill-switch --symbol"):
+        assert remedies[name] == ". Leaving it out means all instruments"
+    for name in ("logs processes", "clearing collect --account", "users revoke --key"):
+        assert remedies[name] == ". Leaving it out means all"
+    assert remedies["audit list --archive"] == remedies["accounts add account"] == ""
+
+
 def test_each_count_takes_separators_and_no_identifier_does():
     numbers = [e for e in with_values() if isinstance(e[2].type, IntParamType | FloatParamType)]
     counts = {name for name, _, parameter in numbers if takes_separators(parameter)}

@@ -116,6 +116,22 @@ def test_an_approval_names_what_it_approves_and_a_long_list_is_cut():
     assert long["summary"].endswith("session F of account LONG; and 2 more")
 
 
+@pytest.mark.parametrize(
+    ("command", "line"),
+    [
+        ((Kind.ADD_USER, *TABLES[Kind.ADD_USER][0]), "users add ann: trader of account LONG"),
+        ((Kind.ADD_TEAMS, *TABLES[Kind.ADD_TEAMS][0]), "in cash, 100 AAPL; Bulls (T1)"),
+        (
+            (Kind.SET_IDENTIFIERS, 20270105, (("instrument", "AAPL", "name", "A Co"),)),
+            "name instrument AAPL 'A Co' from 2027-01-05",
+        ),
+    ],
+)
+def test_a_summary_says_each_thing_once(command, line, state):
+    row = described(Action(0, "ann", "", command, "", begin_record(state, command, 0)))
+    assert row["summary"].endswith(line)
+
+
 def test_a_command_of_which_only_the_event_is_left_names_what_that_has():
     row = described(Action(0, "ann", "", (Kind.ADD_REFERENCE_DATA, (ACME,), 5, ())))
     assert row["summary"] == "add instrument ACME at 12.50; 5 accounts"

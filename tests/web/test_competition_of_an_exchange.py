@@ -197,6 +197,29 @@ async def test_teams_join_trade_and_start_again(tmp_path, monkeypatch):
         assert await status_of(keys["BULLS"].password) == 401
 
 
+async def test_no_secret_of_a_removed_team_or_an_earlier_exchange_becomes_valid(tmp_path):
+    organizer, files, secrets = Organizer(None, tmp_path), [], []
+    (tmp_path / "teams.csv").write_text("team\nBulls\nBears\n")
+
+    def note(*accounts):
+        keys = organizer.keys
+        secrets.extend(each for a in accounts for each in (keys[a].password, keys[a].secret))
+        files.append(organizer.path.read_bytes())
+
+    async with web_lab(tmp_path / "autumn") as organizer.lab:
+        await organizer(f"{organizer.teams} --cash 1")
+        note("BULLS", "BEARS")
+        await organizer("competition remove Bulls --yes")
+        await organizer(organizer.teams)
+        note("BULLS2")
+    async with web_lab(tmp_path / "spring") as organizer.lab:
+        await organizer(f"{organizer.teams} --cash 1")
+        note("BULLS", "BEARS")
+        await organizer.ranking(organizer.keys["BEARS"])
+    assert len(set(secrets)) == 10
+    assert [each.read_bytes() for each in tmp_path.glob("keys.old-*.csv")] == [files[1]]
+
+
 async def test_a_timer_survives_its_leader_and_a_team_is_removed(tmp_path):
     async with web_lab(tmp_path / "x") as lab:
         organizer = Organizer(lab, tmp_path)

@@ -84,6 +84,9 @@ async def test_the_file_and_the_commands_set_the_name_that_all_interfaces_show(t
         await check("OLD", "Newer", "Newer")
         await exchange.verb("config", "apply", "--changes")
         await check("OLD", "Old & Co", "Old & Co")
+        with config.source.open("a") as file:
+            file.write('\n[[instruments]]\nsymbol = "TIDE"\nname = "Tide Energy"\n')
+        assert await exchange.output("config", "apply") == "new instruments: TIDE\n"
         for each in sessions:
             each.writer.close()
 
