@@ -23,6 +23,7 @@ from cluster.codec import MARK_STATE, NO_HASH, NO_ROOM, OPERATE, CodecError, Fra
 from cluster.directory import note_members, voters_among
 from cluster.errors import NoQuorum as NoQuorum  # noqa: PLC0414
 from cluster.errors import Unreachable as Unreachable  # noqa: PLC0414
+from cluster.errors import no_node_answers
 from cluster.server.tls import dial_options, reason
 from cluster.service import Command, Event
 from cluster.settings import Address
@@ -184,8 +185,7 @@ async def _statuses(
         if found := {node: one for node, one in answers.items() if _is_status(one)}:
             ours = _exchange_in(found, addresses)
             return {node: one for node, one in found.items() if ours in ("", one.get("cluster_id"))}
-    problems = "; ".join(map(str, answers.values()))
-    raise Unreachable(f"no node answers: is the exchange up? {problems}")
+    raise Unreachable(no_node_answers(answers.values()))
 
 
 def _takes_orders(answer: Any) -> bool:

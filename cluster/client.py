@@ -446,8 +446,6 @@ class ClusterClient:
             return f"the {what} timed out (is a machine overloaded, or does a firewall block it?)"
         if isinstance(error, ConnectionResetError):
             return "it closed the connection at once, and its log has the reason"
-        if isinstance(error, ConnectionRefusedError):
-            return "nothing listens at this address"
         return reason(error)
 
     async def _rest(self, pause_s: float) -> float:

@@ -18,6 +18,7 @@ from typing import Any, Final, NamedTuple
 from cluster import system
 from cluster.checksum import crc32c
 from cluster.codec import CodecError, pack
+from cluster.folders import make_folder
 from cluster.membership import Member, Membership, membership_of, with_addresses
 from cluster.server.small_files import write_file
 from cluster.settings import Address
@@ -71,7 +72,7 @@ def read_copy(folder: Path, cluster_id: str) -> Learned | None:
 
 def keep_learned(folder: Path, new: Learned) -> None:
     """Write the file, unless another process has written a later membership. Raises OSError."""
-    folder.mkdir(parents=True, exist_ok=True)
+    make_folder(folder)
     lock = os.open(folder, os.O_RDONLY | os.O_DIRECTORY)
     try:
         fcntl.flock(lock, fcntl.LOCK_EX)

@@ -2,7 +2,13 @@
 
 from __future__ import annotations
 
+from collections.abc import Iterable
+from typing import Final
+
 from cluster.codec import Refusal
+
+NOT_LISTENING: Final = "nothing listens at this address"
+NO_NODE_ANSWERS: Final = "no node answers: is the exchange up?"
 
 
 class Unreachable(Exception):
@@ -27,3 +33,11 @@ class NodeRemoved(Exception):
 
 class Superseded(Exception):
     """A promotion of the other site has ended this node's history; the text says what to do."""
+
+
+def no_node_answers(problems: Iterable[object]) -> str:
+    """The sentence for Unreachable. It has each node's problem, unless all are simply down."""
+    texts = [str(each) for each in problems]
+    if all(text.endswith(NOT_LISTENING) for text in texts):
+        return NO_NODE_ANSWERS
+    return f"{NO_NODE_ANSWERS} {'; '.join(texts)}"

@@ -35,7 +35,7 @@ from cluster.codec import (
 )
 from cluster.codec import Position as Position  # noqa: PLC0414
 from cluster.directory import note_members, voters_among
-from cluster.errors import ClientRefused, NoQuorum, Unreachable
+from cluster.errors import ClientRefused, NoQuorum, Unreachable, no_node_answers
 from cluster.gaps import Gaps
 from cluster.resolver import Resolver
 from cluster.server.tls import dial_options, reason
@@ -344,9 +344,10 @@ class Search:
         waited_s = asyncio.get_running_loop().time() - self.served_s
         if self.patience_s is not None and waited_s >= self.patience_s:
             reasons = sorted({**self.problems, **self.refusals}.items())
-            details = "".join(f"; node {node_id}: {why}" for node_id, why in reasons)
+            problems = [f"node {node_id}: {why}" for node_id, why in reasons]
             if not self.answering:
-                raise Unreachable(f"no node answers: is the exchange up?{details[1:]}")
+                raise Unreachable(no_node_answers(problems))
+            details = "".join(f"; {each}" for each in problems)
             nodes = ", ".join(map(str, sorted(self.answering)))
             raise NoQuorum(f"no node has a leader; nodes that answer: {nodes}{details}")
         self._next_round()

@@ -97,6 +97,16 @@ def _may_upgrade(facts: Facts) -> bool:
     return bool(facts["active_rules"] and (facts["newest_rules"] or 0) > facts["active_rules"])
 
 
+def upgrade_advice(facts: Facts) -> list[str]:
+    """Say how to start the newer rules that all nodes know, if there are any."""
+    if not _may_upgrade(facts):
+        return []
+    return [
+        f"The features of rules {facts['newest_rules']} are still off. When all processes run this "
+        "release, turn them on with `exchange cluster upgrade --finish`."
+    ]
+
+
 def version_text(facts: Facts) -> str:
     """Return the epoch and the active rules version; "" if no node has reported them."""
     named = {"epoch": facts["epoch"], "rules": facts["active_rules"]}

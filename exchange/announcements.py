@@ -47,6 +47,8 @@ def as_sentences(config: Config, event: Event, *, is_detached: bool = False) -> 
     if event["event"] == "exited":
         name = event["process"]
         tell(f"{name} {ending(event['code'])}. For its log: {command(f'logs {name}')}")
+    elif event["event"] == "stopped" and "reason" in event:
+        tell("The exchange has stopped.")
     elif event["event"] != "ready":
         tell(_SENTENCES[event["event"]].format_map(event))
     else:

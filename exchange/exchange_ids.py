@@ -18,6 +18,8 @@ from cluster import admin, system
 from cluster.codec import CodecError, pack, unpack
 from cluster.directory import FILE_NAME as NODES_FILE
 from cluster.directory import node_folders, read_learned
+from cluster.errors import no_node_answers
+from cluster.folders import make_folder
 from cluster.server.small_files import write_file
 from cluster.server.tls import TlsError, client_context, node_name
 from cluster.settings import TlsSettings
@@ -151,7 +153,7 @@ def exchange_of_gateway(config: Config, name: str) -> str:
 
 def note_exchange(folder: Path, cluster_id: str) -> None:
     """Record the exchange that a gateway's folder belongs to. Raises OSError."""
-    folder.mkdir(parents=True, exist_ok=True)
+    make_folder(folder)
     write_file(folder / FILE_NAME, checked(pack((_VERSION, cluster_id))))
 
 
@@ -210,6 +212,5 @@ async def running_exchanges(config: Config) -> dict[int, str]:
     answers = await admin.exchange_ids(node_addresses(config), any_client_tls(config))
     found = {node: each for node, each in answers.items() if type(each) is str}
     if not found:
-        problems = "; ".join(str(answer) for answer in answers.values())
-        raise admin.Unreachable(f"no node answers: is the exchange up? {problems}")
+        raise admin.Unreachable(no_node_answers(answers.values()))
     return found

@@ -13,6 +13,7 @@ import click
 from exchange.command_tree import cli
 
 _EXIT_USAGE: Final = 2
+_EXIT_INTERRUPTED: Final = 130
 
 
 def exit_code_of(words: Sequence[str] | None = None) -> int:
@@ -38,12 +39,15 @@ def _explain(error: BaseException) -> int:
 
     from cluster import system
     from cluster.admin import NoQuorum, Unreachable
+    from cluster.errors import NO_NODE_ANSWERS
     from exchange.commands import options
     from exchange.config.exposure import Unsafe
     from exchange.config.keys import ConfigError
-    from exchange.output import say
+    from exchange.output import program, say
 
     def end(sentence: str, code: int) -> int:
+        if sentence.endswith(NO_NODE_ANSWERS):
+            sentence += f" To start it on one machine, run `{program()} up --detach` in its folder"
         say(f"exchange: {sentence}")
         return code
 
@@ -62,8 +66,10 @@ def _explain(error: BaseException) -> int:
             return end(str(error), options.EXIT_NO_QUORUM)
         case options.ExitWith():
             return end(str(error), error.code)
+        case options.Unanswered():
+            return _EXIT_INTERRUPTED
         case click.Abort() | KeyboardInterrupt() | asyncio.CancelledError():
-            return end("interrupted", 130)
+            return end("interrupted", _EXIT_INTERRUPTED)
         case BrokenPipeError():
             if system.owns_process():
                 sys.stderr.close()

@@ -11,11 +11,12 @@ import ctypes
 import fcntl
 import os
 import signal
-from collections.abc import Iterator, Mapping
+from collections.abc import Callable, Iterator, Mapping
 from pathlib import Path
 from typing import Final
 
 from cluster import system
+from cluster.folders import has_left
 from exchange.config.file import Config
 from exchange.processes import running_pid, writing_to
 
@@ -43,9 +44,11 @@ def _lock_path(config: Config) -> Path:
 
 
 @contextlib.contextmanager
-def only_supervisor(config: Config) -> Iterator[None]:
+def only_supervisor(config: Config) -> Iterator[Callable[[], bool]]:
     """Be the one `exchange up` of the data folder. Raises AlreadyUp or ConfigError. The block must
-    not call supervisor_pid(), because closing the file a second time would end the lock."""
+    not call supervisor_pid(), because closing the file a second time would end the lock.
+
+    Yields a function that reports whether the lock file has left its path."""
     with writing_to(path := _lock_path(config)):
         file = path.open("ab")
     with file:
@@ -53,7 +56,7 @@ def only_supervisor(config: Config) -> Iterator[None]:
             fcntl.lockf(file, fcntl.LOCK_EX | fcntl.LOCK_NB)
         except (BlockingIOError, PermissionError):
             raise AlreadyUp from None
-        yield
+        yield lambda: has_left(path, file.fileno())
 
 
 def lock_owner(config: Config) -> int | None:

@@ -20,6 +20,7 @@ from cryptography.exceptions import InvalidTag
 from cryptography.hazmat.primitives.ciphers.aead import AESGCM
 
 from cluster import system
+from cluster.folders import make_folder
 from cluster.server.small_files import PRIVATE, write_file
 
 RECORDS: Final = "personal-data"
@@ -305,7 +306,7 @@ class PersonalData:
     def _prepare(self) -> None:
         try:
             for folder in (each / part for each in self.folders for part in (KEYS, RECORDS)):
-                folder.mkdir(0o700, parents=True, exist_ok=True)
+                make_folder(folder, 0o700)
                 folder.chmod(0o700)
         except OSError as error:
             raise _not_usable(error) from error

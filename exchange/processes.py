@@ -14,6 +14,7 @@ from pathlib import Path
 
 from cluster import system
 from cluster.build import run_module
+from cluster.folders import has_left
 from cluster.server.tls import is_node_name
 from exchange.config.file import Config
 from exchange.config.keys import ConfigError
@@ -97,9 +98,12 @@ def pid_file(config: Config, name: str) -> Iterator[None]:
             os.ftruncate(descriptor, 0)
             end = b"\n" if system.owns_process() else _EMBEDDED
             os.write(descriptor, b"%d%b" % (os.getpid(), end))
-        at_exit.callback(path.unlink, missing_ok=True)
-        at_exit.callback(started_mark_path(config, name).unlink, missing_ok=True)
-        yield
+        try:
+            yield
+        finally:
+            if not has_left(path, descriptor):  # the path may belong to a new exchange by now
+                started_mark_path(config, name).unlink(missing_ok=True)
+                path.unlink(missing_ok=True)
 
 
 def unfinished_restore(config: Config) -> Path:

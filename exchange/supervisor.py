@@ -36,7 +36,9 @@ READY_POLL_S = 0.05
 LATE_POLL_S = 0.5
 """The poll interval for late processes once orders are accepted."""
 NODES_POLL_S = 0.5
+FOLDER_POLL_S = 0.5
 STOP_TIMEOUT_S = 10.0
+EXIT_FOLDER_GONE = 1
 EXIT_UNREACHABLE = 3
 FIRST_PAUSE_S = 0.1
 LONGEST_PAUSE_S = 30.0
@@ -79,9 +81,11 @@ class Supervisor:
         """The program onto which a node was last rolled. New nodes get it, too."""
         self._stop = asyncio.Event()
         self._ended_early: tuple[str, int] | None = None
+        self._is_folder_gone: Callable[[], bool] = lambda: False
 
-    async def run(self) -> int:
-        """Run until SIGTERM or SIGINT; returns the exit code."""
+    async def run(self, is_folder_gone: Callable[[], bool] = lambda: False) -> int:
+        """Run until SIGTERM or SIGINT, or until the data folder is gone; returns the exit code."""
+        self._is_folder_gone = is_folder_gone
         loop = asyncio.get_running_loop()
         for number in (signal.SIGTERM, signal.SIGINT, signal.SIGQUIT):
             loop.add_signal_handler(number, self._stop.set)
@@ -90,6 +94,7 @@ class Supervisor:
             closed = self._stop.set if os.isatty(0) else self._reopen_logs
             loop.add_signal_handler(signal.SIGHUP, closed)
         loop.add_signal_handler(signal.SIGUSR1, self._reopen_logs)
+        guarding = asyncio.create_task(self._stop_without_folder())
         try:
             for process in self._processes:
                 line = command_line(self._config, process, supervised=True)
@@ -113,9 +118,28 @@ class Supervisor:
         finally:
             begun_s = time.monotonic()
             await self._stop_all()
+            why = {"reason": "data_dir_gone"} if await guarding else {}
             with contextlib.suppress(OSError):  # the pipe or the terminal was closed
-                self._emit({"event": "stopped", "seconds": _seconds_since(begun_s)})
-        return code
+                self._emit({"event": "stopped", "seconds": _seconds_since(begun_s), **why})
+        return EXIT_FOLDER_GONE if why else code
+
+    async def _stop_without_folder(self) -> bool:
+        """Stop the exchange if its data folder is missing twice in a row, because `exchange down`
+        can then no longer find the processes. Returns whether that has happened."""
+        misses = 0
+        while misses < 2:
+            if await self._stopped_within(FOLDER_POLL_S):
+                return False
+            misses = misses + 1 if self._is_folder_gone() else 0
+        self._stop.set()
+        with contextlib.suppress(OSError):
+            print(
+                f"the data folder {self._config.data_dir}, or its file run/up.lock, was moved or "
+                "deleted, so all processes stop. If it was moved, start the exchange at its new "
+                "place",
+                file=sys.stderr,
+            )
+        return True
 
     async def _start(self, name: str, line: list[str], environment: dict[str, str] | None) -> None:
         await self._spawn(name, line, environment)
@@ -229,6 +253,8 @@ class Supervisor:
         while not await self._stopped_within(pause_s):
             if not self._was_ready or (name != TRADERS and running_pid(self._config, name)):
                 pause_s = max(pause_s, LATE_POLL_S)
+                continue
+            if self._is_folder_gone():  # a new process would create it again
                 continue
             try:
                 await self._spawn(name, line, environment)

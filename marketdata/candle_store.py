@@ -21,6 +21,7 @@ from operator import itemgetter
 from pathlib import Path
 from typing import Final
 
+from cluster.folders import make_folder
 from cluster.storage.database import open_database, version_of
 from marketdata import index_candles
 from marketdata.candles import (
@@ -137,7 +138,7 @@ class CandleStore:
 
     def __init__(self, path: Path, zone: tzinfo = UTC) -> None:
         """Open or create a file. `zone` gives the date of a trade until the exchange has one."""
-        path.parent.mkdir(parents=True, exist_ok=True)
+        make_folder(path.parent)
         # Used only from an executor with a single thread.
         self._database = open_database(path, MIGRATIONS)
         self._use(Calendar(zone, self._zone_changes()))

@@ -26,6 +26,7 @@ from typing import Any, Final, cast
 
 from cluster.access import CLIENT_PREFIX, OPERATOR, Names
 from cluster.codec import TOOL_PREFIX
+from cluster.errors import NOT_LISTENING
 from cluster.server.connection_slots import ConnectionSlots
 from cluster.settings import Address, TlsSettings
 
@@ -183,6 +184,8 @@ def is_open_to_others(secret: Path) -> bool:
 
 def reason(error: BaseException) -> str:
     """Why a handshake or a file failed, in a few words."""
+    if isinstance(error, ConnectionRefusedError):
+        return NOT_LISTENING
     if isinstance(error, ssl.SSLCertVerificationError):
         return f"the certificate is not accepted: {error.verify_message}"
     if isinstance(error, ssl.SSLError) and error.reason:

@@ -32,6 +32,7 @@ from pathlib import Path
 from typing import Final, Protocol
 
 from cluster import system
+from cluster.folders import make_folder
 
 _libc: Final = ctypes.CDLL(None, use_errno=True)
 _WRITE: Final = 2
@@ -260,7 +261,7 @@ class RealDisk:
         been killed before that."""
         if not path.is_dir():
             self.make_directory(path.parent)
-            path.mkdir(exist_ok=True)
+            make_folder(path)
         self.sync_directory(path.parent)
 
     def list_directory(self, path: Path) -> list[str]:

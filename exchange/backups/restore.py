@@ -66,7 +66,9 @@ def check_target(config: Config, node_ids: Iterable[int], *, with_gateways: bool
     """Raise BackupError if the exchange is running or a target folder exists. A gateway's folder
     that is not in the backup is newer and does not match it."""
     if names := ", ".join(running_processes(config)):
-        raise BackupError(f"{names}: still running. Stop every process first")
+        raise BackupError(
+            f"{names}: still running. Stop every process first, on one machine with `exchange down`"
+        )
     staging = unfinished_restore(config)
     if staging.exists():
         raise BackupError(

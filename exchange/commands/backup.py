@@ -339,7 +339,10 @@ def reset(config: Config, for_restore: bool, yes: bool) -> None:
     from exchange.exchange_ids import has_own_archive
 
     if running := _without_active_site(config, running_processes(config)):
-        raise Failed(f"{joined(running)}: still running. Stop every process first")
+        raise Failed(
+            f"{joined(running)}: still running. Stop every process first, on one machine with "
+            "`exchange down`"
+        )
     paths = to_be_reset(config.data_dir, for_restore=for_restore)
     names = [path.name for path in paths]
     archive = None if for_restore else own_archive(config)
@@ -365,7 +368,10 @@ def reset(config: Config, for_restore: bool, yes: bool) -> None:
             "the archive still holds the old exchange's data: set a new location in [archive]"
         )
     if unsaved := [name for name in names if name in ("history", "store", "surveillance")]:
-        lines.append(f"if a backup without a ledger is restored next, move {joined(unsaved)} back")
+        lines.append(
+            f"only if you now restore a backup of release 0.3 or earlier: move {joined(unsaved)} "
+            "back first, because such a backup does not contain that data"
+        )
     report({"moved": names, "to": folder, "history": extent, "archive": renamed}, *lines)
 
 

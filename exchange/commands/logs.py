@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import contextlib
+import select
 import sys
 from typing import Final
 
@@ -23,7 +24,13 @@ _POLL_S: Final = 0.2
 @selection_argument("processes", nargs=-1, metavar="[PROCESS]...")
 @click.option("--follow", "-f", is_flag=True, help="Go on printing new lines, until Ctrl-C.")
 @click.option(
-    "--lines", "-n", type=COUNT, default=20, show_default=True, help="Last lines of each log."
+    "--lines",
+    "--tail",
+    "-n",
+    type=COUNT,
+    default=20,
+    show_default=True,
+    help="Last lines of each log.",
 )
 @config_option
 def logs(config: Config, processes: tuple[str, ...], follow: bool, lines: int) -> None:
@@ -61,7 +68,7 @@ def logs(config: Config, processes: tuple[str, ...], follow: bool, lines: int) -
                 for name, line in merged(readers):
                     print(f"{plain(name):<{width}} | {plain(line)}" if width else plain(line))
                 sys.stdout.flush()
-                if not follow:
+                if not follow or _has_reader_gone():
                     return
                 system.sleep(_POLL_S)
                 for name in chosen(written() - set(readers)):
@@ -72,4 +79,13 @@ def logs(config: Config, processes: tuple[str, ...], follow: bool, lines: int) -
 
 
 def _selects(word: str, name: str) -> bool:
-    return f"{name}-".startswith(f"{word}-")
+    """Docker Compose calls node-1 node1."""
+    return f"{name}-".startswith(f"{word}-") or word == name.replace("node-", "node")
+
+
+def _has_reader_gone() -> bool:
+    """Whether stdout is a pipe whose other end was closed, as by `head`."""
+    poll = select.poll()
+    with contextlib.suppress(OSError):  # the output of an embedded command is not a file
+        poll.register(sys.stdout, select.POLLERR | select.POLLHUP)
+    return bool(poll.poll(0))

@@ -14,6 +14,7 @@ from typing import TYPE_CHECKING, Any
 import click
 
 from cluster import admin, system
+from cluster.errors import NO_NODE_ANSWERS
 from exchange.backups.destinations import announce_takeover
 from exchange.backups.undone import undone_facts, undone_warning
 from exchange.commands.nodes import on_nodes
@@ -57,7 +58,7 @@ def kill_leader(config: Config) -> None:
     """
     found = system.run(node_statuses(config.node_addresses("node_http")))
     if not found:
-        raise ExitWith(EXIT_UNREACHABLE, "no node answers: is `exchange up` running?")
+        raise ExitWith(EXIT_UNREACHABLE, NO_NODE_ANSWERS)
     if (leader := leader_of(found)) is None:
         raise ExitWith(EXIT_NO_QUORUM, f"there is no leader; nodes that answer: {joined(found)}")
     name = f"node-{leader}"

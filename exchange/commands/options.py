@@ -227,6 +227,10 @@ def check_nodes(config: Config, option: str, *node_ids: int | None) -> None:
         raise click.UsageError(f"{option} {min(unknown)}: the nodes are {joined(config.node_ids)}")
 
 
+class Unanswered(click.Abort):
+    """A question had no terminal to answer it, and the user has been told."""
+
+
 def confirm(yes: bool, question: str, otherwise: str) -> None:
     """Ask, unless --yes was given. Raises ExitWith if the answer is no."""
     try:
@@ -235,6 +239,7 @@ def confirm(yes: bool, question: str, otherwise: str) -> None:
     except click.Abort:
         if not sys.stdin.isatty():
             click.echo("\nthis needs a confirmation, but there is no terminal: add --yes", err=True)
+            raise Unanswered from None
         raise
 
 

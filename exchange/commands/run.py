@@ -130,8 +130,8 @@ def up(
         emit=partial(announcements.as_sentences, config) if is_for_people else emit,
     )
     try:
-        with lifecycle.only_supervisor(config):
-            return system.run(supervisor.run())
+        with lifecycle.only_supervisor(config) as is_folder_gone:
+            return system.run(supervisor.run(is_folder_gone))
     except lifecycle.AlreadyUp:
         raise _already_running(config, ["another `exchange up`"]) from None
 
@@ -149,14 +149,16 @@ def _other_base_port(config: Config) -> int:
 
 def _check_ports(config: Config) -> None:
     """Name the taken ports once, before many processes each report theirs."""
-    from exchange.doctor.ports import taken_ports
+    from exchange.doctor.ports import first_holder, taken_ports
 
     if taken := taken_ports(config):
         shift = f"base_port = {_other_base_port(config)}"
+        names = [f"{port.bind.port} (for {port.process})" for port in taken]
+        holder = f"{found}. " if (found := first_holder(taken)) else ""
         raise ExitWith(
             EXIT_USAGE,
-            f"another program uses {'ports' if taken[1:] else 'port'} {several(taken, most=3)}. "
-            f"Stop it, or move all ports of this exchange: set {shift} at the top of "
+            f"another program uses {'ports' if taken[1:] else 'port'} {several(names, most=3)}. "
+            f"{holder}Stop it, or move all ports of this exchange: set {shift} at the top of "
             f"{config.source or FILE_NAME}",
         )
 

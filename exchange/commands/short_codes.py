@@ -12,7 +12,7 @@ import click
 
 from cluster.settings import Text
 from exchange.commands import options
-from exchange.commands.options import FILE, Failed, cli, config_verb, reraised
+from exchange.commands.options import FILE, ExitWith, Failed, cli, config_verb, confirm, reraised
 from exchange.commands.parameters import selection_argument
 from exchange.commands.reference import from_option
 from exchange.config.csv_file import read_csv_members
@@ -171,8 +171,10 @@ def erase(config: Config, firm: str, code: str, register: Path | None, yes: bool
             raise Failed(
                 f"{firm} has no short code {code}: see `exchange compliance short-codes list`"
             )
-    if not yes:
-        click.confirm(f"Erase short code {code} of {firm} for all days?", abort=True, err=True)
+    try:
+        confirm(yes, f"Erase short code {code} of {firm} for all days?", "nothing was erased")
+    except Failed as refusal:  # scripts know this exit code for the answer no
+        raise ExitWith(130, str(refusal)) from None
     with opened_register(config, register, writes=True) as codes:
         count = codes.erase(firm, code)
     report({"erased": count}, f"short code {code} of {firm} is erased")

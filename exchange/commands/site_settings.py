@@ -12,6 +12,7 @@ import click
 
 from cluster import system
 from cluster.admin import NoQuorum, Unreachable
+from cluster.errors import no_node_answers
 from cluster.membership import NOT_LEADING, Safety
 from cluster.settings import Address, WaitForDisk
 from cluster.sites import safety
@@ -153,7 +154,7 @@ def _look(config: Config) -> _Seen:
         problem = "is not set, so this exchange has one site (docs/reference/disaster-recovery.md)"
         raise ConfigError("sites.of_nodes", problem, '["east", "east", "east", "west", ...]')
     if not seen.nodes:
-        raise Unreachable(f"no node answers: {'; '.join(map(str, answers.values()))}")
+        raise Unreachable(no_node_answers(answers.values()))
     return seen
 
 

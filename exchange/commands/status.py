@@ -48,6 +48,8 @@ def status(config: Config) -> int:
         title = "no node answers: is the exchange up?"
     members = facts["topology"]
     lines = [] if topology.is_plain(members) or not answering else [*topology.lines(members)]
+    if any(node.get("event_seq") for node in answering):  # a new exchange has no rules before that
+        lines += topology.upgrade_advice(members)
     lines += [facts["problem"]] if facts["problem"] else []
     lines += [f"WARNING: {title}. {text}" for title, text in topology.problems(members)]
     lines += [

@@ -4,9 +4,12 @@ from __future__ import annotations
 
 import errno
 import socket
-from collections.abc import Iterator
+from collections.abc import Iterable, Iterator
+from contextlib import suppress
+from pathlib import Path
 from typing import Final, NamedTuple
 
+from cluster.server.plain_text import plain
 from cluster.settings import Address
 from exchange.config.file import Config, is_loopback
 from exchange.config.process_table import MARKET_DATA, NODE
@@ -17,9 +20,12 @@ from exchange.doctor.machine import Machine, is_own
 from marketdata.settings import unicast_lines
 
 _LINES: Final = ("line_a", "line_b")
+_COMMAND_CHARACTERS_MAX: Final = 200
 
 
-class _Port(NamedTuple):
+class Port(NamedTuple):
+    """A port that a process of this machine binds, and its key in [addresses]."""
+
     process: str
     key: str
     bind: Address
@@ -36,25 +42,54 @@ def checks(machine: Machine) -> Iterator[Check]:
     yield _outgoing(machine, {port.bind.port for port in ports})
 
 
-def taken_ports(config: Config) -> list[str]:
-    """The ports of this machine that other programs use, each with its process."""
+def taken_ports(config: Config) -> list[Port]:
+    """The ports of this machine that other programs use."""
     return [
-        f"{port.bind.port} (for {port.process})"
+        port
         for port in _ports(Machine(config))
         if getattr(_bind(port), "errno", None) == errno.EADDRINUSE
     ]
 
 
-def _ports(machine: Machine) -> Iterator[_Port]:
+def first_holder(ports: Iterable[Port]) -> str:
+    """A sentence with the pid and command that hold one of the ports; "" if /proc shows none."""
+    for port in ports:
+        sockets = set(_sockets_at(port))
+        for process in Path("/proc").glob("[0-9]*") if sockets else ():
+            with suppress(OSError):  # it has ended, or belongs to another user
+                if not sockets.isdisjoint(_open_files(process)):
+                    words = (process / "cmdline").read_text(errors="replace").split("\0")
+                    command = plain(" ".join(words).strip()[:_COMMAND_CHARACTERS_MAX])
+                    return f"Port {port.bind.port} is held by pid {process.name} (`{command}`)"
+    return ""
+
+
+def _sockets_at(port: Port) -> Iterator[str]:
+    """The sockets that are bound to a port, named as in /proc/PID/fd."""
+    table = "tcp" if port.kind == socket.SOCK_STREAM else "udp"
+    for name in (table, f"{table}6"):
+        with suppress(OSError):
+            for row in map(str.split, Path("/proc/net", name).read_text().splitlines()[1:]):
+                if row[1].endswith(f":{port.bind.port:04X}"):
+                    yield f"socket:[{row[9]}]"
+
+
+def _open_files(process: Path) -> Iterator[str]:
+    for descriptor in (process / "fd").iterdir():
+        with suppress(FileNotFoundError):
+            yield str(descriptor.readlink())
+
+
+def _ports(machine: Machine) -> Iterator[Port]:
     config = machine.config
     for process in machine.processes:
         for key in process.addresses:
-            yield _Port(process.name, key, config.bind(key, process.number))
+            yield Port(process.name, key, config.bind(key, process.number))
         if (feed := process.kind.feed) and config.addresses_of(feed):
             for line in unicast_lines(config.bind(feed, process.number)):
-                yield _Port(process.name, feed, line, socket.SOCK_DGRAM)
+                yield Port(process.name, feed, line, socket.SOCK_DGRAM)
         if process.kind is MARKET_DATA:
-            yield _Port(process.name, "rerequest", config.bind("rerequest"), socket.SOCK_DGRAM)
+            yield Port(process.name, "rerequest", config.bind("rerequest"), socket.SOCK_DGRAM)
 
 
 def _names(machine: Machine) -> Iterator[Fault]:
@@ -79,7 +114,7 @@ def _names(machine: Machine) -> Iterator[Fault]:
         yield Fault("no process has an address of this machine", remedy)
 
 
-def _bind(port: _Port) -> Exception | None:
+def _bind(port: Port) -> Exception | None:
     """Bind as the process would. The socket never listens, so no client reaches it."""
     with socket.socket(socket.AF_INET, port.kind) as probe:
         probe.setsockopt(socket.SOL_SOCKET, socket.SO_REUSEADDR, port.kind == socket.SOCK_STREAM)
@@ -90,7 +125,7 @@ def _bind(port: _Port) -> Exception | None:
     return None
 
 
-def _probe(port: _Port) -> Fault | None:
+def _probe(port: Port) -> Fault | None:
     if (error := _bind(port)) is None:
         return None
     what = f"addresses.{port.key} ({port.bind}) of {port.process}"

@@ -8,6 +8,7 @@ from functools import partial
 from pathlib import Path
 from typing import TYPE_CHECKING, BinaryIO, Final
 
+from cluster.folders import make_folder
 from cluster.reader import EventReader
 from exchange.config import settings
 from exchange.config.archive import BUCKET_URL, ArchiveSection, check_bucket_keys
@@ -112,7 +113,7 @@ def _opener(config: Config) -> Callable[[], Archive]:
     if folder is not None and folder.is_relative_to(config.data_dir):
         problem = "it is in the data folder, which a restore or a reset sets aside"
         raise ConfigError("archive.folder", problem, '"archive"')
-    _work_folder(config).mkdir(parents=True, exist_ok=True)
+    make_folder(_work_folder(config))
     return partial(_open, config.archive, scratch=_work_folder(config))
 
 

@@ -8,6 +8,7 @@ from collections.abc import Callable, Sequence
 from typing import Any, Final
 
 from cluster import admin, system
+from cluster.errors import no_node_answers
 from cluster.status import CLOSE_ENTRIES
 from exchange.active_rules import OldProgram, require_known
 from exchange.config.file import Config
@@ -34,8 +35,7 @@ def statuses_of(config: Config) -> Statuses:
         answers = system.run(asking)
         if found := {node: one for node, one in answers.items() if isinstance(one, dict)}:
             return without_aliases(found)
-    problems = "; ".join(map(str, answers.values()))
-    raise admin.Unreachable(f"no node answers: is the exchange up? {problems}")
+    raise admin.Unreachable(no_node_answers(answers.values()))
 
 
 def _is_observer(status: dict[str, Any]) -> bool:

@@ -24,6 +24,7 @@ from cluster import process_metrics, system
 from cluster.admin import Unreachable
 from cluster.client import ClientRefused
 from cluster.errors import NodeRemoved, Superseded
+from cluster.folders import working_in
 from cluster.server.small_files import write_file
 from cluster.storage.segment import JournalError
 from exchange import VERSION, log, processes, tuning
@@ -133,7 +134,7 @@ def _run_until_stopped(
         log.set_up(log_path, config.log_level, to_stderr=supervised_by is None, as_json=as_json)
     processes.check_no_unfinished_restore(config)
 
-    with processes.pid_file(config, name):
+    with processes.pid_file(config, name), working_in(config.data_dir):
         if supervised_by is None and (notes := os.environ.get("EXCHANGE_HEALTH_NOTES")):
             from exchange.healthcheck import url_of, write_notes  # see deploy/entrypoint
 

@@ -17,6 +17,7 @@ from urllib.parse import quote
 
 from cluster import process_metrics
 from cluster.errors import ClientRefused, NoQuorum, Unreachable
+from cluster.folders import make_folder
 from cluster.reader import EventReader
 from cluster.server.admission.tls import client_listener
 from cluster.server.failures import report_failure
@@ -227,7 +228,7 @@ class AtActiveSite:
         noted, present = folder / SITE_EPOCH, b"%d\n" % facts.site_epoch
         if (noted.read_bytes() if noted.exists() else b"0\n") == present:
             return
-        folder.mkdir(parents=True, exist_ok=True)
+        make_folder(folder)
         names = settings.clients_of(self._config, self._process)
         paths = {folder / f"{quote(name, safe='')}.store" for name in names}
         for path in paths.union(folder.glob("*.store")):

@@ -35,6 +35,7 @@ from urllib.parse import quote
 import native
 from cluster.client import COMMANDS_PER_FRAME, EventBatch
 from cluster.codec import FROM_OLDEST_EVENT
+from cluster.folders import make_folder
 from gateway.audience import Numbered, events_by_reader
 from gateway.control import Refused
 from gateway.fix.admission import ConnectionAdmission, Counters
@@ -151,7 +152,7 @@ class OrderEntry(BaseOrderEntry[FixGatewaySettings]):
         self._transact_times = UtcTimestampCache()
         self._report_templates: dict[tuple[str, bool], native.core.Templates] = {}
         """By FIX version, and by whether the session has notes."""
-        settings.data_dir.mkdir(parents=True, exist_ok=True)
+        make_folder(settings.data_dir)
         self._progress = ProgressFile(settings.data_dir / PROGRESS_FILE, sync=settings.store_sync)
         self._started_at = self.last_event_seq = self._progress.event_seq
         self.receipts = ReceiptFile(settings.data_dir, sync=settings.store_sync)

@@ -18,6 +18,7 @@ from typing import Final
 import msgspec
 
 from cluster import system
+from cluster.folders import make_folder
 from cluster.server.small_files import PRIVATE, is_missing_or_empty, write_file
 
 _KEY_BYTES: Final = 32
@@ -94,7 +95,7 @@ class Tokens:
 def read_or_make_key(path: Path) -> bytes:
     """The key in a file, which is created if it is missing or empty. Raises OSError."""
     if is_missing_or_empty(path):
-        path.parent.mkdir(parents=True, exist_ok=True)
+        make_folder(path.parent)
         folder = os.open(path.parent, os.O_RDONLY | os.O_DIRECTORY)
         try:
             fcntl.flock(folder, fcntl.LOCK_EX)  # gateways that start together need the same key

@@ -24,6 +24,7 @@ import native
 from cluster.client import EventBatch
 from cluster.codec import Refusal
 from cluster.errors import ClientRefused, NoQuorum, Unreachable
+from cluster.folders import make_folder
 from cluster.server.connection_slots import eviction_candidate
 from gateway.audience import Numbered, events_by_reader
 from gateway.control import Refused
@@ -102,7 +103,7 @@ class OuchOrderEntry(BaseOrderEntry[OuchGatewaySettings]):
         self._opening: dict[ClientSession, None] = {}
         self._unanswered: deque[tuple[int, int]] = deque()
         """For each group of commands received together: its last number and arrival time."""
-        settings.data_dir.mkdir(parents=True, exist_ok=True)
+        make_folder(settings.data_dir)
         self._days = Days()
         self._restored_s = 0
         self._unsettled: list[ClientSession] = []

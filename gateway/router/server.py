@@ -11,6 +11,7 @@ from prometheus_client import generate_latest
 
 from cluster import process_metrics, system
 from cluster.client import ClusterClient, ConnectionState, EventBatch
+from cluster.folders import make_folder
 from cluster.metrics import CONTENT_TYPE
 from cluster.server.failures import handle_failures, report_failure, reports_disk_errors
 from cluster.server.http_library import web
@@ -79,7 +80,7 @@ class RouterServer:
 
     def __init__(self, settings: RouterSettings, cluster: Callable[..., ClusterClient]) -> None:
         self.settings = settings
-        settings.data_dir.mkdir(parents=True, exist_ok=True)
+        make_folder(settings.data_dir)
         self.cluster = cluster(
             *(settings.client_id, settings.nodes),
             on_batch=self._on_batch,

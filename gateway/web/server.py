@@ -11,6 +11,7 @@ from typing import Any, Final
 
 from cluster import system
 from cluster.client import ClusterClient
+from cluster.folders import make_folder
 from cluster.server.admission.password_checks import CheckThreads, PasswordChecks
 from cluster.server.failures import report_failure
 from cluster.server.http_library import web
@@ -99,7 +100,7 @@ class WebGateway(GatewayProcess[WebGatewaySettings]):
         self, settings: WebGatewaySettings, *, cluster: ClusterFactory = ClusterClient
     ) -> None:
         super().__init__(settings, cluster)
-        settings.data_dir.mkdir(parents=True, exist_ok=True)
+        make_folder(settings.data_dir)
         self._site = WebSite(settings, self._new_cluster, self._threads)
         self.instruments = self._site.instruments
         entry, pacer = self._site.entry, self._site.pacer

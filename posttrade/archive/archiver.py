@@ -20,6 +20,7 @@ from typing import Any, Final, NamedTuple, TypeAlias, TypeVar
 from cluster import system
 from cluster.codec import LogFacts, Standing
 from cluster.errors import ClientRefused, NoQuorum, Unreachable
+from cluster.folders import make_folder
 from cluster.gaps import Gap, Gaps
 from cluster.replica import Action
 from cluster.retention.client import ArchiveClient, Holding, NodeFailure
@@ -158,7 +159,7 @@ class Archiver:
 
     def _open(self) -> Archive:
         """Find the archive's end, and finish an upload that was interrupted."""
-        self._settings.folder.mkdir(parents=True, exist_ok=True)
+        make_folder(self._settings.folder)
         archive = self._open_archive()
         numbers = archive.numbers()
         self._check_nothing_is_gone(archive.location, numbers)

@@ -17,6 +17,7 @@ import zstandard
 
 from cluster import system
 from cluster.codec import embedded, event_heads, frame, unpack
+from cluster.folders import make_folder
 from cluster.server.small_files import write_file
 from cluster.storage.event_store import Record
 from oms.calendar import Calendar
@@ -65,7 +66,7 @@ class Draft:
         until_index: int = 0,
     ) -> None:
         discard(folder)
-        folder.mkdir(parents=True)
+        make_folder(folder)
         self.first: Record | None = None
         self.last: Record | None = None
         self.day = ""
@@ -201,7 +202,7 @@ def add_checksums(folder: Path, part: Manifest, storage: Storage) -> None:
 
 
 def _add_bytes(folder: Path, storage: Storage, part: Manifest, key: str, data: bytes) -> None:
-    folder.mkdir(parents=True, exist_ok=True)
+    make_folder(folder)
     path = folder / "outgoing.tmp"
     path.write_bytes(data)
     storage.add(key, path, part.kept_until_s)

@@ -18,6 +18,7 @@ from pathlib import Path
 from typing import Final
 
 from cluster import system
+from cluster.folders import make_folder
 from cluster.server.small_files import write_file
 from cluster.storage.event_store import Record, stored_records
 from posttrade.audit.leaves import Tree
@@ -193,5 +194,5 @@ class OwnTree:
 
     def _write(self, name: str, content: bytes) -> None:
         path = self._folder / name
-        path.parent.mkdir(parents=True, exist_ok=True)
+        make_folder(path.parent)
         write_file(path, content)

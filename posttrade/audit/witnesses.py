@@ -7,6 +7,7 @@ from collections.abc import Mapping
 from typing import Any, Final, NamedTuple
 
 from cluster.access import TREE_QUERY
+from cluster.errors import no_node_answers
 from posttrade.audit.leaves import Tree
 from posttrade.audit.merkle import Tile
 from posttrade.audit.notes import Checkpoint, Key
@@ -102,8 +103,7 @@ class Witnesses:
 
     def _refusal(self, answers: Mapping[int, Answer]) -> Unavailable:
         if all(answer.state == State.AWAY for answer in answers.values()):
-            problems = "; ".join(why for _, why in answers.values())
-            return Away(f"no node answers: is the exchange up? {problems}")
+            return Away(no_node_answers(why for _, why in answers.values()))
         kind = NotKept if _lacking(answers) >= self.majority else Unavailable
         return kind("; ".join(reasons(answers)))
 

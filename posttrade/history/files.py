@@ -16,6 +16,7 @@ from pathlib import Path
 from typing import BinaryIO, Final, NamedTuple
 
 from cluster import system
+from cluster.folders import make_folder
 from cluster.server.small_files import write_file
 
 TABLES: Final = ("trades", "quotes", "candles")
@@ -84,7 +85,7 @@ class Files:
         """Make a file, and delete those that it replaces. Of a running day the previous one stays,
         for a download that is about to start."""
         path = self._folder / date / f"{revision}-{_STATES[is_complete]}" / name
-        path.parent.mkdir(parents=True, exist_ok=True)
+        make_folder(path.parent)
         unfinished = path.with_name(f"{name}.{os.getpid()}.tmp")
         try:
             with unfinished.open("w+b") as file:

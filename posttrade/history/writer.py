@@ -16,6 +16,7 @@ from pathlib import Path
 from typing import Final
 
 from cluster import system
+from cluster.folders import make_folder
 from cluster.reader import Position, ReadBatch
 from cluster.storage.database import open_database
 from oms.calendar import Calendar
@@ -62,7 +63,7 @@ class HistoryWriter(SkippingConsumer):
         """That of the recorded dates. Any thread may read it."""
 
     def open(self) -> Position | None:
-        self._folder.mkdir(parents=True, exist_ok=True)
+        make_folder(self._folder)
         with explained(self._path):
             self._database = database = Database(open_database(self._path, MIGRATIONS))
             database.connection.execute(f"PRAGMA journal_size_limit = {64 << 20}")

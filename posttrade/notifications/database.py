@@ -15,6 +15,7 @@ from pathlib import Path
 from typing import Final, TypeVar
 
 from cluster import system
+from cluster.folders import make_folder
 from cluster.reader import Position
 from cluster.server.small_files import PRIVATE
 from cluster.storage.database import NewerFormat, is_damage, open_database, version_of
@@ -163,7 +164,7 @@ class Database:
                 raise Unavailable(self._sentence(error)) from error
 
     def _connect(self) -> sqlite3.Connection:
-        self._path.parent.mkdir(0o700, parents=True, exist_ok=True)
+        make_folder(self._path.parent, 0o700)
         os.chmod(self._path.parent, 0o700)  # a restore creates it with the usual mode
         db = open_database(self._path, MIGRATIONS)
         os.chmod(self._path, PRIVATE)

@@ -12,6 +12,7 @@ from itertools import islice
 from operator import iadd
 from typing import Final
 
+from cluster.folders import make_folder
 from posttrade.consumer import Unavailable
 from posttrade.store.database import Database, Location, Parameters, Row
 from posttrade.store.schema import Dialect, Table
@@ -45,7 +46,7 @@ class Sqlite(Database):
     def __init__(self, location: Location, *, writes: bool) -> None:
         self.location, self._writes = location, writes
         if writes:
-            location.path.parent.mkdir(parents=True, exist_ok=True)
+            make_folder(location.path.parent)
         address = f"{location.path.absolute().as_uri()}?mode={'rwc' if writes else 'ro'}"
         with self._failures():
             self._db = sqlite3.connect(

@@ -14,6 +14,7 @@ from pathlib import Path
 from typing import Any, Final
 
 from cluster import system
+from cluster.folders import make_folder
 from cluster.gaps import Gaps
 from cluster.reader import Position, ReadBatch
 from cluster.storage.database import open_database
@@ -57,7 +58,7 @@ class AlertWriter(SkippingConsumer):
         self._facts: dict[str, Any] = {}
 
     def open(self) -> Position | None:
-        self._path.parent.mkdir(parents=True, exist_ok=True)
+        make_folder(self._path.parent)
         with explained(self._path):
             db = self._db = open_database(self._path, MIGRATIONS)
             db.execute(f"PRAGMA journal_size_limit = {64 << 20}")

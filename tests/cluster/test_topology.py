@@ -7,7 +7,7 @@ import re
 from typing import Any
 
 from cluster.metrics import _of_observers
-from cluster.topology import is_plain, lines, problems, topology
+from cluster.topology import is_plain, lines, problems, topology, upgrade_advice
 from exchange.monitoring.dashboards import dashboards
 from exchange.monitoring.rules import rule_file
 from gateway.operations.health import _of_nodes
@@ -81,6 +81,8 @@ def test_an_upgrade_can_be_finished_once_every_node_knows_the_rules() -> None:
     new, old = ({"epoch": 0, "active_rules": 5, "newest_rules": rules} for rules in (6, 5))
     assert is_plain(topology([new, old], (1, 2, 3)))
     assert next(lines(topology([new, new], (1, 2, 3)))).endswith("; the nodes know rules 6")
+    assert not upgrade_advice(topology([new, old], (1, 2, 3)))
+    assert "cluster upgrade --finish" in upgrade_advice(topology([new, new], (1, 2, 3)))[0]
 
 
 def test_observers_do_not_count_for_the_majority_on_the_operations_page() -> None:

@@ -1,8 +1,11 @@
 """`up --detach`, `down`, `logs` and `book`."""
 
+import errno
+import io
 import json
 import os
 import pty
+import shutil
 import signal
 import socket
 import subprocess
@@ -12,9 +15,12 @@ import tracemalloc
 import pytest
 from click.testing import CliRunner
 
+from cluster.folders import make_folder, working_in
+from cluster.storage.disk import RealDisk
 from exchange import lifecycle
 from exchange.cli import cli
 from exchange.config.file import load
+from exchange.exit_codes import exit_code_of
 from exchange.log import LogFile
 from exchange.log_reader import LogReader
 from exchange.new_folder import write_exchange_folder
@@ -83,9 +89,96 @@ def test_logs_are_merged_by_time_and_control_characters_stay_text(config):
         "node-2 | 2026-01-01T00:00:02.000Z b",
     ]
     assert invoke(config, "logs", "marketdata").stdout == "2026-01-01T00:00:01.500Z other\n"
+    assert invoke(config, "logs", "node2", "--tail", "1").stdout == "2026-01-01T00:00:02.000Z b\n"
     for wrong in ("", "nod", "../x"):
         result = invoke(config, "logs", wrong)
         assert (result.exit_code, "the processes are gateway-" in result.stderr) == (2, True)
+
+
+@pytest.mark.processes
+def test_following_ends_when_the_reader_has_gone(config):
+    (config.data_dir / "log" / "node-1.log").write_text("the only line\n")
+    line = [*EXCHANGE, "logs", "node-1", "-f", "--config", str(config.source)]
+    with subprocess.Popen(line, stdout=subprocess.PIPE) as logs:
+        try:
+            assert logs.stdout.readline() == b"the only line\n"
+            logs.stdout.close()
+            assert logs.wait(scaled(10)) == 0
+        finally:
+            logs.kill()
+
+
+def test_a_question_without_a_terminal_is_not_called_an_interruption(config, capsys, monkeypatch):
+    (config.data_dir / "store").mkdir()
+    monkeypatch.setattr(sys, "stdin", io.StringIO())
+    assert exit_code_of(["reset", "--config", str(config.source)]) == 130
+    assert capsys.readouterr().err.endswith("there is no terminal: add --yes\n")
+
+
+def test_a_command_says_once_that_the_exchange_is_down(config, capsys):
+    assert exit_code_of(["audit", "list", "--config", str(config.source)]) == 3
+    question, _, remedy = capsys.readouterr().err.partition("? ")
+    assert question == "exchange: no node answers: is the exchange up"
+    assert remedy.endswith(" up --detach` in its folder\n")
+
+
+def test_only_the_loss_of_the_folder_counts_as_such(config, monkeypatch):
+    def failing(path):
+        raise OSError(errno.EIO, "Input/output error")
+
+    data = config.data_dir
+    for name in ("node-1", "store"):
+        (data / name).mkdir()
+    with lifecycle.only_supervisor(config) as is_gone:
+        invoke(config, "recovery", "set-aside", "run", "--yes")
+        assert invoke(config, "reset", "--yes").exit_code == 0
+        assert ((data / "store").exists(), is_gone()) == (False, False)
+        with monkeypatch.context() as patch:
+            patch.setattr(type(data), "stat", failing)
+            assert not is_gone()
+        data.rename(data.with_name("moved"))
+        assert is_gone()
+        (data / "run").mkdir(parents=True)
+        (data / "run" / "up.lock").touch()
+        assert is_gone()
+
+
+def test_a_process_creates_nothing_in_place_of_its_data_folder(config):
+    data = config.data_dir
+    with working_in(data):
+        make_folder(data / "store")
+        data.rename(data.with_name("moved"))
+        for _ in ("gone", "replaced"):
+            for make in (make_folder, RealDisk().make_directory):
+                with pytest.raises(FileNotFoundError, match="moved or deleted"):
+                    make(data / "store")
+            data.mkdir(exist_ok=True)
+    assert not list(data.iterdir())
+
+
+@pytest.mark.processes
+@pytest.mark.long
+@pytest.mark.parametrize("is_deleted", [False, True])
+def test_up_stops_when_its_folder_is_gone(tmp_path, is_deleted):
+    folder = tmp_path / "market"
+    write_exchange_folder(folder, free_base_port(), with_pages=True)
+    line, pipe = [*EXCHANGE, "up", "--restart", str(folder)], subprocess.PIPE
+    with subprocess.Popen(line, stdout=pipe, stderr=pipe, text=True) as up:
+        try:
+            ready = json.loads(up.stdout.readline())
+            for _ in ready["not_ready"]:
+                assert json.loads(up.stdout.readline())["event"] == "process_ready"
+            folder.rename(tmp_path / "moved")
+            if is_deleted:
+                shutil.rmtree(tmp_path / "moved")
+            events, messages = up.communicate(timeout=scaled(60))
+        finally:
+            up.terminate()
+    assert (up.returncode, json.loads(events.splitlines()[-1])["reason"]) == (1, "data_dir_gone")
+    assert "was moved or deleted, so all processes stop" in messages
+    assert "Traceback" not in messages
+    assert not any(os.path.exists(f"/proc/{pid}") for pid in ready["pids"].values())
+    assert not folder.exists()
 
 
 def test_a_reader_loses_no_line_in_rotations(tmp_path):
@@ -127,6 +220,7 @@ def test_a_taken_port_is_named_before_anything_starts(config):
         result = run(config, "up", "--detach")
     assert result.returncode == 2
     assert f"port {config.addresses.web[0].port} (for gateway-web-1)" in result.stderr
+    assert f"is held by pid {os.getpid()} (`{sys.orig_argv[0]}" in result.stderr
     assert "set base_port = " in result.stderr
     assert not list((config.data_dir / "log").iterdir())
 

@@ -13,6 +13,7 @@ from dataclasses import dataclass
 from typing import Annotated, Any, Final
 
 from cluster.client import EventBatch
+from cluster.folders import make_folder
 from gateway.control import Refused
 from gateway.fix.admission import ConnectionAdmission, ConnectionCounters
 from gateway.fix.application.requests import OTHER, REJECTS
@@ -79,7 +80,7 @@ class Acceptor(BaseOrderEntry[FixGatewaySettings]):
         self._admission = ConnectionAdmission(
             settings, self._logins, self.removed, self._passwords, self.counters, self.clock_ns
         )
-        settings.data_dir.mkdir(parents=True, exist_ok=True)
+        make_folder(settings.data_dir)
         self.take_clients(settings.sessions, settings, [])
 
     # ---- the cluster, and reloads (gateway/reload.py) ----

@@ -1,0 +1,43 @@
+"""Creates folders, but none after the data folder of this process was moved or deleted.
+
+A process that opens a file again would otherwise rebuild a part of the folder at the old path, or
+write into a new exchange that has taken that path.
+"""
+
+from __future__ import annotations
+
+import contextlib
+import errno
+import os
+from collections.abc import Iterator
+from pathlib import Path
+
+_data_folders: list[tuple[Path, int]] = []
+
+
+def has_left(path: Path, descriptor: int) -> bool:
+    """Whether an open file or folder is no longer at its path. An I/O error proves nothing."""
+    try:
+        return not os.path.samestat(path.stat(), os.fstat(descriptor))
+    except OSError as error:
+        return error.errno in (errno.ENOENT, errno.ENOTDIR)
+
+
+@contextlib.contextmanager
+def working_in(data_folder: Path) -> Iterator[None]:
+    """Name the data folder of this process. Raises OSError."""
+    descriptor = os.open(data_folder, os.O_PATH)
+    _data_folders.append((data_folder, descriptor))
+    try:
+        yield
+    finally:
+        _data_folders.pop()
+        os.close(descriptor)
+
+
+def make_folder(path: Path, mode: int = 0o777) -> None:
+    """mkdir -p. Raises OSError, also if the data folder has left its path."""
+    for folder, descriptor in _data_folders:
+        if has_left(folder, descriptor):
+            raise FileNotFoundError(errno.ENOENT, "data folder moved or deleted", str(folder))
+    path.mkdir(mode, parents=True, exist_ok=True)
