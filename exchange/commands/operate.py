@@ -14,7 +14,7 @@ from typing import TYPE_CHECKING, Any
 import click
 
 from cluster import admin, system
-from cluster.errors import NO_NODE_ANSWERS
+from cluster.errors import NO_NODE_ANSWERS, no_node_answers
 from exchange.backups.destinations import announce_takeover
 from exchange.backups.undone import undone_facts, undone_warning
 from exchange.commands.nodes import on_nodes
@@ -128,6 +128,8 @@ def snapshot(config: Config, node: int | None, check: bool) -> None:
     report(found, *lines)
     if problems := [f"node {one['node']}: {one['problem']}" for one in found if "problem" in one]:
         is_reached = any(one.get("is_reached", True) for one in found)
+        if node is None and not is_reached:
+            raise ExitWith(EXIT_UNREACHABLE, no_node_answers(problems))
         raise ExitWith(EXIT_PROBLEM if is_reached else EXIT_UNREACHABLE, "; ".join(problems))
 
 

@@ -173,7 +173,7 @@ def erase(config: Config, firm: str, code: str, register: Path | None, yes: bool
             )
     try:
         confirm(yes, f"Erase short code {code} of {firm} for all days?", "nothing was erased")
-    except Failed as refusal:  # scripts know this exit code for the answer no
+    except ExitWith as refusal:  # scripts know this exit code for the answer no
         raise ExitWith(130, str(refusal)) from None
     with opened_register(config, register, writes=True) as codes:
         count = codes.erase(firm, code)

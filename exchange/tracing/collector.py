@@ -8,7 +8,7 @@ from itertools import islice
 from typing import Final
 
 from cluster import admin
-from cluster.errors import Unreachable
+from cluster.errors import NO_NODE_ANSWERS, NOT_LISTENING, Unreachable
 from cluster.traces import NODE_PAGE, SAMPLES_KEPT, TRACES_QUERY, ClientSample, NodeSample
 from exchange.config.file import Config
 from exchange.config.process_table import MARKET_DATA, NODE, Process
@@ -44,8 +44,10 @@ class Collector:
         await asyncio.sleep(_SETTLE_S)
         await asyncio.gather(*map(self._read_node, self._nodes))
         if all(node.name in self.problems for node in self._nodes):
-            problems = "; ".join(self.problems[node.name] for node in self._nodes)
-            raise Unreachable(f"no node returns trace samples: is the exchange up? {problems}")
+            problems = [self.problems[node.name] for node in self._nodes]
+            if all(each.endswith(NOT_LISTENING) for each in problems):
+                raise Unreachable(NO_NODE_ANSWERS)
+            raise Unreachable("; ".join(problems))
         found = []
         for gateway, samples in zip(self._gateways, of_gateways, strict=True):
             for sample in samples:

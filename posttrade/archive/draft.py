@@ -66,7 +66,8 @@ class Draft:
         until_index: int = 0,
     ) -> None:
         discard(folder)
-        make_folder(folder)
+        make_folder(folder.parent)
+        folder.mkdir()
         self.first: Record | None = None
         self.last: Record | None = None
         self.day = ""

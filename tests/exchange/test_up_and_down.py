@@ -90,7 +90,9 @@ def test_logs_are_merged_by_time_and_control_characters_stay_text(config):
     ]
     assert invoke(config, "logs", "marketdata").stdout == "2026-01-01T00:00:01.500Z other\n"
     assert invoke(config, "logs", "node2", "--tail", "1").stdout == "2026-01-01T00:00:02.000Z b\n"
-    for wrong in ("", "nod", "../x"):
+    empty = invoke(config, "logs", "")
+    assert (empty.exit_code, "it is empty" in empty.stderr) == (2, True)
+    for wrong in ("nod", "../x"):
         result = invoke(config, "logs", wrong)
         assert (result.exit_code, "the processes are gateway-" in result.stderr) == (2, True)
 
