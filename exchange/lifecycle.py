@@ -48,7 +48,7 @@ def only_supervisor(config: Config) -> Iterator[Callable[[], bool]]:
     """Be the one `exchange up` of the data folder. Raises AlreadyUp or ConfigError. The block must
     not call supervisor_pid(), because closing the file a second time would end the lock.
 
-    Yields a function that reports whether the lock file has left its path."""
+    Yields a function that reports whether the data folder has left its path."""
     with writing_to(path := _lock_path(config)):
         file = path.open("ab")
     with file:
@@ -56,7 +56,11 @@ def only_supervisor(config: Config) -> Iterator[Callable[[], bool]]:
             fcntl.lockf(file, fcntl.LOCK_EX | fcntl.LOCK_NB)
         except (BlockingIOError, PermissionError):
             raise AlreadyUp from None
-        yield lambda: has_left(path, file.fileno())
+        folder = os.open(config.data_dir, os.O_PATH)
+        try:
+            yield lambda: has_left(config.data_dir, folder)
+        finally:
+            os.close(folder)
 
 
 def lock_owner(config: Config) -> int | None:

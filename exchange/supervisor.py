@@ -134,9 +134,8 @@ class Supervisor:
         self._stop.set()
         with contextlib.suppress(OSError):
             print(
-                f"the data folder {self._config.data_dir}, or its file run/up.lock, was moved or "
-                "deleted, so all processes stop. If it was moved, start the exchange at its new "
-                "place",
+                f"the data folder {self._config.data_dir} was moved or deleted, so all processes "
+                "stop. If it was moved, start the exchange at its new place",
                 file=sys.stderr,
             )
         return True

@@ -138,6 +138,8 @@ def test_only_the_loss_of_the_folder_counts_as_such(config, monkeypatch):
         with monkeypatch.context() as patch:
             patch.setattr(type(data), "stat", failing)
             assert not is_gone()
+        (data / "run" / "up.lock").unlink()  # as a cleaner of old files might
+        assert not is_gone()
         data.rename(data.with_name("moved"))
         assert is_gone()
         (data / "run").mkdir(parents=True)

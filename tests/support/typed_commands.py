@@ -36,6 +36,7 @@ def commands_in(text):
         is_typed = bool(mark or not before.strip())
         if is_typed and not is_quoted and "`" not in rest.partition("\n")[0]:
             line = rest.partition("\n")[0].partition(")" if mark == "$(" else "\n")[0]
+        line = line.replace("; ", " ; ")
         try:
             words = shlex.split(line)
         except ValueError:
