@@ -66,7 +66,8 @@ def verb(
     `example`. The `shared` options follow the function's own."""
 
     def decorate(function: Function) -> click.Command:
-        make = group.command(name, cls=Command, help=help_text, epilog=f"Example: {example}")
+        kind = group.command_class or Command
+        make = group.command(name, cls=kind, help=help_text, epilog=f"Example: {example}")
         command: click.Command = make(function)
         for add_to in shared:
             add_to(command)

@@ -15,6 +15,9 @@ async def test_only_a_flush_with_a_timeout_waits_for_a_silent_process(monkeypatc
     silent = AsyncMock(return_value={"reachable": False, "parts": {}})
     monkeypatch.setattr("exchange.records.archive_location.archive_client", lambda _: nodes)
     monkeypatch.setattr("exchange.records.posttrade_status.post_trade_status", silent)
+    monkeypatch.setattr(
+        "exchange.records.posttrade_status.why_it_waits", AsyncMock(return_value="")
+    )
     monkeypatch.setattr(archive, "_SILENCE_S", 0)
     with pytest.raises(ExitWith, match=r"does not answer .* ends at event 4 of 9"):
         await archive._flush(Mock(), None)

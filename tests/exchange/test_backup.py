@@ -22,6 +22,8 @@ from support.embedded import (
     started,
 )
 
+from cluster.snapshots.rebuild import rebuild
+from cluster.snapshots.store import SnapshotStore
 from cluster.storage.disk import RealDisk
 from cluster.storage.marker import counts_as_voter, find_marker
 from exchange.backups import make
@@ -147,7 +149,11 @@ async def test_restored_elsewhere_it_is_what_the_exchange_was_at_that_event(
     config = write_exchange_folder(tmp_path, free_base_port(), CALM | COPY)
     restore(config, production.backup, "--as-copy")
     data = load(config).data_dir
-    then = replay(production.data / "node-1", "--at", manifest.event_seq)
+    then = replay(origin := production.data / "node-1", "--at", manifest.event_seq)
+    # A tick of the clock after the last event changes the state, too.
+    snapshots, index = SnapshotStore(RealDisk(), origin / "snapshots"), manifest.log_index
+    at_mark = rebuild(ExchangeService, RealDisk(), origin / "wal", snapshots, upto_index=index)
+    then["state_hash"] = at_mark.replica.service.state_hash()
     last = manifest.feed_message
     messages = list(scan(production.data / "node-1" / "itch"))
     same = ("event_seq", "state_hash", "books", "open_orders", "sessions")

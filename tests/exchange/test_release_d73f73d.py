@@ -212,7 +212,10 @@ class Opened:
     async def check_controls(self, members: dict[str, FixMember]) -> None:
         """The stored limits and statuses still reject orders."""
         too_long = await members["CLIENT2"].enter("later", "AAPL", 1, 900, "95.00")
-        assert too_long["58"] == self.expected["fix"]["CLIENT2"]["messages"]["14"]["58"]
+        then = self.expected["fix"]["CLIENT2"]["messages"]["14"]["58"]
+        assert then == "Position limit of ACC2 in AAPL: 200 held and open, 900 more, 1,000 allowed"
+        now = "position limit of 1,000 shares (ACC2 in AAPL: 200 held and open, 900 more)"
+        assert now in too_long["58"]
         halted = await members["CLIENT4"].enter("later", "AAPL", 1, 1, "95.00")
         assert (halted["150"], "ACC4" in halted["58"]) == ("8", True), halted
         unlocated = await members["CLIENT3"].enter("later", "GOOG", 5, 41, "101.00")

@@ -188,7 +188,7 @@ def test_a_run_without_a_date_does_not_go_ahead_on_a_weekend():
     market.trade("A", "X", 10)
     assert not runs(market.at("2027-01-09T10:00") + market.at("2027-01-10T10:00"))
     assert (market.settle(), market.unsettled()) == (FRI, 100)
-    assert "has not come" in doubt_about_run(NEXT_MON, clearing_facts(market.state))
+    assert "is in the future" in doubt_about_run(NEXT_MON, clearing_facts(market.state))
 
 
 @pytest.mark.parametrize("is_moved", [True, False])
@@ -201,7 +201,7 @@ def test_with_a_schedule_tomorrow_is_settled_only_by_force(is_moved):
     market.schedule("2027-01-05")
     market.at("2027-01-04T21:00")
     assert runs(market.log) == [MON]
-    assert "has not come" in doubt_about_run(TUE, clearing_facts(market.state))
+    assert "is in the future" in doubt_about_run(TUE, clearing_facts(market.state))
     assert not doubt_about_run(MON, clearing_facts(market.state))
     market.at("2027-01-05T10:00")
     assert not doubt_about_run(TUE, clearing_facts(market.state))

@@ -45,7 +45,7 @@ async def test_all_views_have_one_level_through_a_split_a_bust_and_a_restart(tmp
             return message["ts"] > since_ms and has_it(message)
 
         fix.heard.clear()
-        assert f" {level} " in await verb("indices show")
+        assert f" {level} " in (await verb("indices show")).replace(",", "")
         await wait_for(rest_has_it, f"REST has {level}", 60, 0.2)
         await wait_for(stream_has_it, f"the WebSocket has {level}", 60)
         await fix.hears(f"55=TECH|269=3|270={level}")
