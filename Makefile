@@ -103,7 +103,7 @@ $(VENV)/.browser: $(VENV)/.test
 	@$(call INSTALL_LISTED,["optional-dependencies"]["browser"]) && touch $@
 
 $(VENV)/.services: $(VENV)/.test
-	@$(foreach extra,browser postgres kafka s3 parquet trace,$(call INSTALL_LISTED,["optional-dependencies"]["$(extra)"]) &&) touch $@
+	@$(foreach extra,browser postgres kafka s3 parquet trace guides,$(call INSTALL_LISTED,["optional-dependencies"]["$(extra)"]) &&) touch $@
 
 # pip takes many minutes to resolve lumibot's dependencies. Those of alpaca-trade-api conflict with them.
 $(VENV)/.interop: $(SOURCES) | $(BIN)/python
@@ -201,7 +201,7 @@ test-backups: $(VENV)/.test  ## backups under load, and every view of each (BACK
 	VIEWS_BACKUPS=$(BACKUPS) VIEWS_SEED=$(SEED) $(PYTEST) -s tests/views/test_restored_views.py $(ARGS)
 
 test-guides: $(VENV)/.guides  ## the commands of the guides, also the installation with pipx and uv
-	GUIDES_INSTALL=1 $(PYTEST) tests/guides $(ARGS)
+	$(PYTEST) tests/guides $(ARGS)
 
 .PHONY: test-routing
 test-routing: $(VENV)/.test  ## three exchanges and QuickFIX/J route orders while processes are killed
@@ -231,7 +231,7 @@ services:  ## install PostgreSQL, Kafka, MinIO, Mailpit, Prometheus, Jaeger and 
 
 test-services: services $(VENV)/.services  ## the tests against these servers
 	$(PYTEST) -n 2 --dist loadgroup $(SLOWEST) -m "services$(AND_MARKS)" $(IN_SHARE) tests/deploy tests/exchange/test_alerts_fire.py tests/exchange/test_spans_in_jaeger.py tests/posttrade tests/marketdata/test_history_days.py tests/web/test_login_in_a_browser.py \
-	  tests/web/test_behind_nginx.py tests/sites/test_site_drill.py tests/interop/test_routing_among_venues.py $(ARGS)
+	  tests/web/test_behind_nginx.py tests/guides/test_guides.py tests/sites/test_site_drill.py tests/interop/test_routing_among_venues.py $(ARGS)
 
 .PHONY: test-kubernetes
 test-kubernetes: services $(VENV)/.test  ## the Helm chart, also with new certificates and a restore (as root)

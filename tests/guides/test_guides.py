@@ -133,7 +133,8 @@ def test_three_machines(network, reader, monkeypatch):
     reader.follow(GUIDES / "operate/deploy.md")
 
 
-@pytest.mark.skipif("GUIDES_INSTALL" not in os.environ, reason="takes minutes: make test-guides")
+@pytest.mark.long
+@pytest.mark.services  # it needs the package index
 def test_installation(tmp_path, request):
     """pipx and uv install the last commit, into folders of this test."""
     checkout, commands = tmp_path / "exchange", tmp_path / "bin"
