@@ -161,7 +161,7 @@ def booted(lab, folder: Path) -> dict[str, tuple[Path, list[str]]]:
         assert not complaint
         path = instance.root / "etc/exchange/exchange.toml"
         path.write_text(path.read_text().replace('"/var/lib/', f'"{instance.root}/var/lib/'))
-        (checked,) = (call.split() for call in calls if call.startswith("exchange config check"))
+        (checked,) = (call.split() for call in calls if call.startswith("exchange check-config"))
         check_config(path, *checked[4:])
         keys = (instance.root / "var/lib/exchange").glob("*.key")
         assert {key.name: key.read_bytes() for key in keys} == {

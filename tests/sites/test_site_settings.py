@@ -117,7 +117,7 @@ async def test_a_site_is_promoted_although_the_witness_is_lost_too(tmp_path):
         await east.destroy()
         assert "promote` first" in await west.run("sites", "set", "--no-witness", "--force", code=4)
         await witness.destroy()
-        assert "sites set --no-witness --force" in await west.run("promote", "--yes", code=1)
+        assert "site set --no-witness --force" in await west.run("promote", "--yes", code=1)
         assert "both could take orders" in await west.run("sites", "set", "--no-witness", code=1)
         await west.run("sites", "set", "--no-witness", "--force")
         assert "--other-site-is-off" in await west.run("promote", "--yes", code=1)
