@@ -353,7 +353,7 @@ def test_trading_goes_on_while_the_leader_is_killed_paused_and_cut_off(
 
 
 def test_the_image_shows_its_help() -> None:
-    assert "Exit codes" in run("docker", "run", "--rm", "replicated-exchange", "--help")
+    assert "Usage: exchange" in run("docker", "run", "--rm", "replicated-exchange", "--help")
 
 
 def test_the_guide(containers: Containers, request: pytest.FixtureRequest) -> None:
