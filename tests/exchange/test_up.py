@@ -283,9 +283,8 @@ async def test_orders_are_accepted_and_announced_while_market_data_is_not_ready(
         return not is_late and await is_ready(address)
 
     monkeypatch.setattr(supervisor, "is_ready", ready)
-    monkeypatch.setattr(supervisor, "emit", told.append)
 
-    up = asyncio.create_task(supervisor.Supervisor(config).run())
+    up = asyncio.create_task(supervisor.Supervisor(config, emit=told.append).run())
     await wait_for(lambda: told or up.done(), "orders are accepted", 30)
     late = told[0]["not_ready"]  # two nodes accept orders, so the third may be among them
     assert told[0]["event"] == "ready"
