@@ -10,7 +10,7 @@ import os
 import shlex
 import shutil
 import sys
-from importlib.util import find_spec
+from importlib.machinery import PathFinder
 from pathlib import Path
 from typing import Final
 
@@ -47,7 +47,7 @@ def how_to_install(*requirements: str) -> str:
         return f"Build an image from this one, with this line as the user root: {line}"
     if (home / "pipx_metadata.json").exists():
         command = f"pipx inject {shlex.quote(home.name)}"
-    elif find_spec("pip") is not None:
+    elif PathFinder.find_spec("pip") is not None:  # other finders react to that name
         command = f"{python} -m pip install"
     elif (home / "uv-receipt.toml").exists() or shutil.which("uv"):
         command = f"uv pip install --python {python}"

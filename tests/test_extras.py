@@ -3,6 +3,7 @@
 import re
 import sys
 import tomllib
+from types import SimpleNamespace
 
 import pytest
 from click.testing import CliRunner
@@ -44,7 +45,8 @@ def test_the_command_fits_the_environment(signs, command, tmp_path, monkeypatch)
     monkeypatch.setattr(sys, "prefix", str(home))
     monkeypatch.setattr(sys, "executable", PYTHON.strip("'"))
     monkeypatch.setenv(extras.IN_IMAGE, "1" if signs == "image" else "")
-    for owner, search in ((extras, "find_spec"), (extras.shutil, "which")):
+    monkeypatch.setattr(extras, "PathFinder", SimpleNamespace(find_spec=None))
+    for owner, search in ((extras.PathFinder, "find_spec"), (extras.shutil, "which")):
         monkeypatch.setattr(owner, search, lambda name: name if name in signs.split() else None)
     assert extras.missing_extra("--plot", "plots").endswith(f": {command} 'matplotlib>=3.8'")
 

@@ -269,7 +269,7 @@ def test_a_later_stop_drops_the_proposal_that_would_undo_it(exchange, first, pro
     exchange.act("ann", *proposal)
     exchange.act("ann", *deposit(1_0000))
     [note] = exchange.act("bob", *later).notes
-    assert note.startswith("change 1 of ann no longer awaits approval")
+    assert note.startswith("change 1 of ann no longer waits")
     assert exchange.waiting() == [2]
 
 
@@ -519,7 +519,7 @@ def test_a_proposal_for_a_user_does_not_reach_the_next_user_of_that_name(with_hi
     of_tom = exchange.act("ann", *WAITS[name]).change
     of_olga = exchange.act("ann", Kind.SET_PASSWORD, "olga", ("hash",)).change
     [note] = exchange.act("bob", Kind.REVOKE_USER, "tom").notes
-    assert note.startswith(f"change {of_tom} of ann no longer awaits approval")
+    assert note.startswith(f"change {of_tom} of ann no longer waits")
     assert exchange.waiting() == [of_olga]
     assert "there is no user tom" in exchange.act("ann", *WAITS[name]).problem
     exchange.agree(Kind.ADD_USER, "tom", "SHORT", int(UserRole.TRADER), NO_KEY)
