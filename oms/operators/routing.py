@@ -10,7 +10,7 @@ from oms.accounts.fee_rates import HIGHEST_PER_SHARE, HIGHEST_PER_VALUE, Rate
 from oms.commands import Command, CommandKind
 from oms.events import Event, EventKind
 from oms.events.routing import MOST_VENUES, OF_THE_ROUTER, VENUE_NAME
-from oms.handlers import routing as handlers
+from oms.handlers import children as handlers
 from oms.handlers.accounts import RefusedError
 from oms.operators.declaration import OperatorCommand
 from oms.price import format_price
