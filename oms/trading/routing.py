@@ -1,4 +1,4 @@
-"""The decision where an order's shares go, and the protection of other venues' prices.
+"""The decision where an order's shares go.
 
 SpecialTrading calls these functions in an order's turn. See docs/reference/routing.md.
 """
@@ -13,7 +13,6 @@ from matching.types import (
     BUY,
     LIMIT,
     MARKET,
-    SELL,
     STOPS,
     WAITING,
     Executed,
@@ -212,24 +211,8 @@ def limit_before(state: ExchangeState, order: Order, offer: Offer) -> int:
     return -(left // (MILLION - fee.per_value))
 
 
-def protected_limit(state: ExchangeState, listing: Listing, order: Order, limit: int) -> int:
-    """The limit up to which an order may trade here without passing a better price of a venue."""
-    if not (listing.away_bid or listing.away_ask) or terms_of(order).instructions & _SWEEP:
-        return limit
-    prices = [each.price for each in _untried_offers(state, listing, order)]
-    best = tighter(order.side, limit, *prices)
-    return limit if best == limit or _is_crossed(state, listing) else best
-
-
 def tighter(side: int, *limits: int) -> int:
     return min(limits) if side == BUY else max(limits)
-
-
-def _is_crossed(state: ExchangeState, listing: Listing) -> bool:
-    """Whether the best bid of all venues, with this one, is above their best offer."""
-    bids = [each.price for each in _offers(state, listing, SELL)] + [listing.book.best_bid or 0]
-    asks = [each.price for each in _offers(state, listing, BUY)] + [listing.book.best_ask or 0]
-    return any(0 < ask < max(bids) for ask in asks)
 
 
 def _price_to_hold(order: Order, offer: Offer) -> int:

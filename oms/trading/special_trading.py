@@ -55,7 +55,7 @@ from oms.state.progress import BestPrices, MatchProgress, PegRound, Progress, St
 from oms.state.trading_state import COLLECTING, TRADING, Listing
 from oms.state.work import Cursor, JobKind
 from oms.terms import Terms
-from oms.trading import delays, reports, routing
+from oms.trading import delays, protection, reports, routing
 from oms.trading.charges import charged
 from oms.trading.holds import hold_for_turn
 from oms.trading.linked_orders import end_list, note_end, others_of, start_holding
@@ -961,7 +961,7 @@ class SpecialTrading:
     def _protect(self, turn: MatchProgress) -> None:
         """Keep a turn from passing a better price of another venue."""
         if turn.covered:
-            limit = routing.protected_limit(self.state, self.listing, turn.order, turn.covered)
+            limit = protection.protected_limit(self.state, self.listing, turn.order, turn.covered)
             if limit != turn.covered:
                 turn.covered, turn.objection = limit, _TRADE_THROUGH
 
@@ -982,7 +982,7 @@ class SpecialTrading:
                 if is_done and listing.routed and not out_qty and order.leaves_qty >= least_qty:
                     self._follow_other_children(turn)
                 return is_done
-            limit = routing.protected_limit(state, listing, order, turn.covered)
+            limit = protection.protected_limit(state, listing, order, turn.covered)
             limit = routing.tighter(order.side, limit, routing.limit_before(state, order, offer))
             if not self._sweep(turn, limit, out_qty):
                 return False
