@@ -51,6 +51,15 @@ _EARLIER: Final = tuple[tuple[_NAME, int, int, int, _NAME, _NAME], ...]
 _ORDER_ID: Final = ("order_id", Annotated[str, _LONGEST], "")
 _MEMO: Final = ("memo", Annotated[bytes, _LONGEST], b"")
 _REFERENCE: Final = ("reference", _NAME, "")
+QUOTES_TOGETHER: Final = 200
+VENUE_LEVELS: Final = 10
+"""The most prices that the state has of one side of an instrument at a venue."""
+_DEEPER: TypeAlias = Annotated[
+    tuple[tuple[int, int], ...], msgspec.Meta(max_length=VENUE_LEVELS - 1)
+]
+_DEPTH: Final = Annotated[
+    tuple[tuple[_NAME, _DEEPER, _DEEPER], ...], msgspec.Meta(max_length=QUOTES_TOGETHER)
+]
 _MAY_END_WITH: Final[dict[int, tuple[tuple[str, Any, Any], ...]]] = {
     CommandKind.ENTER_ORDER: (("terms", _TERMS | None, None), _MEMO),
     CommandKind.REPLACE_ORDER: (("terms", _TERMS | None, None), _ORDER_ID),
@@ -72,6 +81,7 @@ _MAY_END_WITH: Final[dict[int, tuple[tuple[str, Any, Any], ...]]] = {
         ("force", bool, False),
     ),
     CommandKind.BUST_TRADES: (("earlier", _EARLIER, ()),),
+    CommandKind.REPORT_VENUE: (("depth", _DEPTH, ()),),
     CommandKind.CHANGE_ROUND: (("duration_s", int, 0),),
     CommandKind.ADD_USER: (("firm", Annotated[str, _LONGEST], ""),),
     CommandKind.REPLACE_NUMBERED_ORDER: (("terms", _CHANGE, ()),),
@@ -91,7 +101,6 @@ _LEG: Final = GenericAlias(
 )
 _LEGS: Final[Any] = GenericAlias(tuple, (_LEG, ...))
 LONGEST_NOTE: Final = 60_000
-QUOTES_TOGETHER: Final = 200
 _BOUNDED_FIELDS: Final[dict[tuple[int, str], Any]] = {
     (CommandKind.BUST_TRADES, "sides"): GenericAlias(tuple, (_SIDE, ...)),
     (CommandKind.NOTE_CLEARING, "text"): tuple[

@@ -32,7 +32,10 @@ class ResolveChild(NamedTuple):
 class ReportVenue(NamedTuple):
     """The router's sign of life for a venue, with the best prices that have changed: rows of
     (symbol, bid, its shares, offer, its shares). Without `is_up`, all its prices are void.
-    `session` is OF_THE_ROUTER. It has no answer."""
+    `session` is OF_THE_ROUTER. It has no answer.
+
+    It may end with `depth`: rows of (symbol, bids, offers) with the levels behind those best
+    prices, each as (price, shares), and the best first."""
 
     kind: int
     session: str

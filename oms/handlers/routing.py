@@ -2,31 +2,38 @@
 
 from __future__ import annotations
 
+from itertools import starmap
 from typing import Final
 
+from matching.types import BUY, SELL, is_within
 from oms.commands import Command
 from oms.events import Event
 from oms.events.routing import OF_THE_ROUTER
 from oms.price import HIGHEST_PRICE
 from oms.state.exchange_state import ExchangeState
-from oms.state.routing import NO_QUOTE, Child, Quote, Venue
+from oms.state.routing import NO_QUOTE, Child, Levels, Quote, Venue
 from oms.trading.work import spend
 
 _MOST_SHARES: Final = 2**32 - 1
 _QUOTE_UNITS: Final = 3
+_LEVELS_PER_UNIT: Final = 2
 
 
 def report_venue(state: ExchangeState, command: Command) -> list[Event]:
-    _, session, name, is_up, latency_us, rows = command
+    _, session, name, is_up, latency_us, rows, *more = command
     venue = reporting_venue(state, session, name)
     if venue is None:
         return []
     venue.alive_ns, venue.latency_us = state.last_time_ns if is_up else 0, max(latency_us, 0)
     if not is_up:
-        rows = [(symbol, *NO_QUOTE) for symbol in venue.quotes]
+        rows = [(symbol, 0, 0, 0, 0) for symbol in venue.quotes]
+    depth = {symbol: sides for symbol, *sides in (more[0] if more else ())}
     for symbol, bid, bid_qty, ask, ask_qty in rows:
         if (listing := state.listings.get(symbol)) is not None:
             quote = Quote(*_side(bid, bid_qty), *_side(ask, ask_qty))
+            for side, deeper in zip((SELL, BUY), depth.get(symbol, ()), strict=False):
+                quote = quote.with_levels(side, _in_order(side, quote.levels(side), deeper))
+                spend(state, len(deeper) // _LEVELS_PER_UNIT)
             venue.quotes[listing.symbol] = quote
             if quote == NO_QUOTE or 0 < quote.ask < quote.bid:
                 del venue.quotes[symbol]
@@ -44,13 +51,21 @@ def _side(price: int, shares: int) -> tuple[int, int]:
     return (price, min(shares, _MOST_SHARES)) if is_valid else (0, 0)
 
 
+def _in_order(side: int, levels: Levels, deeper: Levels) -> Levels:
+    """Append the deeper levels that are valid, and worse than the level before them."""
+    for price, shares in starmap(_side, deeper if levels else ()):
+        if shares and not is_within(price, side, levels[-1][0]):
+            levels += ((price, shares),)
+    return levels
+
+
 def drop_used_price(state: ExchangeState, child: Child) -> None:
     """Forget the price of an ended child if the venue has no more shares there. A returned odd lot
     does not show that, so the price then stays protected against other orders."""
     quotes = state.routing.venues[child.venue].quotes
     quote = quotes.get(child.symbol, NO_QUOTE)
-    price, shares = quote.offer_to(child.side)
+    shares = dict(quote.levels(child.side)).get(child.price)
     is_round = child.quantity >= state.listings[child.symbol].lot_size
-    if price == child.price and (not shares or (is_round and child.filled_qty < child.quantity)):
-        quotes[child.symbol] = quote.with_offer(child.side, 0, 0)
+    if shares == 0 or (shares and is_round and child.filled_qty < child.quantity):
+        quotes[child.symbol] = quote.without(child.side, child.price)
         state.note_away_prices(state.listings[child.symbol])

@@ -6,7 +6,7 @@ from __future__ import annotations
 from collections import OrderedDict
 from collections.abc import Iterable, Iterator, Sequence
 from dataclasses import astuple, dataclass, field
-from typing import Any, Final, NamedTuple
+from typing import Any, Final, NamedTuple, TypeAlias
 
 from matching.types import BUY
 from oms.accounts.fee_rates import Rate
@@ -20,22 +20,47 @@ FILLS_KEPT: Final = 20_000
 NO_END: Final = -1
 
 
+Levels: TypeAlias = tuple[tuple[int, int], ...]
+"""(price, shares), the best price first."""
+
+
 class Quote(NamedTuple):
-    """The best prices of a venue in one instrument. A side without shares has the price 0,
-    unless an open child has taken them."""
+    """The known prices of a venue in one instrument: the best ones, and the levels behind them. An
+    empty side has the price 0. A level has no shares if open children have taken them."""
 
     bid: int = 0
     bid_qty: int = 0
     ask: int = 0
     ask_qty: int = 0
+    deeper_bids: Levels = ()
+    deeper_asks: Levels = ()
 
     def offer_to(self, side: int) -> tuple[int, int]:
-        """The price and the shares that an order of this side can take."""
+        """The best price for an order of this side, and its shares."""
         return (self.ask, self.ask_qty) if side == BUY else (self.bid, self.bid_qty)
 
-    def with_offer(self, side: int, price: int, shares: int) -> Quote:
-        offer = price, shares
-        return Quote(*self[:2], *offer) if side == BUY else Quote(*offer, *self[2:])
+    def levels(self, side: int) -> Levels:
+        """All levels that an order of this side can take."""
+        best = self.offer_to(side)
+        return (best, *(self.deeper_asks if side == BUY else self.deeper_bids)) if best[0] else ()
+
+    def with_levels(self, side: int, levels: Levels) -> Quote:
+        (price, shares), deeper = levels[0] if levels else (0, 0), levels[1:]
+        if side == BUY:
+            return self._replace(ask=price, ask_qty=shares, deeper_asks=deeper)
+        return self._replace(bid=price, bid_qty=shares, deeper_bids=deeper)
+
+    def with_shares(self, side: int, price: int, shares: int) -> Quote:
+        """Change the shares of the level at this price."""
+        levels = ((price, shares) if each[0] == price else each for each in self.levels(side))
+        return self.with_levels(side, tuple(levels))
+
+    def without(self, side: int, price: int) -> Quote:
+        return self.with_levels(side, tuple(each for each in self.levels(side) if each[0] != price))
+
+    def values(self) -> tuple[Any, ...]:
+        """The fields for a snapshot. Those of rules 5 know no deeper levels."""
+        return tuple(self) if self.deeper_bids or self.deeper_asks else self[:4]
 
 
 NO_QUOTE: Final = Quote()
@@ -126,7 +151,8 @@ class Routing:
             yield "rules", self.protects, self.answer_ms
         for venue in self.venues.values():
             yield "venue", venue.name, *venue.fee, venue.alive_ns, venue.latency_us, venue.refused
-            yield from (("quote", venue.name, name, *each) for name, each in venue.quotes.items())
+            for symbol, quote in venue.quotes.items():
+                yield "quote", venue.name, symbol, *quote.values()
         yield from (("child", *as_tuples(astuple(each))) for each in self.children.values())
         for order_id, parent in self.parents.items():
             yield "parent", order_id, *as_tuples(astuple(parent))

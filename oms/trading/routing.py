@@ -249,7 +249,7 @@ def send_child(
     parent = routing.parents.setdefault(order.order_id, Parent())
     parent.children.append(child_id)
     parent.sent += 1
-    venue.quotes[symbol] = venue.quotes[symbol].with_offer(side, price, max(shares - quantity, 0))
+    venue.quotes[symbol] = venue.quotes[symbol].with_shares(side, price, max(shares - quantity, 0))
     head = int(EventKind.ORDER_ROUTED), OF_THE_ROUTER, child_id, venue.name
     return [(*head, *whose, order.account, *asked)]
 

@@ -144,7 +144,8 @@ def test_prices_follow_increments_and_halts(lab):
     def quote_after(msg_type, *fields):
         lab.venue.send(msg_type, fields, lab.now_ns)
         lab.run(1)
-        return lab.machine.state.routing.venues["B"].quotes.get("AAPL")
+        quote = lab.machine.state.routing.venues["B"].quotes.get("AAPL")
+        return quote and quote.values()
 
     gone = (279, 2), (269, 1), (55, "AAPL"), (270, "100.01")
     offer, bid = ((279, 0), (269, 1), (270, "100.02"), (271, 5)), ((279, 0), (269, 0), (270, "99"))

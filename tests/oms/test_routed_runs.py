@@ -232,4 +232,19 @@ def test_nonsense_in_the_tables_of_routing_changes_no_invariant():
         machine.apply((Kind.REPORT_VENUE, "S1", "C", True, 0, (("AAPL", 1, 1, 2, 2),)), 2)
         machine.check_invariants()
     quotes = {name: venue.quotes for name, venue in machine.state.routing.venues.items()}
-    assert quotes == {"B": {"AAPL": (0, 0, 100, 2**32 - 1)}, "C": {}, "D": {}}
+    assert quotes == {"B": {"AAPL": (0, 0, 100, 2**32 - 1, (), ())}, "C": {}, "D": {}}
+
+
+def test_deeper_levels_are_kept_in_order_and_restored():
+    machine = ExchangeStateMachine()
+    machine.apply((Kind.LOAD_REFERENCE_DATA, INSTRUMENTS[:1], (), ()), 1)
+    machine.apply((Kind.SET_ROUTING, True, 5_000, VENUES), 1)
+    head = Kind.REPORT_VENUE, OF_THE_ROUTER, "B", True, 0, (("AAPL", 0, 0, 100, 7),)
+    asks = (100, 1), (300, 2), (200, 3), (400, 0), (2**62, 1), (500, 4)
+    machine.apply((*head, (("AAPL", ((50, 1),), asks), ("NONE", (), asks))), 2)
+    restored = ExchangeStateMachine.restore(machine.snapshot_parts())
+    for each in (machine, restored):
+        quote = each.state.routing.venues["B"].quotes["AAPL"]
+        assert (quote.levels(1), quote.levels(2)) == (((100, 7), (300, 2), (500, 4)), ())
+    machine.apply(head, 3)
+    assert ("quote", "B", "AAPL", 0, 0, 100, 7) in machine.state.routing.rows()

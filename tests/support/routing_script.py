@@ -5,6 +5,7 @@
     B fills child 3: 50 at 10.01 as E1             B ends child 3 with 50[ worth 500.50]
     resolve child 3: 50[ at 10.01]
 
+A side may have several levels: `ask 7 at 10.01, 200 at 10.02`.
 An order may be `routable`, or an `intermarket-sweep`; one of a web session also `auto-routed`.
 A child is overdue after 5 seconds.
 """
@@ -22,8 +23,8 @@ from oms.price import format_price, parse_price
 ROUTING_COMMANDS = {
     "venues": re.compile(r"venues (?P<venues>[^;]+)(?P<protected>; protected)?"),
     "quotes": re.compile(
-        r"(?P<venue>\w+) quotes (?P<symbol>\w+):(?: bid (?P<bid_qty>\d+) at (?P<bid>\S+))?"
-        r"(?: ask (?P<ask_qty>\d+) at (?P<ask>\S+))?(?: in (?P<latency>\d+) us)?"
+        r"(?P<venue>\w+) quotes (?P<symbol>\w+):(?: bid (?P<bids>\d+ at [\d., at]*\d))?"
+        r"(?: ask (?P<asks>\d+ at [\d., at]*\d))?(?: in (?P<latency>\d+) us)?"
     ),
     "down": re.compile(r"(?P<venue>\w+) is down"),
     "fills": re.compile(
@@ -41,16 +42,22 @@ def _price(text):
     return parse_price(text) if text else 0
 
 
+def _levels(text):
+    said = (each.split(" at ") for each in (text or "0 at ").split(", "))
+    return [(_price(price), int(shares)) for shares, price in said]
+
+
 class RoutingLines:
     def _venues(self, venues, protected):
         said = [] if venues == "none" else [each.split(" fee ") for each in venues.split(", ")]
         rows = tuple((name, *parse_rate(fee[0] if fee else "0")) for name, *fee in said)
         return SetRouting(CommandKind.SET_ROUTING, bool(protected), 5_000, rows)
 
-    def _quotes(self, venue, symbol, bid_qty, bid, ask_qty, ask, latency):
-        row = symbol, _price(bid), int(bid_qty or 0), _price(ask), int(ask_qty or 0)
+    def _quotes(self, venue, symbol, bids, asks, latency):
+        (bid, *bids), (ask, *asks) = _levels(bids), _levels(asks)
         head = CommandKind.REPORT_VENUE, OF_THE_ROUTER, venue
-        return ReportVenue(*head, True, int(latency or 0), (row,))
+        report = ReportVenue(*head, True, int(latency or 0), ((symbol, *bid, *ask),))
+        return (*report, ((symbol, tuple(bids), tuple(asks)),)) if bids or asks else report
 
     def _down(self, venue):
         return ReportVenue(CommandKind.REPORT_VENUE, OF_THE_ROUTER, venue, False, 0, ())
