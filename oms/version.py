@@ -149,6 +149,8 @@ class Rules:
         """Trades of the previous day can be busted, so a bust checks that it is still possible."""
         self.breakers_compare_exactly = since_4
         """Circuit breakers compare the index without rounding."""
+        self.indices_ignore_cheap_trades = since_6
+        """Indices and circuit breakers use only the trades that move marks."""
         self.restricts_short_sales = since_4
         """A SetProtection may have the decline that restricts short sales."""
         self.changes_market_in_pieces = since_5

@@ -104,11 +104,11 @@ def apply_action(state: ExchangeState, command: Command) -> list[Event]:
     state.recent_actions.applied.append(action)
     _record_adjustments(state, terms, prices)
     _adjust_rights(state.recent_actions.rights, terms, prices)
-    last_price = listing.auction_reference
+    index_price = state.index_price(listing)
     changed = partial(price_after, listing, terms, prices.into)
     if not terms.ends_instrument:
         change_prices(state, listing, changed)
-    of_indices = follow_action(state, terms, last_price, changed)
+    of_indices = follow_action(state, terms, index_price, changed)
     totals = holders.positions, clamped(holders.paid)
     return _reports(terms, prices, totals) + of_indices + apply_to_accounts(state, action)
 

@@ -198,10 +198,10 @@ def _change_prices(state: ExchangeState, old: Dividend, new: Dividend) -> list[E
     events: list[Event] = []
     for cash, for_indices in ((-rise * CASH_PER_UNIT, same_part), (fall * CASH_PER_UNIT, new_cash)):
         if cash:
-            last_price = listing.auction_reference
+            index_price = state.index_price(listing)
             changed = partial(price_after, listing, _terms(symbol, cash), 0)
             change_prices(state, listing, changed)
-            events += follow_action(state, _terms(symbol, for_indices), last_price, changed)
+            events += follow_action(state, _terms(symbol, for_indices), index_price, changed)
     return events
 
 

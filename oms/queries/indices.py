@@ -75,7 +75,7 @@ def index_composition(state: ExchangeState, name: str) -> list[Composition]:
 def _values(state: ExchangeState, index: Index) -> list[int]:
     listings = state.listings
     return [
-        listings[symbol].auction_reference * shares * free_float_bps
+        state.index_price(listings[symbol]) * shares * free_float_bps
         for symbol, (shares, free_float_bps) in index.members.items()
     ]
 

@@ -294,6 +294,16 @@ class ExchangeState:
         """Whether trades can move marks. Otherwise the public closing price is the last price."""
         return self.ledger is not None and len(self.ledger.accounts_of) > 1
 
+    @property
+    def indices_use_mark_trades(self) -> bool:
+        """Whether indices and circuit breakers count an instrument at its `traded_price`, and not
+        at its last price, which a member can set alone for nothing."""
+        return self.rules.indices_ignore_cheap_trades and self.has_marks
+
+    def index_price(self, listing: Listing) -> int:
+        """The price at which an instrument counts in an index."""
+        return listing.traded_price if self.indices_use_mark_trades else listing.auction_reference
+
     def closing_price(self, listing: Listing) -> int:
         """The price of the last close, after the busts and corporate actions since."""
         if self.rules.marks_follow_the_market and self.closes.recent and self.has_marks:

@@ -1,6 +1,6 @@
 """Levels of indices, and the steps that keep them continuous. See docs/reference/indices.md.
 
-No level is stored. It follows from the last prices, so a trade costs an index nothing.
+No level is stored. It follows from the members' prices, so a trade costs an index nothing.
 """
 
 from __future__ import annotations
@@ -31,7 +31,7 @@ SPECIAL_DIVIDEND_PARTS: Final = 4
 def value_of(state: ExchangeState, members: Mapping[str, Constituent]) -> int:
     listings = state.listings
     return sum(
-        listings[symbol].auction_reference * shares * free_float_bps
+        state.index_price(listings[symbol]) * shares * free_float_bps
         for symbol, (shares, free_float_bps) in members.items()
     )
 
@@ -60,12 +60,12 @@ def record_index_closes(state: ExchangeState) -> None:
 
 
 def closes_at_marks(state: ExchangeState, step: Step) -> bool:
-    """Whether a step takes the closing prices instead of the last prices."""
+    """Whether a step takes the closing prices instead of those of the day."""
     return step.kind == StepKind.CLOSE and state.rules.marks_follow_the_market and state.has_marks
 
 
 def follow_delisting(state: ExchangeState, symbol: str) -> list[Event]:
-    """The instrument leaves all indices at its last price."""
+    """The instrument leaves all indices at its present price."""
     events = []
     for index in _having(state, symbol):
         set_members(state, index, _without(index, symbol))
@@ -91,7 +91,7 @@ def follow_action(
         if index.is_total_return or not is_ordinary_dividend:
             members = _members_after(index, terms)
             step = _new_step(state, index, StepKind.CARRY, members)
-            fall = price_before - state.listings[symbol].auction_reference
+            fall = price_before - state.index_price(state.listings[symbol])
             step.before += fall * index.members[symbol].weight
             if part := step.parts.get(symbol):
                 step.parts[symbol] = part._replace(before=part.before * ratio)
@@ -153,10 +153,11 @@ def _new_step(
     for symbol in {**old, **members}:
         before = old[symbol].weight if symbol in old else 0
         after = members[symbol].weight if symbol in members else 0
-        price = listings[symbol].mark_price if is_marked else listings[symbol].auction_reference
+        listing = listings[symbol]
+        price = listing.mark_price if is_marked else state.index_price(listing)
         step.before += price * before
         step.after += price * after
-        if listings[symbol].last_price:
+        if listing.last_price:
             step.parts[symbol] = Part(price, before, after)
     return step
 

@@ -3,7 +3,6 @@ hours, and the mark. See docs/reference/prices.md, "After a bust"."""
 
 from __future__ import annotations
 
-from bisect import bisect_right
 from collections.abc import Iterable, Sequence
 from typing import Any, TypeAlias
 
@@ -20,6 +19,8 @@ from oms.trading.marks import state_closing_prices
 from oms.trading.restatement import restate_positions
 
 _Side: TypeAlias = ExecutedSide | OrderExecuted
+_Moment: TypeAlias = tuple[int, Prices]
+"""The last match number at some time, and the prices of an instrument then."""
 
 
 def record_close(state: ExchangeState) -> None:
@@ -64,8 +65,9 @@ def correct_past_prices(
         void = [each for each in busted if each.symbol == symbol]
         close = state.closes.mark_of(listing) if state.closes.recent else 0
         of_symbol = [each for each in told if each.symbol == symbol]
+        uncorrected = _moments(state, listing)
         _correct_listing(state, listing, void, of_symbol)
-        events += _correct_indices(state, listing, void, of_symbol)
+        events += _correct_indices(state, listing, void, of_symbol, uncorrected)
         if state.ledger is not None and close and close != state.closes.mark_of(listing):
             corrections[symbol] = _restate_close(state, state.ledger, listing) - close
     restate_positions(state, corrections)
@@ -122,36 +124,59 @@ def _correct_listing(
         listing.previous_close = corrected or listing.instrument.reference_price
 
 
+def _moments(state: ExchangeState, listing: Listing) -> list[_Moment]:
+    """The prices of an instrument at the recent closes, and at the start of market hours."""
+    closes = [(end, prices.get(listing.symbol, Prices())) for end, prices in state.closes.recent]
+    opening = Prices(listing.price_before, listing.kept_before)
+    return [*closes, (state.trades.last_numbers[2], opening)]
+
+
 def _correct_indices(
-    state: ExchangeState, listing: Listing, void: list[EarlierTrade], told: list[EarlierTrade]
+    state: ExchangeState,
+    listing: Listing,
+    void: list[EarlierTrade],
+    told: list[EarlierTrade],
+    uncorrected: list[_Moment],
 ) -> list[Event]:
-    """Give each step of an index that has used a busted price the last price before that: of a
-    trade that stands, or else of a close, which is corrected by now. The close of an index gets
-    the corrected closing price."""
+    """Give each step of an index that has used a busted trade the price without it. The close of an
+    index gets the corrected closing price."""
     symbol = listing.symbol
-    wrong = [(each.match_number, _price_now(state, each)) for each in void]
-    closes = {end: prices.get(symbol, Prices()) for end, prices in state.closes.recent}
-    steps, has_changed = [], False
-    for step in steps_with(state, symbol):
-        end, price = step.last_match_number, step.parts[symbol].price
-        if closes_at_marks(state, step) and end in closes:
-            step.correct(symbol, closes[end].mark(listing))
-            has_changed = True
-        elif any(number <= end and each == price for number, each in wrong):
-            steps.append(step)
-    if not (steps or has_changed):
+    if not (steps := list(steps_with(state, symbol))):
         return []
-    known = [(end, prices.get(symbol, Prices()).last) for end, prices in state.closes.recent]
-    known.append((state.trades.last_numbers[2], listing.price_before))
-    trades = _standing_trades(state, symbol, told)
+    moments, trades = _moments(state, listing), _standing_trades(state, symbol, told)
+    closes, has_changed = dict(moments[:-1]), False
     for step in steps:
-        end = step.last_match_number
-        earlier = [each for each in known if each[0] <= end]
-        if count := bisect_right(trades, end, key=lambda each: each.match_number):
-            earlier.append((trades[count - 1].match_number, _price_now(state, trades[count - 1])))
-        _, price = max(earlier, key=lambda each: each[0], default=(0, 0))
-        step.correct(symbol, price or listing.instrument.reference_price)
-    return follow_bust(state, symbol)
+        end, used = step.last_match_number, step.parts[symbol].price
+        is_wrong = any(
+            each.match_number <= end and _price_now(state, each) == used for each in void
+        )
+        price = _index_price_at(state, listing, end, moments, trades)
+        if closes_at_marks(state, step) and end in closes:
+            price, is_wrong = closes[end].mark(listing), True
+        elif state.indices_use_mark_trades and not is_wrong:  # it may be an average
+            with_them = sorted(trades + void, key=lambda each: each.match_number)
+            is_wrong = price != _index_price_at(state, listing, end, uncorrected, with_them)
+        if is_wrong:
+            step.correct(symbol, price)
+            has_changed = True
+    return follow_bust(state, symbol) if has_changed else []
+
+
+def _index_price_at(
+    state: ExchangeState,
+    listing: Listing,
+    end: int,
+    moments: list[_Moment],
+    trades: list[EarlierTrade],
+) -> int:
+    """The price in an index after the trade `end`: from the latest moment, and the trades since."""
+    earlier = [each for each in moments if each[0] <= end]
+    start, prices = max(earlier, key=lambda each: each[0], default=(0, Prices()))
+    since = [each for each in trades if start < each.match_number <= end]
+    if state.indices_use_mark_trades:
+        return _mark_after(state, listing, prices.mark(listing), since)
+    last = _price_now(state, since[-1]) if since else prices.last
+    return last or listing.instrument.reference_price
 
 
 def _standing_trades(

@@ -393,11 +393,14 @@ def _index(state: ExchangeState, rules: Rules) -> tuple[int, int]:
     Rules 3 also round down each instrument's ratio, which trips a level one tick early."""
     unit = _EXACT if rules.breakers_compare_exactly else 1
     total = weights = 0
+    uses_mark_trades = rules.indices_ignore_cheap_trades and state.has_marks
     for listing in state.listings.values():
         weight = listing.index_weight
         if weight:
-            price = listing.last_price or listing.previous_close
-            total += weight * (price * PAR * unit // listing.previous_close)
+            price, close = listing.last_price or listing.previous_close, listing.previous_close
+            if uses_mark_trades and listing.last_price:
+                price, close = listing.traded_price, state.closing_price(listing)
+            total += weight * (price * PAR * unit // close)
             weights += weight
     if not weights:
         return PAR, PAR * _EXACT

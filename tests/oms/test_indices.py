@@ -17,6 +17,7 @@ from oms.commands import CommandKind as Kind
 from oms.events.indices import IndexCause, Weighting
 from oms.queries.indices import index_composition, index_levels
 from oms.state.indices import HIGHEST_SHARES, MEMBERS_MAX
+from oms.state.protection_rules import ProtectionRules
 
 SYMBOLS = ("AAPL", "MSFT", "C", "D", "E", "F")
 UNIT = 12 * 12 * 100
@@ -193,3 +194,47 @@ def test_a_second_operator_approves_and_a_split_drops_a_waiting_number_of_shares
     assert of_kind(lab.act("bob", Kind.APPROVE_CHANGE, outdated, True), "COMMAND_REFUSED")
     lab.act("bob", Kind.APPROVE_CHANGE, valid, True)
     assert lab.state.indices.by_name["I"].members["AAPL"] == (2_000, 5_000)
+
+
+RULES = ProtectionRules(breaker_level_1=700, breaker_level_2=1_300, breaker_level_3=2_000)
+BREAKERS = Kind.SET_PROTECTION, tuple(RULES), (("AAPL", 0, 0, 1),)
+
+
+def level(lab) -> int:
+    return index_levels(lab.state).indices[0].level
+
+
+@pytest.mark.parametrize(
+    ("seller", "quantity"), [("A1", 1), ("B1", 1_000), ("X1", 1)], ids=["self", "firm", "small"]
+)
+def test_trades_that_move_no_mark_move_no_index_and_trip_no_breaker(seller, quantity):
+    lab = Firms()
+    lab.do(*add())
+    lab.do(*BREAKERS)
+    for price in ("90.00", "80.00", "70.00"):
+        lab.trade("A1", seller, quantity, price)
+    assert not of_kind(lab.do(Kind.CLOCK_TICK), "CIRCUIT_BREAKER_TRIPPED")
+    assert level(lab) == 100_0000
+    assert index_composition(lab.state, "I")[0].members[1].price == 100_0000
+    assert of_kind(lab.market_moves("70.00"), "CIRCUIT_BREAKER_TRIPPED")
+    assert level(lab) == 92_5000
+
+
+def test_an_exchange_that_tracks_no_balances_counts_each_trade():
+    lab = Firms(is_counted=False)
+    lab.do(*add())
+    lab.trade("A1", "A1", 1, "104.00")
+    assert level(lab) == 101_0000
+
+
+@pytest.mark.parametrize("real", [[(1_000, "120.00")], [(5, "110.00"), (5, "130.00")]])
+def test_a_bust_corrects_a_divisor_by_the_trades_that_count(real):
+    lab = Firms()
+    lab.do(*add())
+    lab.trade("A1", "A1", 1, "90.00")
+    for quantity, price in real:
+        lab.trade("Y1", "M1", quantity, price)
+    assert level(lab) == 105_0000
+    lab.do(Kind.CHANGE_INDEX, "I", None, 0, (("MSFT", 1_000, 0),), (), True)
+    lab.do(Kind.BUST_TRADE, lab.state.match_numbers.last, "")
+    assert level(lab) == 100_0000
