@@ -23,7 +23,7 @@ DELAY_MAX_MS: Final = 600_000
 SILENCE_MAX_S: Final = 86_400
 TEXT_MAX: Final = 200
 USUAL_CODE: Final = -1
-REQUESTS: Final = {"order": "D", "cancel": "F", "replace": "G"}
+REQUESTS: Final = {"order": "DE", "cancel": "FK", "replace": "G"}
 """The subjects of a rejection, with their MsgTypes."""
 
 

@@ -313,6 +313,44 @@ async def test_orders_are_filled_in_part_and_in_full_and_canceled(tmp_path):
         ]
 
 
+def a_list(name):
+    orders = "|".join(
+        f"11={name}{side}|67={side}|55=AAPL|54={side}|60={{now}}|38=100|40=2|44={99 + side}.00"
+        for side in (1, 2)
+    )
+    return f"66={name}|394=3|1385=2|68=2|73=2|{orders}"
+
+
+@pytest.mark.parametrize(
+    ("variant", "answer"),
+    [("", "35=j|380=0"), ("business", "35=j|380=4"), ("session-level", "35=3")],
+)
+async def test_a_list_and_its_cancel_are_rejected_like_an_order(tmp_path, variant, answer):
+    async with a_lab(tmp_path) as (lab, client):
+        for subject, msg_type, body in (
+            ("order", "E", a_list("a")),
+            ("cancel", "K", "66=a|60={now}"),
+        ):
+            lab.provoke("reject", variant, 1, 4, subject, "Not today")
+            client.send(msg_type, body)
+            await client.gets(f"{answer}|372={msg_type}|58=Not today")
+        assert [state for state, _ in lab.faults()] == ["done", "done"]
+        client.send("E", a_list("a"))
+        await client.gets("35=N|66=a|431=3")
+
+
+async def test_the_next_fill_and_the_next_disconnect_meet_a_list(tmp_path):
+    async with a_lab(tmp_path) as (lab, client):
+        lab.provoke("fill", "next")
+        client.send("E", a_list("a"))
+        for fields in ("35=N", "11=a1|150=0", "11=a2|636=N", "11=a1|39=2", "11=a2|150=D"):
+            await client.gets(fields)
+        lab.provoke("disconnect", subject="order")
+        client.send("E", a_list("b"))
+        assert await client.next() is None
+        assert [state for state, _ in lab.faults()] == ["done", "done"]
+
+
 async def test_an_order_that_waits_through_an_outage_is_not_filled(tmp_path):
     async with a_lab(tmp_path) as (lab, client):
         lab.provoke("fill", "next")

@@ -28,7 +28,15 @@ from gateway.fix.faults.pending import Delayed, Entry, SessionFaults, State
 from gateway.fix.inbox import Inbox
 from gateway.fix.order_entry import OrderEntry
 from gateway.fix.session_layer.session import LOGOUT, REJECT, Received, SessionState
-from oms.commands import CancelOrder, Command, CommandKind, ProvokeOrder, ReplaceOrder
+from oms.commands import (
+    CancelOrder,
+    Command,
+    CommandKind,
+    EnterLinkedOrders,
+    Leg,
+    ProvokeOrder,
+    ReplaceOrder,
+)
 from oms.events import Event, EventKind, OrderProvoked
 from oms.faults import REQUESTS, USUAL_CODE, Fault, FaultName
 from oms.price import format_price
@@ -38,8 +46,9 @@ DELAYED_MAX: Final = 100
 """With so many delayed messages the gateway stops reading from the client."""
 
 _NS_PER_MS: Final = 1_000_000
-_ORDER: Final = REQUESTS["order"]
-_SUBJECTS: Final = {msg_type: subject for subject, msg_type in REQUESTS.items()}
+_ORDER, _LIST, _LIST_CANCEL = "D", "E", "K"
+_SUBJECTS: Final = {msg_type: subject for subject, types in REQUESTS.items() for msg_type in types}
+_LEGS: Final = EnterLinkedOrders._fields.index("legs")
 _OF_REPORTS: Final = (FaultName.GAP, FaultName.GARBLE, FaultName.DUPLICATE)
 _REJECTED: Final = "Rejected on request of the test exchange's operator"
 _LOGGED_OUT: Final = "Logged out on request of the test exchange's operator"
@@ -224,7 +233,7 @@ class FaultyOrderEntry(OrderEntry):
     ) -> None:
         super()._deliver(session, received, now_ns, received_ns)
         entry = faults.first(FaultName.DISCONNECT)
-        is_order = received.message.msg_type == _ORDER
+        is_order = received.message.msg_type in (_ORDER, _LIST)
         if entry is not None and is_order and session.fix.state is SessionState.ACTIVE:
             faults.end(entry, State.DONE, f"the connection is ended after message {received.seq}")
             self._end_connection(session, entry.fault, now_ns)
@@ -244,6 +253,10 @@ class FaultyOrderEntry(OrderEntry):
             _, name, *fields = outcome[0]
             kind = int(CommandKind.ENTER_FILLED_ORDER)
             return ((kind, name, entry.number, entry.fault.amount, *fields),)
+        if message.msg_type == _LIST and (entry := faults.first(FaultName.FILL)):
+            entry.state, first = State.SUBMITTED, Leg(*outcome[0][_LEGS][0]).cl_ord_id
+            head = int(CommandKind.PROVOKE_ORDER), session.settings.comp_id, entry.number
+            return (*outcome, ProvokeOrder(*head, first, entry.fault.amount, False))
         return outcome
 
     def _open(self, session: ClientSession, *, is_reset: bool, now_ns: int) -> None:
@@ -357,7 +370,9 @@ def _rejection(
     that version's code for other reasons."""
     seq, text, dictionary = command[2], fault.text or _REJECTED, session.dialect.dictionary
     code = OTHER_REASON if fault.amount == USUAL_CODE else fault.amount
-    if fault.variant == "business":
+    is_of_a_list = message.msg_type in (_LIST, _LIST_CANCEL)  # like any list that it cannot read
+    if fault.variant == "business" or (is_of_a_list and not fault.variant):
+        code = code if fault.variant else OTHER
         is_known = str(code) in dictionary.enumerations[380]
         return business_reject(message, seq, code if is_known else OTHER, text)
     if fault.variant == "session-level":
