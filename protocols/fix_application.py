@@ -52,6 +52,10 @@ class Conversation(Protocol):
     def on_loss(self) -> None:
         """The peer has asked for messages again, and has got a gap fill."""
 
+    def on_other_form(self) -> None:
+        """The peer has rejected the full refreshes so far, and `has_extension_packs` has
+        changed."""
+
     def close(self) -> None:
         """The session has ended."""
 

@@ -151,7 +151,7 @@ class ClientSession:
         """The MsgSeqNum of the first message that a test exchange delays; 0: none."""
         self.waits = False
         """Whether commands wait in the state machine (SessionWaits). None counts as answered."""
-        self.notes = Notes()
+        self.notes = Notes(has_extension_packs=settings.extension_packs)
         self.listings = Listings()
         self.opening: int | None = None
         self.opening_since_ns = 0

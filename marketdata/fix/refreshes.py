@@ -58,8 +58,6 @@ class Terms(NamedTuple):
     entry_types: frozenset[str]
     depth: int | None
     is_incremental: bool
-    has_update_time: bool
-    """A full refresh has LastUpdateTime(779)."""
 
 
 class View:
@@ -140,9 +138,7 @@ class Topic:
         entries += [f"269={kind}\x01{text}" for kind, text in view.values.items()]
         self.work += len(entries)
         head, dictionary = self._symbol, self.terms.dictionary
-        if self.terms.has_update_time:
-            head += f"779={_now(now_ns)}\x01"
-        elif dictionary is FIX42 and self.has_trades:  # it has no entry type for the volume
+        if dictionary is FIX42 and self.has_trades:  # it has no entry type for the volume
             head += f"387={self.instrument.day.volume}\x01"
         return FULL, f"{head}268={len(entries)}\x01{''.join(entries)}"
 

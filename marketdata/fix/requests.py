@@ -7,13 +7,13 @@ from typing import Final, NamedTuple
 from marketdata.fix.refreshes import ENTRY_TYPES, Terms
 from protocols.fix import FixMessage
 from protocols.fix_application import Peer
-from protocols.fix_dictionary import FIX50SP2
 
 MARKET_DATA: Final = "V"
 STATUS: Final = "e"
 LIST: Final = "x"
 DEFINITION: Final = "c"
-ID_TAGS: Final = {MARKET_DATA: 262, STATUS: 324, LIST: 320, DEFINITION: 320}
+SESSION_STATUS: Final = "g"
+ID_TAGS: Final = {MARKET_DATA: 262, STATUS: 324, LIST: 320, DEFINITION: 320, SESSION_STATUS: 335}
 """The requests, each with the tag of its ID."""
 SNAPSHOT, SUBSCRIBE, UNSUBSCRIBE = "0", "1", "2"  # SubscriptionRequestType(263)
 ALL: Final = "*"
@@ -84,5 +84,4 @@ def _terms(message: FixMessage, peer: Peer) -> Terms:
         known = (each for each in ENTRY_TYPES.items() if each[0] in dictionary.enumerations[269])
         listed = ", ".join(f"{entry_type} ({name})" for entry_type, name in known)
         raise Refusal(BAD_ENTRY_TYPE, f"MDEntryType(269) may be {listed}")
-    has_update_time = dictionary is FIX50SP2 and peer.has_extension_packs
-    return Terms(dictionary, entry_types, int(depth) or None, get(265) == "1", has_update_time)
+    return Terms(dictionary, entry_types, int(depth) or None, get(265) == "1")

@@ -10,16 +10,28 @@ from __future__ import annotations
 
 from collections import Counter, OrderedDict, deque
 from collections.abc import Callable, Iterable, Iterator
+from contextlib import suppress
 from dataclasses import dataclass, field
 from itertools import chain, count
 from typing import Final
 
 from marketdata.fix import requests, securities
 from marketdata.fix.market import Instrument, Market, Print
-from marketdata.fix.refreshes import INDEX, PRINTS_PER_MESSAGE, Terms, Topic, View
-from marketdata.fix.requests import DEFINITION, ID_TAGS, LIST, MARKET_DATA, STATUS, Refusal
+from marketdata.fix.refreshes import FULL, INDEX, PRINTS_PER_MESSAGE, Terms, Topic, View
+from marketdata.fix.requests import (
+    DEFINITION,
+    ID_TAGS,
+    LIST,
+    MARKET_DATA,
+    SESSION_STATUS,
+    STATUS,
+    Refusal,
+)
+from oms.events import TradingState
+from oms.queries.trading_session import TRADING_SESSION, session_status, unknown_session
 from protocols.fix import FixMessage, format_utc_timestamp
 from protocols.fix_application import Peer
+from protocols.fix_dictionary import FIX50SP2
 from protocols.fix_validation import printable
 
 MAX_SUBSCRIPTIONS: Final = 100_000
@@ -27,6 +39,10 @@ MAX_SUBSCRIPTIONS: Final = 100_000
 MAX_PER_INSTRUMENT: Final = 8
 """Subscriptions of one session to the market data of one instrument. Each may hold its own copy of
 the book."""
+MAX_SESSION_STATUSES: Final = 8
+"""Subscriptions of one session to the status of the market."""
+SNAPSHOTS_REPEATED: Final = 100
+"""The latest requests for snapshots that are answered again when the client rejects their form."""
 MAX_WAITING_REQUESTS: Final = 10_000
 MAX_WAITING_FIELDS: Final = 200_000
 """Of all waiting requests of a session together."""
@@ -103,6 +119,15 @@ class Subscriptions:
         self._topics: dict[Instrument, dict[Terms, tuple[Topic, dict[_Subscription, None]]]] = {}
         self._watchers: dict[Instrument, dict[_Subscription, None]] = {}
         """The subscriptions to states and terms."""
+        self._status: tuple[int, str] | None = None
+
+    @property
+    def status(self) -> tuple[int, str]:
+        """TradSesStatus(340) and Text(58). O(instruments) once after a change of states."""
+        if self._status is None:
+            counts = Counter(each.trading_state for each in self.market.listed.values())
+            self._status = session_status([counts[state] for state in TradingState])
+        return self._status
 
     def open(self, peer: Peer) -> Subscriber:
         """Start serving a peer."""
@@ -191,8 +216,11 @@ class Subscriptions:
         for instrument in market.restated:
             for each in self._watchers.get(instrument, ()):
                 each.subscriber.due[each] = self._in_turn[each.subscriber] = None
-        if market.newly_listed:
-            for subscriber in self.subscribers:
+        self._status = None
+        for subscriber in self.subscribers:
+            if subscriber.statuses:
+                self._in_turn[subscriber] = None
+            if market.newly_listed:
                 subscriber.on_listed(market.newly_listed)
         market.restated.clear()
         market.newly_listed.clear()
@@ -241,7 +269,10 @@ class Subscriber:
         self.due: OrderedDict[_Subscription, None] = OrderedDict()
         self.subscriptions = 0
         self.waiting_trades = 0
+        self.statuses: dict[_Request, int] = {}
+        """The subscriptions to the market's status, with the TradSesStatus(340) that they hold."""
         self._hub = hub
+        self._snapshots: deque[tuple[_Request, list[str] | None]] = deque(maxlen=SNAPSHOTS_REPEATED)
         self._requests: dict[tuple[int, str], _Request] = {}
         """The subscribing requests, by the tag and the value of their IDs."""
         self._for_all: dict[_Request, None] = {}
@@ -286,13 +317,20 @@ class Subscriber:
         """Send the state of every subscription again."""
         self._to_repeat = self._all_subscriptions()
         self._knows_of_delay = False
+        self.statuses = dict.fromkeys(self.statuses, 0)
         self._hub.give_turn(self)
+
+    def on_other_form(self) -> None:
+        """Send the full refreshes again, which the client has rejected."""
+        self._jobs.append(self._repeat(list(self._snapshots)))
+        self.on_loss()
 
     def close(self) -> None:
         """End all subscriptions."""
         for subscription in self._all_subscriptions():
             self._hub.remove(subscription)
         self._requests.clear()
+        self.statuses.clear()
         self._to_repeat, self._knows_of_delay = None, bool(self._hub.delay)
         self._jobs.clear()
         self.due.clear()
@@ -305,12 +343,15 @@ class Subscriber:
     def has_work(self) -> bool:
         """Whether `serve` has anything to do."""
         has_news = self._knows_of_delay != bool(self._hub.delay)
+        has_news = has_news or any(held != self._hub.status[0] for held in self.statuses.values())
         return has_news or bool(self.due or self._jobs or self._to_repeat)
 
     def serve(self) -> int:
         """Use one share, and return the work done. Updates and answers both make progress."""
         if self._knows_of_delay != bool(self._hub.delay):
             self._report_delay()
+        for request in self.statuses:
+            self._update_status(request)
         due, jobs, work = self.due, self._jobs, 0
         while due and work < _SHARE:
             work += self._update(due.popitem(last=False)[0])
@@ -343,6 +384,22 @@ class Subscriber:
     def _send(self, msg_type: str, body: str) -> None:
         self.peer.send(msg_type, body, self._hub.now)
 
+    def _send_refresh(self, request: _Request, msg_type: str, body: str) -> None:
+        peer, now = self.peer, self._hub.now
+        if msg_type == FULL and peer.has_extension_packs and peer.dictionary is FIX50SP2:
+            body = body.replace("\x01268=", f"\x01779={now}\x01268=", 1)
+        peer.send(msg_type, request.head + body, now)
+
+    def _send_status(self, head: str, *, is_update: bool) -> int:
+        """Send TradingSessionStatus(h), and return its code."""
+        (code, text), flag = self._hub.status, "Y" if is_update else "N"
+        self._send("h", f"{head}336={TRADING_SESSION}\x01325={flag}\x01340={code}\x0158={text}\x01")
+        return code
+
+    def _update_status(self, request: _Request) -> None:
+        if self.statuses[request] != self._hub.status[0]:
+            self.statuses[request] = self._send_status(request.head, is_update=True)
+
     def _update(self, subscription: _Subscription) -> int:
         """Send what has changed, if anything."""
         topic, prints, hub = subscription.topic, subscription.prints, self._hub
@@ -353,7 +410,7 @@ class Subscriber:
         before = topic.work
         (msg_type, body), subscription.view = topic.refresh(subscription.view, prints, hub.now_ns)
         if msg_type:
-            self.peer.send(msg_type, subscription.request.head + body, hub.now)
+            self._send_refresh(subscription.request, msg_type, body)
         if prints:
             self.waiting_trades -= min(len(prints), PRINTS_PER_MESSAGE)
             del prints[:PRINTS_PER_MESSAGE]
@@ -386,6 +443,10 @@ class Subscriber:
             if key in self._requests:
                 text = f"{name} is in use by a subscription; end it with 263=2, or use another ID"
                 raise Refusal(requests.DUPLICATE_ID, text)
+            if message.msg_type == SESSION_STATUS:
+                self._answer_status(message, key, head, subscribes=kind == requests.SUBSCRIBE)
+                yield 2 * _MESSAGE
+                return
             symbols, terms = requests.selection_of(message, self.peer)
             request = _Request(message.msg_type, head, terms, is_for_all=symbols is None)
             instruments = self._instruments(request, symbols)
@@ -401,7 +462,30 @@ class Subscriber:
             if request.is_for_all:
                 self._for_all[request] = None
                 instruments = self._instruments(request, None)  # one may have been listed meanwhile
+        elif terms is not None and self.peer.dictionary is FIX50SP2:
+            self._snapshots.append((request, symbols))
         yield from self._start(request, instruments, subscribes=kind == requests.SUBSCRIBE)
+
+    def _answer_status(
+        self, message: FixMessage, key: tuple[int, str], head: str, *, subscribes: bool
+    ) -> None:
+        """Answer a TradingSessionStatusRequest(g). Raises Refusal."""
+        if text := unknown_session(message.get(336)):
+            raise Refusal(requests.UNSUPPORTED, text)
+        if subscribes and len(self.statuses) >= MAX_SESSION_STATUSES:
+            text = f"This session has {MAX_SESSION_STATUSES} subscriptions to the market's status"
+            raise Refusal(requests.TOO_MUCH, f"{text}; end one with 263=2")
+        code = self._send_status(head, is_update=False)
+        if subscribes:
+            request = self._requests[key] = _Request(SESSION_STATUS, head, None, is_for_all=False)
+            self.statuses[request] = code
+
+    def _repeat(self, snapshots: list[tuple[_Request, list[str] | None]]) -> Iterator[int]:
+        for request, symbols in snapshots:
+            with suppress(Refusal):  # an index has been removed since
+                yield from self._start(
+                    request, self._instruments(request, symbols), subscribes=False
+                )
 
     def _instruments(self, request: _Request, symbols: list[str] | None) -> list[Instrument]:
         """Only MarketDataRequest(V) knows indices."""
@@ -452,7 +536,7 @@ class Subscriber:
             else:
                 topic = Topic(some[0], request.terms)
                 (msg_type, body), _ = topic.refresh(None, [], hub.now_ns)
-                self._send(msg_type, request.head + body)
+                self._send_refresh(request, msg_type, body)
                 yield 2 * _MESSAGE + topic.work
 
     def _extend(self, for_all: list[_Request], instruments: list[Instrument]) -> Iterator[int]:
@@ -471,6 +555,7 @@ class Subscriber:
     def _unsubscribe(self, key: tuple[int, str]) -> Iterator[int]:
         request = self._requests[key]
         self._for_all.pop(request, None)
+        self.statuses.pop(request, None)
         while request.subscriptions:
             subscription = request.subscriptions.pop()
             self._hub.remove(subscription)

@@ -13,6 +13,7 @@ from gateway.fix.application.open_requests import Notes
 from gateway.fix.application.reports import REPORTED_KINDS, application_message, average_price
 from gateway.fix.application.texts import CANCEL_TEXTS, Facts, reject_text
 from oms.events import CancelReason, EventKind, OrderRejected, OrdStatus, RejectReason
+from oms.state.trading_state import DayStatistics
 from protocols.fix import parse_offset, parse_quantity
 from protocols.fix_dictionary import VERSIONS
 
@@ -66,6 +67,14 @@ def test_every_reason_has_codes_and_a_sentence_with_its_tag(reason):
     assert any(tag in text for tag in TAGGED), text
     assert text.isprintable()
     assert text.isascii()
+
+
+@pytest.mark.parametrize("has_packs", [True, False])
+def test_the_update_time_of_a_book_follows_the_dictionary_of_the_client(has_packs):
+    book = int(EventKind.BOOK_REPORTED), "C", "r", "AAPL", True, 0, (), (), DayStatistics().values()
+    notes = Notes(has_extension_packs=has_packs)
+    _, body = application_message(book, 1, "20240102-09:30:00", DIALECTS["FIX.5.0SP2"], notes)
+    assert ("\x01779=" in body) == has_packs
 
 
 def test_a_copy_says_once_what_ouch_has_asked_for():

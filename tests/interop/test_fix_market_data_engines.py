@@ -171,6 +171,7 @@ async def test_quickfix_builds_the_books_of_the_feed(tmp_path):
                 engine.send("c", [(320, "d"), (321, 3)])
                 if not is_42:
                     engine.send("x", [(320, "l"), (559, 4), (263, 1)])
+                engine.send("g", [(335, "m"), (263, 0)])
                 engine.send("e", [(324, "s"), (55, "AAPL"), (263, 1)])
                 await engine.answer("f")
             await trade_and_compare(local, books)
@@ -180,7 +181,7 @@ async def test_quickfix_builds_the_books_of_the_feed(tmp_path):
         assert engine.complaints([r"Logon contains ResetSeqNumFlag=Y.*"]) == []
         assert engine.logons == 1
         counts = Counter(message.msg_type for message in engine.heard)
-        assert (counts["Y"], counts["d"], counts["f"]) == (1, 8, 3)
+        assert (counts["Y"], counts["d"], counts["f"], counts["h"]) == (1, 8, 3, 1)
         assert counts["y"] == (NAMES[name] != "FIX.4.2")
         has_imbalance = any((269, "A") in message.fields for message in engine.heard)
         assert has_imbalance == (NAMES[name] != "FIX.4.2")

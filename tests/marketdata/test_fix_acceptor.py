@@ -137,15 +137,21 @@ async def test_orders_and_too_many_requests_are_rejected(tmp_path):
 
 
 @pytest.mark.embedded
-async def test_a_client_that_rejects_the_update_time_gets_its_own_form_next_time(tmp_path):
+async def test_a_client_that_rejects_the_update_time_gets_its_answers_in_its_own_form(tmp_path):
     async with a_gateway(tmp_path) as gateway:
-        for has_time in (True, False, True):
+        for has_time in (True, False, True):  # the next connection starts with the last form
             client = await gateway.connect(version=FIX50SP2)
             client.send(subscription("a", ["AAPL"]))
-            assert (779 in (await client.hears("35=W")).tags) == has_time
+            client.send(subscription("b", ["MSFT"]).replace("263=1", "263=0"))
+            for name in "ab":
+                assert (779 in (await client.hears(f"35=W|262={name}")).tags) == has_time
+            for seq in (2, 3):
+                client.send(f"35=3|45={seq}|371=779|372=W|373={2 if has_time else 1}")
+            for name, seq in (("b", 4), ("a", 5)):
+                assert (779 in (await client.hears(f"35=W|34={seq}|262={name}")).tags) != has_time
             client.problems.clear()  # our own dictionary requires it
-            client.send(f"35=3|45=2|371=779|372=W|373={2 if has_time else 1}")
-            assert "LastUpdateTime(779)" in (await client.hears("35=5")).get(58)
+            client.send("35=5")
+            await client.hears("35=5")
 
 
 @pytest.mark.embedded

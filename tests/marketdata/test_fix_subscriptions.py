@@ -385,7 +385,7 @@ def test_subscriptions_and_waiting_requests_are_bounded(venue, monkeypatch):
     client.ask(subscription("r0", ["AAPL"], kind="263=2"))
     assert client.ask(subscription("r0", ["AAPL"]))[0].startswith("35=W")
     assert "more than 64 bytes" in client.ask(subscription("n" * 65, ["AAPL"]))[0]
-    assert "accepts V e x c" in client.ask("35=g|335=a|263=0")[0]
+    assert "accepts V e x c g" in client.ask("35=M|66=a")[0]
     client.has_room = False
     for _ in range(4):
         client.request("35=e|324=s|55=AAPL|263=0")
@@ -463,6 +463,26 @@ def test_each_change_of_state_is_reported_once(venue, version, pre_open, text):
     venue.apply(state(TradingState.TRADING))
     assert client.news() == []
     assert client.ask("35=e|324=s|55=NONE|263=1")[0].startswith("35=f|324=s|55=NONE|326=20")
+
+
+@pytest.mark.parametrize("version", [FIX42, FIX44, FIX50SP2])
+def test_the_status_of_the_market_is_reported_when_it_changes(venue, version):
+    client, head = venue.client(version), "35=h|335=m|336=1|325="
+    is_open = f"{head}N|340=2|58=3 symbols trade, 0 are halted, 0 closed"
+    assert client.ask("35=g|335=m|263=0") == client.ask("35=g|335=m|336=1|263=1") == [is_open]
+    venue.apply(state(TradingState.HALTED, "AAPL", "T1"))
+    assert client.news() == []  # the market is still open
+    for command, status in [(END_DAY, 3), (state(TradingState.TRADING), 2)]:
+        venue.apply(command)
+        assert [each.partition("|58")[0] for each in client.news()] == [f"{head}Y|340={status}"]
+    client.conversation.on_loss()
+    assert [each.partition("|58")[0] for each in client.news()] == [f"{head}Y|340=2"]
+    assert client.ask("35=g|335=m|263=2") == []
+    venue.apply(END_DAY)
+    assert client.news() == []
+    assert "there is only 1" in client.ask("35=g|335=m|336=2|263=0")[0]
+    answers = [client.ask(f"35=g|335={number}|263=1")[0][:4] for number in range(9)]
+    assert answers == ["35=h"] * 8 + ["35=j"]
 
 
 def test_a_halt_is_reported_when_no_node_answers(venue):

@@ -69,6 +69,7 @@ from oms.events.table import EVENT_TYPES
 from oms.linked_orders import Link
 from oms.price import format_price
 from oms.queries.instrument_names import security_desc
+from oms.queries.trading_session import TRADING_SESSION, session_status
 from oms.state.trading_state import DayStatistics
 from oms.terms import Terms
 from protocols.fix import format_utc_timestamp
@@ -575,7 +576,6 @@ ENTRY_TYPES: Final = {
     _VOLUME: "volume of the day",
 }
 """Supported MDEntryType(269) values of a MarketDataRequest(V)."""
-TRADING_SESSION: Final = "1"
 """TradingSessionID(336) of the only trading session, the day."""
 
 _NO_INSTRUMENT: Final = 2  # SecurityRequestResult(560)
@@ -591,7 +591,6 @@ _SECURITY_TRADING_STATUS: Final = {
 }
 _UNKNOWN_SECURITY: Final = 20
 _ROUND_LOT: Final = 2  # LotType(1093)
-_HALTED, _OPEN, _CLOSED, _PRE_OPEN, _PRE_CLOSE = 1, 2, 3, 4, 5  # TradSesStatus(340)
 _UNKNOWN_SYMBOL: Final = 0  # MDReqRejReason(281)
 
 
@@ -634,27 +633,8 @@ def _security_status(event: Event, at: _Occasion) -> Message:
 
 
 def _trading_session_status(event: Event, at: _Occasion) -> Message:
-    """Open while anything trades or is called, else pre-open or pre-close while orders are
-    collected for that, halted while something would trade if it were not halted, else closed.
-    Text(58) has the counts."""
     status = MarketStatusReported(*event)
-    if status.trading or status.auction_call:
-        code = _OPEN
-    elif status.pre_open or status.opening_auction:
-        code = _PRE_OPEN
-    elif status.closing_auction:
-        code = _PRE_CLOSE
-    else:
-        code = _HALTED if status.halted else _CLOSED
-    text = f"{status.trading} symbols trade, {status.halted} are halted, {status.closed} closed"
-    others = {
-        "in pre-open": status.pre_open,
-        "in the opening auction": status.opening_auction,
-        "in the closing auction": status.closing_auction,
-        "in an auction call": status.auction_call,
-        "closed in an emergency": status.emergency_closed,
-    }
-    text += "".join(f", {count} {where}" for where, count in others.items() if count)
+    code, text = session_status(status[MarketStatusReported._fields.index("closed") :])
     body = f"335={status.request_id}\x01336={TRADING_SESSION}\x01340={code}\x0158={text}\x01"
     return TRADING_SESSION_STATUS, body
 
@@ -690,7 +670,7 @@ def _book(event: Event, at: _Occasion) -> Message:
             (_VOLUME, f"271={day.volume}"),
         ]
     rows = [f"269={kind}\x01{row}\x01" for kind, row in entries if asked is None or kind in asked]
-    time = at.dialect.optional(779, at.transact_time)
+    time = at.dialect.optional(779, at.transact_time) if at.notes.has_extension_packs else ""
     head = f"262={book.request_id}\x0155={book.symbol}\x01{time}268={len(rows)}\x01"
     return MARKET_DATA_SNAPSHOT, head + "".join(rows)
 

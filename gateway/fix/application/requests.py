@@ -33,7 +33,6 @@ from gateway.fix.application.reports import (
     NO_ORDER_ID,
     ORDER_MASS_CANCEL_REPORT,
     SECURITY_LIST,
-    TRADING_SESSION,
     market_data_reject,
     mass_cancel_head,
 )
@@ -73,6 +72,7 @@ from oms.commands import (
 )
 from oms.events import RejectReason
 from oms.identifiers import DEFAULT_CURRENCY
+from oms.queries.trading_session import unknown_session
 from oms.terms import Terms
 from protocols.fix import (
     NS_PER_SECOND,
@@ -518,10 +518,8 @@ def query_instrument_status(message: FixMessage, seq: int, now: str, sender: Sen
 
 def query_market_status(message: FixMessage, seq: int, now: str, sender: Sender) -> Outcome:
     """TradingSessionStatusRequest(g)."""
-    get, text = message.get, _subscription(message)
-    if not text and get(336) not in (None, TRADING_SESSION):
-        text = f"TradingSessionID(336) {get(336)} is not known; there is only {TRADING_SESSION}"
-    if text:
+    get = message.get
+    if text := _subscription(message) or unknown_session(get(336)):
         return business_reject(message, seq, OTHER, text)
     kind = int(CommandKind.QUERY_MARKET_STATUS)
     return (QueryMarketStatus(kind, sender.session, seq, get(335) or ""),)

@@ -63,8 +63,10 @@ class FixSessionSettings(FixClientSettings):
     """Number of the gateway in addresses.fix that the client connects to."""
     copies_of: Annotated[tuple[str, ...], NO_KEY] = ()
     """For a drop copy session: the trading sessions whose reports it receives."""
-    extension_packs: Annotated[bool, NO_KEY] = True
-    """For a market-data session: see [[market_data_sessions]]."""
+    extension_packs: bool = True
+    """Whether the client's dictionary of FIX.5.0SP2 has the extension packs, which require
+    LastUpdateTime(779) in a snapshot of a book. true fits QuickFIX 1.16, and false QuickFIX/J
+    2.3."""
 
 
 @dataclass(frozen=True)

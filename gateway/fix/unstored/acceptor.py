@@ -45,10 +45,6 @@ _STARTS_AT_1: Final = (
 )
 _LAST_UPDATE_TIME: Final = "779"
 """In a full refresh of FIX.5.0SP2, some dictionaries require this field and others forbid it."""
-_OTHER_DICTIONARY: Final = (
-    "The client has rejected a full refresh because of LastUpdateTime(779). Log on and subscribe "
-    "again: the gateway now follows the client's dictionary"
-)
 
 
 @dataclass(slots=True)
@@ -178,8 +174,7 @@ class Acceptor(BaseOrderEntry[FixGatewaySettings]):
             said = printable(message.get(58) or "")
             logger.warning("%s rejected message %s: %s", client.fix.peer, message.get(45), said)
             if message.get(371) == _LAST_UPDATE_TIME and client.dictionary.appl_ver_id:
-                client.login.has_extension_packs = not client.has_extension_packs
-                self._log_out(client, _OTHER_DICTIONARY)
+                client.take_other_form()
         elif is_over_limit:
             self.counters.over_limit += 1
             client.reject(message, seq, OTHER, client.fix.limit_text)

@@ -137,6 +137,7 @@ class Client:
         self.store = login.store
         self.dictionary = login.fix.dictionary
         self.has_extension_packs = login.has_extension_packs
+        self._has_changed_form = False
         self.has_room = True
         self.conversation: Conversation | None = None
         """None before the Logon is answered, and after the end of the session."""
@@ -151,6 +152,14 @@ class Client:
     def reject(self, message: FixMessage, seq: int, reason: int, text: str) -> None:
         msg_type, body = business_reject(message, seq, reason, text)
         self.fix.send(msg_type, body, format_utc_timestamp(self._clock_ns()))
+
+    def take_other_form(self) -> None:
+        """Follow the client's dictionary, for this and its next connections. Later rejections
+        concern messages that were on their way."""
+        if self.conversation is not None and not self._has_changed_form:
+            self._has_changed_form = True
+            self.login.has_extension_packs = self.has_extension_packs = not self.has_extension_packs
+            self.conversation.on_other_form()
 
     def log_out(self, text: str) -> None:
         self._log_out(self, text)
