@@ -245,7 +245,7 @@ def test_a_sweep_just_before_the_close_sets_no_closing_price_and_no_index():
     lab.order("A", BUY, 200, 110)
     assert closing_prices(lab.close()) == [("AAPL", money(101))]
     (index,) = index_levels(lab.state).indices
-    assert (index.level, index.previous_close) == (money(1_100), money(1_010))
+    assert (index.level, index.previous_close) == (money(1_010), money(1_010))
 
 
 @pytest.mark.parametrize(("side", "edge", "price"), [(SELL, 100, 70), (BUY, 101, 140)])
