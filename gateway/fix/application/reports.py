@@ -634,7 +634,7 @@ def _security_status(event: Event, at: _Occasion) -> Message:
 
 def _trading_session_status(event: Event, at: _Occasion) -> Message:
     status = MarketStatusReported(*event)
-    code, text = session_status(status[MarketStatusReported._fields.index("closed") :])
+    code, text = session_status(event[MarketStatusReported._fields.index("closed") :])
     body = f"335={status.request_id}\x01336={TRADING_SESSION}\x01340={code}\x0158={text}\x01"
     return TRADING_SESSION_STATUS, body
 
