@@ -8,9 +8,10 @@ from typing import Final
 
 from matching.types import BUY, SELL, TimeInForce
 from oms.events import TradingState
+from oms.terms import Instruction, Terms
 from replicated_exchange.backtest.views import MIDNIGHT_NS
 from replicated_exchange.market.floor import Agent, Floor, Order
-from replicated_exchange.market.messages import Report, ReportKind, SetState
+from replicated_exchange.market.messages import Report, ReportKind, SetState, Trade
 from replicated_exchange.play.requests import Action, Request, Skipped, Translator
 from replicated_exchange.play.rows import Row
 
@@ -20,6 +21,39 @@ _STATES: Final = {
     Action.RESUME: TradingState.TRADING,
 }
 _IOC: Final = int(TimeInForce.IOC)
+_HIDDEN: Final = Terms(instructions=Instruction.HIDDEN + Instruction.POST_ONLY)
+
+
+class _Taker(Agent):
+    """Sends the incoming orders of recorded trades. Where no order can take the part of a hidden
+    one, as between two ticks, it shows the rest of the trade to the agents itself."""
+
+    def __init__(self, floor: Floor) -> None:
+        super().__init__(floor, "TAKER", ())
+        self._hidden: dict[Order, Request] = {}
+        self._traded = 0
+        """The shares of the present row that the exchange has traded."""
+        self._is_second = False
+        """A row without a side has an order for each side."""
+
+    def take(self, request: Request) -> None:
+        side = BUY if request.is_buy else SELL
+        order = self.enter(request.symbol, side, request.quantity, request.price, _IOC)
+        if request.hidden_price:
+            self._hidden[order] = request
+
+    def on_report(self, order: Order, report: Report) -> None:
+        if order.leaves or (request := self._hidden.pop(order, None)) is None:
+            return
+        is_only_order = not (request.is_extra or self._is_second)
+        self._traded += order.executed
+        self._is_second = request.is_extra
+        if request.is_extra:
+            return
+        rest, self._traded = request.quantity - self._traded, 0
+        if rest > 0:
+            facts = rest, request.hidden_price, order.side if is_only_order else 0
+            self.floor.add_trade(Trade(self.floor.now_ns, request.symbol, *facts))
 
 
 class RecordedFlow(Agent):
@@ -27,7 +61,7 @@ class RecordedFlow(Agent):
 
     def __init__(self, floor: Floor, pieces: Iterable[list[Row]]) -> None:
         super().__init__(floor, "RECORDED", ())
-        self._taker = Agent(floor, "TAKER", ())
+        self._taker = _Taker(floor)
         self._translator = Translator()
         self._requests = self._translate(pieces)
         self._recorded: dict[int, Order] = {}
@@ -62,9 +96,10 @@ class RecordedFlow(Agent):
         action, side = request.action, BUY if request.is_buy else SELL
         terms = request.symbol, side, request.quantity, request.price
         if action is Action.ENTER:
-            self._recorded[request.order] = self.enter(*terms)
+            more = _HIDDEN if request.hidden_price else None
+            self._recorded[request.order] = self.enter(*terms, terms=more)
         elif action is Action.TAKE:
-            self._taker.enter(*terms, _IOC)
+            self._taker.take(request)
         elif action not in _STATES:
             self._change(request)
         elif request.symbol in self.floor.tickers:

@@ -21,15 +21,14 @@ from replicated_exchange.play.rows import DAY_NS, FlowError, Row, RowKind
 _PREFIX: Final = 2
 _LENGTHS: Final = {ord(kind): length for kind, length in itch50.LENGTHS.items()}
 _BY_FREQUENCY: Final = tuple(dict.fromkeys((*"ADUEXIFP", *itch50.LENGTHS)))
-_BODIES: Final = {ord(kind): itch50.body_decoder(kind) for kind in "AFECXDURH"}
+_BODIES: Final = {ord(kind): itch50.body_decoder(kind) for kind in "AFECXDURHP"}
 _ADDS: Final = b"AF"
-_WITHOUT_FIELDS: Final = {ord("P"): RowKind.HIDDEN_EXECUTION, ord("Q"): RowKind.CROSS}
 _OF_SHARES: Final = {
     ord("E"): RowKind.EXECUTE,
     ord("C"): RowKind.EXECUTE_IN_CROSS,
     ord("X"): RowKind.REDUCE,
 }
-_DELETE, _REPLACE, _DIRECTORY, _ACTION = b"DURH"
+_DELETE, _REPLACE, _DIRECTORY, _ACTION, _TRADE, _CROSS = b"DURHPQ"
 _STATES: Final = {b"H": RowKind.HALT, b"P": RowKind.HALT, b"Q": RowKind.QUOTE, b"T": RowKind.RESUME}
 
 
@@ -173,11 +172,14 @@ class ItchReader:
         elif kind in _OF_SHARES:
             _, order_id, shares, *_ = _BODIES[kind](message)
             row_kind = _OF_SHARES[kind]
+        elif kind == _TRADE:
+            locate, _, side, shares, stock, price, _ = _BODIES[kind](message)
+            row_kind = RowKind.HIDDEN_EXECUTION
         elif kind == _ACTION:
             locate, stock, state, *_ = _BODIES[kind](message)
             row_kind = _STATES.get(state, RowKind.OTHER)
         else:
-            row_kind = _WITHOUT_FIELDS.get(kind, RowKind.OTHER)
+            row_kind = RowKind.CROSS if kind == _CROSS else RowKind.OTHER
             if kind == _DIRECTORY:
                 locate, stock, *_ = _BODIES[kind](message)
         if stock and self._stocks:
@@ -191,7 +193,7 @@ class ItchReader:
                 symbol = _symbol(stock)
             if side not in (b"B", b"S"):
                 raise ValueError(f"side {side!r} is neither B nor S")
-            if shares == 0:
+            if shares == 0 and kind != _TRADE:
                 raise ValueError("the number of shares is 0")
             time_ns = self._time_of(message)
         except ValueError as error:
@@ -199,7 +201,8 @@ class ItchReader:
             raise FlowError(f"{place}: {error}. The file is damaged") from None
         passed, self._last_row = self.number - self._last_row - 1, self.number
         terms = (order_id, side == b"B", shares, price, new_order_id)
-        return Row(self.number, time_ns, row_kind, symbol, *terms, passed)
+        has_side = kind != _TRADE or side == b"S"  # Nasdaq writes B into every P since 2014
+        return Row(self.number, time_ns, row_kind, symbol, *terms, passed, has_side)
 
     def _time_of(self, message: bytes) -> int:
         """The time of a message, continued past midnight and never falling."""

@@ -6,12 +6,13 @@ the same requests, for a running exchange and for a state machine in the same pr
 
 from __future__ import annotations
 
-from collections import Counter
+from collections import Counter, defaultdict
 from dataclasses import dataclass
 from enum import Enum, StrEnum, auto
 from typing import Final, NamedTuple
 
 from oms.price import HIGHEST_PRICE
+from replicated_exchange.play.hidden import RecordedPrices
 from replicated_exchange.play.rows import Row, RowKind
 
 _LARGEST_QUANTITY: Final = 2**32 - 1
@@ -26,7 +27,7 @@ class Action(Enum):
     REDUCE = auto()  # the order keeps its place
     REPLACE = auto()  # the order loses its place
     CANCEL = auto()
-    TAKE = auto()  # an IOC order that is meant to trade with `order`
+    TAKE = auto()  # an IOC order that is meant to trade with `order`; with 0, only with a user
     HALT = auto()
     QUOTE = auto()
     RESUME = auto()
@@ -55,7 +56,6 @@ class Skipped(StrEnum):
 
 
 _NEVER_PLAYED: Final = {
-    RowKind.HIDDEN_EXECUTION: Skipped.HIDDEN_EXECUTION,
     RowKind.CROSS: Skipped.CROSS,
     RowKind.OTHER: Skipped.NOT_AN_ORDER,
     RowKind.UNSELECTED: Skipped.OTHER_SYMBOL,
@@ -65,7 +65,9 @@ _NEVER_PLAYED: Final = {
 class Request(NamedTuple):
     """`order` identifies a maker's order from ENTER to its end, across replaces. `quantity` is the
     order's new total, executed shares included, and 0 in a CANCEL. `is_extra`: the request only
-    keeps the book equal to the recorded one, and does not stand for its row."""
+    keeps the book equal to the recorded one, and does not stand for its row. `hidden_price` is
+    that of the trade without a displayed order which the request repeats; an ENTER with it is
+    hidden and post-only."""
 
     row: int
     time_ns: int
@@ -76,6 +78,7 @@ class Request(NamedTuple):
     quantity: int = 0
     price: int = 0
     is_extra: bool = False
+    hidden_price: int = 0
 
 
 @dataclass(slots=True)
@@ -104,6 +107,7 @@ class Translator:
         """Visible executions, including those of orders that were never added."""
         self.skipped = Counter[Skipped]()
         self._orders: dict[int, _Recorded] = {}
+        self._prices = defaultdict[str, RecordedPrices](RecordedPrices)
         self._last_number = 0
         self._filled: list[_Recorded] = []
         self._states: dict[str, Action] = {}
@@ -129,8 +133,10 @@ class Translator:
                 return self._skip(Skipped.ADDED_TWICE)
             return self._enter(row, row.order_id, row.symbol, row.is_buy)
         if kind is RowKind.DELETE:
-            order = self._orders.pop(row.order_id, None)
+            order = self._remove(row.order_id)
             return [order.request(row, Action.CANCEL)] if order else self._skip(Skipped.NEVER_ADDED)
+        if kind is RowKind.HIDDEN_EXECUTION:
+            return self._repeat_trade(row) or self._skip(Skipped.HIDDEN_EXECUTION)
         if kind in _NEVER_PLAYED:
             return self._skip(_NEVER_PLAYED[kind])
         if kind in OF_OPERATOR:
@@ -142,13 +148,14 @@ class Translator:
         self.executions += kind is RowKind.EXECUTE
         order = self._orders.get(row.order_id)
         if order is None:
-            return self._skip(Skipped.NEVER_ADDED)
+            requests = self._repeat_trade(row) if kind is RowKind.EXECUTE else []
+            return requests or self._skip(Skipped.NEVER_ADDED)
         if kind is RowKind.REPLACE:
             return self._replace(row, order)
         shares = min(row.shares, order.open)
         order.open -= shares
         if not order.open:
-            del self._orders[row.order_id]
+            self._remove(row.order_id)
         if kind is RowKind.EXECUTE:
             order.executed += shares
             if not order.open:
@@ -165,11 +172,47 @@ class Translator:
             return self._skip(Skipped.PRICE_OUT_OF_RANGE)
         self._last_number += 1
         order = _Recorded(self._last_number, symbol, is_buy, row.price, row.shares)
-        self._orders[order_id] = order
+        self._add(order_id, order)
         return [order.request(row, Action.ENTER)]
 
+    def _add(self, order_id: int, order: _Recorded) -> None:
+        self._orders[order_id] = order
+        self._prices[order.symbol].add(order.is_buy, order.price)
+
+    def _remove(self, order_id: int) -> _Recorded | None:
+        if (order := self._orders.pop(order_id, None)) is not None:
+            self._prices[order.symbol].remove(order.is_buy, order.price)
+        return order
+
+    def _repeat_trade(self, row: Row) -> list[Request]:
+        """The requests for a trade whose resting order is not in the book; none if it cannot be
+        played. The last TAKE stands for the row. Users get at most the row's shares, because their
+        bids and offers cannot both be better than one price."""
+        symbol, shares, price = row.symbol, row.shares, row.price
+        prices = self._prices.get(symbol)
+        is_valid = 0 < shares <= _LARGEST_QUANTITY and 0 < price <= HIGHEST_PRICE
+        if not (prices and is_valid) or self._states.get(symbol, Action.RESUME) != Action.RESUME:
+            return []
+
+        def request(action: Action, order: int, is_buy: bool, limit: int) -> Request:
+            terms = order, is_buy, 0 if action is Action.CANCEL else shares, limit
+            return Request(row.number, row.time_ns, action, symbol, *terms, True, price)
+
+        sides = (row.is_buy,) if row.has_side else prices.sides_of(price)
+        # A displayed order that was never added is ahead of a user's order at the same price.
+        if row.kind is RowKind.HIDDEN_EXECUTION and len(sides) == 1 and prices.is_free(price):
+            self._last_number = number = self._last_number + 1
+            return [
+                request(Action.ENTER, number, sides[0], price),
+                request(Action.TAKE, number, not sides[0], price)._replace(is_extra=False),
+                request(Action.CANCEL, number, sides[0], price),
+            ]
+        limits = [(is_buy, prices.better_than(is_buy, price)) for is_buy in sides]
+        takes = [request(Action.TAKE, 0, not is_buy, limit) for is_buy, limit in limits if limit]
+        return takes and [*takes[:-1], takes[-1]._replace(is_extra=False)]
+
     def _replace(self, row: Row, order: _Recorded) -> list[Request]:
-        del self._orders[row.order_id]
+        self._remove(row.order_id)
         if row.new_order_id in self._orders:
             return [order.request(row, Action.CANCEL, True), *self._skip(Skipped.ADDED_TWICE)]
         # A recorded replace always loses its place, but over FIX one that only lowers the quantity
@@ -179,7 +222,7 @@ class Translator:
             entered = self._enter(row, row.new_order_id, order.symbol, order.is_buy)
             return [order.request(row, Action.CANCEL, True), *entered]
         order.price, order.open = row.price, row.shares
-        self._orders[row.new_order_id] = order
+        self._add(row.new_order_id, order)
         return [order.request(row, Action.REPLACE)]
 
     def _skip(self, reason: Skipped) -> list[Request]:

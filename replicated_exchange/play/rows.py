@@ -18,7 +18,7 @@ class RowKind(Enum):
     REPLACE = auto()  # order_id, new_order_id, and the new order's shares and price
     EXECUTE = auto()  # order_id, shares
     EXECUTE_IN_CROSS = auto()  # order_id, shares
-    HIDDEN_EXECUTION = auto()
+    HIDDEN_EXECUTION = auto()  # symbol, shares, price, and is_buy of the hidden order if has_side
     CROSS = auto()
     HALT = auto()  # symbol
     QUOTE = auto()  # symbol: orders are collected for the reopening
@@ -42,6 +42,7 @@ class Row(NamedTuple):
     price: int = 0
     new_order_id: int = 0
     passed: int = 0
+    has_side: bool = True
 
 
 class FlowError(Exception):

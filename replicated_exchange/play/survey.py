@@ -69,7 +69,7 @@ class Profile:
             self.narrowest_band_bps = max(self.narrowest_band_bps, distance_bps)
         else:
             self._opening.add(request)
-        if request.action is Action.TAKE:
+        if request.action is Action.TAKE and request.order:
             self._first_trade = self._first_trade or price
             self._last_trade = price
 

@@ -12,10 +12,12 @@ from pathlib import Path
 
 import pytest
 from click.testing import CliRunner
+from support.recorded_flow import itch_file
 
 from exchange.cli import cli
 from harness.deadlines import scaled
 from oms.queries.accounts import account_facts
+from protocols import itch50_messages as itch
 from replicated_exchange.backtest import Settings, Strategy, StrategyError, backtest, run
 from replicated_exchange.backtest.display import text_plot
 
@@ -111,6 +113,62 @@ def test_a_cancel_that_is_too_late_does_not_prevent_the_fill(flow):
     backtest(script, Settings(flow=flow("2.05,4,2,100,1001000,-1"), delay_ms=100))
     assert [told[:2] for told in script.told] == [(2.15, "filled")]
     assert script.position("XYZ") == -100
+
+
+class Watching(Script):
+    def on_trade(self, trade):
+        self.told.append(trade[2:])
+
+
+@pytest.mark.parametrize(
+    ("side", "price", "row", "trades"),
+    [
+        ("buy", 100.00, "5,0,500,999500,1", [("sell", 100, 100.00), ("sell", 400, 99.95)]),
+        ("sell", 100.00, "5,0,30,1000500,-1", [("buy", 30, 100.00)]),
+        ("buy", 99.96, "5,0,500,999550,1", [("sell", 100, 99.96), ("sell", 400, 99.955)]),
+        ("buy", 99.95, "5,0,500,999550,1", [("sell", 500, 99.955)]),
+        ("buy", 99.95, "5,0,60,999500,1", [("sell", 60, 99.95)]),  # displayed shares go first
+        ("buy", 100.00, "4,77,60,999000,1", [("sell", 60, 100.00)]),  # it was never added
+        ("buy", 99.95, "4,77,60,999500,1", [("sell", 60, 99.95), "missed"]),  # and was earlier
+        ("sell", 99.95, "5,0,60,999500,1", [("sell", 60, 99.95), "missed"]),  # a seller has come
+        ("buy", 99.89, "5,0,60,998000,1", [("sell", 60, 99.80), "missed"]),  # behind the record
+    ],
+)
+def test_a_hidden_execution_fills_better_orders_and_is_a_trade(flow, side, price, row, trades):
+    script = Watching(at1=lambda my: getattr(my, side)("XYZ", 100, price))
+    script.on_fill = lambda *_: None
+    result = backtest(script, Settings(flow=flow(f"2,{row}")))
+    assert script.told == [each for each in trades if each != "missed"]
+    filled = [] if "missed" in trades else [each[1:] for each in trades if each[2] == price]
+    assert [fill[3:5] for fill in result.fills] == filled
+    quote = script.quote("XYZ")
+    assert (quote.volume, result.flow["skipped"]) == (int(row.split(",")[2]), {})
+
+
+@pytest.mark.parametrize(
+    ("side", "price", "traded_at", "filled"),
+    [
+        ("buy", 99.97, 999_500, 40),
+        ("sell", 100.03, 1_000_500, 40),
+        ("buy", 100.01, 1_000_000, 40),
+        ("sell", 99.99, 1_000_000, 40),
+        ("sell", 100.01, 1_000_000, 0),
+    ],
+)
+def test_a_hidden_trade_of_itch_has_no_side(tmp_path, side, price, traded_at, filled):
+    def head(second):
+        return 1, 0, (OPEN + second) * 10**9
+
+    messages = [
+        itch.AddOrder(*head(0), 1, "B", 200, "XYZ", 999_000),
+        itch.AddOrder(*head(0), 2, "S", 200, "XYZ", 1_001_000),
+        itch.Trade(*head(2), 0, "B", 40, "XYZ", traded_at, 1),
+        itch.OrderDelete(*head(3), 1),
+    ]
+    (tmp_path / "day").write_bytes(itch_file(messages))
+    script = Script(at1=lambda my: getattr(my, side)("XYZ", 100, price))
+    result = backtest(script, Settings(flow=tmp_path / "day"))
+    assert (result.shares, script.quote("XYZ").volume) == (filled, 40)
 
 
 def test_the_exchange_checks_ticks_margin_and_short_sales(flow):

@@ -76,7 +76,8 @@ async def logged_steps(local):
             order = OrderFields(*event[: len(ORDER_FIELDS)])
             what = "take" if order.time_in_force == TimeInForce.IOC else "enter"
             what = "change" if event[0] in CHANGES else what
-            steps.append((what, order.symbol, order.price, order.leaves_qty))
+            if what != "change" or order.time_in_force != TimeInForce.IOC:
+                steps.append((what, order.symbol, order.price, order.leaves_qty))
 
     await read_events(node_addresses(local.config), on_event, tls=client_tls(local.config))
     return steps
@@ -87,7 +88,7 @@ async def assert_played_exactly(local, flow, facts):
     assert facts["executions_reproduced"] == facts["executions"] == flow.executions > 0
     assert (facts["requests"], facts["rejections"]) == (len(flow.steps), [])
     assert (facts["open_orders"], facts["orders_left"]) == (flow.open_orders, 0)
-    assert facts["skipped"]["hidden_execution"] == flow.hidden
+    assert "hidden_execution" not in facts["skipped"]
     assert facts["out_of_order"] == facts["trades_with_others"] == 0
     assert facts["is_complete"]
     steps = (await logged_steps(local))[: -flow.open_orders]
@@ -147,7 +148,7 @@ async def test_the_hour_of_aapl_with_a_leader_kill(tmp_path, entry):
     assert (facts["rows"], facts["executions"], facts["open_orders"]) == (91_997, 4_067, 380)
     assert facts["executions_reproduced"] == 4_025
     assert facts["rejected"] == facts["out_of_order"] == 0
-    assert facts["skipped"] == {"hidden_execution": 2_201, "order_never_added": 84, "order_gone": 3}
+    assert facts["skipped"] == {"order_never_added": 72, "order_gone": 3}
     assert facts["python_share"] < 0.02 or not native.IS_COMPILED
 
 
@@ -279,6 +280,28 @@ async def test_a_user_trades_with_the_play_and_ctrl_c_ends_it(tmp_path, entry):
         assert (facts["trades_with_others"], facts["is_complete"]) == (1, False)
         ending = [("change", "AAPL", 990_000, 0), ("TRADING", "AAPL")]
         assert (await logged_steps(local))[-2:] == ending
+        await user.stop()
+
+
+@pytest.mark.parametrize("entry", ENTRIES)
+async def test_hidden_executions_fill_a_better_order_and_are_trades(tmp_path, entry):
+    path = tmp_path / LOBSTER_NAME
+    path.write_text(
+        "34200,1,1,100,999000,1\n34200,1,2,100,1001000,-1\n34201,5,0,30,999550,1\n"
+        "34202,4,77,20,999000,1\n34203,5,0,500,999500,1\n"
+    )
+
+    async with embedded_exchange(tmp_path / "x") as local:
+        reports = []
+        user = FixClient(local.config.addresses.fix[0], "CLIENT1", lambda m, _: reports.append(m))
+        await user.start()
+        user.send("D", new_order_single("mine", "AAPL", "1", 100, "100.00"))
+        await wait_for(lambda: reports, "the order rests", 60)
+        facts = await play(local, path, "--entry", entry, "--keep-orders")
+        assert [int(each.get(32)) for each in reports[1:]] == [30, 20, 50]
+        assert (facts["skipped"], facts["rejected"], facts["orders_left"]) == ({}, 0, 2)
+        last = (await local.verb("market", "status", "AAPL"))["instruments"][0]
+        assert last["last_price"] == "99.95"
         await user.stop()
 
 

@@ -12,6 +12,7 @@ import re
 import tarfile
 import tracemalloc
 from collections import Counter
+from unittest.mock import ANY
 
 import pytest
 from support.recorded_flow import (
@@ -103,7 +104,7 @@ def reordered(text):
     ids=lambda content: "",
 )
 def test_a_lobster_file_is_read_however_it_was_saved(read, content):
-    assert [row[1:] for row in read(content)] == SAMPLE_ROWS
+    assert read(content) == [Row(ANY, *each) for each in SAMPLE_ROWS]
 
 
 def test_lobster_rows_do_not_depend_on_the_pieces():
@@ -178,7 +179,7 @@ def test_the_fields_of_itch_messages(read):
     added, reduced, replaced, crossed, paused = read(itch_file(messages))
     assert added == Row(1, 5, RowKind.ADD, "AB", 11, False, 100, 25_000)
     assert (reduced.kind, reduced.order_id, reduced.shares) == (RowKind.REDUCE, 11, 30)
-    assert replaced[2:] == (RowKind.REPLACE, "", 11, True, 50, 26_000, 12, 0)
+    assert replaced[2:] == (RowKind.REPLACE, "", 11, True, 50, 26_000, 12, 0, True)
     assert (crossed.kind, crossed.order_id, crossed.shares) == (RowKind.EXECUTE_IN_CROSS, 12, 5)
     assert (paused.kind, paused.symbol) == (RowKind.HALT, "AB")
 

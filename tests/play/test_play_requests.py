@@ -62,7 +62,8 @@ def test_shares_of_a_cross_leave_the_book_without_a_trade():
 def test_rows_about_unknown_and_repeated_orders_are_skipped():
     unknown = [row(kind, 9, 1, 1) for kind in ("DELETE", "REDUCE", "EXECUTE", "REPLACE")]
     requests, skipped = translated(add(1), add(1), *unknown)
-    assert (len(requests), skipped) == (1, {"order_added_twice": 1, "order_never_added": 4})
+    assert requests[1:] == ["TAKE 0 sell 1 at 600"]  # only a user's better bid can meet it
+    assert skipped == {"order_added_twice": 1, "order_never_added": 3}
 
 
 def test_no_price_becomes_a_market_order():

@@ -99,7 +99,7 @@ def test_a_probe_ends_the_wait_for_a_silent_request():
 
 
 def test_requests_that_met_an_outage_are_sent_again_in_their_order():
-    sequencer = sequencer_of("ADD 1 100, ADD 2 100, DELETE 2, DELETE 1, EXECUTE 9 1, ADD 3 1")
+    sequencer = sequencer_of("ADD 1 100, ADD 2 100, DELETE 2, DELETE 1, REDUCE 9 1, ADD 3 1")
     assert len(sent(sequencer)) == 5
     sequencer.accepted(1)
     sequencer.defer(2)

@@ -153,9 +153,14 @@ class Flow:
                 self.step("take", order, shares)
 
     def hide(self):
+        """A hidden sale, at a price of the grid or between two of them."""
         self.hidden += 1
-        trade = itch.Trade(*self.head, 0, "B", 10, self.symbol, self.middle + 50, 0)
-        self.record(5, Resting(0, True, self.middle + 50, 10), 10, trade)
+        price, on_grid = self.middle + 25 * (self.hidden % 2), Resting(0, False, self.middle, 10)
+        trade = itch.Trade(*self.head, 0, "S", 10, self.symbol, price, 0)
+        self.record(5, Resting(0, False, price, 10), 10, trade)
+        if price == self.middle:
+            self.step("enter", on_grid, 10)
+        self.step("take", on_grid, 10)
 
     def halt(self):
         for price, code, state in (
