@@ -51,6 +51,9 @@ class Rules:
         """A ReplaceOrder with SAME_TIME_IN_FORCE keeps the order's time in force."""
         self.routes_orders = since_5
         """An order may be routable, or an intermarket sweep."""
+        self.protects_each_trade = since_6
+        """The prices of venues also bound resting orders, count beyond the band and while this
+        exchange's own prices cross them, and lead pegged orders."""
         self.trails_by_percent = since_5
         """The trail of a stop order may be a percentage."""
         self.trails_leave_a_stop_price = since_6

@@ -51,10 +51,13 @@ def show(config: Config, symbol: str) -> None:
         "prices": [_price_row(one, each) for one in facts["venues"] for each in one["quotes"]],
         "open children": [_child_row(each) for each in children],
     }
+    protection = "on" if facts["protects"] else "off"
+    lot = facts.get("round_lots", {}).get(symbol) or facts.get("round_lot", 1)
+    if facts["protects"] and lot > 1:
+        protection += f" for {lot:,} shares and more"
     report(
         facts | {"children": children},
-        f"protection is {'on' if facts['protects'] else 'off'}; open child orders: "
-        f"{len(children):,}",
+        f"protection is {protection}; open child orders: {len(children):,}",
         *(Table(title, rows) for title, rows in tables.items() if rows),
     )
 

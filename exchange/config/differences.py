@@ -117,7 +117,7 @@ def kyc_differences(config: Config, held: ReplicatedConfiguration) -> list[str]:
 def has_other_routing(config: Config, held: ReplicatedConfiguration) -> bool:
     """Whether the venues differ. Without any, the other settings of routing do not matter."""
     ours = routing_command(config.routing, config.venues)
-    return bool(ours.venues or any(held.routing[2:])) and ours[1:] != held.routing
+    return bool(config.venues or any(held.routing[2:3])) and ours[1:] != held.routing
 
 
 def sessions_left(config: Config, held: ReplicatedConfiguration) -> list[str]:

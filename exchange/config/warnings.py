@@ -10,6 +10,7 @@ from cluster import system
 from exchange.config.exposure import check_exposure
 from exchange.config.file import LISTS, Config, tcp_addresses
 from exchange.config.keys import several
+from exchange.config.routing import routing_warnings
 from exchange.config.settings import trading_days
 from oms.price import format_price
 
@@ -32,6 +33,7 @@ def exchange_warnings(config: Config) -> list[str]:
     """Warnings about instruments, names and the calendar."""
     found = [*config.file_warnings, *_reference_data_warnings(config), *_time_zone_warnings(config)]
     found += _record_warnings(config)
+    found += routing_warnings(config.routing, (each.lot_size for each in config.instruments))
     days = trading_days(config)
     if days is not None and days.schedule_at(system.time_ns()) is None:
         found.append(

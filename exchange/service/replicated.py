@@ -83,6 +83,7 @@ class ExchangeService(Service):
         int(CommandKind.EXPECT_LEDGER): NewCommand(6),
         int(CommandKind.CHANGE_ROUND): NewCommand(6, earlier_fields=5),
         int(CommandKind.REPORT_VENUE): NewCommand(6, 6, lambda command: command[:6]),
+        int(CommandKind.SET_ROUTING): NewCommand(6, earlier_fields=4),
         int(CommandKind.REMOVE_TEAM): NewCommand(6),
         int(CommandKind.SET_ROUND_TIMER): NewCommand(6),
     }

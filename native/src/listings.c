@@ -28,6 +28,8 @@ void read_prices(const Book *book, Market *market)
                                      ? FIELD(groups, SelfTradeGroups, _sizes)
                                      : NULL,
                        .protection = protection == Py_None ? NULL : protection,
+                       .away = {(uint32_t)NUMBER(listing, Listing, away_bid),
+                                (uint32_t)NUMBER(listing, Listing, away_ask)},
                        .stock_locate = (uint64_t)NUMBER(listing, Listing, stock_locate)};
 }
 
@@ -108,14 +110,25 @@ bool passes_checks(const SessionOrders *session, const Book *book, uint64_t side
            fits;
 }
 
+/* Whether a trade of an order of this side at this price (0: none) would pass a venue's price. */
+static bool passes_away_price(const Market *market, bool is_buy, uint32_t price)
+{
+    return price && market->away[is_buy] && !is_within(price, is_buy, market->away[is_buy]);
+}
+
+bool may_be_passed(const Market *market, bool is_buy)
+{
+    return passes_away_price(market, is_buy, best_price_of(&market->book->pools[true], is_buy)) ||
+           passes_away_price(market, is_buy, market->with_minimum[is_buy]);
+}
+
 bool is_within_away_prices(const Market *market, bool is_buy, uint32_t limit)
 {
-    if (market->is_plain)
+    if (!has_away_prices(market))
         return true;
-    bool fits = true;
-    PyObject *listing = market->book->object;
-    wide away = is_buy ? NUMBER(listing, Listing, away_ask) : NUMBER(listing, Listing, away_bid);
-    return fits && (away == 0 || (is_buy ? limit <= away : limit >= away));
+    uint32_t displayed = best_price_of(&market->book->pools[false], !is_buy);
+    return !passes_away_price(market, is_buy, limit) &&
+           !passes_away_price(market, !is_buy, displayed) && !may_be_passed(market, !is_buy);
 }
 
 QuietPrices quiet_prices_of(const Market *market)

@@ -12,7 +12,13 @@ typedef struct {
     PyObject *groups;     /* SelfTradeGroups._sizes; NULL unless they are being counted */
     uint64_t stock_locate;
     uint32_t with_minimum[2]; /* the best prices of minimum-quantity orders by is_buy; 0 for none */
+    uint32_t away[2];         /* Listing.away_bid and away_ask, by the is_buy of their taker */
 } Market;
+
+static inline bool has_away_prices(const Market *market)
+{
+    return market->away[false] || market->away[true];
+}
 
 /* False: the core cannot serve the instrument now. It collects orders for an auction, is halted
  * with special orders, or has hidden orders that an auction has left crossed. */
@@ -55,8 +61,12 @@ typedef struct {
     wide most_value;
 } Checked;
 
-/* False: oms.trading.routing.protected_limit may be tighter than this limit. */
+/* False: oms.trading.protection.protected_limit may be tighter than this limit, or `passed_orders`
+ * may have an order. */
 bool is_within_away_prices(const Market *market, bool is_buy, uint32_t limit);
+
+/* Whether oms.trading.protection.passed_order may find an order of this side. */
+bool may_be_passed(const Market *market, bool is_buy);
 
 /* Whether a limit or a market order passes oms.trading.risk.CHECKS, apart from its time in force,
  * and no restriction of short sales bars it. */

@@ -271,6 +271,10 @@ Outcome settle_special(Run *run)
     const Book *book = run->market.book;
     if (run->market.with_minimum[true] || run->market.with_minimum[false])
         forget_offers(book);
+    if (has_away_prices(&run->market) && /* only Python knows which prices are protected */
+        (book->sets[PEG_SET].count > 0 || may_be_passed(&run->market, true) ||
+         may_be_passed(&run->market, false)))
+        return UNSETTLED;
     Outcome outcome = book->sets[PEG_SET].count > 0 ? reprice_pegs(run) : check_minimums(run);
     if (outcome != DONE)
         return outcome;
@@ -278,8 +282,7 @@ Outcome settle_special(Run *run)
         return settle_protection(run) ? DONE : RAISED;
     bool is_plain =
         book->sets[SPECIAL_SET].count == 0 && NUMBER(book->object, Listing, short_sale_days) == 0 &&
-        NUMBER(book->object, Listing, away_bid) == 0 &&
-        NUMBER(book->object, Listing, away_ask) == 0 && !HAS_ITEMS(book->object, Listing, routed);
+        !has_away_prices(&run->market) && !HAS_ITEMS(book->object, Listing, routed);
     if (is_plain && run->market.groups)
         return UNSETTLED; /* Python stops counting them */
     SET_OBJECT(book->object, Listing, is_plain, is_plain ? Py_True : Py_False);

@@ -10,7 +10,10 @@ from typing import (
 class SetRouting(NamedTuple):
     """Operator command: replace the settings of routing. `venues` are rows of a name and the Rate
     of the venue's fee; without any, routing is off. `protects` forbids trades at a worse price than
-    a venue's. A child is overdue after `answer_ms`. Answered by RoutingSet or CommandRefused."""
+    a venue's. A child is overdue after `answer_ms`. Answered by RoutingSet or CommandRefused.
+
+    A further field may have rows of a symbol and the fewest shares that are protected in it. The
+    symbol "" stands for all other instruments."""
 
     kind: int
     protects: bool

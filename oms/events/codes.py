@@ -126,7 +126,8 @@ class CancelReason(IntEnum):
     """Another order of the same bracket, OCO or OTO has been filled, triggered, canceled or busted.
     Remedy: Check whether your position still needs an exit."""
     TRADE_THROUGH = 50
-    """Another venue displays a better price, which the exchange protects.
+    """Another venue displays a better price, which the exchange protects. That can also end a
+    resting order that is hidden or an odd lot.
     Remedy: Send a routable order, or a limit price that does not pass the venue's price."""
 
 

@@ -17,6 +17,9 @@ because of the equals sign."""
 MOST_VENUES: Final = 16
 VENUE_NAME: Final = re.compile("[A-Z][A-Z0-9]{0,7}")
 DEFAULT_ANSWER_MS: Final = 5_000
+LARGEST_ROUND_LOT: Final = 1_000
+"""A turn may count so many displayed orders of one share."""
+MOST_ROUND_LOTS: Final = 2_000
 
 
 class RoutingSet(NamedTuple):
@@ -27,6 +30,7 @@ class RoutingSet(NamedTuple):
     protects: bool
     answer_ms: int
     venues: tuple[tuple[str, int, int], ...]
+    round_lots: tuple[tuple[str, int], ...] = ()
 
 
 class OrderRouted(NamedTuple):

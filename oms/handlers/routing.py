@@ -12,6 +12,7 @@ from oms.events.routing import OF_THE_ROUTER
 from oms.price import HIGHEST_PRICE
 from oms.state.exchange_state import ExchangeState
 from oms.state.routing import NO_QUOTE, Child, Levels, Quote, Venue
+from oms.trading.protection import follow_venues
 from oms.trading.work import spend
 
 _MOST_SHARES: Final = 2**32 - 1
@@ -24,6 +25,7 @@ def report_venue(state: ExchangeState, command: Command) -> list[Event]:
     venue = reporting_venue(state, session, name)
     if venue is None:
         return []
+    was_usable = state.routing.is_usable(venue, state.last_time_ns)
     venue.alive_ns, venue.latency_us = state.last_time_ns if is_up else 0, max(latency_us, 0)
     if not is_up:
         rows = [(symbol, 0, 0, 0, 0) for symbol in venue.quotes]
@@ -39,7 +41,12 @@ def report_venue(state: ExchangeState, command: Command) -> list[Event]:
                 del venue.quotes[symbol]
             state.note_away_prices(listing)
     spend(state, _QUOTE_UNITS * len(rows))
-    return []
+    if not state.routing.protects:
+        return []
+    symbols = [row[0] for row in rows]
+    if not was_usable and state.routing.is_usable(venue, state.last_time_ns):
+        symbols += venue.quotes  # its earlier prices count again
+    return follow_venues(state, filter(None, map(state.listings.get, dict.fromkeys(symbols))))
 
 
 def reporting_venue(state: ExchangeState, session: str, name: str) -> Venue | None:

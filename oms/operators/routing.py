@@ -9,20 +9,31 @@ from typing import Any, Final
 from oms.accounts.fee_rates import HIGHEST_PER_SHARE, HIGHEST_PER_VALUE, Rate
 from oms.commands import Command, CommandKind
 from oms.events import Event, EventKind
-from oms.events.routing import MOST_VENUES, OF_THE_ROUTER, VENUE_NAME
+from oms.events.routing import (
+    LARGEST_ROUND_LOT,
+    MOST_ROUND_LOTS,
+    MOST_VENUES,
+    OF_THE_ROUTER,
+    VENUE_NAME,
+)
 from oms.handlers import children as handlers
 from oms.handlers.accounts import RefusedError
 from oms.operators.declaration import OperatorCommand
 from oms.price import format_price
 from oms.state.exchange_state import ExchangeState
 from oms.state.routing import Child, Venue
+from oms.trading.protection import follow_venues
 
 ANSWER_MS: Final = range(100, 600_001)
 ROWS_PER_PAGE: Final = 500
 
 
+def _round_lots(command: Command) -> dict[str, int]:
+    return dict(command[4]) if len(command) > 4 else {}
+
+
 def _check_rules(state: ExchangeState, command: Command) -> None:
-    _, _, answer_ms, venues = command
+    _, _, answer_ms, venues, *_ = command
     names = [name for name, _, _ in venues]
     if answer_ms not in ANSWER_MS:
         raise RefusedError(f"the time for an answer is {answer_ms} ms: give 0.1 to 600 seconds")
@@ -33,6 +44,12 @@ def _check_rules(state: ExchangeState, command: Command) -> None:
             raise RefusedError(f"a venue is named {name!r}: give 1 to 8 capitals or digits")
         if abs(per_share) > HIGHEST_PER_SHARE or abs(per_value) > HIGHEST_PER_VALUE:
             raise RefusedError(f"the fee of {name} is too large: give at most 1.00 a share and 5%")
+    lots = _round_lots(command)
+    if len(lots) > MOST_ROUND_LOTS or not all(1 <= n <= LARGEST_ROUND_LOT for n in lots.values()):
+        raise RefusedError(
+            f"give at most {MOST_ROUND_LOTS:,} round lots, each of 1 to {LARGEST_ROUND_LOT:,} "
+            "shares"
+        )
     for venue in state.routing.venues.values():
         if venue.children and venue.name not in names:
             raise RefusedError(
@@ -44,16 +61,18 @@ def _check_rules(state: ExchangeState, command: Command) -> None:
 def _set_routing(state: ExchangeState, command: Command) -> list[Event]:
     _check_rules(state, command)
     routing, before = state.routing, state.routing.venues
-    _, routing.protects, routing.answer_ms, venues = command
+    _, routing.protects, routing.answer_ms, venues, *_ = command
+    routing.round_lots = _round_lots(command)
     routing.venues = {name: before.get(name) or Venue(name, Rate()) for name, _, _ in venues}
     for name, *fee in venues:
         routing.venues[name].fee = Rate(*fee)
     for listing in state.listings.values():
         state.note_away_prices(listing)
-    return [(int(EventKind.ROUTING_SET), "", *routing.rules())]
+    answer = int(EventKind.ROUTING_SET), "", *routing.rules()
+    return [answer, *follow_venues(state, state.listings.values())]
 
 
-def _rules_text(protects: bool, answer_ms: int, venues: Any) -> str:
+def _rules_text(protects: bool, answer_ms: int, venues: Any, round_lots: Any = ()) -> str:
     count = venues if isinstance(venues, int) else len(venues)
     protection = "on" if protects else "off"
     named = f"{count} venue{'s' * (count != 1)}"
@@ -66,6 +85,11 @@ def _rules_rows(state: ExchangeState, command: Command) -> Iterator[str]:
     for name in {**before, **after}:
         if before.get(name) != after.get(name):
             yield f"venue {name}: fee {before.get(name, 'none')} -> {after.get(name, 'removed')}"
+    lots, earlier = _round_lots(command), state.routing.round_lots
+    for symbol in {**earlier, **lots}:
+        if earlier.get(symbol) != lots.get(symbol):
+            change = f"{earlier.get(symbol, 'none')} -> {lots.get(symbol, 'none')}"
+            yield f"round lot of {symbol or 'all other instruments'}: {change}"
 
 
 def _checked_child(state: ExchangeState, command: Command) -> Child:
@@ -181,7 +205,9 @@ def routing_facts(state: ExchangeState, symbol: str) -> dict[str, Any]:
         }
 
     venues = [facts_of(venue) for venue in routing.venues.values()]
-    return {"protects": routing.protects, "answer_ms": routing.answer_ms, "venues": venues}
+    rules = {"protects": routing.protects, "answer_ms": routing.answer_ms}
+    lots = dict(routing.round_lots)
+    return {**rules, "round_lot": lots.pop("", 1), "round_lots": lots, "venues": venues}
 
 
 def routing_metrics(state: ExchangeState) -> list[tuple[str, str, str, int]]:

@@ -126,11 +126,15 @@ class Venue:
 class Routing:
     """Routing is off while there is no venue."""
 
-    __slots__ = ("answer_ms", "children", "due", "old_fills", "parents", "protects", "venues")
+    __slots__ = (
+        *("answer_ms", "children", "due", "old_fills", "parents", "protects"),
+        *("round_lots", "venues"),
+    )
 
     def __init__(self, rows: Iterable[Sequence[Any]] = ()) -> None:
         """Start without venues, or restore from the result of `rows`."""
         self.protects = False
+        self.round_lots: dict[str, int] = {}  # by symbol; "": of all other instruments
         self.answer_ms = DEFAULT_ANSWER_MS
         self.venues: dict[str, Venue] = {}
         self.children: dict[int, Child] = {}
@@ -141,14 +145,16 @@ class Routing:
         for what, *values in rows:
             self._restore(what, as_tuples(values))
 
-    def rules(self) -> tuple[bool, int, tuple[tuple[str, int, int], ...]]:
+    def rules(self) -> tuple[Any, ...]:
         """The values of SetRouting."""
         venues = tuple((each.name, *each.fee) for each in self.venues.values())
-        return self.protects, self.answer_ms, venues
+        round_lots = (tuple(self.round_lots.items()),) if self.round_lots else ()
+        return self.protects, self.answer_ms, venues, *round_lots
 
     def rows(self) -> Iterator[tuple[Any, ...]]:
         if self.protects or self.answer_ms != DEFAULT_ANSWER_MS:
             yield "rules", self.protects, self.answer_ms
+        yield from (("round lot", *each) for each in self.round_lots.items())
         for venue in self.venues.values():
             yield "venue", venue.name, *venue.fee, venue.alive_ns, venue.latency_us, venue.refused
             for symbol, quote in venue.quotes.items():
@@ -163,6 +169,8 @@ class Routing:
         match what:
             case "rules":
                 self.protects, self.answer_ms = values
+            case "round lot":
+                self.round_lots[values[0]] = values[1]
             case "venue":
                 self.venues[values[0]] = Venue(values[0], Rate(*values[1:3]), *values[3:])
             case "quote":

@@ -46,6 +46,7 @@ from oms.state.users import web_session
 from oms.terms import Instruction
 from oms.trading import reports
 from oms.trading.holds import hold_again
+from oms.trading.protection import price_counts
 from oms.trading.risk import Refusal
 
 CHILDREN_PER_ORDER: Final = 32
@@ -129,11 +130,11 @@ def refusal_while_routed(state: ExchangeState, order: Order) -> Refusal | None:
 
 
 def _offers(state: ExchangeState, listing: Listing, side: int) -> Iterator[Offer]:
-    """The round lots that live venues offer to an order of this side, at prices within the band."""
+    """The round lots that live venues offer to an order of this side."""
     routing = state.routing
     for venue in routing.venues.values():
         price, shares = venue.quotes.get(listing.symbol, NO_QUOTE).offer_to(side)
-        is_sound = shares >= listing.lot_size and listing.band_low <= price <= listing.band_high
+        is_sound = shares >= listing.lot_size and price_counts(state, listing, price)
         if is_sound and routing.is_usable(venue, state.last_time_ns):
             yield Offer(venue, price, shares)
 
@@ -150,7 +151,7 @@ def _taken_offers(state: ExchangeState, listing: Listing, side: int) -> Iterator
     routing = state.routing
     for venue in routing.venues.values():
         price, shares = venue.quotes.get(listing.symbol, NO_QUOTE).offer_to(side)
-        is_taken = price and not shares and listing.band_low <= price <= listing.band_high
+        is_taken = price and not shares and price_counts(state, listing, price)
         if is_taken and routing.is_usable(venue, state.last_time_ns):
             yield Offer(venue, price, 0)
 

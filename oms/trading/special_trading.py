@@ -13,12 +13,14 @@ to the job SETTLE, and the instrument is busy until that is done (oms/state/prog
 from __future__ import annotations
 
 import sys
-from collections.abc import Callable, Sequence
+from collections.abc import Callable, Iterable, Sequence
 from itertools import islice
 from typing import Final, TypeAlias, cast
 
 from matching.types import (
+    BUY,
     PEGGED,
+    SELL,
     Barred,
     Executed,
     OrderType,
@@ -352,6 +354,8 @@ class SpecialTrading:
         if progress.turn is not None and progress.turn.stage != _PROBE:
             self.listing.in_turn.popleft().level = None
         self._room = room
+        if progress.turn is not None and protection.applies(self.state, self.listing):
+            self._protect_again(progress.turn)
         is_done = self._advance()
         spend(self.state, room - self._room)
         return None if is_done else self._interrupt()
@@ -388,6 +392,10 @@ class SpecialTrading:
                 progress.peg_rounds += self._start_peg_round()
                 if progress.peg_round is not None:
                     continue
+            if (listing.away_bid or listing.away_ask) and (passed := self._passed_order()):
+                if not self._withdraw((passed,)):
+                    return False
+                continue
             if not (listing.triggered or progress.reduced or (waiting := self._find_waiting())):
                 break
             if self._room <= 0:
@@ -467,7 +475,7 @@ class SpecialTrading:
             listing.collected.add(order)
         elif isinstance(order, SpecialOrder) and order.is_pegged:
             listing.pegs.add(order)
-            best = listing.book.best_bid, listing.book.best_ask
+            best = protection.best_prices(self.state, listing)
             if best != listing.pegged_to:
                 listing.pegged_to = None  # the pegged orders now follow different best prices
             self._price_peg(order, best)
@@ -500,6 +508,8 @@ class SpecialTrading:
         )
         if (listing.away_bid or listing.away_ask) and not routing.may_route(order):
             self._protect(turn)
+        if stage == _SWEEP and protection.applies(self.state, listing):
+            turn.stage = _CHECK if protection.trades_at_once(order) else _SWEEP
         self._progress.turn = turn
         self._continue_turn(turn)
 
@@ -602,6 +612,8 @@ class SpecialTrading:
         """Whether the order can get the shares that it needs at once, without a price move that
         would halt the instrument. None if the count is interrupted."""
         listing, order = self.listing, turn.order
+        if listing.is_routing and not self._protect_resting(turn, turn.covered):
+            return None
         counting = listing.shares_counted
         if counting is None:
             free_range = listing.free_range_at(self._progress.now_ns)
@@ -645,6 +657,8 @@ class SpecialTrading:
 
     def _sweep(self, turn: MatchProgress, limit: int, out_qty: int = 0) -> bool:
         """Trade, except for `out_qty` shares. Return whether the order has met all that it can."""
+        if self.listing.is_routing and not self._protect_resting(turn, limit):
+            return False
         while (is_done := self._meet_orders(turn, limit, out_qty)) is None:
             most, now_ns = -(-self._room // _PLAIN_UNITS), self._progress.now_ns
             reach = self._plain_reach(turn.order, limit)
@@ -808,7 +822,7 @@ class SpecialTrading:
         listing = self.listing
         if not listing.pegs:
             return False
-        best = listing.book.best_bid, listing.book.best_ask
+        best = protection.best_prices(self.state, listing)
         if best == listing.pegged_to:
             return False
         listing.pegged_to = best
@@ -964,6 +978,70 @@ class SpecialTrading:
             limit = protection.protected_limit(self.state, self.listing, turn.order, turn.covered)
             if limit != turn.covered:
                 turn.covered, turn.objection = limit, _TRADE_THROUGH
+
+    def _protect_again(self, turn: MatchProgress) -> None:
+        """Hold an interrupted turn to the prices that have come meanwhile."""
+        if turn.stage == _PROBE and self._passed_order():
+            self.listing.shares_counted = self._progress.turn = None
+            self._progress.reduced = turn.order
+        elif turn.stage == _SWEEP and not (
+            routing.may_route(turn.order) or protection.trades_at_once(turn.order)
+        ):
+            self._protect(turn)
+
+    def _protect_resting(self, turn: MatchProgress, limit: int) -> bool:
+        """Withdraw the orders with which a turn would trade through a protected price. Return
+        whether all are gone. The book must not change once a count of shares has started."""
+        state, listing, order = self.state, self.listing, turn.order
+        if turn.stage == _PROBE or turn.counted or not protection.applies(state, listing):
+            return True
+        if turn.stage == _SWEEP and protection.trades_at_once(order):
+            return True
+        reserves = listing.in_turn  # a sweep would take them whatever its limit is
+        is_stale = reserves and protection.is_protected_against(state, listing, reserves[0].price)
+        if is_stale and not self._refresh():
+            return False
+        return self._withdraw(protection.passed_orders(state, listing, order.side, limit))
+
+    def _passed_order(self) -> Order | None:
+        state, listing = self.state, self.listing
+        if not state.rules.protects_each_trade:
+            return None
+        passed = (protection.passed_order(state, listing, side) for side in (BUY, SELL))
+        return next(filter(None, passed), None)
+
+    def _withdraw(self, orders: Iterable[Order]) -> bool:
+        """Take resting orders out of the book because a venue's price has passed theirs. A pegged
+        one waits for its next price. Return False if there is no room for all."""
+        listing = self.listing
+        for order in orders:
+            if self._room <= 0:
+                return False
+            self._room -= _ROUTE_UNITS
+            listing.shares_counted = None
+            if listing.is_leaving(order):
+                self.cancel(order, CancelReason.HALTED_BY_STATUS)
+            elif order.order_type == PEGGED:
+                listing.take_out(order)
+                order.price, order.level, listing.pegged_to = 0, listing.pegs, None
+            elif not self._route_resting(order):
+                self.cancel(order, _TRADE_THROUGH)
+        return True
+
+    def _route_resting(self, order: Order) -> bool:
+        """Send a resting order to a venue with a better price, and return whether it has gone. A
+        venue may return an odd lot again and again, so a hidden one would never come to rest."""
+        state, listing = self.state, self.listing
+        least_qty = listing.lot_size if order.is_hidden else routing.smallest_child(listing, order)
+        if not routing.may_route(order) or order.leaves_qty < least_qty:
+            return False
+        for offer in routing.best_offers(state, listing, order, order.price):
+            if routing.is_covered(state, order, offer):
+                self._report_deleted(self._take_out(order))
+                listing.await_children(order)
+                self.events += routing.send_child(state, listing, order, offer, order.leaves_qty)
+                return True
+        return False
 
     def _sweep_all_venues(self, turn: MatchProgress) -> bool:
         """Like `_sweep` for an order that may route: it trades here while that is as good as the

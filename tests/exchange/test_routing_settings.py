@@ -9,17 +9,20 @@ from pathlib import Path
 import pytest
 
 from cluster.access import Denied, Grant, Role, check_submission
+from exchange.config.differences import has_other_routing
 from exchange.config.exposure import findings
 from exchange.config.file import parse
 from exchange.config.keys import ConfigError
 from exchange.config.routing import routing_command
 from exchange.config.settings import first_grants
+from exchange.config.warnings import exchange_warnings
 from exchange.service.user_access import UserAccess
 from oms.commands import CommandKind
 from oms.events import EventKind
 from oms.events.routing import OF_THE_ROUTER
 from oms.operators.routing import routing_metrics
 from oms.state.exchange_state import ExchangeState
+from oms.state.replicated_configuration import replicated_configuration
 from oms.state_machine import ExchangeStateMachine
 
 FILE = """
@@ -44,11 +47,34 @@ def test_the_exchange_accepts_the_venues_of_a_file():
     assert events == [(EventKind.ROUTING_SET, "", True, 5_000, (("B", -2_000, 0),))]
 
 
+def test_round_lots_reach_the_exchange_and_a_file_without_any_is_warned():
+    keys = 'true\nround_lot = 100\nround_lots = {MSFT = 40, "BRK.A" = 1}'
+    old, new, machine = (
+        config_of(FILE),
+        config_of(FILE.replace("true", keys)),
+        ExchangeStateMachine(),
+    )
+    machine.apply((CommandKind.LOAD_REFERENCE_DATA, (), (), ()), 1)
+    machine.apply(routing_command(new.routing, new.venues), 1)
+    assert machine.state.routing.round_lots == {"": 100, "BRK.A": 1, "MSFT": 40}
+    held = replicated_configuration(machine.state)
+    assert [has_other_routing(each, held) for each in (old, new)] == [True, False]
+    assert ["round_lot" in " ".join(exchange_warnings(each)) for each in (old, new)] == [
+        True,
+        False,
+    ]
+
+
 @pytest.mark.parametrize(
     ("right", "wrong", "key"),
     [
         ('router_http = "127.0.0.1:9206"', "", "addresses.router_http"),
         ('"B"', '"b/.."', "name"),
+        ("protection = true", "round_lot = 1001", "routing.round_lot"),
+        ("protection = true", "round_lots = {AAPL = 0}", "routing.round_lots"),
+        ("protection = true", "round_lots = {BRK.A = 1}", "routing.round_lots"),
+        ("protection = true", 'round_lots = {"" = 1}', "routing.round_lots"),
+        ("protection = true", "round_lots = 100", "routing.round_lots"),
         ('address = "127.0.0.1:9001"', "", "venues.B.address"),
         ('"-0.002"', '"0,002"', "fee"),
         ('"-0.002"', '"6%"', "fee"),

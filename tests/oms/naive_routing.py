@@ -48,11 +48,7 @@ class NaiveRouting:
         return [(venue, *quote) for (venue, taker), quote in quotes if taker == sign and quote[1]]
 
     def _is_crossed(self) -> bool:
-        bids, asks = (
-            [price for _, price, _ in self._offers(sign)]
-            + [each.limit for each in self.book if each.sign != sign]
-            for sign in (-1, 1)
-        )
+        bids, asks = ([price for _, price, _ in self._offers(sign)] for sign in (-1, 1))
         return bool(bids and asks) and max(bids) > min(asks)
 
     def turn(self, order: NaiveOrder) -> None:

@@ -1,6 +1,6 @@
 """What stories say about other venues (tests/oms/exchange_script.py has all other commands).
 
-    venues B, C fee 0.003[; protected]             venues none
+    venues B, C fee 0.003[; protected[ from 100, 10 in MSFT]]             venues none
     B quotes AAPL: [bid 100 at 9.99][ ask 200 at 10.01][ in 300 us]       B is down
     B fills child 3: 50 at 10.01 as E1             B ends child 3 with 50[ worth 500.50]
     resolve child 3: 50[ at 10.01]
@@ -21,7 +21,9 @@ from oms.events.routing import OF_THE_ROUTER
 from oms.price import format_price, parse_price
 
 ROUTING_COMMANDS = {
-    "venues": re.compile(r"venues (?P<venues>[^;]+)(?P<protected>; protected)?"),
+    "venues": re.compile(
+        r"venues (?P<venues>[^;]+)(?P<protected>; protected)?(?: from (?P<lots>.+))?"
+    ),
     "quotes": re.compile(
         r"(?P<venue>\w+) quotes (?P<symbol>\w+):(?: bid (?P<bids>\d+ at [\d., at]*\d))?"
         r"(?: ask (?P<asks>\d+ at [\d., at]*\d))?(?: in (?P<latency>\d+) us)?"
@@ -48,10 +50,14 @@ def _levels(text):
 
 
 class RoutingLines:
-    def _venues(self, venues, protected):
+    def _venues(self, venues, protected, lots):
         said = [] if venues == "none" else [each.split(" fee ") for each in venues.split(", ")]
         rows = tuple((name, *parse_rate(fee[0] if fee else "0")) for name, *fee in said)
-        return SetRouting(CommandKind.SET_ROUTING, bool(protected), 5_000, rows)
+        command = SetRouting(CommandKind.SET_ROUTING, bool(protected), 5_000, rows)
+        if not lots:
+            return command
+        parts = (each.partition(" in ") for each in lots.split(", "))
+        return *command, tuple((symbol, int(shares)) for shares, _, symbol in parts)
 
     def _quotes(self, venue, symbol, bids, asks, latency):
         (bid, *bids), (ask, *asks) = _levels(bids), _levels(asks)
@@ -74,9 +80,10 @@ class RoutingLines:
         return ResolveChild(CommandKind.RESOLVE_CHILD, int(child), int(filled), _price(price))
 
 
-def _describe_routing(_, protects, answer_ms, venues):
+def _describe_routing(_, protects, answer_ms, venues, round_lots=()):
     named = ", ".join(f"{name} with the fee {Rate(*fee)}" for name, *fee in venues)
-    return f"the venues are {named or 'none'}{'; protected' if protects else ''}"
+    lots = ", ".join(f"{shares}{symbol and ' in '}{symbol}" for symbol, shares in round_lots)
+    return f"the venues are {named or 'none'}{'; protected' * protects}{lots and ' from '}{lots}"
 
 
 ROUTING_DESCRIPTIONS = {
