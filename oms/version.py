@@ -54,6 +54,9 @@ class Rules:
         self.protects_each_trade = since_6
         """The prices of venues also bound resting orders, count beyond the band and while this
         exchange's own prices cross them, and lead pegged orders."""
+        self.routes_by_depth = since_6
+        """An order that may route takes all known levels of venues, also beyond the band in its
+        favour, and with its odd lot. It waits for the price behind a venue's last level."""
         self.trails_by_percent = since_5
         """The trail of a stop order may be a percentage."""
         self.trails_leave_a_stop_price = since_6

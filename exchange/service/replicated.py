@@ -208,6 +208,8 @@ class ExchangeService(Service):
             return (Settle(CommandKind.SETTLE, date),)
         if self.state.routing.changes_between(self.state.last_time_ns, now_ns):
             return (_CLOCK_TICK,)  # the metrics of routing judge by the time of the last entry
+        if self.state.routing.ended_waits(now_ns):
+            return (_CLOCK_TICK,)
         return (_CLOCK_TICK,) if clock_is_due(self.state, now_ns) else ()
 
     def has_timer(self) -> bool:

@@ -134,6 +134,8 @@ def _book(state: ExchangeState, child: Child) -> list[Event]:
         if order.position is not None:
             order.position.account.review_after_trade()  # a call may have waited for this
         trading.continue_parent(order)
+    elif routing.parents[child.order_id].awaited:
+        trading.continue_parent(order)
     return trading.settle()
 
 

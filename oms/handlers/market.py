@@ -10,6 +10,7 @@ from oms.commands import Command
 from oms.events import CancelReason, Event, EventKind, TradingState
 from oms.events.codes import DELISTING_REASON
 from oms.handlers.accounts import RefusedError
+from oms.handlers.routing import end_waits
 from oms.state.exchange_state import ExchangeState
 from oms.state.protection_rules import NO_PROTECTION, protection_problems
 from oms.state.reference_data import Account, Instrument, reference_data_problems
@@ -62,6 +63,8 @@ def clock_tick(state: ExchangeState, command: Command) -> list[Event]:
     (_,) = command
     has = state.work.has
     events: list[Event] = []
+    if state.routing.parents:
+        events += end_waits(state)
     if _phase_is_due(state, state.last_time_ns) and not has(JobKind.FOLLOW_SCHEDULE):
         events += submit(state, JobKind.FOLLOW_SCHEDULE, (stage(StageKind.START_PHASES),))
     if has(JobKind.START_DAY):

@@ -12,8 +12,10 @@ from oms.events.routing import OF_THE_ROUTER
 from oms.price import HIGHEST_PRICE
 from oms.state.exchange_state import ExchangeState
 from oms.state.routing import NO_QUOTE, Child, Levels, Quote, Venue
+from oms.state.work import JobKind
 from oms.trading.protection import follow_venues
-from oms.trading.work import spend
+from oms.trading.routing import NO_ODD_LOTS
+from oms.trading.work import spend, start_job
 
 _MOST_SHARES: Final = 2**32 - 1
 _QUOTE_UNITS: Final = 3
@@ -66,6 +68,14 @@ def _in_order(side: int, levels: Levels, deeper: Levels) -> Levels:
     return levels
 
 
+def end_waits(state: ExchangeState) -> list[Event]:
+    """Let the orders go on that have awaited a venue's next price in vain."""
+    if children := state.routing.ended_waits(state.last_time_ns):
+        state.routing.due.update(dict.fromkeys(children))
+        return start_job(state, JobKind.BOOK_REPORTS)
+    return []
+
+
 def drop_used_price(state: ExchangeState, child: Child) -> None:
     """Forget the price of an ended child if the venue has no more shares there. A returned odd lot
     does not show that, so the price then stays protected against other orders."""
@@ -73,6 +83,8 @@ def drop_used_price(state: ExchangeState, child: Child) -> None:
     quote = quotes.get(child.symbol, NO_QUOTE)
     shares = dict(quote.levels(child.side)).get(child.price)
     is_round = child.quantity >= state.listings[child.symbol].lot_size
+    if not (is_round or child.filled_qty) and state.rules.routes_by_depth:
+        state.routing.parents[child.order_id].missed.append((child.venue, NO_ODD_LOTS))
     if shares == 0 or (shares and is_round and child.filled_qty < child.quantity):
         quotes[child.symbol] = quote.without(child.side, child.price)
         state.note_away_prices(state.listings[child.symbol])

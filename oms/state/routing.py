@@ -15,6 +15,8 @@ from oms.events.routing import DEFAULT_ANSWER_MS
 
 QUOTES_LIVE_NS: Final = 2 * 10**9
 """A venue's prices count for this long after its last sign of life."""
+NEXT_PRICE_NS: Final = 10**9
+"""No order waits for the next price of a venue that has a child of this age."""
 FILLS_KEPT: Final = 20_000
 """Fills of ended children that are recognized when a venue repeats them."""
 NO_END: Final = -1
@@ -110,6 +112,7 @@ class Parent:
     """(venue, price) of its children that were not filled. It does not try these again."""
     cancel_reason: int = 0  # of a pending cancel
     cancel_request: str = ""  # its ClOrdID, if a client has asked for it
+    awaited: str = ""  # the venue for whose next price its other shares wait
 
 
 @dataclass(slots=True, eq=False)
@@ -161,7 +164,8 @@ class Routing:
                 yield "quote", venue.name, symbol, *quote.values()
         yield from (("child", *as_tuples(astuple(each))) for each in self.children.values())
         for order_id, parent in self.parents.items():
-            yield "parent", order_id, *as_tuples(astuple(parent))
+            values = as_tuples(astuple(parent))  # rules 5 know no `awaited`
+            yield "parent", order_id, *(values if parent.awaited else values[:-1])
         yield from (("due", child_id) for child_id in self.due)
         yield from (("fill", *key) for key in self.old_fills)
 
@@ -223,6 +227,26 @@ class Routing:
             return False
         oldest = next(iter(venue.children.values()), None)
         return oldest is None or not self.is_overdue(oldest, now_ns)
+
+    def answers_soon(self, venue: Venue, now_ns: int) -> bool:
+        """Whether the next price of a venue is worth waiting for."""
+        oldest = next(iter(venue.children.values()), None)
+        is_slow = oldest is not None and now_ns - oldest.routed_ns >= NEXT_PRICE_NS
+        return not is_slow and self.is_usable(venue, now_ns)
+
+    def has_child_at(self, parent: Parent, name: str) -> bool:
+        return any(self.children[each].venue == name for each in parent.children)
+
+    def is_waiting(self, parent: Parent, now_ns: int) -> bool:
+        """Whether the ends of an order's children will soon bring the price that it awaits."""
+        name = parent.awaited
+        return self.has_child_at(parent, name) and self.answers_soon(self.venues[name], now_ns)
+
+    def ended_waits(self, now_ns: int) -> list[int]:
+        """One child of each order that has awaited a price in vain, unless it is due already."""
+        waiting = (each for each in self.parents.values() if each.awaited and each.children)
+        ended = (each.children[0] for each in waiting if not self.is_waiting(each, now_ns))
+        return [each for each in ended if each not in self.due]
 
     def changes_between(self, before_ns: int, now_ns: int) -> bool:
         """Whether time alone has made a child overdue, or a venue's prices void."""

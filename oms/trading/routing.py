@@ -5,7 +5,7 @@ SpecialTrading calls these functions in an order's turn. See docs/reference/rout
 
 from __future__ import annotations
 
-from collections.abc import Iterator
+from collections.abc import Iterator, Sequence
 from typing import Final, NamedTuple
 
 from matching.instrument_books import BookEvent
@@ -50,10 +50,12 @@ from oms.trading.protection import price_counts
 from oms.trading.risk import Refusal
 
 CHILDREN_PER_ORDER: Final = 32
-"""An order that has sent so many children trades only here. Of an auto-routed order, only the
-children that were not filled count."""
+"""An order trades only here after so many children that were not filled. Under rules 5, all
+children of a routable order count."""
 CHILDREN_PER_VENUE: Final = 10_000
 """The most that are open at one venue."""
+NO_ODD_LOTS: Final = 0
+"""As a price in Parent.missed: the venue has returned the order's odd lot."""
 
 _ROUTABLE: Final = int(Instruction.ROUTABLE)
 _SWEEP: Final = int(Instruction.INTERMARKET_SWEEP)
@@ -63,7 +65,7 @@ _OF_THE_CLIENT: Final = (CancelReason.USER, CancelReason.MASS_CANCEL, CancelReas
 
 
 class Offer(NamedTuple):
-    """Shares that a venue displays; 0 at a price that open children have taken."""
+    """Shares that a venue displays; 0 at a price at which it may have some."""
 
     venue: Venue
     price: int
@@ -83,9 +85,9 @@ def may_route(order: Order) -> bool:
     return is_routable(order)
 
 
-def smallest_child(listing: Listing, order: Order) -> int:
-    """An auto-routed order also sends an odd lot, or it could not close every position."""
-    return listing.lot_size if is_routable(order) else 1
+def smallest_child(state: ExchangeState, listing: Listing, order: Order) -> int:
+    """Under rules 5 only an auto-routed order sends an odd lot."""
+    return listing.lot_size if is_routable(order) and not state.rules.routes_by_depth else 1
 
 
 def refusal_of_routing(state: ExchangeState, order: Order) -> Refusal | None:
@@ -129,9 +131,35 @@ def refusal_while_routed(state: ExchangeState, order: Order) -> Refusal | None:
 # --- the decision ---------------------------------------------------------------------------------
 
 
+def _next_offers(
+    state: ExchangeState, listing: Listing, side: int, missed: Sequence[tuple[str, int]] = ()
+) -> Iterator[Offer]:
+    """The best untried round lot of each live venue. A venue that displays no further one may have
+    shares one tick behind its last known level. The band bounds only the side that is bad for the
+    order, because this exchange's prices may be the stale ones."""
+    routing, now_ns = state.routing, state.last_time_ns
+    tick, edge = (1, listing.band_high) if side == BUY else (-1, listing.band_low)
+    for venue in routing.venues.values():
+        levels = venue.quotes.get(listing.symbol, NO_QUOTE).levels(side)
+        if not levels or not routing.is_usable(venue, now_ns):
+            continue
+        found = [each for each in levels if each[1] >= listing.lot_size]
+        if routing.answers_soon(venue, now_ns):
+            found.append((levels[-1][0] + tick * listing.tick_size, 0))
+        price, shares = next(
+            (each for each in found if (venue.name, each[0]) not in missed), (0, 0)
+        )
+        if price > 0 and is_within(price, side, edge):
+            yield Offer(venue, price, shares)
+
+
 def _offers(state: ExchangeState, listing: Listing, side: int) -> Iterator[Offer]:
-    """The round lots that live venues offer to an order of this side."""
+    """The best round lots that live venues display. Rules 5 know only a venue's best price, and
+    only within the band."""
     routing = state.routing
+    if state.rules.routes_by_depth:
+        yield from (each for each in _next_offers(state, listing, side) if each.shares)
+        return
     for venue in routing.venues.values():
         price, shares = venue.quotes.get(listing.symbol, NO_QUOTE).offer_to(side)
         is_sound = shares >= listing.lot_size and price_counts(state, listing, price)
@@ -146,8 +174,7 @@ def has_protected_offer(state: ExchangeState, listing: Listing, side: int, limit
 
 
 def _taken_offers(state: ExchangeState, listing: Listing, side: int) -> Iterator[Offer]:
-    """The best prices of live venues that open children have taken. The next price of such a venue
-    is not known yet."""
+    """Under rules 5: the best prices of live venues that open children have taken."""
     routing = state.routing
     for venue in routing.venues.values():
         price, shares = venue.quotes.get(listing.symbol, NO_QUOTE).offer_to(side)
@@ -161,6 +188,12 @@ def _untried_offers(
 ) -> list[Offer]:
     parent = state.routing.parents.get(order.order_id)
     missed = parent.missed if parent else ()
+    if state.rules.routes_by_depth:
+        is_odd = order.leaves_qty - state.routing.out_qty(order.order_id) < listing.lot_size
+        offers = _next_offers(state, listing, order.side, missed)
+        return [
+            each for each in offers if not (is_odd and (each.venue.name, NO_ODD_LOTS) in missed)
+        ]
     offers = (_taken_offers if are_taken else _offers)(state, listing, order.side)
     return [each for each in offers if (each.venue.name, each.price) not in missed]
 
@@ -178,7 +211,8 @@ def best_offers(
     prices that other children have taken, and behind which the limit leaves room."""
     routing, side = state.routing, order.side
     parent, is_asked = routing.parents.get(order.order_id), is_routable(order)
-    if parent and (parent.sent if is_asked else len(parent.missed)) >= CHILDREN_PER_ORDER:
+    counts_all = is_asked and not state.rules.routes_by_depth
+    if parent and (parent.sent if counts_all else len(parent.missed)) >= CHILDREN_PER_ORDER:
         return []
     if not (is_asked or routing.protects):
         return []
@@ -195,6 +229,16 @@ def best_offers(
     offers = _untried_offers(state, listing, order, are_taken=are_taken)
     offers = [each for each in offers if len(each.venue.children) < CHILDREN_PER_VENUE]
     return sorted((each for each in offers if is_within(each.price, side, limit)), key=rank)
+
+
+def awaits_next_price(state: ExchangeState, order: Order, offer: Offer) -> bool:
+    """Let an order wait if an offer is not displayed, and its children are at that venue: their
+    ends bring the next price. An order without such a child sends one to find out."""
+    parent = state.routing.parents.get(order.order_id)
+    if offer.shares or not parent or not state.routing.has_child_at(parent, offer.venue.name):
+        return False
+    parent.awaited = offer.venue.name
+    return True
 
 
 def limit_before(state: ExchangeState, order: Order, offer: Offer) -> int:

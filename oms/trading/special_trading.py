@@ -1032,7 +1032,11 @@ class SpecialTrading:
         """Send a resting order to a venue with a better price, and return whether it has gone. A
         venue may return an odd lot again and again, so a hidden one would never come to rest."""
         state, listing = self.state, self.listing
-        least_qty = listing.lot_size if order.is_hidden else routing.smallest_child(listing, order)
+        least_qty = (
+            listing.lot_size
+            if order.is_hidden
+            else routing.smallest_child(self.state, listing, order)
+        )
         if not routing.may_route(order) or order.leaves_qty < least_qty:
             return False
         for offer in routing.best_offers(state, listing, order, order.price):
@@ -1047,7 +1051,7 @@ class SpecialTrading:
         """Like `_sweep` for an order that may route: it trades here while that is as good as the
         best offer of another venue, sends that venue a child, and starts again."""
         state, listing, order = self.state, self.listing, turn.order
-        least_qty = routing.smallest_child(listing, order)
+        least_qty = routing.smallest_child(state, listing, order)
         while listing.trading_state == TRADING:
             out_qty = state.routing.out_qty(order.order_id)
             offers = []
@@ -1066,15 +1070,19 @@ class SpecialTrading:
                 return False
             free_qty = order.leaves_qty - out_qty
             if listing.trading_state == TRADING and free_qty >= least_qty:
+                if routing.awaits_next_price(state, order, offer):
+                    return True
                 self._room -= _ROUTE_UNITS
                 self.events += routing.send_child(state, listing, order, offer, free_qty)
+                if self._room <= 0 and state.rules.routes_by_depth:
+                    return False
         return True
 
     def _follow_other_children(self, turn: MatchProgress) -> None:
-        """Send the rest of an order to a venue whose best price other orders have just taken. It
-        returns with the venue's next price, instead of ending or resting across that."""
+        """Under rules 5: send the rest of an order to a venue whose best price other orders have
+        just taken. It returns with the next price, instead of ending or resting across that."""
         state, listing, order = self.state, self.listing, turn.order
-        if listing.trading_state != TRADING:
+        if listing.trading_state != TRADING or state.rules.routes_by_depth:
             return
         for offer in routing.best_offers(state, listing, order, turn.covered, are_taken=True):
             if routing.is_covered(state, order, offer):
@@ -1083,9 +1091,12 @@ class SpecialTrading:
                 return
 
     def continue_parent(self, order: Order) -> None:
-        """Go on with an order after one of its children has ended."""
+        """Go on with an order after one of its children, or its wait for a price, has ended."""
         state, listing = self.state, self.listing
         parent = state.routing.parents[order.order_id]
+        if state.routing.is_waiting(parent, state.last_time_ns):
+            return
+        parent.awaited = ""
         is_trading, request = listing.trading_state == TRADING, parent.cancel_request
         is_beyond = listing.has_luld and listing.is_out_of_band(order.side, order.price)
         is_beyond = is_beyond and is_trading and order.price > 0

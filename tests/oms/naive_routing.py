@@ -10,7 +10,7 @@ from dataclasses import dataclass, field
 from fractions import Fraction
 
 HERE = ""
-TAKEN = None  # in place of the shares of a quote, while a child has them all
+TICK = 100
 
 
 @dataclass(eq=False)
@@ -23,6 +23,7 @@ class NaiveOrder:
     how: str  # "", "routable", "auto" or "sweep"
     missed: list = field(default_factory=list)
     is_canceling: bool = False
+    awaits: str | None = None  # a venue
 
 
 @dataclass(eq=False)
@@ -37,15 +38,24 @@ class NaiveRouting:
     def __init__(self, fees: dict[str, Fraction], protects: bool) -> None:
         """`fees` has the fee of a share at each venue and HERE, in 1/10,000."""
         self.fees, self.protects = fees, protects
-        self.quotes: dict[tuple[str, int], tuple[int, int]] = {}  # by venue and the taker's sign
+        self.quotes: dict[tuple[str, int], dict[int, int]] = {}
+        """Shares by price, by venue and the taker's sign."""
         self.latency: dict[str, int] = {}
         self.book: list[NaiveOrder] = []
         self.children: list[NaiveChild] = []
         self.told: list[tuple] = []
 
     def _offers(self, sign: int) -> list[tuple[str, int, int]]:
-        quotes = self.quotes.items()
-        return [(venue, *quote) for (venue, taker), quote in quotes if taker == sign and quote[1]]
+        sides = [(venue, side) for (venue, taker), side in self.quotes.items() if taker == sign]
+        return [(venue, *level) for venue, side in sides for level in side.items() if level[1]]
+
+    def _unknown(self, order: NaiveOrder) -> list[tuple[str, int, int]]:
+        """Each venue may have any number of shares right behind its known prices."""
+        return [
+            (venue, sign * (max(sign * price for price in side) + TICK), order.left)
+            for (venue, sign), side in self.quotes.items()
+            if sign == order.sign and side
+        ]
 
     def _is_crossed(self) -> bool:
         bids, asks = ([price for _, price, _ in self._offers(sign)] for sign in (-1, 1))
@@ -64,6 +74,8 @@ class NaiveRouting:
             for _ in range(each.left)
             if each.sign != sign and sign * each.limit <= sign * bound
         ]
+        unknown = [each for each in self._unknown(order) if each[:2] not in order.missed]
+        away += [each for each in unknown if sign * each[1] <= sign * order.limit]
         if order.how == "auto":
             away = [each for each in away if self.protects and each[1] != order.limit]
         if order.how in ("routable", "auto"):
@@ -76,18 +88,14 @@ class NaiveRouting:
 
         taken = sorted(shares, key=rank)[: order.left]
         for share in dict.fromkeys(taken):
+            is_unknown = share[2] is None and share[1] not in self.quotes[share[0], sign]
+            if is_unknown and any(each.venue == share[0] for each in self._children_of(order)):
+                order.awaits = share[0]
+                return
             self._take(order, *share, taken.count(share))
         if self._children_of(order) or not order.left:
             return
-        emptied = [
-            (venue, price, None)
-            for (venue, taker), (price, count) in self.quotes.items()
-            if taker == sign and count is TAKEN and (venue, price) not in order.missed
-            if sign * price < sign * order.limit
-        ]
-        if emptied and (order.how == "routable" or (order.how == "auto" and self.protects)):
-            self._take(order, *min(emptied, key=rank), order.left)
-        elif bound != order.limit or order.is_ioc:
+        if bound != order.limit or order.is_ioc:
             self._end(order)
         else:
             order.missed = []
@@ -97,8 +105,8 @@ class NaiveRouting:
     def _take(self, order, venue, price, resting, count) -> None:
         order.left -= count
         if resting is None:
-            _, shown = self.quotes[venue, order.sign]
-            self.quotes[venue, order.sign] = price, (shown and shown - count) or TAKEN
+            if price in self.quotes[venue, order.sign]:
+                self.quotes[venue, order.sign][price] -= count
             self.children.append(NaiveChild(order, venue, count, price))
             self.told.append(("routed", venue, count, price))
             return
@@ -122,10 +130,12 @@ class NaiveRouting:
         order.left += child.shares - filled
         if filled < child.shares:
             order.missed.append((child.venue, child.price))
-            if self.quotes[child.venue, order.sign][0] == child.price:
-                self.quotes[child.venue, order.sign] = 0, 0
-        if self.quotes[child.venue, order.sign] == (child.price, TAKEN):
-            self.quotes[child.venue, order.sign] = 0, 0
+        side = self.quotes[child.venue, order.sign]
+        if filled < child.shares or not side.get(child.price):
+            side.pop(child.price, None)
+        if any(each.venue == order.awaits for each in self._children_of(order)):
+            return
+        order.awaits = None
         if not order.is_canceling:
             self.turn(order)
         elif order.left and not self._children_of(order):

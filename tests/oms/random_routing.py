@@ -32,13 +32,15 @@ def of_a_router(random: Random, state) -> tuple:
     """Prices near the market, and reports that are right, repeated, late or wrong."""
     children = list(state.routing.children.values())
     if not children or random.random() < 0.5:
-        rows = []
+        rows, depth = [], []
         for symbol, listing in list(state.listings.items())[:3]:
             bid = listing.auction_reference + listing.tick_size * random.randint(-6, 4)
             shares = [listing.lot_size * random.randint(0, 6) for _ in range(2)]
             rows.append((symbol, bid, shares[0], bid + 2 * listing.tick_size, shares[1]))
+            bids = ((bid - listing.tick_size, 2 * listing.lot_size),)
+            depth.append((symbol, bids, ((bid + 4 * listing.tick_size, shares[0] + 3),)))
         venue, is_up = random.choice(VENUES)[0], random.random() < 0.95
-        return Kind.REPORT_VENUE, OF_THE_ROUTER, venue, is_up, 5, tuple(rows)
+        return Kind.REPORT_VENUE, OF_THE_ROUTER, venue, is_up, 5, tuple(rows), tuple(depth)
     child = random.choice(children)
     head = OF_THE_ROUTER, child.venue, child.child_id - (random.random() < 0.05)
     if child.problem:

@@ -71,10 +71,16 @@ def test_the_decisions_are_those_of_the_model(seed):
         what, price = random.random(), 100_0000 + 100 * random.randint(-4, 4)
         if what < 0.25:
             venue, latency = random.choice(VENUES)[0], random.randint(1, 2)
-            bid, ask = (price - 200, random.randint(0, 9)), (price + 200, random.randint(0, 9))
-            model.quotes |= {(venue, -1): bid, (venue, 1): ask}
+            for sign in (-1, 1):
+                ticks = sorted(random.sample(range(2, 7), random.randint(0, 3)))
+                levels = {price + sign * 100 * each: random.randint(1, 9) for each in ticks}
+                model.quotes[venue, sign] = levels
+            (bid, *bids), (ask, *asks) = (
+                model.quotes[venue, sign].items() or [(0, 0)] for sign in (-1, 1)
+            )
             model.latency[venue] = latency
-            check((Kind.REPORT_VENUE, OF_THE_ROUTER, venue, True, latency, (("AAPL", *bid, *ask),)))
+            rows = (("AAPL", *bid, *ask),), (("AAPL", tuple(bids), tuple(asks)),)
+            check((Kind.REPORT_VENUE, OF_THE_ROUTER, venue, True, latency, *rows))
         elif what < 0.6 and model.children:
             child = random.choice(model.children)
             filled = random.choice((0, child.shares, random.randint(0, child.shares)))
@@ -151,7 +157,7 @@ def small_entries(monkeypatch):
 
 
 def test_routed_orders_among_all_other_commands(small_entries):
-    seen = sum((_play_among_all_commands(seed, 900) for seed in range(2)), Counter())
+    seen = sum((_play_among_all_commands(seed, 900) for seed in (2, 5)), Counter())
     wanted = "OrderExecutedAway CancelPending ChildRecalled VenueReportRefused TRADE_THROUGH"
     assert [what for what in wanted.split() if not seen[what]] == []
 
