@@ -86,10 +86,10 @@ class InstrumentBooks(Generic[O]):
 
         The first trade outside `free_range` (None: unbounded) ends the sweep with OutOfRange,
         unless the resting order has a minimum quantity; such an order is skipped. The caller must
-        remove an order that is Barred. Otherwise, while it holds an event, the orders show the
-        state right after it and must not be changed. The sweep neither checks the incoming order's
-        minimum quantity (see `count_shares`) nor rests the order. Each resting order trades at most
-        twice: displayed part, then reserve.
+        remove an order that is Barred, or reduce it until it is not. Otherwise, while it holds an
+        event, the orders show the state right after it and must not be changed. The sweep neither
+        checks the incoming order's minimum quantity (see `count_shares`) nor rests the order. Each
+        resting order trades at most twice: displayed part, then reserve.
         """
         side = opposite_side(order.side)
         queue = self.minimum_quantity.queue(side)
@@ -264,13 +264,15 @@ class InstrumentBooks(Generic[O]):
         limit: int | None,
         free_range: FreeRange | None = None,
         is_barred: Callable[[O], bool] | None = None,
+        traded: Callable[[O, int], int] | None = None,
     ) -> Iterator[int]:
         """Count the shares that `sweep` would execute now, if `limit` is within the order's
         `reach`. Yield the sum so far after each step, which is O(1): one price level, or one order
         where it matters whose it is. Nothing may change the books until the last step.
 
         An order of the same group does not count. Unless that order would be canceled, the orders
-        behind it do not count either.
+        behind it do not count either. `traded` gets each resting order with the shares of its
+        trade, in the sequence of the sweep, and returns how many of them count.
         """
         side = opposite_side(order.side)
         sign = 1 if side == SELL else -1
@@ -292,22 +294,27 @@ class InstrumentBooks(Generic[O]):
                 or _is_out_of_range(price, free_range)
             ):
                 yield shares
-            elif order.self_trade_group is None and is_barred is None:
+            elif order.self_trade_group is None and is_barred is None and traded is None:
                 yield (shares := shares + offered)
             else:
-                reserves = 0  # they trade after all displayed shares of their price
+                reserves: list[
+                    tuple[O, int]
+                ] = []  # they trade after all displayed shares of their price
                 orders = place.orders_at(side, price) if with_minimum is None else (with_minimum,)
                 for resting in orders:
                     if is_barred is not None and is_barred(resting):
                         pass
                     elif not _are_of_one_group(order, resting):
-                        shares += resting.shown_qty or resting.leaves_qty
-                        reserves += resting.leaves_qty - (resting.shown_qty or resting.leaves_qty)
+                        shown_qty = resting.shown_qty or resting.leaves_qty
+                        shares += traded(resting, shown_qty) if traded else shown_qty
+                        if resting.leaves_qty > shown_qty:
+                            reserves.append((resting, resting.leaves_qty - shown_qty))
                     elif not cancels_resting:
                         return
                     yield shares
                 if reserves:
-                    yield (shares := shares + reserves)
+                    shares += sum(traded(*each) if traded else each[1] for each in reserves)
+                    yield shares
 
     def would_take(
         self, order: O, limit: int, free_range: FreeRange | None, *, is_bounded: bool

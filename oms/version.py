@@ -61,6 +61,12 @@ class Rules:
         """The trail of a stop order may be a percentage."""
         self.trails_leave_a_stop_price = since_6
         """A trailing sale is rejected if its stop price would not be above 0."""
+        self.exits_follow_positions = since_6
+        """An exit closes only shares that its position has, and no other order, check of the
+        account or liquidation takes it away. An OCO needs a position."""
+        self.partial_entries_keep_exits = since_6
+        """The shares of a partly filled entry have their stop-loss at once, and keep both exits
+        when the rest of the entry ends."""
 
         # Accounts
         self.describes_accounts = since_5

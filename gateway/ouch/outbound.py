@@ -125,6 +125,8 @@ CANCEL_REASONS: Final[dict[CancelReason, str]] = {
     CancelReason.BUYING_POWER: ouch50_codes.CancelReason.SUPERVISORY,
     CancelReason.RISK_LIMIT: ouch50_codes.CancelReason.SUPERVISORY,
     CancelReason.LINKED: ouch50_codes.CancelReason.USER,
+    CancelReason.POSITION_REDUCED: ouch50_codes.CancelReason.SUPERVISORY,
+    CancelReason.SHARES_CLOSED_TWICE: ouch50_codes.CancelReason.SUPERVISORY,
     CancelReason.TRADE_THROUGH: ouch50_codes.CancelReason.REGULATORY,
     CancelReason.FEES_RAISED: ouch50_codes.CancelReason.SUPERVISORY,
     CancelReason.TRADING_STOPPED: ouch50_codes.CancelReason.HALTED,

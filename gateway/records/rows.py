@@ -123,7 +123,8 @@ def step_row(event_seq: int, time_ns: int, event: Any) -> Row:
         row["reason"] = f"at {event.venue or 'another venue'}"
     elif hasattr(event, "canceled_qty"):
         row |= {"quantity": event.canceled_qty, "price": None}
-    if event.kind == EventKind.ORDER_CANCELED:
+    has_reason = event.kind == EventKind.ORDER_REDUCED and event.reason
+    if event.kind == EventKind.ORDER_CANCELED or has_reason:
         row["reason"] = _word(CancelReason, event.reason).replace("_", " ")
     elif event.kind in (EventKind.ORDER_REJECTED, EventKind.CANCEL_REJECTED):
         row["reason"] = _word(RejectReason, event.reason).replace("_", " ")

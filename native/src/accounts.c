@@ -299,7 +299,8 @@ bool position_trade(PyObject *position, bool is_buy, int64_t quantity, int64_t p
     enum { SUMS = sizeof sums / sizeof *sums };
     for (int i = 0; i < SUMS; i++)
         sums[i].value += number_of(*sums[i].field, &fits);
-    if (!fits || HAS_ITEMS(account, AccountState, quotes))
+    if (!fits || HAS_ITEMS(account, AccountState, quotes) ||
+        FIELD(position, Position, exits) != Py_None)
         return returned(PyObject_CallMethod(position, "trade", "OLLK", is_buy ? Py_True : Py_False,
                                             (long long)quantity, (long long)price,
                                             (unsigned long long)match_number));
@@ -371,6 +372,7 @@ bool accounts_are_below_alert(PyObject *touched)
     for (Py_ssize_t i = 0; i < PyList_GET_SIZE(touched); i++) {
         PyObject *account = PyList_GET_ITEM(touched, i);
         if (IS_TRUE(account, AccountState, needs_review) ||
+            HAS_ITEMS(account, AccountState, excess_exits) ||
             HAS_ITEMS(account, AccountState, quotes) || !meters_are_below_alert(account) ||
             !meters_are_below_alert(FIELD(account, AccountState, firm)))
             return false;

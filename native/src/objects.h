@@ -22,6 +22,7 @@
     X(AccountState, is_paced) X(AccountState, most_long) X(AccountState, most_short)               \
     X(AccountState, need) X(AccountState, positions) X(AccountState, quotes)                       \
     X(AccountState, late_cash) X(Ledger, has_cycles)                                               \
+    X(AccountState, excess_exits) X(Position, exits)                                               \
     X(AccountState, sectors) X(AccountState, touched) X(AccountState, tracks_margin)                      \
     X(AccountState, fees) X(AccountState, fees_paid) X(AccountState, open_buy)                     \
     X(AccountState, tariff) X(Fees, balance) X(Tariff, held_per_share) X(Tariff, held_per_value)   \

@@ -29,6 +29,7 @@ from typing import Any, Final, NamedTuple
 
 from oms.accounts.calls import Calls
 from oms.accounts.cost import cost_after, note_change, share
+from oms.accounts.exits import Exits
 from oms.accounts.fee_rates import Tariff
 from oms.accounts.fees import Fees
 from oms.accounts.limits import (
@@ -87,6 +88,7 @@ class Security:
     """(last match number before the split, new shares, old shares), of the splits under rules 3
     and 4, because a trade can be busted after a later split."""
     positions: dict[str, Position] = field(default_factory=dict)  # by account
+    positions_with_exits: int = 0
 
     initial_bps: int = 0  # these two: 0 for the rate of the exchange
     short_bps: int = 0
@@ -221,6 +223,8 @@ class AccountState(DaySums):
     tracks_margin: bool = False  # margin and exposure are kept current; otherwise they are unused
     is_measured: bool = False  # a limit on the share of the volume applies
     needs_review: bool = False  # only within a command
+    excess_exits: dict[str, None] = field(default_factory=dict)
+    """Only within a command: the symbols in which its exits exceed its position."""
     is_paced: bool = False  # a limit on the order rate applies
     has_loss_limit: bool = False  # its own or its firm's
     most_long: int = HIGHEST_VALUE
@@ -387,6 +391,7 @@ class Position:
     history: bytearray | None = None  # the latest changes, while a bust can reach them (cost.py)
     recorded_qty: int = 0  # these two: `quantity` and `paid` without the `unrecorded` trades
     recorded_paid: int = 0
+    exits: Exits | None = None  # None without active exits
 
     @property
     def worst_prices(self) -> dict[int, int]:
@@ -487,6 +492,25 @@ class Position:
         self.quantity += quantity
         if account.tracks_margin:
             self.update_margin()
+        if self.exits is not None:
+            self.check_exits()
+
+    def count_exit(self, is_buy: bool, order: tuple[int, str], before: int, after: int) -> None:
+        """See Exits.count."""
+        if self.exits is None:
+            self.exits = Exits()
+            self.security.positions_with_exits += 1
+        self.exits.count(is_buy, order, before, after)
+        if not any(self.exits.shares):
+            self.exits = None
+            self.security.positions_with_exits -= 1
+
+    def check_exits(self) -> None:
+        """Have the exits lowered at the end of the command if they exceed the position. Each change
+        of `quantity` must call this."""
+        if self.exits is not None and self.exits.exceed(self.quantity):
+            self.account.excess_exits[self.security.symbol] = None
+            self.account.touched.append(self.account)
 
     def note_transfer(self, quantity: int, cost: int, row_number: int = 0) -> None:
         """Add to the history that these shares are about to move without a trade."""

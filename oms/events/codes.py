@@ -125,6 +125,14 @@ class CancelReason(IntEnum):
     LINKED = 55
     """Another order of the same bracket, OCO or OTO has been filled, triggered, canceled or busted.
     Remedy: Check whether your position still needs an exit."""
+    POSITION_REDUCED = 56
+    """The order is an exit, and its position no longer has these shares. Another order, a bust or a
+    booking has reduced it.
+    Remedy: Nothing needs to be done. The shares that are left keep their exits."""
+    SHARES_CLOSED_TWICE = 57
+    """The order and another one of the account would close the same shares. One of them is an exit,
+    and both cannot stay.
+    Remedy: Lower the exits before you enter another order for their shares."""
     TRADE_THROUGH = 50
     """Another venue displays a better price, which the exchange protects. That can also end a
     resting order that is hidden or an odd lot.

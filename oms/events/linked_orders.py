@@ -50,8 +50,8 @@ class ListReported(NamedTuple):
 
 @named_tuple
 class OrderActivated(OrderFields):
-    """The entry of a bracket or an OTO is filled, so this exit is no longer held. It now trades or
-    waits like a newly arrived order, under a new order reference number."""
+    """The entry of a bracket or an OTO has ended with shares, so this exit is no longer held. It
+    now trades or waits like a newly arrived order, under a new order reference number."""
 
     terms: tuple[Any, ...] = ()
     link: tuple[Any, ...] = ()

@@ -81,12 +81,13 @@ class OrderRejected(OrderFields):
 class OrderReduced(OrderFields):
     """The order was reduced by `canceled_qty` and keeps its priority. `prevented` is present after
     self-trade prevention (see OrderCanceled). An exit order is also reduced when the other orders
-    of its list are."""
+    of its list are. If it follows its position instead, `reason` is 56 (POSITION_REDUCED)."""
 
     canceled_qty: int
     prevented: tuple[int, ...] = ()
     terms: tuple[Any, ...] = ()
     link: tuple[Any, ...] = ()
+    reason: int = 0
 
 
 @named_tuple

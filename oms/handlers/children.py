@@ -133,6 +133,7 @@ def _book(state: ExchangeState, child: Child) -> list[Event]:
         drop_used_price(state, child)
         if order.position is not None:
             order.position.account.review_after_trade()  # a call may have waited for this
+            order.position.check_exits()  # and so may an exit that is too large
         trading.continue_parent(order)
     elif routing.parents[child.order_id].awaited:
         trading.continue_parent(order)

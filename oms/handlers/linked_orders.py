@@ -30,6 +30,7 @@ from oms.trading.linked_orders import (
     member_of,
     open_orders_of,
     refusal_of_list,
+    refusal_of_oco,
     refusal_of_times,
 )
 from oms.trading.risk import Refusal, price_to_hold
@@ -180,6 +181,9 @@ def _refusal_of_orders(
     if refusal is not None or guard is None:
         return refusal
     first, *others = orders
+    is_oco = first.link.order_class == OrderClass.OCO
+    if is_oco and state.rules.exits_follow_positions and (found := refusal_of_oco(first, position)):
+        return found
     if refusal := refusal_of_entry_by_account(state, guard, first, listing):
         return refusal
     assert first.position is not None, f"order {first.order_id} has passed without a position"

@@ -12,6 +12,7 @@ from oms.events import (
     AccountMoved,
     BustRefusal,
     BustRefused,
+    CancelReason,
     ChangeEnded,
     ChangeEnding,
     ChangeProposed,
@@ -210,11 +211,14 @@ def _busted_text(numbers: list[int]) -> str:
 
 
 def _exits_texts(events: Sequence[Event]) -> Iterator[str]:
-    """A sentence about the exits that have followed their busted entries, if there are any."""
+    """A sentence about the exits that have followed their busted entries or their positions."""
     busted = {decode(each).order_id for each in events if each[0] == EventKind.EXECUTION_BUSTED}
     changed = (decode(each) for each in events if each[0] in _LOWERINGS)
     exits = {
-        each.order_id for each in changed if each.link and Link(*each.link).first_order_id in busted
+        each.order_id
+        for each in changed
+        if each.link
+        if Link(*each.link).first_order_id in busted or each.reason == CancelReason.POSITION_REDUCED
     }
     if numbers := sorted(exits - busted):
         more = f" and {len(numbers) - _BUSTS_NAMED:,} more" if len(numbers) > _BUSTS_NAMED else ""

@@ -102,6 +102,9 @@ def _check_link(order: LinkedOrder, session: Session, listing: Listing) -> None:
     if order.level is listing.exits and not order.link.is_held:
         profit = by_role.get(LinkRole.TAKE_PROFIT, order)
         assert profit.level is listing.routed, f"{what} waits for no child of its take-profit"
+    elif waits and order.level is not listing.exits:
+        assert role == LinkRole.STOP_LOSS, f"{what} does not wait for its entry"
+        assert order.level is listing.stops or order.level is listing.triggered, f"{what} trades"
     else:
         assert waits == (order.level is listing.exits), f"{what} waits for its entry: {waits}"
     is_queued = order.level is listing.triggered
@@ -163,6 +166,7 @@ def _check_ledger(ledger: Ledger, sessions: Iterable[Session]) -> None:
     held_values: Counter[tuple[str, bool]] = Counter()
     open_values: Counter[tuple[Position, bool]] = Counter()
     worst_prices: defaultdict[Position, Counter[int]] = defaultdict(Counter)
+    exits: defaultdict[tuple[Position, bool], list[tuple[int, str, int]]] = defaultdict(list)
     for session in sessions:
         for order in session.open_orders.values():
             what = f"order {order.order_id} of {order.owner}"
@@ -175,6 +179,8 @@ def _check_ledger(ledger: Ledger, sessions: Iterable[Session]) -> None:
                 continue
             assert order.held_qty == order.leaves_qty, f"{what} holds {order.held_qty}"
             is_buy = order.side == Side.BUY
+            if isinstance(order, LinkedOrder) and order.link.role != LinkRole.ENTRY:
+                exits[position, is_buy].append((order.order_id, order.owner, order.held_qty))
             held[held_on, order.symbol, is_buy] += order.held_qty
             held_values[held_on, is_buy] += order.held_qty * order.held_price
             open_values[position, is_buy] += order.held_qty * order.held_price
@@ -203,6 +209,7 @@ def _check_ledger(ledger: Ledger, sessions: Iterable[Session]) -> None:
             values = position.open_buy_value, position.open_sell_value
             assert values == (open_values[position, True], open_values[position, False]), values
             _check_weights(position, worst_prices[position])
+            _check_exits(position, [sorted(exits[position, each]) for each in (False, True)])
         for part in ("need", "maintenance", "haircut"):
             total = sum(getattr(position, part) for position in positions.values())
             assert getattr(account, part) == total, f"{name} has the {part} {total}"
@@ -212,6 +219,15 @@ def _check_ledger(ledger: Ledger, sessions: Iterable[Session]) -> None:
         assert firm.day_result == result, f"firm {name} has the result {result}"
         gross_value = firm.bought_value + firm.sold_value + firms[name]
         assert firm.gross_value == gross_value, f"firm {name}: {firm.gross_value}, {gross_value}"
+
+
+def _check_exits(position: Position, sides: list[list[tuple[int, str, int]]]) -> None:
+    """`sides` has (order_id, session, shares) of the exits that sell, and of those that buy."""
+    where, exits = f"{position.account.name} in {position.security.symbol}", position.exits
+    assert (exits is not None) == any(sides), f"{where} has the exits {sides}"
+    if exits is not None:
+        assert list(exits.orders) == [[each[:2] for each in side] for side in sides], where
+        assert exits.shares == [sum(each[2] for each in side) for side in sides], where
 
 
 def _check_fees(ledger: Ledger) -> None:

@@ -50,6 +50,7 @@ _EXPIRED: Final = int(CancelReason.EXPIRED)
 _AUCTION_OVER: Final = int(CancelReason.AUCTION_OVER)
 _TRADE: Final = int(ExecType.TRADE)
 _REPLACED: Final = int(ExecType.REPLACED)
+_ENTRY: Final = int(LinkRole.ENTRY)
 _HIDDEN: Final = int(Instruction.HIDDEN)
 _ALL_OR_NONE: Final = int(Instruction.ALL_OR_NONE)
 _TRAIL_PERCENT: Final = int(Instruction.TRAIL_PERCENT)
@@ -356,7 +357,11 @@ class LinkedOrder(SpecialOrder):
         return self.link.role == LinkRole.STOP_LOSS and self.leaves_qty > 0 and self.is_waiting_stop
 
     def hold(self, quantity: int, price: int) -> None:
+        before = self.held_qty
         super().hold(0 if self.holds_nothing else quantity, price)
+        if self.position is not None and self.held_qty != before and self.link.role != _ENTRY:
+            key = self.order_id, self.owner
+            self.position.count_exit(self.side == BUY, key, before, self.held_qty)
 
     def special_values(self) -> tuple[Any, ...]:
         name = self.link.list_id.encode("utf-8", "surrogatepass")

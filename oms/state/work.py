@@ -37,6 +37,7 @@ class JobKind(IntEnum):
     CONFIRM_CALLS = 3
     CANCEL_ADDING_ORDERS = 4
     LIQUIDATE = 5
+    FIT_EXITS = 6
     STATE_OPENING = 10
     STATE_CLOSING = 11
     SETTLE = 20

@@ -9,6 +9,7 @@ from __future__ import annotations
 
 from collections import deque
 from collections.abc import Iterable
+from copy import copy
 from functools import partial
 from typing import Final
 
@@ -16,10 +17,11 @@ from matching.auction import AuctionResult
 from matching.types import BUY, FOR_AUCTIONS, SELL, WITHOUT_LIMIT, TimeInForce
 from oms.events import CancelReason, Event, EventKind, Liquidity, TradingState
 from oms.state.auctions import Auction, AuctionSide
-from oms.state.order_state import Order, SpecialOrder
+from oms.state.order_state import LinkedOrder, Order, SpecialOrder
 from oms.state.trading_state import COLLECTING, TRADING, Listing
 from oms.trading import reports
 from oms.trading.auction_orders import at_once, displayed_qty, read_result, read_side
+from oms.trading.exit_sizes import Closings, has_exits, is_exit
 from oms.trading.holds import hold_for_auction, is_held_again
 from oms.trading.marks import note_auction, note_trade
 from oms.trading.special_trading import SpecialTrading
@@ -50,6 +52,7 @@ _EXACT_ATTEMPTS: Final = 16
 """Each canceled sale can raise the auction price, so that the next one fails. After so many
 attempts the orders must also be covered at twice the price, which bounds the number of attempts."""
 
+_CAPPED_TOGETHER: Final = 100
 _COVER_UNITS: Final = 4
 _HOLD_UNITS: Final = 3
 _TRADE_UNITS: Final = 45
@@ -60,6 +63,7 @@ _REPORT_UNITS: Final = 20
 """The costs of one order or trade in each step, with those of reporting it."""
 
 _CLEAN_UP: Final = (stage(StageKind.LOWER_HOLDS), stage(StageKind.DROP_QUEUES))
+_TRADE: Final = (stage(StageKind.TRADE), *_CLEAN_UP, stage(StageKind.REPORT_AUCTION))
 
 
 def is_over(listing: Listing, state_after: int) -> bool:
@@ -209,9 +213,49 @@ def _check_cover(turn: StageRun, place: int, unchecked: int) -> Stages:
 @stage_of(StageKind.JUDGE_COVER)
 def _judge_cover(turn: StageRun, closes: bool, attempt: int) -> Stages:
     if not _auction_of(turn).has_canceled:
-        return (stage(StageKind.TRADE), *_CLEAN_UP, stage(StageKind.REPORT_AUCTION))
+        capping = (stage(StageKind.CAP_EXITS, closes, attempt, 0),)
+        return capping if has_exits(turn.state, turn.symbol) else _TRADE
     doubled = (stage(StageKind.QUEUE_AT_DOUBLE_PRICE, 0),) if attempt >= _EXACT_ATTEMPTS else ()
     return (*_CLEAN_UP, *doubled, stage(StageKind.FIND_PRICE, closes, attempt + 1, 0))
+
+
+@stage_of(StageKind.CAP_EXITS)
+def _cap_exits(turn: StageRun, closes: bool, attempt: int, read: int) -> Stages:
+    """Lower the exits whose shares other orders of their accounts close first in this auction, and
+    find the price again."""
+    queues = _queue_of(turn, 0), _queue_of(turn, 1)
+    read, capped = turn.read(read, partial(_read_capped, _auction_of(turn), queues))
+    if capped is None:
+        return (stage(StageKind.CAP_EXITS, closes, attempt, read),)
+    if not capped:
+        return _TRADE
+    trading = turn.trading()
+    for order, leaves_qty in capped:
+        trading.lower_exits(order, leaves_qty)
+    turn.spend(2 * CANCEL_UNITS * len(capped))
+    return (*_CLEAN_UP, stage(StageKind.FIND_PRICE, closes, attempt, 0))
+
+
+def _read_capped(
+    auction: Auction, queues: Iterable[deque[Order]]
+) -> Reader[list[tuple[LinkedOrder, int]]]:
+    """The first exits that would trade more than is left of their positions, with what is left."""
+    capped: list[tuple[LinkedOrder, int]] = []
+    for side, queue in zip(map(copy, auction.sides), queues, strict=True):
+        closings, left_qty = Closings(), auction.paired_qty
+        for order in queue:
+            if not left_qty or len(capped) == _CAPPED_TOGETHER:
+                break
+            side.allocated = 0
+            allocated = _allocation(side, order)
+            left_qty -= allocated
+            # A reserve that trades at all would also get the shares that an exit loses.
+            has_reserve = allocated > displayed_qty(order) and not is_exit(order)
+            traded = closings.trade(order, order.leaves_qty if has_reserve else allocated)
+            if traded < allocated and is_exit(order):
+                capped.append((order, traded))
+            yield _COVER_UNITS
+    return capped
 
 
 @stage_of(StageKind.QUEUE_AT_DOUBLE_PRICE)

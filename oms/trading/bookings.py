@@ -62,6 +62,7 @@ def book(
     if security is not None:
         position = account.position_in(security)
         position.quantity += quantity
+        position.check_exits()
         position.cost += cost
         position.paid += cost - realized
         position.leave_out(quantity, cost - realized)

@@ -19,7 +19,8 @@ from oms.state.sessions import Session
 from oms.trading import reports
 from oms.trading.cancel_search import all_orders_of, next_part, next_part_of_rules_4
 from oms.trading.end_of_day import end_trading_day
-from oms.trading.linked_orders import count_with_lists
+from oms.trading.exit_sizes import is_tied
+from oms.trading.linked_orders import count_with_lists, keeps_exits
 from oms.trading.special_trading import SpecialTrading
 from oms.trading.work import CANCEL_UNITS, finish_instrument, spend
 
@@ -53,10 +54,13 @@ def cancel_open_order(
     ]
 
 
-def cancel_open_orders(state: ExchangeState, orders: Iterable[Order], reason: int) -> list[Event]:
+def cancel_open_orders(
+    state: ExchangeState, orders: Iterable[Order], reason: int, *, spares_exits: bool = False
+) -> list[Event]:
     """Cancel live orders under their own names, in this order. Orders that become able to trade get
     their turns only afterwards, so none of the canceled orders trades meanwhile. The other
-    orders of their lists are canceled for the same reason."""
+    orders of their lists are canceled for the same reason. With `spares_exits`, a partly filled
+    entry keeps its exits unless they are among the orders."""
     events: list[Event] = []
     unsettled: dict[str, SpecialTrading] = {}
     for order in orders:
@@ -70,7 +74,10 @@ def cancel_open_orders(state: ExchangeState, orders: Iterable[Order], reason: in
         if symbol not in unsettled:
             unsettled[symbol] = SpecialTrading(state, listing)
         trading = unsettled[symbol]
-        trading.cancel(order, reason, of_list=reason)
+        if spares_exits and keeps_exits(state, order):
+            trading.cancel(order, reason)
+        else:
+            trading.cancel(order, reason, of_list=reason)
         events += trading.events
         trading.events = []
     for trading in unsettled.values():
@@ -204,9 +211,13 @@ def _take_turn(state: ExchangeState, room: int, units: int) -> tuple[list[Event]
     else:
         part = next_part_of_rules_4(state, cancel, room)
     state.cancels.count(state.last_time_ns, len(part.orders), part.units)
-    cancel = part.rest._replace(canceled=cancel.canceled + count_with_lists(state, part.orders))
+    orders, spares_exits = part.orders, bool(cancel.sides)
+    if cancel.reason == CancelReason.MARGIN_CALL:  # the exits follow a liquidation
+        orders, spares_exits = [each for each in orders if not is_tied(state, each)], True
+    count = count_with_lists(state, orders, spares_exits)
+    cancel = part.rest._replace(canceled=cancel.canceled + count)
     state.cancels.waiting.end_turn(None if part.is_last else cancel)
-    events = cancel_open_orders(state, part.orders, cancel.reason)
+    events = cancel_open_orders(state, orders, cancel.reason, spares_exits=spares_exits)
     return (_finished(state, cancel, events) if part.is_last else events), part.awaits
 
 

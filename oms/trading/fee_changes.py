@@ -106,7 +106,7 @@ def _cancel_some(
         if _lacks_cash(account, shares, value):
             shares, value = shares + order.held_qty, value + order.held_qty * order.held_price
             canceled.append(order)
-    events = cancel_open_orders(state, canceled, int(CancelReason.FEES_RAISED))
+    events = cancel_open_orders(state, canceled, int(CancelReason.FEES_RAISED), spares_exits=True)
     return events, len(orders), following
 
 

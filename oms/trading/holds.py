@@ -20,6 +20,7 @@ from oms.state.exchange_state import ExchangeState
 from oms.state.order_state import Order, is_liquidation, limit_of
 from oms.state.trading_state import Listing, price_band
 from oms.trading.account_checks import refusal_of_more
+from oms.trading.exit_sizes import needs_no_cover
 from oms.trading.margin_checks import refusal_of_margin
 from oms.version import Rules
 
@@ -57,7 +58,8 @@ def hold_for_auction(state: ExchangeState, order: Order, price: int) -> int:
     if price <= checked_price(order):
         return 0
     if order.position is None or _is_unlimited(order.position.account):
-        return _RISK_LIMIT if _is_too_large(state, order, price) else 0
+        is_refused = _is_too_large(state, order, price) and not needs_no_cover(state, order)
+        return _RISK_LIMIT if is_refused else 0
     return hold_again(state, order, price)
 
 
@@ -121,6 +123,8 @@ def _loss_is_covered(state: ExchangeState, order: Order, price: int) -> bool:
     position = order.position
     if position is None or not position.account.tracks_margin or limit_of(order):
         return True
+    if needs_no_cover(state, order):
+        return True
     is_alone = order.order_type == OrderType.STOP and order.level is None
     shares = order.leaves_qty if is_alone else position.worst_prices[0]
     loss = shares * (position.loss_per_share(-price) - position.loss_per_share(0))
@@ -129,7 +133,7 @@ def _loss_is_covered(state: ExchangeState, order: Order, price: int) -> bool:
 
 def _objection(state: ExchangeState, order: Order, price: int) -> int:
     """The CancelReason if the rest of an order may not trade at this price, otherwise 0."""
-    if is_liquidation(order):
+    if is_liquidation(order) or needs_no_cover(state, order):
         return 0
     quantity, position = order.leaves_qty, order.position
     if _is_too_large(state, order, price):

@@ -20,6 +20,7 @@ from oms.events import Event, EventKind
 from oms.state.exchange_state import ExchangeState
 from oms.state.sessions import Session
 from oms.trading.cancels import continue_cancels, queue_halts
+from oms.trading.exit_fitting import fit_exits
 from oms.trading.margin_calls import count_prices, review
 from oms.trading.restatement import restate_positions
 
@@ -107,6 +108,9 @@ def watch_limits(state: ExchangeState) -> list[Event]:
     while ledger.touched:  # a halt gives turns to other orders, which may trade
         accounts = sorted(dict.fromkeys(ledger.touched), key=_name)
         ledger.touched.clear()
+        for account in accounts:
+            if account.excess_exits:
+                events += fit_exits(state, account)
         for account in accounts:
             if account.has_loss_limit:
                 account.count_result()

@@ -11,6 +11,7 @@ from collections.abc import Iterable, Sequence
 from typing import Final
 
 from matching.types import BUY, DAY, LIMIT, SALES, SELL, STOPS, TimeInForce
+from oms.accounts.ledger import Position
 from oms.events import CancelReason, Event, EventKind, RejectReason
 from oms.events.linked_orders import ListMember, ListOccasion
 from oms.linked_orders import LinkRole, OrderClass
@@ -21,6 +22,7 @@ from oms.state.order_state import LinkedOrder, Order, limit_of, terms_of
 from oms.state.trading_state import Listing
 from oms.terms import NO_TERMS, Terms
 from oms.trading.account_checks import refusal_of_funds
+from oms.trading.exit_sizes import closable, needs_no_cover, without_exits
 from oms.trading.risk import Refusal
 
 _TIMES: Final = (DAY, int(TimeInForce.GTC))
@@ -41,17 +43,28 @@ def exits_of(state: ExchangeState, owner: str, entry_id: int) -> list[LinkedOrde
     return [each for each in own if each.link.order_class != OrderClass.OCO]
 
 
-def count_with_lists(state: ExchangeState, orders: Sequence[Order]) -> int:
-    """The number of orders that end when these are canceled: they, and the rest of their lists."""
+def keeps_exits(state: ExchangeState, order: Order) -> bool:
+    """Whether an order is an entry whose exits outlast its cancel, because it has got shares or may
+    still get them at another venue."""
+    if not isinstance(order, LinkedOrder) or order.link.role != LinkRole.ENTRY:
+        return False
+    has_shares = order.cum_qty > 0 or state.routing.out_qty(order.order_id) > 0
+    return has_shares and state.rules.partial_entries_keep_exits
+
+
+def count_with_lists(state: ExchangeState, orders: Sequence[Order], spares_exits: bool) -> int:
+    """The number of orders that end when these are canceled: they, and the rest of their lists. For
+    `spares_exits`, see `cancel_open_orders`."""
     linked = [each for each in orders if isinstance(each, LinkedOrder)]
-    others = {other.order_id for each in linked for other in others_of(state, each)}
+    whole = (each for each in linked if not (spares_exits and keeps_exits(state, each)))
+    others = {other.order_id for each in whole for other in others_of(state, each)}
     return len(orders) + len(others.difference(each.order_id for each in linked))
 
 
 def start_holding(state: ExchangeState, order: LinkedOrder) -> int:
     """Let an exit hold its shares or cash, and return 0. If its account cannot cover it by now,
     change nothing and return the CancelReason."""
-    if order.position is not None:
+    if order.position is not None and not needs_no_cover(state, order):
         listing = state.listings[order.symbol]
         refusal = refusal_of_funds(state, order.position, order, order.held_price, listing)
         if refusal is not None:
@@ -112,6 +125,26 @@ def refusal_of_list(orders: Sequence[LinkedOrder], listing: Listing, held: int) 
     if LinkRole.TAKE_PROFIT in exits:
         bounds["the take-profit's limit"] = exits[LinkRole.TAKE_PROFIT].price
     return _refusal_of_stop_price(side, stop.stop_price, bounds)
+
+
+def refusal_of_oco(order: LinkedOrder, position: Position | None) -> Refusal | None:
+    """Reject an OCO for shares that the account lacks, or that have exits already."""
+    side, quantity = order.side, order.quantity
+    held = 0 if position is None else closable(position, side)
+    free = 0 if position is None else max(without_exits(position, side), 0)
+    if quantity <= free:
+        return None
+    kind = f"{'short' if side == BUY else 'long'} position"
+    if not held:
+        return invalid_link(
+            f"an OCO closes a position, and the account has no {kind} in {order.symbol}: "
+            "open one first, or send a bracket"
+        )
+    facts = f", of which {held - free:,} have exits" if free < held else ""
+    return invalid_link(
+        f"an OCO of {quantity:,} shares exceeds the {kind} of {held:,}{facts}: "
+        + (f"enter at most {free:,}" if free else "cancel or lower those exits first")
+    )
 
 
 def _beyond_prices(terms: Terms) -> Terms:

@@ -23,6 +23,7 @@ from oms.state.sessions import Session
 from oms.state.trading_state import TRADING, Listing, price_band
 from oms.state.work import Cursor, JobKind
 from oms.trading.cancels import start_cancel
+from oms.trading.exit_sizes import has_only_exits, is_tied
 from oms.trading.fails import has_come
 from oms.trading.late_cash import unpaid_debt
 from oms.trading.mark_quotes import without_confirmation
@@ -140,7 +141,8 @@ def _next_closing(
 
 
 def _awaited_children(state: ExchangeState, position: Position) -> list[Child]:
-    """The children of a position's liquidation, and of its orders whose cancel is pending."""
+    """The children of a position's liquidation and exits, and of its orders whose cancel is
+    pending."""
     if not (position.open_buy or position.open_sell):
         return []
     routing = state.routing
@@ -148,7 +150,7 @@ def _awaited_children(state: ExchangeState, position: Position) -> list[Child]:
         routing.children[child_id]
         for order in state.listings[position.security.symbol].routed.values()
         if order.position is position
-        if is_liquidation(order) or routing.is_canceling(order.order_id)
+        if is_liquidation(order) or is_tied(state, order) or routing.is_canceling(order.order_id)
         for child_id in routing.parents[order.order_id].children
     ]
 
@@ -219,10 +221,11 @@ def _session_for(state: ExchangeState, account: AccountState, symbol: str) -> Se
 
 def _close(state: ExchangeState, ledger: Ledger, closing: Closing) -> list[Event]:
     """Send the order. If the account has orders in the instrument, cancel them instead: they hold
-    the shares, or could be the other side."""
+    the shares, or could be the other side. Exits stay, and follow the position."""
     session, position, side, quantity, price = closing
     account, symbol = position.account.name, position.security.symbol
-    if position.open_buy or position.open_sell:
+    is_free = state.rules.exits_follow_positions and has_only_exits(position)
+    if (position.open_buy or position.open_sell) and not is_free:
         events: list[Event] = []
         for name in state.sessions_of[account]:
             events += start_cancel(state, CancelReason.MARGIN_CALL, session=name, symbol=symbol)

@@ -28,6 +28,7 @@ from oms.trading.credit import (
     withdrawable,
     worth_at_the_close,
 )
+from oms.trading.exit_sizes import is_tied, without_exits
 from oms.trading.late_cash import late_for_open_purchases, unpaid_debt
 from oms.trading.unsettled import unsettled_cash
 from oms.trading.work import CANCEL_UNITS, Piece, spend, start_job, step_of
@@ -174,12 +175,18 @@ def _cancel_some(state: ExchangeState, name: str, cursor: Cursor, room: int) -> 
     leaving: dict[tuple[str, bool], int] = {}
     adding: list[Order] = []
     for order in sorted(orders, key=lambda each: -each.order_id):
+        if (
+            is_tied(state, order)
+            and without_exits(account.positions[order.symbol], order.side) >= 0
+        ):
+            continue
         where = order.symbol, order.side == BUY
         position = account.positions[order.symbol]
         if order.held_qty and not position.only_closes(where[1], -leaving.get(where, 0)):
             leaving[where] = leaving.get(where, 0) + order.leaves_qty
             adding.append(order)
-    events = cancel_open_orders(state, reversed(adding), int(CancelReason.MARGIN_CALL))
+    reason = int(CancelReason.MARGIN_CALL)
+    events = cancel_open_orders(state, reversed(adding), reason, spares_exits=True)
     # An order that waits for its children is still there, and a review would start this job again.
     if following is None and not state.routing.is_canceling_for(state.sessions_of[name]):
         account.review()  # a cash account may have broken its rule only by these orders

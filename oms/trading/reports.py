@@ -221,7 +221,8 @@ def with_lasting_terms(event: Event, order: Order, rules: Rules) -> Event:
 def with_link(event: Event, link: Link, terms: Terms) -> Event:
     """Complete an event of a linked order."""
     named = EVENT_TYPES[event[0]].tuple_class(*event)
-    return tuple(named._replace(terms=tuple(terms), link=tuple(link)))
+    whole = tuple(named._replace(terms=tuple(terms), link=tuple(link)))
+    return whole[: max(named._fields.index("link") + 1, len(event))]
 
 
 def with_terms(event: Event, terms: Terms) -> Event:

@@ -14,6 +14,7 @@ from __future__ import annotations
 
 import sys
 from collections.abc import Callable, Iterable, Sequence
+from functools import partial
 from itertools import islice
 from typing import Final, TypeAlias, cast
 
@@ -57,10 +58,10 @@ from oms.state.progress import BestPrices, MatchProgress, PegRound, Progress, St
 from oms.state.trading_state import COLLECTING, TRADING, Listing
 from oms.state.work import Cursor, JobKind
 from oms.terms import Terms
-from oms.trading import delays, protection, reports, routing
+from oms.trading import delays, exit_sizes, protection, reports, routing
 from oms.trading.charges import charged
 from oms.trading.holds import hold_for_turn
-from oms.trading.linked_orders import end_list, note_end, others_of, start_holding
+from oms.trading.linked_orders import end_list, keeps_exits, note_end, others_of, start_holding
 from oms.trading.marks import note_trade
 from oms.trading.risk import price_to_hold
 from oms.trading.turn_rules import (
@@ -85,6 +86,7 @@ _TRADE_THROUGH: Final = int(CancelReason.TRADE_THROUGH)
 _RESTATED: Final = int(EventKind.ORDER_RESTATED)
 
 _LINKED: Final = int(CancelReason.LINKED)
+_POSITION_REDUCED: Final = int(CancelReason.POSITION_REDUCED)
 
 _PEG_ROUNDS_MAX: Final = 8
 """Most repricing rounds of an instrument's pegged orders per command. Their own trades, and the
@@ -487,6 +489,9 @@ class SpecialTrading:
     ) -> None:
         """Start an order's turn: it trades as far as its account allows, then rests or ends."""
         listing = self.listing
+        if type(order) is LinkedOrder and not self._cap_arriving(order):
+            self._report_deleted(replaced_number)
+            return
         limit = worst_price(order, listing)
         if listing.leaving:
             if listing.is_leaving(order):
@@ -624,8 +629,11 @@ class SpecialTrading:
                 offered, levels = shares_within(listing, order, reach)
                 is_enough = offered >= _needed_qty(order)
                 self._counted += 0 if is_enough else levels // _LEVELS_PER_COUNT
-                return is_enough
-            counting = self.books.count_shares(order, reach, free_range, _barred_in(turn))
+                if not (is_enough and exit_sizes.has_exits(self.state, listing.symbol)):
+                    return is_enough
+            count = partial(self.books.count_shares, order, reach, free_range, _barred_in(turn))
+            has_exits = exit_sizes.has_exits(self.state, listing.symbol)
+            counting = exit_sizes.CountOfShares(order, count) if has_exits else count()
             next(islice(counting, turn.counted, turn.counted), None)  # after a restore
         listing.shares_counted = None
         needed = order.least_qty if turn.stage == _PROBE else _needed_qty(order)
@@ -633,6 +641,8 @@ class SpecialTrading:
         while self._room > 0:
             shares = next(counting, None)
             if shares is None:
+                if isinstance(counting, exit_sizes.CountOfShares) and turn.stage == _CHECK:
+                    self._end_false_offer(order, counting.false_offer(needed))
                 return False
             turn.counted += 1
             self._counted += 1
@@ -689,7 +699,11 @@ class SpecialTrading:
         """Like `_sweep`. Return None after a plain trade, so that the compiled core can go on."""
         state, listing, progress = self.state, self.listing, self._progress
         free_range = listing.free_range_at(progress.now_ns)
-        steps = self.books.sweep(turn.order, limit, listing.in_turn, free_range, _barred_in(turn))
+        is_barred = _barred_in(turn)
+        position = turn.order.position
+        if position and position.security.positions_with_exits:
+            is_barred = self._barred_or_too_large(is_barred)
+        steps = self.books.sweep(turn.order, limit, listing.in_turn, free_range, is_barred)
         if out_qty:
             steps = routing.beside_children(steps, turn.order, out_qty)
         may_be_plain = state.rules.sweeps_plain_orders and not (out_qty or turn.leaving)
@@ -714,7 +728,8 @@ class SpecialTrading:
                 self._report_prevention(event)
             elif isinstance(event, Barred):
                 self._room -= _MEETING_UNITS
-                self.cancel(cast(Order, event.resting), CancelReason.HALTED_BY_STATUS)
+                if not self.cap(barred := cast(Order, event.resting)):
+                    self.cancel(barred, CancelReason.HALTED_BY_STATUS)
             else:
                 self.pause(VOLATILITY_HALT)
         return True
@@ -797,6 +812,8 @@ class SpecialTrading:
         if isinstance(order, LinkedOrder):
             if order.link.is_held:
                 return self._activate(order)
+            if not self._cap_arriving(order):
+                return None
             if order.holds_nothing and not self._take_over(order):
                 return None
         order.is_triggered = True
@@ -882,6 +899,9 @@ class SpecialTrading:
         has_ended = not order.leaves_qty
         releases = is_entry and order.ord_status == OrdStatus.FILLED
         most = order.quantity if is_entry else order.leaves_qty
+        has_shares = order.cum_qty > 0 and keeps_exits(self.state, order)
+        if has_shares and has_ended and of_list == _LINKED:
+            releases, most = True, order.cum_qty
         for other in others_of(self.state, order):
             self._room -= _MEETING_UNITS
             if has_ended and not releases:
@@ -892,6 +912,9 @@ class SpecialTrading:
             if releases:
                 self.listing.take_out(other)
                 self.listing.trigger(other)
+            elif has_shares and other.level is self.listing.exits:
+                self.listing.take_out(other)
+                self._wait_for_entry(other)
         if has_ended:
             self.events += end_list(self.state, order)
 
@@ -910,26 +933,132 @@ class SpecialTrading:
                 self._cancel_one(order, _LINKED)
             self.follow(first)
 
-    def _reduce_exit(self, order: LinkedOrder, canceled_qty: int) -> None:
+    def lower_exits(self, order: LinkedOrder, leaves_qty: int) -> bool:
+        """Leave an exit and the other one of its list so many shares, because their position has
+        no more. Shares at other venues stay unless the list ends. Return whether that is a change.
+        """
+        routing = self.state.routing
+        if routing.is_canceling(order.order_id):
+            return False
+        if leaves_qty <= 0:
+            self.cancel(order, _POSITION_REDUCED, of_list=_POSITION_REDUCED)
+            return True
+        exits = [order, *others_of(self.state, order)]
+        leaves_qty = max(leaves_qty, *(routing.out_qty(each.order_id) for each in exits))
+        larger = [each for each in exits if each.leaves_qty > leaves_qty]
+        for each in larger:
+            self._reduce_exit(each, each.leaves_qty - leaves_qty, _POSITION_REDUCED)
+        return bool(larger)
+
+    def cap(self, order: Order) -> bool:
+        """Lower an exit that is about to trade to its position. Return whether it was larger."""
+        if not (exit_sizes.is_tied(self.state, order) and exit_sizes.exceeds_position(order)):
+            return False
+        assert isinstance(order, LinkedOrder)
+        assert order.position is not None
+        self.lower_exits(order, exit_sizes.closable(order.position, order.side))
+        return True
+
+    def _cap_arriving(self, order: LinkedOrder) -> bool:
+        """Like `cap` for an order that is in no container. Return whether it can go on."""
+        if not exit_sizes.exceeds_position(order):
+            return True
+        self.listing.await_children(order)  # the only place in which a cancel may be pending
+        self.cap(order)
+        if not order.leaves_qty or self.state.routing.is_canceling(order.order_id):
+            return False
+        self.listing.take_out(order)
+        return True
+
+    def _barred_or_too_large(
+        self, is_barred: Callable[[Order], bool] | None
+    ) -> Callable[[Order], bool] | None:
+        """Let a sweep also stop at each exit that must be capped."""
+        if not self.state.rules.exits_follow_positions:
+            return is_barred
+        if is_barred is None:
+            return exit_sizes.exceeds_position
+        return lambda order: is_barred(order) or exit_sizes.exceeds_position(order)
+
+    def _end_false_offer(self, order: Order, offer: LinkedOrder | None) -> None:
+        """Cancel an exit that a resting order counts on for its minimum, although orders ahead of
+        it close its position. That order would otherwise get one turn after the other. The
+        stop-loss of a take-profit stays."""
+        if offer is not None and may_rest(order):
+            self._cancel_one(offer, CancelReason.SHARES_CLOSED_TWICE)
+            for stop in others_of(self.state, offer):
+                if not stop.link.is_held:
+                    stop.holds_nothing = False
+                    stop.hold(stop.leaves_qty, stop.held_price)
+            self.events += end_list(self.state, offer)
+
+    def _reduce_exit(self, order: LinkedOrder, canceled_qty: int, reason: int = 0) -> None:
         unshown_qty = self.reduce(order, order.quantity - canceled_qty)
-        self.report(reports.order_event(EventKind.ORDER_REDUCED, order, canceled_qty), order)
+        end = ((), (), (), reason) if reason else ()
+        self.report(reports.order_event(EventKind.ORDER_REDUCED, order, canceled_qty, *end), order)
         if unshown_qty:
             self.events.append(reports.book_reduced(order, self.listing.stock_locate, unshown_qty))
 
     def _wait_for_entry(self, order: LinkedOrder) -> None:
-        """Hold an exit, or queue it for its activation if its entry is filled."""
-        if order.link.first_order_id in self.state.sessions[order.owner].open_orders:
-            self.listing.keep_exit(order)
-        else:
+        """Hold an exit, or queue it for its activation if its entry has ended. A stop-loss watches
+        the trades as soon as the entry has shares."""
+        entry = self.state.sessions[order.owner].open_orders.get(order.link.first_order_id)
+        if entry is None:
             self.listing.trigger(order)
+        elif order.is_waiting_stop and entry.cum_qty and keeps_exits(self.state, entry):
+            self.listing.stops.add(order)
+        else:
+            self.listing.keep_exit(order)
+
+    def _stop_entry(self, stop: LinkedOrder, entry: Order) -> None:
+        """A trade has reached the stop price of a partly filled entry. Cancel the rest of the
+        entry, which activates the exits, unless the price has come back or a bust has taken the
+        shares."""
+        last_price = self.listing.last_price
+        if entry.cum_qty and is_within(stop.stop_price, stop.side, last_price):
+            self.listing.keep_exit(stop)
+            self.cancel(entry, _LINKED)
+        else:
+            self._wait_for_entry(stop)
+
+    def _make_room(self, order: LinkedOrder) -> bool:
+        """Prepare the first exit of a list for its activation. It gets the shares of its position
+        that have no exit, and the account's other orders for them give way if it cannot cover both.
+        Return whether the exit can go on now."""
+        state, listing = self.state, self.listing
+        assert order.position is not None, f"order {order.order_id} has no position"
+        listing.trigger(order)
+        listing.triggered.move_to_end(order.order_id, last=False)
+        self.lower_exits(order, exit_sizes.without_exits(order.position, order.side))
+        if not order.leaves_qty:
+            return False
+        if not exit_sizes.is_covered_beside_others(state, order):
+            rivals, examined = exit_sizes.rivals_of(state, order)
+            self._room -= examined
+            for rival in rivals:
+                self._room -= CANCEL_UNITS
+                self.cancel(rival, CancelReason.SHARES_CLOSED_TWICE)
+                if exit_sizes.is_covered_beside_others(state, order):
+                    break
+            else:
+                if rivals:
+                    return False  # its next turn cancels further ones
+        listing.take_out(order)
+        return True
 
     def _activate(self, order: LinkedOrder) -> LinkedOrder | None:
         """Let the exit of a filled entry arrive. Return a take-profit that may trade now. Under
         fair access it waits like a new order, because its owner can time the entry's fill."""
         listing, is_stop = self.listing, order.is_waiting_stop
+        entry = self.state.sessions[order.owner].open_orders.get(order.link.first_order_id)
+        if entry is not None:
+            self._stop_entry(order, entry)
+            return None
         if not is_stop and listing.is_out_of_band(order.side, order.price):
             order.price = order.limit = edge_of_band(order, listing)
         is_paired = is_stop and others_of(self.state, order)
+        if not is_paired and exit_sizes.is_tied(self.state, order) and not self._make_room(order):
+            return None
         if not is_paired and (reason := start_holding(self.state, order)):
             self._end(order, reason)
             return None

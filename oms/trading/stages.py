@@ -73,6 +73,7 @@ class StageKind(IntEnum):
     JOIN_THE_CLOSE = 13
     LEAVE_THE_CLOSE = 14
     CANCEL_FOR_CLOSE = 15
+    CAP_EXITS = 16
     # The trading state of one instrument
     GIVE_WAY = 20
     CHECK_COLLAR = 21

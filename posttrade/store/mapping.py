@@ -205,7 +205,7 @@ class Mapper:
                 elif kind == _REDUCED and _named(event).prevented:
                     cause = SELF_TRADE_PREVENTION
                 elif kind == _REDUCED and _named(event).link:
-                    cause = WITH_ITS_LIST
+                    cause, reason = WITH_ITS_LIST, _named(event).reason or reason
                 row = latest[order_id] = (
                     seq, day, time_ns, order_id, kind, event[4], event[5], name, *event[6:15],
                     changed_at and event[changed_at], former_name, reason, cause, terms,

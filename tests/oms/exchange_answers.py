@@ -36,7 +36,9 @@ def describe(event: tuple) -> str:
     with `feed`."""
     kind = EventKind(event[0])
     if link := getattr(decode(event), "link", ()) if kind in _OF_ORDERS else ():
-        return describe(event[: decode(event)._fields.index("link")]) + linking(Link(*link))
+        text = describe(event[: decode(event)._fields.index("link")]) + linking(Link(*link))
+        reason = kind == EventKind.ORDER_REDUCED and decode(event).reason
+        return text.replace(",", f", {CancelReason(reason).name},", 1) if reason else text
     place = len(BEFORE_TERMS.get(kind, event))
     terms, fee = (*event[place:], (), ())[:2]
     text = DESCRIPTIONS[kind](*event[1:place]) + (wanting(terms) if terms else "")

@@ -74,8 +74,10 @@ class NaiveCancels:
             chosen = sorted(left[:room], key=lambda o: o["id"])
         self.out_now = len(chosen) + (self.out_now if self.out_at == self.now else 0)
         self.out_at = self.now
+        self.is_for_one_side = request.get("has_sides", False)
         request["out"] += self.count_of(chosen)
         events = self.take_out_all(chosen, request["reason"])
+        self.is_for_one_side = False
         if len(left) > room:
             self.requests.append(request)
             return events

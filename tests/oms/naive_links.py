@@ -6,12 +6,13 @@ stands among the triggered orders. Whether it holds anything is worked out from 
 
 from __future__ import annotations
 
+from naive_accounts import CASH
 from naive_exchange import NaiveExchange
 from naive_trading import LIVE, TERMS, as_terms
 
 BRACKET, OCO, OTO = 1, 2, 3
 ENTRY, PROFIT, LOSS = 1, 2, 3
-LINKED, BROKEN_RULE = 55, (100, "?", "?")
+LINKED, POSITION_REDUCED, CLOSED_TWICE, BROKEN_RULE = 55, 56, 57, (100, "?", "?")
 
 
 class TermsOfALeg(tuple):
@@ -19,13 +20,14 @@ class TermsOfALeg(tuple):
 
     link: tuple
     is_waiting_stop_loss = False
+    reason = 0
 
 
 class NaiveLinks(NaiveExchange):
     """Also takes the command 180."""
 
     reason_of_lists = LINKED
-    asks_account = True
+    asks_account, is_for_one_side = True, False
     replacing = filled_by_replace = None
 
     def apply(self, command, now=0):
@@ -35,6 +37,7 @@ class NaiveLinks(NaiveExchange):
         if not isinstance(event[-1], TermsOfALeg):
             return event
         waits = [1] * (event[0] in (7, 18) and event[-1].is_waiting_stop_loss)
+        waits += [event[-1].reason] * (event[-1].reason > 0)
         return (*event, *[0] * (event[0] in (2, 64)), event[-1].link, *waits)
 
     def carry_out(self, command):
@@ -139,6 +142,8 @@ class NaiveLinks(NaiveExchange):
             has = 0 if self.revalue is None else self.shares(first["account"], first["symbol"])
             if has * (1 if first["side"] == 1 else -1) < 0:
                 return BROKEN_RULE
+        elif self.revalue is not None and first["quantity"] > self.without_exits(first):
+            return BROKEN_RULE
         unwanted = [name for name in TERMS if name not in ("stop", "group", "action")]
         fits = (
             self.profit_fits(orders)
@@ -203,9 +208,16 @@ class NaiveLinks(NaiveExchange):
         if not order.get("is_held"):
             super().place(order, events, old)
         elif order["list"][0]["status"] in LIVE:
-            order["where"] = "waiting"
+            self.wait_for_entry(order)
         else:
             self.trigger(order)
+
+    def wait_for_entry(self, order):
+        is_armed = order["role"] == LOSS and self.has_shares(order["list"][0])
+        order["where"] = "stop" if is_armed else "waiting"
+
+    def has_shares(self, order):
+        return order.get("role") == ENTRY and self.fields(order)[10] > 0
 
     def renew(self, order, name, quantity, price, terms, *more):
         order["is_renewed"] = not self.only_shrinks(order, quantity, price, terms)
@@ -227,15 +239,21 @@ class NaiveLinks(NaiveExchange):
     def follow(self, order, events):
         is_entry = order.get("role") == ENTRY
         is_released = is_entry and order["status"] == "FILLED"
+        most = order["quantity"] if is_entry else "list" in order and self.leaves(order)
+        has_ended = is_entry and order["status"] not in LIVE
+        if has_ended and self.has_shares(order) and self.reason_of_lists == LINKED:
+            is_released, most = True, self.fields(order)[10]
         for other in self.others(order):
             if order["status"] not in LIVE and not is_released:
                 events += super().take_out(other, other["name"], "", self.reason_of_lists)
                 continue
-            too_many = self.leaves(other) - (order["quantity"] if is_entry else self.leaves(order))
+            too_many = self.leaves(other) - most
             if other["role"] != ENTRY and too_many > 0:
                 self.lower_exit(other, too_many, events)
             if is_released:
                 self.trigger(other)
+            elif is_entry and other["where"] == "waiting":
+                self.wait_for_entry(other)
 
     def take_out(self, order, name, orig, reason):
         events = super().take_out(order, name, orig, reason)
@@ -243,8 +261,10 @@ class NaiveLinks(NaiveExchange):
         return events
 
     def take_out_all(self, orders, reason):
-        events, self.reason_of_lists = [], reason
+        events = []
         for order in orders:
+            is_spared = self.has_shares(order) and (reason == 31 or self.is_for_one_side)
+            self.reason_of_lists = LINKED if is_spared else reason
             if order["status"] in LIVE:
                 events += self.take_out(order, order["name"], "", reason)
         self.reason_of_lists = LINKED
@@ -253,7 +273,8 @@ class NaiveLinks(NaiveExchange):
         return events
 
     def count_of(self, chosen):
-        return len({each["id"] for order in chosen for each in (order, *self.others(order))})
+        whole = [o for o in chosen if not (self.is_for_one_side and self.has_shares(o))]
+        return len({o["id"] for o in chosen} | {o["id"] for one in whole for o in self.others(one)})
 
     def out(self, order, reason, left, events, prevented=()):
         super().out(order, reason, left, events, prevented)
@@ -292,17 +313,125 @@ class NaiveLinks(NaiveExchange):
             self.settle(symbol, events)
         return events
 
-    def lower_exit(self, order, shares, events):
+    def lower_exit(self, order, shares, events, reason=0):
         unshown = self.shorten(order, shares)
         events.append((8, *self.fields(order), shares, *self.lasting(order, ())))
+        events[-1][-1].reason = reason
         locate = self.instruments[order["symbol"]]["locate"]
         events += [(31, "", locate, order["ref"], unshown)] * (unshown > 0)
+
+    # Exits follow their position
+
+    def is_tied(self, order):
+        return order.get("role", ENTRY) != ENTRY and self.revalue is not None
+
+    def needs_no_cover(self, order):
+        is_paid = order["side"] == 1 and self.accounts[order["account"]]["type"] == CASH
+        return self.is_tied(order) and not is_paid
+
+    def objection(self, order, price):
+        return 0 if self.needs_no_cover(order) else super().objection(order, price)
+
+    def loses_too_much(self, order, price):
+        return not self.needs_no_cover(order) and super().loses_too_much(order, price)
+
+    def place_of(self, order):
+        return order["account"], order["symbol"], order["side"] == 1
+
+    def closable(self, order):
+        shares = self.shares(order["account"], order["symbol"])
+        return max(-shares if order["side"] == 1 else shares, 0)
+
+    def active_exits(self):
+        return [o for o in self.live if self.is_tied(o) and self.holds(o)]
+
+    def without_exits(self, order):
+        alike = [o for o in self.active_exits() if self.place_of(o) == self.place_of(order)]
+        return self.closable(order) - sum(map(self.leaves, alike))
+
+    def lower_exits(self, order, left, events):
+        if left <= 0:
+            self.reason_of_lists = POSITION_REDUCED
+            events += self.take_out(order, order["name"], "", POSITION_REDUCED)
+            self.reason_of_lists = LINKED
+        for each in [order, *self.others(order)] if left > 0 else []:
+            if self.leaves(each) > left:
+                self.lower_exit(each, self.leaves(each) - left, events, POSITION_REDUCED)
+
+    def cap(self, order, events):
+        is_too_large = self.is_tied(order) and self.leaves(order) > self.closable(order)
+        if is_too_large:
+            self.lower_exits(order, self.closable(order), events)
+        return is_too_large
+
+    def most_of_exit(self, other, order, trades):
+        if not self.is_tied(other):
+            return self.leaves(other)
+        alike = [shares for each, shares in trades if each["account"] == other["account"]]
+        closed = 0 if order and order["account"] == other["account"] else sum(alike)
+        return max(self.closable(other) - closed, 0)
+
+    def after_too_few(self, order, limit, needed, events):
+        lacking = []
+        shares = self.possible(order, limit, lacking)
+        if self.may_rest(order) and lacking and shares + sum(n for _, n in lacking) >= needed:
+            events += super().take_out(lacking[0][0], lacking[0][0]["name"], "", CLOSED_TWICE)
+
+    def cancel_uncovered(self, symbol, price, events):
+        if super().cancel_uncovered(symbol, price, events):
+            return True
+        sides = [
+            [o for o in self.interested(symbol, buys) if self.reaches(o, price)]
+            for buys in (True, False)
+        ]
+        capped, paired = [], min(sum(map(self.leaves, side)) for side in sides)
+        for side in sides if price else []:
+            due, trades = self.shares_of(side, paired), []
+            for order in side:
+                shares, most = due[order["id"]], self.most_of_exit(order, None, trades)
+                capped += [(order, most)] * (shares > most)
+                shown = order["shown"] or self.term(order, "display") or shares
+                trades.append((order, self.leaves(order) if shares > shown else min(shares, most)))
+        for order, most in capped:
+            self.lower_exits(order, most, events)
+        return capped != []
+
+    def reaches(self, order, price):
+        limit = order["price"]
+        return not limit or (limit >= price if order["side"] == 1 else limit <= price)
+
+    def watch_use(self, events):
+        told = []
+        for account, symbol in sorted({self.place_of(o)[:2] for o in self.active_exits()}):
+            made = []
+            mine = [o for o in self.active_exits() if self.place_of(o)[:2] == (account, symbol)]
+            for order in sorted(mine, key=lambda o: (o["side"] == 1, -o["id"])):
+                if (free := self.without_exits(order)) < 0:
+                    self.lower_exits(order, self.leaves(order) + free, made)
+            if made:
+                self.settle(symbol, made)
+            told += self.booked(made)
+        return told + super().watch_use(events)
+
+    def make_room(self, order, events):
+        self.lower_exits(order, self.without_exits(order), events)
+        while order["status"] in LIVE and not self.only_closes(order, self.leaves(order)):
+            asked = order if order["side"] == 1 else order | {"side": 5}
+            alike = [o for o in self.live if self.place_of(o) == self.place_of(order)]
+            rivals = [o for o in alike if not self.is_tied(o)]
+            if not rivals or not self.funds_refusal(asked, order["held"]):
+                break
+            rival = max(rivals, key=lambda o: o["id"])
+            events += self.take_out(rival, rival["name"], "", CLOSED_TWICE)
+        return order["status"] in LIVE
 
     # Activation
 
     def may_begin(self, order, events):
         if order.get("is_held"):
             return self.activate(order, events)
+        if self.cap(order, events) and order["status"] not in LIVE:
+            return False
         if not self.holds(order):
             for other in self.others(order):
                 events += super().take_out(other, other["name"], "", LINKED)
@@ -311,23 +440,30 @@ class NaiveLinks(NaiveExchange):
         return super().may_begin(order, events)
 
     def activate(self, order, events):
+        entry, last = order["list"][0], self.instruments[order["symbol"]]["last"]
+        if entry["status"] in LIVE:
+            self.wait_for_entry(order)
+            if self.has_shares(entry) and self.is_reached(order, last):
+                events += self.take_out(entry, entry["name"], "", LINKED)
+            return False
         if order["role"] == PROFIT:
             self.bring_into_band(order)
             order["limit"] = order["price"]
         is_second = order["role"] == LOSS and self.others(order)
+        if not is_second and self.is_tied(order) and not self.make_room(order, events):
+            return False
         if not is_second and not self.start_holding(order, events):
             return False
         self.last_number += 1
         order.update(is_held=0, ref=self.last_number, where="stop")
         events.append((180, *self.fields(order), *self.lasting(order)))
-        last = self.instruments[order["symbol"]]["last"]
         if order["role"] == LOSS and last and self.is_reached(order, last):
             self.trigger(order)
         return order["role"] == PROFIT
 
     def start_holding(self, order, events):
         order["asks"] = True
-        reason = self.funds_refusal(order, order["held"])
+        reason = not self.needs_no_cover(order) and self.funds_refusal(order, order["held"])
         order["asks"] = False
         if reason:
             self.out(order, 35 if reason == 50 else 36, self.leaves(order), events)

@@ -362,7 +362,7 @@ class NaiveMargin:
             events = [(105, owner, account, *self.call_facts(account)) for owner in owners]
         adding = []
         mine = sorted((o for o in self.live if o["account"] == account), key=lambda o: o["id"])
-        mine = list(filter(self.holds, mine))
+        mine = sorted(filter(self.holds, mine), key=lambda o: not self.is_tied(o))
         for place, order in enumerate(mine):
             symbol, buys = order["symbol"], order["side"] == 1
             alike = [

@@ -211,7 +211,7 @@ class NaiveNumbers:
         def answer(count):
             return [(14, owner, channel, number, symbol, count, memo)]
 
-        return self.begin_cancel(8, [owner], fits, before=answer)
+        return self.begin_cancel(8, [owner], fits, before=answer, has_sides=side != 0)
 
     def set_order_entry(self, owner, channel, number, enabled, refusal, found, memo):
         if owner not in self.sessions:

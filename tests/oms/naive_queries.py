@@ -49,6 +49,7 @@ class NaiveQueries:
             [owner],
             lambda order: self.is_chosen(order, symbol, side),
             before=lambda count: [(17, owner, name, symbol, side, count, 0, "", "")],
+            has_sides=side != 0,
         )
 
     def query(self, owner, seq, name, symbol, side):

@@ -164,6 +164,8 @@ class NaiveTrading:
         as_a_whole = covered if needed == 1 else self.calm_limit(order, covered)
         if covered > 0 and (needed == 1 or self.possible(order, as_a_whole) >= needed):
             self.fight(order, covered, happened)
+        elif covered > 0:
+            self.after_too_few(order, as_a_whole, needed, happened)
         sign = 1 if order["side"] == 1 else -1
         if covered and not sign * covered < sign * self.first_price(order) <= sign * limit:
             uncovered = 0
@@ -255,11 +257,14 @@ class NaiveTrading:
 
         return sorted(found, key=rank)
 
-    def possible(self, order, limit):
-        """How many shares the order would trade, played on copies of whom it would meet."""
+    def possible(self, order, limit, lacking=None):
+        """How many shares the order would trade, played on copies of whom it would meet. `lacking`
+        gets the exits that would lose shares on the way, with their number."""
+        trades = []
         mine = self.group(order)
         copies = [
             {
+                "order": other,
                 "left": self.leaves(other),
                 "shown": other["shown"] or self.leaves(other),
                 "display": self.term(other, "display"),
@@ -280,7 +285,13 @@ class NaiveTrading:
                 if self.term(order, "action") != OLDEST:
                     break
                 continue
+            most = self.most_of_exit(copy["order"], order, trades)
+            if most < copy["left"]:
+                if lacking is not None:
+                    lacking.append((copy["order"], copy["left"] - most))
+                copy["left"] = copy["shown"] = most
             traded = min(left, copy["shown"])
+            trades.append((copy["order"], traded))
             left -= traded
             copy["left"] -= traded
             if copy["left"] > 0:
@@ -324,6 +335,8 @@ class NaiveTrading:
             other = others[0]
             if not self.meets(order, other):
                 passed_over.append(other)
+            elif self.cap(other, events):
+                continue
             elif self.are_alike(order, other):
                 self.prevent(order, other, events)
             elif not self.is_calm(order["symbol"], other["price"]):
@@ -374,6 +387,18 @@ class NaiveTrading:
 
     def after_trade(self, parties, events):
         """Only orders of lists have anything to do here (naive_links.py)."""
+
+    def after_too_few(self, order, limit, needed, events):
+        pass
+
+    def most_of_exit(self, other, order, trades):
+        return self.leaves(other)
+
+    def cap(self, order, events) -> bool:
+        return False
+
+    def is_tied(self, order) -> bool:
+        return False
 
     def holds(self, order) -> bool:
         return True

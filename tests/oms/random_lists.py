@@ -69,7 +69,7 @@ def script_of(seed: int, count: int) -> list[tuple[int, tuple]]:
 
 
 def check_promise(events: list[tuple]) -> Counter:
-    """No exit trades before its entry is filled, the exits together trade no more than their
+    """No exit trades before its entry has ended, the exits together trade no more than their
     quantity, and a take-profit is gone before its stop-loss trades. Returns what has happened."""
     met, left, is_open = Counter(), {}, defaultdict(set)
     for event in map(decode, events):
@@ -87,5 +87,6 @@ def check_promise(events: list[tuple]) -> Counter:
             met[LinkRole(link.role).name] += 1
         (roles.add if event.leaves_qty else roles.discard)(link.role)
         met[EventKind(event.kind).name] += 1
-        met["LINKED"] += getattr(event, "reason", 0) == CancelReason.LINKED
+        for reason in (CancelReason.LINKED, CancelReason.POSITION_REDUCED):
+            met[reason.name] += getattr(event, "reason", 0) == reason
     return met

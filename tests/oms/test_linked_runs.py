@@ -11,7 +11,9 @@ from support.twins import Twins, in_a_log
 
 import native
 from oms.commands import CommandKind
+from oms.linked_orders import LinkRole
 from oms.state import work
+from oms.state.order_state import LinkedOrder
 from oms.state_machine import ExchangeStateMachine
 
 MUST_HAPPEN = ("TAKE_PROFIT", "STOP_LOSS", "LINKED", "ORDER_ACTIVATED", "ORDER_REDUCED")
@@ -43,3 +45,34 @@ def test_both_exits_never_fill_in_small_pieces_with_delays_and_in_the_core(seed,
             machine = machine.restore(list(machine.snapshot_parts()))
     met = check_promise(events)
     assert [what for what in (*MUST_HAPPEN, "ORDER_DELAYED") if not met[what]] == []
+
+
+@pytest.mark.parametrize(
+    "seed", [13, *(pytest.param(each, marks=pytest.mark.long) for each in range(15, 27, 2))]
+)
+def test_no_exit_opens_a_position_or_exceeds_it_in_small_pieces(seed, monkeypatch):
+    script, record, closed = script_of(seed, 1_200), LinkedOrder.record_execution, []
+
+    def record_closing(order, quantity, *trade):
+        if order.link.role != LinkRole.ENTRY:
+            held = order.position.quantity
+            assert quantity <= (-held if order.side == 1 else held), order.order_id
+            closed.append(quantity)
+        record(order, quantity, *trade)
+
+    monkeypatch.setattr(LinkedOrder, "record_execution", record_closing)
+    monkeypatch.setattr(work, "FEW_ORDERS", 1)
+    monkeypatch.setattr(work, "UNITS_TOGETHER", 40)
+    machine, events = (Twins if native.IS_COMPILED else ExchangeStateMachine)(), []
+    for number, (now_ns, command) in enumerate(script):
+        commands = [in_a_log(command), (CommandKind.CONTINUE_WORK,)]
+        events += machine.apply_all(commands, now_ns, len(events) + 1)
+        state = machine.state
+        if state.ledger is not None and not state.work.waiting:
+            held = [each for each in state.ledger.positions() if each.exits]
+            assert not any(each.exits.exceed(each.quantity) for each in held), command
+        if number % 200 == 0 or (state.work.waiting and number % 20 == 0):
+            machine.check_invariants()
+            machine = machine.restore(list(machine.snapshot_parts()))
+    assert closed
+    assert check_promise(events)["POSITION_REDUCED"]

@@ -117,6 +117,8 @@ _UNSOLICITED: Final = frozenset((
     CancelReason.FEES_RAISED,
     CancelReason.TRADING_STOPPED,
     CancelReason.TOO_MANY_WAITING,
+    CancelReason.POSITION_REDUCED,
+    CancelReason.SHARES_CLOSED_TWICE,
     CancelReason.TRADE_THROUGH,
 ))  # fmt: skip
 """Cancel reasons that neither the client nor the order's terms caused."""
@@ -348,8 +350,8 @@ def _replaced(event: Event, exec_id: int, transact_time: str, dialect: Dialect) 
 
 
 def _reduced(event: Event, exec_id: int, transact_time: str, dialect: Dialect) -> str:
-    """An OUCH client reduced the order or changed its kind of sale, or self-trade prevention or
-    another order of its list reduced it."""
+    """An OUCH client reduced the order or changed its kind of sale, or self-trade prevention,
+    another order of its list or its position reduced it."""
     is_prevented = event[0] == _REDUCED and len(event) > _PREVENTED_OF_REDUCED
     if is_prevented and event[_PREVENTED_OF_REDUCED]:
         more = f"{_plain(dialect)}378={_PARTIAL_DECLINE}\x01"
@@ -357,7 +359,9 @@ def _reduced(event: Event, exec_id: int, transact_time: str, dialect: Dialect) -
         return _order_report(event, exec_id, _RESTATED, transact_time, "", more, dialect)
     if event[0] == _REDUCED and _link_of(event):
         more = f"{_plain(dialect)}378={_PARTIAL_DECLINE}\x01"
-        more += "58=The order has been reduced with another order of its list\x01"
+        reason = OrderReduced(*event).reason
+        with_list = "The order has been reduced with another order of its list"
+        more += f"58={CANCEL_TEXTS[CancelReason(reason)] if reason else with_list}\x01"
         return _order_report(event, exec_id, _RESTATED, transact_time, "", more, dialect)
     return _order_report(event, exec_id, "5", transact_time, "", _plain(dialect), dialect)
 

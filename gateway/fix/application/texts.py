@@ -68,6 +68,13 @@ CANCEL_TEXTS: Final[dict[int, str]] = {
         "pegged orders. Send fewer orders at a time"
     ),
     CancelReason.LINKED: "Another order of its list has been filled, triggered, canceled or busted",
+    CancelReason.POSITION_REDUCED: (
+        "The position no longer has these shares, and an exit closes only what is left of it"
+    ),
+    CancelReason.SHARES_CLOSED_TWICE: (
+        "Another order of the account closes the same shares, and one of the two is an exit. "
+        "Lower the exits before you enter another order for their shares"
+    ),
     CancelReason.TRADE_THROUGH: (
         "Another venue displays a better price. Send the order with ExDestination(100) SMART, or "
         "with a limit up to that price"

@@ -117,6 +117,10 @@ export class Orders {
       notify("bad", `Delayed order cancelled: ${what}${reasonText(update.reason)}`);
     } else if (update.event === "CANCELLED" && update.link && update.link.role !== "ENTRY" && UNCOVERED.includes(update.reason)) {
       notify("bad", `Exit cancelled, so the position is not protected: ${what}${reasonText(update.reason)}`);
+    } else if (update.reason === "POSITION_REDUCED") {
+      notify("plain", `Exit ${isOpen(whole) ? "lowered" : "cancelled"}, because the position no longer has its shares: ${what}`);
+    } else if (update.reason === "SHARES_CLOSED_TWICE") {
+      notify("bad", `Cancelled, because another order closes the same shares: ${what}`);
     } else if (update.reason === "TRADE_THROUGH") {
       notify("bad", `Cancelled, because another venue has a better price: ${what}. Make the order routable`);
     } else if (update.status === "EXPIRED") {

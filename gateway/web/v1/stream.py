@@ -211,6 +211,8 @@ def order_update(account: str, seq: int, time_ns: int, event: Event) -> bytes:
         update.venue = order.venue if order.kind == EXECUTED_AWAY else ""
         update.liquidity = "" if order.kind == BUSTED else LIQUIDITY_NAMES[order.liquidity]
         update.fee = money_text(order.fee) if order.fee else ""
+    elif order.kind == REDUCED and order.reason:
+        update.reason = reason_name(order.reason, is_reject=False)
     elif order.kind in (CANCELED, REJECTED):
         update.reason = reason_name(order.reason, is_reject=order.kind == REJECTED)
         if order.kind == CANCELED:  # a requested cancel has the name of the request in front
