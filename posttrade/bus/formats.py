@@ -148,6 +148,10 @@ ORDER: Final = _fields(
 _REJECTION: Final = _fields(
     reason=_code(codes.RejectReason), found=Form(TEXT.schema, str), limit=Form(TEXT.schema, str)
 )
+_REDUCTION: Final = Form(
+    {"type": "string", "examples": ["", "position_reduced"]},
+    _Names({0: "", int(codes.CancelReason.POSITION_REDUCED): "position_reduced"}).__getitem__,
+)
 _FILL: Final = _fields("last_qty match_number", "last_price fee")
 _PARTY: Final = _fields("role", texts="id source", sub_ids=Form({"type": "array"}))
 ATTRIBUTION: Final = _fields(
@@ -187,7 +191,7 @@ RECORDS: Final[dict[Topic, dict[str, Fields]]] = {
         "OrderCanceled": ORDER
         | _fields("canceled_qty", texts="orig_cl_ord_id", reason=_code(codes.CancelReason)),
         "OrderReplaced": ORDER | {"orig_cl_ord_id": TEXT},
-        "OrderReduced": ORDER | {"canceled_qty": INTEGER},
+        "OrderReduced": ORDER | _fields("canceled_qty", reason=_REDUCTION),
         "OrderModified": ORDER | {"canceled_qty": INTEGER},
         "OrderTriggered": ORDER,
         "OrderDelayed": ORDER,

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from collections import Counter, defaultdict
 
-from random_accounts import AccountCommands
+from random_accounts import LOAD, OPEN_MARKET, AccountCommands
 from random_commands import RandomCommands, timed_commands
 from small_runs import account_steps, small_bounds, small_oracle  # noqa: F401  fixtures
 from support.twins import python_only
@@ -62,8 +62,26 @@ class CountedLists(WithLists, AccountCommands):
     pass
 
 
-def script_of(seed: int, count: int) -> list[tuple[int, tuple]]:
-    source = (CountedLists if seed % 2 else Lists)(seed, 0, 0.2)
+class CrowdedLists(CountedLists):
+    """Accounts without limits trade one instrument, and start with few shares. So their other
+    orders often close the shares of exits, also in the same sweep or auction."""
+
+    def __init__(self, *arguments) -> None:
+        super().__init__(*arguments)
+        self._weights = {1: 200, 2: 20, 3: 30, 15: 2, 31: 12, 41: 2, 48: 2}
+        self.start = LOAD, self._command_45(), OPEN_MARKET
+
+    def _new_order(self) -> tuple:
+        while (command := super()._new_order())[5] != "AAPL":
+            pass
+        return command
+
+    def _command_31(self) -> tuple:
+        return 31, "AAPL", self._random.choice((2, 2, 2, 6)), ""
+
+
+def script_of(seed: int, count: int, is_crowded: bool = False) -> list[tuple[int, tuple]]:
+    source = (CrowdedLists if is_crowded else CountedLists if seed % 2 else Lists)(seed, 0, 0.2)
     with python_only():
         return timed_commands(source, count)
 

@@ -35,7 +35,7 @@ def bracket(broker, quantity, entry, profit, stop, side=BUY, symbol="AAPL", sess
 
 
 def story(events: list) -> list[str]:
-    """The calls of account A, and the cancels, activations and trades of its orders."""
+    """The calls of account A, and the events of its orders."""
     lines = []
     for event in events:
         if event.kind in (EventKind.ACCOUNT_CALLED, EventKind.CALL_ENDED) and not event.owner:
@@ -44,6 +44,8 @@ def story(events: list) -> list[str]:
             continue
         elif event.kind == EventKind.ORDER_CANCELED:
             lines.append(f"{event.cl_ord_id} {CancelReason(event.reason).name}")
+        elif event.kind == EventKind.ORDER_REDUCED and event.reason:
+            lines.append(f"{event.cl_ord_id} has {event.leaves_qty}")
         elif event.kind == EventKind.ORDER_ACTIVATED:
             lines.append(f"{event.cl_ord_id} activated")
         elif event.kind == EventKind.ORDER_EXECUTED:
@@ -66,7 +68,7 @@ def called_with_active_exits(stop: str = "55.00", session: str = "A1") -> Broker
 
 
 @pytest.mark.parametrize("filled", [0, 10])
-def test_a_call_cancels_an_entry_with_its_held_exits_before_the_liquidation(filled):
+def test_a_call_cancels_an_entry_and_leaves_exits_for_its_shares(filled):
     broker = Broker("5000.00", liquidates=1)
     broker.trade("A1", "X1", 80)
     bracket(broker, 20, "100.00", "110.00", "55.00", symbol="MSFT")
@@ -74,29 +76,43 @@ def test_a_call_cancels_an_entry_with_its_held_exits_before_the_liquidation(fill
         broker.order("X1", SELL, filled, symbol="MSFT")
     broker.closes_at("70.00")
     events = broker.stays_at("48.00")
-    assert story(events) == ["called", f"entry {CALL}", f"profit {CALL}", f"stop {CALL}"]
+    exits, fate = ["profit", "stop"], "activated" if filled else CALL
+    assert story(events) == ["called", f"entry {CALL}", *(f"{each} {fate}" for each in exits)]
     broker.order("X1", BUY, 100, "48.00")
     assert story(broker.wait(3_600)) == [f"LIQ trades {31 if filled else 10}"]
-    assert (broker.shares("MSFT"), open_orders(broker)) == (filled, [])
+    assert (broker.shares("MSFT"), open_orders(broker)) == (filled, exits if filled else [])
 
 
 @pytest.mark.parametrize("session", ["A1", "A2"])
-def test_active_exits_outlast_the_call_and_end_before_the_liquidation_trades(session):
+def test_active_exits_outlast_the_call_and_follow_the_liquidation(session):
     broker = called_with_active_exits(session=session)
     broker.order("X1", BUY, 100, "60.00")
-    assert story(broker.wait(3_600)) == [f"profit {CALL}", f"stop {CALL}", "LIQ trades 34"]
-    assert (broker.shares(), open_orders(broker)) == (66, [])
+    assert story(broker.wait(3_600)) == ["LIQ trades 34", "profit has 66", "stop has 66"]
+    assert (broker.shares(), open_orders(broker)) == (66, ["profit", "stop"])
 
 
-def test_a_liquidation_below_the_stop_price_does_not_trigger_it_when_it_works_in_pieces(
+def test_a_liquidation_cancels_the_other_orders_and_leaves_the_exits():
+    broker = Broker("5000.00", liquidates=1)
+    broker.trade("A1", "X1", 40)
+    bracket(broker, 60, "100.00", "110.00", "55.00")
+    broker.order("X1", SELL, 60)
+    broker.order("A2", SELL, 40, "110.00")
+    assert story(broker.stays_at("60.00")) == ["called"]
+    broker.order("X1", BUY, 100, "60.00")
+    canceled, *others = story(broker.wait(3_600))
+    assert (canceled.split()[1], others) == (CALL, ["LIQ trades 34"])
+    assert open_orders(broker) == ["profit", "stop"]
+
+
+def test_a_liquidation_below_the_stop_price_leaves_the_rest_to_it_when_it_works_in_pieces(
     monkeypatch,
 ):
     broker = called_with_active_exits(stop="59.00")
     broker.order("X1", BUY, 200, "57.00")
     monkeypatch.setattr(cancels, "CANCELED_TOGETHER", 1)
     monkeypatch.setattr(work, "UNITS_TOGETHER", 40)
-    trades = [f"LIQ trades {shares}" for shares in (34, 7, 1)]
-    assert story(broker.wait(3_600)) == [f"profit {CALL}", f"stop {CALL}", *trades]
+    lowered, sold = ["stop has 66", "profit has 66"], ["profit LINKED", "stop trades 66"]
+    assert story(broker.wait(3_600)) == ["LIQ trades 34", *lowered, *sold, "call ended"]
 
 
 @pytest.mark.parametrize("obstacle", ["no bid within the collar", "halt"])
@@ -129,8 +145,9 @@ def test_a_called_short_position_is_bought_back_only_once(by):
         assert story(events) == ["profit LINKED", "stop trades 100", "call ended"]
     else:
         lines = story(broker.wait(3_600))
-        assert lines == [f"profit {CALL}", f"stop {CALL}", "LIQ trades 17", "LIQ trades 1"]
-    assert open_orders(broker) == []
+        lowered, bought = ["stop has 83", "profit has 83"], ["profit LINKED", "stop trades 83"]
+        assert lines == ["LIQ trades 17", *lowered, *bought, "call ended"]
+    assert (broker.shares(), open_orders(broker)) == (0, [])
 
 
 def test_a_liquidation_leaves_the_exits_in_another_instrument():
@@ -153,7 +170,7 @@ def test_exits_that_the_closing_auction_has_left_held_outlast_a_call_at_the_clos
     assert story(broker.say("security AAPL: margin 6000")) == ["called"]
     assert story(broker.open()) == ["profit activated", "stop activated"]
     broker.order("X1", BUY, 100)
-    assert story(broker.wait(3_600)) == [f"profit {CALL}", f"stop {CALL}", "LIQ trades 17"]
+    assert story(broker.wait(3_600)) == ["LIQ trades 17", "profit has 83", "stop has 83"]
 
 
 def test_the_bust_of_a_whole_entry_ends_its_exits_and_names_them():

@@ -47,11 +47,19 @@ def test_both_exits_never_fill_in_small_pieces_with_delays_and_in_the_core(seed,
     assert [what for what in (*MUST_HAPPEN, "ORDER_DELAYED") if not met[what]] == []
 
 
-@pytest.mark.parametrize(
-    "seed", [13, *(pytest.param(each, marks=pytest.mark.long) for each in range(15, 27, 2))]
-)
+CROWDED_SEEDS = [1, *(pytest.param(each, marks=pytest.mark.long) for each in range(2, 9))]
+
+
+@pytest.mark.parametrize("seed", CROWDED_SEEDS)
+def test_exits_follow_their_positions_as_in_the_oracle(seed, monkeypatch):
+    monkeypatch.setattr(work, "UNITS_TOGETHER", 10**9)
+    oracle = small_oracle(account_steps(monkeypatch), NaiveLinks)
+    assert first_difference(ExchangeStateMachine(), oracle, script_of(seed, 500, True), 20) == ""
+
+
+@pytest.mark.parametrize("seed", CROWDED_SEEDS)
 def test_no_exit_opens_a_position_or_exceeds_it_in_small_pieces(seed, monkeypatch):
-    script, record, closed = script_of(seed, 1_200), LinkedOrder.record_execution, []
+    script, record, closed = script_of(seed, 800, True), LinkedOrder.record_execution, []
 
     def record_closing(order, quantity, *trade):
         if order.link.role != LinkRole.ENTRY:
