@@ -732,6 +732,8 @@ class SpecialTrading:
                     self.cancel(barred, CancelReason.HALTED_BY_STATUS)
             else:
                 self.pause(VOLATILITY_HALT)
+        if progress.price_to_trigger and turn.order.leaves_qty and keeps_exits(state, turn.order):
+            return self._trigger_stops()  # they go before the exits that the turn's end activates
         return True
 
     def _refresh(self) -> bool:

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from collections import Counter, defaultdict
 
-from random_accounts import LOAD, OPEN_MARKET, AccountCommands
+from random_accounts import LOAD, OPEN_MARKET, TYPES, AccountCommands
 from random_commands import RandomCommands, timed_commands
 from small_runs import account_steps, small_bounds, small_oracle  # noqa: F401  fixtures
 from support.twins import python_only
@@ -75,6 +75,11 @@ class CrowdedLists(CountedLists):
         while (command := super()._new_order())[5] != "AAPL":
             pass
         return command
+
+    def _command_48(self) -> tuple:
+        """A delivery, which reduces a short position."""
+        account, shares = self._random.choice(sorted(TYPES)), self._random.randint(1, 40)
+        return 48, ((account, "AAPL", shares, shares * self._price("AAPL")),)
 
     def _command_31(self) -> tuple:
         return 31, "AAPL", self._random.choice((2, 2, 2, 6)), ""

@@ -182,6 +182,9 @@ def _check_fields(value, fields):
         if name == "reason" and kind == "TradingAction":
             assert found in ("", wanted.upper())
             continue
+        if name == "reason" and kind == "OrderReduced":
+            assert found == (e.CancelReason(wanted).name.lower() if wanted else "")
+            continue
         if name == "reason" and type(wanted) is not str:
             codes = e.CancelReason if kind == "OrderCanceled" else e.RejectReason
         if isinstance(found, dict):
