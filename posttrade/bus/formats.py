@@ -150,7 +150,7 @@ _REJECTION: Final = _fields(
 )
 _REDUCTION: Final = Form(
     {"type": "string", "examples": ["", "position_reduced"]},
-    _Names({0: "", int(codes.CancelReason.POSITION_REDUCED): "position_reduced"}).__getitem__,
+    _Names({0: ""} | {int(each): each.name.lower() for each in codes.CancelReason}).__getitem__,
 )
 _FILL: Final = _fields("last_qty match_number", "last_price fee")
 _PARTY: Final = _fields("role", texts="id source", sub_ids=Form({"type": "array"}))
