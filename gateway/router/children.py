@@ -69,7 +69,7 @@ class Child:
     is_canceling: bool = False
     asked_ns: int = 0  # the time of the last message about it
     seq: int = 0  # the MsgSeqNum of its order, if this process has sent it
-    offer: tuple[int, int] | None = None  # the venue's price and shares when it was routed
+    shown: int = 0  # the venue's shares at its price when it was routed
 
 
 class Report(NamedTuple):
@@ -86,8 +86,10 @@ class Report(NamedTuple):
         which it has found no more."""
         if (child := self.ended) is None:
             return False
-        offer = prices.offer_to(child.symbol, child.side)
-        return offer == child.offer if self.is_filled else offer[0] == child.price
+        asked = child.symbol, child.side, child.price
+        if self.is_filled:
+            return prices.shares_at(*asked) == child.shown > 0
+        return prices.lags_behind_failure(*asked)
 
 
 class OrderStore(SessionStore):
@@ -120,6 +122,8 @@ class VenueChildren:
         answer_ms: int,
     ) -> None:
         self.open: dict[int, Child] = {}
+        self.unfilled: list[tuple[Child, FixMessage]] = []
+        """For the owner to take: children that the venue has ended with shares left, and how."""
         self.store = OrderStore(folder / f"{venue.name}.store")
         next_in = self.store.received_through + 1
         self.initiator = Initiator(venue, venue.sender_comp_id, self.store, next_in)
@@ -263,6 +267,8 @@ class VenueChildren:
         kind, _, _, child_id, cum_qty, *_ = commands[-1]
         ended = self.open.get(child_id) if kind == CommandKind.END_CHILD else None
         is_filled = ended is not None and cum_qty == ended.quantity
+        if ended is not None and not is_filled:
+            self.unfilled.append((ended, message))
         seq, until_ns = int(message.get(34) or 0), now_ns + self._price_within_ns
         self._reports.append(Report(seq, until_ns, commands, ended, is_filled))
 

@@ -4,21 +4,28 @@ messages out."""
 from __future__ import annotations
 
 import logging
-from collections.abc import Callable, Iterable
+from collections.abc import Callable, Iterable, Sequence
 from typing import Any, Final
 
 from gateway.router.children import Child, Counters, VenueChildren
 from gateway.router.initiator import Initiator, NoStore
-from gateway.router.prices import Row, VenuePrices
+from gateway.router.prices import VenuePrices
 from gateway.router.settings import RouterSettings, VenueSettings
+from gateway.router.subscriptions import ALL
+from matching.types import Side
 from oms.commands import Command, CommandKind
 from oms.events import ChildEnded, ChildRecalled, Event, OrderRouted, VenueReportRefused
 from oms.events.routing import OF_THE_ROUTER
 from oms.events.table import decode
+from protocols.fix import FixMessage
 
 REPORT_EVERY_NS: Final = 500 * 10**6
 """Four signs of life fit into the time after which the state machine drops a venue's prices."""
 SILENT_NS: Final = 1_500 * 10**6
+_OF_THE_CHILD: Final = ("8", "11", "13", "18", "22", "23", "24", "26", "27")
+"""OrdRejReason(103): its age, terms, size or tick, or a short sale. Other children would pass."""
+_OF_THE_INSTRUMENT: Final = ("1", "2", "4", "16", "19")
+"""Unknown, closed, too late, outside the band, or without a reference price."""
 
 logger = logging.getLogger(__name__)
 
@@ -65,8 +72,8 @@ class Venue:
     def on_event(self, event: Any, time_ns: int, now_ns: int) -> None:
         if isinstance(event, OrderRouted):
             asked = event.symbol, event.side, event.quantity, event.price
-            offer = self.prices.offer_to(event.symbol, event.side)
-            self.children.routed(Child(event.child_id, *asked, time_ns, offer=offer), now_ns)
+            shown = self.prices.shares_at(event.symbol, event.side, event.price)
+            self.children.routed(Child(event.child_id, *asked, time_ns, shown=shown), now_ns)
             self._taken.add(event.symbol)
         elif isinstance(event, ChildRecalled):
             self.children.recalled(event.child_id, now_ns)
@@ -80,16 +87,27 @@ class Venue:
         self.children.on_time(now_ns)
         if self.for_prices is not self.for_orders:
             self.for_prices.on_time(now_ns)
+        self.prices.on_time(now_ns)
 
     def report(self, answered: int, now_ns: int) -> None:
         """Submit prices, and the venue's reports. The end of a child follows the present prices of
         its instrument, also while other prices are under way."""
+        while self.children.unfilled:
+            self._note_unfilled(*self.children.unfilled.pop(), now_ns)
         self._report_prices(answered, now_ns)
         ready = list(self.children.ready_reports(self.prices, now_ns))
         if self.is_up:
             for symbol in dict.fromkeys(each.ended.symbol for each in ready if each.ended):
-                self._submit_prices((self.prices.take(symbol),))
+                self._submit_prices((symbol,))
         self.children.submit_reports(len(ready))
+
+    def _note_unfilled(self, child: Child, end: FixMessage, now_ns: int) -> None:
+        """Judge the venue's prices by the message that has ended a child with shares left."""
+        is_status = end.get(150) == "I" or end.get(20) == "3"
+        if end.msg_type == "8" and end.get(39) != "8":
+            self.prices.child_failed(child.symbol, child.side, child.price, now_ns)
+        elif not (is_status or end.get(103) in _OF_THE_CHILD or child.side == Side.SELL_SHORT):
+            self.prices.pause(child.symbol if end.get(103) in _OF_THE_INSTRUMENT else ALL, now_ns)
 
     def _report_prices(self, answered: int, now_ns: int) -> None:
         """Submit the changed prices, or a sign of life. One report is under way at a time, so a
@@ -106,11 +124,12 @@ class Venue:
             self.prices.changed |= dict.fromkeys(sorted(self._taken))
             self._taken, self._reported_ns = set(), now_ns
         self.is_up = is_up
-        self._report_number = self._submit_prices(self.prices.take_changes() if is_up else ())
+        self._report_number = self._submit_prices(self.prices.next_changed() if is_up else ())
 
-    def _submit_prices(self, rows: tuple[Row, ...]) -> int:
+    def _submit_prices(self, symbols: Sequence[str]) -> int:
         head = int(CommandKind.REPORT_VENUE), OF_THE_ROUTER, self.settings.name
-        return self._submit((*head, self.is_up, self.for_orders.latency_ns // 1000, rows))
+        life = self.is_up, self.for_orders.latency_ns // 1000
+        return self._submit((*head, *life, *self.prices.take(symbols)))
 
 
 class Router:
@@ -136,6 +155,11 @@ class Router:
         self._new = None
         for name, venue in self.venues.items():
             venue.children.start(exchange_id, found[name])
+
+    def report_depth(self) -> None:
+        """The active rules know several levels of a venue."""
+        for venue in self.venues.values():
+            venue.prices.report_depth()
 
     def on_events(self, events: Iterable[Event], answered: int, time_ns: int, now_ns: int) -> None:
         self._answered = answered

@@ -22,6 +22,7 @@ from gateway.router.initiator import Initiator
 from gateway.router.router import Router, Venue
 from gateway.router.settings import RouterSettings
 from oms.events.routing import OF_THE_ROUTER
+from oms.version import RULES
 
 _TICK_S: Final = 0.1
 _CONNECT_S: Final = 5.0
@@ -118,6 +119,7 @@ class RouterServer:
             rows += page
         self.router.start(self.cluster.exchange_id, rows)
         self._start_task(self._tick())
+        self._start_task(self._await_rules_with_depth())
         for venue in self.router.venues.values():
             own = venue.settings
             for initiator, address in (
@@ -137,6 +139,15 @@ class RouterServer:
             except TimeoutError:
                 await asyncio.sleep(_TICK_S)
         return self._stopped.result()
+
+    async def _await_rules_with_depth(self) -> None:
+        """During a rolling upgrade, a node of the release before would refuse deeper levels."""
+        while (status := await self._ask("status")) is not None:
+            rules = RULES.get(status.get("active_rules"))
+            if rules is not None and rules.routes_by_depth:
+                self.router.report_depth()
+                return
+            await asyncio.sleep(_LONGEST_PAUSE_S)
 
     def _start_task(self, work: Coroutine[Any, Any, None]) -> None:
         self._tasks.append(task := asyncio.create_task(work))

@@ -23,6 +23,11 @@ from replicated_exchange.clients.fix_client import SentMessages
 START_NS = 1_800_000_000 * 10**9
 
 
+def fields_of(text: str) -> list[tuple[int, str]]:
+    """`269=1|270=100.01`"""
+    return [(int(tag), value) for tag, value in (each.split("=") for each in text.split("|"))]
+
+
 class NaiveVenue:
     """It offers 60 shares at 100.01, and fills 50 of each order, in two reports."""
 
@@ -32,6 +37,10 @@ class NaiveVenue:
         self.filled: Counter[str] = Counter()
         self.received: list[str] = []
         self.is_mute = False
+        self.snapshot = "55=AAPL|268=1|269=1|270=100.01|271=60"
+        self.requests: list = []  # for market data
+        self.refusal = lambda request: None
+        """Returns the fields of a MarketDataRequestReject, or None."""
         self.dies_in_next_order = False
 
     def send(self, msg_type: str, fields, now_ns: int) -> None:
@@ -58,8 +67,7 @@ class NaiveVenue:
         name, kind = message.get(11), message.msg_type
         self.received.append(kind)
         if kind == "V":
-            offer = (268, 1), (269, 1), (270, "100.01"), (271, 60)
-            self.send("W", ((55, "AAPL"), *offer), now_ns)
+            self._answer_request(message, now_ns)
         elif kind == "D" and self.dies_in_next_order:
             self.filled[name] += 50
             self.dies_in_next_order = False
@@ -73,9 +81,18 @@ class NaiveVenue:
         elif kind == "H" and not self.is_mute:
             self.report(name, "I", "4" if self.filled[name] else "8", now_ns)
 
+    def _answer_request(self, request, now_ns: int) -> None:
+        self.requests.append(request)
+        if request.get(263) == "2":
+            return
+        if (refusal := self.refusal(request)) is not None:
+            self.send("Y", ((262, request.get(262)), *refusal), now_ns)
+        elif self.snapshot:
+            self.send("W", ((262, request.get(262)), *fields_of(self.snapshot)), now_ns)
+
 
 class Lab:
-    def __init__(self, folder: Path) -> None:
+    def __init__(self, folder: Path, symbols=("AAPL",)) -> None:
         self.now_ns, self.machine, self.venue = START_NS, ExchangeStateMachine(), NaiveVenue()
         self.events: list = []
         self.has_leader = True
@@ -83,7 +100,7 @@ class Lab:
         venue = VenueSettings(name="B", address=Address("127.0.0.1", 1))
         self._settings = RouterSettings(
             **{"client_id": "router", "nodes": {}, "http_bind": venue.address, "data_dir": folder},
-            **{"venues": (venue,), "symbols": {"B": ("AAPL",)}, "answer_ms": 5_000},
+            **{"venues": (venue,), "symbols": {"B": symbols}, "answer_ms": 5_000},
         )
         instrument = "AAPL", 1, 100, 1, 100_0000, 1_000, 10_000
         self.apply(
@@ -120,6 +137,7 @@ class Lab:
         self._settings.data_dir.mkdir(exist_ok=True)
         self.router = Router(self._settings, self._submit)
         self.own = self.router.venues["B"]
+        self.router.report_depth()
         self.router.report(self.now_ns)
         self.router.start("exchange", children_page(self.machine.state, OF_THE_ROUTER, 0))
         self.reconnect()
