@@ -168,6 +168,7 @@ class Broker:
         closing = min(event.last_qty, abs(held[symbol])) if held[symbol] * shares < 0 else 0
         opened = (event.last_qty - closing) * price
         moved = Counter({MONEY: -shares * price - event.fee, symbol: shares})
+        self._owe_too(account, moved)
         if event.order_id in self._forced:
             held.update(moved)
         else:
@@ -193,7 +194,9 @@ class Broker:
         shares = event.last_qty if event.side == BUY else -event.last_qty
         closing = min(event.last_qty, abs(held)) if held * shares < 0 else 0
         self._from_outside.update({MONEY: -shares * price, symbol: shares})
-        self._move(account, Counter({MONEY: -shares * price - event.fee, symbol: shares}), "a fill")
+        moved = Counter({MONEY: -shares * price - event.fee, symbol: shares})
+        self._owe_too(account, moved)
+        self._move(account, moved, "a fill")
         self._fees += event.fee
         if event.link and Link(*event.link).role != LinkRole.ENTRY:
             self.seen["fills of exits at venues"] += 1
@@ -302,6 +305,12 @@ class Broker:
     def _owes(self, account: str) -> Holding:
         self._worth_before.setdefault(account, self.worth_of(account))
         return self._owed.setdefault(account, Counter(self.held[account]))
+
+    def _owe_too(self, account: str, moved: Holding) -> None:
+        """A trade may follow a bust in the same entry."""
+        if account in self._owed:
+            self._owed[account].update(moved)
+            self._worth_before[account] += worth(moved, self.close)
 
     def on_CorporateActionApplied(self, event: Any) -> None:
         for account in self._members:

@@ -11,10 +11,11 @@ from gateway.fix.session_layer.store import ProgressFile, SessionStore
 from gateway.ouch import outbound
 from gateway.web import journal_tables
 from gateway.web.v1.stream import Stream
-from harness.simulation.mutations import Mutation, edited, without
+from harness.simulation.mutations import Mutation, always, edited, without
 from harness.whole.run import Outcome, run_seed
 from marketdata.gap_filler import GapFiller
 from oms.events import EventKind
+from oms.trading import protection
 from posttrade.clearing import trades
 from posttrade.store import mapping
 
@@ -95,6 +96,14 @@ MISTAKES: Final = (
         edited("book(Kind.HELD, CASH), side.fee)", "book(Kind.HELD, CASH), 0)"),
         noticed_by="the_ledger",
     ),
+    Mutation(
+        "protection: the resting order",
+        "a hidden order trades although a venue has passed its price",
+        protection,
+        "passed_order",
+        always(None),
+        noticed_by="trades_through_protected_prices",
+    ),
 )
 FOUND_AT: Final[dict[str, int]] = {
     "FIX: store before the position moves": 3,
@@ -107,6 +116,7 @@ FOUND_AT: Final[dict[str, int]] = {
     "market data: fill a gap": 3,
     "store: busted executions": 3,
     "ledger: fees of a bust": 3,
+    "protection: the resting order": 3,
 }
 """The seed that is tried first. A change of the product or of a feature may move it."""
 

@@ -113,6 +113,8 @@ class World:
         self.truth = Truth()
         self.events: list[tuple[int, int, Any]] = []
         """Number, time and values of all that the truth has taken."""
+        self.price_reports: list[Any] = []
+        """The ReportVenue commands that have been submitted."""
         self.after_catch_up: list[Callable[[], None]] = []
         """Called when the truth is level with the leader, which it is after each command."""
         self.keys: dict[str, Key] = {}

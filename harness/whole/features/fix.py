@@ -12,6 +12,7 @@ from harness.whole.registry import clients, settings
 from harness.whole.trader import Ticket, Trader
 from harness.whole.truth import OF_AN_ORDER, Truth, average, is_duplicate, money
 from harness.whole.world import PATIENCE_S, World
+from matching.types import OrderType
 from oms import events as e
 from protocols.fix import FixMessage
 from replicated_exchange.clients import fix_client
@@ -32,6 +33,8 @@ _EXEC_TYPES: dict[type, str] = {
     e.OrderRejected: "8",
     e.ExecutionBusted: "H",
 }
+_WITH_THE_LIMIT = (e.OrderAccepted, e.OrderReplaced, e.OrderRejected)
+"""The reports of a pegged order that have Price(44)."""
 
 
 def fix_reports(messages: Iterable[FixMessage]) -> list[Any]:
@@ -63,7 +66,8 @@ def expected_fix_reports(truth: Truth, owner: str | None = None, since: int = 0)
             follows = isinstance(event, e.OrderReduced) and event.link
             exec_type = "D" if follows else _EXEC_TYPES.get(type(event), status)
             kind = (str(event.side), str(event.time_in_force), exec_type)
-            sums = (event.quantity, money(event.price), event.cum_qty, event.leaves_qty)
+            has_limit = event.order_type != OrderType.PEGGED or isinstance(event, _WITH_THE_LIMIT)
+            sums = (event.quantity, money(event.price * has_limit), event.cum_qty, event.leaves_qty)
             last = (getattr(event, "last_qty", 0), money(getattr(event, "last_price", 0)))
             fee = money(getattr(event, "fee", 0))
             venue = getattr(event, "venue", "")

@@ -6,17 +6,13 @@ import asyncio
 from random import Random
 
 from harness.whole.client import Client, Rows
+from harness.whole.features.protection import report_prices, set_routing
 from harness.whole.registry import before_round, clients, operation, tally
 from harness.whole.truth import money
 from harness.whole.world import BETWEEN_S, PATIENCE_S, World
 from oms import events as e
 from oms.commands import CommandKind
 from oms.events.routing import OF_THE_ROUTER
-
-
-def set_routing(world: World, *, protects: bool) -> None:
-    fees = ("NORTH", 3_000, 0), ("SOUTH", -1_000, 0)
-    world.nodes.submit((CommandKind.SET_ROUTING, protects, 600_000, fees))
 
 
 class Venues(Client):
@@ -41,13 +37,15 @@ class Venues(Client):
             self._quote()
 
     def _quote(self) -> None:
-        world, chance, submit = self.world, self.chance, self.world.nodes.submit
+        world, chance = self.world, self.chance
         rows = []
         for symbol in world.symbols:
             bid = (world.truth.prices.get(symbol, 100_0000) // 100 + chance.randint(-2, 1)) * 100
             rows.append((symbol, bid, 60, bid + 100, 60))
         venue = chance.choice(("NORTH", "SOUTH"))
-        submit((CommandKind.REPORT_VENUE, OF_THE_ROUTER, venue, True, 300, tuple(rows)))
+        report_prices(
+            world, (CommandKind.REPORT_VENUE, OF_THE_ROUTER, venue, True, 300, tuple(rows))
+        )
 
     async def told(self) -> Rows:
         """Each venue's fills are booked once, and no child stays open."""
