@@ -28,7 +28,7 @@ _ORDER_ID, _ACCOUNT = 3, 4
 
 def recorded_day(path: Path) -> list[Entry]:
     """Play a LOBSTER or ITCH file. The day closes where the file ends. Raises FlowError."""
-    survey, recorder = survey_of(FlowFile(path)), Recorder()
+    survey, recorder = survey_of(FlowFile(path, repairs=False)), Recorder()
     instruments = [
         admitting(symbol or "FLOW", locate, profile)
         for locate, (symbol, profile) in enumerate(survey.profiles.items(), 1)
@@ -36,7 +36,8 @@ def recorded_day(path: Path) -> list[Entry]:
     market = OfflineMarket(
         instruments, start_ns=MIDNIGHT_NS + survey.first_ns, observers=[recorder]
     )
-    RecordedFlow(market.floor, FlowFile(path, [each.symbol for each in instruments]).pieces())
+    symbols = [each.symbol for each in instruments]
+    RecordedFlow(market.floor, FlowFile(path, symbols, repairs=False))
     market.run(MIDNIGHT_NS + survey.last_ns + 1)
     close(market)
     return recorder.drain()

@@ -36,7 +36,9 @@ def compare(path: Path | None, symbol: str | None, seeds: int, minutes: int | No
     """The measures of the file, if there is one, and of each seed. Raises FlowError."""
     recorded, seconds, price = None, 3_600, _USUAL_PRICE
     if path is not None:
-        recorded = measure(_one_instrument(FlowFile(path, [symbol] if symbol else [])))
+        recorded = measure(
+            _one_instrument(FlowFile(path, [symbol] if symbol else [], repairs=False))
+        )
         if recorded.middle_price is None:
             raise FlowError("its book never has a bid below an offer, so it has no price")
         seconds = recorded.seconds

@@ -11,7 +11,9 @@ from typing import TYPE_CHECKING, Any
 import click
 
 from exchange.commands.options import EXIT_USAGE, FILE, ExitWith, report_option, verb
+from exchange.output import warn
 from harness.verbs import strategy_files as files
+from harness.verbs.play import chosen_orderbook, orderbook_options
 from oms.price import format_amount, parse_amount
 from replicated_exchange.arguments import UNIT
 
@@ -68,7 +70,12 @@ def register(cli: click.Group) -> None:
         "--pace", type=float, default=1, show_default=True, help="Activity of the traders."
     )
     @click.option("--scenario", metavar="NAME|FILE", help="News, a crash, a halt or a thin market.")
-    @click.option("--flow", type=FILE, help="A LOBSTER or ITCH file instead of simulated traders.")
+    @click.option(
+        "--flow",
+        type=FILE,
+        help="A file of LOBSTER, ITCH or Databento instead of simulated traders.",
+    )
+    @orderbook_options
     @click.option(
         "--from",
         "start",
@@ -120,6 +127,8 @@ def register(cli: click.Group) -> None:
         runs: int,
         fills: Path | None,
         plot: Path | None,
+        orderbook: Path | None,
+        no_orderbook: bool,
         **options: Any,
     ) -> None:
         """Run a strategy against simulated traders or recorded flow.
@@ -130,14 +139,17 @@ def register(cli: click.Group) -> None:
         exception.
         """
         from replicated_exchange.backtest import Settings, display
+        from replicated_exchange.play.files import orderbook_of
 
-        settings = Settings(**options)
+        settings = Settings(orderbook=chosen_orderbook(orderbook, no_orderbook), **options)
         if runs > 1 and (fills or plot):
             option = "--fills" if fills else "--plot"
             raise click.UsageError(
                 f"{option} is for one run: select it with --seed, without --runs"
             )
         inputs: list[Path | str | None] = [file, settings.flow, settings.scenario]
+        if settings.flow:
+            inputs.append(orderbook_of(Path(settings.flow), settings.orderbook))
         files.check_outputs({"--fills": fills, "--plot": plot}, inputs)
         with files.as_sentences():
             strategy = files.load(file, class_name, values, plot)
@@ -162,9 +174,12 @@ def _run(strategy: type[Strategy], settings: Settings) -> Result:
     instance, name = files.instance_of(strategy), strategy.__name__
     try:
         with progress(f"seed {settings.seed}", 100) as show, files.prints_beside_json():
-            return backtest(instance, settings, lambda done: show(int(100 * done), name))
+            result = backtest(instance, settings, lambda done: show(int(100 * done), name))
     except FlowError as error:
         raise ExitWith(EXIT_USAGE, f"{settings.flow}: {error}") from error
+    for sentence in result.flow["warnings"] if result.flow else ():
+        warn(sentence)
+    return result
 
 
 def _heading(strategy: type[Strategy], settings: Settings, runs: int) -> list[str]:

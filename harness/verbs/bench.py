@@ -259,7 +259,7 @@ def revaluation(accounts: int) -> Facts:
 @click.argument(
     "file", required=False, type=click.Path(path_type=Path, exists=True, dir_okay=False)
 )
-@click.option("--symbol", help="The instrument of an ITCH file.")
+@click.option("--symbol", help="The instrument of a file with several.")
 @_number("--seeds", 3, 1, 100, "Number of simulations, with seeds from 1.")
 @click.option(
     "--minutes",
@@ -273,8 +273,7 @@ def realism(
     """Compare the simulated market with recorded order flow.
 
     Prints the same statistics for both: cancels, lifetimes, bursts, spread and returns. FILE is a
-    LOBSTER message file or an ITCH 5.0 file; the simulation takes its price. No exchange is
-    started.
+    file of `exchange sim play`; the simulation takes its price. No exchange is started.
     """
     from harness.bench.realism import compare, table_of
     from replicated_exchange.play.rows import FlowError

@@ -11,9 +11,17 @@ import click
 from cluster import system
 from exchange.commands.dates import clock_option
 from exchange.commands.nodes import operator_name
-from exchange.commands.options import EXIT_USAGE, FILE, ExitWith, Failed, changing_verb, reraised
+from exchange.commands.options import (
+    EXIT_USAGE,
+    FILE,
+    ExitWith,
+    Failed,
+    Function,
+    changing_verb,
+    reraised,
+)
 from exchange.config.file import Config
-from exchange.output import report
+from exchange.output import report, warn
 from oms.state.reference_data import is_symbol
 
 _SLOWEST: Final = 0.001
@@ -39,6 +47,25 @@ def symbols_in(ctx: click.Context, param: click.Parameter, texts: tuple[str, ...
     return list(dict.fromkeys(symbols))
 
 
+def orderbook_options(function: Function) -> Function:
+    """--orderbook and --no-orderbook; `chosen_orderbook` takes their values."""
+    named = click.option(
+        "--orderbook",
+        type=FILE,
+        help="LOBSTER's orderbook file for the messages.  [default: the one beside them]",
+    )
+    ignored = click.option(
+        "--no-orderbook", is_flag=True, help="Ignore the orderbook file beside the messages."
+    )
+    return named(ignored(function))
+
+
+def chosen_orderbook(orderbook: Path | None, no_orderbook: bool) -> Path | bool:
+    if orderbook and no_orderbook:
+        raise click.UsageError("give either --orderbook or --no-orderbook")
+    return orderbook or not no_orderbook
+
+
 def register(cli: click.Group) -> None:
     """Add the verb of this file."""
 
@@ -49,9 +76,10 @@ def register(cli: click.Group) -> None:
         multiple=True,
         metavar="A,B",
         callback=symbols_in,
-        help="Play only these symbols of an ITCH file. For a LOBSTER file: the instrument to play "
-        "it in.  [default: all; the symbol in the name of a LOBSTER file]",
+        help="Play only these symbols. For a file without symbols: the instrument to play it in.  "
+        "[default: all; the symbol in the name of a LOBSTER file]",
     )
+    @orderbook_options
     @click.option(
         "--entry",
         type=click.Choice(["fix", "ouch"], case_sensitive=False),
@@ -96,6 +124,8 @@ def register(cli: click.Group) -> None:
         config: Config,
         file: Path,
         symbols: list[str],
+        orderbook: Path | None,
+        no_orderbook: bool,
         entry: str,
         speed: float,
         from_ns: int | None,
@@ -109,10 +139,10 @@ def register(cli: click.Group) -> None:
     ) -> None:
         """Send recorded order flow to a running exchange.
 
-        FILE is a LOBSTER message file or an ITCH 5.0 file: plain, gzip or xz. One session enters
-        the recorded orders, and another one trades with them where the file has an execution. The
-        command also acts as an operator: it moves price bands to the file's prices and repeats
-        recorded halts. Use it only on a test exchange.
+        FILE is a LOBSTER message file, an ITCH 5.0 file, or Databento's MBO data as CSV; it may be
+        compressed. One session enters the recorded orders, and another one trades with them where
+        the file has an execution. The command also acts as an operator: it moves price bands to the
+        file's prices and repeats recorded halts. Use it only on a test exchange.
 
         Ctrl-C cancels the open orders and prints the result so far. Exit 0 when the whole file was
         played, even with rejections; 1 if the file cannot be played on this exchange; 2 for a
@@ -128,15 +158,17 @@ def register(cli: click.Group) -> None:
 
         if from_ns is not None and until_ns is not None and from_ns >= until_ns:
             raise click.UsageError("--from must be earlier than --to")
-        flow = FlowFile(file, symbols, until_ns)
+        flow = FlowFile(file, symbols, until_ns, chosen_orderbook(orderbook, no_orderbook))
         with reraised(FlowError, lambda text: ExitWith(EXIT_USAGE, f"{file}: {text}")):
             survey = run.survey_of(flow)
         wishes = Wishes(entry, maker, taker, passwords, certificate)
         plan = run.Plan(wishes, Pace(speed, from_ns or 0), add_instruments, keep_orders)
         market = Market(config, operator_name(config), f"play {file.name}")
         with reraised(Obstacle, Failed):
-            facts, error = system.run(run.run(market, flow, survey, plan), is_busy=True)
+            facts, error, warnings = system.run(run.run(market, flow, survey, plan), is_busy=True)
             report(facts, *display.tables(facts))
+            for sentence in warnings:
+                warn(sentence)
             if error is not None:
                 raise error
         if not facts["is_complete"]:

@@ -13,6 +13,7 @@ from oms.price import format_cents, format_exactly, format_price
 from replicated_exchange.arguments import UNIT
 from replicated_exchange.backtest.result import Curves, Result
 from replicated_exchange.backtest.views import Fill, clock
+from replicated_exchange.play.fidelity import table_values
 
 FILLS_SHOWN: Final = 10
 _COLUMNS: Final = 64
@@ -45,6 +46,7 @@ def one_run(result: Result) -> list[str | Table]:
             f"  skipped: {why.replace('_', ' ')}": f"{n:,}" for why, n in flow["skipped"].items()
         }
         values["  rejected by the exchange"] = f"{flow['rejected']:,}"
+        values |= table_values(flow)
     holdings = (
         {
             "symbol": each.symbol,

@@ -58,7 +58,9 @@ class Settings:
     pace: float = REALISTIC_PACE
     scenario: str | Path | None = None
     flow: str | Path | None = None
-    """A LOBSTER or ITCH file that takes the place of the simulated traders."""
+    """A file of LOBSTER, ITCH or Databento that takes the place of the simulated traders."""
+    orderbook: str | Path | bool = True
+    """LOBSTER's orderbook file for `flow`. True: the one beside it, if there is one."""
     start: float | None = None
     """Seconds since midnight at which the strategy joins `flow`. Default: its first order."""
     cash: float = 100_000
@@ -162,6 +164,8 @@ def _check(strategy: Strategy, settings: Settings) -> None:
         )
     if settings.flow and any(_prices(settings).values()):
         raise ValueError("recorded flow has its own prices: name only the symbols")
+    if not (settings.flow or isinstance(settings.orderbook, bool)):
+        raise ValueError("an orderbook file needs recorded flow: give its message file as flow")
     if settings.start is not None and not settings.flow:
         raise ValueError("a start time needs recorded flow; the simulated market starts at 09:30")
 
@@ -196,7 +200,7 @@ def _at_price(instrument: Instrument, price: float) -> Instrument:
 
 def _recorded(settings: Settings) -> tuple[OfflineMarket, RecordedFlow | None, int, int]:
     path, symbols = Path(settings.flow or ""), list(_prices(settings))
-    survey = survey_of(FlowFile(path, symbols))
+    survey = survey_of(FlowFile(path, symbols, orderbook=settings.orderbook))
     if "" in survey.profiles:
         raise ValueError(f"the name of {path} has no symbol: give exactly one symbol")
     if len(survey.profiles) > MOST_SYMBOLS:
@@ -213,7 +217,7 @@ def _recorded(settings: Settings) -> tuple[OfflineMarket, RecordedFlow | None, i
         for locate, (symbol, profile) in enumerate(survey.profiles.items(), 1)
     ]
     market = _market(instruments, settings, MIDNIGHT_NS + min(survey.first_ns, start_ns))
-    flow = RecordedFlow(market.floor, FlowFile(path, symbols, end_ns).pieces())
+    flow = RecordedFlow(market.floor, FlowFile(path, symbols, end_ns, settings.orderbook))
     return market, flow, MIDNIGHT_NS + start_ns, MIDNIGHT_NS + end_ns
 
 

@@ -13,6 +13,7 @@ from rich.progress import BarColumn, Progress, TaskProgressColumn, TextColumn, T
 from cluster import system
 from cluster.server.plain_text import plain
 from exchange.output import Table, say
+from replicated_exchange.play.fidelity import table_values
 
 _BAR_EVERY_S: Final = 0.1
 _LINE_EVERY_S: Final = 5.0
@@ -53,8 +54,6 @@ def progress(title: str, total: int) -> Iterator[Callable[[int, str], None]]:
 
 def tables(facts: dict[str, Any]) -> list[Table]:
     """The result for a reader."""
-    executions, reproduced = facts["executions"], facts["executions_reproduced"]
-    share = f" ({100 * reproduced / executions:.1f} %)" if executions else ""
     values = {
         "rows": f"{facts['rows']:,}",
         "  played": f"{facts['played']:,}",
@@ -62,9 +61,7 @@ def tables(facts: dict[str, Any]) -> list[Table]:
         "requests": f"{facts['requests']:,}",
         "  rejected": f"{facts['rejected']:,}",
         "  out of order": f"{facts['out_of_order']:,}",
-        "recorded executions": f"{executions:,}",
-        "  reproduced": f"{reproduced:,}{share}",
-        "trades between recorded orders": f"{facts['trades_between_recorded']:,}",
+        **table_values(facts),
         "trades with others": f"{facts['trades_with_others']:,}",
         "open orders at the end": f"{facts['open_orders']:,}",
         "  left in the book": f"{facts['orders_left']:,}",

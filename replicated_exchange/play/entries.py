@@ -155,8 +155,8 @@ class FixEntry(Entry):
         body += (
             f"38={request.quantity}\x0140=2\x0144={_price_text(request.price)}\x0159={lasts}\x01"
         )
-        if request.hidden_price and request.action is Action.ENTER:
-            body += "111=0\x0118=6\x01"
+        if request.is_post_only:
+            body += "111=0\x0118=6\x01" if request.hidden_price else "18=6\x01"
         return "G" if original else "D", body
 
     def probe(self) -> None:
@@ -273,9 +273,10 @@ class OuchEntry(Entry):
             return ouch.ReplaceOrder(original, name, *terms, "0", "Y", "N", "play")
         side, lasts = "B" if request.is_buy else "S", "3" if action is Action.TAKE else "0"
         order = (side, request.quantity, request.symbol, request.price, lasts)
-        if request.hidden_price and action is Action.ENTER:
+        if request.is_post_only:
+            display = "N" if request.hidden_price else "Y"
             post_only = Appendage(post_only=ouch50_codes.PostOnly.POST_ONLY)
-            return ouch.EnterOrder(name, *order, "N", "A", "N", "N", "play", post_only)
+            return ouch.EnterOrder(name, *order, display, "A", "N", "N", "play", post_only)
         return ouch.EnterOrder(name, *order, "Y", "A", "N", "N", "play")
 
     def probe(self) -> None:

@@ -7,17 +7,13 @@ also takes the file as editors, spreadsheets and data frames save it again.
 
 from __future__ import annotations
 
-import codecs
-import io
 import re
 from collections.abc import Iterator
-from decimal import Decimal
 from typing import Final
 
+from replicated_exchange.play.lines import Lines, plain_number
 from replicated_exchange.play.rows import DAY_NS, SECOND_NS, FlowError, Row, RowKind, clock_text
 
-LONGEST_LINE: Final = 1 << 16
-"""Characters; enough to recognize a line of an orderbook file."""
 _LARGEST_SIZE: Final = 2**32 - 1
 _ROUNDING_NS: Final = 1_000_000
 """A time that has passed through a float may lie this far before the previous one."""
@@ -42,9 +38,6 @@ _HEADINGS: Final = (
 _PLACES: Final = tuple(range(len(_COLUMNS)))
 _LINE: Final = re.compile(",".join(f"({each})" for _, each, _ in _COLUMNS) + "(?:,[^,]*)?", re.A)
 _CELLS: Final = [re.compile(pattern, re.A) for _, pattern, _ in _COLUMNS]
-_FLOAT: Final = re.compile(r"-?\d{1,20}(?:\.(\d{1,30}))?(?:([eE])([+-]\d\d))?", re.A)
-_SEPARATOR_HINT: Final = re.compile(r'"?sep=."?')
-"""A first line for Excel."""
 _KINDS: Final = {
     "1": RowKind.ADD,
     "2": RowKind.REDUCE,
@@ -56,6 +49,7 @@ _KINDS: Final = {
 _STATES: Final = {-1: RowKind.HALT, 0: RowKind.QUOTE, 1: RowKind.RESUME}
 """By the price of a row of type 7."""
 _FILE_NAME: Final = re.compile(r"([A-Z][A-Z0-9.+-]{0,7})_\d{4}-\d\d-\d\d_")
+_LEVELS: Final = re.compile(r"_\d+_\d+_message_([1-9]\d{0,3})\b", re.A)
 
 
 def symbol_in(file_name: str) -> str:
@@ -64,62 +58,48 @@ def symbol_in(file_name: str) -> str:
     return found[1] if found else ""
 
 
-def encoding_of(head: bytes) -> str | None:
-    """The encoding of a file that starts with these bytes; None if they are not text."""
-    encoding = "utf-8-sig"
-    if head.startswith((codecs.BOM_UTF16_LE, codecs.BOM_UTF16_BE)):
-        encoding = "utf-16"
-    elif len(head) > 1 and (head[0] == 0) != (head[1] == 0):
-        encoding = "utf-16-le" if head[0] else "utf-16-be"
-    text = head[:32].decode(encoding, "replace")[:12]
-    return encoding if re.fullmatch(r"[ -~\t\r\n]*", text) else None
+def levels_in(file_name: str) -> int | None:
+    """The number of price levels in such a name."""
+    found = _LEVELS.search(file_name)
+    return int(found[1]) if found else None
 
 
-def _plain_number(text: str) -> str:
-    """A float as programs write it (100.0, 5e+06), without exponent and trailing zeros. The 1.6E+07
-    of a spreadsheet stays as it is, because it may be rounded."""
-    found = _FLOAT.fullmatch(text)
-    if found is None or (found[2] == "E" and len(found[1] or "") < int(found[3])):
-        return text
-    return f"{Decimal(text).normalize():f}"
+def orderbook_name(file_name: str) -> str:
+    """The name of the orderbook file that belongs to a message file, or ""."""
+    start, found, end = file_name.rpartition("message")
+    return f"{start}orderbook{end}" if found else ""
 
 
 class LobsterReader:
-    """Takes a file in pieces. `number` counts the lines read."""
+    """Takes a file in pieces."""
 
     format_name = "LOBSTER"
 
     def __init__(self, symbol: str, encoding: str = "utf-8-sig") -> None:
         """Without a `symbol` the first valid row is refused, so that a foreign file still gets its
         own error."""
-        self.number = 0
         self._symbol = symbol
-        decoder = codecs.getincrementaldecoder(encoding)("replace")
-        self._decoder = io.IncrementalNewlineDecoder(decoder, translate=True)
-        self._rest = ""
+        self._lines = Lines(encoding)
         self._time_ns = 0
-        self._delimiter = ""
-        """Empty until the first line with content."""
         self._width = 0
         self._places: tuple[int, ...] = _PLACES
         self._is_plain = False
 
+    @property
+    def number(self) -> int:
+        """The lines read."""
+        return self._lines.number
+
     def feed(self, data: bytes) -> Iterator[Row]:
         """Yield the rows that `data` completes. Raises FlowError at the first wrong line."""
-        *lines, self._rest = (self._rest + self._decoder.decode(data)).split("\n")
-        for line in lines:
-            self.number += 1
+        for line in self._lines.feed(data):
             found = _LINE.fullmatch(line) if self._is_plain else None
             if cells := found.groups() if found else self._cells_of(line):
                 yield self._row(*cells)
-        if len(self._rest) > LONGEST_LINE:
-            self.number += 1
-            raise self._error(f"the line has more than {LONGEST_LINE:,} characters")
 
     def finish(self) -> Iterator[Row]:
         """Yield the row of a last line without a line end. Raises FlowError."""
-        line = (self._rest + self._decoder.decode(b"", final=True)).strip("\n\x1a")
-        self.number += bool(line)
+        line = self._lines.last()
         try:
             cells = self._cells_of(line)
         except FlowError as error:
@@ -139,19 +119,19 @@ class LobsterReader:
         time_ns = int(seconds) * SECOND_NS + int(fraction[:9].ljust(9, "0"))
         shares, price = int(size), int(price_text)
         if time_ns > DAY_NS:
-            raise self._error(f"time {time} is not {_COLUMNS[0][2]}")
+            raise self._lines.error(f"time {time} is not {_COLUMNS[0][2]}")
         if time_ns < self._time_ns - _ROUNDING_NS:
-            raise self._error(
+            raise self._lines.error(
                 f"time {time} is before that of the previous row ({clock_text(self._time_ns)}); "
                 "a file must hold one day in its recorded order"
             )
         self._time_ns = time_ns = max(time_ns, self._time_ns)
         if kind == "7":
             if price not in _STATES:
-                raise self._error(f"a halt has the price {price}; it must be -1, 0 or 1")
+                raise self._lines.error(f"a halt has the price {price}; it must be -1, 0 or 1")
             return Row(self.number, time_ns, _STATES[price], self._symbol)
         if kind < "5" and not (0 < shares <= _LARGEST_SIZE and price > 0):
-            raise self._error(
+            raise self._lines.error(
                 f"an order has size {shares} and price {price}; the size must be 1 to "
                 f"{_LARGEST_SIZE:,}, and the price above 0"
             )
@@ -160,29 +140,24 @@ class LobsterReader:
 
     def _cells_of(self, line: str) -> tuple[str, ...]:
         """The six values of a line in their plain spelling; none for a blank line or a header."""
-        if not line.strip(' \t,;"'):
+        is_first = not self._width
+        if not (cells := self._lines.cells(line)):
             return ()
-        is_first = not self._delimiter
-        if is_first and _SEPARATOR_HINT.fullmatch(line):
-            return ()
-        if is_first:
-            self._delimiter = next((each for each in ";\t," if each in line), ",")
-        cells = [cell.strip().strip('"').strip() for cell in line.split(self._delimiter)]
         if is_first:
             has_header = self._learn_columns(cells)
-            self._is_plain = self._delimiter == "," and self._places == _PLACES
+            self._is_plain = self._lines.delimiter == "," and self._places == _PLACES
             if has_header:
                 return ()
         if len(cells) <= max(self._places) or any(cells[self._width :]):
             wanted = max(self._places) + 1
-            raise self._error(f"the line has {len(cells)} columns instead of {wanted}")
+            raise self._lines.error(f"the line has {len(cells)} columns instead of {wanted}")
         values = [cells[place] for place in self._places]
-        if self._delimiter != ",":
+        if self._lines.delimiter != ",":
             values[0] = values[0].replace(",", ".")
-        values = [_plain_number(value) for value in values]
+        values = [plain_number(value) for value in values]
         for value, pattern, (name, _, meaning) in zip(values, _CELLS, _COLUMNS, strict=True):
             if not pattern.fullmatch(value):
-                raise self._error(f"{name} {value[:40]!r} is not {meaning}")
+                raise self._lines.error(f"{name} {value[:40]!r} is not {meaning}")
         return tuple(values)
 
     def _learn_columns(self, cells: list[str]) -> bool:
@@ -195,18 +170,16 @@ class LobsterReader:
             self._places = tuple(found[0] for found in places)
             return True
         if width % 4 == 0 and all(re.fullmatch(r"-?\d+", cell) for cell in cells[:width]):
-            raise self._error(
+            raise self._lines.error(
                 f"its {width} columns are the price levels of a LOBSTER orderbook file. Play the "
                 "message file of the same day, which has `_message_` in its name"
             )
         is_header = not any(re.search("[0-9]", cell) for cell in cells[: len(_COLUMNS)])
         if is_header or width not in (len(_COLUMNS), len(_COLUMNS) + 1):
             wanted = ", ".join(name for name, _, _ in _COLUMNS)
-            raise self._error(
-                f"{self._delimiter.join(cells)[:60]!r} does not start a LOBSTER message file, "
-                f"whose columns are {wanted}. The file is not ITCH 5.0 either"
+            raise self._lines.error(
+                f"{self._lines.delimiter.join(cells)[:60]!r} does not start a LOBSTER message "
+                f"file, whose columns are {wanted}. The file is not ITCH 5.0 either, and it "
+                "lacks the header of a Databento file"
             )
         return False
-
-    def _error(self, cause: str) -> FlowError:
-        return FlowError(f"row {self.number:,}: {cause}")

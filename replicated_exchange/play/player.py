@@ -10,6 +10,7 @@ from typing import Any, Final, NamedTuple
 from cluster import system
 from cluster.admin import NoQuorum
 from replicated_exchange.play.entries import Entry, FixEntry, Login, Obstacle, OuchEntry
+from replicated_exchange.play.fidelity import execution_facts
 from replicated_exchange.play.market import PATIENCE_S, Market, python_share
 from replicated_exchange.play.requests import OF_OPERATOR, Action, Request
 from replicated_exchange.play.rows import SECOND_NS, Row
@@ -136,6 +137,7 @@ class Player:
         """The counts of the result, with the keys of --json."""
         sequencer, translator = self.sequencer, self.sequencer.translator
         rejections = sorted(sequencer.rejections.values(), key=lambda each: -each.count)
+        trades = sequencer.reproduced, sequencer.crossed, sequencer.trades_with_others
         return {
             "rows": translator.rows,
             "played": translator.rows - sequencer.skipped.total(),
@@ -147,10 +149,7 @@ class Player:
                 for each in rejections
             ],
             "out_of_order": sequencer.out_of_order,
-            "executions": translator.executions,
-            "executions_reproduced": sequencer.reproduced,
-            "trades_between_recorded": sequencer.crossed,
-            "trades_with_others": sequencer.trades_with_others,
+            **execution_facts(translator, *trades),
             "open_orders": self._open_orders,
             "orders_left": sequencer.open_orders,
             "seconds": round(self._ended_s - self._started_s, 3),

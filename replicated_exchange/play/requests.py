@@ -13,7 +13,7 @@ from typing import Final, NamedTuple
 
 from oms.price import HIGHEST_PRICE
 from replicated_exchange.play.hidden import RecordedPrices
-from replicated_exchange.play.rows import Row, RowKind
+from replicated_exchange.play.rows import Repair, Row, RowKind
 
 _LARGEST_QUANTITY: Final = 2**32 - 1
 """OUCH has four bytes for it."""
@@ -67,7 +67,7 @@ class Request(NamedTuple):
     order's new total, executed shares included, and 0 in a CANCEL. `is_extra`: the request only
     keeps the book equal to the recorded one, and does not stand for its row. `hidden_price` is
     that of the trade without a displayed order which the request repeats; an ENTER with it is
-    hidden and post-only."""
+    hidden and post-only. `repair` is that of the row."""
 
     row: int
     time_ns: int
@@ -79,6 +79,18 @@ class Request(NamedTuple):
     price: int = 0
     is_extra: bool = False
     hidden_price: int = 0
+    repair: Repair = Repair.NONE
+
+    @property
+    def is_post_only(self) -> bool:
+        """Orders that the file does not add must not trade with those of a user as they arrive."""
+        is_invented = bool(self.hidden_price) or self.repair is Repair.EXTRA
+        return is_invented and self.action is Action.ENTER
+
+    @property
+    def can_reproduce(self) -> bool:
+        """Whether a trade of this TAKE with its `order` is a visible execution of the file."""
+        return not self.hidden_price and self.repair in (Repair.NONE, Repair.STAND_IN)
 
 
 @dataclass(slots=True)
@@ -105,19 +117,33 @@ class Translator:
         self.rows = 0
         self.executions = 0
         """Visible executions, including those of orders that were never added."""
+        self.repairs = 0
+        """Orders that were entered, reduced or removed without a row of the file."""
         self.skipped = Counter[Skipped]()
         self._orders: dict[int, _Recorded] = {}
         self._prices = defaultdict[str, RecordedPrices](RecordedPrices)
         self._last_number = 0
+        self._is_extra = False
+        """Of the present row."""
         self._filled: list[_Recorded] = []
         self._states: dict[str, Action] = {}
 
     def translate(self, row: Row) -> list[Request]:
         """The requests for the next row; none if it is skipped."""
-        self.rows += 1 + row.passed
+        if row.repair is not Repair.EXTRA:
+            self.rows += 1 + row.passed
+            self.executions += row.kind is RowKind.EXECUTE
+        elif row.kind is not RowKind.EXECUTE:  # that is the rest of a diverted execution
+            self.repairs += 1
         if row.passed:
             self.skipped[Skipped.OTHER_SYMBOL] += row.passed
+        self._is_extra = row.repair is Repair.EXTRA
         requests = self._requests_of(row)
+        if row.repair is not Repair.NONE:
+            requests = [
+                each._replace(is_extra=each.is_extra or self._is_extra, repair=row.repair)
+                for each in requests
+            ]
         if self._filled and requests and row.kind is not RowKind.EXECUTE:
             # No row deletes an order that was filled. If its taker has met another order instead,
             # it would stay in the book for good. The cancels wait for the end of a series of
@@ -145,7 +171,6 @@ class Translator:
                 return self._skip(Skipped.STATE_UNCHANGED)
             self._states[row.symbol] = action
             return [Request(row.number, row.time_ns, action, row.symbol)]
-        self.executions += kind is RowKind.EXECUTE
         order = self._orders.get(row.order_id)
         if order is None:
             requests = self._repeat_trade(row) if kind is RowKind.EXECUTE else []
@@ -226,5 +251,6 @@ class Translator:
         return [order.request(row, Action.REPLACE)]
 
     def _skip(self, reason: Skipped) -> list[Request]:
-        self.skipped[reason] += 1
+        if not self._is_extra:
+            self.skipped[reason] += 1
         return []

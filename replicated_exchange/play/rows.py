@@ -27,6 +27,15 @@ class RowKind(Enum):
     UNSELECTED = auto()  # the last message of a file, if it belongs to another symbol
 
 
+class Repair(Enum):
+    """What a repair of the book has made of a row."""
+
+    NONE = auto()
+    EXTRA = auto()  # the row is not in the file; it has the number and time of the one it serves
+    STAND_IN = auto()  # an execution of an unknown order, which was entered just for it
+    DIVERTED = auto()  # an execution that meets other orders than the recorded one
+
+
 class Row(NamedTuple):
     """`number` is the line or the message of the file, from 1. `time_ns` counts from midnight and
     never falls. Prices are in 1/10,000. `passed` counts the messages of other symbols directly
@@ -43,6 +52,7 @@ class Row(NamedTuple):
     new_order_id: int = 0
     passed: int = 0
     has_side: bool = True
+    repair: Repair = Repair.NONE
 
 
 class FlowError(Exception):

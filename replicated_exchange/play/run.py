@@ -8,11 +8,13 @@ import signal
 from typing import Any, Final, NamedTuple
 
 from cluster.admin import NoQuorum, Unreachable
-from exchange.output import first_lines, listed, say
+from exchange.output import first_lines, listed, say, warn
 from oms.price import format_price
 from replicated_exchange.play.display import progress
 from replicated_exchange.play.entries import Login, Obstacle
+from replicated_exchange.play.fidelity import file_facts, file_warning
 from replicated_exchange.play.files import FlowFile
+from replicated_exchange.play.lobster import LobsterReader
 from replicated_exchange.play.market import Market
 from replicated_exchange.play.members import Wishes, choose
 from replicated_exchange.play.player import Pace, Player
@@ -33,10 +35,11 @@ class Plan(NamedTuple):
 
 
 class Outcome(NamedTuple):
-    """The facts of --json, and the error that ended the play early."""
+    """The facts of --json, the error that ended the play early, and the warnings still to print."""
 
     facts: dict[str, Any]
     error: Exception | None
+    warnings: list[str]
 
 
 def survey_of(file: FlowFile) -> Survey:
@@ -52,7 +55,7 @@ def survey_of(file: FlowFile) -> Survey:
         raise FlowError(
             f"it has no order before the row at {clock_text(file.cut_at_ns)}: give a later --to"
         )
-    if file.format_name == "ITCH 5.0" and (
+    if file.format_name != LobsterReader.format_name and (
         absent := [symbol for symbol in file.symbols if symbol not in survey.profiles]
     ):
         raise FlowError(f"its {survey.rows:,} rows have no order of {listed(absent)}")
@@ -78,11 +81,17 @@ async def run(market: Market, file: FlowFile, survey: Survey, plan: Plan) -> Out
         "repriced": [],
     }
 
+    warning = file_warning(file, survey.translator)
+
     async def steps() -> None:
         if missing:
             await market.add({symbol: profiles[symbol] for symbol in missing})
             say(f"added {listed(missing)}")
         facts["repriced"] = await _prepare(market, player, survey, logins)
+        if file.orderbook:
+            say(f"the price levels follow {file.orderbook}")
+        if warning:  # before a play that may take hours
+            warn(warning)
         span = f"{clock_text(survey.first_ns)} to {clock_text(survey.last_ns)}"
         say(f"playing {span} of {listed(list(profiles))} over {entry.upper()} {_names(logins)}")
         try:
@@ -106,7 +115,9 @@ async def run(market: Market, file: FlowFile, survey: Survey, plan: Plan) -> Out
     if error is not None and not player.has_started:
         raise error
     is_complete = error is None and not player.is_stopping
-    return Outcome(facts | player.facts() | {"is_complete": is_complete}, error)
+    facts |= player.facts()
+    facts |= file_facts(file, survey.translator, facts) | {"is_complete": is_complete}
+    return Outcome(facts, error, [each for each in facts["warnings"] if each != warning])
 
 
 def _names(logins: list[Login]) -> str:

@@ -217,10 +217,10 @@ class Sequencer:
                 self._forgotten_fills += 1
         elif other.entered.action is order.entered.action:
             self.crossed += order.entered.row != NO_ROW
-        elif other.entered.order == order.entered.order and not order.entered.hidden_price:
+        elif other.entered.order == order.entered.order:
             taker = order if order.entered.action is Action.TAKE else other
             taker.from_recorded += shares
-            self.reproduced += taker.from_recorded == taker.quantity
+            self.reproduced += taker.entered.can_reproduce and taker.from_recorded == taker.quantity
         order.executed += shares
         if order.executed >= order.quantity:
             self._close(order)

@@ -89,12 +89,12 @@ class Survey:
         self.first_ns = 0
         """The time of the first order; `last_ns` is that of the last request."""
         self.last_ns = 0
-        self._translator = Translator()
+        self.translator = Translator()
 
     def add(self, rows: Iterable[Row]) -> None:
         """Take the next rows."""
         for row in rows:
-            for request in self._translator.translate(row):
+            for request in self.translator.translate(row):
                 if not self.profiles:
                     self.first_ns = request.time_ns
                 self.last_ns = request.time_ns
@@ -102,4 +102,4 @@ class Survey:
                     if request.symbol not in self.profiles:
                         self.profiles[request.symbol] = Profile()
                     self.profiles[request.symbol].add(request)
-        self.rows = self._translator.rows
+        self.rows = self.translator.rows

@@ -90,7 +90,7 @@ class Prober(Strategy):
 
 def test_wrong_and_edge_requests(ann, bob, tmp_path):
     minutes = (2 * len(STEPS) + 2) / 60
-    flow = tmp_path / "AAPL_2012-06-21_34200000_37800000_message_1.csv"
+    flow = tmp_path / "AAPL_2012-06-21_34200000_37800000_message_50.csv"
     flow.write_text(
         "34200,1,2,1,1000000,1\n34200,3,2,1,1000000,1\n34200,1,1,100,1001000,-1\n"
         "34500,3,1,1,1001000,-1\n"

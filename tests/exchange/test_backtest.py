@@ -32,7 +32,7 @@ def flow(tmp_path):
     """`flow(*rows)`: a file with BOOK, these rows, and a last row after 10 s."""
 
     def write(*rows):
-        path = tmp_path / "XYZ_2012-06-21_34200000_37800000_message_1.csv"
+        path = tmp_path / "XYZ_2012-06-21_34200000_37800000_message_50.csv"
         parts = (row.split(",", 1) for row in (*BOOK, *rows, "10,1,99,1,950000,1"))
         path.write_text("".join(f"{OPEN + float(time):.9f},{rest}\n" for time, rest in parts))
         return path
@@ -131,7 +131,7 @@ class Watching(Script):
         ("buy", 100.00, "4,77,60,999000,1", [("sell", 60, 100.00)]),  # it was never added
         ("buy", 99.95, "4,77,60,999500,1", [("sell", 60, 99.95), "missed"]),  # and was earlier
         ("sell", 99.95, "5,0,60,999500,1", [("sell", 60, 99.95), "missed"]),  # a seller has come
-        ("buy", 99.89, "5,0,60,998000,1", [("sell", 60, 99.80), "missed"]),  # behind the record
+        ("buy", 99.89, "5,0,60,998000,1", [("sell", 60, 99.89)]),  # the recorded bid has gone
     ],
 )
 def test_a_hidden_execution_fills_better_orders_and_is_a_trade(flow, side, price, row, trades):

@@ -9,6 +9,7 @@ import signal
 
 import pytest
 from support.embedded import embedded_exchange, new_embedded_exchange
+from support.few_levels import Watcher, with_levels, write_pair
 from support.recorded_flow import AAPL_HOUR, Flow, public_file
 
 import native
@@ -17,6 +18,8 @@ from exchange.node_queries import read_events
 from harness.local import wait_for
 from matching.types import TimeInForce
 from oms.events import ORDER_FIELDS, EventKind, OrderFields, TradingAction, TradingState
+from oms.price import parse_price
+from replicated_exchange.backtest import Settings, backtest
 from replicated_exchange.clients.fix_client import FixClient, new_order_single
 from replicated_exchange.play.market import python_share
 
@@ -288,7 +291,7 @@ async def test_hidden_executions_fill_a_better_order_and_are_trades(tmp_path, en
     path = tmp_path / LOBSTER_NAME
     path.write_text(
         "34200,1,1,100,999000,1\n34200,1,2,100,1001000,-1\n34201,5,0,30,999550,1\n"
-        "34202,4,77,20,999000,1\n34203,5,0,500,999500,1\n"
+        "34202,4,0,20,999000,1\n34203,5,0,500,999500,1\n"
     )
 
     async with embedded_exchange(tmp_path / "x") as local:
@@ -302,6 +305,41 @@ async def test_hidden_executions_fill_a_better_order_and_are_trades(tmp_path, en
         assert (facts["skipped"], facts["rejected"], facts["orders_left"]) == ({}, 0, 2)
         last = (await local.verb("market", "status", "AAPL"))["instruments"][0]
         assert last["last_price"] == "99.95"
+        await user.stop()
+
+
+@pytest.mark.long
+@pytest.mark.parametrize("entry", ENTRIES)
+async def test_a_play_follows_the_orderbook_file_and_warns_without_it(tmp_path, entry):
+    day = Flow({"XYZ": 1_000_000}, 200, is_itch=False, halts=False).lines
+    messages, orderbook = with_levels(day, 1)
+    path = write_pair(tmp_path, messages, orderbook)
+    words = (path, "--entry", entry, "--symbols", "AAPL", "--speed", "max")
+
+    async with embedded_exchange(tmp_path / "x") as local:
+        code, table, errors = await local.command("play", *map(str, words), "--no-orderbook")
+        assert (code, errors.count("has only 1 price level. Without an orderbook file")) == (0, 1)
+        assert "repairs of the book" in table
+        reports = []
+        user = FixClient(local.config.addresses.fix[0], "CLIENT1", lambda m, _: reports.append(m))
+        facts = await play(local, *words, "--keep-orders")
+        offline = backtest(Watcher(), Settings(flow=path)).flow
+        for key in ("executions", "executions_reproduced", "repairs", "orderbook", "warnings"):
+            assert facts[key] == offline[key]
+        assert facts["rejected"] == facts["trades_between_recorded"] == 0
+        book = await local.verb("book", "AAPL")
+        ask, _, bid, _ = map(int, orderbook[-1].split(","))
+        assert [parse_price(book[side][0]["price"]) for side in ("asks", "bids")] == [ask, bid]
+
+        await user.start()
+        user.send("D", new_order_single("mine", "AAPL", "1", 100, "100.00"))
+        await wait_for(lambda: reports, "the order rests", 60)
+        write_pair(tmp_path, ["34200,1,1,5,990000,1"], ["1000000,50,990000,5"])
+        facts = await play(local, *words)
+        assert (facts["open_orders"], facts["trades_with_others"]) == (
+            1,
+            0,
+        )  # the offer is post-only
         await user.stop()
 
 

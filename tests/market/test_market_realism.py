@@ -27,7 +27,7 @@ REAL_HOUR |= {"spread_bps": 3.24, "volatility_bps": 0.89, "side_autocorrelation"
 
 
 def measured(path):
-    return measure(row for piece in FlowFile(path).pieces() for row in piece)
+    return measure(row for piece in FlowFile(path, repairs=False).pieces() for row in piece)
 
 
 def realism(tmp_path, rows, *options):

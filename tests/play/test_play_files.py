@@ -48,7 +48,11 @@ def read(tmp_path):
     def rows_of(content, symbols=(), name=NAME, until_ns=None):
         path = tmp_path / name
         path.write_bytes(content.encode() if isinstance(content, str) else content)
-        return [row for rows in FlowFile(path, symbols, until_ns).pieces() for row in rows]
+        return [
+            row
+            for rows in FlowFile(path, symbols, until_ns, repairs=False).pieces()
+            for row in rows
+        ]
 
     return rows_of
 
@@ -100,6 +104,7 @@ def reordered(text):
         gzip.compress(SAMPLE.encode()),
         gzip.compress(SAMPLE[:30].encode()) + gzip.compress(SAMPLE[30:].encode()),
         lzma.compress(SAMPLE.encode()),
+        bz2.compress(SAMPLE.encode()),
     ],
     ids=lambda content: "",
 )
@@ -179,7 +184,7 @@ def test_the_fields_of_itch_messages(read):
     added, reduced, replaced, crossed, paused = read(itch_file(messages))
     assert added == Row(1, 5, RowKind.ADD, "AB", 11, False, 100, 25_000)
     assert (reduced.kind, reduced.order_id, reduced.shares) == (RowKind.REDUCE, 11, 30)
-    assert replaced[2:] == (RowKind.REPLACE, "", 11, True, 50, 26_000, 12, 0, True)
+    assert replaced == Row(3, 7, RowKind.REPLACE, "", 11, True, 50, 26_000, 12)
     assert (crossed.kind, crossed.order_id, crossed.shares) == (RowKind.EXECUTE_IN_CROSS, 12, 5)
     assert (paused.kind, paused.symbol) == (RowKind.HALT, "AB")
 
@@ -280,7 +285,7 @@ def tar_archive():
         (b"PK\x03\x04....", "a zip archive"),
         (b"\xd4\xc3\xb2\xa1....", "a packet capture"),
         (b"\x00\x05T\x00\x00\x00\x01", "ITCH 4.1"),
-        (bz2.compress(b"x"), "bzip2"),
+        (bz2.compress(gzip.compress(b"x")), "compressed twice"),
         (gzip.compress(lzma.compress(b"x")), "compressed twice"),
         (tar_archive(), "a tar archive"),
     ],
@@ -332,7 +337,7 @@ def test_memory_follows_the_open_orders_and_not_the_file(tmp_path):
 
 
 def kinds_in(name):
-    pieces = FlowFile(public_file(name)).pieces()
+    pieces = FlowFile(public_file(name), repairs=False).pieces()
     return Counter(row.kind.name for rows in pieces for row in rows)
 
 

@@ -100,3 +100,8 @@ def test_the_band_follows_the_jumps_between_trades():
     profile = profile_of(*rows)
     assert profile.opening_price == 1_000
     assert (profile.narrowest_band_bps, profile.safe_band_bps) == (2_000, 3_200)
+
+
+def test_a_hidden_trade_behind_a_recorded_order_reaches_only_orders_ahead_of_it():
+    requests, _ = translated(add(1, price=99_900), row("HIDDEN_EXECUTION", 0, 60, 99_000))
+    assert requests[1:] == ["TAKE 0 sell 60 at 100000"]

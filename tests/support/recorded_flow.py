@@ -1,4 +1,4 @@
-"""Seeded order flow from a model market with price-time priority, as LOBSTER and ITCH files.
+"""Seeded order flow from a model market with price-time priority, in each file format.
 
 Every execution takes the first order at the best price, so an exchange that gets the rows in their
 order reproduces all of them. `steps` is what its log must then show.
@@ -9,6 +9,7 @@ from __future__ import annotations
 import os
 import random
 from dataclasses import dataclass
+from datetime import UTC, datetime
 from pathlib import Path
 
 import pytest
@@ -20,6 +21,10 @@ OPEN_NS = 34_200 * 10**9
 FOLDER_VARIABLE = "EXCHANGE_FLOWS"
 AAPL_HOUR = "AAPL_2012-06-21_34200000_37800000_message_50.csv.xz"
 RITCH_SAMPLE = "ex20101224.TEST_ITCH_50.gz"
+MBO_HEADER = (
+    "ts_recv,ts_event,rtype,publisher_id,instrument_id,action,side,price,size,channel_id,order_id,"
+    "flags,ts_in_delta,sequence,symbol"
+)
 
 
 def public_file(name):
@@ -34,6 +39,18 @@ def public_file(name):
 def itch_file(messages, has_lengths=True):
     framed = (itch50.encode(each) for each in messages)
     return b"".join((len(each) * has_lengths).to_bytes(2) + each for each in framed)
+
+
+def mbo_line(time_ns, symbol, action, side, price, size, order_id, flags=128, is_raw=False):
+    """A record of 17 July 2025. `price` is in 1/10,000, or None. `is_raw`: as whole numbers."""
+    time = 1_752_710_400 * 10**9 + time_ns
+    if is_raw:
+        price = 2**63 - 1 if price is None else price * 100_000
+    else:
+        time = f"{datetime.fromtimestamp(time // 10**9, UTC):%Y-%m-%dT%H:%M:%S}.{time % 10**9:09}Z"
+        price = "" if price is None else f"{price / 10_000:.9f}"
+    head = f"{time},{time},160,2,{sum(symbol.encode())}"
+    return f"{head},{action},{side},{price},{size},0,{order_id},{flags},0,0,{symbol}"
 
 
 def directory(locate, symbol, time_ns=0):
@@ -54,7 +71,7 @@ class Flow:
 
     def __init__(self, prices, rows, *, is_itch, seed=1, apart_ns=1_000_000, halts=True):
         self.random = random.Random(seed)
-        self.lines, self.steps = [], []
+        self.lines, self.steps, self.records = [], [], [MBO_HEADER]
         self.messages = [directory(n, symbol) for n, symbol in enumerate(prices, 1)]
         self.executions = self.hidden = self.last_id = 0
         self.books = {symbol: [] for symbol in prices}
@@ -77,6 +94,10 @@ class Flow:
     def lobster(self):
         return "".join(f"{line}\n" for line in self.lines).encode()
 
+    def databento(self):
+        """Of a flow without halts that is not `is_itch`."""
+        return "".join(f"{line}\n" for line in self.records).encode()
+
     def itch(self, has_lengths=True):
         return itch_file(self.messages, has_lengths)
 
@@ -85,6 +106,10 @@ class Flow:
         side = 1 if order.is_buy else -1
         self.lines.append(f"{seconds},{kind},{order.id},{shares},{order.price},{side}")
         self.messages.append(message)
+        for action in {1: "A", 2: "C", 3: "C", 4: "TFC", 5: "T"}.get(kind, ""):
+            is_trade = action == "T"
+            terms = "AB"[order.is_buy != is_trade], order.price, shares, order.id * (not is_trade)
+            self.records.append(mbo_line(self.time_ns, self.symbol, action, *terms))
 
     def step(self, what, order, shares):
         self.steps.append((what, self.symbol, order.price, shares))

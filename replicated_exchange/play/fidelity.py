@@ -1,0 +1,119 @@
+"""The figures and warnings that show how closely a play or a backtest has followed its file."""
+
+from __future__ import annotations
+
+from typing import Any, Final
+
+from exchange.output import counted
+from replicated_exchange.play.files import FlowFile
+from replicated_exchange.play.lobster import LobsterReader
+from replicated_exchange.play.requests import Skipped, Translator
+
+LOW_SHARE: Final = 0.9
+ENOUGH_LEVELS: Final = 50
+"""The fewest levels of LOBSTER that were measured to give the market without an orderbook file."""
+_MANY_FLAWS: Final = 0.01
+"""Repairs and unknown orders for each row. They reveal few levels if the file's name does not."""
+_FEWEST_FLAWS: Final = 10
+_GET_ORDERBOOK: Final = (
+    "Put the orderbook file of the same download beside it, or name that file with --orderbook"
+)
+
+
+def execution_facts(
+    translator: Translator, reproduced: int, between_recorded: int, with_others: int
+) -> dict[str, Any]:
+    """Keys of --json."""
+    executions = translator.executions
+    return {
+        "executions": executions,
+        "executions_reproduced": reproduced,
+        "reproduced_share": round(reproduced / executions, 6) if executions else None,
+        "trades_between_recorded": between_recorded,
+        "trades_with_others": with_others,
+        "repairs": translator.repairs,
+    }
+
+
+def file_facts(file: FlowFile, translator: Translator, facts: dict[str, Any]) -> dict[str, Any]:
+    """Further keys. `facts` has `rejected` and the keys of execution_facts."""
+    found = (file_warning(file, translator), _share_warning(file, facts))
+    return {
+        "orderbook": file.orderbook and str(file.orderbook),
+        "warnings": [each for each in found if each],
+    }
+
+
+def file_warning(file: FlowFile, translator: Translator) -> str:
+    """A sentence if the file lacks a part of its market, whatever exchange plays it."""
+    name = file.path.name
+    if file.gaps:
+        return (
+            f"{name} marks {file.gaps:,} records as following a loss of data, so its book may be "
+            "wrong: choose another day, or a time before the loss"
+        )
+    if not _lacks_orderbook(file):
+        return ""
+    flaws = translator.repairs + translator.skipped[Skipped.NEVER_ADDED]
+    if file.levels is not None and file.levels < ENOUGH_LEVELS:
+        cause = f"has only {counted(file.levels, 'price level')}"
+    elif flaws >= max(_MANY_FLAWS * translator.rows, _FEWEST_FLAWS):
+        cause = "omits many additions and deletions, as files with few price levels do"
+    else:
+        return ""
+    return (
+        f"{name} {cause}. Without an orderbook file, its best prices often differ from the "
+        f"recorded ones. {_GET_ORDERBOOK}"
+    )
+
+
+def _lacks_orderbook(file: FlowFile) -> bool:
+    return file.format_name == LobsterReader.format_name and file.orderbook is None
+
+
+def _share_warning(file: FlowFile, facts: dict[str, Any]) -> str:
+    share, executions = facts["reproduced_share"], facts["executions"]
+    if share is None or share >= LOW_SHARE:
+        return ""
+    missed = executions - facts["executions_reproduced"]
+    others, rejected = facts["trades_with_others"], facts["rejected"]
+    if others and 2 * (others + rejected) >= missed:
+        remedy = (
+            "Other orders have traded in their place, and recorded orders do not react to that. "
+            "Trade less, or treat the result as an estimate"
+        )
+    elif 2 * rejected >= missed:
+        remedy = "The exchange has rejected recorded orders: remove the causes, and try again"
+    elif _lacks_orderbook(file):
+        remedy = _GET_ORDERBOOK
+    elif file.orderbook:
+        remedy = (
+            "The prices follow the orderbook file, but the places in the queues are uncertain: "
+            "use a recording with more levels"
+        )
+    else:
+        remedy = (
+            "Use a recording that starts with an empty book or a snapshot, of a venue that trades "
+            "by price and time"
+        )
+    found = f"only {_percent(share)} of the {executions:,} recorded executions were reproduced"
+    return f"{found}. {remedy}"
+
+
+def table_values(facts: dict[str, Any]) -> dict[str, str]:
+    """The lines of these facts in the table of a result."""
+    share = facts["reproduced_share"]
+    values = {
+        "repairs of the book": f"{facts['repairs']:,}",
+        "recorded executions": f"{facts['executions']:,}",
+        "  reproduced": f"{facts['executions_reproduced']:,}"
+        + ("" if share is None else f" ({_percent(share)})"),
+        "trades between recorded orders": f"{facts['trades_between_recorded']:,}",
+    }
+    if not facts["repairs"]:
+        del values["repairs of the book"]
+    return values
+
+
+def _percent(share: float) -> str:
+    return f"{100 * share:.1f} %"
