@@ -194,7 +194,7 @@ COMMANDS = {
     "market closing-auction": ("exchange.commands.market", "Collect orders for the closing auction."),
     "market emergency-close": ("exchange.commands.market", "Close at once and cancel every order."),
     "market end-day": ("exchange.commands.market", "End the trading day now."),
-    "market fair-access": ("exchange.commands.fair_access", "Delay or batch the orders that could trade on arrival."),
+    "market fair-access": ("exchange.commands.fair_access", "Delay or batch the orders that take liquidity."),
     "market fair-access report": ("exchange.commands.fair_access", "Show the measured delay, and the latency and the won races of each firm."),
     "market fair-access set": ("exchange.commands.fair_access", "Set the rule of instruments, also while they trade."),
     "market fair-access show": ("exchange.commands.fair_access", "List the instruments with a delay or batches, and the orders that wait now."),

@@ -11,6 +11,7 @@ order.
 from __future__ import annotations
 
 from collections.abc import Mapping
+from functools import partial
 from typing import Final
 
 from oms import commands as c
@@ -29,8 +30,8 @@ from oms.state.fair_access import line_of
 from oms.state.sessions import Session
 from oms.state.waiting import Waiter
 from oms.state.work import JobKind
+from oms.trading import commitments
 from oms.trading.cancels import continue_cancels
-from oms.trading.delays import delayed_with
 from oms.trading.kill_switch import watch_limits
 from oms.trading.work import continue_jobs, finish_instrument, room_left, spend, take_turn
 
@@ -151,7 +152,7 @@ class Dispatcher:
         if is_busy and may_join and symbol not in state.waiting.lines:
             state.work.prefer(JobKind.CHANGE_INSTRUMENT, symbol)  # thousands may await their phase
         has_line = is_busy or symbol in state.waiting.lines
-        of_order = self._awaited_line(session, command)
+        of_order = self._awaited_line(session, command, state.last_time_ns)
         if not (has_line or of_order or session.waits):
             return None
         cancels_one = _OF_SESSIONS[command[0]].cancels_one
@@ -199,20 +200,21 @@ class Dispatcher:
             return symbol
         return next(iter(listings), "") if self._state.work.has(JobKind.START_DAY) else symbol
 
-    def _awaited_line(self, session: Session, command: Command) -> str:
-        """The line in which a command waits because it would change or end a delayed order of its
-        session; otherwise "". An order that its owner could withdraw would be a free option."""
-        state = self._state
-        if (of_session := state.fair_access.of_sessions.get(session.name)) is None:
+    def _awaited_line(self, session: Session, command: Command, time_ns: int) -> str:
+        """The line in which a command of this time waits because it could change what a delayed
+        order of its firm does; otherwise "". That would be a free option."""
+        state, declared, order_id = self._state, _OF_SESSIONS[command[0]], 0
+        if not state.fair_access.waiting:
             return ""
-        declared = _OF_SESSIONS[command[0]]
         if declared.cancels_many and (command[0] != _CLOSE_SESSION or session.cancel_on_disconnect):
-            chosen = declared.symbol(state, session, command)
-            order_ids = [number for number, symbol in of_session.values() if chosen in ("", symbol)]
-            return line_of(max(order_ids)) if order_ids else ""
-        order = declared.changes(state, session, command) if declared.changes else None
-        delayed = delayed_with(state, order) if order is not None and order.leaves_qty else None
-        return "" if delayed is None else line_of(delayed.order_id)
+            symbol = declared.symbol(state, session, command)
+            order_id = commitments.awaited_by_mass_cancel(state, session, symbol, time_ns)
+        elif command[0] == CommandKind.ALLOCATE_SHARES:
+            symbol = declared.symbol(state, session, command)
+            order_id = commitments.awaited_by_allocation(state, symbol, time_ns)
+        elif declared.changes and (order := declared.changes(state, session, command)):
+            order_id = order.leaves_qty and commitments.awaited_by_change(state, order, time_ns)
+        return line_of(order_id) if order_id else ""
 
     def _is_busy(self, symbol: str) -> bool:
         listing = self._state.listings.get(symbol)
@@ -221,11 +223,11 @@ class Dispatcher:
     def _busy_symbol(self, name: str, waiter: Waiter) -> str:
         """The line that blocks a command: a busy instrument, or a delayed order."""
         state, symbol, command = self._state, waiter.symbol, waiter.command
-        if state.fair_access.holds_line(name, symbol):
+        if state.fair_access.holds_line(symbol):
             return symbol
         if command and not self._is_busy(symbol):
             # Its order may have come into being since it was queued.
-            if of_order := self._awaited_line(state.sessions[name], command):
+            if of_order := self._awaited_line(state.sessions[name], command, waiter.time_ns):
                 return of_order
             symbol = self._symbol_for(state.sessions[name], command)
         return symbol if self._is_busy(symbol) else ""
@@ -286,13 +288,13 @@ class Dispatcher:
 
     def _release_orders(self, state: ExchangeState, command: Command) -> list[Event]:
         """The commands that have waited for the released orders follow at once."""
-        events = release_orders(state, command)
+        events = release_orders(state, command, partial(self._serve, _COMMANDS_TOGETHER))
         return events + self._serve(_COMMANDS_TOGETHER) if events else events
 
     def has_work(self) -> bool:
         """Whether a waiting command needs ContinueWork. One behind a delayed order does not."""
         access, queues = self._state.fair_access, self._state.waiting.queues
-        return any(not access.holds_line(name, queue[0].symbol) for name, queue in queues.items())
+        return any(not access.holds_line(queue[0].symbol) for queue in queues.values())
 
     def _continue_work(self, state: ExchangeState, command: Command) -> list[Event]:
         """The mass cancels, the jobs and the commands that wait each take their share."""

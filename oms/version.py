@@ -67,6 +67,9 @@ class Rules:
         self.partial_entries_keep_exits = since_6
         """The shares of a partly filled entry have their stop-loss at once, and keep both exits
         when the rest of the entry ends."""
+        self.delays_every_taker = since_6
+        """Under fair access an order waits at the start of any turn in which it could trade, and
+        its firm cannot change the outcome meanwhile."""
 
         # Accounts
         self.describes_accounts = since_5

@@ -1,4 +1,4 @@
-"""fair-access: delays and random batches for orders that could trade on arrival."""
+"""fair-access: delays and random batches for orders that take liquidity."""
 
 from __future__ import annotations
 
@@ -17,7 +17,7 @@ from exchange.config.fair_access import rule_text
 from exchange.config.file import Config
 from exchange.output import Table, report
 from oms.commands import CommandKind, SetAccessRules
-from oms.events import EventKind, OrderReleased
+from oms.events import EventKind, HaltLocked, OrderReleased
 from oms.state.fair_access import LONGEST_WAIT_MS, AccessRule
 from posttrade.reports.races import Races
 
@@ -29,7 +29,7 @@ _SYMBOLS_MAX: Final = 200
     "market fair-access", epilog="Example: exchange market fair-access set AAPL --delay-ms 3"
 )
 def fair_access() -> None:
-    """Delay or batch the orders that could trade on arrival."""
+    """Delay or batch the orders that take liquidity."""
 
 
 @acting_verb(fair_access, "set", "exchange market fair-access set AAPL MSFT --delay-ms 3")
@@ -76,10 +76,12 @@ def show_report(
     """Show the measured delay, and the latency and the won races of each firm.
 
     Orders of several firms race if they are on one side and wait at the same time. A firm's lag is
-    the time by which it reached the log later than the first firm of a race. A follower sends the
-    events, so the report does not slow trading. --from also takes the number of an event.
+    the time by which it reached the log later than the first firm of a race. `halts` counts the
+    uses of a firm's own kill switch while its orders waited. A follower sends the events, so the
+    report does not slow trading. --from also takes the number of an event.
     """
-    reader, races = event_reader(config, None, kinds=(int(EventKind.ORDER_RELEASED),)), Races()
+    kinds = int(EventKind.ORDER_RELEASED), int(EventKind.HALT_LOCKED)
+    reader, races = event_reader(config, None, kinds=kinds), Races()
     first = None
     if start and start.isascii() and start.isdigit():
         first, start = click.IntRange(1, 2**63 - 1)(start), None
@@ -92,8 +94,10 @@ def show_report(
             raise Failed(f"--from {first}: the last event is {last.number}")
         async for batch in reader.batches(Position(number=first - 1) if first else None, last):
             for _, event in batch.events if since_ns <= batch.time_ns < end_ns else ():
-                order = OrderReleased(*event)
-                if symbol in ("", order.symbol):
+                if event[0] == EventKind.HALT_LOCKED:
+                    if symbol in ("", (halt := HaltLocked(*event)).symbol):
+                        races.take_halt(halt)
+                elif symbol in ("", (order := OrderReleased(*event)).symbol):
                     races.take(batch.time_ns, order)
 
     with reraised(ClientRefused, Failed):

@@ -53,7 +53,7 @@ class InstrumentSection:
     index_weight: Annotated[int, Meta(ge=0, le=1_000_000_000, examples=[1])] = 0
     """Weight in the index that the circuit breakers watch; 0: not in the index."""
     delay_ms: Annotated[int, Meta(ge=0, le=1_000, examples=[3])] = 0
-    """An order that could trade on arrival waits this long, while cancels do not; 0: no delay."""
+    """An order that could take liquidity waits this long, while cancels do not; 0: no delay."""
     batch_ms: Annotated[int, Meta(ge=0, le=1_000, examples=[3])] = 0
     """Instead of `delay_ms`: such orders form batches of this length, in which the firms take turns
     in a random sequence; 0: no batches."""

@@ -45,7 +45,13 @@ typedef struct {
     const Record *order;
 } Subject;
 
-/* Dispatcher._symbol_for. False: only Python can find it, or the session has delayed orders. */
+static bool has_access_rule(const Store *store, uint32_t book)
+{
+    return book != NO_BOOK && FIELD(store->books[book]->object, Listing, access) != Py_None;
+}
+
+/* Dispatcher._symbol_for. False: only Python can find it, or the command may have to wait for a
+ * delayed order. */
 static bool find_subject(Run *run, const Command *command, Subject *subject)
 {
     Store *store = run->store;
@@ -65,7 +71,8 @@ static bool find_subject(Run *run, const Command *command, Subject *subject)
     if (book == NO_BOOK && subject->order)
         book = subject->order->book;
     subject->listing = book == NO_BOOK ? NULL : store->books[book]->object;
-    return true;
+    return !has_access_rule(store, book) &&
+           !(subject->order && has_access_rule(store, subject->order->book));
 }
 
 static bool is_busy(PyObject *listing)
@@ -199,9 +206,10 @@ Outcome start_waiter(Run *run, PyObject *name, PyObject *waiter, Command *comman
     Reader reader = reader_of(text_of_bytes(request));
     Subject subject;
     read_command(run->store, &reader, command);
-    if (command->kind == FOR_PYTHON || !find_subject(run, command, &subject) ||
-        is_busy(subject.listing) ||
-        is_busy(PyDict_GetItem(FIELD(run->state, ExchangeState, listings), symbol)))
+    PyObject *listing = PyDict_GetItem(FIELD(run->state, ExchangeState, listings), symbol);
+    bool awaits_an_order = listing == NULL && PyUnicode_GET_LENGTH(symbol) > 0;
+    if (command->kind == FOR_PYTHON || awaits_an_order || !find_subject(run, command, &subject) ||
+        is_busy(subject.listing) || is_busy(listing))
         return LEFT_TO_PYTHON;
     Outcome outcome = handle(run, command);
     if (outcome == LEFT_TO_PYTHON || outcome == RAISED)

@@ -119,8 +119,7 @@ class CancelReason(IntEnum):
     """Continuous trading ended while the order waited for a speed bump or a batch.
     Remedy: Enter it again when the instrument accepts orders."""
     TOO_MANY_WAITING = 47
-    """The firm has 1,000 delayed orders in the instrument, or the account had 100 pegged orders
-    when this one was released.
+    """The firm has 1,000 delayed orders in the instrument.
     Remedy: Send fewer orders at a time."""
     LINKED = 55
     """Another order of the same bracket, OCO or OTO has been filled, triggered, canceled or busted.

@@ -11,7 +11,7 @@ from oms.events.order_fields import OrderFields, named_tuple
 
 
 class AccessRuleSet(NamedTuple):
-    """From now on an order that could trade on arrival in this instrument waits for `delay_ms`, or
+    """From now on an order that could take liquidity in this instrument waits for `delay_ms`, or
     for the end of a batch of `batch_ms`. If both are 0, it trades at once."""
 
     kind: int
@@ -21,10 +21,22 @@ class AccessRuleSet(NamedTuple):
     batch_ms: int
 
 
+class HaltLocked(NamedTuple):
+    """A firm's kill switch has canceled orders in an instrument in which orders of the firm waited
+    under fair access. The firm cannot lift that halt before `until_ns`."""
+
+    kind: int
+    owner: str
+    symbol: str
+    firm: str
+    until_ns: int
+
+
 @named_tuple
 class OrderDelayed(OrderFields):
-    """The order could trade now, and waits under the instrument's rule of fair access until
-    `release_ns` or a little later. It is open, but not in the book."""
+    """The order could take liquidity, or meet a waiting order of its firm. It waits under the
+    instrument's rule of fair access until `release_ns` or a little later. It is open, but not in
+    the book."""
 
     release_ns: int
     is_batched: bool
@@ -36,7 +48,8 @@ class OrderDelayed(OrderFields):
 class OrderReleased(OrderFields):
     """The wait that started at `arrived_ns` and was due to end at `release_ns` is over. The order
     is now matched, under a new order reference number. `is_marketable` says whether its price still
-    reaches an order of the other side."""
+    reaches an order of the other side. If trading has stopped, the wait ends early, and the order
+    stays for the reopening."""
 
     arrived_ns: int
     release_ns: int

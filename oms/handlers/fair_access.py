@@ -8,21 +8,29 @@ from __future__ import annotations
 
 import hashlib
 from collections import defaultdict
+from collections.abc import Callable
+from contextlib import nullcontext
 from itertools import takewhile, zip_longest
-from typing import Final
+from typing import Final, TypeAlias
 
 from oms.commands import Command
 from oms.events import Event
 from oms.state.exchange_state import ExchangeState
-from oms.state.fair_access import Access, Ticket
+from oms.state.fair_access import Access, Ticket, line_of
+from oms.state.order_state import is_liquidation
 from oms.state.trading_state import Listing
 from oms.trading.kill_switch import watch_limits
+from oms.trading.mark_quotes import without_confirmation
 from oms.trading.special_trading import SpecialTrading
 from oms.trading.work import spend
 
 EVENTS_TOGETHER = 600
 """A ReleaseOrders gives no further turn after so many events. The next entry continues."""
 _EVENT_UNITS: Final = 5
+
+Serve: TypeAlias = Callable[[], list[Event]]
+"""Carries out the commands that may go on. Those that have waited for an order precede the next
+release, so that a maker's cancel loses no more time than it must."""
 
 
 def next_release_ns(state: ExchangeState) -> int | None:
@@ -31,15 +39,17 @@ def next_release_ns(state: ExchangeState) -> int | None:
     return min(times, default=None)
 
 
-def release_orders(state: ExchangeState, command: Command) -> list[Event]:
+def release_orders(state: ExchangeState, command: Command, serve: Serve) -> list[Event]:
     _, random_number, is_new_leader = command
     if is_new_leader:
         for access in state.fair_access.waiting.values():
             _postpone(access, state.last_time_ns + access.wait_ns)
-    return release_until(state, state.last_time_ns, random_number)
+    return release_until(state, state.last_time_ns, random_number, serve)
 
 
-def release_until(state: ExchangeState, until_ns: int, random_number: bytes) -> list[Event]:
+def release_until(
+    state: ExchangeState, until_ns: int, random_number: bytes, serve: Serve = list
+) -> list[Event]:
     """Give turns to the orders with a release time up to `until_ns`. The instrument that has waited
     longest goes first. One that is busy, or has earlier commands in its line, is left for later."""
     waiting = (state.listings[symbol] for symbol in state.fair_access.waiting)
@@ -57,9 +67,14 @@ def release_until(state: ExchangeState, until_ns: int, random_number: bytes) -> 
                 break
             if ticket.awaits_draw:
                 _draw(listing, random_number)
-            events += SpecialTrading(state, listing).release()
+            order = next(iter(listing.delayed.values()))
+            is_awaited = ticket.limit and line_of(order.order_id) in state.waiting.lines
+            with without_confirmation(listing) if is_liquidation(order) else nullcontext():
+                events += SpecialTrading(state, listing).release()
             if state.ledger is not None and state.ledger.touched:
                 events += watch_limits(state)  # quote protection acts before the next order
+            if is_awaited and not listing.is_busy:
+                events += serve()
     if events:
         spend(state, _EVENT_UNITS * len(events))
     return events

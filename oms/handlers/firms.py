@@ -26,9 +26,11 @@ from oms.events.firms import FirmRefusal
 from oms.events.users import TO_WEB_GATEWAYS
 from oms.handlers.accounts import RefusedError, checked_party, refusal_of_limits, set_limits
 from oms.state.exchange_state import ExchangeState
+from oms.state.fair_access import LOCK_S
 from oms.state.firm_actions import REASON_LENGTH_MAX, FirmAction
+from oms.trading.commitments import lock_halt
 from oms.trading.consequences import breach_in
-from oms.trading.kill_switch import put_status, watch_limits
+from oms.trading.kill_switch import put_status, sessions_of, watch_limits
 
 _ANSWERED: Final = int(EventKind.FIRM_REQUEST_ANSWERED)
 _FIRM: Final = int(Setter.FIRM)
@@ -123,8 +125,12 @@ def use_kill_switch(state: ExchangeState, command: Command) -> list[Event]:
         _check_own(state, firm, scope, name)
         party, statuses = Party(int(scope), name, symbol), state.statuses
         _check_status(state, party, status)
-        events = put_status(state, party, int(status), by_firm=True)
+        halts = status == Status.HALTED
+        locks = lock_halt(state, firm, party, sessions_of(state, party)) if halts else []
+        events = put_status(state, party, int(status), by_firm=True) + locks
         done = f"{party.describe()} is {Status(status).name.lower()}"
+        if locks:
+            done += f" for at least {LOCK_S} s, because orders of the firm wait under fair access"
         if (other := statuses.of(party)) > status:
             done = (
                 f"the firm has set {party.describe()} to {Status(status).name.lower()}, but the "
@@ -143,6 +149,13 @@ def _check_status(state: ExchangeState, party: Party, status: int) -> None:
     if status == Status.REDUCING and state.ledger is None:
         text = f"{_NOT_COUNTED}, so it does not know which orders reduce one: use suspended"
         raise _DeniedError(FirmRefusal.INVALID_VALUE, text)
+    left_ns = state.locked_halts.until_ns.get(party, 0) - state.last_time_ns
+    if left_ns > 0 and status < Status.HALTED == state.statuses.of(party, by_firm=True):
+        text = (
+            f"{party.describe()} was halted while orders of the firm waited under fair access: "
+            f"lift the halt in {-(-left_ns // 10**9)} s, or ask an operator"
+        )
+        raise _DeniedError(FirmRefusal.NOT_PERMITTED, text)
     of_exchange = state.statuses.of(party)
     if status == Status.ACTIVE < of_exchange and not state.statuses.of(party, by_firm=True):
         text = (

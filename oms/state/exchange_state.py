@@ -16,7 +16,7 @@ from matching.order_book import BookSide, MatchNumbers, OrderBook, PriceLevel
 from matching.order_pool import OrderPool
 from matching.self_trade_groups import SelfTradeGroups
 from matching.stop_orders import StopOrders
-from matching.types import BookOrder
+from matching.types import BUY, BookOrder
 from oms.accounts.fee_rates import Rate, Tariff
 from oms.accounts.fees import Fees
 from oms.accounts.ledger import AccountState, Ledger, Position, Security, SessionGuard
@@ -40,7 +40,7 @@ from oms.state.dates import Dates
 from oms.state.debts import Debts
 from oms.state.dividends import Dividends
 from oms.state.expiries import Expiries
-from oms.state.fair_access import FairAccess
+from oms.state.fair_access import FairAccess, LockedHalts
 from oms.state.firm_actions import FirmActions
 from oms.state.identifiers import Identifiers
 from oms.state.indices import Indices
@@ -133,6 +133,7 @@ class ExchangeState:
     firm_actions: FirmActions = field(default_factory=FirmActions)
     competition: Competition = field(default_factory=Competition)
     fair_access: FairAccess = field(default_factory=FairAccess)
+    locked_halts: LockedHalts = field(default_factory=LockedHalts)
     mark_rules: MarkRules = field(default_factory=MarkRules)
     identifiers: Identifiers = field(default_factory=Identifiers)
     indices: Indices = field(default_factory=Indices)
@@ -420,6 +421,17 @@ class ExchangeState:
         for listing in self.listings.values():
             tickets = listing.access.tickets if listing.access else {}
             assert tickets.keys() == listing.delayed.keys(), f"{listing.symbol} has wrong tickets"
+            for order in listing.delayed.values():
+                self.note_wait(listing, order, tickets[order.order_id].limit)
+
+    def note_wait(self, listing: Listing, order: Order, limit: int) -> None:
+        """Keep a delayed order from expiring, and let the margin of a sale count at its limit. A
+        wait of rules 5 has no limit, and neither applies to it."""
+        if limit:
+            self.expiries.discard(order)
+            if order.side != BUY:
+                listing.delayed.floors[order.order_id] = limit
+                order.count_again()
 
     def note_away_prices(self, listing: Listing) -> None:
         """Record in a listing the protected prices of other venues, after one has changed."""

@@ -12,7 +12,7 @@ from oms.events import OrdStatus
 from oms.linked_orders import LinkRole
 from oms.state.exchange_state import ExchangeState
 from oms.state.names import NAMES_NO_ORDER
-from oms.state.order_state import LinkedOrder, Order, SpecialOrder, limit_of
+from oms.state.order_state import LinkedOrder, Order, SpecialOrder, floor_of
 from oms.state.sessions import Session
 from oms.state.trading_state import Listing
 
@@ -38,6 +38,7 @@ def check_invariants(state: ExchangeState) -> None:
         for order in session.open_orders.values()
         if isinstance(order, SpecialOrder) and order.terms.expire_time_ns
         if not state.routing.is_canceling(order.order_id)
+        if not _outlasts_its_time(state, order)
     )
     assert expiring == list(state.expiries), f"{expiring} expire, not {list(state.expiries)}"
     _check_routing(state)
@@ -51,6 +52,12 @@ def check_invariants(state: ExchangeState) -> None:
     if state.ledger is not None:
         _check_ledger(state.ledger, state.sessions.values())
         _check_fees(state.ledger)
+
+
+def _outlasts_its_time(state: ExchangeState, order: Order) -> bool:
+    access = state.fair_access.waiting.get(order.symbol)
+    ticket = None if access is None else access.tickets.get(order.order_id)
+    return ticket is not None and ticket.limit > 0
 
 
 def _check_routing(state: ExchangeState) -> None:
@@ -70,7 +77,11 @@ def _check_routing(state: ExchangeState) -> None:
         prices = listing.away_bid, listing.away_ask
         assert prices == routing.protected_prices(listing.symbol), f"{listing.symbol}: {prices}"
         assert all(map(routing.out_qty, listing.routed)), f"{listing.symbol}: an order is forgotten"
-        waiting |= {*listing.routed, *(order.order_id for order in listing.in_turn)}
+        waiting |= {
+            *listing.routed,
+            *listing.delayed,
+            *(order.order_id for order in listing.in_turn),
+        }
     assert set(routing.parents) <= waiting, f"{set(routing.parents) - waiting} are no parents"
 
 
@@ -185,7 +196,7 @@ def _check_ledger(ledger: Ledger, sessions: Iterable[Session]) -> None:
             held_values[held_on, is_buy] += order.held_qty * order.held_price
             open_values[position, is_buy] += order.held_qty * order.held_price
             if position.account.tracks_margin:
-                worst_price = order.held_price if is_buy else -limit_of(order)
+                worst_price = order.held_price if is_buy else -floor_of(order)
                 assert order.worst_price == worst_price, f"{what} counts at {order.worst_price}"
                 worst_prices[position][worst_price] += order.held_qty
     firms: Counter[str] = Counter()

@@ -11,6 +11,7 @@ from matching.types import BUY, FOR_AUCTIONS, PEGGED, STOPS, BookOrder, TimeInFo
 from oms.accounts.ledger import Position
 from oms.events import CancelReason, OrdStatus
 from oms.linked_orders import Link, LinkRole
+from oms.state.fair_access import DelayedOrders
 from oms.terms import NO_TERMS, Instruction, Terms, as_terms
 
 
@@ -191,8 +192,14 @@ class Order(BookOrder):
         if shares_before:
             position.count_price(self.worst_price, -shares_before)
         if shares:
-            self.worst_price = held_price if self.side == BUY else -limit_of(self)
+            self.worst_price = held_price if self.side == BUY else -floor_of(self)
             position.count_price(self.worst_price, shares)
+
+    def count_again(self) -> None:
+        """Count the held shares at the order's worst price, which may have changed."""
+        if self.held_qty and self.position is not None and self.position.account.tracks_margin:
+            self.count_price(self.held_qty, self.held_qty, self.held_price)
+            self.position.update_margin()
 
     def record_bust(self, quantity: int, price: int) -> None:
         """Remove a voided execution. A live order continues without those shares; a filled order
@@ -381,6 +388,15 @@ def is_liquidation(order: Order) -> bool:
 def limit_of(order: Order) -> int:
     """The client's limit price (0: none), or the limit that a market-to-limit order has got."""
     return order.limit if isinstance(order, SpecialOrder) and order.is_pegged else order.price
+
+
+def floor_of(order: Order) -> int:
+    """The limit of a sale. One without a limit has the worst price of its wait while it is delayed,
+    so that no other order can use the margin that it will need."""
+    limit = limit_of(order)
+    if limit or not isinstance(order.level, DelayedOrders):
+        return limit
+    return order.level.floors.get(order.order_id, 0)
 
 
 def make_special(order: Order, fields: Sequence[Any], firm: str) -> SpecialOrder:

@@ -59,7 +59,7 @@ from oms.state.dates import Dates
 from oms.state.debts import Debts
 from oms.state.dividends import Dividends
 from oms.state.exchange_state import ExchangeState
-from oms.state.fair_access import FairAccess
+from oms.state.fair_access import FairAccess, LockedHalts
 from oms.state.fee_snapshot import fee_values, restore_fees
 from oms.state.firm_actions import FirmActions
 from oms.state.identifiers import Identifiers
@@ -147,6 +147,7 @@ SECTIONS: Final[dict[str, Callable[[Iterable[Part]], Any]]] = {
     "waiting": Waiting,
     "mark_rules": MarkRules,
     "fair_access": FairAccess,
+    "locked_halts": LockedHalts,
     "identifiers": Identifiers,
     "indices": Indices,
     "short_disks": ShortDisks,

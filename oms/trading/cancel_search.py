@@ -18,7 +18,7 @@ from oms.state.exchange_state import ExchangeState
 from oms.state.order_state import Order, SpecialOrder
 from oms.state.sessions import VISITS_PER_UNIT, Session
 from oms.state.trading_state import TRADING, Listing
-from oms.trading.delays import delayed_with
+from oms.trading.commitments import awaited_by_change
 
 _order_id: Final = attrgetter("order_id")
 
@@ -157,9 +157,9 @@ class _Search:
         return self._fits(order) and self._is_free(order, order.owner, 0, order.order_id - 1)
 
     def _fits(self, order: Order) -> bool:
-        """An early cancel leaves delayed orders to the request that waits behind them."""
+        """An early cancel leaves the orders that fair access fixes to the request that waits."""
         if self._state.fair_access.waiting and self.cancel.is_early:
-            return self.cancel.fits(order) and delayed_with(self._state, order) is None
+            return self.cancel.fits(order) and not awaited_by_change(self._state, order)
         return self.cancel.fits(order)
 
     def _may_have_a_turn(self, order: Order) -> bool:

@@ -16,6 +16,7 @@ from oms.accounts.limits import AccountType, Status
 from oms.events import CancelReason, Event, EventKind
 from oms.price import BASIS_POINTS
 from oms.state.exchange_state import ExchangeState
+from oms.state.fair_access import WaitKind
 from oms.state.order_state import LIQUIDATION_GROUP, LIQUIDATION_PREFIX, Order, is_liquidation
 from oms.state.protection_rules import SECOND_NS
 from oms.state.routing import Child
@@ -114,6 +115,9 @@ def _next_closing(
     if debt and not has_come(state, debt.close_out_date):
         return None
     held = [each for each in account.positions.values() if each.quantity]
+    of_held = (state.fair_access.waiting.get(each.security.symbol) for each in held)
+    if any(each and each.of_kinds[account.name, WaitKind.LIQUIDATION] for each in of_held):
+        return None  # the fills of the order that waits may be enough
     if state.routing.children:
         children = [child for each in held for child in _awaited_children(state, each)]
         of_liquidation = (each for each in children if is_liquidation(_parent_of(state, each)))
@@ -242,4 +246,4 @@ def _close(state: ExchangeState, ledger: Ledger, closing: Closing) -> list[Event
     ordered: list[Event] = [(int(EventKind.LIQUIDATION_ORDERED), session.name, *facts)]
     trading = SpecialTrading(state, state.listings[symbol])
     with without_confirmation(state.listings[symbol]):
-        return ordered + trading.accept(order, None, may_wait=False)
+        return ordered + trading.accept(order, None, is_requested=False)

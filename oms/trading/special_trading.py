@@ -46,6 +46,7 @@ from oms.events import (
 from oms.linked_orders import LinkRole
 from oms.state import work
 from oms.state.exchange_state import ExchangeState
+from oms.state.fair_access import Ticket
 from oms.state.order_state import (
     LinkedOrder,
     Order,
@@ -60,6 +61,7 @@ from oms.state.work import Cursor, JobKind
 from oms.terms import Terms
 from oms.trading import delays, exit_sizes, protection, reports, routing
 from oms.trading.charges import charged
+from oms.trading.commitments import stands_still
 from oms.trading.holds import hold_for_turn
 from oms.trading.linked_orders import end_list, keeps_exits, note_end, others_of, start_holding
 from oms.trading.marks import note_trade
@@ -125,7 +127,7 @@ class SpecialTrading:
 
     __slots__ = (
         *("_counted", "_free_pegs", "_plain_units", "_progress", "_room"),
-        *("books", "events", "listing", "state"),
+        *("_requested", "books", "events", "listing", "state"),
     )
 
     def __init__(self, state: ExchangeState, listing: Listing) -> None:
@@ -138,6 +140,7 @@ class SpecialTrading:
         self._progress = Progress(state.last_time_ns)
         self._room = _room_of_a_command(state)
         self._free_pegs = self._counted = self._plain_units = 0
+        self._requested: Order | None = None  # the order that a member has entered or replaced
 
     def accept(
         self,
@@ -145,12 +148,13 @@ class SpecialTrading:
         memo: bytes | None,
         ends_because: int = 0,
         *,
-        may_wait: bool = True,
+        is_requested: bool = True,
         linked: Sequence[tuple[LinkedOrder, bytes]] = (),
     ) -> list[Event]:
         """Accept an order that has passed all checks. The first event is OrderAccepted. With
         `ends_because`, a CancelReason, it is canceled at once. `linked` are the other orders of its
-        list, with their memos. Fair access applies unless `may_wait` is false."""
+        list, with their memos. `is_requested` is false for an order of the exchange."""
+        self._requested = order if is_requested else None
         if order.order_type == OrderType.MARKET_TO_LIMIT:
             order.price = best_price_within_the_band(self.listing, order.side)
         if isinstance(order, SpecialOrder):
@@ -167,7 +171,7 @@ class SpecialTrading:
             self._place(other)
         if ends_because:
             self._end(order, ends_because)
-        elif may_wait and delays.must_wait(order, self.listing):
+        elif is_requested and delays.waits_on_arrival(self.state, self.listing, order):
             self._delay(order)
         else:
             self._place(order)
@@ -175,13 +179,17 @@ class SpecialTrading:
 
     def release(self) -> list[Event]:
         """Give its turn to the first delayed order, which counts as newly arrived."""
-        state, listing = self.state, self.listing
+        listing = self.listing
         order = next(iter(listing.delayed.values()))
-        ticket = delays.leave(state, listing, order)
-        order.order_reference_number = state.take_order_number()
-        wait = ticket.arrived_ns, ticket.release_ns, ticket.firm, delays.could_trade(order, listing)
-        self.report(reports.order_event(EventKind.ORDER_RELEASED, order, *wait), order)
-        if reason := delays.obstacle(order, listing):
+        ticket = self._end_wait(order)
+        if ticket.limit:
+            if reason := delays.prepare_turn(self.state, listing, order):
+                self._end(order, reason)
+            elif order.price or order.order_type != PEGGED:
+                self._trade_and_rest(order, ticket=ticket)
+            else:
+                order.level = listing.pegs
+        elif reason := delays.obstacle(order, listing):
             self._end(order, reason)
         elif order.order_type == OrderType.MARKET:
             self._trade_and_rest(order, has_waited=True)
@@ -189,21 +197,41 @@ class SpecialTrading:
             self._place(order)
         return self.settle()
 
-    def _delay(self, order: Order) -> None:
-        """Let an order that is in no container wait for its release."""
-        ticket = delays.join(self.state, self.listing, order)
-        if ticket is None:
+    def _end_wait(self, order: Order) -> Ticket:
+        ticket = delays.leave(self.state, self.listing, order)
+        order.order_reference_number = self.state.take_order_number()
+        is_marketable = delays.could_trade(order, self.listing, ticket.limit)
+        wait = ticket.arrived_ns, ticket.release_ns, ticket.firm, is_marketable
+        self.report(reports.order_event(EventKind.ORDER_RELEASED, order, *wait), order)
+        return ticket
+
+    def _delay(self, order: Order, limit: int = 0, objection: int = 0) -> None:
+        """Let an order that is in no container wait for its release; rules 5 give no limit. An
+        order that was open already needs no room, or its firm could lose a stop-loss."""
+        needs_room = order is self._requested or not limit
+        if self.state.routing.out_qty(order.order_id):
+            self.listing.await_children(order)  # it has another turn when the last has ended
+        elif needs_room and not delays.has_room(self.state, self.listing, order):
             self._end(order, CancelReason.TOO_MANY_WAITING)
         else:
+            ticket = delays.join(self.state, self.listing, order, limit, objection)
             wait = ticket.release_ns, ticket.awaits_draw
             self.report(reports.order_event(EventKind.ORDER_DELAYED, order, *wait), order)
 
     def _end_delayed(self) -> bool:
-        """Cancel the delayed orders, because trading has stopped. Return whether all are gone."""
+        """End all waits, because trading has stopped. Return whether all are gone."""
         delayed = self.listing.delayed
         while delayed and self._room > 0:
             self._room -= CANCEL_UNITS
-            self.cancel(next(iter(delayed.values())), CancelReason.TRADING_STOPPED)
+            order = next(iter(delayed.values()))
+            if delays.outlasts_a_halt(self.listing, order):
+                self._end_wait(order)
+                self.state.routing.parents.pop(order.order_id, None)
+                if isinstance(order, SpecialOrder) and order.is_pegged:
+                    self.listing.pegs.add(order)
+                self._wait_for_the_reopening(order)
+            else:
+                self.cancel(order, CancelReason.TRADING_STOPPED)
         return not delayed
 
     def replace(
@@ -242,6 +270,7 @@ class SpecialTrading:
             order.record_replace(quantity)
             if order.position is not None:
                 order.hold(order.leaves_qty, price_to_hold(order, self.listing, state.rules))
+        self._requested = order
         session.names.rename(order, cl_ord_id, number_key)
         event = reports.order_replaced(order, order.leaves_qty, orig_cl_ord_id, limit_of(order))
         self.events.append(reports.with_end(event, order, memo))
@@ -251,7 +280,7 @@ class SpecialTrading:
         if ends_because:
             self._report_deleted(displayed_number)
             self._end(order, ends_because)
-        elif not keeps_place and delays.must_wait(order, self.listing):
+        elif not keeps_place and delays.waits_on_arrival(state, self.listing, order):
             self._report_deleted(displayed_number)
             self._delay(order)
         elif not keeps_place:
@@ -437,7 +466,7 @@ class SpecialTrading:
         one, or its owner could take a quote at once by lowering a minimum."""
         place = len(self.events)
         self.listing.take_out(waiting)
-        if delays.has_rule(self.listing):
+        if delays.has_rule(self.listing) and not self.state.rules.delays_every_taker:
             self._delay(waiting)
         else:
             self._trade_and_rest(waiting)
@@ -485,9 +514,16 @@ class SpecialTrading:
             self._trade_and_rest(order, replaced_number)
 
     def _trade_and_rest(
-        self, order: Order, replaced_number: int | None = None, *, has_waited: bool = False
+        self,
+        order: Order,
+        replaced_number: int | None = None,
+        *,
+        has_waited: bool = False,
+        ticket: Ticket | None = None,
     ) -> None:
-        """Start an order's turn: it trades as far as its account allows, then rests or ends."""
+        """Start an order's turn: it trades as far as its account allows, then rests or ends. Under
+        fair access it waits first if it could trade, unless it comes with the `ticket` of a
+        wait."""
         listing = self.listing
         if type(order) is LinkedOrder and not self._cap_arriving(order):
             self._report_deleted(replaced_number)
@@ -505,8 +541,14 @@ class SpecialTrading:
             self._clear_way(order, limit)
         if listing.short_sale_days > 0 and self._is_barred(order, limit):
             covered, objection = 0, int(CancelReason.SHORT_SALE_RESTRICTED)
+        elif ticket is not None:
+            covered, objection = delays.hold_at_release(self.state, listing, order, limit, ticket)
         else:
             covered, objection = hold_for_turn(self.state, listing, order, limit, has_waited)
+            if listing.access and delays.waits_at_its_turn(self.state, listing, order, covered):
+                self._report_deleted(replaced_number)
+                self._delay(order, covered, objection)
+                return
         stage = _END if covered <= 0 else _SWEEP if _needed_qty(order) == 1 else _CHECK
         turn = MatchProgress(
             order, stage, limit, covered, objection, replaced_number, listing.leaving
@@ -855,6 +897,8 @@ class SpecialTrading:
         listing, best = self.listing, pegs.best
         orders = listing.pegs.may_move(pegs.after, *best)
         moving = (each for each in orders if each.price != price_of_peg(each, listing, *best))
+        if listing.delayed:
+            moving = (each for each in moving if not stands_still(self.state, listing, each))
         return list(islice(moving, most))
 
     def _continue_pegs(self, pegs: PegRound) -> bool:
@@ -1067,7 +1111,7 @@ class SpecialTrading:
         order.link = order.link._replace(is_held=0)
         order.order_reference_number = self.state.take_order_number()
         self.report(reports.order_event(EventKind.ORDER_ACTIVATED, order), order)
-        if delays.must_wait(order, listing):
+        if delays.waits_on_arrival(self.state, listing, order):
             self._delay(order)
             return None
         if is_stop:

@@ -23,6 +23,7 @@ from matching.types import (
 )
 from oms.events import RejectReason, TradingState
 from oms.price import HIGHEST_PRICE
+from oms.state.fair_access import WaitKind, is_delayed
 from oms.state.order_state import Order, SpecialOrder, terms_of
 from oms.state.trading_state import COLLECTING, Listing
 from oms.terms import Instruction
@@ -116,6 +117,9 @@ def _refusal_of_another(order: Order, listing: Listing, replaced: Order | None) 
         if not is_one or (replaced is not None and replaced in others):
             continue
         count = others.count_of(order.account)
+        if others is listing.pegs and listing.access is not None:
+            count += listing.access.of_kinds[order.account, WaitKind.PEG]
+            count -= replaced is not None and is_delayed(replaced)
         if count >= most:
             return RejectReason.TOO_MANY_OF_A_KIND, count, most
     return None

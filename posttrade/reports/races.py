@@ -1,6 +1,7 @@
 """The measured delay of each instrument with fair access, and the races of each firm.
 
-Pure: a fold of OrderReleased events. docs/reference/fair-access.md defines the figures.
+Pure: a fold of OrderReleased and HaltLocked events. docs/reference/fair-access.md defines the
+figures.
 """
 
 from __future__ import annotations
@@ -10,7 +11,7 @@ from dataclasses import dataclass, field
 from typing import Any
 
 from matching.types import BUY
-from oms.events import OrderReleased
+from oms.events import HaltLocked, OrderReleased
 
 
 class Durations:
@@ -41,6 +42,7 @@ class _Tally:
     missed: int = 0
     races: int = 0
     won: int = 0
+    halts: int = 0
     waits: Durations = field(default_factory=Durations)
     lateness: Durations = field(default_factory=Durations)
     lags: Durations = field(default_factory=Durations)
@@ -63,12 +65,19 @@ class Races:
         self._firms: defaultdict[str, _Tally] = defaultdict(_Tally)
         self._open: dict[tuple[str, bool], _Race] = {}
 
+    def take_halt(self, halt: HaltLocked) -> None:
+        self._instruments[halt.symbol].halts += 1
+        self._firms[halt.firm].halts += 1
+
     def take(self, time_ns: int, order: OrderReleased) -> None:
+        """An order whose wait has ended early, because trading has stopped, does not count."""
+        if time_ns < order.release_ns:
+            return
         for tally in (self._instruments[order.symbol], self._firms[order.firm]):
             tally.orders += 1
             tally.missed += not order.is_marketable
             tally.waits.add(time_ns - order.arrived_ns)
-            tally.lateness.add(max(time_ns - order.release_ns, 0))
+            tally.lateness.add(time_ns - order.release_ns)
         key = order.symbol, order.side == BUY
         if key in self._open and order.arrived_ns >= self._open[key].ends_ns:
             self._end(key)
@@ -97,6 +106,7 @@ class Races:
             {"symbol": symbol, "orders": each.orders, "missed": each.missed, "races": each.races}
             | _spread("wait", each.waits, min=0, p50=50, p99=99, max=100)
             | _spread("late", each.lateness, p50=50, p99=99)
+            | {"halts": each.halts}
             for symbol, each in sorted(self._instruments.items())
         ]
         firms = [
@@ -107,6 +117,7 @@ class Races:
             }
             | _spread("wait", each.waits, p50=50)
             | _spread("lag", each.lags, p50=50, p99=99)
+            | {"halts": each.halts}
             for firm, each in sorted(self._firms.items())
         ]
         return {"instruments": instruments, "firms": firms}

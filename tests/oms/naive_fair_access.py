@@ -18,6 +18,9 @@ class NaiveFairAccess:
     """`access` has (delay, batch) by symbol, `queued` the (time, command) that wait, and `early`
     the number of orders that were canceled ahead of a mass cancel."""
 
+    requested = None
+    """The order that the current command has entered or replaced."""
+
     def set_access(self, rows):
         for symbol, *times in rows:
             self.access[symbol] = tuple(times)
@@ -30,34 +33,56 @@ class NaiveFairAccess:
     def has_access_rule(self, symbol):
         return any(self.access.get(symbol, ()))
 
-    def could_trade(self, order):
+    def firm_of(self, order):
+        return self.accounts[order["account"]]["firm"]
+
+    def own_takers(self, order, price):
+        """The delayed orders of its firm that reach an order at this price, the furthest first."""
+        sign = -1 if order["side"] == 1 else 1
+        found = [
+            other
+            for other in self.delayed(order["symbol"])
+            if other["firm"] == self.firm_of(order) and (other["side"] == 1) != (order["side"] == 1)
+            if sign * other["granted"] >= sign * price
+        ]
+        return sorted(found, key=lambda other: (-sign * other["granted"], other["id"]))
+
+    def stands_still(self, order):
         instrument = self.instruments[order["symbol"]]
-        if order["tif"] == 7 or self.term(order, "bits") & 2:
+        if order["where"] != "book" or not self.own_takers(order, order["price"]):
             return False
-        if self.waits_for_trigger(order):
-            return bool(instrument["last"]) and self.is_reached(order, instrument["last"])
+        is_outside = self.is_outside(instrument, order["side"], order["price"])
+        return not (instrument["luld"] and is_outside)
+
+    def only_posts(self, order):
+        return self.term(order, "bits") & 2 and not self.is_conditional(order)
+
+    def must_wait(self, order, limit):
+        if not self.has_access_rule(order["symbol"]) or limit <= 0:
+            return False
+        if self.own_takers(order, limit):
+            return True
+        firms = {other["firm"] for other in self.delayed(order["symbol"])}
+        if self.only_posts(order) and self.firm_of(order) not in firms:
+            return False
+        return any(self.leaves(order) >= self.least(o) for o in self.opponents(order, limit))
+
+    def could_trade(self, order):
         limit = order["price"]
         if order["kind"] in (1, 3):
-            limit = self.band(instrument)[order["side"] == 1]
-        if order["kind"] == 80:
-            limit = self.peg_price(order, self.displayed(order["symbol"]))
-        return limit > 0 and self.opponents(order, limit) != []
+            limit = self.band(self.instruments[order["symbol"]])[order["side"] == 1]
+        return not self.term(order, "bits") & 2 and self.opponents(order, limit) != []
 
     def arrive(self, order, events, old=None):
         """A member has entered or replaced an order."""
-        instrument = self.instruments[order["symbol"]]
-        is_ruled = self.has_access_rule(order["symbol"]) and instrument["state"] == 2
-        if not (is_ruled and self.could_trade(order)):
-            self.place(order, events, old)
-            return
-        if old is not None:
-            events.append((32, "", instrument["locate"], old))
-        self.delay(order, events)
+        self.requested = order
+        self.place(order, events, old)
 
-    def delay(self, order, events):
+    def delay(self, order, granted, uncovered, events):
         delay, batch = self.access[order["symbol"]]
-        others, firm = self.delayed(order["symbol"]), self.accounts[order["account"]]["firm"]
-        if sum(other["firm"] == firm for other in others) >= self.delayed_per_firm:
+        others, firm = self.delayed(order["symbol"]), self.firm_of(order)
+        is_full = sum(other["firm"] == firm for other in others) >= self.delayed_per_firm
+        if is_full and order is self.requested:
             self.out(order, 47, self.leaves(order), events)
             return
         due = max([self.now + (delay + batch) * MILLISECOND, *(other["due"] for other in others)])
@@ -65,12 +90,19 @@ class NaiveFairAccess:
             due = others[-1]["due"]
         self.time += 1
         order.update(where="delayed", came=self.now, due=due, undrawn=batch > 0, firm=firm)
-        order["rank"] = self.time
+        order.update(rank=self.time, granted=granted, uncovered=uncovered)
         events.append((236, *self.fields(order), due, batch > 0, *self.lasting(order)))
+
+    def acts_for_its_owner(self, order):
+        return order["kind"] in (3, 4, 80)
 
     def end_delayed(self, symbol, events):
         for order in self.delayed(symbol):
-            events += self.take_out(order, order["name"], "", 46)
+            if self.acts_for_its_owner(order) and (self.may_rest(order) or order["kind"] == 3):
+                self.end_wait(order, events)
+                self.wait_for_reopening(order)
+            else:
+                events += self.take_out(order, order["name"], "", 46)
 
     def release_orders(self, number, is_new_leader):
         for order in self.delayed() if is_new_leader else ():
@@ -81,7 +113,10 @@ class NaiveFairAccess:
             while (waiting := self.delayed(symbol)) and waiting[0]["due"] <= self.now:
                 if waiting[0]["undrawn"]:
                     self.draw([o for o in waiting if o["undrawn"]], number)
-                events += self.conclude(self.release(self.delayed(symbol)[0]))
+                order = self.delayed(symbol)[0]
+                is_awaited = any(each["after"] is order for each in self.queued)
+                events += self.conclude(self.release(order))
+                events += self.serve(100) if is_awaited else []
         return events + self.serve(100) if events else []
 
     def draw(self, undrawn, number):
@@ -96,23 +131,48 @@ class NaiveFairAccess:
         for order, rank in zip(sorted(batch, key=place), ranks, strict=True):
             order.update(rank=rank, undrawn=False)
 
-    def release(self, order):
-        instrument = self.instruments[order["symbol"]]
+    def end_wait(self, order, events):
         self.last_number += 1
         order.update(ref=self.last_number, where="nowhere")
         wait = order["came"], order["due"], order["firm"], self.could_trade(order)
-        events = [(237, *self.fields(order), *wait, *self.lasting(order))]
-        pegs = [o for o in self.following(order["symbol"]) if o["account"] == order["account"]]
-        has_limit = order["price"] and order["kind"] != 80 and not self.waits_for_trigger(order)
-        if order["kind"] == 80 and len(pegs) > self.pegs:
-            self.out(order, 47, self.leaves(order), events)
-        elif has_limit and self.is_outside(instrument, order["side"], order["price"]):
+        events.append((237, *self.fields(order), *wait, *self.lasting(order)))
+
+    def release(self, order):
+        instrument, events = self.instruments[order["symbol"]], []
+        self.end_wait(order, events)
+        if order["kind"] == 80:
+            self.keep_peg_passive(order)
+        elif self.acts_for_its_owner(order):
+            self.bring_into_band(order)
+        has_limit = order["price"] and order["kind"] != 80
+        if has_limit and self.is_outside(instrument, order["side"], order["price"]):
             self.out(order, 22, self.leaves(order), events)
+        elif self.only_posts(order) and self.post_only_refusal(order):
+            self.out(order, 26, self.leaves(order), events)
+        elif order["kind"] == 80 and not order["price"]:
+            order["where"] = "parked"
         else:
-            order["has_waited"] = True
-            self.place(order, events)
+            self.turn(order, events, is_released=True)
         self.settle(order["symbol"], events)
         return events
+
+    def keep_peg_passive(self, order):
+        instrument, (bid, ask) = self.instruments[order["symbol"]], self.displayed(order["symbol"])
+        low, high = instrument["band"] if instrument["luld"] else (0, 2**62)
+        if order["side"] == 1:
+            order["price"] = max(min(order["price"], high, (ask or 2**62) - instrument["tick"]), 0)
+        else:
+            order["price"] = max(order["price"], low, bid + instrument["tick"] if bid else 0)
+
+    def hold_after_wait(self, order, limit):
+        """What the account covered at the start stands. Only a band that has moved adds to it."""
+        tighter, looser = (min, max) if order["side"] == 1 else (max, min)
+        covered, reason = 0, order["uncovered"]
+        if not reason:
+            covered, reason = self.hold_for_turn(order, limit, has_waited=True)
+        granted = tighter(limit, order["granted"])
+        covered = looser(granted, covered or granted)
+        return covered, 0 if covered == limit else reason
 
     def following(self, symbol):
         """The pegged orders that follow prices."""
@@ -129,15 +189,26 @@ class NaiveFairAccess:
             return self.numbered(owner, command[2] % 256, command[3])
         return next((o for o in self.live if (o["owner"], o["name"]) == (owner, name)), None)
 
-    def awaited(self, command):
-        """The delayed order for which a command must wait, if any."""
+    def awaited(self, command, time=None):
+        """The delayed order for which a command of this time must wait, if any."""
         kind, owner = command[:2]
-        own = [order for order in self.delayed() if order["owner"] == owner]
-        if kind in (9, 15):
-            own = [order for order in own if command[4] in ("", order["symbol"])]
-        elif kind != 11 or not self.sessions[owner]["cod"]:
-            own = [order for order in own if order is self.named_by(command)]
-        return max(own, key=lambda order: order["id"], default=None)
+        earlier = [o for o in self.delayed() if time is None or o["came"] <= time]
+        own = [o for o in self.delayed() if o["kind"] != 80 or o in earlier]
+        own = [order for order in own if order["owner"] == owner]
+        if kind in (9, 15) or (kind == 11 and self.sessions[owner]["cod"]):
+            symbol = "" if kind == 11 else command[4]
+            found = [order for order in own if symbol in ("", order["symbol"])]
+            mine = next((order for order in self.live if order["owner"] == owner), None)
+            if mine and not found:
+                for each in self.instruments if not symbol else [symbol]:
+                    for side, price in ((1, 2**62), (2, 0)):
+                        takers = self.own_takers(mine | {"symbol": each, "side": side}, price)
+                        found += [order for order in takers if order in earlier][:1]
+            return max(found, key=lambda order: order["id"], default=None)
+        order = self.named_by(command)
+        if order is not None and order["where"] == "book":
+            return next((o for o in self.own_takers(order, order["price"]) if o in earlier), None)
+        return order if order in own else None
 
     def queue_of(self, owner):
         return [each for each in self.queued if each["command"][1] == owner]
@@ -181,7 +252,8 @@ class NaiveFairAccess:
             return []
         reason, _, fits = dry.call_args.args
         chosen = [o for o in self.live if o["owner"] == owner and o["where"] != "delayed"]
-        chosen = list(filter(fits, chosen))
+        fixed = [o for o in chosen if o["where"] == "book" and self.own_takers(o, o["price"])]
+        chosen = [order for order in chosen if fits(order) and order not in fixed]
         if kind != 11:
             self.early[owner, command[4]] += len(chosen)
         return self.take_out_all(chosen, reason)
@@ -189,9 +261,11 @@ class NaiveFairAccess:
     def may_run(self, each):
         if each is not self.queue_of(each["command"][1])[0]:
             return False
-        if each["after"] is None or each["after"]["where"] != "delayed":
-            each["after"] = self.awaited(each["command"])
-        return each["after"] is None
+        if each["after"] is not None and each["after"]["where"] == "delayed":
+            return False
+        awaited = self.awaited(each["command"], each["time"])
+        each["after"] = awaited or each["after"]
+        return awaited is None
 
     def serve(self, most):
         events = []

@@ -72,10 +72,10 @@ class NaiveHolds:
         prices = [o["price"] for o in others if self.leaves(order) >= self.least(o)]
         return prices[0] if prices else 0
 
-    def hold_for_turn(self, order, limit):
+    def hold_for_turn(self, order, limit, has_waited=False):
         """(the limit that is covered, or 0; why it is not the order's own)."""
         covered, reason = self.hold_highest(order, limit)
-        is_fresh = order["kind"] == 1 and not order.get("has_waited")
+        is_fresh = order["kind"] == 1 and not has_waited
         if reason or not limit or is_fresh or not self.loses_too_much(order, limit):
             return covered, reason
         low, high = limit, HIGHEST

@@ -112,7 +112,8 @@ class NaiveMargin:
         ]
 
     def lowest_of(self, order):
-        return order["limit"] if order["kind"] == 80 else order["price"] or order["limit"]
+        limit = order["limit"] if order["kind"] == 80 else order["price"] or order["limit"]
+        return limit or (order["granted"] if order.get("where") == "delayed" else 0)
 
     def loss_of(self, symbol, buys, rows):
         low, high = self.low_and_high(symbol)

@@ -102,7 +102,7 @@ class NaiveTerms:
         """An account has too many that are pegged, or that wait for many shares at once."""
         there = [o for o in self.live if o["symbol"] == order["symbol"]]
         there = [o for o in there if o["account"] == order["account"]]
-        pegged = [o for o in there if o["kind"] == 80 and o["where"] != "delayed"]
+        pegged = [o for o in there if o["kind"] == 80]
         if order["kind"] == 80 and original not in pegged and len(pegged) >= self.pegs:
             return (45, len(pegged), self.pegs)
         if not self.is_conditional(order) or order["tif"] in (3, 4) or order["kind"] == 1:

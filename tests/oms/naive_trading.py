@@ -140,7 +140,7 @@ class NaiveTrading:
         self.time += 1
         order["time"] = self.time
 
-    def turn(self, order, events, old=None):
+    def turn(self, order, events, old=None, is_released=False):
         """An order trades with what it meets, then rests or ends."""
         instrument = self.instruments[order["symbol"]]
         if self.is_leaving(order):
@@ -160,7 +160,13 @@ class NaiveTrading:
         needed = self.leaves(order) if order["tif"] == 4 else self.least(order)
         happened = []
         barred = self.is_barred(order, limit)
-        covered, uncovered = (0, 0) if barred else self.hold_for_turn(order, limit)
+        hold = self.hold_after_wait if is_released else self.hold_for_turn
+        covered, uncovered = (0, 0) if barred else hold(order, limit)
+        if not is_released and self.must_wait(order, covered):
+            if old is not None:
+                events.append((32, "", instrument["locate"], old))
+            self.delay(order, covered, uncovered, events)
+            return
         as_a_whole = covered if needed == 1 else self.calm_limit(order, covered)
         if covered > 0 and (needed == 1 or self.possible(order, as_a_whole) >= needed):
             self.fight(order, covered, happened)
@@ -486,9 +492,11 @@ class NaiveTrading:
                     ready = [reduced]
             reduced = None
             if not ready:
-                return
-            (self.delay if self.has_access_rule(symbol) else self.turn)(ready[0], events)
-        self.end_delayed(symbol, events)
+                break
+            self.turn(ready[0], events)
+        else:
+            self.end_delayed(symbol, events)
+        self.requested = None
 
     def let_pegs_follow(self, symbol, events):
         """Whether any had to."""
@@ -496,6 +504,7 @@ class NaiveTrading:
         pegs = self.following(symbol)
         pegs.sort(key=lambda o: o["ref"])
         moving = [o for o in pegs if self.peg_price(o, best) != o["price"]]
+        moving = [order for order in moving if not self.stands_still(order)]
         for order in moving:
             order["where"] = "on its way"
         for order in moving:
@@ -555,7 +564,7 @@ class NaiveTrading:
 
     def is_due(self, order, now=None):
         now = self.now if now is None else now
-        return 0 < self.term(order, "expire") <= now
+        return 0 < self.term(order, "expire") <= now and order["where"] != "delayed"
 
     def expire(self, now):
         """Orders whose time is over, by that time, then by entry."""

@@ -387,7 +387,7 @@ def test_runs_meet_every_event_and_every_reason():
     never |= {"SESSION_WAITS", "SESSION_CONTINUES"}  # test_waiting.py has them
     never |= {"FAULT_ORDERED", "ORDER_PROVOKED"}  # test_provoked_orders.py has them
     # test_fair_access.py has these.
-    never |= {"ACCESS_RULE_SET", "ORDER_DELAYED", "ORDER_RELEASED"}
+    never |= {"ACCESS_RULE_SET", "HALT_LOCKED", "ORDER_DELAYED", "ORDER_RELEASED"}
     never |= {"canceled TRADING_STOPPED", "canceled TOO_MANY_WAITING"}
     never |= {"DIVIDEND_CORRECTED"}  # test_dividend_corrections.py has it
     never |= {"SHARES_SOLD_OUT", "LOAN_REFUSED"}  # test_debts_of_an_exchange.py has them

@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from oms.events import OrderReleased
+from oms.events import HaltLocked, OrderReleased
 from posttrade.reports.races import Durations, Races
 
 US = 1_000
@@ -31,14 +31,25 @@ def test_races_winners_and_lags():
         ("FAST", 1, True, 30_001, 33_001, 33_001),
     )
     (aapl,), (fast, slow) = facts.values()
-    assert list(aapl.values()) == ["AAPL", 9, 3, 3, 1_100, 3_100, 3_500, 3_500, 100, 500]
-    assert list(fast.values()) == ["FAST", 5, 1, 3, 1, 0.3333, 3_000, 0, 0]
-    assert list(slow.values()) == ["SLOW", 4, 2, 3, 1, 0.3333, 3_100, 900, 2_000]
+    assert list(aapl.values()) == ["AAPL", 9, 3, 3, 1_100, 3_100, 3_500, 3_500, 100, 500, 0]
+    assert list(fast.values()) == ["FAST", 5, 1, 3, 1, 0.3333, 3_000, 0, 0, 0]
+    assert list(slow.values()) == ["SLOW", 4, 2, 3, 1, 0.3333, 3_100, 900, 2_000, 0]
 
 
 def test_a_firm_without_a_race_has_no_share():
     (firm,) = facts_of(("ALONE", 1, True, 0, 3_000, 3_000))["firms"]
     assert (firm["won_share"], firm["lag_p50_us"]) == (None, None)
+
+
+def test_a_wait_that_a_halt_has_ended_is_no_measured_delay():
+    assert facts_of(("ALONE", 1, True, 0, 3_000, 1_000)) == {"instruments": [], "firms": []}
+
+
+def test_a_kill_switch_shows_although_no_order_was_released():
+    races = Races()
+    races.take_halt(HaltLocked(0, "", "AAPL", "FAST", 0))
+    (aapl,), (fast,) = races.facts().values()
+    assert (aapl["halts"], fast["halts"], fast["orders"]) == (1, 1, 0)
 
 
 def test_long_durations_keep_four_digits():

@@ -281,7 +281,7 @@ class Portfolio(Struct):
 class InstrumentAnswer(Struct, omit_defaults=True):
     """An instrument. Prices are multiples of `tickSize`, quantities of `lotSize`. `name` is the
     company, or empty. `priceBandBps` is the width of the price band to each side. With
-    `delayMs` or `batchMs`, an order that could trade on arrival waits for a delay or a batch."""
+    `delayMs` or `batchMs`, an order that could take liquidity waits for a delay or a batch."""
 
     symbol: str
     name: str
