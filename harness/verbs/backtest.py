@@ -2,16 +2,16 @@
 
 from __future__ import annotations
 
-import random
 from dataclasses import replace
 from datetime import datetime
+from functools import partial
 from pathlib import Path
 from typing import TYPE_CHECKING, Any
 
 import click
 
 from exchange.commands.options import EXIT_USAGE, FILE, ExitWith, report_option, verb
-from exchange.output import warn
+from exchange.output import report, warn
 from harness.verbs import strategy_files as files
 from harness.verbs.play import chosen_orderbook, orderbook_options
 from oms.price import format_amount, parse_amount
@@ -64,7 +64,7 @@ def register(cli: click.Group) -> None:
         "--runs",
         type=click.IntRange(1, 10_000),
         default=1,
-        help="Run this many seeds, and print the mean profit.",
+        help="Run this many seeds, each with fresh code, and print the mean profit.",
     )
     @click.option(
         "--pace", type=float, default=1, show_default=True, help="Activity of the traders."
@@ -138,6 +138,7 @@ def register(cli: click.Group) -> None:
         needs to run, and the same seed gives the same output. Exit 1 if the strategy raises an
         exception.
         """
+        from harness.verbs.fresh_runs import in_new_process, seed_generators
         from replicated_exchange.backtest import Settings, display
         from replicated_exchange.play.files import orderbook_of
 
@@ -151,18 +152,32 @@ def register(cli: click.Group) -> None:
         if settings.flow:
             inputs.append(orderbook_of(Path(settings.flow), settings.orderbook))
         files.check_outputs({"--fills": fills, "--plot": plot}, inputs)
-        with files.as_sentences():
-            strategy = files.load(file, class_name, values, plot)
-            if runs > 1:
-                seeds = range(settings.seed, settings.seed + runs)
-                rows = [display.run_row(_run(strategy, replace(settings, seed=n))) for n in seeds]
-            else:
-                result = _run(strategy, settings)
-        heading = _heading(strategy, settings, runs)
-        if runs > 1:
-            files.report_facts(strategy, heading, *display.several_runs(rows))
-        else:
+
+        def run(seed: int) -> tuple[type[Strategy], Result]:
+            is_first = seed == settings.seed
+            seed_generators(seed)  # the file may draw numbers while it is loaded
+            with files.as_sentences():
+                strategy = files.load(file, class_name, values, plot, is_first)
+                result = _run(strategy, replace(settings, seed=seed))
+            for sentence in result.flow["warnings"] if result.flow and is_first else ():
+                warn(sentence)
+            return strategy, result
+
+        def summary(seed: int) -> tuple[dict[str, Any], dict[str, Any]]:
+            strategy, result = run(seed)
+            return files.facts_of(strategy), display.run_row(result)
+
+        if runs == 1:
+            strategy, result = run(settings.seed)
+            heading = _heading(strategy.__name__, settings, runs)
             files.report_run(strategy, heading, result, fills, plot)
+            return
+        seed_generators(settings.seed)  # all runs share the import of numpy
+        seeds = range(settings.seed, settings.seed + runs)
+        found = [in_new_process(partial(summary, seed), f"seed {seed}") for seed in seeds]
+        named = found[0][0]
+        facts, parts = display.several_runs([row for _, row in found])
+        report(named | facts, *_heading(named["strategy"], settings, runs), "", *parts)
 
 
 def _run(strategy: type[Strategy], settings: Settings) -> Result:
@@ -170,26 +185,22 @@ def _run(strategy: type[Strategy], settings: Settings) -> Result:
     from replicated_exchange.play.display import progress
     from replicated_exchange.play.rows import FlowError
 
-    random.seed(settings.seed)  # for a strategy that uses the module's functions
     instance, name = files.instance_of(strategy), strategy.__name__
     try:
         with progress(f"seed {settings.seed}", 100) as show, files.prints_beside_json():
-            result = backtest(instance, settings, lambda done: show(int(100 * done), name))
+            return backtest(instance, settings, lambda done: show(int(100 * done), name))
     except FlowError as error:
         raise ExitWith(EXIT_USAGE, f"{settings.flow}: {error}") from error
-    for sentence in result.flow["warnings"] if result.flow else ():
-        warn(sentence)
-    return result
 
 
-def _heading(strategy: type[Strategy], settings: Settings, runs: int) -> list[str]:
+def _heading(name: str, settings: Settings, runs: int) -> list[str]:
     market = Path(settings.flow).name if settings.flow else "simulated traders"
     if settings.scenario:
         market += f" in the scenario {settings.scenario}"
     seed = f", seed {settings.seed}" if runs == 1 else ""
     account = f"{'margin' if settings.margin else 'cash'} account"
     return [
-        f"{strategy.__name__} against {market}{seed}",
+        f"{name} against {market}{seed}",
         f"{account} with {format_amount(round(settings.cash * UNIT))}; "
         f"delay {settings.delay_ms:g} ms; "
         f"fees {settings.add_fee} to add and {settings.remove_fee} to remove",

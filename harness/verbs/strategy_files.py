@@ -14,7 +14,7 @@ import click
 
 from cluster.extras import how_to_install
 from exchange.commands.options import EXIT_USAGE, FILE, ExitWith, Failed, Function
-from exchange.output import Table, report, say, wants_json
+from exchange.output import report, say, wants_json
 from oms.price import parse_price
 from oms.state.reference_data import is_symbol
 from replicated_exchange.arguments import UNIT
@@ -95,7 +95,9 @@ def check_outputs(outputs: dict[str, Path | None], inputs: list[Path | str | Non
         taken.add(path.resolve())
 
 
-def load(file: Path, class_name: str, values: dict[str, str], plot: Path | None) -> type[Strategy]:
+def load(
+    file: Path, class_name: str, values: dict[str, str], plot: Path | None, warns: bool = True
+) -> type[Strategy]:
     """The strategy of a file, with its parameters. Raises ValueError."""
     from replicated_exchange.backtest import loading, picture
 
@@ -104,7 +106,7 @@ def load(file: Path, class_name: str, values: dict[str, str], plot: Path | None)
     with _users_code(f"{file} cannot be loaded"):
         module = loading.run_file(file)
     strategy = loading.with_parameters(loading.strategy_class(module, class_name), values)
-    for name in loading.unknown_events(strategy):
+    for name in loading.unknown_events(strategy) if warns else ():
         say(f"warning: {name} is not an event handler, so only a timer such as `every` can call it")
     return strategy
 
@@ -128,19 +130,14 @@ def report_run(
         display.write_fills(fills, result.fills)
     if plot:
         picture.draw(plot, heading[0], result)
-    report_facts(strategy, heading, display.facts(result), display.one_run(result))
+    report(facts_of(strategy) | display.facts(result), *heading, "", *display.one_run(result))
 
 
-def report_facts(
-    strategy: type[Strategy],
-    heading: Sequence[str],
-    facts: dict[str, Any],
-    parts: Sequence[str | Table],
-) -> None:
+def facts_of(strategy: type[Strategy]) -> dict[str, Any]:
+    """The first keys of --json."""
     from replicated_exchange.backtest.loading import parameters_of
 
-    named = {"strategy": strategy.__name__, "parameters": parameters_of(strategy)}
-    report(named | facts, *heading, "", *parts)
+    return {"strategy": strategy.__name__, "parameters": parameters_of(strategy)}
 
 
 def prints_beside_json() -> contextlib.AbstractContextManager[object]:

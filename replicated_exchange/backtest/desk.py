@@ -6,7 +6,7 @@ from collections.abc import Callable
 from typing import Any, Final, Protocol
 
 from matching.types import BUY, SELL, Side
-from oms.terms import Terms
+from oms.terms import NO_TERMS, Instruction, Terms
 from replicated_exchange.arguments import UNIT, price_units, whole_shares
 from replicated_exchange.backtest.views import (
     Fill,
@@ -33,8 +33,8 @@ class Order:
     `status` is "sent", "open", "filled", "canceled" or "rejected".
     """
 
-    def __init__(self, order: market_floor.Order) -> None:
-        self._order = order
+    def __init__(self, order: market_floor.Order, terms: Terms) -> None:
+        self._order, self._terms = order, terms
         self.symbol = order.symbol
         self.side = side_name(order.side)
         self.status = "sent"
@@ -76,6 +76,14 @@ class Order:
         elif new_total < total:
             order.agent.reduce(order, new_total)
 
+    @property
+    def _displayed(self) -> tuple[int, int]:
+        """The price, and the most shares that a book may show there."""
+        order, terms = self._order, self._terms
+        if order.prices is None or terms.instructions & Instruction.HIDDEN:
+            return order.price, 0
+        return order.price, min(order.leaves, terms.display_qty or order.leaves)
+
     def _take_bust(self, quantity: int) -> None:
         """Busted shares do not return to the book, so a filled order counts as canceled."""
         self._order.executed -= quantity
@@ -109,7 +117,8 @@ class StrategyError(Exception):
 
 class Desk(Agent):
     """Translates between a strategy and the floor. `other_cash` is the cash that no holding
-    accounts for, and `reason_of` gives the sentence for the report of a rejection."""
+    accounts for, `reason_of` gives the sentence for the report of a rejection, and `equity` the
+    worth of the account as the strategy may know it."""
 
     def __init__(
         self,
@@ -119,7 +128,9 @@ class Desk(Agent):
         delay_ns: int,
         depth: int,
         reason_of: Callable[[Report], str],
+        equity: Callable[[], int],
     ) -> None:
+        self.equity = equity
         self._listener, self.other_cash, self._reason_of = listener, other_cash, reason_of
         self.open_orders: dict[int, Order] = {}
         self.order_count = 0
@@ -164,7 +175,7 @@ class Desk(Agent):
         side = BUY if is_buy else int(Side.SELL_SHORT) if is_short else SELL
         sent = self.enter(symbol, side, quantity, price, time_in_force, order_type, terms)
         self.order_count += 1
-        order = self.open_orders[sent.number] = Order(sent)
+        order = self.open_orders[sent.number] = Order(sent, terms or NO_TERMS)
         return order
 
     def on_start(self) -> None:

@@ -33,7 +33,9 @@ def one_run(result: Result) -> list[str | Table]:
     """The summary, the instruments, the last fills and the plots."""
     values = {
         "profit after fees": _money(result.profit),
-        "  fees less rebates": _money(result.fees),
+        "  realized": _money(result.realized_profit),
+        "  open": _money(result.open_profit),
+        "fees less rebates": _money(result.fees),
         "largest drawdown": _money(result.drawdown),
         "orders": f"{result.orders:,}",
         "  rejected": f"{sum(result.rejections.values()):,}",
@@ -55,6 +57,9 @@ def one_run(result: Result) -> list[str | Table]:
             "bought": f"{each.bought:,}",
             "sold": f"{each.sold:,}",
             "position": f"{each.position:,}",
+            "exit price": "" if each.exit_price is None else _price(each.exit_price),
+            "realized": _money(each.realized_profit),
+            "open": _money(each.open_profit),
             "profit": _money(each.profit),
         }
         for each in result.holdings
@@ -70,6 +75,12 @@ def one_run(result: Result) -> list[str | Table]:
         ),
         "",
         Table("instruments", holdings),
+        *(
+            f"{each.symbol}: no order of others would take {each.beyond_depth:,} of the "
+            f"{abs(each.position):,} shares, so these count without a profit"
+            for each in result.holdings
+            if each.beyond_depth
+        ),
         "",
         Table(title, map(_fill_row, result.fills[-FILLS_SHOWN:])),
         *_plots(result.curves),
@@ -79,7 +90,8 @@ def one_run(result: Result) -> list[str | Table]:
 def run_row(result: Result) -> dict[str, Any]:
     """The keys of one of several runs."""
     counts = {"rejected": sum(result.rejections.values()), "fills": len(result.fills)}
-    amounts = {"profit": result.profit, "fees": result.fees, "drawdown": result.drawdown}
+    names = "profit", "realized_profit", "open_profit", "fees", "drawdown"
+    amounts = {name: getattr(result, name) for name in names}
     return {
         "seed": result.seed,
         **amounts,
@@ -95,7 +107,10 @@ def several_runs(rows: Sequence[dict[str, Any]]) -> tuple[dict[str, Any], list[s
     mean = round(statistics.fmean(profits), 4)
     error = round(statistics.stdev(profits) / len(profits) ** 0.5, 4)
     shown = (
-        {name: _money(x) if isinstance(x, float) else f"{x:,}" for name, x in row.items()}
+        {
+            name.removesuffix("_profit"): _money(x) if isinstance(x, float) else f"{x:,}"
+            for name, x in row.items()
+        }
         for row in rows
     )
     gains = f"{sum(each > 0 for each in profits):,} of {len(rows):,} runs made a profit"

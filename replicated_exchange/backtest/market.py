@@ -2,21 +2,84 @@
 
 from __future__ import annotations
 
-from oms.events import RejectReason
+from collections.abc import Iterator, Mapping
+from math import sqrt
+from typing import Any, Final
+
+from matching.types import BUY
+from oms.events import Event, OrderExecuted, RejectReason, TradingState
 from oms.handlers.replaces import refusal_of_replace
 from replicated_exchange.backtest.desk import ACCOUNT
-from replicated_exchange.market.messages import Cancel, Reduce, Replace
+from replicated_exchange.market.messages import SECOND_NS, Cancel, Reduce, Replace, Trade
 from replicated_exchange.market.offline import OfflineMarket
+from replicated_exchange.market.trader import USUAL_SHARES
+from replicated_exchange.market.value import HiddenValue
+
+LEEWAY: Final = 0.001
+"""By themselves, simulated traders hardly ever bid this share above the hidden value."""
+_MATCH: Final = OrderExecuted._fields.index("match_number")
 
 
 class BacktestMarket(OfflineMarket):
-    """A rejected replace leaves the strategy's order as it was, as on a running exchange.
+    """Tells the strategy's orders from those of others. `touched` collects the instruments whose
+    book or trades have changed."""
 
-    OUCH cancels an order whose replace has an invalid price or quantity. A replace that will fail
-    therefore goes to the state machine as the command of the web gateway.
-    """
+    def __init__(self, *arguments: Any) -> None:
+        self.touched: dict[str, None] = {}
+        self._values: Mapping[str, HiddenValue] = {}
+        self._earlier_values: dict[str, float] = {}
+        self._own_match = 0
+        """That of the last execution, if it was the strategy's. The resting order's comes first."""
+        super().__init__(*arguments)
+
+    def follow(self, values: Mapping[str, HiddenValue]) -> None:
+        """Limit the prices of `others` by the hidden values of simulated traders."""
+        self._values = values
+        self._earlier_values = {symbol: value.price for symbol, value in values.items()}
+        self.floor.schedule(self.floor.now_ns + SECOND_NS, self.follow, (values,))
+
+    def others(self, symbol: str, side: int) -> Iterator[tuple[int, int]]:
+        """See positions.Others.
+
+        Simulated traders follow the strategy's trades and large orders, and the hidden value does
+        not. So a price counts only up to LEEWAY beyond it. The value of the last second is allowed
+        too, or the strategy's equity would reveal news before the traders have reacted.
+        """
+        if self.floor.tickers[symbol].latest.state != TradingState.TRADING:
+            return
+        worse, limit = min if side == BUY else max, 0
+        if symbol in self._values:
+            values = self._values[symbol].price, self._earlier_values[symbol]
+            limit = round(max(values) * (1 + LEEWAY) if side == BUY else min(values) * (1 - LEEWAY))
+        for order in self.machine.state.listings[symbol].book.orders(side):
+            if order.account != ACCOUNT:
+                yield worse(order.price, limit or order.price), order.leaves_qty
+
+    def _show_book(self, symbol: str) -> None:
+        self.touched[symbol] = None
+        super()._show_book(symbol)
+
+    def _executed(self, event: Event) -> None:
+        super()._executed(event)
+        self._own_match = event[_MATCH] if event[1] == ACCOUNT else 0
+
+    def _show_trade(self, trade: Trade, event: Event) -> None:
+        """The effect of a trade on the makers grows with the root of its size, so a strategy could
+        push the price with many small trades, or with itself, and sell in large ones. Its small
+        trades therefore count in proportion to their size, and those with itself not at all."""
+        is_resting, is_incoming = event[_MATCH] == self._own_match, event[1] == ACCOUNT
+        if is_resting and is_incoming:
+            trade = trade._replace(weight=0)
+        elif is_resting or is_incoming:
+            trade = trade._replace(weight=sqrt(min(trade.quantity / USUAL_SHARES, 1)))
+        super()._show_trade(trade, event)
 
     def _change(self, request: Cancel | Reduce | Replace) -> None:
+        """A rejected replace leaves the strategy's order as it was, as on a running exchange.
+
+        OUCH cancels an order whose replace has an invalid price or quantity. A replace that will
+        fail therefore goes to the state machine as the command of the web gateway.
+        """
         if request.account == ACCOUNT and isinstance(request, Replace) and self._fails(request):
             self._change_by_id(request, self._by_order[request.order])
         else:

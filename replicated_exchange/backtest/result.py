@@ -3,12 +3,13 @@
 from __future__ import annotations
 
 from array import array
-from collections import Counter
+from collections import Counter, deque
 from collections.abc import Sequence
 from dataclasses import dataclass, field
 from typing import Any, Final, NamedTuple
 
 from replicated_exchange.arguments import UNIT
+from replicated_exchange.backtest.positions import Appraiser, Others, Position, Worth
 from replicated_exchange.backtest.views import Fill, day_seconds
 from replicated_exchange.market.floor import Floor
 from replicated_exchange.market.messages import SECOND_NS
@@ -18,7 +19,9 @@ SAMPLES_MAX: Final = 100_000
 
 
 class Holding(NamedTuple):
-    """One instrument at the end. Prices are midpoints; `profit` is after fees."""
+    """One instrument at the end. The first and last price are midpoints, and `exit_price` is the
+    average price at which the position counts. No order of others would take `beyond_depth` of its
+    shares. The profits are as in Result."""
 
     symbol: str
     first_price: float
@@ -27,6 +30,10 @@ class Holding(NamedTuple):
     sold: int
     position: int
     profit: float
+    realized_profit: float
+    open_profit: float
+    exit_price: float | None
+    beyond_depth: int
 
 
 class Curves(NamedTuple):
@@ -42,7 +49,9 @@ class Curves(NamedTuple):
 
 @dataclass(frozen=True)
 class Result:
-    """Amounts are in currency. `profit` is after fees, with open positions at their midpoints.
+    """Amounts are in currency. `profit` is the sum of `realized_profit`, which is that of the
+    closed shares less all fees, and `open_profit`, which closing the positions at the orders of
+    others would add.
 
     `drawdown` is the largest fall of the profit from an earlier high, measured each second.
     `rejections` has the text of the first rejection of each reason, and their number.
@@ -52,6 +61,8 @@ class Result:
     start: float
     end: float
     profit: float
+    realized_profit: float
+    open_profit: float
     fees: float
     drawdown: float
     cash: float
@@ -70,20 +81,27 @@ class Result:
 
 
 class _Account:
-    """The strategy's trades in one instrument, in 1/10,000."""
+    """The strategy in one instrument. `profits` has the recent changes, with their times."""
 
-    def __init__(self, price: int) -> None:
-        self.first_price = price
-        self.bought = self.sold = self.cash = 0
+    def __init__(self, price: int, appraiser: Appraiser) -> None:
+        self.first_price, self.appraiser = price, appraiser
+        self.position, self.worth = Position(), Worth(0, 0)
+        self.profits = deque([(0, 0)])
 
 
 class Recorder:
-    """Values the fills of the strategy at the prices of a floor, from now on."""
+    """Values the fills of the strategy at the orders of others, from now on. `delay_ns` is the age
+    of the profit that the strategy sees."""
 
-    def __init__(self, floor: Floor) -> None:
-        self._floor, self._interval_ns = floor, SECOND_NS
-        self._accounts = {symbol: _Account(self._price(symbol)) for symbol in self._floor.tickers}
+    def __init__(self, floor: Floor, others: Others, delay_ns: int = 0) -> None:
+        self._floor, self._interval_ns, self._delay_ns = floor, SECOND_NS, delay_ns
+        self._accounts = {
+            symbol: _Account(self._price(symbol), Appraiser(symbol, others))
+            for symbol in floor.tickers
+        }
         self._fills: list[Fill] = []
+        self._trades: list[object] = []
+        """The trade of each fill."""
         self._fees = 0
         self._rejections = Counter[object]()
         self._texts: dict[object, str] = {}
@@ -91,14 +109,22 @@ class Recorder:
         self._prices = {symbol: array("q") for symbol in self._accounts}
         self._sample_each_second()
 
-    def add_fill(self, fill: Fill) -> None:
+    def add_fill(self, fill: Fill, trade: object) -> None:
+        """`trade` is equal for the two sides of a trade."""
         self._fills.append(fill)
-        self._book(fill, 1)
+        self._trades.append(trade)
+        self._fees += round(fill.fee * UNIT)
+        self._book(fill, trade)
 
     def remove_fill(self, fill: Fill) -> None:
-        """The trade was busted."""
-        self._fills.remove(fill)
-        self._book(fill, -1)
+        """The trade was busted, which changes the cost of all later ones."""
+        place = self._fills.index(fill)
+        del self._fills[place], self._trades[place]
+        self._fees -= round(fill.fee * UNIT)
+        self._accounts[fill.symbol].position = Position()
+        for each, trade in zip(self._fills, self._trades, strict=True):
+            if each.symbol == fill.symbol:
+                self._book(each, trade)
 
     def add_rejection(self, reason: object, text: str) -> None:
         self._rejections[reason] += 1
@@ -107,7 +133,32 @@ class Recorder:
     @property
     def proceeds(self) -> int:
         """The sales, less purchases and fees."""
-        return sum(each.cash for each in self._accounts.values())
+        return sum(each.position.cash for each in self._accounts.values())
+
+    def revalue(self, symbol: str) -> None:
+        """The book or the position may have changed."""
+        account = self._accounts[symbol]
+        position, profits, now_ns = account.position, account.profits, self._floor.now_ns
+        account.worth = account.appraiser.worth(position.shares, position.cost)
+        if (profit := position.cash + account.worth.amount) != profits[-1][1]:
+            profits.append((now_ns, profit))
+            while len(profits) > 1 and profits[1][0] <= now_ns - self._delay_ns:
+                profits.popleft()
+
+    def seen_profit(self) -> int:
+        """The profit of one delay ago: the strategy must not learn of a book before its quote."""
+        until_ns = self._floor.now_ns - self._delay_ns
+        return sum(
+            next(profit for time_ns, profit in reversed(each.profits) if time_ns <= until_ns)
+            for each in self._accounts.values()
+        )
+
+    def worth_of(self, symbol: str, shares: int) -> int:
+        """The same valuation for all shares of an account. Those that the strategy has not traded
+        have the first price as their cost."""
+        account = self._accounts[symbol]
+        cost = account.position.cost + (shares - account.position.shares) * account.first_price
+        return account.appraiser.worth(shares, cost).amount
 
     def result(self, seed: int, orders: int, cash: int, flow: dict[str, Any] | None) -> Result:
         """The result until now. `cash` is that of the account."""
@@ -119,11 +170,14 @@ class Recorder:
         for profit in self._profits:
             highest = max(highest, profit)
             drawdown = max(drawdown, highest - profit)
+        realized = sum(each.position.realized for each in self._accounts.values())
         return Result(
             seed=seed,
             start=day_seconds(self._times[0]),
             end=day_seconds(self._times[-1]),
             profit=self._profits[-1] / UNIT,
+            realized_profit=realized / UNIT,
+            open_profit=(self._profits[-1] - realized) / UNIT,
             fees=self._fees / UNIT,
             drawdown=drawdown / UNIT,
             cash=cash / UNIT,
@@ -138,19 +192,10 @@ class Recorder:
     def _price(self, symbol: str) -> int:
         return self._floor.tickers[symbol].latest.middle
 
-    def _profit(self, symbol: str) -> int:
-        account = self._accounts[symbol]
-        return account.cash + (account.bought - account.sold) * self._price(symbol)
-
-    def _book(self, fill: Fill, sign: int) -> None:
-        account, shares = self._accounts[fill.symbol], sign * fill.quantity
-        value, fee = shares * round(fill.price * UNIT), sign * round(fill.fee * UNIT)
-        if fill.side == "buy":
-            account.bought += shares
-        else:
-            account.sold += shares
-        account.cash += (-value if fill.side == "buy" else value) - fee
-        self._fees += fee
+    def _book(self, fill: Fill, trade: object) -> None:
+        bought = fill.quantity if fill.side == "buy" else -fill.quantity
+        amounts = round(fill.price * UNIT), round(fill.fee * UNIT)
+        self._accounts[fill.symbol].position.add(trade, bought, *amounts)
 
     def _sample_each_second(self) -> None:
         if len(self._times) == SAMPLES_MAX:
@@ -161,19 +206,27 @@ class Recorder:
         self._floor.schedule(self._floor.now_ns + self._interval_ns, self._sample_each_second, ())
 
     def _sample(self) -> None:
+        for symbol, account in self._accounts.items():
+            account.appraiser.remember(account.position.shares)
+            self.revalue(symbol)
+            self._prices[symbol].append(self._price(symbol))
         self._times.append(self._floor.now_ns)
-        self._profits.append(sum(map(self._profit, self._accounts)))
-        for symbol, prices in self._prices.items():
-            prices.append(self._price(symbol))
+        self._profits.append(sum(each.profits[-1][1] for each in self._accounts.values()))
 
     def _holding(self, symbol: str) -> Holding:
-        each = self._accounts[symbol]
-        prices = each.first_price / UNIT, self._price(symbol) / UNIT
-        shares = each.bought, each.sold, each.bought - each.sold
-        return Holding(symbol, *prices, *shares, self._profit(symbol) / UNIT)
+        account = self._accounts[symbol]
+        position, (amount, beyond_depth) = account.position, account.worth
+        return Holding(
+            *(symbol, account.first_price / UNIT, self._price(symbol) / UNIT),
+            *(position.bought, position.sold, position.shares, (position.cash + amount) / UNIT),
+            *(position.realized / UNIT, (amount - position.cost) / UNIT),
+            round(amount / position.shares) / UNIT if position.shares else None,
+            beyond_depth,
+        )
 
     def _curves(self) -> Curves:
-        symbol, _ = max(self._accounts.items(), key=lambda each: each[1].bought + each[1].sold)
+        traded = {name: x.position.bought + x.position.sold for name, x in self._accounts.items()}
+        symbol = max(traded, key=traded.__getitem__)
         times = [day_seconds(each) for each in self._times]
         later = [fill for fill in reversed(self._fills) if fill.symbol == symbol]
         positions, position = [], 0

@@ -26,7 +26,7 @@ from replicated_exchange.backtest.result import Recorder, Result
 from replicated_exchange.backtest.strategy import Strategy, attach, check_new
 from replicated_exchange.backtest.views import MIDNIGHT_NS, fill_view
 from replicated_exchange.market.messages import MILLISECOND_NS, SECOND_NS, Report, ReportKind
-from replicated_exchange.market.offline import START_NS, Funds, OfflineMarket, usual_instruments
+from replicated_exchange.market.offline import START_NS, Funds, usual_instruments
 from replicated_exchange.market.population import REALISTIC_PACE, populate
 from replicated_exchange.market.scenario import load_scenario
 from replicated_exchange.play.files import FlowFile
@@ -78,6 +78,9 @@ def backtest(
 ) -> Result:
     """Run a new instance of a strategy. `on_progress` gets the share of the time that has passed.
 
+    It runs in the caller's process and resets nothing there: class attributes, globals and the
+    generators of `random` and numpy keep what earlier runs have left in them.
+
     Raises StrategyError for an exception of the strategy, ValueError for wrong settings,
     ScenarioError and FlowError for their files.
     """
@@ -94,10 +97,11 @@ def backtest(
 
     run_until(start_ns)
     cash, delay_ns = round(settings.cash * UNIT), round(settings.delay_ms * MILLISECOND_NS)
-    recorder = Recorder(market.floor)
-    events = _OwnEvents(recorder)
+    recorder = Recorder(market.floor, market.others, delay_ns)
+    events = _OwnEvents(recorder, market.touched)
     market.observers.append(events.read)
-    desk = Desk(market.floor, strategy, cash, delay_ns, strategy.depth, events.reason_of)
+    answers = events.reason_of, lambda: cash + recorder.seen_profit()
+    desk = Desk(market.floor, strategy, cash, delay_ns, strategy.depth, *answers)
     attach(strategy, desk, end_ns, settings.seed)
     run_until(end_ns)
     desk.stop()
@@ -108,8 +112,8 @@ def backtest(
 class _OwnEvents:
     """Reads the fills and rejections of the strategy as they happen, before its delay."""
 
-    def __init__(self, recorder: Recorder) -> None:
-        self._recorder = recorder
+    def __init__(self, recorder: Recorder, touched: dict[str, None]) -> None:
+        self._recorder, self._touched = recorder, touched
         self._rejections = deque[str]()
         self._rejected_changes = deque[tuple[int, str]]()
 
@@ -118,7 +122,7 @@ class _OwnEvents:
             if event[0] == EventKind.ORDER_EXECUTED and event[1] == ACCOUNT:
                 fill = decode(event)
                 facts = fill.side, fill.last_qty, fill.last_price, fill.fee, fill.liquidity
-                self._recorder.add_fill(fill_view(now_ns, fill.symbol, *facts))
+                self._recorder.add_fill(fill_view(now_ns, fill.symbol, *facts), now_ns)
             elif event[0] == EventKind.ORDER_REJECTED and event[1] == ACCOUNT:
                 rejection = decode(event)
                 self._rejections.append(rejected(rejection).detail)
@@ -126,6 +130,8 @@ class _OwnEvents:
             elif event[0] == EventKind.CANCEL_REJECTED and event[1] == ACCOUNT:
                 refusal = decode(event)
                 self._rejected_changes.append((refusal.reason, rejected(refusal).detail))
+        while self._touched:
+            self._recorder.revalue(self._touched.popitem()[0])
 
     def reason_of(self, report: Report) -> str:
         """A report has only the code of a rejection. Reports arrive in the order of the events."""
@@ -175,7 +181,7 @@ def _prices(settings: Settings) -> Mapping[str, float | None]:
     return symbols if isinstance(symbols, Mapping) else dict.fromkeys(symbols)
 
 
-def _simulated(settings: Settings) -> tuple[OfflineMarket, RecordedFlow | None, int, int]:
+def _simulated(settings: Settings) -> tuple[BacktestMarket, RecordedFlow | None, int, int]:
     prices = _prices(settings) or {"AAPL": 100}
     instruments = [
         each if (price := prices[each.symbol]) is None else _at_price(each, price)
@@ -183,7 +189,7 @@ def _simulated(settings: Settings) -> tuple[OfflineMarket, RecordedFlow | None, 
     ]
     scenario = load_scenario(settings.scenario, prices) if settings.scenario else ()
     market = _market(instruments, settings, START_NS)
-    populate(market.floor, settings.seed, settings.pace, scenario)
+    market.follow(populate(market.floor, settings.seed, settings.pace, scenario))
     duration_ns = round((settings.minutes or _DEFAULT_MINUTES) * 60 * SECOND_NS)
     if scenario and scenario[0].at_ns >= duration_ns:
         first = f"{scenario[0].at_ns // SECOND_NS:,} s"
@@ -198,7 +204,7 @@ def _at_price(instrument: Instrument, price: float) -> Instrument:
     return instrument._replace(reference_price=units, tick_size=_CENT if units >= UNIT else 1)
 
 
-def _recorded(settings: Settings) -> tuple[OfflineMarket, RecordedFlow | None, int, int]:
+def _recorded(settings: Settings) -> tuple[BacktestMarket, RecordedFlow | None, int, int]:
     path, symbols = Path(settings.flow or ""), list(_prices(settings))
     survey = survey_of(FlowFile(path, symbols, orderbook=settings.orderbook))
     if "" in survey.profiles:
@@ -230,7 +236,7 @@ def admitting(symbol: str, locate: int, profile: Profile) -> Instrument:
     )
 
 
-def _market(instruments: Sequence[Instrument], settings: Settings, start_ns: int) -> OfflineMarket:
+def _market(instruments: Sequence[Instrument], settings: Settings, start_ns: int) -> BacktestMarket:
     """Liquidation is off, so the account has no orders but those of the strategy."""
     kind = AccountType.MARGIN if settings.margin else AccountType.CASH
     funds = {ACCOUNT: Funds(kind, round(settings.cash * UNIT))}

@@ -115,10 +115,8 @@ class Strategy:
 
     @property
     def equity(self) -> float:
-        """Cash, and all positions at their midpoints."""
-        desk = self._running
-        value = sum(desk.holding(each).position * desk.quote(each).middle for each in desk.symbols)
-        return (desk.cash + value) / UNIT
+        """Cash, and all positions at what the orders of others would pay for them."""
+        return self._running.equity() / UNIT
 
     # ---- time ----
 

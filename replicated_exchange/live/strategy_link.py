@@ -82,7 +82,7 @@ class News(NamedTuple):
     updates: list[Update]
     position: int
     notes: int
-    markets: list[tuple[Quote, Book | None]]
+    markets: list[tuple[Quote, Book]]
     statement: Statement | None
     """The latest one, if `updates` reach the time at which it was made."""
 
@@ -100,8 +100,7 @@ class StrategyLink:
         self._orders: dict[int, Order] = {}
         """The entered orders that may be open, by their number on the floor."""
         self._changes = 0
-        self._shown: dict[str, tuple[Quote, Book | None] | None] = {}
-        self._has_books = False
+        self._shown: dict[str, tuple[Quote, Book] | None] = {}
         self._volumes: dict[str, int] = {}
         """The volume of each instrument at the last read of its trades."""
         self._last_trade_ids: dict[str, int] = {}
@@ -127,12 +126,12 @@ class StrategyLink:
             raise ValueError(f"the key belongs to a {self._trader.role}: use the key of a trader")
         return await self._trader._listed(symbols)
 
-    async def start(self, instruments: list[Instrument], books: bool, trades: bool) -> Start:
+    async def start(self, instruments: list[Instrument], trades: bool) -> Start:
         """Raises Unavailable without market data."""
         stream, symbols = self._stream, [each.symbol for each in instruments]
-        self._shown, self._has_books = dict.fromkeys(symbols), books
+        self._shown = dict.fromkeys(symbols)
         await stream.watch("symbols", symbols)
-        await stream.watch("books", symbols if books else [])
+        await stream.watch("books", symbols)
         if not await stream.until(lambda: all(map(self._market, symbols)), self._patience_s):
             raise Unavailable("no quotes arrive: check the market data with `exchange status`")
         statement = await self._read_account()
@@ -221,6 +220,9 @@ class StrategyLink:
                         await self._read_trades(symbol)
         return [each for each in self.notes if isinstance(each, Trade)]
 
+    async def pause(self, seconds: float) -> None:
+        await asyncio.sleep(seconds)
+
     async def close(self) -> None:
         for task in self._tasks:
             await tasks.cancel(task)
@@ -240,13 +242,11 @@ class StrategyLink:
             if task.done():
                 task.result()
 
-    def _market(self, symbol: str) -> tuple[Quote, Book | None] | None:
+    def _market(self, symbol: str) -> tuple[Quote, Book] | None:
         quote, book = self._stream.quotes.get(symbol), self._stream.books.get(symbol)
-        if not self._has_books:
-            return quote and (quote, None)
         return (quote, book) if quote and book else None
 
-    def _changed_markets(self) -> list[tuple[Quote, Book | None]]:
+    def _changed_markets(self) -> list[tuple[Quote, Book]]:
         found = ((self._market(symbol), shown) for symbol, shown in self._shown.items())
         return [market for market, shown in found if market and market != shown]
 

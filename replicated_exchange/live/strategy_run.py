@@ -28,6 +28,7 @@ from replicated_exchange.clients.async_trader import AsyncTrader
 from replicated_exchange.clients.errors import ExchangeError, OutcomeUnknown
 from replicated_exchange.clients.loop_thread import Run
 from replicated_exchange.clients.orders import Update
+from replicated_exchange.live.strategy_books import LAG_NS, OthersBooks
 from replicated_exchange.live.strategy_link import (
     WOULD_TRADE,
     News,
@@ -73,7 +74,7 @@ class StrategyRun:
         if len(listed) > MOST_SYMBOLS:
             raise ValueError(f"there are {len(listed):,} symbols: select at most {MOST_SYMBOLS}")
         wants_trades = type(strategy).on_trade is not Strategy.on_trade
-        start = call(self._link.start(listed, strategy.depth > 0, wants_trades))
+        start = call(self._link.start(listed, wants_trades))
         time = start.time
         seconds = time.hour * 3600 + time.minute * 60 + time.second
         # The floor counts from a midnight of its own.
@@ -82,6 +83,7 @@ class StrategyRun:
         self._end_ns = math.inf if minutes is None else start_ns + round(minutes * 60 * SECOND_NS)
         self._floor = Floor(map(_instrument, listed), start_ns, has_delays=False)
         self._depth = strategy.depth
+        self._books = OthersBooks(self._floor)
         self._numbers: dict[str, int] = {}
         """The number on the floor of each open order of the strategy, by its ID."""
         self._fills: dict[tuple[str, str], tuple[Fill, Order]] = {}
@@ -95,8 +97,9 @@ class StrategyRun:
         news = call(self._link.news(self._position))
         for quote, book in news.markets:
             self._take_market(quote, book)
-        self._recorder = Recorder(self._floor)
-        self._desk = Desk(self._floor, strategy, 0, 0, strategy.depth, lambda _: self._reason)
+        self._recorder = Recorder(self._floor, self._books.levels)
+        answers = lambda _: self._reason, self._equity
+        self._desk = Desk(self._floor, strategy, 0, 0, strategy.depth, *answers)
         self._take_statement(start.statement)
         # The statement has the fills so far, or the next one corrects it.
         self._position = news.position
@@ -165,13 +168,22 @@ class StrategyRun:
                 self._call(self._link.close())
                 news = self._call(self._link.news(self._position))
                 self._take(news, self._time_of(news))
+                if self._is_finished and self._fills:  # the books must show the last cancels
+                    self._call(self._link.pause(1.1 * LAG_NS / SECOND_NS))
+                    news = self._call(self._link.news(self._position))
+                    self._take(news, self._time_of(news))
             self.result = self._recorder.result(self._seed, desk.order_count, desk.cash, None)
+
+    def _equity(self) -> int:
+        desk, worth_of = self._desk, self._recorder.worth_of
+        return desk.cash + sum(worth_of(each, desk.holding(each).position) for each in desk.symbols)
 
     def _time_of(self, news: News) -> int:
         return self._floor.start_ns + round((news.loop_s - self._start_s) * SECOND_NS)
 
     def _act(self, now_ns: int) -> None:
         """Let the strategy do all that is due."""
+        self._books.note(self._desk.open_orders.values())
         self._requests += self._floor.run(now_ns)
         self._floor.unanswered.clear()  # the trader repeats a request, so no order counts as lost
 
@@ -200,21 +212,20 @@ class StrategyRun:
 
     # ---- the market ----
 
-    def _take_market(self, quote: values.Quote, book: values.Book | None) -> None:
+    def _take_market(self, quote: values.Quote, book: values.Book) -> None:
         floor, symbol = self._floor, quote.symbol
         ticker, now_ns = floor.tickers[symbol], floor.now_ns
         last = _units(quote.last) or ticker.latest.last
         ticker.set_last(now_ns, last, quote.volume - ticker.latest.volume)
-        if book is None:
-            best = _units(quote.bid), quote.bid_size, _units(quote.ask), quote.ask_size
-            floor.set_book(now_ns, symbol, best)
-        else:
-            bids, asks = (
-                tuple((_units(each.price), each.quantity) for each in levels[: self._depth])
-                for levels in (book.bids, book.asks)
-            )
+        bids, asks = (
+            tuple((_units(each.price), each.quantity) for each in levels)
+            for levels in (book.bids, book.asks)
+        )
+        self._books.set_book(symbol, bids, asks)
+        best = _units(quote.bid), quote.bid_size, _units(quote.ask), quote.ask_size
+        if self._depth:
             best = *(bids[0] if bids else (0, 0)), *(asks[0] if asks else (0, 0))
-            floor.set_book(now_ns, symbol, best, bids, asks)
+        floor.set_book(now_ns, symbol, best, bids[: self._depth], asks[: self._depth])
         floor.set_state(now_ns, symbol, TradingState[quote.state.upper()])
 
     def _take_trade(self, trade: values.Trade) -> None:
@@ -267,7 +278,7 @@ class StrategyRun:
                 time, fill.symbol, side, fill.quantity, price / UNIT, fee / UNIT, liquidity
             )
             self._fills[key] = shown, order
-            self._recorder.add_fill(shown)
+            self._recorder.add_fill(shown, fill.trade_id)
             facts = fill.quantity, price, fee, Liquidity[liquidity.upper()]
             self._floor.deliver(Report(ReportKind.EXECUTED, number, *facts))
             return

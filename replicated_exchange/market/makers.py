@@ -78,7 +78,7 @@ class MarketMaker(Trader):
     def on_trade(self, trade: Trade) -> None:
         if trade.side:
             steps = _IMPACT * sqrt(trade.quantity / self.clip / self.value.liquidity)
-            self._impact += steps if trade.side == BUY else -steps
+            self._impact += trade.weight * (steps if trade.side == BUY else -steps)
         self._react_soon()
 
     def _react_soon(self) -> None:

@@ -120,10 +120,12 @@ class Quote(NamedTuple):
 
 
 class Trade(NamedTuple):
-    """A trade. `side` is that of the incoming order, BUY or SELL, and 0 if it is unknown."""
+    """A trade. `side` is that of the incoming order, BUY or SELL, and 0 if it is unknown.
+    `weight` scales its effect on the prices of simulated market makers."""
 
     time_ns: int
     symbol: str
     quantity: int
     price: int
     side: int
+    weight: float = 1.0

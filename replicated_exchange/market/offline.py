@@ -339,7 +339,11 @@ class OfflineMarket:
             self._changed[self.floor.tickers[symbol].instrument.stock_locate] = None
         if liquidity in _TAKING:
             side = BUY if event[6] == BUY else SELL
-            self.floor.add_trade(Trade(self.floor.now_ns, symbol, quantity, price, side))
+            self._show_trade(Trade(self.floor.now_ns, symbol, quantity, price, side), event)
+
+    def _show_trade(self, trade: Trade, event: Event) -> None:
+        """`event` is the execution of the incoming order."""
+        self.floor.add_trade(trade)
 
     def _canceled(self, event: Event) -> None:
         known = self._by_order_id.get(event[3])

@@ -64,6 +64,24 @@ def test_the_example_of_the_backtest_trades_through_a_failover():
         assert (found.orders, trader.open_orders()) == (len(trader.orders()), [])
 
 
+@pytest.mark.parametrize("keep_orders", [False, True])
+def test_a_position_counts_at_the_bids_of_others(ann, bob, keep_orders):
+    bob.sell("AAPL", 30, "100.10")
+    bob.buy("AAPL", 10, "99.90")
+    bob.buy("AAPL", 50, "99.80")
+    seen = []
+    strategy = Script(
+        lambda s: s.buy("AAPL", 30, "market"),
+        lambda s: (s.buy("AAPL", 100, 105), s.buy("AAPL", 40, 99.90, display=20)),
+        lambda s: s.buy("AAPL", 10, 99.90, hidden=True),
+        lambda s: seen.append(s.equity - s.cash),
+    )
+    found = run(ann, strategy, 5, keep_orders=keep_orders)
+    assert seen == [pytest.approx(10 * 99.90 + 20 * 99.80)]
+    assert (found.realized_profit, found.open_profit) == (-found.fees, -8)
+    assert max(found.curves.profits) == 0
+
+
 def test_events_of_orders_and_the_end(ann, bob):
     bob.sell("AAPL", 5, "100.10")
     foreign = ann.buy("AAPL", 1, 95)

@@ -8,6 +8,7 @@ import os
 import re
 import subprocess
 import sys
+from functools import partial
 from pathlib import Path
 
 import pytest
@@ -19,7 +20,7 @@ from harness.deadlines import scaled
 from oms.queries.accounts import account_facts
 from protocols import itch50_messages as itch
 from replicated_exchange.backtest import Settings, Strategy, StrategyError, backtest, run
-from replicated_exchange.backtest.display import text_plot
+from replicated_exchange.backtest.display import one_run, text_plot
 
 EXAMPLE = Path(__file__).parents[2] / "examples" / "backtest_quoter.py"
 OPEN = 34_200
@@ -80,7 +81,7 @@ def test_an_order_waits_behind_the_recorded_ones_and_earns_the_rebate(flow):
     rows = "2,1,3,300,999000,1", "3,4,1,200,999000,1", "4,4,3,50,999000,1"
     result = backtest(Script(at1=lambda my: my.buy("XYZ", 100, 99.90)), Settings(flow=flow(*rows)))
     assert result.fills == [(OPEN + 4, "XYZ", "buy", 50, 99.90, -0.10, "added")]
-    assert (result.holdings[0].position, result.profit) == (50, 5.10)
+    assert (result.holdings[0].position, result.profit) == (50, 0.10)
 
 
 @pytest.mark.parametrize(("change", "filled"), [({"quantity": 60}, 50), ({"quantity": 160}, 0)])
@@ -275,6 +276,132 @@ def test_result_strategy_and_ledger_agree_after_random_orders(seed, monkeypatch)
     assert sum(each.profit for each in result.holdings) == pytest.approx(result.profit)
 
 
+# ---- strategies that look for free money ----
+
+LADDER = "0,1,3,100,998000,1", "0,1,4,1000,1002000,-1"
+"""With BOOK, the bids are 200 at 99.90 and 100 at 99.80. At the end there is 1 at 95.00."""
+RISE = "3,3,2,1,1001000,-1", "3,3,4,1,1002000,-1", "4,1,5,50,1010000,1"
+
+
+def test_a_position_counts_at_the_depth_of_others_and_profits_are_apart(flow):
+    script = Script(
+        at1=lambda my: my.buy("XYZ", 400, "market"),  # for 100.15 on average
+        at2=lambda my: my.buy("XYZ", 1, 100.19),
+        at5=lambda my: (my.cancel_all(), my.sell("XYZ", 20, 101), my.buy("XYZ", 5, 100.99)),
+    )
+    result = backtest(script, Settings(flow=flow(*LADDER, *RISE), minutes=0.1, remove_fee="0.01"))
+    worth = 30 * 101 + 200 * 99.90 + 150 * 99.80
+    realized, still_open = 20 * 0.85 - 4.20, worth - 380 * 100.15
+    expected = pytest.approx((realized + still_open, realized, still_open))
+    assert (result.profit, result.realized_profit, result.open_profit) == expected
+    [holding] = result.holdings
+    assert holding[6:9] == expected
+    assert holding[9:] == (round(worth / 380, 4), 50)
+    assert script.equity == pytest.approx(100_000 + result.profit)
+    assert result.curves.profits[2:4] == [-124, -124]  # before and after the bid for one share
+    assert result.drawdown == 124
+    assert "no order of others would take 50 of the 380 shares" in str(one_run(result))
+
+
+@pytest.mark.parametrize(("side", "limit"), [("buy", 109), ("sell", 91)])
+@pytest.mark.parametrize("seconds_left", [0.05, 3])
+def test_a_sweep_of_the_simulated_book_is_a_loss(side, limit, seconds_left):
+    class Sweeper(Strategy):
+        def on_start(self):
+            order = partial(getattr(self, side), "AAPL", 60_000, limit)
+            self.after(self.seconds_left - seconds_left, order)
+
+    sweeper = Sweeper()
+    result = backtest(sweeper, Settings(minutes=0.1, seed=2, cash=10_000_000))
+    assert abs(result.holdings[0].last_price - 100) > 8
+    assert abs(result.holdings[0].exit_price - 100) < 1
+    assert max(result.curves.profits) == 0
+    assert -result.drawdown <= result.profit < -1_000
+    assert sweeper.equity < 9_999_000
+
+
+@pytest.mark.parametrize(
+    ("rows", "side", "price", "beyond_depth"),
+    [
+        (("3,3,1,1,999000,1",), "buy", 99.90, 100),  # the last bid has left
+        (("3,3,1,1,999000,1", "4,1,3,5,980000,-1"), "buy", 98, 100),  # and the offers fall
+        (("3,3,2,1,1001000,-1", "4,1,3,5,1020000,1"), "sell", 102, 100),
+        (("3,3,2,1,1001000,-1", "4,1,3,1,1050000,1", "4,3,1,1,999000,1"), "buy", 100.149, 99),
+        (("3,7,0,0,0,-1", "4,1,3,500,1050000,1"), "buy", 99.90, 100),  # a bid for an auction
+    ],
+)
+def test_shares_that_nobody_would_take_show_no_profit(flow, rows, side, price, beyond_depth):
+    script = Script(at1=lambda my: getattr(my, side)("XYZ", 100, "market"))
+    [holding] = backtest(script, Settings(flow=flow(*rows), minutes=0.1)).holdings
+    assert (holding.exit_price, holding.beyond_depth) == (price, beyond_depth)
+
+
+def test_a_trade_with_itself_costs_only_fees(flow):
+    script = Script(
+        at1=lambda my: my.buy("XYZ", 200, "market"),
+        at2=lambda my: (my.sell("XYZ", 200, 108), my.buy("XYZ", 200, 108)),
+    )
+    result = backtest(script, Settings(flow=flow(), minutes=0.1))
+    assert len(result.fills) == 3
+    assert (result.realized_profit, result.open_profit) == (-0.80, -40)
+
+
+def test_the_equity_is_as_old_as_the_quotes(flow):
+    script = Script(
+        at1=lambda my: my.buy("XYZ", 100, "market"),
+        at3=lambda my: my.told.append(my.equity),
+        at4=lambda my: my.told.append(my.equity),
+    )
+    backtest(script, Settings(flow=flow("2.9,1,3,100,1000000,1"), delay_ms=200))
+    assert script.told[1:] == [99_979.70, 99_989.70]
+
+
+class Pump(Strategy):
+    """Buys a block, pushes the simulated price, and sells in blocks if `dumps`."""
+
+    def __init__(self, push, dumps):
+        self.push, self.dumps = push, dumps
+
+    def on_start(self):
+        self.after(1, lambda: self.buy("AAPL", 3_000, "market"))
+        self.after(2, lambda: self.every(0.05, self.act))
+        self.every(0.5, self.dump)
+
+    def act(self):
+        if self.seconds_left > 6 or not self.dumps:
+            self.push(self, self.quote("AAPL"))
+
+    def dump(self):
+        if self.dumps and self.seconds_left < 5 and (shares := self.position("AAPL")) > 0:
+            self.cancel_all()
+            self.sell("AAPL", min(shares, 2_000), "market")
+
+
+def small_trades(my, quote):
+    my.buy("AAPL", 10, "market")
+
+
+def wash_trades(my, quote):
+    if quote.ask - quote.bid > 0.015:
+        my.sell("AAPL", 100, quote.bid + 0.01, hidden=True)
+        my.buy("AAPL", 100, quote.bid + 0.01, time_in_force="ioc")
+        my.cancel_all()
+
+
+def wall(my, quote):
+    if all(order.price != quote.bid for order in my.orders()):
+        my.cancel_all()
+        my.buy("AAPL", 5_000, quote.bid)
+
+
+@pytest.mark.long
+@pytest.mark.parametrize(("push", "dumps"), [(small_trades, 1), (wash_trades, 1), (wall, 0)])
+def test_pushing_the_simulated_traders_does_not_pay(push, dumps):
+    result = backtest(Pump(push, dumps), Settings(minutes=1, seed=3, cash=10_000_000))
+    assert result.shares > 3_000
+    assert result.profit < 0
+
+
 def test_an_async_event_is_refused():
     class Awaiting(Strategy):
         async def on_quote(self, quote):
@@ -325,16 +452,71 @@ def test_parameters_seeds_and_prints_beside_json(tmp_path):
         "        print('hello')\n"
         "        self.after(5, lambda: self.buy('T', self.size, 'market'))\n"
     )
-    words = "--symbols", "T=17.50", "--minutes", "0.5", "--set", "size=7", "--json"
+    words = "--symbols", "T=175.50", "--minutes", "0.5", "--set", "size=7", "--json"
     done = CliRunner().invoke(cli, ["backtest", str(path), *words, "--runs", "3"])
     facts = json.loads(done.stdout)
-    assert "warning: on_tick is not an event handler" in done.stderr
     assert [(one["seed"], one["shares"]) for one in facts["runs"]] == [(1, 7), (2, 7), (3, 7)]
     assert facts["parameters"] == {"depth": 0, "size": 7}
     assert len({one["profit"] for one in facts["runs"]}) > 1
     one = json.loads(CliRunner().invoke(cli, ["backtest", str(path), *words, "--seed", "2"]).stdout)
     assert one["profit"] == facts["runs"][1]["profit"]
-    assert one["holdings"][0]["first_price"] == 17.50
+    assert one["holdings"][0]["first_price"] == 175.50
+    assert one["realized_profit"] == facts["runs"][1]["realized_profit"] == -one["fees"]
+    assert one["open_profit"] == one["holdings"][0]["open_profit"]
+
+
+STATEFUL = """
+import functools, itertools, random
+import numpy, helper
+from replicated_exchange import Strategy
+
+drawn, counter = random.randint(1, 50), itertools.count(1)
+
+@functools.cache
+def first_draw():
+    return random.randint(1, 50)
+
+class S(Strategy):
+    seen = []
+    on_tick = None
+
+    def on_quote(self, quote):
+        self.seen.append(quote)
+        if len(self.seen) == 2:
+            helper.runs += 1
+            print("buying")
+            chance = drawn + first_draw() + int(numpy.random.randint(50))
+            self.buy("XYZ", helper.runs + next(counter) + chance, "market")
+"""
+
+
+def test_each_of_several_runs_starts_with_fresh_code(tmp_path, flow):
+    (tmp_path / "helper.py").write_text("runs = 0\n")
+    (tmp_path / "mine.py").write_text(STATEFUL)
+    words = tmp_path / "mine.py", "--flow", flow("1,1,3,1,999000,1", "2,3,3,1,999000,1"), "--json"
+    done = verb(*words, "--runs", 3)
+    assert done.stderr.count(b"warning: on_tick is not an event handler") == 1
+    assert done.stderr.count(b"buying") == 3
+    rows, alone = json.loads(done.stdout)["runs"], json.loads(verb(*words, "--seed", 3).stdout)
+    assert len({row["shares"] for row in rows}) == 3
+    assert (rows[2]["shares"], rows[2]["profit"]) == (alone["shares"], alone["profit"])
+
+
+@pytest.mark.parametrize(
+    ("line", "sentence"),
+    [
+        ("1 / 0", "seed 4: the strategy has failed at 09:30:00.001"),
+        ("os._exit(7)", "the process of seed 4 has ended with status 7 and no result"),
+    ],
+)
+def test_a_failure_of_one_of_several_runs_names_its_seed(tmp_path, line, sentence):
+    path = tmp_path / "mine.py"
+    path.write_text(
+        "import os\nfrom replicated_exchange import Strategy\n"
+        f"class Mine(Strategy):\n    def on_start(self):\n        {line}\n"
+    )
+    done = CliRunner().invoke(cli, ["backtest", str(path), "--seed", "4", "--runs", "2"])
+    assert (done.exception.code, sentence in str(done.exception)) == (1, True)
 
 
 def test_a_failure_shows_only_the_lines_of_the_user(tmp_path):
