@@ -217,11 +217,17 @@ class Recorder:
         account = self._accounts[symbol]
         position, (amount, beyond_depth) = account.position, account.worth
         return Holding(
-            *(symbol, account.first_price / UNIT, self._price(symbol) / UNIT),
-            *(position.bought, position.sold, position.shares, (position.cash + amount) / UNIT),
-            *(position.realized / UNIT, (amount - position.cost) / UNIT),
-            round(amount / position.shares) / UNIT if position.shares else None,
-            beyond_depth,
+            symbol=symbol,
+            first_price=account.first_price / UNIT,
+            last_price=self._price(symbol) / UNIT,
+            bought=position.bought,
+            sold=position.sold,
+            position=position.shares,
+            profit=(position.cash + amount) / UNIT,
+            realized_profit=position.realized / UNIT,
+            open_profit=(amount - position.cost) / UNIT,
+            exit_price=round(amount / position.shares) / UNIT if position.shares else None,
+            beyond_depth=beyond_depth,
         )
 
     def _curves(self) -> Curves:
