@@ -18,6 +18,7 @@ from oms.state.routing import NO_QUOTE
 from oms.state.trading_state import TRADING, Listing
 from oms.state.work import JobKind
 from oms.terms import Instruction
+from oms.trading.routing import NO_ODD_LOTS
 from oms.trading.turn_rules import price_of_peg
 from oms.trading.work import start_job
 
@@ -34,20 +35,18 @@ def round_lot(state: ExchangeState, listing: Listing) -> int:
     return max(lots.get(listing.symbol) or lots.get("", 1), listing.lot_size)
 
 
-def price_counts(state: ExchangeState, listing: Listing, price: int) -> bool:
-    """A venue's price beyond the band counts, because the band may be what is out of date."""
-    return state.rules.protects_each_trade or listing.band_low <= price <= listing.band_high
-
-
 def _best_offer(state: ExchangeState, listing: Listing, side: int, missed: Missed = ()) -> int:
     """The best price at which a live venue offers a round lot to an order of this side, or 0."""
     routing, least, best = state.routing, round_lot(state, listing), 0
+    any_price = state.rules.protects_each_trade  # the band may be what is out of date
     for venue in routing.venues.values():
+        if (venue.name, NO_ODD_LOTS) in missed:
+            continue
         for price, shares in venue.quotes.get(listing.symbol, NO_QUOTE).levels(side):
             if best and is_within(best, side, price):
                 break
-            is_round = shares >= least and price_counts(state, listing, price)
-            if is_round and (venue.name, price) not in missed:
+            counts = any_price or listing.band_low <= price <= listing.band_high
+            if counts and shares >= least and (venue.name, price) not in missed:
                 best = price if routing.is_usable(venue, state.last_time_ns) else best
                 break
     return best

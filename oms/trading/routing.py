@@ -46,7 +46,6 @@ from oms.state.users import web_session
 from oms.terms import Instruction
 from oms.trading import reports
 from oms.trading.holds import hold_again
-from oms.trading.protection import price_counts
 from oms.trading.risk import Refusal
 
 CHILDREN_PER_ORDER: Final = 32
@@ -162,7 +161,7 @@ def _offers(state: ExchangeState, listing: Listing, side: int) -> Iterator[Offer
         return
     for venue in routing.venues.values():
         price, shares = venue.quotes.get(listing.symbol, NO_QUOTE).offer_to(side)
-        is_sound = shares >= listing.lot_size and price_counts(state, listing, price)
+        is_sound = shares >= listing.lot_size and listing.band_low <= price <= listing.band_high
         if is_sound and routing.is_usable(venue, state.last_time_ns):
             yield Offer(venue, price, shares)
 
@@ -178,7 +177,7 @@ def _taken_offers(state: ExchangeState, listing: Listing, side: int) -> Iterator
     routing = state.routing
     for venue in routing.venues.values():
         price, shares = venue.quotes.get(listing.symbol, NO_QUOTE).offer_to(side)
-        is_taken = price and not shares and price_counts(state, listing, price)
+        is_taken = price and not shares and listing.band_low <= price <= listing.band_high
         if is_taken and routing.is_usable(venue, state.last_time_ns):
             yield Offer(venue, price, 0)
 
