@@ -70,6 +70,10 @@ class Rules:
         self.delays_every_taker = since_6
         """Under fair access an order waits at the start of any turn in which it could trade, and
         its firm cannot change the outcome meanwhile."""
+        self.stop_losses_wait = since_6
+        """A triggered stop-loss that cannot trade waits outside the book instead of ending."""
+        self.names_the_refused_order = since_6
+        """The rejection of a list says which of its orders has failed a check."""
 
         # Accounts
         self.describes_accounts = since_5
@@ -119,6 +123,8 @@ class Rules:
         The state records it, so that old prices can be adjusted."""
         self.keeps_dividends = since_6
         """The state keeps the terms and the holders of dividends, so that one can be corrected."""
+        self.dividends_adjust_orders = since_6
+        """A dividend lowers the prices of lasting orders instead of canceling them."""
         self.marks_ended_instruments = since_5
         """A delisted, merged or expired instrument gives no credit, and does not open."""
         self.assigns_exercises = since_5

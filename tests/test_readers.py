@@ -22,7 +22,8 @@ from posttrade.surveillance import monitor
 PENDING = {Kind.CANCEL_PENDING}
 """The order stays as it is, and its cancel or its fills follow."""
 TURNS = {Kind.ORDER_TRIGGERED, Kind.ORDER_ACTIVATED, Kind.ORDER_DELAYED, Kind.ORDER_RELEASED}
-"""These change when an order may trade, and none of its quantities."""
+TURNS |= {Kind.ORDER_ADJUSTED}
+"""These change when or at which price an order may trade, and none of its quantities."""
 WITHOUT_MONEY = {
     *(Kind.ORDER_ACCEPTED, Kind.ORDER_REJECTED, Kind.ORDER_CANCELED, Kind.ORDER_REPLACED),
     *(Kind.ORDER_REDUCED, Kind.ORDER_MODIFIED, Kind.ORDER_RESTATED, *TURNS, *PENDING),
@@ -36,7 +37,7 @@ _BY_BRANCHES_OF_RTS_24 = {Kind.ORDER_EXECUTED, Kind.ORDER_CANCELED, Kind.EXECUTI
 READERS = {
     # name: (the kinds in its table, the kinds that it ignores)
     "FIX and drop copy": (reports.ORDER_REPORTS, set()),
-    # OUCH has no stop orders and no lists, and reports a delay only by its end.
+    # OUCH has no stop orders, lists or lasting orders, and reports a delay only by its end.
     "OUCH": (outbound._MAKERS, TURNS - {Kind.ORDER_RELEASED}),
     "web stream": (stream.EVENT_NAMES, PENDING),
     "history of an order": (rows.STEPS, PENDING),

@@ -101,7 +101,8 @@ second_name(split, market, "exchange market split AAPL 4 1")
 def dividend(config: Config, symbol: str, amount: int, **guards: bool) -> None:
     """Pay AMOUNT per share to the holders of SYMBOL; short positions pay it.
 
-    Its open orders are canceled, and its reference prices fall by the amount.
+    Its reference prices fall by the amount, and so do the prices of GTC and GTD orders that buy
+    with a limit or sell with a stop. Day orders and pegged orders are canceled.
     """
     if not amount:
         raise click.BadParameter("a dividend must be above 0, such as 0.25", param_hint="AMOUNT")
@@ -272,11 +273,16 @@ def exercise(config: Config, account: str, rights: str, quantity: int) -> None:
     )
 
 
-def _apply(config: Config, terms: ActionTerms, *, dry_run: bool, force: bool) -> None:
-    """Print the effect of an action, and apply it. The nodes decide whether it needs `force`."""
-    symbol, effect = terms.symbol, ask(config, "action_effect", *terms)
+def _effect_of(config: Config, terms: ActionTerms) -> dict[str, Any]:
+    effect: dict[str, Any] = ask(config, "action_effect", *terms)
     while "continue_with" in effect:
         effect = ask(config, "action_effect", *terms, effect["continue_with"])
+    return effect
+
+
+def _apply(config: Config, terms: ActionTerms, *, dry_run: bool, force: bool) -> None:
+    """Print the effect of an action, and apply it. The nodes decide whether it needs `force`."""
+    symbol, effect = terms.symbol, _effect_of(config, terms)
     if problem := effect.get("problem") or (not dry_run and effect["not_yet"]):
         raise Failed(problem)
     if dry_run:
@@ -291,7 +297,10 @@ def _apply(config: Config, terms: ActionTerms, *, dry_run: bool, force: bool) ->
     events = [decode(event) for event in act_or_fail(config, command)]
     done = next(e for e in events if isinstance(e, CorporateActionApplied) and e.symbol == symbol)
     counts = (e.canceled for e in events if e[:4] == (EventKind.ORDERS_CANCELED, "", "", symbol))
-    canceled = next(counts, effect["open_orders"])
+    if (canceled := next(counts, None)) is None:
+        canceled = effect["open_orders"]
+        if terms.action == ActionKind.DIVIDEND:  # the smallest dividend is possible at any price
+            canceled -= _effect_of(config, terms._replace(cash=1)).get("open_orders", 0)
     positions = counted(done.positions, "position")
     sentence = f"{positions}; {format_exactly(done.paid)} paid, net of short positions"
     if terms.action == ActionKind.SPLIT:
@@ -322,5 +331,6 @@ def _effect_parts(terms: ActionTerms, effect: dict[str, Any]) -> list[str | Tabl
         for name in effect["long"]
         if terms.into or name != "shares_received"
     ]
-    orders = f"open orders to cancel: {effect['open_orders']:,}"
+    what = "keep, adjust or cancel" if terms.action == ActionKind.DIVIDEND else "cancel"
+    orders = f"open orders to {what}: {effect['open_orders']:,}"
     return [Table(f"holders get {terms.describe()}", rows), prices, orders]

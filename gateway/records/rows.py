@@ -35,6 +35,7 @@ STEPS: Final[dict[int, str]] = {
     EventKind.ORDER_TRIGGERED: "triggered",
     EventKind.ORDER_ACTIVATED: "activated",
     EventKind.ORDER_RESTATED: "replenished",
+    EventKind.ORDER_ADJUSTED: "adjusted",
     EventKind.ORDER_DELAYED: "delayed",
     EventKind.ORDER_RELEASED: "released",
     EventKind.CANCEL_REJECTED: "change rejected",

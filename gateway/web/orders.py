@@ -45,6 +45,7 @@ RESTATED: Final = int(EventKind.ORDER_RESTATED)
 DELAYED: Final = int(EventKind.ORDER_DELAYED)
 RELEASED: Final = int(EventKind.ORDER_RELEASED)
 ACTIVATED: Final = int(EventKind.ORDER_ACTIVATED)
+ADJUSTED: Final = int(EventKind.ORDER_ADJUSTED)
 BUSTED: Final = int(EventKind.EXECUTION_BUSTED)
 LISTED: Final = int(EventKind.ORDER_LISTED)
 ORDER_EVENTS: Final = ORDER_CHANGES - {int(EventKind.CANCEL_PENDING)}

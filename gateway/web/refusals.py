@@ -153,6 +153,8 @@ def rejected(
     """The error for an order, a change or a cancel that the exchange has refused."""
     reason = RejectReason(event.reason)
     text = _text(reason, event.found, event.limit, event.symbol)
+    if isinstance(event, OrderRejected) and event.failed_order:
+        text = f"the list is rejected because of {event.failed_order}: {text}"
     return ApiError(code_of(reason), text, reason=reason.name, order_id=order_id)
 
 

@@ -15,7 +15,7 @@ from harness.simulation.mutations import Mutation, always, edited, without
 from harness.whole.run import Outcome, run_seed
 from marketdata.gap_filler import GapFiller
 from oms.events import EventKind
-from oms.trading import protection
+from oms.trading import protection, stop_losses
 from posttrade.clearing import trades
 from posttrade.store import mapping
 
@@ -104,6 +104,14 @@ MISTAKES: Final = (
         always(None),
         noticed_by="trades_through_protected_prices",
     ),
+    Mutation(
+        "nodes: a stop-loss waits",
+        "a stop-loss that finds no shares is canceled",
+        stop_losses,
+        "must_wait",
+        always(False),
+        noticed_by="stop_losses_stay",
+    ),
 )
 FOUND_AT: Final[dict[str, int]] = {
     "FIX: store before the position moves": 3,
@@ -117,6 +125,7 @@ FOUND_AT: Final[dict[str, int]] = {
     "store: busted executions": 3,
     "ledger: fees of a bust": 3,
     "protection: the resting order": 3,
+    "nodes: a stop-loss waits": 3,
 }
 """The seed that is tried first. A change of the product or of a feature may move it."""
 

@@ -30,6 +30,7 @@ OF_AN_ORDER = (
     e.OrderModified,
     e.OrderTriggered,
     e.OrderActivated,
+    e.OrderAdjusted,
     e.OrderRestated,
     e.OrderDelayed,
     e.OrderReleased,

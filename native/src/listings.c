@@ -51,7 +51,8 @@ bool read_market(const Book *book, Market *market)
     }
     return NUMBER(listing, Listing, trading_state) == TRADING &&
            FIELD(listing, Listing, access) == Py_None && !HAS_ITEMS(listing, Listing, leaving) &&
-           fits && is_uncrossed(market);
+           !HAS_ITEMS(FIELD(listing, Listing, collected), OrderPool, _orders) && fits &&
+           is_uncrossed(market);
 }
 
 bool has_luld(PyObject *listing, bool *fits)

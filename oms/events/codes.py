@@ -87,14 +87,15 @@ class CancelReason(IntEnum):
     """A post-only OUCH order would have traded at once. The other protocols reject such an order.
     Remedy: Choose a price that does not reach the other side."""
     NO_MORE_SHARES = 27
-    """A market order or a triggered stop order has found no more shares on the other side.
+    """A market order or a triggered plain stop order has found no more shares on the other side.
     Remedy: Send a limit order, which can wait in the book."""
     SHORT_SALE_RESTRICTED = 28
     """Short sales are restricted after a price decline, and this one could have traded at the best
     bid or below.
     Remedy: Sell short above the best bid, without a minimum quantity or all-or-none."""
     CORPORATE_ACTION = 29
-    """A split, a dividend or another corporate action has changed the instrument.
+    """A split or another corporate action has changed the instrument, or the order cannot follow a
+    dividend.
     Remedy: Enter the order again at the adjusted price and quantity."""
     HALTED_BY_STATUS = 30
     """A kill switch, a risk limit or the market maker protection has halted the order's session,

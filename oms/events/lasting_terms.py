@@ -12,6 +12,7 @@ from oms.events.fair_access import OrderDelayed, OrderReleased
 from oms.events.kinds import EventKind
 from oms.events.linked_orders import OrderActivated
 from oms.events.orders import (
+    OrderAdjusted,
     OrderCanceled,
     OrderExecuted,
     OrderModified,
@@ -32,6 +33,7 @@ _REPORTS_WITH_LASTING_TERMS: Final[dict[EventKind, Any]] = {
     EventKind.ORDER_DELAYED: OrderDelayed,
     EventKind.ORDER_RELEASED: OrderReleased,
     EventKind.ORDER_ACTIVATED: OrderActivated,
+    EventKind.ORDER_ADJUSTED: OrderAdjusted,
     EventKind.ORDER_REJECTED: OrderRejected,
 }
 

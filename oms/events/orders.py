@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+from enum import IntEnum
 from typing import (
     Any,
     NamedTuple,
@@ -67,7 +68,8 @@ class OrderReplaced(OrderFields):
 class OrderRejected(OrderFields):
     """The order was not accepted. `order_reference_number` and `order_id` are 0. For
     DUPLICATE_CL_ORD_ID, however, all fields up to these describe the original order, as long as the
-    session remembers it."""
+    session remembers it. If `reason`, `found` and `limit` are about another order of its list,
+    `failed_order` describes that one, for example as "the take-profit at 110.00"."""
 
     reason: int
     found: int | str
@@ -75,6 +77,7 @@ class OrderRejected(OrderFields):
     memo: bytes = b""
     terms: tuple[Any, ...] = ()
     link: tuple[Any, ...] = ()
+    failed_order: str = ""
 
 
 @named_tuple
@@ -132,6 +135,26 @@ class OrderRestated(OrderFields):
     level, under a new order reference number."""
 
     shown_qty: int
+    terms: tuple[Any, ...] = ()
+    link: tuple[Any, ...] = ()
+
+
+class AdjustmentCause(IntEnum):
+    """Why the exchange has adjusted an order. The numbers are part of the log format."""
+
+    WAITS = 1
+    ENTERS_BOOK = 2
+    DIVIDEND = 3
+
+
+@named_tuple
+class OrderAdjusted(OrderFields):
+    """The exchange has changed the place or the prices of an open order. `cause` is 1 for a
+    triggered stop-loss that waits outside the book, 2 when its limit lets it enter the book, and 3
+    for new prices after a dividend or its correction. With 2 and 3 the order has a new order
+    reference number."""
+
+    cause: int
     terms: tuple[Any, ...] = ()
     link: tuple[Any, ...] = ()
 

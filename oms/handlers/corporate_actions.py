@@ -91,7 +91,7 @@ def check_action(state: ExchangeState, command: Command) -> tuple[ActionTerms, H
 
 
 def apply_action(state: ExchangeState, command: Command) -> list[Event]:
-    """The handler of all three commands. Open orders refer to the old shares and are canceled."""
+    """The handler of all three commands."""
     if not state.rules.checks_corporate_actions:
         if command[0] == CommandKind.SPLIT_SHARES:
             return older_actions.split_shares(state, command)

@@ -16,6 +16,7 @@ from oms.price import format_price
 from oms.settlement_dates import date_text
 from oms.state.adjustments import AdjustmentKind
 from oms.state.dividends import Dividend
+from oms.state.ex_dividend import ExDividend
 from oms.state.exchange_state import ExchangeState
 from oms.state.recent_actions import AppliedAction
 from oms.state.tasks import Findings
@@ -23,6 +24,7 @@ from oms.state.work import JobKind
 from oms.trading.action_checks import price_after, problem_of_state
 from oms.trading.action_sweep import change_securities
 from oms.trading.dates import current_date, refusal_of_dates
+from oms.trading.dividend_orders import adjust_orders
 from oms.trading.dividends import difference_for, doubts_about_dates
 from oms.trading.indices import follow_action
 from oms.trading.price_changes import change_prices
@@ -184,6 +186,9 @@ def correct_dividend(state: ExchangeState, command: Command) -> list[Event]:
     facts = symbol, old.number, *terms, *prices[:2], positions, clamped(paid)
     cursor = old.number, old.cash, old.payment_date, *prices[:2]
     booked = begin_job(state, JobKind.APPLY_ACTION, symbol, cursor)
+    if prices.after != prices.before:
+        change = ExDividend(prices.before - prices.after, old.known_through)
+        booked += adjust_orders(state, listing, old.number, change)
     return [(int(EventKind.DIVIDEND_CORRECTED), "", *facts), *of_indices, *booked]
 
 

@@ -11,6 +11,7 @@ from oms.events import CancelReason, Event, OrdStatus, RejectReason
 from oms.events.linked_orders import ListMember, ListOccasion
 from oms.handlers.orders import duplicate_rejected, refusal_of_order, rejected
 from oms.linked_orders import ORDERS_OF, Link, LinkRole, OrderClass
+from oms.price import HIGHEST_PRICE, format_price
 from oms.state.exchange_state import ExchangeState
 from oms.state.linked_orders import OrderList
 from oms.state.order_state import LinkedOrder, Order, SpecialOrder
@@ -39,6 +40,10 @@ from oms.trading.special_trading import SpecialTrading
 _ENTRY, _TAKE_PROFIT, _STOP_LOSS = map(int, LinkRole)
 _LEGS: Final = EnterLinkedOrders._fields.index("legs")
 _ENTER_ORDER: Final = int(CommandKind.ENTER_ORDER)
+_ABOUT_MONEY: Final = (
+    *(RejectReason.ORDER_VALUE_TOO_LARGE, RejectReason.BUYING_POWER),
+    *(RejectReason.GROSS_VALUE_LIMIT, RejectReason.CONCENTRATION_LIMIT, RejectReason.SECTOR_LIMIT),
+)
 _LIST_NAME: Final = "\x01"
 """Precedes the id of a list among the used names of its session. No ClOrdID has this character."""
 
@@ -59,19 +64,20 @@ def enter_linked_orders(state: ExchangeState, command: Command) -> list[Event]:
         return [status, *_rejected_in(state, session, legs, links, repeated)]
     refusal: Refusal | None = (RejectReason.DUPLICATE_CL_ORD_ID, used[0], "") if used else None
     refusal = refusal or _refusal_of_request(state, session, order_class, legs, is_late)
-    first_id, orders = state.last_order_reference_number + 1, []
+    first_id, orders, failed = state.last_order_reference_number + 1, [], None
     if refusal is None:
         orders = [
             _order_of(state, session, leg, link._replace(first_order_id=first_id), first_id + place)
             for place, (leg, link) in enumerate(zip(legs, links, strict=True))
         ]
-        refusal = _refusal_of_orders(state, session, orders, state.listings[legs[0].symbol])
+        refusal, failed = _refusal_of_orders(state, session, orders, state.listings[legs[0].symbol])
     events: list[Event] = []
     if is_reported:
         _keep_list(state, session, list_id, legs, [] if refusal else orders)
         events.append(list_reported(state, owner, list_id, ListOccasion.ENTERED, msg_seq_num))
     if refusal is not None:
-        return events + _rejected_in(state, session, legs, links, refusal)
+        rejections = _rejected_in(state, session, legs, links, refusal)
+        return events + _naming(state, failed, refusal, rejections)
     state.last_order_reference_number += len(orders)
     for order in orders:
         session.names.bind(order.cl_ord_id, order)
@@ -169,30 +175,48 @@ def _refusal_of_request(
 
 def _refusal_of_orders(
     state: ExchangeState, session: Session, orders: Sequence[LinkedOrder], listing: Listing
-) -> Refusal | None:
+) -> tuple[Refusal | None, LinkedOrder | None]:
     """Check each order, then the list, then the account. If all pass, tie the orders to their
-    position. The account must cover either order of an OCO, and only the entry of other lists."""
-    for order in orders:
-        if refusal := refusal_of_order(state, order, state.listings[order.symbol], session):
-            return refusal
+    position. The account must cover either order of an OCO, and only the entry of other lists.
+    A refusal comes with the order that has caused it, unless it applies to all."""
+    own = [refusal_of_order(state, each, state.listings[each.symbol], session) for each in orders]
+    for order, refusal in zip(orders, own, strict=True):
+        if refusal:
+            return refusal, order if len(set(own)) > 1 else None
     guard = session.guard
     position = None if guard is None else guard.account.positions.get(listing.symbol)
     refusal = refusal_of_list(orders, listing, 0 if position is None else position.quantity)
     if refusal is not None or guard is None:
-        return refusal
+        return refusal, None
     first, *others = orders
     is_oco = first.link.order_class == OrderClass.OCO
     if is_oco and state.rules.exits_follow_positions and (found := refusal_of_oco(first, position)):
-        return found
+        return found, None
     if refusal := refusal_of_entry_by_account(state, guard, first, listing):
-        return refusal
+        return refusal, first
     assert first.position is not None, f"order {first.order_id} has passed without a position"
     for order in others:
         order.position, price = first.position, price_to_hold(order, listing, state.rules)
         order.held_price = price
         if not order.link.is_held:
             refusal = refusal_of_funds(state, first.position, order, price, listing)
-    return refusal
+    return refusal, orders[-1]
+
+
+def _naming(
+    state: ExchangeState, failed: LinkedOrder | None, refusal: Refusal, rejections: list[Event]
+) -> list[Event]:
+    """Let the rejections of the other orders say which one has failed, and at which price."""
+    if failed is None or not state.rules.names_the_refused_order:
+        return rejections
+    text = f"the {LinkRole(failed.link.role).name.lower().replace('_', '-')}"
+    if failed.price > 0:
+        text += f" at {format_price(failed.price)}"
+    elif refusal[0] in _ABOUT_MONEY:
+        price = price_to_hold(failed, state.listings[failed.symbol], state.rules)
+        text += f", which has no limit and counts at {format_price(min(price, HIGHEST_PRICE))}"
+    own = rejections[failed.order_id - failed.link.first_order_id]
+    return [each if each is own else (*each, text) for each in rejections]
 
 
 def _as_entry(owner: str, leg: Leg) -> Command:

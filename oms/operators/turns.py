@@ -27,6 +27,7 @@ from oms.refusals import refusal_event, worded
 from oms.state.exchange_state import ExchangeState
 from oms.state.tasks import TASKS_MAX, LedgerUse, Needs, Task
 from oms.state.work import OF_A_TASK, Cursor, JobKind
+from oms.trading.dividend_orders import is_adjusting
 from oms.trading.kill_switch import watch_limits
 from oms.trading.market_changes import market_is_changing
 from oms.trading.work import Piece, queue_job, room_of_a_command, spend, step_of
@@ -178,6 +179,8 @@ def _needs_left(state: ExchangeState, needs: Needs) -> Needs | None:
         return needs
     if symbol := tasks.adjusted:
         is_canceling = state.cancels.waiting.in_lane(CancelReason.CORPORATE_ACTION, None, symbol)
+        if state.rules.dividends_adjust_orders and is_adjusting(state, symbol):
+            return Needs(int(LedgerUse.SOME_ACCOUNTS))
         if is_canceling or (symbol in state.ended and state.listings[symbol].order_count):
             return Needs(int(LedgerUse.SOME_ACCOUNTS))
     tasks.adjusted = ""

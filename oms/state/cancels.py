@@ -16,6 +16,7 @@ from typing import Any, Final, NamedTuple
 from matching.types import BUY, LASTING, SALES, SELL
 from oms.commands import ALL_GROUPS, as_tuples
 from oms.events import CancelReason, Event
+from oms.state.ex_dividend import ExDividend
 from oms.state.order_state import Order
 
 CANCELED_TOGETHER = 200
@@ -69,6 +70,7 @@ class Cancel(NamedTuple):
     after_ns: int = 0
     turns_after: int = 0
     skipped: tuple[Any, ...] = ()
+    ex_dividend: tuple[int, ...] = ()  # an ExDividend: the orders that follow it stay
 
     @property
     def lane(self) -> tuple[int, str | None, str]:
@@ -82,9 +84,11 @@ class Cancel(NamedTuple):
         return self.is_for_all or self.reason == CancelReason.MASS_CANCEL
 
     def values(self) -> tuple[Any, ...]:
-        """The fields; those since rules 5 only if one of them is in use."""
+        """The fields; those since rules 5 or 6 only if one of them is in use."""
+        if self.ex_dividend:
+            return tuple(self)
         of_rules_4 = self._fields.index("has_lane")
-        return tuple(self) if any(self[of_rules_4:]) else self[:of_rules_4]
+        return self[:-1] if any(self[of_rules_4:]) else self[:of_rules_4]
 
     @property
     def is_early(self) -> bool:
@@ -98,7 +102,12 @@ class Cancel(NamedTuple):
             and self.group_id in (ALL_GROUPS, order.group_id)
             and (self.only_channel == -1 or is_of_channel(order, self.only_channel))
             and not (self.spares_lasting and order.time_in_force in LASTING)
+            and not (self.ex_dividend and self._follows_dividend(order))
         )
+
+    def _follows_dividend(self, order: Order) -> bool:
+        is_adjusted = order.order_reference_number > self.through
+        return is_adjusted or ExDividend(*self.ex_dividend).spares(order)
 
 
 def is_of_channel(order: Order, channel: int) -> bool:

@@ -25,6 +25,7 @@ class Dividend:
     adjustment: int  # its place among the Adjustments of the instrument
     is_held: bool  # settled cash was on, so its money is unsettled until the payment date
     rights: Sequence[str]  # those whose subscription price it has lowered
+    known_through: int = 0  # the last order reference number when the orders had followed it
     shares: dict[str, int] = field(default_factory=dict)
     """By account: the position for which it was paid. A bust revises it."""
 
@@ -70,5 +71,5 @@ class Dividends:
         for each in self.kept.values():
             terms = each.symbol, each.date, each.cash, each.record_date, each.payment_date
             effects = each.price_before, each.adjustment, each.is_held, tuple(each.rights)
-            yield "dividend", each.number, *terms, *effects
+            yield "dividend", each.number, *terms, *effects, each.known_through
             yield from (("holder", name, stored(count)) for name, count in each.shares.items())

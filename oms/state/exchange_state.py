@@ -63,6 +63,7 @@ from oms.state.routing import Routing
 from oms.state.sessions import Session
 from oms.state.short_disks import ShortDisks
 from oms.state.spellings import Spellings
+from oms.state.stop_edges import StopEdges
 from oms.state.tasks import Findings, Tasks
 from oms.state.trades import Trades
 from oms.state.trading_day import TradingDay
@@ -139,6 +140,7 @@ class ExchangeState:
     indices: Indices = field(default_factory=Indices)
     audit_trees: AuditTrees = field(default_factory=AuditTrees)
     short_disks: ShortDisks = field(default_factory=ShortDisks)
+    stop_edges: StopEdges = field(default_factory=StopEdges)
     ended: set[str] = field(default_factory=set)
     """The symbols that are delisted, merged or expired. All are halted for everybody."""
     closes: Closes = field(default_factory=Closes)

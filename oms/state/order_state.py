@@ -385,6 +385,12 @@ def is_liquidation(order: Order) -> bool:
     return order.group_id == LIQUIDATION_GROUP and order.cl_ord_id.startswith(LIQUIDATION_PREFIX)
 
 
+def is_triggered_stop_loss(order: Order) -> bool:
+    if not isinstance(order, LinkedOrder):
+        return False
+    return order.link.role == LinkRole.STOP_LOSS and order.is_triggered
+
+
 def limit_of(order: Order) -> int:
     """The client's limit price (0: none), or the limit that a market-to-limit order has got."""
     return order.limit if isinstance(order, SpecialOrder) and order.is_pegged else order.price

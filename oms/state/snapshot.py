@@ -94,6 +94,7 @@ from oms.state.snapshot_v4 import (
     released_places,
     restore_released_orders,
 )
+from oms.state.stop_edges import StopEdges
 from oms.state.tasks import Tasks, row_without_secrets
 from oms.state.trades import Bust, Trades
 from oms.state.trading_day import TradingDay
@@ -164,6 +165,7 @@ SECTIONS: Final[dict[str, Callable[[Iterable[Part]], Any]]] = {
     "kyc": Kyc,
     "routing": Routing,
     "lists": OrderLists,
+    "stop_edges": StopEdges,
     "debts": Debts,
 }
 """Fields of ExchangeState that store themselves: `rows()` yields tuples of plain values, none while

@@ -13,12 +13,12 @@ from matching.instrument_books import FreeRange, InstrumentBooks
 from matching.order_book import OrderBook
 from matching.order_pool import OrderPool
 from matching.stop_orders import StopOrders
-from matching.types import BUY, Side
+from matching.types import BUY, SELL, Side, is_within
 from oms.events import RejectReason, TradingState
 from oms.price import BASIS_POINTS, HIGHEST_PRICE
 from oms.state.fair_access import Access, DelayedOrders
 from oms.state.order_set import OrderSet
-from oms.state.order_state import LinkedOrder, Order, SpecialOrder
+from oms.state.order_state import LinkedOrder, Order, SpecialOrder, is_triggered_stop_loss
 from oms.state.price_protection import PriceProtection
 from oms.state.reference_data import Instrument
 
@@ -182,7 +182,8 @@ class Listing:
     pegs: OrderSet = field(init=False)  # in reference number order
     pegged_to: tuple[int | None, int | None] | None = None
     """The best prices for which `pegs` are priced; None: they may be stale."""
-    collected: OrderPool[Order] = field(default_factory=OrderPool)  # for an auction; not displayed
+    collected: OrderPool[Order] = field(default_factory=OrderPool)
+    """For an auction; not displayed. In continuous trading these are the stop-losses that wait."""
     for_close: dict[int, SpecialOrder] = field(default_factory=dict)  # await the closing auction
     routed: dict[int, Order] = field(default_factory=dict)  # await their children; by order_id
     away_bid: int = 0  # these two: Routing.protected_prices
@@ -373,7 +374,8 @@ class Listing:
         if self.trading_state == TradingState.TRADING and not self.is_busy:
             self.books.check_invariants(is_bounded=self.has_range)
             assert not self.triggered, "triggered orders have not had their turn"
-            assert not len(self.collected), "orders are collected while others trade"
+            only_wait = all(map(is_triggered_stop_loss, self.collected))
+            assert only_wait, "orders are collected while others trade"
         self.collected.check_invariants()
         self.stops.check_invariants()
         special = {
@@ -493,13 +495,29 @@ class Listing:
             return False
         return price > self.band_high if side == Side.BUY else price < self.band_low
 
+    def first_collected(self, side: int) -> Order | None:
+        """The collected order of a side with the best limit. One without a limit goes first."""
+        if self.collected.quantity_at(side, 0):
+            return next(self.collected.orders_at(side, 0))
+        return self.collected.first(side)
+
+    def band_holds_back(self, side: int) -> bool:
+        """Whether only the band keeps a waiting stop-loss from a displayed order."""
+        order = self.first_collected(side)
+        price = self.book.best_ask if side == BUY else self.book.best_bid
+        if order is None or price is None or not self.is_out_of_band(side, price):
+            return False
+        return is_within(price, side, order.price or None)
+
     def note_limit_state(self, now_ns: int) -> None:
         """Record when the best bid reaches or leaves the upper limit-up-limit-down band, or the
-        best offer the lower one."""
+        best offer the lower one. A stop-loss that the band holds back counts as such a price."""
         protection = self.protection
         if protection is None:
             return
         is_at_an_edge = self.book.best_bid == self.band_high or self.book.best_ask == self.band_low
+        if self.collected and not is_at_an_edge:
+            is_at_an_edge = self.band_holds_back(BUY) or self.band_holds_back(SELL)
         is_trading = self.trading_state == TradingState.TRADING
         if not (is_at_an_edge and is_trading and protection.luld_bps):
             protection.limit_since_ns = 0

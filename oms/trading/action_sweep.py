@@ -12,11 +12,12 @@ from functools import partial
 from typing import Final
 
 from oms.accounts.cost import Holding, cost_after, share
-from oms.accounts.entitlements import ActionKind, ActionPrices, ActionTerms, entitlement
+from oms.accounts.entitlements import ActionKind, ActionPrices, ActionTerms, entitlement, payout
 from oms.accounts.ledger import AccountState, Ledger, Position, Security
 from oms.accounts.limits import HIGHEST_VALUE, clamped
 from oms.events import BookingReason, CancelReason, Event
 from oms.price import HIGHEST_PRICE
+from oms.state.ex_dividend import ExDividend
 from oms.state.exchange_state import ExchangeState
 from oms.state.recent_actions import AppliedAction
 from oms.state.work import Cursor, JobKind
@@ -25,6 +26,7 @@ from oms.trading.account_descriptions import report_positions
 from oms.trading.action_checks import price_after
 from oms.trading.bookings import book
 from oms.trading.cancels import cancel_for_everybody
+from oms.trading.dividend_orders import adjust_orders, cancel_other_orders
 from oms.trading.dividends import correct_some, keep_dividend
 from oms.trading.price_changes import end_instrument
 from oms.trading.restatement import ACCOUNTS_PER_UNIT
@@ -48,7 +50,21 @@ _POSITIONS_PER_UNIT: Final = 3
 
 def apply_to_accounts(state: ExchangeState, action: AppliedAction) -> list[Event]:
     """Book the latest action for all holders, and then cancel the open orders, which refer to the
-    old shares."""
+    old shares. Lasting orders follow a dividend instead."""
+    events, terms = _start_sweep(state, action), action.terms
+    if terms.action == ActionKind.DIVIDEND:
+        listing = state.listings[terms.symbol]
+        events += adjust_orders(state, listing, action.dividend, _ex_dividend(state, terms))
+    return events
+
+
+def _ex_dividend(state: ExchangeState, terms: ActionTerms) -> ExDividend:
+    """Orders fall by as many ticks as the last price does."""
+    tick = state.listings[terms.symbol].tick_size
+    return ExDividend(-(-payout(terms, 0) // tick) * tick, state.last_order_reference_number)
+
+
+def _start_sweep(state: ExchangeState, action: AppliedAction) -> list[Event]:
     terms, ledger = action.terms, state.ledger
     state.tasks.adjusted = terms.symbol
     if ledger is None:
@@ -149,6 +165,8 @@ def _receive_some(state: ExchangeState, into: str, cursor: Cursor, room: int) ->
 def _end_orders(state: ExchangeState, terms: ActionTerms) -> list[Event]:
     if terms.ends_instrument:
         return end_instrument(state, state.listings[terms.symbol])
+    if terms.action == ActionKind.DIVIDEND:
+        return cancel_other_orders(state, terms.symbol, _ex_dividend(state, terms))
     return cancel_for_everybody(state, CancelReason.CORPORATE_ACTION, terms.symbol)
 
 

@@ -19,7 +19,7 @@ from oms.events import CancelReason, Event, EventKind, Liquidity, TradingState
 from oms.state.auctions import Auction, AuctionSide
 from oms.state.order_state import LinkedOrder, Order, SpecialOrder
 from oms.state.trading_state import COLLECTING, TRADING, Listing
-from oms.trading import reports
+from oms.trading import reports, stop_losses
 from oms.trading.auction_orders import at_once, displayed_qty, read_result, read_side
 from oms.trading.exit_sizes import Closings, has_exits, is_exit
 from oms.trading.holds import hold_for_auction, is_held_again
@@ -420,8 +420,10 @@ def _for_close(listing: Listing) -> Iterable[Order]:
 @for_each_order(StageKind.RELEASE, _collected, _REST_UNITS)
 def _release(turn: StageRun, trading: SpecialTrading, order: Order) -> None:
     """Cancel a collected order that was only for the auction, and rest any other. After a closing
-    auction at its collar, the others keep waiting."""
-    if order.order_type in WITHOUT_LIMIT or order.time_in_force in FOR_AUCTIONS:
+    auction at its collar, the others keep waiting. A stop-loss always does."""
+    if stop_losses.may_wait(order, turn.state.rules):
+        trading.set_aside(order)
+    elif order.order_type in WITHOUT_LIMIT or order.time_in_force in FOR_AUCTIONS:
         trading.cancel(order, CancelReason.AUCTION_OVER)
     elif not _auction_of(turn).is_beyond:
         trading.listing.collected.remove(order)

@@ -104,10 +104,12 @@ def start_cancel(state: ExchangeState, reason: CancelReason, **choice: Any) -> l
     return _start(state, cancel)
 
 
-def cancel_for_everybody(state: ExchangeState, reason: CancelReason, symbol: str) -> list[Event]:
+def cancel_for_everybody(
+    state: ExchangeState, reason: CancelReason, symbol: str, **choice: Any
+) -> list[Event]:
     """Cancel the orders of an instrument ("": all). OrdersCanceled accompanies the last part."""
     answer = (int(EventKind.ORDERS_CANCELED), "", "", symbol, 0, 0, 0, "", "")
-    return start_cancel(state, reason, is_for_all=True, symbol=symbol, answer=answer)
+    return start_cancel(state, reason, is_for_all=True, symbol=symbol, answer=answer, **choice)
 
 
 def queue_halts(state: ExchangeState, sessions: list[str], symbol: str) -> None:

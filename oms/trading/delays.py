@@ -15,7 +15,7 @@ from oms.state.fair_access import AccessRule, Ticket, WaitKind, line_of
 from oms.state.order_state import LinkedOrder, Order, SpecialOrder, is_liquidation, terms_of
 from oms.state.trading_state import TRADING, Listing
 from oms.terms import Instruction
-from oms.trading import protection, terms_checks
+from oms.trading import protection, stop_losses, terms_checks
 from oms.trading.holds import hold_for_turn
 from oms.trading.routing import may_route, tighter
 from oms.trading.turn_rules import (
@@ -157,6 +157,8 @@ def prepare_turn(state: ExchangeState, listing: Listing, order: Order) -> int:
         order.price = max(tighter(order.side, *prices), 0)
         listing.pegs.add(order)
         return 0
+    if stop_losses.may_wait(order, state.rules):
+        return 0  # it keeps its limit, and its turn stays within the band
     if order.price and listing.is_out_of_band(order.side, order.price):
         if not _acts_for_its_owner(order):
             return int(CancelReason.PRICE_OUT_OF_BAND)

@@ -14,10 +14,10 @@ from typing import Final
 from matching.types import BUY, SELL
 from oms.events import CancelReason, EventKind, TradingState
 from oms.state.exchange_state import ExchangeState
-from oms.state.order_state import Order
+from oms.state.order_state import LinkedOrder, Order
 from oms.state.price_protection import PriceProtection, luld_band
 from oms.state.trading_state import COLLECTING, TRADING, Listing
-from oms.trading import reports
+from oms.trading import reports, stop_losses
 from oms.trading.auction_orders import read_result
 from oms.trading.auctions import collar, is_beyond_collar, is_over, stages_for_the_close, uncross
 from oms.trading.cancels import finish_cancels
@@ -65,11 +65,29 @@ def change_state(turn: StageRun, trading_state: int, reason: str, pause_ends_ns:
     """Change an instrument's state: the trades of an auction that ends, then TradingAction, then
     the turns of waiting orders. With `pause_ends_ns` it overrides the schedule until then."""
     listing = turn.listing
-    auction = (uncross(trading_state),) if is_over(listing, trading_state) else ()
+    auction: Stages = (uncross(trading_state),) if is_over(listing, trading_state) else ()
+    if auction and listing.trading_state not in COLLECTING and turn.state.rules.stop_losses_wait:
+        auction = (stage(StageKind.CROSS_WITHOUT_CALL, 0),)
     if turn.is_whole and lets_orders_trade(listing, trading_state):
         turn.events += finish_cancels(turn.state)
     entry = stage(StageKind.ENTER_STATE, trading_state, reason, pause_ends_ns)
     return (*_giving_way(turn), *auction, *stages_for_the_close(listing, trading_state), entry)
+
+
+@stage_of(StageKind.CROSS_WITHOUT_CALL)
+def _cross_without_call(turn: StageRun, are_out: int) -> Stages:
+    """An auction without a call has no collar and attracts no orders. Waiting stop-losses therefore
+    stay out of it, and take their turns within the band afterwards."""
+    if not are_out:
+        return stage(StageKind.SPARE_STOP_LOSSES, 0, 0), stage(StageKind.CROSS_WITHOUT_CALL, 1)
+    return (uncross(TRADING),) if len(turn.listing.collected) else ()
+
+
+@for_each_order(StageKind.SPARE_STOP_LOSSES, attrgetter("collected"), _COLLECT_UNITS)
+def _spare_stop_loss(turn: StageRun, trading: SpecialTrading, order: Order) -> None:
+    if isinstance(order, LinkedOrder) and stop_losses.may_wait(order, turn.state.rules):
+        trading.listing.collected.remove(order)
+        trading.listing.trigger(order)
 
 
 def change_state_by_clock(turn: StageRun, trading_state: int, reason: str) -> Stages:
@@ -191,7 +209,9 @@ def _beyond_band(listing: Listing, side: int) -> Iterator[Order]:
 
 @for_each_order(StageKind.CANCEL_OUT_OF_BAND, _beyond_band, CANCEL_UNITS)
 def _cancel_out_of_band(turn: StageRun, trading: SpecialTrading, order: Order) -> None:
-    if order not in trading.listing.pegs:  # those are repriced instead
+    if stop_losses.may_wait(order, turn.state.rules):
+        trading.set_aside(order)
+    elif order not in trading.listing.pegs:  # those are repriced instead
         trading.cancel(order, CancelReason.PRICE_OUT_OF_BAND)
 
 

@@ -19,7 +19,7 @@ from oms.state.price_protection import WINDOW_ROWS, PriceProtection
 from oms.state.protection_rules import ProtectionRules
 from oms.state.trading_state import CLOSED_STATES, NO_ENTRY, TRADING, Listing
 from oms.state.work import JobKind
-from oms.trading import reports
+from oms.trading import reports, stop_losses
 from oms.trading.auctions import collar
 from oms.trading.phases import (
     SETTLE,
@@ -175,10 +175,19 @@ def _watch(turn: StageRun, done: int) -> Stages:
                 _start_reopening(turn, listing)
         elif listing.protection is not None and listing.trading_state == TRADING:
             turn.submit_for(listing, (stage(StageKind.WATCH_PRICES),))
+        if not listing.is_busy and stop_losses.need_a_tick(state, listing):
+            turn.submit_for(listing, (stage(StageKind.FOLLOW_BAND),))
         if _has_fallen(state, listing) and not listing.is_busy:
             turn.spend(_CHANGE_UNITS)
             turn.events += restrict_short_sales(state, listing, _DAYS_OF_RESTRICTION)
     return (stage(StageKind.WATCH, done),) if done < len(state.listings) else ()
+
+
+@stage_of(StageKind.FOLLOW_BAND)
+def _follow_band(turn: StageRun) -> Stages:
+    turn.spend(_CHANGE_UNITS)
+    stop_losses.follow_band(turn.state, turn.listing)
+    return (SETTLE,)
 
 
 def _start_reopening(turn: StageRun, listing: Listing) -> None:
@@ -213,7 +222,7 @@ def watch_is_due(state: ExchangeState, now_ns: int) -> bool:
     """Whether `WATCH` at `now_ns` could do anything. Changes nothing; O(instruments)."""
     for listing in state.listings.values():
         protection = listing.protection
-        if _has_fallen(state, listing):
+        if _has_fallen(state, listing) or stop_losses.need_a_tick(state, listing):
             return True
         if listing.phase_ends_ns:
             if now_ns >= listing.phase_ends_ns:
@@ -302,7 +311,7 @@ def _watch_prices(turn: StageRun) -> Stages:
     turn.spend(_WATCH_UNITS)
     if 0 < protection.limit_since_ns <= state.last_time_ns - state.protection.limit_state_ns:
         # If the auction trades nothing, the next band is centered on the limit that was reached.
-        is_up = listing.book.best_bid == listing.band_high
+        is_up = listing.book.best_bid == listing.band_high or listing.band_holds_back(Side.BUY)
         protection.reference_price = listing.band_high if is_up else listing.band_low
         turn.trading().pause(LIMIT_STATE_PAUSE)
     else:

@@ -35,6 +35,7 @@ from matching.types import (
 )
 from oms.compiled import few_pegs, shares_within, sweep_in_core, trades_plainly
 from oms.events import (
+    AdjustmentCause,
     CancelReason,
     Event,
     EventKind,
@@ -59,7 +60,7 @@ from oms.state.progress import BestPrices, MatchProgress, PegRound, Progress, St
 from oms.state.trading_state import COLLECTING, TRADING, Listing
 from oms.state.work import Cursor, JobKind
 from oms.terms import Terms
-from oms.trading import delays, exit_sizes, protection, reports, routing
+from oms.trading import delays, exit_sizes, protection, reports, routing, stop_losses
 from oms.trading.charges import charged
 from oms.trading.commitments import stands_still
 from oms.trading.holds import hold_for_turn
@@ -127,6 +128,7 @@ class SpecialTrading:
 
     __slots__ = (
         *("_counted", "_free_pegs", "_plain_units", "_progress", "_room"),
+        *("_retried", "_stalled"),
         *("_requested", "books", "events", "listing", "state"),
     )
 
@@ -141,6 +143,8 @@ class SpecialTrading:
         self._room = _room_of_a_command(state)
         self._free_pegs = self._counted = self._plain_units = 0
         self._requested: Order | None = None  # the order that a member has entered or replaced
+        self._retried: Order | None = None  # the waiting stop-loss whose turn was started last
+        self._stalled: tuple[bool, ...] = ()  # see stop_losses.next_due
 
     def accept(
         self,
@@ -209,6 +213,7 @@ class SpecialTrading:
         """Let an order that is in no container wait for its release; rules 5 give no limit. An
         order that was open already needs no room, or its firm could lose a stop-loss."""
         needs_room = order is self._requested or not limit
+        needs_room = needs_room and not stop_losses.may_wait(order, self.state.rules)
         if self.state.routing.out_qty(order.order_id):
             self.listing.await_children(order)  # it has another turn when the last has ended
         elif needs_room and not delays.has_room(self.state, self.listing, order):
@@ -230,6 +235,8 @@ class SpecialTrading:
                 if isinstance(order, SpecialOrder) and order.is_pegged:
                     self.listing.pegs.add(order)
                 self._wait_for_the_reopening(order)
+                if stop_losses.may_wait(order, self.state.rules):
+                    self.report_adjustment(order, AdjustmentCause.WAITS)
             else:
                 self.cancel(order, CancelReason.TRADING_STOPPED)
         return not delayed
@@ -320,7 +327,8 @@ class SpecialTrading:
         if order.leaves_qty and of_list != _LINKED and isinstance(order, LinkedOrder):
             for other in others_of(self.state, order):
                 self._cancel_one(other, of_list)
-        self.follow(order, of_list)
+        if not (isinstance(order, LinkedOrder) and self._leave_stop_loss(order, reason)):
+            self.follow(order, of_list)
 
     def _cancel_one(self, order: Order, reason: int, request: str | None = None) -> None:
         """An order that has children ends with the last of them."""
@@ -427,6 +435,12 @@ class SpecialTrading:
                 if not self._withdraw((passed,)):
                     return False
                 continue
+            may_retry = listing.collected and not listing.triggered
+            if may_retry and (stop := stop_losses.next_due(self.state, listing, self._stalled)):
+                if self._room <= 0:
+                    return False
+                self._retry_stop_loss(stop)
+                continue
             if not (listing.triggered or progress.reduced or (waiting := self._find_waiting())):
                 break
             if self._room <= 0:
@@ -529,6 +543,8 @@ class SpecialTrading:
             self._report_deleted(replaced_number)
             return
         limit = worst_price(order, listing)
+        if isinstance(order, LinkedOrder) and stop_losses.may_wait(order, self.state.rules):
+            limit = stop_losses.limit_of_turn(self.state, listing, order)
         if listing.leaving:
             if listing.is_leaving(order):
                 self._report_deleted(replaced_number)
@@ -603,6 +619,9 @@ class SpecialTrading:
         parents = self.state.routing.parents
         awaits = order.order_id in parents and bool(parents[order.order_id].children)
         rests = order.leaves_qty > 0 and not ends_because and may_rest(order) and not awaits
+        waits = isinstance(order, LinkedOrder)
+        waits = waits and stop_losses.must_wait(turn, ends_because, self.state.rules)
+        rests = rests and not waits
         if replaced_number is not None:
             has_only_moved = rests and not order.is_hidden and len(self.events) == place
             if not has_only_moved:
@@ -614,7 +633,9 @@ class SpecialTrading:
             return
         if parents:
             parents.pop(order.order_id, None)
-        if is_halted and (rests or may_wait_for_an_auction(order)):
+        if waits:
+            self._keep_stop_loss(turn, is_news=len(self.events) > place)
+        elif is_halted and (rests or may_wait_for_an_auction(order)):
             self._wait_for_the_reopening(order)
         elif rests:
             self.rest(order, replaced_number)
@@ -809,7 +830,8 @@ class SpecialTrading:
         order.record_cancel()
         self.close(order)
         self.report(reports.order_canceled(order, canceled_qty, int(reason)), order)
-        self.follow(order)
+        if not (isinstance(order, LinkedOrder) and self._leave_stop_loss(order, reason)):
+            self.follow(order)
 
     def rest(self, order: Order, replaced_number: int | None = None) -> None:
         """Rest an order in the book and publish its displayed quantity."""
@@ -856,6 +878,9 @@ class SpecialTrading:
         if isinstance(order, LinkedOrder):
             if order.link.is_held:
                 return self._activate(order)
+            if stop_losses.may_wait(order, self.state.rules):  # it has stayed out of an auction
+                listing.collected.add(order)
+                return None
             if not self._cap_arriving(order):
                 return None
             if order.holds_nothing and not self._take_over(order):
@@ -864,7 +889,8 @@ class SpecialTrading:
         order.order_reference_number = self.state.take_order_number()
         if order.is_plain_at_rest:
             listing.special.discard(order)
-        if order.price and listing.is_out_of_band(order.side, order.price):
+        is_beyond = order.price and listing.is_out_of_band(order.side, order.price)
+        if is_beyond and not stop_losses.may_wait(order, self.state.rules):
             order.price = edge_of_band(order, listing)
             if self.state.rules.moved_limits_count_at_once:
                 order.hold(order.leaves_qty, order.held_price)
@@ -875,6 +901,7 @@ class SpecialTrading:
         """Resume trading. Pegged orders were not repriced meanwhile, and must not trade at stale
         prices with the stop orders that an auction has triggered."""
         self.listing.pegged_to = None
+        stop_losses.follow_band(self.state, self.listing)
         self._start_peg_round()
 
     def _start_peg_round(self) -> bool:
@@ -1145,6 +1172,54 @@ class SpecialTrading:
                 return True
         return False
 
+    # --- stop-losses that wait --------------------------------------------------------------------
+
+    def set_aside(self, order: Order) -> None:
+        """Let a triggered stop-loss wait outside the book, wherever it stands."""
+        displayed_number = None
+        if order not in self.listing.collected:
+            displayed_number = self._take_out(order)
+            self.listing.collected.add(order)
+        self.report_adjustment(order, AdjustmentCause.WAITS)
+        self._report_deleted(displayed_number)
+
+    def _keep_stop_loss(self, turn: MatchProgress, *, is_news: bool) -> None:
+        """Let the rest of a stop-loss wait. If it could not take the shares that it sees, its side
+        gets no further turn now."""
+        state, listing, order = self.state, self.listing, turn.order
+        stop_losses.keep_edge(state, listing, turn)
+        listing.collected.add(order)
+        if is_news or order is not self._retried:
+            self.report_adjustment(order, AdjustmentCause.WAITS)
+        if stop_losses.is_due(state, listing, order):
+            self._stalled += (order.side == BUY,)
+
+    def _retry_stop_loss(self, order: Order) -> None:
+        """Start the turn of a waiting stop-loss."""
+        state, listing = self.state, self.listing
+        self._room -= _TURN_UNITS
+        listing.collected.remove(order)
+        self._retried = order
+        if order.price == stop_losses.limit_of_turn(state, listing, order):
+            self._retried, order.order_reference_number = None, state.take_order_number()
+            self.report_adjustment(order, AdjustmentCause.ENTERS_BOOK)
+        self._trade_and_rest(order)
+
+    def _leave_stop_loss(self, order: LinkedOrder, reason: int) -> bool:
+        """Let a stop-loss hold the shares of its take-profit, if that has ended for a reason of its
+        own. Return whether it has."""
+        if not stop_losses.leaves_stop_loss(order, reason, self.state.rules):
+            return False
+        if not self._hand_over(order):
+            for stop in others_of(self.state, order):
+                if not stop.link.is_held and (objection := start_holding(self.state, stop)):
+                    self._cancel_one(stop, objection)
+            self.events += end_list(self.state, order)
+        return True
+
+    def report_adjustment(self, order: Order, cause: AdjustmentCause) -> None:
+        self.report(reports.order_event(EventKind.ORDER_ADJUSTED, order, int(cause)), order)
+
     # --- other venues -----------------------------------------------------------------------------
 
     def _protect(self, turn: MatchProgress) -> None:
@@ -1199,7 +1274,11 @@ class SpecialTrading:
             elif order.order_type == PEGGED:
                 listing.take_out(order)
                 order.price, order.level, listing.pegged_to = 0, listing.pegs, None
-            elif not self._route_resting(order):
+            elif self._route_resting(order):
+                continue
+            elif stop_losses.may_wait(order, self.state.rules):
+                self.set_aside(order)
+            else:
                 self.cancel(order, _TRADE_THROUGH)
         return True
 
@@ -1275,6 +1354,7 @@ class SpecialTrading:
         is_trading, request = listing.trading_state == TRADING, parent.cancel_request
         is_beyond = listing.has_luld and listing.is_out_of_band(order.side, order.price)
         is_beyond = is_beyond and is_trading and order.price > 0
+        is_beyond = is_beyond and not stop_losses.may_wait(order, state.rules)
         if parent.children and (parent.cancel_reason or is_beyond or not is_trading):
             return
         if not order.leaves_qty:

@@ -74,6 +74,8 @@ class StageKind(IntEnum):
     LEAVE_THE_CLOSE = 14
     CANCEL_FOR_CLOSE = 15
     CAP_EXITS = 16
+    CROSS_WITHOUT_CALL = 18
+    SPARE_STOP_LOSSES = 19
     # The trading state of one instrument
     GIVE_WAY = 20
     CHECK_COLLAR = 21
@@ -98,6 +100,7 @@ class StageKind(IntEnum):
     HALT_BY_BREAKER = 49
     REOPEN_ALL = 50
     SET_PROTECTION = 51
+    FOLLOW_BAND = 52
     INTERRUPT_ALL = 58
     INTERRUPT = 59
     # The market
@@ -132,6 +135,9 @@ class StageKind(IntEnum):
     START_DATE = 113
     SETTLE_DATE = 114
     CONTINUE_DAY = 115
+    # Dividends
+    ADJUST_ORDERS = 120
+    NOTE_ADJUSTED = 121
 
 
 _PERFORM: Final[dict[int, Callable[..., Stages]]] = {}
@@ -277,6 +283,12 @@ class StageRun:
 def submit(state: ExchangeState, kind: JobKind, stages: Stages) -> list[Event]:
     """Append stages to a list of the market, and perform as much of them as this entry allows."""
     return _submit(state, kind, "", stages, None if is_small(state) else work.UNITS_TOGETHER)
+
+
+def submit_for(state: ExchangeState, listing: Listing, stages: Stages) -> list[Event]:
+    """Like `submit`, for the list of an instrument."""
+    end = None if is_small(state) else work.UNITS_TOGETHER
+    return _submit(state, JobKind.CHANGE_INSTRUMENT, listing.symbol, stages, end)
 
 
 def is_small(state: ExchangeState) -> bool:

@@ -13,7 +13,7 @@ from typing import Any, Final, NamedTuple, TypeAlias
 
 from matching.types import OrderType, PegType, SelfTradeAction, Side, TimeInForce
 from oms.accounts.entitlements import ActionKind
-from oms.events import codes
+from oms.events import AdjustmentCause, codes
 from oms.linked_orders import Link, LinkRole, OrderClass
 from oms.local_time import time_text
 from oms.price import decimal_text
@@ -197,6 +197,7 @@ RECORDS: Final[dict[Topic, dict[str, Fields]]] = {
         "OrderDelayed": ORDER,
         "OrderReleased": ORDER,
         "OrderActivated": ORDER,
+        "OrderAdjusted": ORDER | {"cause": _code(AdjustmentCause)},
         "OrderRestated": ORDER | {"shown_qty": INTEGER},
         "CancelRejected": _fields(
             "order_id",

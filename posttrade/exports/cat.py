@@ -127,6 +127,7 @@ class Cat:
         if kind in (Kind.ORDER_EXECUTED_AWAY, Kind.CHILD_ENDED):
             return None  # the venue reports its trade, and an IOC order needs no cancel
         is_own = kind in (Kind.ORDER_TRIGGERED, Kind.ORDER_RESTATED, Kind.ORDER_ACTIVATED)
+        is_own = is_own or kind == Kind.ORDER_ADJUSTED
         if is_own or record.detail in (SELF_TRADE_PREVENTION, WITH_ITS_LIST):
             rest = {"initiator": "F", "price": _price(_limit(state)), "quantity": state.quantity}
             rest |= {"leavesQty": state.leaves_qty, "timeInForce": _time_in_force(record)}

@@ -15,14 +15,14 @@ from itertools import takewhile
 from typing import Final, NamedTuple
 
 from matching.types import MARKET, PEGGED, STOPS, TimeInForce
+from oms.events import AdjustmentCause, Liquidity, TradingState
 from oms.events import EventKind as Kind
-from oms.events import Liquidity, TradingState
 from oms.events.table import FILLS
 from oms.terms import Instruction, Terms
 from posttrade.consumer import Unavailable
 from posttrade.reports.selection import NEVER_NS, SIDES, Selection, Store, among
 from posttrade.store.database import Row
-from posttrade.store.mapping import NEW_PRIORITY
+from posttrade.store.mapping import ADJUSTMENTS, NEW_PRIORITY
 from posttrade.store.values import terms_in
 
 REMEMBERED_ORDERS: Final = 100_000
@@ -31,6 +31,7 @@ _NOT_DISPLAYED: Final = int(Instruction.HIDDEN | Instruction.ALL_OR_NONE)
 _NEVER_DISPLAYED: Final = (TimeInForce.IOC, TimeInForce.FOK, TimeInForce.AT_THE_CLOSE)
 _AFTER_AUCTIONS: Final = (TradingState.TRADING, TradingState.CLOSED)
 _OF_A_TRIGGERED_ORDER: Final = FILLS | {Kind.ORDER_TRIGGERED, Kind.ORDER_RESTATED}
+_CAUSES: Final = {text: cause for cause, text in ADJUSTMENTS.items()}
 _OF_CHILDREN: Final = (Kind.ORDER_ROUTED, Kind.CHILD_ENDED)
 _USES_DISPLAYED_SHARES: Final = frozenset(
     {Liquidity.ADDED, Liquidity.AUCTION, Liquidity.OPENING_AUCTION, Liquidity.CLOSING_AUCTION}
@@ -76,6 +77,8 @@ class State(NamedTuple):
     awaits_trigger: bool = False
     busted_qty: int = 0
     """The shares that busts have taken off `quantity` since the member last stated it."""
+    waits: bool = False
+    """It is a triggered stop-loss that waits outside the book."""
 
 
 class Record(NamedTuple):
@@ -149,7 +152,7 @@ def _after(old: State, event: Row) -> State:
     """Apply the columns _STATE of an event. `old` is empty for the first that the store has."""
     kind, time_ns, name, side, order_type, time_in_force, quantity, price, leaves = event[:9]
     text, changed_qty, detail, liquidity, seq = event[9:]
-    limit, shown, *priority, awaits_trigger, busted = old[8:]
+    limit, shown, *priority, awaits_trigger, busted, waits = old[8:]
     is_first = not old.side
     if is_first or kind == Kind.ORDER_REPLACED:
         limit, busted = price, 0
@@ -166,8 +169,13 @@ def _after(old: State, event: Row) -> State:
         or (limit, text) != (old.limit, old.terms)
     )
     arrives = (Kind.ORDER_ACCEPTED, Kind.ORDER_TRIGGERED, Kind.ORDER_RELEASED, Kind.ORDER_ACTIVATED)
-    if loses_place or kind in arrives:
-        shown, priority = terms.display_qty, [time_ns, seq]
+    cause = _CAUSES[detail] if kind == Kind.ORDER_ADJUSTED else 0
+    if loses_place or kind in arrives or cause == AdjustmentCause.ENTERS_BOOK:
+        shown, priority, waits = terms.display_qty, [time_ns, seq], False
+    elif cause == AdjustmentCause.WAITS:
+        waits = True
+    elif cause == AdjustmentCause.DIVIDEND:
+        limit, shown, priority = price, terms.display_qty, [time_ns, seq]
     elif kind == Kind.ORDER_RESTATED:
         shown, priority = changed_qty, [time_ns, seq]
     elif liquidity in _USES_DISPLAYED_SHARES:
@@ -175,6 +183,7 @@ def _after(old: State, event: Row) -> State:
     shown = min(shown, leaves) if terms.display_qty else leaves
     if (
         awaits_trigger
+        or waits
         or kind in (Kind.ORDER_DELAYED, Kind.ORDER_EXECUTED_AWAY)
         or _is_held(text)
         or not price
@@ -185,7 +194,7 @@ def _after(old: State, event: Row) -> State:
     ):
         shown = 0
     stated = name, side, old.order_type or order_type, time_in_force, quantity, price, leaves
-    return State._make((*stated, text, limit, shown, *priority, awaits_trigger, busted))
+    return State._make((*stated, text, limit, shown, *priority, awaits_trigger, busted, waits))
 
 
 class Reader:

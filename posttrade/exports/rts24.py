@@ -56,6 +56,7 @@ _EVENTS: Final[dict[int, str]] = {
     Kind.ORDER_TRIGGERED: "TRIG",
     Kind.ORDER_ACTIVATED: "TRIG",
     Kind.ORDER_RESTATED: "REMA",
+    Kind.ORDER_ADJUSTED: "REMA",
     **dict.fromkeys((Kind.ORDER_DELAYED, Kind.ORDER_RELEASED), "CHMO"),
     **dict.fromkeys((Kind.ORDER_REPLACED, Kind.ORDER_MODIFIED, Kind.ORDER_REDUCED), "REME"),
 }

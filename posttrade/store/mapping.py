@@ -40,12 +40,19 @@ _CANCELED: Final = int(EventKind.ORDER_CANCELED)
 _REPLACED: Final = int(EventKind.ORDER_REPLACED)
 _BUSTED: Final = int(EventKind.EXECUTION_BUSTED)
 _REDUCED: Final = int(EventKind.ORDER_REDUCED)
+_ADJUSTED: Final = int(EventKind.ORDER_ADJUSTED)
 SELF_TRADE_PREVENTION: Final = "self-trade prevention"
 """The `detail` of a reduction that the member has not requested."""
 WITH_ITS_LIST: Final = "with its list"
 """The same for an exit that follows another order of its bracket, OCO or OTO."""
 NEW_PRIORITY: Final = "new priority"
 """The `detail` of a replace over OUCH, which never keeps the order's place."""
+ADJUSTMENTS: Final[dict[int, str]] = {
+    e.AdjustmentCause.WAITS: "waits",
+    e.AdjustmentCause.ENTERS_BOOK: "enters the book",
+    e.AdjustmentCause.DIVIDEND: "dividend",
+}
+"""The `detail` of an adjustment, by its cause."""
 _CHANGED_QTY: Final = {
     _ACCEPTED: "",
     **dict.fromkeys(FILLS, "last_qty"),
@@ -56,6 +63,7 @@ _CHANGED_QTY: Final = {
     int(EventKind.ORDER_MODIFIED): "canceled_qty",
     int(EventKind.ORDER_TRIGGERED): "",
     int(EventKind.ORDER_ACTIVATED): "",
+    _ADJUSTED: "",
     int(EventKind.ORDER_RESTATED): "shown_qty",
     int(EventKind.ORDER_DELAYED): "",
     int(EventKind.ORDER_RELEASED): "",
@@ -206,6 +214,8 @@ class Mapper:
                     cause = SELF_TRADE_PREVENTION
                 elif kind == _REDUCED and _named(event).link:
                     cause, reason = WITH_ITS_LIST, _named(event).reason or reason
+                elif kind == _ADJUSTED:
+                    cause = ADJUSTMENTS[_named(event).cause]
                 row = latest[order_id] = (
                     seq, day, time_ns, order_id, kind, event[4], event[5], name, *event[6:15],
                     changed_at and event[changed_at], former_name, reason, cause, terms,
@@ -291,7 +301,8 @@ class Mapper:
         state = name, *asked, 0, 0, 0, OrdStatus.REJECTED
         terms = terms_text(tuple(order.terms), tuple(order.link))
         names = order.account, order.symbol
-        why = order.reason, detail(order.found, order.limit)
+        failed = f" ({order.failed_order})" if order.failed_order else ""
+        why = order.reason, detail(order.found, order.limit) + failed
         self._add(tables.ORDER_EVENTS, *at, -seq, order.kind, *names, *state, 0, "", *why, terms)
         # The event has the account that the client has sent: perhaps none, or that of another.
         account = self.memory.accounts.get(order.owner, order.account)

@@ -90,6 +90,7 @@ OF_A_SESSION: Final = {
     EventKind.CANCEL_PENDING,
     EventKind.ORDER_RELEASED,
     EventKind.ORDER_ACTIVATED,
+    EventKind.ORDER_ADJUSTED,
     EventKind.ORDER_RESTATED,
     EventKind.EXECUTION_BUSTED,
     EventKind.ORDER_STATUS_REPORTED,

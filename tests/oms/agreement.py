@@ -7,7 +7,7 @@ from collections.abc import Iterable
 from naive_exchange import NaiveExchange
 from support.account_script import OF_STATEMENTS
 
-from oms.events import EventKind, RejectReason
+from oms.events import EventKind, OrderRejected, RejectReason
 from oms.state_machine import ExchangeStateMachine
 from oms.trading.account_checks import available_cash
 
@@ -24,6 +24,8 @@ def without_texts(event: tuple) -> tuple:
     """An event with "?" for the facts of a refusal that limits and statuses cause: the oracle does
     not know the words of a text, only that there is one."""
     place = FIRST_TEXT.get(event[0])
+    if event[0] == EventKind.ORDER_REJECTED:
+        event = event[: OrderRejected._fields.index("failed_order")]
     if place is not None and event[place] >= RejectReason.BUYING_POWER:
         count = 1 if event[0] == EventKind.NUMBER_REJECTED else 2
         assert event[place + 1], f"a refusal without a text: {event}"

@@ -8,6 +8,7 @@ from support.routing_script import ROUTING_DESCRIPTIONS
 from matching.types import PegType, SelfTradeAction
 from oms.events import (
     BEFORE_TERMS,
+    AdjustmentCause,
     BustRefusal,
     CancelReason,
     CancelRejectedResponseTo,
@@ -37,6 +38,8 @@ def describe(event: tuple) -> str:
     kind = EventKind(event[0])
     if link := getattr(decode(event), "link", ()) if kind in _OF_ORDERS else ():
         text = describe(event[: decode(event)._fields.index("link")]) + linking(Link(*link))
+        if failed := getattr(decode(event), "failed_order", ""):
+            text += f" because of {failed}"
         reason = kind == EventKind.ORDER_REDUCED and decode(event).reason
         return text.replace(",", f", {CancelReason(reason).name},", 1) if reason else text
     place = len(BEFORE_TERMS.get(kind, event))
@@ -328,6 +331,10 @@ DESCRIPTIONS = {
     ),
     EventKind.ORDER_ACTIVATED: lambda owner, name, *order: (
         f"{owner} {name} activated, {order_state(name, *order)}"
+    ),
+    EventKind.ORDER_ADJUSTED: lambda owner, name, *order: (
+        f"{owner} {name} adjusted, {AdjustmentCause(order[-1]).name},"
+        f" {order_state(name, *order[:-1])}"
     ),
     EventKind.ORDER_RESTATED: lambda owner, name, *order: (
         f"{owner} {name} shows the next {order[-1]}, {order_state(name, *order[:-1])}"

@@ -30,6 +30,9 @@ INDEX_COMMANDS = {
         r"(?: without (?P<removed>.*))?"
     ),
     "remove_index": re.compile(r"remove index (?P<name>\w+)"),
+    "correct_dividend": re.compile(
+        r"correct dividend (?P<number>\d+) of (?P<symbol>\w+): (?P<cash>[\d.]+)"
+    ),
     "corporate_action": re.compile(
         r"(?P<kind>dividend|spin-off|merger|takeover|rights) of (?P<symbol>\w+):"
         r"(?: (?P<new>\d+)(?: (?P<into>[A-Z]+))? for (?P<old>\d+))?(?: at)?"
@@ -62,6 +65,10 @@ class IndexLines:
 
     def _remove_index(self, name):
         return CommandKind.REMOVE_INDEX, name
+
+    def _correct_dividend(self, number, symbol, cash):
+        cash = amount_of(cash) * CASH_PER_UNIT
+        return CommandKind.CORRECT_DIVIDEND, symbol, int(number), cash, 0, 0, True
 
     def _corporate_action(self, kind, symbol, new, into, old, cash, right):
         action = ActionKind[kind.replace("takeover", "expiry").replace("-", "_").upper()]

@@ -141,6 +141,10 @@ class NaiveAuctions:
         price = 0
         old = instrument["state"]
         collected = [o for o in self.live if o["symbol"] == symbol and o["where"] == "collected"]
+        if new == 2 and old not in (3, 4, 5, 6):
+            for order in sorted(filter(self.may_wait, collected), key=lambda o: o["time"]):
+                self.trigger(order)
+                collected.remove(order)
         trades = (new == 2 and (old in (3, 4, 5, 6) or collected)) or (old == 5 and new == 0)
         if trades or (new == 2 and old != 2):
             events += self.all_of_them()  # nobody trades whose order is being canceled
@@ -162,6 +166,7 @@ class NaiveAuctions:
         events.append((21, "", symbol, instrument["locate"], new, why))
         self.collect_triggered(symbol, events)
         if new == 2 and old != 2:
+            self.follow_band(symbol)
             self.let_pegs_follow(symbol, events)
         self.settle(symbol, events)
         return events
@@ -237,7 +242,9 @@ class NaiveAuctions:
             events.append((30, "", locate, order["ref"], side, order["shown"], order["price"]))
         collected = [o for o in self.live if o["symbol"] == symbol and o["where"] == "collected"]
         for order in sorted(collected, key=lambda o: o["time"]):
-            if order["kind"] in (1, 3) or order["tif"] in (2, 7):
+            if self.may_wait(order):
+                self.set_aside(order, events)
+            elif order["kind"] in (1, 3) or order["tif"] in (2, 7):
                 events += self.take_out(order, order["name"], "", 23)
             elif not still_cross:
                 self.rest(order)

@@ -257,8 +257,17 @@ class NaiveLinks(NaiveExchange):
 
     def take_out(self, order, name, orig, reason):
         events = super().take_out(order, name, orig, reason)
-        self.follow(order, events)
+        self.after_cancel(order, reason, events)
         return events
+
+    def after_cancel(self, order, reason, events):
+        """A stop-loss outlasts a take-profit that ends because of its own price."""
+        if order.get("role") != PROFIT or reason not in (22, 35, 36, 46, 47):
+            self.follow(order, events)
+            return
+        for stop in self.others(order):
+            if not stop["is_held"]:
+                self.start_holding(stop, events)
 
     def take_out_all(self, orders, reason):
         events = []
@@ -279,7 +288,7 @@ class NaiveLinks(NaiveExchange):
     def out(self, order, reason, left, events, prevented=()):
         super().out(order, reason, left, events, prevented)
         if not prevented:
-            self.follow(order, events)
+            self.after_cancel(order, reason, events)
 
     def prevent(self, order, other, events):
         super().prevent(order, other, events)
@@ -430,6 +439,8 @@ class NaiveLinks(NaiveExchange):
     def may_begin(self, order, events):
         if order.get("is_held"):
             return self.activate(order, events)
+        if self.may_wait(order):
+            return super().may_begin(order, events)
         if self.cap(order, events) and order["status"] not in LIVE:
             return False
         if not self.holds(order):

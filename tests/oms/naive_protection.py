@@ -166,7 +166,10 @@ class NaiveProtection:
                 return (hidden, price, self.is_conditional(order), order["time"])
 
             for order in sorted(beyond, key=rank):
-                events += self.take_out(order, order["name"], "", 22)
+                if self.may_wait(order):
+                    self.set_aside(order, events)
+                else:
+                    events += self.take_out(order, order["name"], "", 22)
 
     def begin_stretch(self, symbol, auction_price, events):
         """Trading begins, or an auction is over."""
@@ -184,6 +187,7 @@ class NaiveProtection:
             low, high = instrument["band"]
             bid, ask = self.displayed(symbol)
             at_limit = bid == high or ask == low
+            at_limit = at_limit or any(self.is_held_back(symbol, buys) for buys in (True, False))
             if not instrument["luld"] or instrument["state"] != 2 or not at_limit:
                 instrument["at_limit_since"] = None
             elif instrument["at_limit_since"] is None:
@@ -256,6 +260,8 @@ class NaiveProtection:
                     self.next_phase(symbol, events)
             elif instrument["state"] == 2 and (instrument["luld"] or instrument["move"]):
                 self.watch_prices(symbol, events)
+            if instrument["state"] == 2 and self.follow_band(symbol):
+                self.settle(symbol, events)
             if self.has_fallen(instrument):
                 events += self.restrict(symbol, 2)
         if self.market_hours:
@@ -308,7 +314,8 @@ class NaiveProtection:
         since = instrument["at_limit_since"]
         if since is not None and self.now >= since + self.rules["limit_state"]:
             low, high = instrument["band"]
-            instrument["middle"] = high if self.displayed(symbol)[0] == high else low
+            is_up = self.displayed(symbol)[0] == high or self.is_held_back(symbol, True)
+            instrument["middle"] = high if is_up else low
             self.pause(symbol, "LUDP", events)
             return
         prices = self.recent(instrument)

@@ -6,10 +6,12 @@ trading gives one after the other, and an auction all at once.
 
 from __future__ import annotations
 
+from naive_stop_losses import NaiveStopLosses
+
 COLLECTING = (3, 4, 5, 6)
 
 
-class NaiveStops:
+class NaiveStops(NaiveStopLosses):
     """What becomes of stop orders until their turn; NaiveExchange has all the rest."""
 
     def begin_to_trail(self, order):
@@ -45,7 +47,11 @@ class NaiveStops:
 
     def may_begin(self, order, events):
         """From now on it is a market or limit order, as new as its number."""
-        self.bring_into_band(order)
+        if self.may_wait(order):
+            self.collect(order)
+            return False
+        if order.get("role") != 3:  # a stop-loss keeps its limit
+            self.bring_into_band(order)
         self.last_number += 1
         order.update(triggered=True, ref=self.last_number)
         events.append((40, *self.fields(order), *self.lasting(order)))

@@ -153,6 +153,8 @@ class NaiveTrading:
         if order["kind"] in (1, 3):
             low, high = self.band(instrument)
             limit = high if order["side"] == 1 else low
+        if self.may_wait(order):
+            limit = self.limit_of_stop_loss(order)
         out = [other for other in self.opponents(order, limit) if self.is_leaving(other)]
         out.sort(key=lambda other: (self.is_hidden(other), self.is_conditional(other)))
         for other in out:
@@ -178,11 +180,16 @@ class NaiveTrading:
         halted = instrument["state"] != 2
         left = self.leaves(order)
         rests = left > 0 and not barred and not uncovered and self.may_rest(order)
+        waits = left > 0 and not barred and not uncovered and self.may_wait(order)
+        waits = waits and limit != order["price"]
+        rests = rests and not waits
         moves = old is not None and rests and not happened and not self.is_hidden(order)
         if old is not None and not moves:
             events.append((32, "", instrument["locate"], old))
         events += happened
-        if halted and (rests or (left > 0 and order["kind"] == 3)):
+        if waits:
+            self.keep_stop_loss(order, limit, events)
+        elif halted and (rests or (left > 0 and order["kind"] == 3)):
             self.wait_for_reopening(order)
         elif rests:
             self.rest(order)
@@ -473,6 +480,8 @@ class NaiveTrading:
                 continue
             if rounds < 8 and self.let_pegs_follow(symbol, events):
                 rounds += 1
+                continue
+            if self.retry_stop_loss(symbol, events):
                 continue
             waiting = [o for o in mine if o["where"] == "book" and self.is_hidden(o)]
             waiting.sort(key=lambda o: (self.is_conditional(o), o["time"]))

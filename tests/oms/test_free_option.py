@@ -9,8 +9,8 @@ from support.driver import SECOND_NS, of_kind
 from matching.types import PegType, SelfTradeAction, TimeInForce
 from oms.accounts.limits import AccountType, Scope, Status
 from oms.accounts.margin import US_RULES
-from oms.commands import SetMarginRules
 from oms.commands import CommandKind as Kind
+from oms.commands import SetMarginRules
 from oms.events import CancelReason, EventKind
 from oms.events.users import TO_WEB_GATEWAYS, UserRole
 from oms.state import fair_access

@@ -33,7 +33,7 @@ ROOT = Path(__file__).parents[2]
 TOPICS = ("orders", "trades", "ticks", "dead-letters")
 START_NS = 1_800_000_000_123_456_789
 _OF_ORDERS = """OrderAccepted OrderExecuted OrderCanceled OrderReplaced OrderRejected CancelRejected
-    OrderReduced OrderModified OrderTriggered OrderActivated OrderRestated
+    OrderReduced OrderModified OrderTriggered OrderActivated OrderRestated OrderAdjusted
     OrderDelayed OrderReleased ExecutionBusted OrderRouted OrderExecutedAway"""
 _CODES = {
     "side": Side,
@@ -48,6 +48,7 @@ _CODES = {
     "action": ActionKind,
     "order_class": OrderClass,
     "role": LinkRole,
+    "cause": e.AdjustmentCause,
 }
 _ABOUT_PRICES = {10, 11, 12, 13, 31, 40}
 _MADE_OF_OTHERS = {"terms", "capacity", "restrictions", "parties", "origination", "attributes"}

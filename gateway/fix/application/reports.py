@@ -35,6 +35,7 @@ from matching.types import OrderType
 from oms.events import (
     BEFORE_TERMS,
     ORDER_FIELDS,
+    AdjustmentCause,
     BookReported,
     CancelPending,
     CancelReason,
@@ -48,6 +49,7 @@ from oms.events import (
     Liquidity,
     MarketStatusReported,
     OrderAccepted,
+    OrderAdjusted,
     OrderCanceled,
     OrderDelayed,
     OrderExecuted,
@@ -394,6 +396,18 @@ def _restated(event: Event, exec_id: int, transact_time: str, dialect: Dialect) 
     return _order_report(event, exec_id, _RESTATED, transact_time, "", more, dialect)
 
 
+def _adjusted(event: Event, exec_id: int, transact_time: str, dialect: Dialect) -> str:
+    """A dividend has changed the prices, or a triggered stop-loss starts or stops waiting."""
+    cause = OrderAdjusted(*event).cause
+    reason, text = dialect.unsolicited_reason, "The stop-loss enters the book with its limit"
+    if cause == AdjustmentCause.WAITS:
+        text = "The stop-loss stays open, and waits for shares within the price band"
+    elif cause == AdjustmentCause.DIVIDEND:
+        reason, text = _CORPORATE_ACTION, "The prices of the order are adjusted for a dividend"
+    more = f"{_plain(dialect)}378={reason}\x0158={text}\x01"
+    return _order_report(event, exec_id, _RESTATED, transact_time, "", more, dialect)
+
+
 def _delayed(event: Event, exec_id: int, transact_time: str, dialect: Dialect) -> str:
     """An order that could trade waits under fair access."""
     wait = "end of its batch" if OrderDelayed(*event).is_batched else "delay of this instrument"
@@ -411,7 +425,9 @@ def _released(event: Event, exec_id: int, transact_time: str, dialect: Dialect) 
 def _rejected(event: Event, exec_id: int, transact_time: str, dialect: Dialect) -> str:
     rejected = OrderRejected(*event)
     text = reject_text(rejected.reason, Facts(rejected.found, rejected.limit, rejected.symbol))
-    if rejected.reason == RejectReason.INVALID_PRICE and rejected.order_type == _MARKET:
+    if rejected.failed_order:
+        text = f"The list is rejected because of {rejected.failed_order}: {text}"
+    elif rejected.reason == RejectReason.INVALID_PRICE and rejected.order_type == _MARKET:
         text = f"Price(44) {money(rejected.price)} on a market order: leave it out"
     code = dialect.ord_rej_reason(rejected.reason)
     more = f"{_plain(dialect)}103={code}\x0158={text}\x01"
@@ -697,6 +713,7 @@ ORDER_REPORTS: Final[dict[int, Callable[[Event, int, str, Dialect], str]]] = {
     EventKind.ORDER_TRIGGERED: _triggered,
     EventKind.ORDER_ACTIVATED: _activated,
     EventKind.ORDER_RESTATED: _restated,
+    EventKind.ORDER_ADJUSTED: _adjusted,
     EventKind.ORDER_DELAYED: _delayed,
     EventKind.ORDER_RELEASED: _released,
     EventKind.ORDER_REJECTED: _rejected,

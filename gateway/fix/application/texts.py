@@ -310,7 +310,8 @@ _REJECTIONS: Final[dict[RejectCodes, dict[int, str | Callable[[Facts], str]]]] =
     RejectCodes(3, 99): {
         RejectReason.QUANTITY_TOO_LARGE: "OrderQty(38) {found} is above the limit of {limit}",
         RejectReason.ORDER_VALUE_TOO_LARGE: (
-            "OrderQty(38) times Price(44) is {found:money}, above the limit of {limit:money}"
+            "OrderQty(38) times the highest price at which the order can trade is {found:money}, "
+            "above the limit of {limit:money}"
         ),
         RejectReason.TOO_MANY_OF_A_KIND: (
             "Account(1) has {found} orders of this kind in {symbol} (pegged, or with MinQty(110) "

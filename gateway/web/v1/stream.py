@@ -31,6 +31,7 @@ from gateway.web.order_entry import NotKnown, WebOrderEntry
 from gateway.web.orders import (
     ACCEPTED,
     ACTIVATED,
+    ADJUSTED,
     BUSTED,
     CANCELED,
     DELAYED,
@@ -82,6 +83,7 @@ EVENT_NAMES: Final = {
     TRIGGERED: "TRIGGERED",
     ACTIVATED: "ACTIVATED",
     RESTATED: "RESTATED",
+    ADJUSTED: "ADJUSTED",
     DELAYED: "DELAYED",
     RELEASED: "RELEASED",
     BUSTED: "BUSTED",

@@ -27,6 +27,7 @@ _EXEC_TYPES: dict[type, str] = {
     e.OrderModified: "5",
     e.OrderTriggered: "D",
     e.OrderActivated: "D",
+    e.OrderAdjusted: "D",
     e.OrderRestated: "D",
     e.OrderDelayed: "D",
     e.OrderReleased: "D",

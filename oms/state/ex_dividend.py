@@ -1,0 +1,38 @@
+"""What a cash dividend does to the prices of a lasting order. See "Open orders" in
+docs/reference/corporate-actions.md."""
+
+from __future__ import annotations
+
+from typing import NamedTuple
+
+from matching.types import BUY, LASTING, PEGGED, STOPS
+from oms.price import HIGHEST_PRICE
+from oms.state.order_state import Order, SpecialOrder
+
+
+class ExDividend(NamedTuple):
+    """One change of an instrument's prices by a dividend, or by its correction."""
+
+    fall: int  # on the tick grid; below 0 if a correction has lowered the dividend
+    known_through: int  # an order with a higher reference number has come after the dividend
+
+    def spares(self, order: Order) -> bool:
+        """Whether an order that is not adjusted yet stays open."""
+        if order.time_in_force not in LASTING or order.order_type == PEGGED:
+            return False
+        if order.order_reference_number > self.known_through:
+            return False
+        limit, stop_price = prices_to_move(order)
+        if max(limit, stop_price) - self.fall > HIGHEST_PRICE:
+            return False
+        return not 0 < (limit if order.side == BUY else stop_price) <= self.fall
+
+
+def prices_to_move(order: Order) -> tuple[int, int]:
+    """The limit and the stop price of an order, each 0 unless it follows a dividend."""
+    stop_price = 0
+    if isinstance(order, SpecialOrder) and order.is_waiting_stop:
+        if order.side == BUY:
+            return 0, 0
+        stop_price = order.stop_price
+    return order.price if order.side == BUY or order.order_type in STOPS else 0, stop_price

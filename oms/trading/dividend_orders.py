@@ -1,0 +1,137 @@
+"""The open orders of an instrument follow a dividend, or its correction, in pieces.
+
+The stages are queued in the command of the dividend, so they precede any opening. They wait for the
+sweep of the accounts, at whose end a mass cancel starts for the orders that are not spared.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Iterable
+from typing import Final
+
+from matching.types import BUY, is_within, opposite_side
+from oms.events import AdjustmentCause, CancelReason, Event
+from oms.state.ex_dividend import ExDividend, prices_to_move
+from oms.state.exchange_state import ExchangeState
+from oms.state.order_state import Order, SpecialOrder
+from oms.state.trading_state import Listing
+from oms.state.work import JobKind
+from oms.trading import reports
+from oms.trading.cancels import cancel_for_everybody
+from oms.trading.special_trading import SpecialTrading
+from oms.trading.stages import (
+    StageKind,
+    StageRun,
+    Stages,
+    for_each_order,
+    stage,
+    stage_of,
+    submit_for,
+)
+from oms.trading.turn_rules import start_trailing
+
+_ORDER_UNITS: Final = 20
+
+
+def adjust_orders(
+    state: ExchangeState, listing: Listing, number: int, change: ExDividend
+) -> list[Event]:
+    """Start to adjust the orders for the dividend with this number (0: it is not kept)."""
+    if not state.rules.dividends_adjust_orders:
+        return []
+    if not listing.order_count:
+        _note_adjusted(state, number)
+        return []
+    adjust = stage(StageKind.ADJUST_ORDERS, 0, 0, *change)
+    return submit_for(state, listing, (adjust, stage(StageKind.NOTE_ADJUSTED, number)))
+
+
+def cancel_other_orders(state: ExchangeState, symbol: str, change: ExDividend) -> list[Event]:
+    """Start to cancel the orders that do not follow the dividend."""
+    spared = tuple(change) if state.rules.dividends_adjust_orders else ()
+    return cancel_for_everybody(state, CancelReason.CORPORATE_ACTION, symbol, ex_dividend=spared)
+
+
+def is_adjusting(state: ExchangeState, symbol: str) -> bool:
+    stages = state.work.waiting.get((JobKind.CHANGE_INSTRUMENT, symbol), ())
+    return any(each[0] == StageKind.NOTE_ADJUSTED for each in stages)
+
+
+def _known_orders(listing: Listing, fall: int, known_through: int) -> Iterable[Order]:
+    """An adjusted order leaves these with its new number. Each queue is read from its front, so the
+    orders keep their sequence."""
+    return (each for each in listing.open_orders() if each.order_reference_number <= known_through)
+
+
+@for_each_order(StageKind.ADJUST_ORDERS, _known_orders, _ORDER_UNITS)
+def _adjust(turn: StageRun, trading: SpecialTrading, order: Order) -> None:
+    change, listing = ExDividend(*turn.current[3:]), trading.listing
+    if not (change.spares(order) and any(prices_to_move(order))):
+        return
+    if isinstance(order, SpecialOrder) and order.level is listing.stops:
+        listing.stops.remove(order)
+        _reprice(trading, order, change.fall)
+        listing.stops.add(order)
+    elif order.level is listing.exits or order.level is listing.triggered:
+        _reprice(trading, order, change.fall)
+    else:
+        _move(trading, order, change.fall)
+
+
+def _move(trading: SpecialTrading, order: Order, fall: int) -> None:
+    """Reprice a resting or collected order. One that would meet an order of the other side, which
+    may be about to be canceled, waits for the opening."""
+    listing, number = trading.listing, order.order_reference_number
+    was_collected, was_displayed = order in listing.collected, order in listing.book
+    listing.take_out(order)
+    listing.forget(order)
+    _reprice(trading, order, fall)
+    if isinstance(order, SpecialOrder):
+        order.shown_qty = 0
+        listing.remember(order)
+    best = listing.books.best_price(opposite_side(order.side))
+    meets = best is not None and is_within(best, order.side, order.price)
+    if was_collected or (meets and not order.has_minimum_qty):
+        listing.collected.add(order)
+        listing.decide_whether_it_is_plain()
+        if was_displayed:
+            trading.events.append(reports.book_deleted(listing.stock_locate, number))
+    else:
+        trading.rest(order, number if was_displayed else None)
+
+
+def _reprice(trading: SpecialTrading, order: Order, fall: int) -> None:
+    """Give an order its new prices, number and hold, and report that. A limit of one tick is no
+    limit to a sale, and stays. The hold needs no check, because a correction only returns to prices
+    that have passed; an account that has used the money meanwhile gets a call."""
+    listing, (limit, stop_price) = trading.listing, prices_to_move(order)
+    if limit and (order.side == BUY or limit > listing.tick_size):
+        order.price = max(limit - fall, listing.tick_size)
+    if isinstance(order, SpecialOrder):
+        order.limit = order.price
+        if stop_price and order.trails_by_percent:
+            order.best_price = order.best_price * (stop_price - fall) // stop_price
+            order.stop_price = 0
+            start_trailing(order, listing)
+        elif stop_price:
+            order.stop_price = stop_price - fall
+            if order.terms.stop_price:
+                order.terms = order.current_terms()
+    order.order_reference_number = trading.state.take_order_number()
+    held_price = order.price if order.side == BUY else max(order.price, order.held_price)
+    order.hold(order.leaves_qty, held_price)
+    if fall < 0 and order.position is not None:
+        order.position.account.review()
+    trading.report_adjustment(order, AdjustmentCause.DIVIDEND)
+
+
+@stage_of(StageKind.NOTE_ADJUSTED)
+def _end_adjusting(turn: StageRun, number: int) -> Stages:
+    turn.listing.books.invalidate_search()
+    _note_adjusted(turn.state, number)
+    return ()
+
+
+def _note_adjusted(state: ExchangeState, number: int) -> None:
+    if (dividend := state.dividends.kept.get(number)) is not None:
+        dividend.known_through = state.last_order_reference_number
