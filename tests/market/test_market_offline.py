@@ -31,7 +31,7 @@ class Member(Agent):
         self.reports.append(report)
 
     def on_trade(self, trade):
-        self.trades.append(trade[2:])
+        self.trades.append(trade[2:5])
 
 
 def wait(market, seconds=1):

@@ -34,7 +34,7 @@ def minutes_of(trades: Iterable[Trade]) -> dict[Minute, Candle]:
     """The trades are numbered up to -1, so that each message of the feed comes after them."""
     trades = list(trades)
     minutes: dict[Minute, Candle] = {}
-    for number, (time_ns, symbol, shares, price, _) in enumerate(trades, -len(trades)):
+    for number, (time_ns, symbol, shares, price, *_) in enumerate(trades, -len(trades)):
         minute = (symbol, time_ns // SECOND_NS // MINUTE_S * MINUTE_S)
         candle = Candle(number, number, *(price, price, price, price), shares, 1, price * shares)
         minutes[minute] = join(minutes[minute], candle) if minute in minutes else candle
