@@ -14,8 +14,9 @@ from gateway.web.v1.stream import Stream
 from harness.simulation.mutations import Mutation, always, edited, without
 from harness.whole.run import Outcome, run_seed
 from marketdata.gap_filler import GapFiller
+from oms.accounts.ledger import Position
 from oms.events import EventKind
-from oms.trading import protection, stop_losses
+from oms.trading import protection, special_trading, stop_losses
 from posttrade.clearing import trades
 from posttrade.store import mapping
 
@@ -112,6 +113,22 @@ MISTAKES: Final = (
         always(False),
         noticed_by="stop_losses_stay",
     ),
+    Mutation(
+        "exits: follow the position",
+        "the exits of a position that another order has closed stay",
+        Position,
+        "check_exits",
+        lambda _: lambda _: None,
+        noticed_by="the exits",
+    ),
+    Mutation(
+        "exits: outlast a partly filled entry",
+        "the shares of a canceled entry lose their stop-loss",
+        special_trading,
+        "keeps_exits",
+        lambda _: lambda *_: False,
+        noticed_by="the exits",
+    ),
 )
 FOUND_AT: Final[dict[str, int]] = {
     "FIX: store before the position moves": 3,
@@ -123,6 +140,8 @@ FOUND_AT: Final[dict[str, int]] = {
     "databases: rows with their position": 4,
     "market data: fill a gap": 3,
     "store: busted executions": 3,
+    "exits: follow the position": 1,
+    "exits: outlast a partly filled entry": 1,
     "ledger: fees of a bust": 3,
     "protection: the resting order": 3,
     "nodes: a stop-loss waits": 3,

@@ -383,7 +383,7 @@ def _activated(event: Event, exec_id: int, transact_time: str, dialect: Dialect)
     if dialect.triggered == _RESTATED:
         more += f"378={dialect.unsolicited_reason}\x01"
     more += dialect.optional(636, "N" if event[_ORDER_TYPE] in _STOPS else "Y")
-    more += "58=The entry is filled, so the order is active\x01"
+    more += "58=The entry has got its shares, so the order is active\x01"
     return _order_report(event, exec_id, dialect.triggered, transact_time, "", more, dialect)
 
 

@@ -35,13 +35,14 @@ from gateway.web.orders import (
     ACTIVATED,
     CANCELED,
     DELAYED,
+    REDUCED,
     REJECTED,
     RELEASED,
     REPLACED,
     Change,
     Order,
 )
-from oms.events import OrdStatus
+from oms.events import CancelReason, OrdStatus
 from oms.events.table import FILLS, decode
 from oms.local_time import time_text
 
@@ -387,15 +388,24 @@ def _updates(change: Change) -> Iterator[dict[str, Any]]:
             "position_qty": None if change.position is None else str(change.position),
         }
     elif kind in (CANCELED, REJECTED):
-        yield _update(STATUS_NAMES[order.status], order)
+        yield _update(STATUS_NAMES[order.status], order) | _reason_of(change)
     elif kind not in (DELAYED, RELEASED):  # no field of Alpaca's order changes with these
         is_new = kind in (ACCEPTED, REPLACED, ACTIVATED)
-        yield _update("restated" if not is_new else "held" if order.is_held else "new", order)
+        name = "restated" if not is_new else "held" if order.is_held else "new"
+        yield _update(name, order) | _reason_of(change)
         if kind == REPLACED and order.status == OrdStatus.FILLED:
             # The new quantity has traded already. Clients end an order only at a final event.
             update = _update("fill", order)
             price = update["order"]["filled_avg_price"]
             yield update | {"price": price, "qty": "0", "position_qty": None}
+
+
+def _reason_of(change: Change) -> dict[str, str]:
+    """Why a linked order is lowered or canceled, or another order has given way to an exit."""
+    has_reason = change.event[:1] in ((CANCELED,), (REDUCED,))
+    reason = decode(change.event).reason if has_reason else 0
+    is_of_exits = change.order.link or reason == CancelReason.SHARES_CLOSED_TWICE
+    return {"reason": CancelReason(reason).name} if reason and is_of_exits else {}
 
 
 def _update(event: str, order: Order) -> dict[str, Any]:
