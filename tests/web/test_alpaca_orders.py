@@ -340,6 +340,38 @@ async def test_a_bracket_has_legs_that_are_held_nested_and_streamed(site: Site) 
     ]
 
 
+async def test_both_streams_say_why_exits_are_lowered_and_canceled(site: Site) -> None:
+    ann, bob, lab = Desk(site.lab, site.ann), Desk(site.lab, site.bob), site.lab
+    await listed_anew(site, "LESS")
+    await bob.order("LESS", "buy", 10, "100.00")
+    stop = {"order_class": "oto", "stop_loss": {"stop_price": 105}}
+    await ann.order("LESS", "sell", 10, "100.00", **stop)
+    await bob.order("LESS", "sell", 10, "101.00")
+
+    async def reasons(socket) -> list[tuple[str, str]]:
+        found = []
+        while len(found) < 2:
+            message = json.loads((await socket.receive(scaled(20))).data)
+            if (update := message.get("data", message)).get("reason"):
+                found.append((update["event"].lower(), update["reason"]))
+        return found
+
+    async with (
+        lab.http.ws_connect(lab.url("/stream")) as v2,
+        lab.http.ws_connect(lab.url("/v1/stream"), headers=site.ann.headers) as v1,
+    ):
+        await v2.send_json({"action": "auth", "key": site.ann.key_id, "secret": site.ann.secret})
+        await v2.send_json({"action": "listen", "data": {"streams": ["trade_updates"]}})
+        await v1.send_json({"action": "subscribe", "orders": {}})
+        for socket in (v2, v2, v1):
+            await socket.receive(scaled(20))
+        for quantity in (4, 6):
+            await ann.order("LESS", "buy", quantity, "101.00")
+        why = "POSITION_REDUCED"
+        assert await reasons(v2) == [("restated", why), ("canceled", why)]
+        assert await reasons(v1) == [("reduced", why), ("cancelled", why)]
+
+
 async def test_oco_oto_notional_and_percentages_in_both_interfaces(site: Site) -> None:
     ann, bob = Desk(site.lab, site.ann), Desk(site.lab, site.bob)
     await listed_anew(site, "BOTH")

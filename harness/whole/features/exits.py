@@ -51,7 +51,8 @@ class Closers(Client):
             self._send_list(account, symbol, OrderClass.OCO, held >= 0, abs(held) or 10)
         elif what < 0.6 or not held:
             for is_long in (True, False) if not held else (held > 0,):
-                self._send_list(account, symbol, OrderClass.BRACKET, is_long, chance.randint(5, 90))
+                quantity = chance.randint(5, 500 if ACCOUNTS[account]["type"] == "house" else 90)
+                self._send_list(account, symbol, OrderClass.BRACKET, is_long, quantity)
         else:
             side = BUY if held < 0 else _opening_sale(account)
             price = chance.choice((0, self._price(symbol, 1 if held > 0 else -1)))
