@@ -136,3 +136,12 @@ def test_all_releases_have_the_same_state_before_the_first_entry():
     ours, following = (Replica(each()).hashed_parts() for each in (ExchangeService, NextRelease))
     assert (ours[0], list(ours[1])) == (following[0], list(following[1]))
     assert Replica(ExchangeService()).service.followed_rules() == 5
+
+
+def test_the_deeper_levels_of_a_venue_stay_out_of_a_log_of_rules_5():
+    replica = Replica(ExchangeService())
+    apply(replica, 5)
+    best = (212, "router=venues", "B", True, 0, (("AAPL", 0, 0, 100, 7),))
+    commands = pack_commands([(*best, (("AAPL", (), ((200, 1),)),))])
+    upgrades = Upgrades(replica, program(5, RULES_VERSION), lambda: MEMBERS)
+    assert unpack_commands(upgrades.admitted(commands, 1)) == (best,)

@@ -7,12 +7,14 @@ from random import Random
 import pytest
 from router_lab import Lab, fields_of
 
+from exchange.service.replicated import ExchangeService
 from gateway.router.prices import DEPTH_EVERY_NS, PAUSE_NS
 from gateway.router.subscriptions import REQUESTS_PER_S, RETRY_NS
 from gateway.router.venue_book import ENTRIES_KEPT, OFFER, NotUnderstood, VenueBook
 from matching.types import BUY
 from oms.commands import CommandKind as Kind
 from oms.price import format_price
+from oms.state.routing import NEXT_PRICE_NS
 from protocols.fix_dictionary import VERSIONS
 
 TOP = "269=1|270=100.00|271=100"
@@ -223,7 +225,8 @@ def test_a_subscription_that_the_venue_ends_leaves_no_price_and_is_tried_again(l
     lab.run(2)
     assert (offers(lab), len(subscriptions(lab))) == ("", 1)
     assert "gets no prices for AAPL: 'too slow'" in caplog.text
-    lab.run(RETRY_NS // 10**9)
+    for _ in range(RETRY_NS // 10**9):
+        wait(lab, 10**9)
     assert offers(lab) == "60 at 100.01"
 
 
@@ -346,3 +349,17 @@ def test_any_entry_is_taken_or_not_understood_and_a_book_is_bounded():
             book.trim()
     book.replace({269: "1", 278: f"{each}", 270: f"{each}", 271: "1"} for each in range(1, 1_100))
     assert len(homes) == len(book.levels(OFFER)) == ENTRIES_KEPT
+
+
+def test_the_leader_ticks_when_an_order_has_waited_in_vain(lab):
+    service, lab.venue.is_mute = ExchangeService(lab.machine), True
+    lab.apply((Kind.ENTER_ORDER, "S", 2, "", "A2", "AAPL", 2, 2, 0, 40, 101_0000))
+    lab.buy(100, 101_0000)
+    lab.deliver()
+    lab.apply((Kind.CLOCK_TICK,))
+    assert not service.due_commands(lab.now_ns + NEXT_PRICE_NS - 1)
+    lab.now_ns += NEXT_PRICE_NS
+    assert not lab.of_type("OrderExecuted")
+    lab.apply(*service.due_commands(lab.now_ns))
+    assert [each.last_qty for each in lab.of_type("OrderExecuted")] == [40, 40]
+    assert not service.due_commands(lab.now_ns)
