@@ -76,6 +76,9 @@ def play(seed: int, count: int) -> Counter:
         state, time_ns = machine.state, (number + 1) * 10**8
         if number < len(START):
             command = START[number]
+        elif seed >= 4 and number % 5 == 3:  # takers wait while the prices move
+            delay = Kind.SET_ACCESS_RULES, (("AAPL", 300, 0),)
+            command = delay if number == len(START) else (Kind.RELEASE_ORDERS, b"", False)
         elif (state.work.waiting or state.waiting.count) and random.random() < 0.7:
             command = (Kind.CONTINUE_WORK,)
         else:
@@ -115,6 +118,7 @@ def test_no_trade_passes_a_protected_price(seed, monkeypatch):
         monkeypatch.setattr(work, "FEW_ORDERS", 1)
     seen = play(seed, 500 if seed < 2 else 2_500)
     wanted = ["trades under protection", "orders that protection has canceled", "OrderRouted"]
+    wanted += ["OrderReleased"] * (seed >= 4)
     assert [what for what in wanted + ["prices while busy"] * (seed % 2) if not seen[what]] == []
 
 
