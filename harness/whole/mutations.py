@@ -16,7 +16,7 @@ from harness.whole.run import Outcome, run_seed
 from marketdata.gap_filler import GapFiller
 from oms.accounts.ledger import Position
 from oms.events import EventKind
-from oms.trading import protection, special_trading, stop_losses
+from oms.trading import delays, protection, special_trading, stop_losses
 from posttrade.clearing import trades
 from posttrade.store import mapping
 
@@ -129,6 +129,22 @@ MISTAKES: Final = (
         lambda _: lambda *_: False,
         noticed_by="the exits",
     ),
+    Mutation(
+        "fair access: stops and pegs wait",
+        "a triggered stop or a moved peg takes a quote at once",
+        delays,
+        "waits_at_its_turn",
+        edited("if access is None or", "if order.order_type not in (1, 2) or access is None or"),
+        noticed_by="takes without a wait",
+    ),
+    Mutation(
+        "fair access: own orders wait behind",
+        "a firm withdraws a waiting order with a later one",
+        delays,
+        "waits_at_its_turn",
+        edited("if any(access.reaching(firm, order.side != BUY, limit)):", "if False:"),
+        noticed_by="in the way of an older one",
+    ),
 )
 FOUND_AT: Final[dict[str, int]] = {
     "FIX: store before the position moves": 3,
@@ -140,11 +156,13 @@ FOUND_AT: Final[dict[str, int]] = {
     "databases: rows with their position": 4,
     "market data: fill a gap": 3,
     "store: busted executions": 3,
-    "exits: follow the position": 1,
-    "exits: outlast a partly filled entry": 1,
     "ledger: fees of a bust": 3,
     "protection: the resting order": 3,
     "nodes: a stop-loss waits": 3,
+    "exits: follow the position": 1,
+    "exits: outlast a partly filled entry": 1,
+    "fair access: stops and pegs wait": 3,
+    "fair access: own orders wait behind": 3,
 }
 """The seed that is tried first. A change of the product or of a feature may move it."""
 

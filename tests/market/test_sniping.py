@@ -2,6 +2,9 @@
 
 from __future__ import annotations
 
+import pytest
+
+from oms.version import CURRENT_RULES
 from replicated_exchange.market.sniping import RULES, run
 
 
@@ -10,3 +13,17 @@ def test_a_sniper_earns_less_with_the_delay():
     assert delayed.attempts > 20
     assert delayed.profit < without.profit
     assert 4 * delayed.from_makers < without.from_makers
+
+
+@pytest.mark.parametrize("method", ["trap", "withdrawal"])
+def test_neither_way_around_the_delay_gains_anything_from_the_makers(method):
+    tried = run(RULES["delay of 3 ms"], seed=1, minutes=5, method=method)
+    assert tried.attempts > 20
+    assert tried.from_makers <= 0
+
+
+@pytest.mark.long
+@pytest.mark.parametrize("method", ["trap", "withdrawal"])
+def test_each_way_would_gain_if_only_arriving_orders_waited(method, monkeypatch):
+    monkeypatch.setattr(CURRENT_RULES, "delays_every_taker", False)
+    assert run(RULES["delay of 3 ms"], seed=1, minutes=5, method=method).from_makers > 0
