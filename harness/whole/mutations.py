@@ -161,8 +161,8 @@ FOUND_AT: Final[dict[str, int]] = {
     "nodes: a stop-loss waits": 3,
     "exits: follow the position": 1,
     "exits: outlast a partly filled entry": 1,
-    "fair access: stops and pegs wait": 3,
-    "fair access: own orders wait behind": 3,
+    "fair access: stops and pegs wait": 1,
+    "fair access: own orders wait behind": 1,
 }
 """The seed that is tried first. A change of the product or of a feature may move it."""
 

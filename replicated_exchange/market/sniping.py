@@ -53,6 +53,7 @@ _HIDDEN: Final = int(Instruction.HIDDEN)
 _OWN_GROUP: Final = Terms(self_trade_group=7, self_trade_action=SelfTradeAction.CANCEL_BOTH)
 _SEEDS: Final = range(1, 6)
 _MINUTES: Final = 60
+_MINUTES_OF_METHODS: Final = 5
 
 
 class AlertMaker(MarketMaker):
@@ -237,19 +238,17 @@ def run(rule: AccessRule, seed: int, minutes: int, method: str = "plain") -> Res
 
 
 def main() -> None:
-    head = (
-        f"{'rule':<17}{'method':<11}{'chances':>8}{'shares':>11}{'profit':>12}{'from makers':>13}"
-    )
-    print(f"{head}  each seed")
-    cases = [(name, "plain") for name in RULES]
-    cases += [(name, method) for name in list(RULES)[2:] for method in list(METHODS)[1:]]
-    for name, method in cases:
-        results = [run(RULES[name], seed, _MINUTES, method) for seed in _SEEDS]
+    head = f"{'rule':<17}{'method':<11}{'minutes':>7}{'chances':>8}{'shares':>11}{'profit':>12}"
+    print(f"{head}{'from makers':>13}  each seed")
+    cases = [(name, "plain", _MINUTES) for name in RULES]
+    cases += [("delay of 3 ms", method, _MINUTES_OF_METHODS) for method in METHODS]
+    for name, method, minutes in cases:
+        results = [run(RULES[name], seed, minutes, method) for seed in _SEEDS]
         attempts, shares, *money = map(sum, zip(*results, strict=True))
         each = ", ".join(format_amount(round(one.profit, -2)) for one in results)
         profit, from_makers = (format_amount(round(amount, -2)) for amount in money)
         sums = f"{attempts:>8,}{shares:>11,}{profit:>12}{from_makers:>13}"
-        print(f"{name:<17}{method:<11}{sums}  {each}", flush=True)
+        print(f"{name:<17}{method:<11}{minutes:>7}{sums}  {each}", flush=True)
 
 
 if __name__ == "__main__":
