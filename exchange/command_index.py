@@ -132,7 +132,13 @@ _SYNONYMS: Final = {
     "ps health info leader": ("status",),
     "symbols symbol tickers stocks securities": ("instruments list", "instruments add"),
     "positions balance balances cash portfolio": ("accounts show", "accounts list"),
-    "venues router routing children": ("market routes show", "market routes resolve"),
+    "venues router routing children": (
+        "market routes show",
+        "market routes resolve",
+        "market routes fills",
+        "market routes bust",
+        "market routes correct",
+    ),
     "speed-bump speedbump delay batches races": (
         "market fair-access set",
         "market fair-access report",

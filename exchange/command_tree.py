@@ -12,7 +12,7 @@ import sys
 from collections.abc import Iterator
 from functools import cache
 from importlib import import_module
-from typing import TYPE_CHECKING, Final
+from typing import TYPE_CHECKING, Any, Final
 
 import click
 
@@ -36,6 +36,17 @@ class _Group(click.Group):
     """A group that finds its commands by their full names."""
 
     group_class = type
+
+    def __init__(self, *args: Any, default_command: str = "", **options: Any) -> None:
+        """`default_command` runs, with the options, if the group is typed without a command."""
+        super().__init__(*args, **options)
+        self.default_command = default_command
+
+    def parse_args(self, ctx: click.Context, args: list[str]) -> list[str]:
+        is_bare = not args or (args[0].startswith("-") and args[0] not in ctx.help_option_names)
+        if self.default_command and is_bare and not ctx.resilient_parsing:
+            args = [self.default_command, *args]
+        return super().parse_args(ctx, args)
 
     def get_command(self, ctx: click.Context, cmd_name: str) -> click.Command | None:
         name = _full_name(ctx, cmd_name)

@@ -222,8 +222,9 @@ _COMMANDS: Final = (
     MemberCommand(Kind.STATE_RECEIVABLES, state_receivables, may_wait=False),
     MemberCommand(Kind.REPORT_KYC, kyc.report_kyc, may_wait=False),
     MemberCommand(Kind.REPORT_VENUE, routing.report_venue, may_wait=False),
-    MemberCommand(Kind.FILL_CHILD, children.fill_child, may_wait=False),
-    MemberCommand(Kind.END_CHILD, children.end_child, may_wait=False),
+    MemberCommand(Kind.FILL_CHILD, children.take_report, may_wait=False),
+    MemberCommand(Kind.END_CHILD, children.take_report, may_wait=False),
+    MemberCommand(Kind.CORRECT_CHILD_FILL, children.take_report, may_wait=False),
 )
 MEMBER_COMMANDS: Final = {int(each.kind): each for each in _COMMANDS}
 """By kind."""

@@ -186,6 +186,8 @@ class ExchangeStateMachine:
         if clearing.progress.unconfirmed_seq == UNNUMBERED:
             clearing.progress = clearing.progress._replace(unconfirmed_seq=first_event_seq)
             state.receivables.number(first_event_seq, events)
+        if state.venue_fills.is_unnumbered:
+            state.venue_fills.number_events(first_event_seq, events)
         if state.match_numbers.last != traded:
             state.trades.remember(first_event_seq, events, state.match_numbers.last)
         return events

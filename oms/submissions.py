@@ -83,6 +83,7 @@ _MAY_END_WITH: Final[dict[int, tuple[tuple[str, Any, Any], ...]]] = {
     CommandKind.BUST_TRADES: (("earlier", _EARLIER, ()),),
     CommandKind.REPORT_VENUE: (("depth", _DEPTH, ()),),
     CommandKind.SET_ROUTING: (("round_lots", tuple[tuple[_NAME, int], ...], ()),),
+    CommandKind.FILL_CHILD: (("cum_qty", int | None, None), ("problem", _NAME, "")),
     CommandKind.CHANGE_ROUND: (("duration_s", int, 0),),
     CommandKind.ADD_USER: (("firm", Annotated[str, _LONGEST], ""),),
     CommandKind.REPLACE_NUMBERED_ORDER: (("terms", _CHANGE, ()),),

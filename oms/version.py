@@ -57,6 +57,9 @@ class Rules:
         self.routes_by_depth = since_6
         """An order that may route takes all known levels of venues, also beyond the band in its
         favour, and with its odd lot. It waits for the price behind a venue's last level."""
+        self.keeps_venue_fills = since_6
+        """A fill at a venue takes a number from the series of match numbers, and the state keeps
+        it, so that it can be busted or corrected."""
         self.trails_by_percent = since_5
         """The trail of a stop order may be a percentage."""
         self.trails_leave_a_stop_price = since_6

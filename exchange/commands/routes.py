@@ -1,4 +1,4 @@
-"""routes: the other venues, their prices, and the children that are open at them."""
+"""routes: the other venues, their prices, the children that are open at them, and their fills."""
 
 from __future__ import annotations
 
@@ -12,20 +12,15 @@ from exchange.commands.parameters import plain_price
 from exchange.config.file import Config
 from exchange.output import Table, report
 from matching.types import Side
-from oms.commands import CommandKind, ResolveChild
+from oms.commands import CommandKind, CorrectFill, ResolveChild
 from oms.events.routing import OF_THE_ROUTER
 from oms.price import format_price, parse_price
+from protocols.fix_validation import printable
 
 
-@cli.group(
-    "market routes", epilog="Example: exchange market routes show", invoke_without_command=True
-)
+@cli.group("market routes", epilog="Example: exchange market routes show", default_command="show")
 def routes() -> None:
     """Show other venues, their prices and the open child orders."""
-    context = click.get_current_context()
-    if context.invoked_subcommand is None:
-        with show.make_context("show", [], parent=context) as of_show:
-            show.invoke(of_show)
 
 
 @config_verb(routes, "show", "exchange market routes show AAPL")
@@ -106,10 +101,73 @@ def resolve(config: Config, child: int, filled: int, price: str | None) -> None:
 
     The unfilled shares return to the order and can trade again. Ask the venue first: a wrong
     number lets the order buy or sell more than its quantity. The venue knows the child by a ClOrdID
-    that ends with the number CHILD.
+    that ends with the number CHILD. If more shares are booked than the venue has filled, the newest
+    fills are busted or corrected by the difference.
     """
-    units = parse_price(plain_price(price)) if price else 0
-    if units is None:
-        raise click.BadParameter(f"{price} is not a price such as 10.01", param_hint="--price")
-    act_or_fail(config, ResolveChild(CommandKind.RESOLVE_CHILD, child, filled, units))
+    act_or_fail(config, ResolveChild(CommandKind.RESOLVE_CHILD, child, filled, _units(price)))
     report({"child_id": child, "filled_qty": filled}, f"child {child} ends with {filled:,} shares")
+
+
+def _units(price: str | None) -> int:
+    units = 0 if price is None else parse_price(plain_price(price))
+    if units is None or (price is not None and units <= 0):
+        raise click.BadParameter(f"{price} is not a price such as 10.01", param_hint="--price")
+    return units
+
+
+@config_verb(routes, "fills", "exchange market routes fills 4711")
+@click.argument("child", type=click.IntRange(1, 2**63 - 1), required=False)
+def fills(config: Config, child: int | None) -> None:
+    """List the fills at other venues that can still be busted or corrected.
+
+    Without CHILD these are the newest 500. `exchange report routes` finds the children of an order
+    or an account.
+    """
+    rows = ask(config, "venue_fills", OF_THE_ROUTER, child or 0, 0)
+    tables = [Table("fills", [_fill_row(each) for each in rows])] if rows else []
+    report({"fills": rows}, f"fills at other venues: {len(rows):,}", *tables)
+
+
+def _fill_row(fill: dict[str, Any]) -> dict[str, Any]:
+    side = Side(fill["side"]).name.lower()
+    terms = f"{side} {fill['quantity']} {fill['symbol']} at {format_price(fill['price'])}"
+    return {
+        "fill": str(fill["fill_number"]),
+        "child": str(fill["child_id"]),
+        "venue": fill["venue"],
+        "exec_id": printable(fill["exec_id"]),
+        "order": f"{fill['order_id']} of {fill['session']}",
+        "terms": terms if fill["quantity"] else "busted",
+    }
+
+
+@acting_verb(routes, "bust", "exchange market routes bust 815")
+@click.argument("fill", type=click.IntRange(1, 2**63 - 1))
+def bust(config: Config, fill: int) -> None:
+    """Void a fill at another venue, of this or the previous trading day.
+
+    FILL is a number of `exchange market routes fills`. The account gets back its cash, shares and
+    fee. The shares do not return to the order. The venue is not told: agree the bust with it first.
+    """
+    act_or_fail(config, CorrectFill(CommandKind.CORRECT_FILL, fill, 0, 0))
+    report({"fill_number": fill, "quantity": 0, "price": 0}, f"fill {fill} is busted")
+
+
+@acting_verb(routes, "correct", "exchange market routes correct 815 --quantity 30 --price 10.01")
+@click.argument("fill", type=click.IntRange(1, 2**63 - 1))
+@click.option("--quantity", type=click.IntRange(1, 2**32), help="The right number of shares.")
+@click.option("--price", help="The right price.")
+def correct(config: Config, fill: int, quantity: int | None, price: str | None) -> None:
+    """Give a fill at another venue other shares or another price.
+
+    FILL is a number of `exchange market routes fills`. Give the values as they were traded, also
+    after a split. The member gets a bust and a new fill. The venue is not told.
+    """
+    if quantity is None and price is None:
+        raise click.UsageError("give --quantity, --price or both")
+    units = _units(price)
+    for known in ask(config, "venue_fills", OF_THE_ROUTER, 0, fill):
+        quantity, units = quantity or known["quantity"], units or known["price"]
+    act_or_fail(config, CorrectFill(CommandKind.CORRECT_FILL, fill, quantity or 1, units))
+    text = f"fill {fill} now has {quantity:,} shares at {format_price(units)}"
+    report({"fill_number": fill, "quantity": quantity, "price": units}, text)

@@ -84,6 +84,11 @@ class ExchangeService(Service):
         int(CommandKind.CHANGE_ROUND): NewCommand(6, earlier_fields=5),
         int(CommandKind.REPORT_VENUE): NewCommand(6, 6, lambda command: command[:6]),
         int(CommandKind.SET_ROUTING): NewCommand(6, earlier_fields=4),
+        int(CommandKind.FILL_CHILD): NewCommand(6, 7, lambda command: command[:7]),
+        int(CommandKind.CORRECT_CHILD_FILL): NewCommand(
+            6, 0, lambda command: (int(CommandKind.FILL_CHILD), *command[1:5], 0, 0)
+        ),
+        int(CommandKind.CORRECT_FILL): NewCommand(6),
         int(CommandKind.REMOVE_TEAM): NewCommand(6),
         int(CommandKind.SET_ROUND_TIMER): NewCommand(6),
     }

@@ -31,6 +31,7 @@ from oms.events import (
     NumberRejected,
     OrderAccepted,
     OrderCanceled,
+    OrderExecutedAway,
     OrderModified,
     OrderReduced,
     OrderRejected,
@@ -313,10 +314,24 @@ class Outbound:
         if not event[12]:
             self._orders.pop(name, None)
         channel, number = _numbers(name)
-        flag = _ROUTED if event[0] == _EXECUTED_AWAY else _LIQUIDITY_FLAGS[event[19]]
+        flag = _LIQUIDITY_FLAGS[event[19]]
         return encode_order_executed(
             timestamp, number, event[16], event[17], flag, event[18], channel
         )
+
+    def _executed_away(self, event: Event, timestamp: int) -> bytes | None:
+        """The Match Number is the number of the fill, by which a Broken Trade names it. A corrected
+        fill has the UserRefNum of the Broken Trade before it."""
+        fill = OrderExecutedAway(*event)
+        name = fill.cl_ord_id
+        is_of_ouch = fill.is_correction and (_is_number(name) or _LIQUIDATION.fullmatch(name))
+        if name not in self._orders and not is_of_ouch:
+            return None
+        if not (fill.leaves_qty or fill.is_correction):
+            self._orders.pop(name, None)
+        channel, number = _numbers(name)
+        shares = 0 if fill.days_before else number, fill.last_qty, fill.last_price
+        return encode_order_executed(timestamp, *shares, _ROUTED, fill.fill_number, channel)
 
     def _cancel_pending(self, event: Event, timestamp: int) -> bytes | None:
         if event[2] not in self._orders:
@@ -338,8 +353,9 @@ class Outbound:
             return None  # not entered by OUCH
         channel, number = _numbers(name)
         number = 0 if is_of_before else number
+        match_number = busted.match_number or busted.fill_number
         return encode_broken_trade(
-            timestamp, number, busted.match_number, _SUPERVISORY, cl_ord_id, channel
+            timestamp, number, match_number, _SUPERVISORY, cl_ord_id, channel
         )
 
     def _canceled(self, event: Event, timestamp: int) -> bytes | None:
@@ -523,7 +539,7 @@ _MAKERS: Final[dict[int, Callable[[Outbound, Event, int], bytes | None]]] = {
     int(EventKind.ORDER_ACCEPTED): Outbound._accepted,
     int(EventKind.LIQUIDATION_ORDERED): Outbound._liquidation,
     int(EventKind.ORDER_EXECUTED): Outbound._executed,
-    _EXECUTED_AWAY: Outbound._executed,
+    _EXECUTED_AWAY: Outbound._executed_away,
     int(EventKind.CANCEL_PENDING): Outbound._cancel_pending,
     int(EventKind.ORDER_CANCELED): Outbound._canceled,
     int(EventKind.EXECUTION_BUSTED): Outbound._busted,

@@ -238,10 +238,14 @@ class LogSearch:
             after, size = last, _TAIL_EVENTS if history.has_ended else min(2 * size, _WINDOW_MAX)
             if has_ended:
                 break
-        if after < self._end and history.standing:
-            await self._mark_busts(history.standing[::-1])
-            if any(row["is_busted"] for _, row in history.standing):
-                busts = self._readers(kinds=(EventKind.EXECUTION_BUSTED,))
+        is_routed = history.has_fills_elsewhere  # no TradeBusted announces their busts
+        if after < self._end and (history.standing or is_routed):
+            if history.standing:
+                await self._mark_busts(history.standing[::-1])
+            if is_routed or any(row["is_busted"] for _, row in history.standing):
+                busts = self._readers(
+                    kinds=(EventKind.EXECUTION_BUSTED, EventKind.ORDER_EXECUTED_AWAY)
+                )
                 async for each in self._forwards(busts, after, self._end):
                     if each.event.order_id == order_id:
                         history.take(each)
@@ -302,7 +306,7 @@ class _History:
 
     def __init__(self) -> None:
         self.steps: list[Row] = []
-        self.is_cut = False
+        self.is_cut = self.has_fills_elsewhere = False
         self.latest: Any = None
         """The last event that describes the order."""
         self.standing: list[tuple[int, Row]] = []
@@ -320,6 +324,7 @@ class _History:
             self.is_cut = True
             return
         self.steps.append(step_row(*each))
+        self.has_fills_elsewhere |= event.kind == EventKind.ORDER_EXECUTED_AWAY
         if event.kind == EventKind.ORDER_EXECUTED:
             self.standing.append((each.seq, {"match_number": event.match_number}))
         elif event.kind == EventKind.EXECUTION_BUSTED:

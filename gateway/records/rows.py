@@ -117,9 +117,10 @@ def step_row(event_seq: int, time_ns: int, event: Any) -> Row:
         "fee": getattr(event, "fee", None),
         "reason": None,
     }
-    if event.kind in (EventKind.ORDER_EXECUTED, EventKind.EXECUTION_BUSTED):
+    is_bust = event.kind == EventKind.EXECUTION_BUSTED
+    if event.kind == EventKind.ORDER_EXECUTED or (is_bust and event.match_number):
         row |= {"quantity": event.last_qty, "price": event.last_price}
-    elif event.kind == EventKind.ORDER_EXECUTED_AWAY:
+    elif is_bust or event.kind == EventKind.ORDER_EXECUTED_AWAY:
         row |= {"quantity": event.last_qty, "price": event.last_price, "match_number": None}
         row["reason"] = f"at {event.venue or 'another venue'}"
     elif hasattr(event, "canceled_qty"):

@@ -22,13 +22,16 @@ from typing import Annotated, Final, NamedTuple
 
 from gateway.fix.session_layer.settings import FixVersion
 from gateway.fix.session_layer.store import Numbering, SessionStore, StoredMessage
+from gateway.router.dialect import order_fields
 from gateway.router.initiator import Initiator
 from gateway.router.prices import VenuePrices
 from gateway.router.settings import VenueSettings
+from matching.types import BUY
 from oms.commands import Command, CommandKind
 from oms.events.routing import OF_THE_ROUTER, child_prefix
 from oms.price import format_price
 from protocols.fix import FixMessage, format_utc_timestamp, parse_fix_price, parse_quantity
+from protocols.fix_dictionary import FIX44
 from protocols.fix_validation import printable
 
 ASK_EVERY_NS: Final = 10**9
@@ -38,7 +41,9 @@ _ASKED_TOGETHER: Final = 20
 _KEPT_DAYS: Final = 7
 _LONGEST_EXEC_ID: Final = 200
 _FILLS: Final = ("F", "1", "2")  # ExecType(150)
-_CORRECTIONS: Final = ("G", "H")
+_TRADE_CORRECT: Final = "G"
+_TRADE_CANCEL: Final = "H"
+_LONGEST_SHOWN: Final = 40
 _FINAL: Final = ("2", "3", "4", "8", "C")  # OrdStatus(39)
 _REJECTED: Final = "8"
 _DUPLICATE: Final = "6"  # OrdRejReason(103)
@@ -126,7 +131,9 @@ class VenueChildren:
         """For the owner to take: children that the venue has ended with shares left, and how."""
         self.store = OrderStore(folder / f"{venue.name}.store")
         next_in = self.store.received_through + 1
-        self.initiator = Initiator(venue, venue.sender_comp_id, self.store, next_in)
+        self.initiator = Initiator(
+            venue, venue.sender_comp_id, self.store, next_in, is_for_orders=True
+        )
         self.initiator.applications.append(self)
         self._venue, self._submit, self._counters = venue, submit, counters
         self._send_within_ns = answer_ms * 10**6 // 2
@@ -220,6 +227,7 @@ class VenueChildren:
         fields = [(11, self._name(child)), *self._account(), (21, 1), *_about(child)]
         fields += (60, format_utc_timestamp(now_ns)), (38, child.quantity)
         fields += (40, 2), (44, format_price(child.price)), (59, 3)
+        fields += order_fields(self._venue, child.side)
         child.seq = self.initiator.send("D", fields, now_ns, child.child_id)
         self._counters.children_sent += 1
 
@@ -293,24 +301,58 @@ class VenueChildren:
         is_old_version = self._venue.version is FixVersion.FIX_4_2
         transaction = get(20) if is_old_version else None
         is_status = get(150) == "I" or transaction == "3"
-        is_correction = get(150) in _CORRECTIONS or transaction in ("1", "2")
+        is_bust = get(150) == _TRADE_CANCEL or transaction == "1"
+        if is_bust or get(150) == _TRADE_CORRECT or transaction == "2":
+            return [self._correction(child_id, message, is_bust)]
         commands = []
-        if is_correction or (get(150) in _FILLS and not is_status):
-            # The state machine refuses a fill without shares, and that calls an operator.
-            shares = 0 if is_correction else self._shares_of(child_id, message)
-            fill = (get(17) or "")[:_LONGEST_EXEC_ID], shares, parse_fix_price(get(31) or "") or 0
-            commands.append(self._command(CommandKind.FILL_CHILD, child_id, *fill))
+        if get(150) in _FILLS and not is_status:
+            commands.append(self._fill(child_id, message))
             self._counters.fills += 1
-        if cum_qty is None or is_correction or not self._is_final(child_id, message, is_status):
+        if cum_qty is None or not self._is_final(child_id, message, is_status):
             return commands
         value = _value_of(cum_qty, get(6) or "") if is_status else 0
         return [*commands, self._command(CommandKind.END_CHILD, child_id, cum_qty, value)]
 
-    def _shares_of(self, child_id: int, message: FixMessage) -> int:
-        """0 for a fill without an ExecID, or of another instrument or side than its child."""
+    def _fill(self, child_id: int, message: FixMessage) -> Command:
+        if problem := self._problem_of(child_id, message, (17, 32, 31, 14)):
+            return self._unreadable(child_id, message, problem)
+        cum_qty = parse_quantity(message.get(14) or "") or 0
+        fill = _exec_id(message, 17), *_shares_and_price(message), cum_qty
+        return self._command(CommandKind.FILL_CHILD, child_id, *fill)
+
+    def _correction(self, child_id: int, message: FixMessage, is_bust: bool) -> Command:
+        """LastQty(32) of a bust is that of its fill, if the venue sends it at all."""
+        if problem := self._problem_of(
+            child_id, message, (17, 19) if is_bust else (17, 19, 32, 31)
+        ):
+            return self._unreadable(child_id, message, problem)
+        names = _exec_id(message, 17), _exec_id(message, 19)
+        values = (0, 0) if is_bust else _shares_and_price(message)
+        return self._command(CommandKind.CORRECT_CHILD_FILL, child_id, *names, *values)
+
+    def _unreadable(self, child_id: int, message: FixMessage, problem: str) -> Command:
+        """The state machine refuses it, and that calls an operator. It has no shares, because rules
+        5 do not read the problem."""
+        fill = _exec_id(message, 17), 0, 0, 0, problem
+        return self._command(CommandKind.FILL_CHILD, child_id, *fill)
+
+    def _problem_of(self, child_id: int, message: FixMessage, tags: tuple[int, ...]) -> str:
+        """Why a report with these required fields cannot be about this child, or ""."""
         child, get = self.open.get(child_id), message.get
-        is_other = child and (get(55), get(54) == "1") != (child.symbol, child.side == 1)
-        return 0 if is_other or not get(17) else parse_quantity(get(32) or "") or 0
+        if child is not None and get(55) != child.symbol:
+            return f"it is about {_shown(get(55))}, and the child about {child.symbol}"
+        if child is not None and (get(54) == "1") != (child.side == BUY):
+            kind = "purchase" if child.side == BUY else "sale"
+            return f"its Side(54) is {_shown(get(54))}, and the child is a {kind}"
+        for tag in tags:
+            name, value = FIX44.field_name(tag), get(tag)
+            if not value:
+                return f"it has no {name}"
+            if tag in (32, 14) and parse_quantity(value) is None:
+                return f"its {name} {_shown(value)} is not a number of whole shares"
+            if tag == 31 and parse_fix_price(value) is None:
+                return f"its {name} {_shown(value)} is not a price with at most four decimals"
+        return ""
 
     def _is_final(self, child_id: int, message: FixMessage, is_status: bool) -> bool:
         """A venue that does not know an order may have forgotten it, unless it has asked for that
@@ -322,6 +364,19 @@ class VenueChildren:
         why = printable(message.get(58) or "")
         logger.warning("%s rejects child order %d: %s", self._venue.name, child_id, why)
         return message.get(103) != _DUPLICATE
+
+
+def _exec_id(message: FixMessage, tag: int) -> str:
+    return (message.get(tag) or "")[:_LONGEST_EXEC_ID]
+
+
+def _shares_and_price(message: FixMessage) -> tuple[int, int]:
+    get = message.get
+    return parse_quantity(get(32) or "") or 0, parse_fix_price(get(31) or "") or 0
+
+
+def _shown(value: str | None) -> str:
+    return printable((value or "")[:_LONGEST_SHOWN])
 
 
 def _about(child: Child) -> tuple[tuple[int, object], ...]:

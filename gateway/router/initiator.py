@@ -19,6 +19,7 @@ from gateway.fix.session_layer.session import (
 )
 from gateway.fix.session_layer.settings import FixVersion
 from gateway.fix.session_layer.store import StoredMessage
+from gateway.router.dialect import HeaderEncoder, Symbols, header_fields
 from gateway.router.settings import VenueSettings
 from protocols.fix import FixDecoder, FixMessage, encode_body, format_utc_timestamp
 from protocols.fix_dictionary import VERSIONS
@@ -71,7 +72,13 @@ class Initiator:
     """`has_ended` asks the owner to send the remaining bytes and to close the connection."""
 
     def __init__(
-        self, venue: VenueSettings, comp_id: str, store: MessageStore, next_in: int = 1
+        self,
+        venue: VenueSettings,
+        comp_id: str,
+        store: MessageStore,
+        next_in: int = 1,
+        *,
+        is_for_orders: bool = False,
     ) -> None:
         self.name = f"{venue.name} as {comp_id}"
         self.applications: list[Application] = []
@@ -81,11 +88,14 @@ class Initiator:
             dictionary=VERSIONS[venue.version],
             next_in=next_in,
         )
+        if is_for_orders and (header := header_fields(venue)):
+            begin_string = VERSIONS[venue.version].begin_string
+            self.session.use_encoder(HeaderEncoder(begin_string, comp_id, venue.comp_id, header))
         self.has_ended = False
         self.has_wrong_numbers = False
         """Whether the last Logon has failed because one side has started its numbers again."""
         self.heard_ns = self.latency_ns = 0
-        self._venue = venue
+        self._venue, self._symbols = venue, Symbols(venue)
         self._decoder = FixDecoder()
         self._probed_ns = 0
         self._awaits_probe = False
@@ -103,6 +113,7 @@ class Initiator:
         fields += [each for each in ((553, venue.username), (554, venue.password)) if each[1]]
         if venue.version is FixVersion.FIX_5_0SP2:
             fields.append(_DEFAULT_APPL_VER_ID)
+        fields += venue.logon_tags
         self._decoder, self.heard_ns = FixDecoder(), now_ns
         self.has_ended = self.has_wrong_numbers = self._awaits_probe = False
         self.session.log_on(fields, HEARTBEAT_S, now_ns)
@@ -111,7 +122,7 @@ class Initiator:
         self, msg_type: str, fields: Iterable[tuple[int, object]], now_ns: int, child_id: int = 0
     ) -> int:
         """Store a message and return its MsgSeqNum. The store keeps the highest `child_id`."""
-        body, sending_time = encode_body(fields), format_utc_timestamp(now_ns)
+        body, sending_time = encode_body(self._symbols.sent(fields)), format_utc_timestamp(now_ns)
         return self.session.send(msg_type, body, sending_time, child_id)
 
     def receive(self, data: bytes, now_ns: int) -> None:
@@ -133,8 +144,9 @@ class Initiator:
 
     def _act(self, event: object, was_active: bool, now_ns: int) -> None:
         if isinstance(event, Received):
+            message = self._symbols.received(event.message)
             for application in self.applications:
-                application.received(event.message, now_ns)
+                application.received(message, now_ns)
         elif isinstance(event, LoggedOn):
             logger.info("logged on at %s", self.name)
             for application in self.applications:

@@ -5,10 +5,20 @@ from __future__ import annotations
 import ssl
 from dataclasses import dataclass, field
 from pathlib import Path
-from typing import Annotated
+from typing import Annotated, NamedTuple, TypeAlias
 
 from cluster.settings import SECRET, Address, Text
 from gateway.fix.session_layer.settings import COMP_ID, FixVersion
+
+Tags: TypeAlias = tuple[tuple[int, str], ...]
+
+
+class MappedSymbol(NamedTuple):
+    """An instrument's symbol here, and its Symbol(55) and SymbolSfx(65) at a venue."""
+
+    ours: str
+    theirs: str
+    suffix: str = ""
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
@@ -35,6 +45,19 @@ class VenueSettings:
     """Password(554) of the Logon; "": none."""
     account: Annotated[str, Text(32, "OMNIBUS", may_be_empty=True)] = ""
     """Account(1) of the children; "": none."""
+    ex_destination: Annotated[str, Text(32, "XNAS", may_be_empty=True)] = ""
+    """ExDestination(100) of the children; "": none."""
+    sender_sub_id: Annotated[str, Text(32, "DESK1", may_be_empty=True)] = ""
+    """SenderSubID(50) of all messages in the session for orders; "": none."""
+    target_sub_id: Annotated[str, Text(32, "PROD", may_be_empty=True)] = ""
+    """TargetSubID(57) of all messages in the session for orders; "": none."""
+    # exchange/config/routing.py declares and describes the next six as keys.
+    capacity: str = ""
+    locate_reqd: str = ""
+    symbol_map: tuple[MappedSymbol, ...] = ()
+    order_tags: Tags = ()
+    header_tags: Tags = ()
+    logon_tags: Tags = ()
     tls_authority: Path | None = None
     """Authority that has signed the venue's certificate; "": the connections use no TLS."""
     tls_certificate: Path | None = None

@@ -239,7 +239,7 @@ class Orders:
             replaces = before.replaces
             if order_type == PEGGED and kind != LISTED:
                 price = before.price  # the event has the price that the order has followed to
-            if kind == BUSTED:
+            if kind == BUSTED or (kind == EXECUTED_AWAY and before.status not in _OPEN):
                 # For an order that the nodes have forgotten, it has the name of the last execution.
                 name, reason = before.client_id, before.reason
                 event = (kind, session, name, *event[3:])

@@ -7,7 +7,8 @@ from __future__ import annotations
 
 from collections import Counter, defaultdict
 from collections.abc import Iterable, Mapping, Sequence
-from dataclasses import dataclass
+from dataclasses import dataclass, replace
+from functools import reduce
 from typing import Any, NamedTuple
 
 from harness.whole.holdings import MONEY, Holding, after_action, difference, without_zeros, worth
@@ -59,6 +60,7 @@ class Side:
     opened: int  # the value of the shares that closed no position
     day: int
     first_action_day: int | None = None
+    actions: tuple[Any, ...] = ()
 
 
 class Broker:
@@ -75,6 +77,7 @@ class Broker:
         """How often each thing has happened, so that a run can show that it was not idle."""
         self._fees = 0
         self._from_outside: Holding = Counter()
+        self._busted = Side("", Counter(), 0, 0)  # the latest
         self._market_prices: dict[str, set[int]] = defaultdict(set)
         self._rebased: set[str] = (
             set()
@@ -195,13 +198,21 @@ class Broker:
         closing = min(event.last_qty, abs(held)) if held * shares < 0 else 0
         self._from_outside.update({MONEY: -shares * price, symbol: shares})
         moved = Counter({MONEY: -shares * price - event.fee, symbol: shares})
+        self._fees += event.fee
+        if event.is_correction:  # it takes the place of the fill that was busted last
+            side = replace(self._busted, led_to=reduce(after_action, self._busted.actions, moved))
+            self.trades[event.fill_number].append(replace(side, opened=0))
+            self._owes(account).update(side.led_to)
+            self.held[account].update(moved)
+            return
         self._owe_too(account, moved)
         self._move(account, moved, "a fill")
-        self._fees += event.fee
+        opened = (event.last_qty - closing) * price
+        self.trades[event.fill_number].append(Side(account, moved, opened, self.day))
         if event.link and Link(*event.link).role != LinkRole.ENTRY:
             self.seen["fills of exits at venues"] += 1
             self._check_exit(event)
-        if opened := (event.last_qty - closing) * price:
+        if opened:
             self._check_limits(event, opened)
         if not event.leaves_qty:
             self._orders_of[account].discard(event.order_id)
@@ -319,6 +330,7 @@ class Broker:
             for side in sides:
                 if side.led_to[event.symbol]:
                     side.led_to = after_action(side.led_to, event)
+                    side.actions += (event,)
                     if side.first_action_day is None:
                         side.first_action_day = self.day
         self.close[event.symbol] = self.last[event.symbol] = event.price_after
@@ -326,13 +338,16 @@ class Broker:
         self._slack += UNIT // 100
 
     def on_ExecutionBusted(self, event: Any) -> None:
-        account, sides = event.account, self.trades[event.match_number]
+        account, sides = event.account, self.trades[event.match_number or event.fill_number]
         shares = event.last_qty if event.side == BUY else -event.last_qty
         is_buy = event.side == BUY
         # The two sides of a trade with oneself are told apart by what they have paid.
         ours = [side for side in sides if side.account == account]
         side = (min if is_buy else max)(ours, key=lambda each: each.led_to[MONEY])
         sides.remove(side)
+        self._busted = side
+        if event.venue:
+            self._from_outside.update({MONEY: shares * event.last_price, event.symbol: -shares})
         self._owes(account).subtract(side.led_to)
         self.held[account].update(
             {MONEY: shares * event.last_price + event.fee, event.symbol: -shares}

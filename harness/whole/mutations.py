@@ -16,6 +16,7 @@ from harness.whole.run import Outcome, run_seed
 from marketdata.gap_filler import GapFiller
 from oms.accounts.ledger import Position
 from oms.events import EventKind
+from oms.handlers import children
 from oms.trading import delays, protection, special_trading, stop_losses
 from posttrade.clearing import trades
 from posttrade.store import mapping
@@ -93,7 +94,7 @@ MISTAKES: Final = (
         "ledger: fees of a bust",
         "the ledger keeps the fees of a busted trade",
         trades,
-        "_bust",
+        "mirror",
         edited("book(Kind.HELD, CASH), side.fee)", "book(Kind.HELD, CASH), 0)"),
         noticed_by="the_ledger",
     ),
@@ -145,6 +146,14 @@ MISTAKES: Final = (
         edited("if any(access.reaching(firm, order.side != BUY, limit)):", "if False:"),
         noticed_by="in the way of an older one",
     ),
+    Mutation(
+        "routing: CumQty of a fill",
+        "a fill that a venue repeats under a new ExecID is booked again",
+        children,
+        "_sharing",
+        lambda _: lambda *_: None,
+        noticed_by="venues",
+    ),
 )
 FOUND_AT: Final[dict[str, int]] = {
     "FIX: store before the position moves": 3,
@@ -163,6 +172,7 @@ FOUND_AT: Final[dict[str, int]] = {
     "exits: outlast a partly filled entry": 1,
     "fair access: stops and pegs wait": 1,
     "fair access: own orders wait behind": 1,
+    "routing: CumQty of a fill": 3,
 }
 """The seed that is tried first. A change of the product or of a feature may move it."""
 

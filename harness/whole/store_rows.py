@@ -57,7 +57,7 @@ def expected_rows(events: Sequence[tuple[int, int, Any]], zone: ZoneInfo) -> dic
     firms: dict[str, str] = {}
     orders: dict[int, Any] = {}
     sides: dict[int, dict[Any, Any]] = defaultdict(dict)
-    busted = set()
+    busted, void = set(), set()
     stating = None
     for seq, time_ns, values in events:
         one: Any = decode(values)
@@ -86,6 +86,7 @@ def expected_rows(events: Sequence[tuple[int, int, Any]], zone: ZoneInfo) -> dic
             sides[one.match_number]["both"] = day, one.symbol, one.last_qty, one.last_price
         elif kind is e.ExecutionBusted:
             busted.add(one.match_number)
+            void.add(one.execution_seq)
             amounts = one.last_qty, one.last_price, one.fee
             rows["busts"].append((seq, one.match_number, one.execution_seq, one.account, *amounts))
         elif kind is e.OrderRejected:
@@ -113,7 +114,9 @@ def expected_rows(events: Sequence[tuple[int, int, Any]], zone: ZoneInfo) -> dic
                 row = first, one.date, one.account, one.occasion, one.cash, equity
                 rows["balances"].append(row)
     rows["orders"] = [(*head, *end) for _, (head, _, end) in sorted(orders.items())]
-    rows["executions"] = [(*row, row[3] in busted) for row in rows["executions"]]
+    rows["executions"] = [
+        (*row, row[0] in void or row[3] in busted - {0}) for row in rows["executions"]
+    ]
     rows["trades"] = [
         (number, *one["both"], *one[True], *one[False], number in busted)
         for number, one in sorted(sides.items())

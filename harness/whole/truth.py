@@ -100,6 +100,11 @@ class Truth:
         self.trades: dict[int, Record] = {}
         """The first execution of each match number, in order."""
         self.busted: set[int] = set()
+        self.busted_executions: set[int] = set()
+        """The events of the sides of these trades, and of busted fills at venues."""
+        self.agreed: dict[int, tuple[int, int]] = {}
+        """By child: the shares and the value that its venue has added by a bust or a correction."""
+        self.refused_reports: list[e.VenueReportRefused] = []
         self.undisplayed: set[int] = set()
         """The trades of auctions in which neither order displayed all the shares."""
         self.prices: dict[str, int] = {}
@@ -143,6 +148,10 @@ class Truth:
                 self.children[event.child_id] = event
             case ChildEnded():
                 self.returned.add(self.children.pop(event.child_id).order_id)
+            case e.VenueReportRefused():
+                self.refused_reports.append(event)
+            case e.ExecutionBusted():
+                self.busted_executions.add(event.execution_seq)
             case e.TradeBusted():
                 self.busted.add(event.match_number)
             case e.SystemEvent(code=e.SystemEventCode.START_OF_MESSAGES):
@@ -175,7 +184,7 @@ class Truth:
     def fills(self, account: str) -> list[Record]:
         """The executions of an account that are not busted."""
         found = self.records_of(e.OrderExecuted, e.OrderExecutedAway, account=account)
-        return [each for each in found if each.event.match_number not in self.busted]
+        return [each for each in found if each.seq not in self.busted_executions]
 
     def displayed(self) -> list[Any]:
         """The orders that the books show in continuous trading. The traders use no icebergs, and

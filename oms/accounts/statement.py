@@ -109,7 +109,8 @@ def movements(event: Event) -> list[Movement]:
     side = OrderExecuted(*event) if kind == _EXECUTED else ExecutionBusted(*event)
     reason, sign = (PURCHASE if side.side == BUY else SALE, 1) if kind == _EXECUTED else (BUST, -1)
     quantity = sign * (side.last_qty if side.side == BUY else -side.last_qty)
-    price, names = side.last_price, (0, side.match_number, side.cl_ord_id)
+    note = trade_note(side.cl_ord_id, getattr(side, "venue", ""))
+    price, names = side.last_price, (0, side.match_number, note)
     found = [Movement(reason, -quantity * price, side.symbol, quantity, price, *names)]
     if side.fee:
         found.append(Movement(FEE, -sign * side.fee, side.symbol, 0, 0, *names))

@@ -23,8 +23,8 @@ class SetRouting(NamedTuple):
 
 class ResolveChild(NamedTuple):
     """Operator command: end an overdue child, of which its venue has filled `filled_qty` shares in
-    all. Those that are not yet booked have traded at `price`. Answered as EndChild, or by
-    CommandRefused."""
+    all. Those that are not yet booked have traded at `price`. If more are booked, the newest fills
+    lose them. Answered as EndChild and CorrectFill, or by CommandRefused."""
 
     kind: int
     child_id: int
@@ -50,7 +50,10 @@ class ReportVenue(NamedTuple):
 
 class FillChild(NamedTuple):
     """A venue has reported a fill. Answered by OrderExecutedAway and the resulting events, or by
-    VenueReportRefused. Ignored if the child already has a fill with this `exec_id`."""
+    VenueReportRefused. Ignored if the child already has a fill with this `exec_id`.
+
+    The command may end with the venue's CumQty(14), by which a repeated fill is also recognized
+    under another `exec_id`, and with a text that says why the router cannot read the report."""
 
     kind: int
     session: str
@@ -73,3 +76,29 @@ class EndChild(NamedTuple):
     child_id: int
     cum_qty: int
     cum_value: int
+
+
+class CorrectChildFill(NamedTuple):
+    """A venue has given the fill with the ExecID `exec_ref_id` other shares or another price, or
+    has busted it, if `quantity` is 0. Answered as CorrectFill, or by VenueReportRefused. Ignored if
+    the fill has these values already."""
+
+    kind: int
+    session: str
+    venue: str
+    child_id: int
+    exec_id: str
+    exec_ref_id: str
+    quantity: int
+    price: int
+
+
+class CorrectFill(NamedTuple):
+    """Operator command: give a fill at a venue other shares or another price, or bust it, if
+    `quantity` is 0. Answered by ExecutionBusted, then by OrderExecutedAway unless it is a bust, and
+    by the resulting events; or by CommandRefused."""
+
+    kind: int
+    fill_number: int
+    quantity: int
+    price: int

@@ -15,7 +15,12 @@ class ExecutionBusted(OrderFields):
     """One side of a voided trade, with the state of the order without that trade. `execution_seq`
     is the event number of its OrderExecuted. `days_before` is 1 for a trade of the previous day,
     whose order's number may have been reused. `fee` is that of the OrderExecuted, and has been
-    refunded to the account."""
+    refunded to the account.
+
+    With a `venue`, the voided execution is an OrderExecutedAway, and `match_number` is 0. With
+    `is_corrected`, the OrderExecutedAway that replaces it follows. `adjustments` are the rows of
+    (symbol, note, amount, shares) that the bookings of the bust add to the account. The venue is
+    their other side."""
 
     last_qty: int
     last_price: int
@@ -25,6 +30,11 @@ class ExecutionBusted(OrderFields):
     terms: tuple[Any, ...] = ()
     fee: int = 0
     link: tuple[Any, ...] = ()
+    venue: str = ""
+    child_id: int = 0
+    fill_number: int = 0
+    is_corrected: bool = False
+    adjustments: tuple[tuple[str, str, int, int], ...] = ()
 
 
 class TradeBusted(NamedTuple):

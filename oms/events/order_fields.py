@@ -5,9 +5,11 @@ from __future__ import annotations
 from collections import namedtuple
 from collections.abc import Callable
 from typing import (
+    TYPE_CHECKING,
     Any,
     ClassVar,
     Final,
+    Self,
     TypeVar,
     cast,
     dataclass_transform,
@@ -22,6 +24,10 @@ class _Tuple(tuple[Any, ...]):
 
     _fields: ClassVar[tuple[str, ...]]
     _asdict: ClassVar[Callable[[Any], dict[str, Any]]]
+
+    if TYPE_CHECKING:
+
+        def _replace(self, **changes: Any) -> Self: ...
 
 
 @dataclass_transform(frozen_default=True)

@@ -96,7 +96,12 @@ class OrderExecutedAway(OrderFields):
     """A fill of a child order at another venue. It starts with the fields of OrderExecuted, but has
     no other side, and its `match_number` is 0. `fee` is the venue's. `exec_id` is the venue's
     ExecID, or "status" or "operator" for shares that an answer to a query or an operator has
-    stated."""
+    stated.
+
+    `fill_number` identifies the fill. It is a match number that no trade has, or 0 under rules 5.
+    With `is_correction`, the fill replaces the one that the ExecutionBusted before it has voided.
+    It then has the same `fill_number`, counts shares as they were traded, and does not change the
+    open shares of the order. `days_before` is that of the ExecutionBusted."""
 
     last_qty: int
     last_price: int
@@ -108,6 +113,9 @@ class OrderExecutedAway(OrderFields):
     child_id: int
     exec_id: str
     link: tuple[Any, ...] = ()
+    fill_number: int = 0
+    is_correction: bool = False
+    days_before: int = 0
 
 
 @named_tuple

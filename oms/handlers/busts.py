@@ -20,6 +20,7 @@ from oms.state.reference_data import HIGHEST_QUANTITY
 from oms.state.tasks import Findings
 from oms.state.trades import Bust
 from oms.state.trading_state import HIGHEST_VALUE, Listing
+from oms.state.venue_fills import as_forgotten, with_more_executed
 from oms.trading import reports
 from oms.trading.account_descriptions import report_positions
 from oms.trading.action_checks import price_after
@@ -56,7 +57,7 @@ def bust_trade(state: ExchangeState, command: Command) -> list[Event]:
     _take_off_statistics(state, listing, sides[0])
     (counted,) = _surveyed(state) or _count(state, [_nothing_of(listing.symbol)])
     _correct_prices(state, listing, counted.prices)
-    return events + correct_past_prices(state, sides) + _reduce_exits(state, sides)
+    return events + correct_past_prices(state, sides) + reduce_exits(state, sides)
 
 
 def bust_trades(state: ExchangeState, command: Command) -> list[Event]:
@@ -95,10 +96,10 @@ def bust_trades(state: ExchangeState, command: Command) -> list[Event]:
             _correct_prices(state, listing, kept.prices)
         elif all(0 <= price <= HIGHEST_PRICE for price in given.prices[1:]):
             _correct_prices(state, listing, day)
-    return events + correct_past_prices(state, busted, earlier) + _reduce_exits(state, busted)
+    return events + correct_past_prices(state, busted, earlier) + reduce_exits(state, busted)
 
 
-def _reduce_exits(state: ExchangeState, sides: Iterable[ExecutedSide]) -> list[Event]:
+def reduce_exits(state: ExchangeState, sides: Iterable[ExecutedSide]) -> list[Event]:
     """Let the exits of busted entries follow, or they would close shares that are gone. Other
     orders get their turns only afterwards."""
     events: list[Event] = []
@@ -273,11 +274,18 @@ def _bust_order(state: ExchangeState, side: ExecutedSide, is_of_today: bool) -> 
         return _report_of_forgotten(state, side, end)
     order.record_bust(side.last_qty, side.last_price)
     busted = reports.order_event(_EXECUTION_BUSTED, order, *end)
+    state.venue_fills.note_order(busted)
     return reports.with_lasting_terms(busted, order, state.rules)
 
 
 def _report_of_forgotten(state: ExchangeState, side: ExecutedSide, end: tuple[int, ...]) -> Event:
-    """Report the order as of its last execution, minus this trade and others busted since."""
+    """Report the order as of its last execution, minus this trade and others busted since. The
+    note of an order with fills at other venues also knows their busts."""
+    noted = state.venue_fills.orders.get(side.order_id)
+    if noted is not None and noted.cum_qty >= side.last_qty:
+        noted = with_more_executed(as_forgotten(noted), -side.last_qty, side.last_price)
+        state.venue_fills.note_order(noted)
+        return (_EXECUTION_BUSTED, *noted[1:], *end)
     quantity, value = state.trades.taken_off(side.order_id, side.last_match_number)
     cum_qty = side.cum_qty - quantity - side.last_qty
     cum_value = side.cum_value - value - side.last_qty * side.last_price

@@ -13,6 +13,7 @@ from oms.price import HIGHEST_PRICE
 from oms.state.exchange_state import ExchangeState
 from oms.state.routing import NO_QUOTE, Child, Levels, Quote, Venue
 from oms.state.work import JobKind
+from oms.trading.fill_corrections import follow_resting_orders
 from oms.trading.protection import follow_venues
 from oms.trading.routing import NO_ODD_LOTS
 from oms.trading.work import spend, start_job
@@ -43,6 +44,7 @@ def report_venue(state: ExchangeState, command: Command) -> list[Event]:
                 del venue.quotes[symbol]
             state.note_away_prices(listing)
     spend(state, _QUOTE_UNITS * len(rows))
+    follow_resting_orders(state)
     if not state.routing.protects:
         return []
     symbols = [row[0] for row in rows]

@@ -65,6 +65,10 @@ def needs_of(state: ExchangeState, command: Command) -> Needs:
             return Needs(_SOME, (command[2], rights.symbol) if rights else ())
         case Kind.BUST_TRADES:
             return Needs(_ALL, tuple(dict.fromkeys(side[_SYMBOL_OF_SIDE] for side in command[1])))
+        case Kind.CORRECT_FILL if fill := state.venue_fills.by_number.get(command[1]):
+            return Needs(_ALL, (state.venue_fills.children[fill.child_id].symbol,))
+        case Kind.RESOLVE_CHILD if filled := state.venue_fills.children.get(command[1]):
+            return Needs(_ALL, (filled.symbol,))  # it may bust fills
         case Kind.ADJUST_CASH:  # a deposit may end a call, and fits in anywhere
             return Needs(_NONE if command[2] > 0 else _SOME)
         case Kind.CHANGE_INSTRUMENTS | Kind.SET_ACCESS_RULES:

@@ -6,6 +6,7 @@ from collections.abc import Iterator
 from itertools import islice
 from typing import Any, Final
 
+from matching.types import BUY
 from oms.accounts.fee_rates import HIGHEST_PER_SHARE, HIGHEST_PER_VALUE, Rate
 from oms.commands import Command, CommandKind
 from oms.events import Event, EventKind
@@ -22,6 +23,8 @@ from oms.operators.declaration import OperatorCommand
 from oms.price import format_price
 from oms.state.exchange_state import ExchangeState
 from oms.state.routing import Child, Venue
+from oms.state.venue_fills import Fill
+from oms.trading.fill_corrections import correct_fill, problem_of_correction
 from oms.trading.protection import follow_venues
 
 ANSWER_MS: Final = range(100, 600_001)
@@ -101,6 +104,9 @@ def _checked_child(state: ExchangeState, command: Command) -> Child:
         )
     if not state.routing.is_overdue(child, state.last_time_ns):
         raise RefusedError(f"child {child_id} is not overdue: wait for the answer of its venue")
+    if 0 <= filled_qty < child.filled_qty and state.rules.keeps_venue_fills:
+        _surplus(state, child, filled_qty)
+        return child
     if not child.filled_qty <= filled_qty <= child.quantity:
         raise RefusedError(
             f"child {child_id} cannot have {filled_qty} filled shares: give "
@@ -112,12 +118,36 @@ def _checked_child(state: ExchangeState, command: Command) -> Child:
     return child
 
 
+def _surplus(state: ExchangeState, child: Child, filled_qty: int) -> list[tuple[Fill, int]]:
+    """The newest fills of a child, each with the shares that it keeps if so many remain in all."""
+    filled, surplus = state.venue_fills.children.get(child.child_id), child.filled_qty - filled_qty
+    found = []
+    for fill in reversed(filled.fills if filled else []):
+        if lost := min(surplus, fill.quantity):
+            if fill.number:
+                _check_correction(state, fill, fill.quantity - lost, fill.price)
+            found.append((fill, fill.quantity - lost))
+            surplus -= lost
+    if surplus:
+        least = filled_qty + surplus
+        raise RefusedError(
+            f"{least} shares of child {child.child_id} were booked before the upgrade, and cannot "
+            f"be busted: give {least} to {child.quantity}"
+        )
+    return found
+
+
 def _resolve_child(state: ExchangeState, command: Command) -> list[Event]:
     child, (_, _, filled_qty, price) = _checked_child(state, command), command
-    if more := filled_qty - child.filled_qty:
-        handlers.add_fill(child, "operator", more, price)
+    events: list[Event] = []
+    if (more := filled_qty - child.filled_qty) > 0:
+        handlers.add_fill(state, child, "operator", more, price)
+    elif more:
+        events += handlers.book_fills(state, child)
+        for fill, quantity in _surplus(state, child, filled_qty):
+            events += correct_fill(state, fill, quantity, fill.price)
     child.final_qty, child.problem = filled_qty, ""
-    return handlers.book_or_wait(state, child)
+    return events + handlers.book_or_wait(state, child)
 
 
 def _resolve_text(child_id: int, filled_qty: int, price: int) -> str:
@@ -130,6 +160,49 @@ def _resolve_rows(state: ExchangeState, command: Command) -> Iterator[str]:
         yield (
             f"order {child.order_id} of {child.owner}: {child.quantity} {child.symbol} at "
             f"{format_price(child.price)} went to {child.venue}, and {child.filled_qty} are booked"
+        )
+        if (surplus := child.filled_qty - command[2]) > 0:
+            yield f"its newest fills lose {surplus} shares"
+
+
+def _check_correction(state: ExchangeState, fill: Fill, quantity: int, price: int) -> None:
+    if problem := problem_of_correction(state, fill, quantity, price):
+        verb = "corrected" if quantity else "busted"
+        raise RefusedError(f"fill {fill.number} cannot be {verb}: {problem}")
+
+
+def _checked_fill(state: ExchangeState, command: Command) -> Fill:
+    _, number, quantity, price = command
+    fill = state.venue_fills.by_number.get(number)
+    if fill is None:
+        raise RefusedError(
+            f"there is no fill {number} that can be changed: `exchange market routes fills` "
+            "lists them"
+        )
+    if quantity and (quantity, price) == (fill.quantity, fill.price):
+        raise RefusedError(f"fill {number} has these shares and this price already")
+    _check_correction(state, fill, quantity, price)
+    return fill
+
+
+def _correct_fill(state: ExchangeState, command: Command) -> list[Event]:
+    return correct_fill(state, _checked_fill(state, command), *command[2:])
+
+
+def _correction_text(number: int, quantity: int, price: int) -> str:
+    if not quantity:
+        return f"routes bust {number}"
+    at_price = f"{'-' * (price < 0)}{format_price(abs(price))}"
+    return f"routes correct {number} --quantity {quantity} --price {at_price}"
+
+
+def _correction_rows(state: ExchangeState, command: Command) -> Iterator[str]:
+    if (fill := state.venue_fills.by_number.get(command[1])) is not None:
+        row = _fill_row(state, fill)
+        verb = "bought" if row["side"] == BUY else "sold"
+        yield (
+            f"order {row['order_id']} of {row['session']} has {verb} {fill.quantity} "
+            f"{row['symbol']} at {format_price(fill.price)} at {row['venue']}"
         )
 
 
@@ -154,7 +227,54 @@ COMMANDS: Final = (
         overtakes=lambda command, waiting: waiting[:2] == command[:2],
         is_idempotent=True,
     ),
+    OperatorCommand(
+        kind=CommandKind.CORRECT_FILL,
+        handler=_correct_fill,
+        text=_correction_text,
+        alone=False,
+        check=_checked_fill,
+        rows=_correction_rows,
+        overtakes=lambda command, waiting: waiting[:2] == command[:2],
+        is_idempotent=True,
+    ),
 )
+
+
+def _fill_row(state: ExchangeState, fill: Fill) -> dict[str, Any]:
+    child = state.venue_fills.children[fill.child_id]
+    order = state.venue_fills.orders[child.order_id]
+    return {
+        "fill_number": fill.number,
+        "child_id": child.child_id,
+        "venue": child.venue,
+        "exec_id": fill.exec_ids[0],
+        "session": order.owner,
+        "account": order.account,
+        "order_id": order.order_id,
+        "symbol": child.symbol,
+        "side": child.side,
+        "quantity": fill.quantity,
+        "price": fill.price,
+    }
+
+
+def fills_page(
+    state: ExchangeState, session: str, child_id: int, number: int
+) -> list[dict[str, Any]]:
+    """The fills that are not final, the newest first: those of one child, the one with this number,
+    or (0 and 0) the last ROWS_PER_PAGE. `session` is as for `children_page`."""
+    kept, found = state.venue_fills, list[Fill]()
+    if number:
+        found += filter(None, [kept.by_number.get(number)])
+    elif child_id:
+        found += kept.children[child_id].fills if child_id in kept.children else ()
+    else:
+        children = islice(reversed(kept.children.values()), ROWS_PER_PAGE)
+        found += islice((one for each in children for one in reversed(each.fills)), ROWS_PER_PAGE)
+    found = [each for each in found if each.number > state.trades.last_numbers[0]]
+    found.sort(key=lambda each: -each.number)
+    most = ROWS_PER_PAGE if session == OF_THE_ROUTER else 0
+    return [_fill_row(state, each) for each in found[:most]]
 
 
 def children_page(state: ExchangeState, session: str, after: int) -> list[dict[str, Any]]:

@@ -30,13 +30,16 @@ from oms.state.work import OF_A_TASK, Cursor, JobKind
 from oms.trading.dividend_orders import is_adjusting
 from oms.trading.kill_switch import watch_limits
 from oms.trading.market_changes import market_is_changing
-from oms.trading.work import Piece, queue_job, room_of_a_command, spend, step_of
+from oms.trading.work import (
+    Piece,
+    has_needs,
+    queue_job,
+    room_of_a_command,
+    spend,
+    step_of,
+)
 from oms.version import Rules
 
-_SWEEPS: Final = (JobKind.REVALUE, JobKind.CLOSE_ACCOUNTS)
-_MARKET_CHANGES: Final = (
-    *(JobKind.FOLLOW_OPERATORS, JobKind.END_DAY, JobKind.START_DAY, JobKind.CHANGE_DATE),
-)
 _START_UNITS: Final = 1_000
 """The cost of carrying a command out, which may have many rows."""
 _PROBLEM_KEPT: Final = 300
@@ -107,18 +110,7 @@ def _excludes(task: Task) -> bool:
 
 
 def _is_free(state: ExchangeState, needs: Needs, earlier: Iterable[Needs]) -> bool:
-    if any(map(needs.meets, earlier)):
-        return False
-    if needs.changes_market or not (needs.ledger or needs.symbols):
-        return True
-    if any(map(state.work.has, _MARKET_CHANGES)):
-        return False
-    if needs.ledger == LedgerUse.ALL_ACCOUNTS and any(map(state.work.has, _SWEEPS)):
-        return False
-    if "" in needs.symbols:
-        return not state.work.busy
-    listings = (state.listings.get(symbol) for symbol in needs.symbols)
-    return not any(listing is not None and listing.is_busy for listing in listings)
+    return not any(map(needs.meets, earlier)) and has_needs(state, needs)
 
 
 def _survey(state: ExchangeState, task: Task, room: int) -> tuple[Task, int, bool]:

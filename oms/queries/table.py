@@ -72,6 +72,7 @@ QUERIES: Final[dict[str, Callable[..., Any]]] = {
     instrument_names.QUERY: instrument_names.names_page,
     "configuration": replicated_configuration,
     "children": routing.children_page,
+    "venue_fills": routing.fills_page,
 }
 """The queries of gateways and readers. Each takes the state, and then the client's arguments."""
 

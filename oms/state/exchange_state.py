@@ -69,6 +69,7 @@ from oms.state.trades import Trades
 from oms.state.trading_day import TradingDay
 from oms.state.trading_state import Containers, DayStatistics, Listing
 from oms.state.users import Users
+from oms.state.venue_fills import VenueFills
 from oms.state.waiting import Waiter, Waiting
 from oms.state.watchlists import Watchlists
 from oms.state.work import JobKind, Work
@@ -151,6 +152,7 @@ class ExchangeState:
     receivables: Receivables = field(default_factory=Receivables)
     kyc: Kyc = field(default_factory=Kyc)
     routing: Routing = field(default_factory=Routing)
+    venue_fills: VenueFills = field(default_factory=VenueFills)
     lists: OrderLists = field(default_factory=OrderLists)
 
     # Not replicated:

@@ -100,6 +100,7 @@ from oms.state.trades import Bust, Trades
 from oms.state.trading_day import TradingDay
 from oms.state.trading_state import DayStatistics, Listing
 from oms.state.users import Users
+from oms.state.venue_fills import VenueFills
 from oms.state.waiting import Waiting
 from oms.state.watchlists import Watchlists
 from oms.state.work import Work
@@ -164,6 +165,7 @@ SECTIONS: Final[dict[str, Callable[[Iterable[Part]], Any]]] = {
     "receivables": Receivables,
     "kyc": Kyc,
     "routing": Routing,
+    "venue_fills": VenueFills,
     "lists": OrderLists,
     "stop_edges": StopEdges,
     "debts": Debts,

@@ -220,27 +220,42 @@ def shares_of_today(state: ExchangeState, symbol: str, number: int, quantity: in
 
 
 def reverse_trade(
-    state: ExchangeState, ledger: Ledger, side: ExecutedSide, is_of_today: bool
+    state: ExchangeState,
+    ledger: Ledger,
+    side: ExecutedSide,
+    is_of_today: bool,
+    instead: tuple[int, int, int] = (0, 0, 0),
 ) -> tuple[list[Event], list[Position]]:
     """Take one side of a trade, and all that followed from it, off its account. Return the bookings
-    of everything beyond the opposite trade, and the changed positions."""
+    of everything beyond the opposite trade, and the changed positions. `instead` has the shares,
+    the value and the fee of a trade that takes its place."""
     account, security = ledger.accounts[side.account], ledger.securities[side.symbol]
     number, value = side.match_number, side.last_qty * side.last_price
     sign = 1 if side.side == BUY else -1
     quantity = security.shares_now(side.last_qty, number)
     traded = account.position_in(security)
+    new_qty, new_value, new_fee = instead
+    old, new = (sign * quantity, sign * value), (sign * new_qty, sign * new_value)
+    money = sign * (value - new_value)
 
     def edit(holding: Holding) -> None:
-        holding.remove_trade(number, sign * quantity, sign * value)
+        if new_qty:
+            holding.replace_change(number, old, new)
+        else:
+            holding.remove_trade(number, *old)
 
-    cash, is_in_close = sign * value + side.fee, state.closes.includes(number)
+    cash, is_in_close = money + side.fee - new_fee, state.closes.includes(number)
     reversal = Reversal(state, traded, number, edit, cash, is_in_close)
     shares = shares_of_today(state, side.symbol, number, quantity)
-    traded.uncount(sign > 0, shares, value, is_of_today)
+    shares -= shares_of_today(state, side.symbol, number, new_qty)
+    traded.uncount(sign > 0, shares, value - new_value, is_of_today)
     traded.book(-sign * side.last_qty, -sign * value)
-    traded.leave_out(-sign * side.last_qty, -sign * value)
-    receivables.note_bust(state, traded, number, side.symbol, (-sign * side.last_qty, sign * value))
-    note_bust(state, account.name, side.symbol, sign * value, is_of_today=is_of_today)
+    if new_qty:
+        traded.book(*new)
+    moved = sign * (new_qty - side.last_qty)
+    traded.leave_out(moved, -money)
+    receivables.note_bust(state, traded, number, side.symbol, (moved, money))
+    note_bust(state, account.name, side.symbol, money, is_of_today=is_of_today)
     return reversal.adjust(number), list(reversal.revised)
 
 

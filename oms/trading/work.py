@@ -24,6 +24,7 @@ from typing import Final, TypeAlias
 from oms.events import Event
 from oms.state import work
 from oms.state.exchange_state import ExchangeState
+from oms.state.tasks import LedgerUse, Needs
 from oms.state.trading_state import Listing
 from oms.state.work import OF_AN_INSTRUMENT, Cursor, JobKind
 
@@ -33,6 +34,10 @@ Step: TypeAlias = Callable[[ExchangeState, str, Cursor, int], Piece]
 CANCEL_UNITS: Final = 10
 """The cost of canceling one order."""
 
+SWEEPS: Final = (JobKind.REVALUE, JobKind.CLOSE_ACCOUNTS)
+MARKET_CHANGES: Final = (
+    *(JobKind.FOLLOW_OPERATORS, JobKind.END_DAY, JobKind.START_DAY, JobKind.CHANGE_DATE),
+)
 STEPS: Final[dict[int, Step]] = {}
 
 
@@ -45,6 +50,20 @@ def step_of(kind: JobKind) -> Callable[[Step], Step]:
         return step
 
     return declare
+
+
+def has_needs(state: ExchangeState, needs: Needs) -> bool:
+    """Whether no long work uses what a command must have to itself."""
+    if needs.changes_market or not (needs.ledger or needs.symbols):
+        return True
+    if any(map(state.work.has, MARKET_CHANGES)):
+        return False
+    if needs.ledger == LedgerUse.ALL_ACCOUNTS and any(map(state.work.has, SWEEPS)):
+        return False
+    if "" in needs.symbols:
+        return not state.work.busy
+    listings = (state.listings.get(symbol) for symbol in needs.symbols)
+    return not any(listing is not None and listing.is_busy for listing in listings)
 
 
 def spend(state: ExchangeState, units: int) -> None:

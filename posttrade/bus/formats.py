@@ -186,8 +186,14 @@ RECORDS: Final[dict[Topic, dict[str, Fields]]] = {
             "child_id order_id quantity", "price", "session account symbol venue", side=_SIDE
         ),
         "OrderExecutedAway": ORDER
-        | _fields("last_qty child_id", "last_price fee", "venue exec_id"),
-        "ExecutionBusted": ORDER | _FILL | _fields("execution_seq days_before"),
+        | _fields(
+            "last_qty child_id fill_number", "last_price fee", "venue exec_id", is_correction=_FLAG
+        ),
+        "ExecutionBusted": ORDER
+        | _FILL
+        | _fields(
+            "execution_seq days_before child_id fill_number", texts="venue", is_corrected=_FLAG
+        ),
         "OrderCanceled": ORDER
         | _fields("canceled_qty", texts="orig_cl_ord_id", reason=_code(codes.CancelReason)),
         "OrderReplaced": ORDER | {"orig_cl_ord_id": TEXT},

@@ -8,7 +8,7 @@ from dataclasses import asdict
 from typing import Final
 
 from oms.accounts.calls import CallReason
-from oms.events import Event, EventKind, Occasion
+from oms.events import Event, EventKind, Occasion, OrderExecuted
 from oms.events.table import decode
 from posttrade.clearing import (
     actions,
@@ -41,6 +41,7 @@ from posttrade.clearing.state import (
 )
 
 _SIDES: Final = (int(EventKind.ORDER_EXECUTED), int(EventKind.EXECUTION_BUSTED))
+_MATCH_NUMBER: Final = OrderExecuted._fields.index("match_number")
 _CALLS: Final = (int(EventKind.ACCOUNT_CALLED), int(EventKind.CALL_ENDED))
 _INPUTS: Final[dict[int, Callable[..., inputs.Input]]] = {
     EventKind.SETTLEMENT_ORDERED: inputs.Settle,
@@ -132,11 +133,11 @@ class ClearingHouse:
             return
         if not self._begin(event_seq, time_ns):
             return
-        if kind in _SIDES:
+        if kind in _SIDES and event[_MATCH_NUMBER]:
             if state.is_started:
                 trades.take_side(state, event)
             elif kind == EventKind.ORDER_EXECUTED:
-                trades.note_earlier_trade(state, event)
+                trades.note_earlier_trade(state, event[_MATCH_NUMBER])
             return
         named = decode(event)
         if kind in _INPUTS:
@@ -169,6 +170,10 @@ class ClearingHouse:
                     trades.end_day(state, named.date, named.day)
             case EventKind.ORDER_EXECUTED_AWAY if state.is_started:
                 venues.take_fill(state, named)
+            case EventKind.ORDER_EXECUTED_AWAY:
+                trades.note_earlier_trade(state, named.fill_number)
+            case EventKind.EXECUTION_BUSTED if state.is_started:
+                venues.take_bust(state, named)
             case EventKind.SHARES_ALLOCATED if state.is_started:
                 allocations.allocate(state, named)
             case EventKind.ACCOUNTS_DEFINED:

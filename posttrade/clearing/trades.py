@@ -48,7 +48,7 @@ def take_side(state: State, event: Event) -> None:
         )
     state.first_side = None
     state.ledger.link(side.match_number)
-    (_novate if is_trade else _bust)(state, (first, side))
+    (_novate if is_trade else mirror)(state, (first, side))
 
 
 def _novate(state: State, sides: tuple[Side, Side]) -> None:
@@ -60,13 +60,13 @@ def _novate(state: State, sides: tuple[Side, Side]) -> None:
     state.last_match = sides[0].match_number
 
 
-def _bust(state: State, sides: tuple[Side, Side]) -> None:
-    """Mirror the trade in its own batch, or in the corrections if that is netted already."""
+def mirror(state: State, sides: tuple[Side, Side], more_trades: int = -1) -> None:
+    """Bust a trade in its own batch, or in the corrections if that is netted already."""
     ledger, (match_number, _, symbol, _, _, _) = state.ledger, sides[0]
     book, move = ledger.book, ledger.move
     batch = batch_of_bust(state, match_number, symbol)
     if batch.day != CORRECTIONS:
-        state.batches.put(batch._replace(trades=batch.trades - 1))
+        state.batches.put(batch._replace(trades=batch.trades + more_trades))
     for side in sides:
         account = side.account
         take_back(state, Code.BUST, account, batch, match_number, side.quantity)
@@ -121,9 +121,9 @@ def _after_actions(state: State, match_number: int, traded: dict[str, int]) -> d
     return {asset: quantity for asset, quantity in shares.items() if quantity}
 
 
-def note_earlier_trade(state: State, event: Event) -> None:
-    """Take an OrderExecuted from before the start of clearing. Opening balances include it."""
-    state.last_match = event[_MATCH_NUMBER]
+def note_earlier_trade(state: State, match_number: int) -> None:
+    """Take a trade from before the start of clearing. Opening balances include it."""
+    state.last_match = max(state.last_match, match_number)
     before = state.days.get(state.day - 1)
     assert before is not None, f"day {state.day - 1} has no row"
     state.days.put(before._replace(last_match=state.last_match))

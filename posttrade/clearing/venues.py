@@ -11,9 +11,17 @@ from typing import Final
 
 from matching.types import BUY
 from oms.accounts.limits import AccountType
-from oms.events import OrderExecutedAway
+from oms.events import (
+    AccountBooked,
+    BookingReason,
+    EventKind,
+    ExecutionBusted,
+    OrderExecutedAway,
+)
+from posttrade.clearing.bookings import take_booking
 from posttrade.clearing.ledger import CASH, Code, Kind
 from posttrade.clearing.state import Batch, Member, Side, State
+from posttrade.clearing.trades import mirror
 
 _PREFIX: Final = "venue="
 """The name of a member's account cannot have an equals sign."""
@@ -23,18 +31,39 @@ def is_venue(account: str) -> bool:
     return account.startswith(_PREFIX)
 
 
-def take_fill(state: State, fill: OrderExecutedAway) -> None:
-    """Novate a fill. The account's fee passes through the exchange's fees to the venue."""
-    venue, symbol, day = intern(_PREFIX + fill.venue), intern(fill.symbol), state.day
+def _sides(state: State, fill: OrderExecutedAway | ExecutionBusted, sign: int) -> tuple[Side, Side]:
+    """The account's side of a fill and the venue's; with the sign -1, their opposites."""
+    venue, symbol = intern(_PREFIX + fill.venue), intern(fill.symbol)
     if state.members.get(venue) is None:
         state.members.put(Member(venue, "", int(AccountType.MARGIN), is_opened=True))
-    quantity = fill.last_qty if fill.side == BUY else -fill.last_qty
-    own = Side(0, intern(fill.account), symbol, quantity, fill.last_price, fill.fee)
-    other = Side(0, venue, symbol, -quantity, fill.last_price, -fill.fee)
+    quantity, fee = sign * (fill.last_qty if fill.side == BUY else -fill.last_qty), sign * fill.fee
+    own = Side(fill.fill_number, intern(fill.account), symbol, quantity, fill.last_price, fee)
     state.ledger.link(0)
-    state.ledger.novate(day, *((own, other) if quantity > 0 else (other, own)))
-    batch = state.batches.get(day, symbol)
-    state.batches.put(Batch(day, symbol, 0, batch.trades + 1 if batch else 1))
+    return own, own._replace(account=venue, quantity=-quantity, fee=-fee)
+
+
+def take_fill(state: State, fill: OrderExecutedAway) -> None:
+    """Novate a fill. The account's fee passes through the exchange's fees to the venue. A corrected
+    fill settles like the bust before it, of which it is the opposite."""
+    if fill.is_correction:
+        mirror(state, _sides(state, fill, -1), more_trades=1)
+        return
+    (own, other), day = _sides(state, fill, 1), state.day
+    state.ledger.novate(day, *((own, other) if own.quantity > 0 else (other, own)))
+    batch = state.batches.get(day, own.symbol)
+    state.batches.put(Batch(day, own.symbol, 0, batch.trades + 1 if batch else 1))
+    state.last_match = max(state.last_match, fill.fill_number)
+
+
+def take_bust(state: State, busted: ExecutionBusted) -> None:
+    """The exchange books what corporate actions have made of a fill only to the member's account.
+    The venue gets the opposite here."""
+    sides = _, other = _sides(state, busted, 1)
+    mirror(state, sides)
+    for symbol, note, amount, shares in busted.adjustments:
+        head = int(EventKind.ACCOUNT_BOOKED), "", 0, other.account
+        moved = int(BookingReason.BUST_ADJUSTMENT), -amount, symbol, -shares, 0, 0, 0
+        take_booking(state, AccountBooked(*head, *moved, busted.fill_number, note))
 
 
 def hand_over(state: State, date: int) -> None:

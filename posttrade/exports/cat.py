@@ -124,8 +124,10 @@ class Cat:
             return None  # no term of the order changes
         if kind == Kind.ORDER_ROUTED:
             return self._start("MEOR", record) | self._child(record)
-        if kind in (Kind.ORDER_EXECUTED_AWAY, Kind.CHILD_ENDED):
-            return None  # the venue reports its trade, and an IOC order needs no cancel
+        if kind in (Kind.ORDER_EXECUTED_AWAY, Kind.EXECUTION_BUSTED, Kind.CHILD_ENDED):
+            return (
+                None  # the venue reports its trade and its bust, and an IOC order needs no cancel
+            )
         is_own = kind in (Kind.ORDER_TRIGGERED, Kind.ORDER_RESTATED, Kind.ORDER_ACTIVATED)
         is_own = is_own or kind == Kind.ORDER_ADJUSTED
         if is_own or record.detail in (SELF_TRADE_PREVENTION, WITH_ITS_LIST):

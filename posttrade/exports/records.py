@@ -160,6 +160,8 @@ def _after(old: State, event: Row) -> State:
         text = text or old.terms
     if kind == Kind.EXECUTION_BUSTED:
         busted += changed_qty * bool(leaves) if is_first else old.quantity - quantity
+    elif kind == Kind.ORDER_EXECUTED_AWAY and not is_first:  # a corrected fill adds its shares
+        busted -= quantity - old.quantity
     terms = terms_of(text)
     if is_first or kind == Kind.ORDER_TRIGGERED:
         awaits_trigger = order_type in STOPS and kind not in _OF_A_TRIGGERED_ORDER
@@ -184,7 +186,8 @@ def _after(old: State, event: Row) -> State:
     if (
         awaits_trigger
         or waits
-        or kind in (Kind.ORDER_DELAYED, Kind.ORDER_EXECUTED_AWAY)
+        or kind == Kind.ORDER_DELAYED
+        or (kind == Kind.ORDER_EXECUTED_AWAY and (is_first or leaves < old.leaves_qty))
         or _is_held(text)
         or not price
         or order_type in (MARKET, PEGGED)
@@ -286,10 +289,11 @@ class Reader:
             price, match_number, executed_ns = self._busted(seq)
         trade = price or 0, match_number or 0, liquidity or 0, is_busted or 0, executed_ns
         shown_qty = state.shown_qty * (state.priority_seq < collects_from)
-        added_qty = 0 if kind == Kind.EXECUTION_BUSTED else state.quantity - old.quantity
+        is_of_a_fill = kind in (Kind.EXECUTION_BUSTED, Kind.ORDER_EXECUTED_AWAY)
+        added_qty = 0 if is_of_a_fill else state.quantity - old.quantity
         rest = reason, detail, 0, added_qty, shown_qty
         record = Record(*at, phase, origin, state, changed_qty, *trade, *rest)
-        if kind != Kind.ORDER_EXECUTED_AWAY:
+        if not is_of_a_fill or match_number:
             return record
         sql = "SELECT venue, child_id FROM routes WHERE event_seq = ?"
         venue, child_id = self._store.one(sql, (seq,)) or ("", 0)

@@ -93,7 +93,7 @@ def _trade(
     verb = "bought" if event.side == Side.BUY else "sold"
     price = format_price(event.last_price)
     text = f"{event.account} {verb} {event.last_qty:,} {event.symbol} at {price}"
-    venue = event.venue if isinstance(event, OrderExecutedAway) else ""
+    venue = "" if isinstance(event, OrderExecuted) else event.venue
     where = f"venue {venue}" if venue else f"trade {event.match_number}"
     return f"{text} (order {event.order_id}, {where})", {
         "account": event.account,

@@ -15,7 +15,7 @@ from posttrade.clearing.state import CORRECTIONS, Netted
 from posttrade.clearing.views import date_of_corrections
 from posttrade.confirmations.lots import BatchKey, Change, Happening, Step, follow
 from posttrade.ledger import reading
-from posttrade.reports.entries import ALLOCATION, BUST, TRADE, Entries, Entry
+from posttrade.reports.entries import BUST, TRADE, Entries, Entry
 from posttrade.reports.selection import Store
 
 _OF_OPEN_SHARES: Final = (Code.NETTING, Code.DELIVERY, Code.CONVERSION, Code.RECALL)
@@ -60,8 +60,9 @@ class Confirmations:
     def __init__(self, store: Store, entries: Entries, account: str, at: int) -> None:
         self._store, self._entries, self._account, self._at = store, entries, account, at
         self._state = reading.read_state(store.database, kinds=())
-        sql = "SELECT match_number, event_seq FROM busts WHERE account = ?"
+        sql = "SELECT execution_seq, event_seq FROM busts WHERE account = ?"
         self._busts: dict[int, int] = dict(store.rows(sql, (account,)))
+        """By the event of an execution: that of its bust."""
         self._netted = cache(self._read_netted)
         self._expected = cache(self._expected_date)
         self._histories = cache(self._read_histories)
@@ -80,9 +81,7 @@ class Confirmations:
     def of(self, entry: Entry) -> Confirmation:
         day = self._entries.trading_day(entry)
         trade_date, place = self._entries.date(day, entry), self._place(entry, day)
-        is_canceled = (
-            entry.kind == TRADE and self._busts.get(entry.match_number, math.inf) <= self._at
-        )
+        is_canceled = entry.kind == TRADE and self._busts.get(entry.event_seq, math.inf) <= self._at
         if place is None:
             return Confirmation(
                 entry, trade_date, 0, Status.CANCELED if is_canceled else Status.SETTLED
@@ -120,7 +119,7 @@ class Confirmations:
         is_waiting = not self._entries.has_ended(day) or self._state.batches.get(*batch)
         if day and netted is None and is_waiting:
             return _Place(batch, None)
-        if entry.kind == TRADE:
+        if entry.kind == TRADE and entry.event_seq not in self._entries.earlier_fills:
             return None
         batch = CORRECTIONS, entry.symbol
         return _Place(batch, self._netted(batch, entry.event_seq))
@@ -149,9 +148,10 @@ class Confirmations:
             return 0, {}
         is_day = netted.day != CORRECTIONS
         seqs = range(self._entries.first_seq(netted.day) - 1 if is_day else 0, netted.event_seq)
+        has_trades = is_day or bool(self._entries.earlier_fills)
         members = [
             (each.event_seq, each.quantity)
-            for each in self._entries.read(seqs, netted.symbol, step=-1, has_trades=is_day)
+            for each in self._entries.read(seqs, netted.symbol, step=-1, has_trades=has_trades)
             if self._place(each, self._entries.trading_day(each)) == (batch, netted)
             and not (is_day and self._is_void(each, netted.event_seq))
         ]
@@ -165,7 +165,8 @@ class Confirmations:
 
     def _is_void(self, entry: Entry, before: int) -> bool:
         """Whether it is a bust before this event, or the trade of one."""
-        return entry.kind != ALLOCATION and self._busts.get(entry.match_number, math.inf) < before
+        seq = entry.event_seq
+        return (seq if entry.kind == BUST else self._busts.get(seq, math.inf)) < before
 
     def _read_histories(self, run_seq: int) -> dict[BatchKey, list[Step]]:
         sql = "SELECT symbol, quantity FROM clearing_failed WHERE account = ? AND event_seq = ?"

@@ -5,7 +5,7 @@ from __future__ import annotations
 import heapq
 from bisect import bisect_left, bisect_right
 from collections.abc import Iterator
-from functools import cache
+from functools import cache, cached_property
 from itertools import chain, starmap
 from typing import Final, NamedTuple
 
@@ -16,6 +16,7 @@ from posttrade.clearing.state import Day
 from posttrade.ledger import reading
 from posttrade.ledger.schema import TRANSFERS
 from posttrade.reports.selection import NEVER_NS, Store, Where
+from posttrade.store.mapping import FILL_CORRECTED
 
 TRADE: Final = "trade"
 ALLOCATION: Final = "allocation"
@@ -26,6 +27,10 @@ MILLIONTHS: Final = 100
 
 _SHARES: Final = f"CASE WHEN side = {BUY:d} THEN quantity ELSE -quantity END"
 _NAMES: Final = "match_number, order_id, cl_ord_id"
+_IS_NO_CORRECTION: Final = (
+    "NOT EXISTS (SELECT 1 FROM busts AS b WHERE b.event_seq = routes.event_seq - 1 "
+    f"AND b.bust_reason = '{FILL_CORRECTED}')"
+)
 _SOURCES: Final = {
     "executions": f"'{TRADE}', symbol, {_SHARES}, -price * {_SHARES}, fee, {_NAMES}",
     "busts": f"'{BUST}', symbol, -{_SHARES}, price * {_SHARES}, -fee, {_NAMES}",
@@ -120,7 +125,8 @@ class Entries:
             where = self.within(seqs, days).equal(symbol=symbol)
             if table == "bookings":
                 where.add(f"reason = {BookingReason.ALLOCATION:d} AND quantity <> 0")
-            venue = self._store.venue if table == "executions" else "''"
+            venues = {"executions": self._store.venue, "busts": self._store.venue_of_bust}
+            venue = venues.get(table, "''")
             sql = f"SELECT event_seq, day, time_ns, {_SOURCES[table]}, {venue} "
             sql += f"FROM {table} WHERE {where}"
             return starmap(Entry, self._store.rows(f"{sql} {order}", where.parameters))
@@ -141,11 +147,32 @@ class Entries:
     def trading_day(self, entry: Entry) -> int:
         """The ledger's number of the day of a trade, of a busted trade, or of an allocation."""
         if entry.venue:
-            return bisect_left(self._ends, entry.event_seq)
+            return bisect_left(self._ends, self.first_fill_seq(entry))
         if entry.match_number:  # an allocation has one if it follows a bust
             return bisect_left(self._last_matches, entry.match_number)
         days = range(1, len(self._ended) + 1)
         return bisect_left(days, entry.event_seq, key=self.first_seq)
+
+    @cached_property
+    def earlier_fills(self) -> dict[int, int]:
+        """By the event of a bust at a venue, or of a corrected fill: the event of the fill that it
+        voids or replaces."""
+        sql = "SELECT event_seq, execution_seq, bust_reason FROM busts WHERE account = ?"
+        found = {}
+        for seq, voided, reason in self._store.rows(
+            f"{sql} AND match_number = 0", (self._account,)
+        ):
+            found[seq] = voided
+            if reason == FILL_CORRECTED:
+                found[seq + 1] = voided
+        return found
+
+    def first_fill_seq(self, entry: Entry) -> int:
+        """The event that has first booked the fill at a venue that an entry is about."""
+        seq = entry.event_seq
+        while seq in self.earlier_fills:
+            seq = self.earlier_fills[seq]
+        return seq
 
     def has_ended(self, day: int) -> bool:
         return day < len(self._ended)
@@ -178,6 +205,7 @@ class Entries:
             sql = (
                 f"SELECT event_seq, day FROM routes WHERE kind = {EventKind.ORDER_EXECUTED_AWAY:d}"
             )
+            sql += f" AND {_IS_NO_CORRECTION}"
             sql += " AND event_seq > ? AND event_seq < ? ORDER BY event_seq LIMIT 1"
             seq, date = self._store.one(sql, (self._ends[day - 1], seq)) or (seq, date)
         if (

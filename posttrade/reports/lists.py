@@ -211,13 +211,16 @@ def _outcome(store: Store, child_id: int, day: int, quantity: int) -> Row:
     """The columns of a child from `filled` on."""
     sql = (
         "SELECT r.kind, r.time_ns, x.quantity, x.price, x.fee FROM routes AS r LEFT JOIN "
-        f"executions AS x ON x.event_seq = r.event_seq AND {store.by_key('x.day', day, '>=')} "
+        "executions AS x ON x.event_seq = r.event_seq AND x.is_busted = 0 AND "
+        f"{store.by_key('x.day', day, '>=')} "
         "WHERE r.child_id = ? ORDER BY r.event_seq"
     )
     events = list(store.rows(sql, (child_id,)))
     fills = [row[2:] for row in events if row[2]]
     filled = sum(shares for shares, _, _ in fills)
     status = "filled" if filled == quantity else "partly_returned" if filled else "returned"
+    if filled < quantity and any(row[0] == EventKind.EXECUTION_BUSTED for row in events):
+        status = "partly_busted" if filled else "busted"
     if all(row[0] != EventKind.CHILD_ENDED for row in events):
         status = "open"
     value, fee = sum(shares * price for shares, price, _ in fills), sum(row[2] for row in fills)

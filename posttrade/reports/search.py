@@ -216,7 +216,7 @@ def _event(row: Row) -> Fields:
 
 def _add_fills(store: Store, table: str, day: int, steps: list[Fields]) -> None:
     names = "last_qty", "last_price", "match_number", "fee", "venue"
-    venue = store.venue if table == "executions" else "''"
+    venue = store.venue if table == "executions" else store.venue_of_bust
     for start in range(0, len(steps), _KEYS_PER_QUERY):
         by_seq = {step["event_seq"]: step for step in steps[start : start + _KEYS_PER_QUERY]}
         for seq, step in by_seq.items():  # an open order keeps its events when their day is removed

@@ -128,6 +128,12 @@ class Store:
         """The SQL for the venue of a row of `executions`."""
         return "venue" if self.has_routes else "''"
 
+    @property
+    def venue_of_bust(self) -> str:
+        """The same for a row of `busts`."""
+        of_route = "(SELECT r.venue FROM routes AS r WHERE r.event_seq = busts.event_seq)"
+        return f"coalesce({of_route}, '')" if self.has_routes else "''"
+
     def by_key(self, column: str, day: int, comparison: str = "=") -> str:
         """A condition on the day of rows that a key or an order number finds. PostgreSQL needs it
         to skip partitions. In SQLite it would only make a worse index look better."""

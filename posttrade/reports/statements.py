@@ -142,6 +142,7 @@ class Account:
                 yield from self._store.rows(f"{sql} {where} {order}", where.parameters)
 
         of_fills = f"{_OF_SIDES}, {self._store.venue}"
+        of_busts = f"{_OF_SIDES}, {self._store.venue_of_bust}"
         booked = int(EventKind.ACCOUNT_BOOKED), ""
         stated = (
             each
@@ -150,7 +151,7 @@ class Account:
         )
         return heapq.merge(
             self._sides(EventKind.ORDER_EXECUTED, of_table("executions", of_fills)),
-            self._sides(EventKind.EXECUTION_BUSTED, of_table("busts", f"{_OF_SIDES}, ''")),
+            self._sides(EventKind.EXECUTION_BUSTED, of_table("busts", of_busts)),
             ((row[0], row[1], booked + row[2:]) for row in of_table("bookings", _OF_BOOKINGS)),
             map(self._balances, stated),
             key=itemgetter(0),

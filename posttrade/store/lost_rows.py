@@ -21,7 +21,8 @@ def trades_and_busts(database: Database, after: int) -> str:
     """Those after an event, in words."""
     amounts = []
     for noun, table in (("trade", "trades"), ("bust", "busts")):
-        query = f"SELECT count(DISTINCT match_number) FROM {table} WHERE event_seq > ?"
+        name = "CASE WHEN match_number = 0 THEN -event_seq ELSE match_number END"  # at a venue
+        query = f"SELECT count(DISTINCT {name}) FROM {table} WHERE event_seq > ?"
         (number,) = database.one(query, (after,)) or (0,)
         amounts.append(f"{number:,} {noun}{'s' * (number != 1)}")
     return ", ".join(amounts)

@@ -53,6 +53,10 @@ ADJUSTMENTS: Final[dict[int, str]] = {
     e.AdjustmentCause.DIVIDEND: "dividend",
 }
 """The `detail` of an adjustment, by its cause."""
+FILL_BUSTED: Final = "fill at a venue busted"
+"""The `bust_reason` of a fill at another venue."""
+FILL_CORRECTED: Final = "fill at a venue corrected"
+"""The same if the next event is the fill that replaces it."""
 _CHANGED_QTY: Final = {
     _ACCEPTED: "",
     **dict.fromkeys(FILLS, "last_qty"),
@@ -381,7 +385,13 @@ class Mapper:
         trade = side.match_number, side.execution_seq
         order = side.order_id, side.owner, side.account, side.symbol, name, side.side
         amounts = side.last_qty, side.last_price, side.fee
-        self._add(tables.BUSTS, *at, *trade, *order, *amounts, self.memory.carry.bust_reason)
+        reason = self.memory.carry.bust_reason
+        if side.venue:
+            reason = FILL_CORRECTED if side.is_corrected else FILL_BUSTED
+            child = side.kind, side.child_id, side.venue, side.order_id, side.symbol
+            self._add(tables.ROUTES, *at, *child, *amounts[:2], "", "")
+            self._changes.statements.append(fill_mark(side.execution_seq, is_busted=True))
+        self._add(tables.BUSTS, *at, *trade, *order, *amounts, reason)
 
     def _instrument_day_ended(self, at: Row, day: e.InstrumentDayEnded) -> None:
         prices = day.open_price, day.high_price, day.low_price, day.last_price
@@ -510,6 +520,11 @@ def bust_marks(match_number: int, *, is_busted: bool) -> list[tuple[str, Row]]:
         (f"UPDATE trades {flag} WHERE match_number = ?", (match_number,)),
         (f"UPDATE executions {flag} WHERE event_seq IN ({sides})", (match_number, match_number)),
     ]
+
+
+def fill_mark(execution_seq: int, *, is_busted: bool) -> tuple[str, Row]:
+    """The statement that sets the flag of a fill at another venue."""
+    return f"UPDATE executions SET is_busted = {is_busted:d} WHERE event_seq = ?", (execution_seq,)
 
 
 def _safe(*row: int | str) -> Row:

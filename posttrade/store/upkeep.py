@@ -5,7 +5,7 @@ from __future__ import annotations
 from posttrade.store import schema as tables
 from posttrade.store.database import Database, StoreState
 from posttrade.store.lost_rows import set_aside
-from posttrade.store.mapping import bust_marks
+from posttrade.store.mapping import bust_marks, fill_mark
 from posttrade.store.schema import MIGRATIONS, OF_EVENTS, ORDER_STATE, VERSION, Dialect
 from posttrade.store.views import code_rows, views
 
@@ -73,6 +73,9 @@ def cut_back(database: Database, state: StoreState, kept: int) -> str:
     for (match_number,) in list(database.rows(lost_busts, (kept,))):
         for statement, parameters in bust_marks(match_number, is_busted=False):
             database.execute(statement, parameters)
+    of_fills = "SELECT execution_seq FROM busts WHERE event_seq > ? AND match_number = 0"
+    for (execution_seq,) in list(database.rows(of_fills, (kept,))):
+        database.execute(*fill_mark(execution_seq, is_busted=False))
     database.execute("DELETE FROM orders WHERE event_seq > ?", (kept,))
     for table in (each.name for each in OF_EVENTS if each is not tables.ORDERS):
         database.execute(f"DELETE FROM {table} WHERE event_seq > ?", (kept,))

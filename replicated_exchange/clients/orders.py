@@ -192,7 +192,9 @@ class Orders:
         order = self._all.get(message["orderId"]) or self.take(message)
         update = _update(message, order)
         if (fill := update.fill) and update.event == "busted":
-            order.fills = [each for each in order.fills if each.trade_id != fill.trade_id]
+            # Fills at other venues have no trade_id.
+            void = [each for each in order.fills if _same(each, fill)][-1:]
+            order.fills = [each for each in order.fills if not (void and each is void[0])]
         elif fill:
             order.fills.append(fill)
         self.take(message)  # after the fill, so a thread that sees "filled" sees all fills
@@ -202,6 +204,11 @@ class Orders:
         """An update of the past, which changes no order. If its order is not known, the update has
         an object of its own with the state of that time."""
         return _update(message, self._all.get(message["orderId"]) or Order(message, self.actions))
+
+
+def _same(one: Fill, other: Fill) -> bool:
+    facts = [(each.trade_id, each.quantity, each.price) for each in (one, other)]
+    return facts[0] == facts[1]
 
 
 def _update(message: Json, order: Order) -> Update:

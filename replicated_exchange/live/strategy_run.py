@@ -269,7 +269,8 @@ class StrategyRun:
             self._floor.deliver(Report(kind, number, leaves, _units(update.price)))
 
     def _take_fill(self, number: int, fill: values.Fill, *, is_busted: bool) -> None:
-        price, fee, key = _units(fill.price), _units(fill.fee), (fill.order_id, fill.trade_id)
+        price, fee = _units(fill.price), _units(fill.fee)
+        key = fill.order_id, fill.trade_id or f"{fill.quantity} at {price}"  # at another venue
         side, order = "buy" if fill.side == "buy" else "sell", self._desk.open_orders.get(number)
         if order is not None and not is_busted:
             liquidity = fill.liquidity or "removed"  # an older gateway does not report it

@@ -110,6 +110,8 @@ MAY_SUBMIT: Final[dict[int, str | None]] = {
     CommandKind.RESOLVE_CHILD: "operator",
     CommandKind.REPORT_VENUE: "gateway",  # these three: only under the session OF_THE_ROUTER
     CommandKind.FILL_CHILD: "gateway",
+    CommandKind.CORRECT_CHILD_FILL: "gateway",
+    CommandKind.CORRECT_FILL: "operator",
     CommandKind.END_CHILD: "gateway",
     CommandKind.REPORT_KYC: "gateway",  # without effect under any session but TO_WEB_GATEWAYS
     CommandKind.SET_CLEARING_RULES: "operator",
@@ -212,6 +214,7 @@ MAY_ASK: Final = {
     "web_gateways": WITH_A_ROLE | {"node"},  # the same
     "session_accounts": WITH_A_ROLE | {"node"},  # the same
     "children": WITH_A_ROLE | {"node"},  # with values, only a router
+    "venue_fills": WITH_A_ROLE | {"node"},  # the same
     "live_instruments": WITH_A_ROLE | {"node"},
     "hours": WITH_A_ROLE | {"node"},
     "listings": WITH_A_ROLE | {"node"},

@@ -86,6 +86,33 @@ def test_a_wrong_venue_is_refused_with_its_key(right, wrong, key):
         config_of(FILE.replace(right, wrong))
 
 
+def test_a_venue_has_its_own_symbols_and_tags():
+    more = 'symbol_map = ["BRK.B=BRK 65=B", "BF.B=BF B"]\norder_tags = ["453=1", "448=A=B"]'
+    (venue,) = config_of(FILE + more).venues
+    assert venue.symbol_map == (("BRK.B", "BRK", "B"), ("BF.B", "BF B", ""))
+    assert venue.order_tags == ((453, "1"), (448, "A=B"))
+
+
+@pytest.mark.parametrize(
+    ("line", "problem"),
+    [
+        ('symbol_map = ["META"]', "'META' is not OURS=THEIRS"),
+        ('symbol_map = ["A=X", "A=Y"]', "our symbol A stands for two"),
+        ('symbol_map = ["A=X"]\nsymbols = ["A", "X"]', "the venue's symbol X stands for two"),
+        ('symbol_map = ["A=X"]\nsymbols = ["C"]', "A is not in venues.B.symbols"),
+        ('order_tags = ["9303"]', "'9303' is not TAG=VALUE"),
+        ('order_tags = ["38=1"]', "tag 38 is set by the router"),
+        ('order_tags = ["528=A"]', "set capacity instead"),
+        ('logon_tags = ["115=F"]', "move it to header_tags"),
+        ('header_tags = ["18=6"]', "is no header field"),
+        ('capacity = "A"', 'is not one of "agency"'),
+    ],
+)
+def test_wrong_symbols_and_tags_are_refused_with_the_remedy(line, problem):
+    with pytest.raises(ConfigError, match=re.escape(problem)):
+        config_of(FILE + line)
+
+
 def test_a_venue_on_another_machine_needs_tls():
     found = findings(config_of(FILE.replace("127.0.0.1:9001", "venue.example:9001")))
     assert ["venues.B.tls_authority" in each.text for each in found if each.is_unsafe] == [True]
@@ -99,7 +126,7 @@ def test_only_a_grant_that_names_the_router_may_report_fills():
             check_submission("other", Grant(role, ("*",)), {OF_THE_ROUTER}, access)
 
 
-def test_the_end_of_a_child_takes_two_operators():
+def test_the_end_of_a_child_and_the_bust_of_its_fill_take_two_operators():
     machine, router = ExchangeStateMachine(), (OF_THE_ROUTER, "B")
     routable = 0, 0, 0, 0, 0, 32
     listed = (("AAPL", 1, 100, 1, 100_0000, 1_000, 999),)
@@ -120,6 +147,14 @@ def test_the_end_of_a_child_takes_two_operators():
         machine.state.operator = operator
         machine.apply(command, 10**9)
         assert list(machine.state.routing.children) == open_children
+    for operator, command, shares in (
+        ("ann", (CommandKind.CORRECT_FILL, 1, 0, 0), 4),
+        ("ann", (CommandKind.APPROVE_CHANGE, 2, True), 4),
+        ("bob", (CommandKind.APPROVE_CHANGE, 2, True), 0),
+    ):
+        machine.state.operator = operator
+        machine.apply(command, 10**9)
+        assert machine.state.venue_fills.by_number[1].quantity == shares
 
 
 def test_the_nodes_have_the_metrics_of_the_alerts_only_while_there_are_venues():

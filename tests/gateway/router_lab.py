@@ -18,6 +18,7 @@ from oms.operators.routing import children_page
 from oms.state_machine import ExchangeStateMachine
 from oms.terms import Instruction, Terms
 from protocols.fix import FixDecoder, encode_body, format_utc_timestamp
+from protocols.fix_dictionary import VERSIONS
 from replicated_exchange.clients.fix_client import SentMessages
 
 START_NS = 1_800_000_000 * 10**9
@@ -31,13 +32,18 @@ def fields_of(text: str) -> list[tuple[int, str]]:
 class NaiveVenue:
     """It offers 60 shares at 100.01, and fills 50 of each order, in two reports."""
 
-    def __init__(self) -> None:
-        self.store = SentMessages()
-        self.session = FixSession(Role.ACCEPTOR, "EXCH", "ROUTER", self.store, Traffic())
+    def __init__(self, settings: VenueSettings) -> None:
+        self.store, self.version = SentMessages(), settings.version
+        head = Role.ACCEPTOR, "EXCH", "ROUTER", self.store, Traffic()
+        self.session = FixSession(*head, dictionary=VERSIONS[settings.version])
+        self.messages: list = []
+        _, symbol, suffix = next(iter(settings.symbol_map), ("", "AAPL", ""))
+        self._instrument = ((55, symbol), (65, suffix))[: 1 + bool(suffix)]
         self.filled: Counter[str] = Counter()
         self.received: list[str] = []
         self.is_mute = False
-        self.snapshot = "55=AAPL|268=1|269=1|270=100.01|271=60"
+        named = "|".join(f"{tag}={value}" for tag, value in self._instrument)
+        self.snapshot = f"{named}|268=1|269=1|270=100.01|271=60"
         self.requests: list = []  # for market data
         self.refusal = lambda request: None
         """Returns the fields of a MarketDataRequestReject, or None."""
@@ -48,10 +54,11 @@ class NaiveVenue:
 
     def report(self, name: str, exec_type: str, status: str, now_ns: int, *more) -> None:
         head = (37, name), (11, name), (17, self.store.next_out), (150, exec_type), (39, status)
-        fields = *head, (55, "AAPL"), (54, 1), (14, self.filled[name]), (6, "100.01"), *more
+        fields = *head, *self._instrument, (54, 1), (14, self.filled[name]), (6, "100.01"), *more
         self.send("8", dict(fields).items(), now_ns)
 
     def receive(self, message, now_ns: int) -> None:
+        self.messages.append(message)
         event = self.session.receive(message, now_ns, now_ns)
         while event is not None:
             if isinstance(event, LogonReceived):
@@ -92,12 +99,12 @@ class NaiveVenue:
 
 
 class Lab:
-    def __init__(self, folder: Path, symbols=("AAPL",)) -> None:
-        self.now_ns, self.machine, self.venue = START_NS, ExchangeStateMachine(), NaiveVenue()
+    def __init__(self, folder: Path, symbols=("AAPL",), **settings) -> None:
+        venue = VenueSettings(name="B", address=Address("127.0.0.1", 1), **settings)
+        self.now_ns, self.machine, self.venue = START_NS, ExchangeStateMachine(), NaiveVenue(venue)
         self.events: list = []
         self.has_leader = True
         self._batches: deque = deque()
-        venue = VenueSettings(name="B", address=Address("127.0.0.1", 1))
         self._settings = RouterSettings(
             **{"client_id": "router", "nodes": {}, "http_bind": venue.address, "data_dir": folder},
             **{"venues": (venue,), "symbols": {"B": symbols}, "answer_ms": 5_000},
@@ -147,6 +154,9 @@ class Lab:
         if loses_store:
             shutil.rmtree(self._settings.data_dir)
         self.start_router()
+
+    def restore_nodes(self) -> None:
+        self.machine = ExchangeStateMachine.restore(self.machine.snapshot_parts())
 
     def close(self) -> None:
         self.own.children.store.abandon()

@@ -381,8 +381,9 @@ DESCRIPTIONS = {
         f" {why}".rstrip()
     ),
     EventKind.EXECUTION_BUSTED: lambda owner, name, *order: (
-        f"{owner} {name} has lost {order[13]} at {format_price(order[14])}, match {order[15]},"
-        f" event {order[16]}{' of the day before' if any(order[17:]) else ''},"
+        f"{owner} {name} has lost {order[13]} at {format_price(order[14])},"
+        f" {f'match {order[15]}' if order[15] else 'at a venue'},"
+        f" event {order[16]}{' of the day before' if order[17:18] == (1,) else ''},"
         f" {order_state(name, *order[:13])}"
     ),
     EventKind.EMERGENCY_CLOSED: lambda owner, symbol, why: (

@@ -94,14 +94,18 @@ def script_of(seed: int, count: int, is_crowded: bool = False) -> list[tuple[int
 def check_promise(events: list[tuple]) -> Counter:
     """No exit trades before its entry has ended, the exits together trade no more than their
     quantity, and a take-profit is gone before its stop-loss trades. Returns what has happened."""
-    met, left, is_open = Counter(), {}, defaultdict(set)
+    met, left, is_open, busted_qty = Counter(), {}, defaultdict(set), 0
     for event in map(decode, events):
         if not getattr(event, "link", ()) or not event.order_id:
             continue
         link = Link(*event.link)
         roles, key = is_open[link.first_order_id], link.first_order_id
         left.setdefault(key, event.quantity)
-        if event.kind in FILLS and link.role != LinkRole.ENTRY:
+        if getattr(event, "is_corrected", False):
+            busted_qty = event.last_qty
+        if getattr(event, "is_correction", False):
+            assert event.last_qty <= busted_qty, event
+        elif event.kind in FILLS and link.role != LinkRole.ENTRY:
             assert not link.is_held, event
             assert LinkRole.ENTRY not in roles, event
             assert link.role == LinkRole.TAKE_PROFIT or LinkRole.TAKE_PROFIT not in roles, event

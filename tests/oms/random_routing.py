@@ -28,9 +28,21 @@ def with_routing(random: Random, command: tuple) -> tuple:
     return (*command[:plain], tuple(terms._replace(instructions=terms.instructions | 32)))
 
 
-def of_a_router(random: Random, state) -> tuple:
+def _correction(random: Random, state) -> tuple:
+    """A venue or an operator busts a recent fill, or gives it other shares."""
+    fill = random.choice(list(state.venue_fills.by_number.values())[-5:])
+    values = random.choice((0, fill.quantity // 2, fill.quantity + 1)), fill.price
+    if random.random() < 0.5:
+        return Kind.CORRECT_FILL, fill.number, *values
+    head = OF_THE_ROUTER, state.venue_fills.children[fill.child_id].venue, fill.child_id
+    return Kind.CORRECT_CHILD_FILL, *head, f"C{random.randrange(99)}", fill.exec_ids[0], *values
+
+
+def of_a_router(random: Random, state, corrects: bool = True) -> tuple:
     """Prices near the market, and reports that are right, repeated, late or wrong."""
     children = list(state.routing.children.values())
+    if corrects and state.venue_fills.by_number and random.random() < 0.1:
+        return _correction(random, state)
     if not children or random.random() < 0.5:
         rows, depth = [], []
         for symbol, listing in list(state.listings.items())[:3]:

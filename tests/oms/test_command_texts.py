@@ -64,6 +64,7 @@ TEXTS: dict[int, tuple[tuple[Any, ...], str]] = {
         (True, 5_000, (("B", 3_000, 0),)),
         "apply [routing]: 1 venue, protection on, answers in 5000 ms",
     ),
+    CommandKind.CORRECT_FILL: ((7, 50, 10_0100), "routes correct 7 --quantity 50 --price 10.01"),
     CommandKind.RESOLVE_CHILD: ((7, 50, 10_0100), "routes resolve 7 --filled 50 --price 10.01"),
     CommandKind.NOTE_PERSONAL_DATA: (("A", 2), "kyc store A --replace"),
     CommandKind.END_DAY: ((), "market end-day"),

@@ -123,19 +123,23 @@ def _play_among_all_commands(seed: int, count: int, has_lists: bool = False) -> 
         if number < len(start):
             command = start[number]
         elif random.random() < 0.3:
-            command = of_a_router(random, machine.state)
+            command = of_a_router(random, machine.state, corrects=seed != 2)
         else:
             command = with_routing(random, source.next())
         for event in map(decode, machine.apply(in_a_log(command), source.time_of(number))):
             events.append(event)
             seen[type(event).__name__] += 1
-            if event.kind in (EventKind.ORDER_EXECUTED, EventKind.ORDER_EXECUTED_AWAY):
+            if getattr(event, "is_correction", False):  # its order may be canceled
+                assert event.cum_qty + event.leaves_qty <= event.quantity, event
+            elif event.kind in (EventKind.ORDER_EXECUTED, EventKind.ORDER_EXECUTED_AWAY):
                 assert event.cum_qty + event.leaves_qty == event.quantity, event
             if event.kind == EventKind.ORDER_ROUTED:
                 filled[event.child_id] = -event.quantity
             elif event.kind == EventKind.ORDER_EXECUTED_AWAY:
                 filled[event.child_id] += event.last_qty
                 assert filled[event.child_id] <= 0, event
+            elif event.kind == EventKind.EXECUTION_BUSTED and event.venue:
+                filled[event.child_id] -= event.last_qty
             elif event.kind == EventKind.ORDER_CANCELED:
                 assert not machine.state.routing.out_qty(event.order_id), event
                 seen[CancelReason(event.reason).name] += 1

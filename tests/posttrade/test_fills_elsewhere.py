@@ -58,13 +58,15 @@ class Routing(Papers):
         super().__init__(location)
         self.do(*VENUES)
 
-    def away(self, account, side, quantity, price, filled=None, venue="NORTH"):
-        """An IOC order with the name R, for which the venue displays all shares."""
+    def away(
+        self, account, side, quantity, price, filled=None, venue="NORTH", lasts=TimeInForce.IOC
+    ):
+        """An order with the name R, for which the venue displays all shares."""
         self.do(*quote(venue, "ACME", side, quantity, money(price)))
         if side == SELL and self.as_traded(account).get("ACME", 0) < quantity:
             side = Side.SELL_SHORT
         number = next(self._numbers)
-        order = "ACME", side, OrderType.LIMIT, TimeInForce.IOC, quantity, money(price)
+        order = "ACME", side, OrderType.LIMIT, lasts, quantity, money(price)
         head = CommandKind.ENTER_ORDER, account, number, account, f"R{number}"
         events = self.do(*head, *order, tuple(Terms(instructions=ROUTABLE)))
         for child in (each for each in events if each.kind == EventKind.ORDER_ROUTED):
@@ -97,8 +99,8 @@ def test_the_store_has_them_as_executions_and_not_as_trades(new_store):
     rows = lab.listed("executions", lists.EXECUTION_COLUMNS)
     assert [(row["venue"], row["match_number"], row["quantity"], row["fee"]) for row in rows] == [
         ("NORTH", None, 60, money("0.18")),
-        (None, 1, 10, 0),
-        (None, 1, 10, 0),
+        (None, 2, 10, 0),
+        (None, 2, 10, 0),
         ("SOUTH", None, 20, money("-0.02")),
     ]
     assert_equals_events(lab.location, events_of(lab.batches()))
@@ -119,7 +121,7 @@ def test_the_store_has_them_as_executions_and_not_as_trades(new_store):
 
     with closing(connect(lab.location, writes=True)) as database:  # as after a restore
         database.begin()
-        (kept,) = database.one("SELECT max(event_seq) FROM executions WHERE match_number = 1")
+        (kept,) = database.one("SELECT max(event_seq) FROM executions WHERE match_number = 2")
         upkeep.cut_back(database, database.state(), kept)
         database.commit()
     assert set(select(lab.location, "SELECT venue FROM routes_view")) == {("NORTH",)}

@@ -3,7 +3,9 @@
     venues B, C fee 0.003[; protected[ from 100, 10 in MSFT]]             venues none
     B quotes AAPL: [bid 100 at 9.99][ ask 200 at 10.01][ in 300 us]       B is down
     B fills child 3: 50 at 10.01 as E1             B ends child 3 with 50[ worth 500.50]
-    resolve child 3: 50[ at 10.01]
+    resolve child 3: 50[ at 10.01]                 B fills child 3: 50 at 10.01 as E1 up to 80
+    B busts E1 of child 3 as E2                    B corrects E1 of child 3 to 40 at 10.00 as E2
+    void fill 1                                    correct fill 1 to 40 at 10.00
 
 A side may have several levels: `ask 7 at 10.01, 200 at 10.02`.
 An order may be `routable`, or an `intermarket-sweep`; one of a web session also `auto-routed`.
@@ -31,7 +33,14 @@ ROUTING_COMMANDS = {
     "down": re.compile(r"(?P<venue>\w+) is down"),
     "fills": re.compile(
         r"(?P<venue>\w+) fills child (?P<child>\d+): (?P<quantity>\d+) at (?P<price>\S+)"
-        r" as (?P<exec_id>\S+)"
+        r" as (?P<exec_id>\S+)(?: up to (?P<cum_qty>\d+))?"
+    ),
+    "venue_corrects": re.compile(
+        r"(?P<venue>\w+) (?:busts|corrects) (?P<ref>\S+) of child (?P<child>\d+)"
+        r"(?: to (?P<quantity>\d+) at (?P<price>\S+))? as (?P<exec_id>\S+)"
+    ),
+    "correct_fill": re.compile(
+        r"(?:void|correct) fill (?P<fill>\d+)(?: to (?P<quantity>\d+) at (?P<price>\S+))?"
     ),
     "ends": re.compile(
         r"(?P<venue>\w+) ends child (?P<child>\d+) with (?P<filled>\d+)(?: worth (?P<value>\S+))?"
@@ -68,9 +77,17 @@ class RoutingLines:
     def _down(self, venue):
         return ReportVenue(CommandKind.REPORT_VENUE, OF_THE_ROUTER, venue, False, 0, ())
 
-    def _fills(self, venue, child, quantity, price, exec_id):
+    def _fills(self, venue, child, quantity, price, exec_id, cum_qty):
         head = CommandKind.FILL_CHILD, OF_THE_ROUTER, venue, int(child)
-        return FillChild(*head, exec_id, int(quantity), _price(price))
+        fill = FillChild(*head, exec_id, int(quantity), _price(price))
+        return fill if cum_qty is None else (*fill, int(cum_qty))
+
+    def _venue_corrects(self, venue, ref, child, quantity, price, exec_id):
+        head = CommandKind.CORRECT_CHILD_FILL, OF_THE_ROUTER, venue, int(child)
+        return *head, exec_id, ref, int(quantity or 0), _price(price)
+
+    def _correct_fill(self, fill, quantity, price):
+        return CommandKind.CORRECT_FILL, int(fill), int(quantity or 0), _price(price)
 
     def _ends(self, venue, child, filled, value):
         head = CommandKind.END_CHILD, OF_THE_ROUTER, venue, int(child)

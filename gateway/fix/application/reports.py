@@ -289,7 +289,8 @@ def _executed_away(event: Event, exec_id: int, transact_time: str, dialect: Dial
     fill = OrderExecutedAway(*event)
     more = f"{_plain(dialect)}32={fill.last_qty}\x0131={_price_text(fill.last_price)}\x01"
     more += f"30={fill.venue}\x01{_commission(fill.fee)}{dialect.optional(851, _ROUTED_OUT)}"
-    exec_type = status_text(fill.ord_status) if dialect.exec_trans_type else "F"
+    in_4_2 = "2" if fill.ord_status == OrdStatus.FILLED else "1"
+    exec_type = in_4_2 if dialect.exec_trans_type else "F"
     return _order_report(event, exec_id, exec_type, transact_time, "", more, dialect)
 
 
@@ -308,12 +309,19 @@ def _busted(event: Event, exec_id: int, transact_time: str, dialect: Dialect) ->
     busted = ExecutionBusted(*event)
     more = f"19={busted.execution_seq}\x0132={busted.last_qty}\x01"
     more += f"31={_price_text(busted.last_price)}\x01{_commission(busted.fee)}"
-    more += "58=The exchange has busted the trade; its quantity is not restored to the order\x01"
+    text = "The exchange has busted the trade; its quantity is not restored to the order"
+    if busted.venue:
+        more += f"30={busted.venue}\x01"
+        text = f"The fill at {busted.venue} is busted; its quantity is not restored to the order"
+    if busted.is_corrected:
+        text = f"The fill at {busted.venue} is corrected; the next report has the right values"
+    more += f"58={text}\x01"
     if dialect.exec_trans_type:
         more = _CANCEL_MESSAGE + more
         exec_type = status_text(busted.ord_status)
         return _order_report(event, exec_id, exec_type, transact_time, "", more, dialect)
-    more += f"{dialect.match_number_tag}={busted.match_number}\x01"
+    if not busted.venue:
+        more += f"{dialect.match_number_tag}={busted.match_number}\x01"
     return _order_report(event, exec_id, _TRADE_CANCEL, transact_time, "", more, dialect)
 
 

@@ -363,6 +363,10 @@ class FixSession:
 
     # ---- sending ----
 
+    def use_encoder(self, encoder: FixEncoder) -> None:
+        """Make the messages of the session's FIX version with this encoder."""
+        self.encoder = self._encoders[self.dictionary.begin_string] = encoder
+
     def send(
         self, msg_type: str, body: str, sending_time: str, event_seq: int = 0, answered_seq: int = 0
     ) -> int:

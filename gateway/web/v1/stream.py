@@ -210,7 +210,7 @@ def order_update(account: str, seq: int, time_ns: int, event: Event) -> bytes:
         update.lastQty = order.last_qty
         update.lastPrice = price_text(order.last_price)
         update.tradeId = str(order.match_number or "")
-        update.venue = order.venue if order.kind == EXECUTED_AWAY else ""
+        update.venue = "" if order.kind == EXECUTED else order.venue
         update.liquidity = "" if order.kind == BUSTED else LIQUIDITY_NAMES[order.liquidity]
         update.fee = money_text(order.fee) if order.fee else ""
     elif order.kind == REDUCED and order.reason:

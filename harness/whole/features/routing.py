@@ -16,23 +16,15 @@ from oms.events.routing import OF_THE_ROUTER
 
 
 class Venues(Client):
-    """Stands in for the router and two venues. They quote around the last trade, fill all, some or
-    none of a child, and repeat their reports until the child has ended."""
+    """Stands in for the router and two venues. They quote around the last trade. venue_fills.py has
+    their reports about children."""
 
     def __init__(self, world: World) -> None:
-        super().__init__(world, "venues")
-        self._filled: dict[int, int] = {}
+        super().__init__(world, "prices of venues")
 
     async def step(self) -> None:
-        world, chance, submit = self.world, self.chance, self.world.nodes.submit
+        world, chance = self.world, self.chance
         await asyncio.sleep(chance.uniform(0.05, 0.3))
-        for child in world.truth.children.values():
-            shares = chance.choice((0, child.quantity // 2, child.quantity, child.quantity))
-            shares = self._filled.setdefault(child.child_id, shares)
-            head = OF_THE_ROUTER, child.venue, child.child_id
-            if shares:
-                submit((CommandKind.FILL_CHILD, *head, "E1", shares, child.price))
-            submit((CommandKind.END_CHILD, *head, shares, 0))
         if world.is_trading and chance.random() < 0.5:
             self._quote()
 
@@ -48,11 +40,7 @@ class Venues(Client):
         )
 
     async def told(self) -> Rows:
-        """Each venue's fills are booked once, and no child stays open."""
-        fills = self.world.truth.records_of(e.OrderExecutedAway)
-        booked = sorted((each.event.child_id, each.event.last_qty) for each in fills)
-        filled = sorted(each for each in self._filled.items() if each[1])
-        return [*booked, *self.world.truth.children], filled
+        return [], []
 
 
 @clients
