@@ -104,7 +104,7 @@ class DatabentoReader:
         self._width = 0
         self._values: itemgetter[Any] = itemgetter(0)
         self._has_receive_times = False
-        self._instruments: dict[tuple[str, str, str], _Instrument | None] = {}
+        self._instruments: dict[tuple[str, str], _Instrument] = {}
         self._taken: set[str] = set()
         self._midnight_ns: int | None = None
         self._time_ns = self._last_ns = self._passed = 0
@@ -190,7 +190,7 @@ class DatabentoReader:
 
     def _instrument(self, symbol: str, number: str, publisher: str) -> _Instrument | None:
         """None if it is not selected."""
-        key = symbol, number, publisher
+        key = number or symbol, publisher
         if key not in self._instruments:
             if not (name := self._name(symbol, plain_number(number))):
                 return None

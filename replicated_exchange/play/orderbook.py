@@ -16,6 +16,7 @@ from replicated_exchange.play.rows import FlowError, Row, RowKind
 
 _CHANGES: Final = {RowKind.ADD: 1, RowKind.REDUCE: -1, RowKind.DELETE: -1, RowKind.EXECUTE: -1}
 _WHOLE: Final = re.compile(r"-?\d{1,12}", re.A)
+_SIZE_NAME: Final = re.compile("size|sz|vol|qty|quantity|shares")
 _LARGEST_SIZE: Final = 2**32 - 1
 _ONE_MISFIT_IN: Final = 20
 """A few rows of a real pair of files disagree, for example around a cross."""
@@ -109,27 +110,29 @@ class Orderbook:
         yield self._lines.last()
 
     def _read(self, pieces: Iterator[bytes]) -> Iterator[tuple[View, View]]:
-        width = 0
+        width, places = 0, list[int]()
         for line in self._all_lines(pieces):
             if not (cells := self._lines.cells(line)):
                 continue
             while not cells[-1] and len(cells) > 1:
                 cells.pop()
-            is_first, width = not width, width or len(cells)
-            if width < 4 or width % 4 > 1:
-                raise self._lines.error(
-                    f"the line has {width} columns instead of four for each level: ask price, ask "
-                    "size, bid price, bid size"
-                )
+            if not width:
+                width, places = len(cells), _places_in_header(cells)
+                if places:
+                    continue
+                if width < 4 or width % 4 > 1:
+                    raise self._lines.error(
+                        f"the line has {width} columns instead of four for each level: ask price, "
+                        "ask size, bid price, bid size"
+                    )
+                places = list(range(width % 4, width))  # after the index of a data frame, or a time
+                if _is_other_header(cells[width % 4 :]):
+                    continue
             if len(cells) != width:
                 raise self._lines.error(f"the line has {len(cells)} columns instead of {width}")
-            del cells[: width % 4]  # the index of a data frame, or a time
-            if not (is_first and all(re.search("[A-Za-z]{3}", cell) for cell in cells)):
-                values = self._numbers(cells)
-                yield (
-                    self._view(False, values[0::4], values[1::4]),
-                    self._view(True, values[2::4], values[3::4]),
-                )
+            values = self._numbers([cells[place] for place in places])
+            asks = self._view(False, values[0::4], values[1::4])
+            yield asks, self._view(True, values[2::4], values[3::4])
 
     def _numbers(self, cells: list[str]) -> list[int]:
         try:
@@ -154,3 +157,23 @@ class Orderbook:
                 "best price first"
             )
         return View(shares, ranks[-1] if sizes[-1] else float("inf"))
+
+
+def _places_in_header(cells: list[str]) -> list[int]:
+    """The columns in LOBSTER's order, by names such as `Ask Price 1` or `bid_sz_00`; none unless
+    each level has all four."""
+    found: dict[tuple[int, bool, bool], int] = {}
+    for place, name in enumerate(map(str.lower, cells)):
+        if ("ask" in name) != ("bid" in name):
+            level = re.search("[0-9]{1,4}", name)
+            key = int(level[0]) if level else 0, "bid" in name, bool(_SIZE_NAME.search(name))
+            if found.setdefault(key, place) != place:
+                return []
+    is_whole = len(found) == 4 * len({level for level, _, _ in found})
+    return [found[key] for key in sorted(found)] if is_whole else []
+
+
+def _is_other_header(cells: list[str]) -> bool:
+    """A data frame without names numbers its columns."""
+    is_numbered = cells == [str(place) for place in range(len(cells))]
+    return is_numbered or all(re.match("[A-Za-z]", cell) for cell in cells)

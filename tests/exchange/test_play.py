@@ -343,6 +343,17 @@ async def test_a_play_follows_the_orderbook_file_and_warns_without_it(tmp_path, 
         await user.stop()
 
 
+@pytest.mark.long
+async def test_a_databento_file_is_played_exactly(tmp_path):
+    flow = Flow({"AAPL": 1_000_000, "NEW": 123_400}, 400, is_itch=False, halts=False)
+    (path := tmp_path / "day.mbo.csv.gz").write_bytes(gzip.compress(flow.databento()))
+
+    async with embedded_exchange(tmp_path / "x") as local:
+        facts = await play(local, path, "--add-instruments")
+        assert (facts["format"], facts["reproduced_share"]) == ("Databento MBO", 1)
+        await assert_played_exactly(local, flow, facts)
+
+
 async def test_obstacles_are_named_and_limits_are_kept(tmp_path):
     flow, path = lobster_file(tmp_path, 150, halts=False)
     more = """

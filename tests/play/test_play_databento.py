@@ -58,6 +58,7 @@ def without(text, *columns):
     "content",
     [
         SAMPLE.strip(),
+        SAMPLE.replace(",8,128,0,0,ABC", ",8,128,0,0,"),
         mbo(RECORDS, is_raw=True),
         without(SAMPLE, "ts_recv", "flags", "rtype"),
         SAMPLE.replace("\n", "\r\n\r\n").encode("utf-16"),

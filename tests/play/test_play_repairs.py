@@ -39,6 +39,15 @@ def messages_file(folder, text, levels=50):
     return path
 
 
+def swapped(line):
+    cells = line.split(",")
+    return ",".join(cells[2:] + cells[:2])
+
+
+def bids_first(data):
+    return "".join(f"{swapped(line)},ok\n" for line in data.decode().split()).encode()
+
+
 def rows_of(path, **options):
     return [row for rows in FlowFile(path, **options).pieces() for row in rows]
 
@@ -134,6 +143,8 @@ def test_a_level_that_comes_into_view_does_not_trade_with_a_user(tmp_path):
     [
         (".gz", gzip.compress),
         (".xz", lzma.compress),
+        ("", lambda data: b"0,1,2,3\n" + data),
+        ("", lambda data: b"bid_px_00,bid_sz_00,ask_px_00,ask_sz_00,note\n" + bids_first(data)),
         ("", lambda data: b"ask,ask size,bid,bid size\n" + data.replace(b"\n", b"\r\n\r\n")),
         ("", lambda data: data.replace(b",", b".0;").decode().encode("utf-16")),
         ("", lambda data: b"".join(b"7," + line for line in data.splitlines(keepends=True))),
@@ -150,11 +161,6 @@ def test_an_orderbook_file_is_found_and_read_however_it_was_saved(tmp_path, day,
     packed.write_bytes(lzma.compress(path.read_bytes()))
     assert rows_of(path) == rows_of(packed) == rows
     assert rows_of(path, orderbook=saved.rename(tmp_path / "levels")) == rows
-
-
-def swapped(line):
-    cells = line.split(",")
-    return ",".join(cells[2:] + cells[:2])
 
 
 @pytest.mark.parametrize(
