@@ -11,7 +11,7 @@ from typing import TYPE_CHECKING, Any
 import click
 
 from exchange.commands.options import EXIT_USAGE, FILE, ExitWith, report_option, verb
-from exchange.output import report, warn
+from exchange.output import Table, report, warn
 from harness.verbs import strategy_files as files
 from harness.verbs.play import chosen_orderbook, orderbook_options
 from oms.price import format_amount, parse_amount
@@ -140,6 +140,7 @@ def register(cli: click.Group) -> None:
         """
         from harness.verbs.fresh_runs import in_new_process, seed_generators
         from replicated_exchange.backtest import Settings, display
+        from replicated_exchange.play.fidelity import table_values
         from replicated_exchange.play.files import orderbook_of
 
         settings = Settings(orderbook=chosen_orderbook(orderbook, no_orderbook), **options)
@@ -165,7 +166,7 @@ def register(cli: click.Group) -> None:
 
         def summary(seed: int) -> tuple[dict[str, Any], dict[str, Any]]:
             strategy, result = run(seed)
-            return files.facts_of(strategy), display.run_row(result)
+            return files.facts_of(strategy) | {"flow": result.flow}, display.run_row(result)
 
         if runs == 1:
             strategy, result = run(settings.seed)
@@ -177,6 +178,9 @@ def register(cli: click.Group) -> None:
         found = [in_new_process(partial(summary, seed), f"seed {seed}") for seed in seeds]
         named = found[0][0]
         facts, parts = display.several_runs([row for _, row in found])
+        if named["flow"]:
+            title = f"recorded flow, seed {settings.seed}"
+            parts += ["", Table.of_values(title, table_values(named["flow"]))]
         report(named | facts, *_heading(named["strategy"], settings, runs), "", *parts)
 
 

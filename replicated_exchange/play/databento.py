@@ -352,9 +352,12 @@ class _Books:
         return self._rows
 
     def _end_trades(self, following: _Record | None) -> None:
-        filled = following.instrument if following and following.action == "F" else None
+        fill = following if following and following.action == "F" else None
         for trade in self._trades:
-            if trade.instrument is filled and (trade.side != "N" or trade is self._trades[-1]):
+            # One event may list several trades before their fills.
+            is_of_event = fill and trade.side != "N" and trade.time_ns == fill.time_ns
+            is_filled = is_of_event or trade is self._trades[-1]
+            if fill and is_filled and trade.instrument is fill.instrument:
                 self._rows.append(trade.row(RowKind.OTHER))
             else:  # the side of a T is that of the incoming order
                 row = trade.row(RowKind.HIDDEN_EXECUTION, trade.size)

@@ -148,10 +148,10 @@ async def test_the_hour_of_aapl_with_a_leader_kill(tmp_path, entry):
     path = public_file(AAPL_HOUR)
     async with embedded_exchange(tmp_path / "x", more=OTHER_FIRM) as local:
         facts = await play_through_a_leader_kill(local, path, 30_000, "--entry", entry)
-    assert (facts["rows"], facts["executions"], facts["open_orders"]) == (91_997, 4_067, 380)
-    assert facts["executions_reproduced"] == 4_025
+    assert (facts["rows"], facts["executions"], facts["open_orders"]) == (91_997, 4_067, 348)
+    assert facts["executions_reproduced"] == 4_044
     assert facts["rejected"] == facts["out_of_order"] == 0
-    assert facts["skipped"] == {"order_never_added": 72, "order_gone": 3}
+    assert facts["skipped"] == {"order_never_added": 80}
     assert facts["python_share"] < 0.02 or not native.IS_COMPILED
 
 

@@ -17,7 +17,7 @@ from replicated_exchange.backtest import Settings, backtest
 from replicated_exchange.play.files import FlowFile
 from replicated_exchange.play.requests import Translator
 from replicated_exchange.play.rows import DAY_NS, FlowError, RowKind
-from replicated_exchange.play.run import survey_of
+from replicated_exchange.play.survey import Survey
 
 START_NS = 48_600 * 10**9
 PRICES = {"AAA": 100_000, "BB": 2_000_000}
@@ -98,6 +98,7 @@ def test_a_file_is_read_however_it_was_requested_and_saved(read, content):
         ("T B 11 5 1, F B 11 5 1, F A 11 5 2, C B 10 100 1", "EXECUTE 2 5, DELETE 1 100"),
         ("T N 9.5 30 0, F B 9.5 30 1, C B 10 30 1", "CROSS 1 0, REDUCE 1 30"),
         ("T N 10.005 9 0, T A 10 5 0, F B 10 5 1", "HIDDEN_EXECUTION 0 9, EXECUTE 1 5"),
+        ("T B 10.5 9 0, T A 10 5 0, F B 10 5 1", "HIDDEN_EXECUTION 0 9, EXECUTE 1 5"),
         ("T B 10.5 9 0", "HIDDEN_EXECUTION 0 9"),
         ("N N - 0 0, A N 10 5 2, A B 10 0 3", ""),
         ("R N - 0 0, A B 9 5 1", "DELETE 1 0, ADD 1 5"),
@@ -115,6 +116,12 @@ def test_the_rows_of_the_actions(read, records, rows):
     for row in found:
         translator.translate(row)
     assert translator.rows == records.count(",") + 2
+
+
+def test_the_trades_of_one_event_may_precede_their_fills(read):
+    text = mbo("A B 10 5 1, A B 9 5 2, T A 10 5 0, T A 9 5 0, F B 10 5 1, F B 9 5 2")
+    rows = read(re.sub(r":0\d\.\d+Z", ":00Z", text))
+    assert [row.kind.name for row in rows[2:]] == ["OTHER", "OTHER", "EXECUTE", "EXECUTE"]
 
 
 def test_a_hidden_order_is_opposite_to_the_side_of_its_trade(read):
@@ -227,11 +234,15 @@ def test_memory_follows_the_open_orders_of_a_databento_file(tmp_path):
             for action in "ATFC"
         ]
         (tmp_path / "day").write_bytes(gzip.compress("\n".join(lines).encode()))
+        survey = Survey()
         tracemalloc.start()
         try:
-            assert survey_of(FlowFile(tmp_path / "day")).rows == len(lines) - 1
+            for rows in FlowFile(tmp_path / "day").pieces():
+                survey.add(rows)
+            assert survey.rows == len(lines) - 1
             return tracemalloc.get_traced_memory()[1]
         finally:
             tracemalloc.stop()
 
-    assert peak_bytes(6_000) < 1.2 * peak_bytes(1_500)
+    peak_bytes(750)  # the first reading fills caches
+    assert peak_bytes(3_000) < 1.2 * peak_bytes(750)

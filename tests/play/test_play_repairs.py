@@ -6,6 +6,8 @@ import gzip
 import json
 import lzma
 import re
+import subprocess
+import sys
 
 import pytest
 from click.testing import CliRunner
@@ -278,3 +280,15 @@ def test_the_command_prints_the_share_and_the_warning_and_takes_the_options(tmp_
     assert json.loads(run("--orderbook", book, "--json").stdout)["flow"]["orderbook"] == str(book)
     assert "either --orderbook or" in run("--orderbook", book, "--no-orderbook").stderr
     assert "instead of four for each level" in str(run("--orderbook", path).exception)
+
+
+@pytest.mark.long
+def test_several_runs_show_the_share_and_warn_once(tmp_path, day):
+    path = write_pair(tmp_path, *with_levels(day[:60], 1))
+    (strategy := tmp_path / "idle.py").write_text(
+        "from replicated_exchange import Strategy\nclass Idle(Strategy): pass\n"
+    )
+    words = "-m", "exchange", "backtest", strategy, "--flow", path, "--no-orderbook", "--runs", "2"
+    done = subprocess.run([sys.executable, *words], capture_output=True, text=True, check=True)
+    assert re.search(r"recorded flow, seed 1\n.*reproduced +\d+ \(", done.stdout, re.DOTALL)
+    assert done.stderr.count("has only 1 price level") == 1
