@@ -244,5 +244,5 @@ def test_memory_follows_the_open_orders_of_a_databento_file(tmp_path):
         finally:
             tracemalloc.stop()
 
-    peak_bytes(750)  # the first reading fills caches
-    assert peak_bytes(3_000) < 1.2 * peak_bytes(750)
+    # The interpreter keeps up to 300 kB of freed tuples. One entry for each order would add 700 kB.
+    assert peak_bytes(8_000) < peak_bytes(750) + 350_000
