@@ -9,10 +9,12 @@ from collections import Counter, defaultdict
 from collections.abc import Iterable, Mapping, Sequence
 from dataclasses import dataclass, replace
 from functools import reduce
+from types import SimpleNamespace
 from typing import Any, NamedTuple
 
 from harness.whole.holdings import MONEY, Holding, after_action, difference, without_zeros, worth
 from matching.types import BUY
+from oms.accounts.entitlements import ActionKind
 from oms.accounts.limits import AccountType
 from oms.accounts.statement import UNEXPLAINED, Statement
 from oms.events import BookingReason, Occasion, TradeBusted
@@ -336,6 +338,13 @@ class Broker:
         self.close[event.symbol] = self.last[event.symbol] = event.price_after
         self._market_prices[event.symbol] = {event.price_after}
         self._slack += UNIT // 100
+
+    def on_DividendCorrected(self, event: Any) -> None:
+        """Operators correct a dividend before its instrument trades, so it counts as a second one
+        for the difference."""
+        terms = {"action": ActionKind.DIVIDEND, "into": "", "new_shares": 0, "old_shares": 1}
+        more = {"cash": event.cash - event.cash_before}
+        self.on_CorporateActionApplied(SimpleNamespace(**event._asdict() | terms | more))
 
     def on_ExecutionBusted(self, event: Any) -> None:
         account, sides = event.account, self.trades[event.match_number or event.fill_number]

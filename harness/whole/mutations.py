@@ -167,7 +167,7 @@ FOUND_AT: Final[dict[str, int]] = {
     "store: busted executions": 3,
     "ledger: fees of a bust": 3,
     "protection: the resting order": 3,
-    "nodes: a stop-loss waits": 3,
+    "nodes: a stop-loss waits": 2,
     "exits: follow the position": 1,
     "exits: outlast a partly filled entry": 1,
     "fair access: stops and pegs wait": 1,

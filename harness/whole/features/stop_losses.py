@@ -79,7 +79,8 @@ async def stop_losses_stay(world: World) -> Rows:
 @view
 async def dividends_move_the_right_orders(world: World) -> Rows:
     """Only limits to buy and stops to sell follow a dividend."""
-    wrong, before = [], {}
+    wrong: list[Any] = []
+    before: dict[int, int] = {}
     for *_, event in world.truth.records_of(e.OrderAdjusted, e.OrderAccepted, e.OrderReplaced):
         stop_price = Terms(*event.terms).stop_price if event.terms else 0
         price = event.price if event.side == BUY else stop_price
