@@ -159,10 +159,7 @@ def register(cli: click.Group) -> None:
             seed_generators(seed)  # the file may draw numbers while it is loaded
             with files.as_sentences():
                 strategy = files.load(file, class_name, values, plot, is_first)
-                result = _run(strategy, replace(settings, seed=seed))
-            for sentence in result.flow["warnings"] if result.flow and is_first else ():
-                warn(sentence)
-            return strategy, result
+                return strategy, _run(strategy, replace(settings, seed=seed))
 
         def summary(seed: int) -> tuple[dict[str, Any], dict[str, Any]]:
             strategy, result = run(seed)
@@ -172,6 +169,7 @@ def register(cli: click.Group) -> None:
             strategy, result = run(settings.seed)
             heading = _heading(strategy.__name__, settings, runs)
             files.report_run(strategy, heading, result, fills, plot)
+            _warn_about(result.flow)
             return
         seed_generators(settings.seed)  # all runs share the import of numpy
         seeds = range(settings.seed, settings.seed + runs)
@@ -182,6 +180,13 @@ def register(cli: click.Group) -> None:
             title = f"recorded flow, seed {settings.seed}"
             parts += ["", Table.of_values(title, table_values(named["flow"]))]
         report(named | facts, *_heading(named["strategy"], settings, runs), "", *parts)
+        _warn_about(named["flow"])
+
+
+def _warn_about(flow: dict[str, Any] | None) -> None:
+    """After the result, which is longer than a screen."""
+    for sentence in flow["warnings"] if flow else ():
+        warn(sentence)
 
 
 def _run(strategy: type[Strategy], settings: Settings) -> Result:
