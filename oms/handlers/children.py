@@ -15,6 +15,12 @@ from oms.accounts.fee_rates import Rate
 from oms.commands import Command, CommandKind
 from oms.events import Event, EventKind, Liquidity
 from oms.events.routing import OF_THE_ROUTER
+from oms.handlers.fill_corrections import (
+    correct_fill,
+    note_order,
+    problem_of_correction,
+    problem_of_price,
+)
 from oms.handlers.routing import drop_used_price, reporting_venue
 from oms.price import format_price
 from oms.state.exchange_state import ExchangeState
@@ -24,12 +30,6 @@ from oms.state.tasks import LedgerUse, Needs
 from oms.state.venue_fills import Fill, FilledChild
 from oms.state.work import Cursor, JobKind
 from oms.trading import reports
-from oms.trading.fill_corrections import (
-    correct_fill,
-    note_order,
-    problem_of_correction,
-    problem_of_price,
-)
 from oms.trading.routing import fee_of
 from oms.trading.special_trading import SpecialTrading
 from oms.trading.work import Piece, has_needs, queue_job, spend, step_of
