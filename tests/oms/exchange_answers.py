@@ -347,6 +347,9 @@ DESCRIPTIONS = {
         f"{owner} {name} of {order[-4] // 1_000_000} ms is released"
         f"{'' if order[-1] else ' and finds nothing'}, {order_state(name, *order[:-4])}"
     ),
+    EventKind.HALT_LOCKED: lambda _, symbol, firm, until_ns: (
+        f"{firm} stays halted until second {until_ns // SECOND_NS}, for its orders in {symbol}"
+    ),
     EventKind.ACCESS_RULE_SET: lambda _, symbol, delay_ms, batch_ms: (
         f"{symbol} has a delay of {delay_ms} ms and batches of {batch_ms} ms"
     ),
