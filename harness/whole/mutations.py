@@ -171,7 +171,7 @@ FOUND_AT: Final[dict[str, int]] = {
     "exits: follow the position": 1,
     "exits: outlast a partly filled entry": 1,
     "fair access: stops and pegs wait": 1,
-    "fair access: own orders wait behind": 1,
+    "fair access: own orders wait behind": 6,
     "routing: CumQty of a fill": 3,
 }
 """The seed that is tried first. A change of the product or of a feature may move it."""

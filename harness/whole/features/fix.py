@@ -64,7 +64,7 @@ def expected_fix_reports(truth: Truth, owner: str | None = None, since: int = 0)
             rows.append((event.cl_ord_id, event.orig_cl_ord_id, status))
         elif not is_duplicate(event):
             order = (name, str(event.order_id or "NONE"), event.account, event.symbol)
-            follows = isinstance(event, e.OrderReduced) and event.link
+            follows = isinstance(event, e.OrderReduced) and (event.link or event.prevented)
             exec_type = "D" if follows else _EXEC_TYPES.get(type(event), status)
             kind = (str(event.side), str(event.time_in_force), exec_type)
             has_limit = event.order_type != OrderType.PEGGED or isinstance(event, _WITH_THE_LIMIT)
