@@ -79,6 +79,7 @@ class Broker:
         """How often each thing has happened, so that a run can show that it was not idle."""
         self._fees = 0
         self._from_outside: Holding = Counter()
+        self._fills: defaultdict[int, list[Side]] = defaultdict(list)  # at other venues
         self._busted = Side("", Counter(), 0, 0)  # the latest
         self._market_prices: dict[str, set[int]] = defaultdict(set)
         self._rebased: set[str] = (
@@ -203,14 +204,14 @@ class Broker:
         self._fees += event.fee
         if event.is_correction:  # it takes the place of the fill that was busted last
             side = replace(self._busted, led_to=reduce(after_action, self._busted.actions, moved))
-            self.trades[event.fill_number].append(replace(side, opened=0))
+            self._fills[event.fill_number].append(replace(side, opened=0))
             self._owes(account).update(side.led_to)
             self.held[account].update(moved)
             return
         self._owe_too(account, moved)
         self._move(account, moved, "a fill")
         opened = (event.last_qty - closing) * price
-        self.trades[event.fill_number].append(Side(account, moved, opened, self.day))
+        self._fills[event.fill_number].append(Side(account, moved, opened, self.day))
         if event.link and Link(*event.link).role != LinkRole.ENTRY:
             self.seen["fills of exits at venues"] += 1
             self._check_exit(event)
@@ -328,7 +329,7 @@ class Broker:
     def on_CorporateActionApplied(self, event: Any) -> None:
         for account in self._members:
             self._owed[account] = after_action(self._owes(account), event)
-        for sides in self.trades.values():
+        for sides in (*self.trades.values(), *self._fills.values()):
             for side in sides:
                 if side.led_to[event.symbol]:
                     side.led_to = after_action(side.led_to, event)
@@ -347,7 +348,8 @@ class Broker:
         self.on_CorporateActionApplied(SimpleNamespace(**event._asdict() | terms | more))
 
     def on_ExecutionBusted(self, event: Any) -> None:
-        account, sides = event.account, self.trades[event.match_number or event.fill_number]
+        account = event.account
+        sides = self._fills[event.fill_number] if event.venue else self.trades[event.match_number]
         shares = event.last_qty if event.side == BUY else -event.last_qty
         is_buy = event.side == BUY
         # The two sides of a trade with oneself are told apart by what they have paid.
