@@ -85,7 +85,8 @@ class _Sniper:
     ) -> str:
         name = next(self._names)
         order: Any = self._symbol, int(side), int(kind), int(time), shares, price, tuple(terms)
-        self._world.nodes.submit((CommandKind.ENTER_ORDER, session, 0, "", name, *order))
+        account = session.replace("CLIENT", "ACC")
+        self._world.nodes.submit((CommandKind.ENTER_ORDER, session, 0, account, name, *order))
         return name
 
 
