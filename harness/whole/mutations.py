@@ -17,6 +17,7 @@ from marketdata.gap_filler import GapFiller
 from oms.accounts.ledger import Position
 from oms.events import EventKind
 from oms.handlers import children
+from oms.state.routing import Routing
 from oms.trading import delays, protection, special_trading, stop_losses
 from posttrade.clearing import trades
 from posttrade.store import mapping
@@ -107,6 +108,14 @@ MISTAKES: Final = (
         noticed_by="trades_through_protected_prices",
     ),
     Mutation(
+        "routing: the next price",
+        "the rest of an order takes a worse price while a venue may have more shares",
+        Routing,
+        "answers_soon",
+        always(False),
+        noticed_by="better_prices_that_routing_passed",
+    ),
+    Mutation(
         "nodes: a stop-loss waits",
         "a stop-loss that finds no shares is canceled",
         stop_losses,
@@ -167,6 +176,7 @@ FOUND_AT: Final[dict[str, int]] = {
     "store: busted executions": 3,
     "ledger: fees of a bust": 3,
     "protection: the resting order": 3,
+    "routing: the next price": 3,
     "nodes: a stop-loss waits": 2,
     "exits: follow the position": 1,
     "exits: outlast a partly filled entry": 1,

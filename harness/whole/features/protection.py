@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import asyncio
+from collections.abc import Callable
 from itertools import count
 from random import Random
 from typing import Any, Final
@@ -91,14 +92,21 @@ async def trade_through_a_venue(world: World, chance: Random) -> None:
             await asyncio.sleep(BETWEEN_S / 4)
 
 
-def _judged(world: World) -> ProtectedPrices:
-    prices = ProtectedPrices()
+def in_log_order(
+    world: World, report: Callable[[Any, int], None], take: Callable[[Any, int], None]
+) -> None:
+    """Give each ReportVenue to `report` and each event to `take`, with their times."""
     for _, time_ns, values in world.events:
         event = decode(values)
         if isinstance(event, VenueReportRefused) and event.child_id == _NO_CHILD:
-            prices.report(world.price_reports[int(event.exec_id)], time_ns)
+            report(world.price_reports[int(event.exec_id)], time_ns)
         else:
-            prices.take(event, time_ns)
+            take(event, time_ns)
+
+
+def _judged(world: World) -> ProtectedPrices:
+    prices = ProtectedPrices()
+    in_log_order(world, prices.report, prices.take)
     return prices
 
 

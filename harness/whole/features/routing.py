@@ -6,13 +6,13 @@ import asyncio
 from random import Random
 
 from harness.whole.client import Client, Rows
+from harness.whole.features.best_price import report_of
 from harness.whole.features.protection import report_prices, set_routing
 from harness.whole.registry import before_round, clients, operation, tally
+from harness.whole.trader import TICK
 from harness.whole.truth import money
 from harness.whole.world import BETWEEN_S, PATIENCE_S, World
 from oms import events as e
-from oms.commands import CommandKind
-from oms.events.routing import OF_THE_ROUTER
 
 
 class Venues(Client):
@@ -30,14 +30,12 @@ class Venues(Client):
 
     def _quote(self) -> None:
         world, chance = self.world, self.chance
-        rows = []
-        for symbol in world.symbols:
-            bid = (world.truth.prices.get(symbol, 100_0000) // 100 + chance.randint(-2, 1)) * 100
-            rows.append((symbol, bid, 60, bid + 100, 60))
-        venue = chance.choice(("NORTH", "SOUTH"))
-        report_prices(
-            world, (CommandKind.REPORT_VENUE, OF_THE_ROUTER, venue, True, 300, tuple(rows))
+        last = {each: world.truth.prices.get(each, 100_0000) // TICK for each in world.symbols}
+        middles = {symbol: (ticks + chance.randint(-1, 1)) * TICK for symbol, ticks in last.items()}
+        venue, sizes = chance.choice(
+            (("NORTH", (chance.choice((7, 60)), 60, 60)), ("SOUTH", (60,)))
         )
+        report_prices(world, report_of(venue, middles, sizes))
 
     async def told(self) -> Rows:
         return [], []
