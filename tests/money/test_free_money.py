@@ -16,7 +16,7 @@ MUST_HAPPEN = (
     *("WITHDRAWAL", "TRANSFER", "SPLIT", "DIVIDEND", "MERGER", "SPIN_OFF", "CASH_IN_LIEU"),
     "RIGHTS_ASSIGNMENT",
 )
-ALL_KINDS = 11
+ALL_KINDS = 51
 """A seed with linked, delayed and routed orders, under protection."""
 CORRECTIONS = {
     "purchases_stay_within_holds": "cash account overdrawn",
