@@ -6,16 +6,13 @@ module has all else that the state knows about it.
 
 from __future__ import annotations
 
-from collections import Counter, OrderedDict
+from collections import Counter
 from collections.abc import Iterable, Iterator, Sequence
 from dataclasses import dataclass, field
 from enum import IntEnum
-from typing import TYPE_CHECKING, Any, Final, NamedTuple
+from typing import Any, Final, NamedTuple
 
 from sortedcontainers import SortedList
-
-if TYPE_CHECKING:  # every command reads AccessRule, and the ledger takes long to load
-    from oms.state.order_state import Order
 
 MILLISECOND_NS: Final = 1_000_000
 LONGEST_WAIT_MS: Final = 1_000
@@ -31,21 +28,6 @@ class AccessRule(NamedTuple):
     symbol: str
     delay_ms: int = 0
     batch_ms: int = 0
-
-
-class DelayedOrders(OrderedDict[int, "Order"]):
-    """The waiting orders of an instrument by order_id, in the sequence of their turns."""
-
-    __slots__ = ("floors",)
-
-    def __init__(self) -> None:
-        super().__init__()
-        self.floors: dict[int, int] = {}
-        """By order_id: the lowest price of each sale, at which its margin counts meanwhile."""
-
-
-def is_delayed(order: Order) -> bool:
-    return isinstance(order.level, DelayedOrders)
 
 
 def line_of(order_id: int) -> str:

@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+from collections import OrderedDict
 from collections.abc import Sequence
 from enum import IntEnum
 from typing import Any, Final
@@ -11,7 +12,6 @@ from matching.types import BUY, FOR_AUCTIONS, PEGGED, STOPS, BookOrder, TimeInFo
 from oms.accounts.ledger import Position
 from oms.events import CancelReason, OrdStatus
 from oms.linked_orders import Link, LinkRole
-from oms.state.fair_access import DelayedOrders
 from oms.terms import NO_TERMS, Instruction, Terms, as_terms
 
 
@@ -378,6 +378,21 @@ class LinkedOrder(SpecialOrder):
         *others, ((name, *numbers), self.holds_nothing) = values
         self.link = Link(name.decode("utf-8", "surrogatepass"), *numbers)
         super().set_special_values(others, firm)
+
+
+class DelayedOrders(OrderedDict[int, Order]):
+    """The waiting orders of an instrument by order_id, in the sequence of their turns."""
+
+    __slots__ = ("floors",)
+
+    def __init__(self) -> None:
+        super().__init__()
+        self.floors: dict[int, int] = {}
+        """By order_id: the lowest price of each sale, at which its margin counts meanwhile."""
+
+
+def is_delayed(order: Order) -> bool:
+    return isinstance(order.level, DelayedOrders)
 
 
 def is_liquidation(order: Order) -> bool:

@@ -16,9 +16,15 @@ from matching.stop_orders import StopOrders
 from matching.types import BUY, SELL, Side, is_within
 from oms.events import RejectReason, TradingState
 from oms.price import BASIS_POINTS, HIGHEST_PRICE
-from oms.state.fair_access import Access, DelayedOrders
+from oms.state.fair_access import Access
 from oms.state.order_set import OrderSet
-from oms.state.order_state import LinkedOrder, Order, SpecialOrder, is_triggered_stop_loss
+from oms.state.order_state import (
+    DelayedOrders,
+    LinkedOrder,
+    Order,
+    SpecialOrder,
+    is_triggered_stop_loss,
+)
 from oms.state.price_protection import PriceProtection
 from oms.state.reference_data import Instrument
 

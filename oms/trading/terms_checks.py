@@ -23,8 +23,8 @@ from matching.types import (
 )
 from oms.events import RejectReason, TradingState
 from oms.price import HIGHEST_PRICE
-from oms.state.fair_access import WaitKind, is_delayed
-from oms.state.order_state import Order, SpecialOrder, terms_of
+from oms.state.fair_access import WaitKind
+from oms.state.order_state import Order, SpecialOrder, is_delayed, terms_of
 from oms.state.trading_state import COLLECTING, Listing
 from oms.terms import Instruction
 from oms.trading.risk import Refusal
