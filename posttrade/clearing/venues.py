@@ -14,6 +14,7 @@ from oms.accounts.limits import AccountType
 from oms.events import (
     AccountBooked,
     BookingReason,
+    Event,
     EventKind,
     ExecutionBusted,
     OrderExecutedAway,
@@ -61,9 +62,9 @@ def take_bust(state: State, busted: ExecutionBusted) -> None:
     sides = _, other = _sides(state, busted, 1)
     mirror(state, sides)
     for symbol, note, amount, shares in busted.adjustments:
-        head = int(EventKind.ACCOUNT_BOOKED), "", 0, other.account
-        moved = int(BookingReason.BUST_ADJUSTMENT), -amount, symbol, -shares, 0, 0, 0
-        take_booking(state, AccountBooked(*head, *moved, busted.fill_number, note))
+        head = int(EventKind.ACCOUNT_BOOKED), "", 0, other.account, BookingReason.BUST_ADJUSTMENT
+        fields: Event = (*head, -amount, symbol, -shares, 0, 0, 0, busted.fill_number, note)
+        take_booking(state, AccountBooked(*fields))
 
 
 def hand_over(state: State, date: int) -> None:
