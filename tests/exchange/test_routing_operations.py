@@ -94,12 +94,12 @@ async def test_routing_and_an_index_outlast_a_restore(tmp_path):
 
 async def restore_and_go_on(home, backup) -> None:
     config, ann = home.exchange.config, await home.add_user("ann")
-    bob = await home.add_user("bob", "ACC2")
+    bob, cy = await home.add_user("bob", "ACC2"), await home.add_user("cy", "ACC3")
     body = {"symbol": "AAPL", "qty": "10", "side": "buy", "type": "market", "time_in_force": "day"}
 
     async def move_index(price: str, level: str) -> list:
-        await order(home, bob, "MSFT", "SELL", 1, price)
-        await order(home, bob, "MSFT", "BUY", 1, price)
+        await order(home, bob, "MSFT", "SELL", 10, price)
+        await order(home, cy, "MSFT", "BUY", 10, price)
         return await index_at(home, bob, level)
 
     assert await trade_at_the_venue(home, ann, "POST", "/v2/orders", body) == 10
