@@ -51,7 +51,7 @@ class ExitWatch:
                 self._children[event.child_id] = event.order_id
             elif isinstance(event, ChildEnded):
                 del self._children[event.child_id]
-            elif isinstance(event, e.AccountBooked):
+            elif type(event) is e.AccountBooked:  # not its copies for the sessions
                 self.held[event.account, event.symbol] += event.quantity
             elif isinstance(event, OF_AN_ORDER):
                 self._take_order(event)
