@@ -9,9 +9,12 @@ from collections import Counter, defaultdict
 from fractions import Fraction
 from math import ceil, floor, trunc
 
+from naive_trading import LIVE
+
 SPLIT, DIVIDEND, SPIN_OFF, MERGER, EXPIRY, RIGHTS = range(1, 7)
 REFUSED = [(86, "", "?")]
 HALTED = 3
+BY_DIVIDEND = 3
 
 
 def add(position, change, value):
@@ -135,14 +138,68 @@ class NaiveActions:
         if ends:
             instrument.update(held=(1, ""), until=None, ended=True)
             return events + self.put_status(0, "", symbol, HALTED)
-        return events + self.begin_cancel(
+        fall = ceil(Fraction(action["payout"], instrument["tick"])) * instrument["tick"]
+        mine = [order for order in self.live if order["symbol"] == symbol]
+        spared = [order for order in mine if kind == DIVIDEND and self.outlasts(order, fall)]
+        spared_ids = {order["id"] for order in spared}
+        events += self.begin_cancel(
             29,
             list(self.sessions),
-            lambda order: order["symbol"] == symbol,
+            lambda order: order["symbol"] == symbol and order["id"] not in spared_ids,
             before=lambda count: [(17, "", "", symbol, 0, count, 0, "", "")],
             whose="all",
             symbol=symbol,
         )
+        for order in sorted(spared, key=self.place_in_adjustment):
+            if order["status"] in LIVE and self.falls(order):
+                self.follow_dividend(order, fall, events)
+        return events
+
+    # "Open orders" in docs/reference/corporate-actions.md
+
+    def falls(self, order):
+        """A purchase with a limit, or a stop order that sells and has a price left."""
+        if self.waits_for_trigger(order):
+            return order["side"] != 1
+        return order["price"] > 0 and (order["side"] == 1 or order["kind"] == 4)
+
+    def outlasts(self, order, fall):
+        if order["tif"] not in (1, 6) or order["kind"] == 80:
+            return False
+        if self.waits_for_trigger(order):
+            return order["side"] == 1 or order["stop"] > fall
+        return not (order["side"] == 1 and 0 < order["price"] <= fall)
+
+    def place_in_adjustment(self, order):
+        if order["where"] == "book":
+            return 0, self.is_hidden(order), self.is_conditional(order), order["time"]
+        if order["where"] == "stop":
+            return 1, -order["stop"], order["ref"]
+        return 2, ("triggered", "collected", "waiting").index(order["where"]), order.get("time", 0)
+
+    def follow_dividend(self, order, fall, events):
+        instrument, old = self.instruments[order["symbol"]], order["ref"]
+        if order["price"]:
+            order["price"] = order["limit"] = max(order["price"] - fall, instrument["tick"])
+        if self.waits_for_trigger(order):
+            order["stop"] -= fall
+            order["terms"]["stop"] = order["terms"]["stop"] and order["stop"]
+        self.last_number += 1
+        order["ref"] = self.last_number
+        order["held"] = max(order["price"], 0 if order["side"] == 1 else order["held"])
+        events.append(self.adjusted(order, BY_DIVIDEND))
+        is_displayed = order["where"] == "book" and not self.is_hidden(order)
+        if order["where"] not in ("book", "collected"):
+            return
+        meets = self.opponents(order, order["price"]) and not self.is_conditional(order)
+        if meets or order["where"] == "collected":
+            order["shown"] = 0
+            self.collect(order)
+            events += [(32, "", instrument["locate"], old)] * is_displayed
+        else:
+            self.rest(order)
+            moved = (33, "", instrument["locate"], old, order["ref"], *self.added(order)[-2:])
+            events += [moved] * is_displayed
 
     def worth_of(self, instrument):
         return self.mark_price(instrument)
