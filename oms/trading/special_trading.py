@@ -1245,8 +1245,8 @@ class SpecialTrading:
         state, listing, order = self.state, self.listing, turn.order
         if turn.stage == _PROBE or turn.counted or not protection.applies(state, listing):
             return True
-        if turn.stage == _SWEEP and protection.trades_at_once(order):
-            return True
+        if turn.stage == _SWEEP and (protection.trades_at_once(order) or not order.leaves_qty):
+            return True  # an order without shares trades no more, and its turn cannot wait
         reserves = listing.in_turn  # a sweep would take them whatever its limit is
         is_stale = reserves and protection.is_protected_against(state, listing, reserves[0].price)
         if is_stale and not self._refresh():

@@ -138,3 +138,22 @@ def test_many_passed_orders_leave_in_pieces_before_the_next_order_trades(monkeyp
     assert [reason for each in canceled for reason in each] == [CancelReason.TRADE_THROUGH] * 40
     assert max(map(len, canceled)) <= 11
     assert machine.state.listings["AAPL"].book.best_ask == PRICE
+
+
+@pytest.mark.parametrize("side", [1, 2])
+def test_a_filled_order_ends_its_turn_before_the_odd_lots_behind_it(monkeypatch, side):
+    """A snapshot could not be restored if the order waited for their withdrawal."""
+    monkeypatch.setattr(work, "UNITS_TOGETHER", 60)
+    monkeypatch.setattr(work, "FEW_ORDERS", 1)
+    machine, away = Machine(), TICK * (3 - 2 * side)
+    bid, ask = sorted((PRICE - away, PRICE - 5 * away))
+    resting = [order(f"N{n}", side, 1 if n else 20, PRICE) for n in range(10)]
+    taker = order("T", 3 - side, 20, PRICE - 9 * away, instructions=Instruction.ROUTABLE)
+    for time_ns, command in enumerate([*START, *resting, quote("B", bid, 10, ask, 10), taker], 1):
+        events = [*machine.apply(command, time_ns)]
+    while machine.state.work.waiting:
+        machine = Machine.restore(machine.snapshot_parts())
+        time_ns += 1
+        events += machine.apply((Kind.CONTINUE_WORK,), time_ns)
+    assert [each for each in events if each[0] == EventKind.ORDER_CANCELED] == []
+    assert sum(getattr(decode(each), "last_qty", 0) for each in events) == 2 * 20
