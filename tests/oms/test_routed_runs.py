@@ -126,7 +126,10 @@ def _play_among_all_commands(seed: int, count: int, has_lists: bool = False) -> 
             command = of_a_router(random, machine.state, corrects=seed != 2)
         else:
             command = with_routing(random, source.next())
-        for event in map(decode, machine.apply(in_a_log(command), source.time_of(number))):
+        made = [*machine.apply(in_a_log(command), source.time_of(number))]
+        if machine.state.waiting.count > 10:  # some sources hardly ever continue the work
+            made += machine.apply((Kind.CONTINUE_WORK,), source.time_of(number) + 1)
+        for event in map(decode, made):
             events.append(event)
             seen[type(event).__name__] += 1
             if getattr(event, "is_correction", False):  # its order may be canceled
@@ -183,7 +186,9 @@ def test_lists_keep_their_promise_and_their_exits_under_protection(seed, small_e
         (Kind.RESUME_TRADING, "", ""),
     )
     machine.apply_all(start, 1)
-    for number in range(2, 800):
+    for number in range(2, 4_000):
+        if number >= 800 and stops_waiting:
+            break
         command = in_a_log(around_lists(random, machine.state, number))
         events += machine.apply_all([command, (Kind.CONTINUE_WORK,)], number)
         exits = machine.state.listings["AAPL"].exits
