@@ -274,8 +274,9 @@ def _book(state: ExchangeState, child: Child) -> list[Event]:
         if order.position is not None:
             order.position.account.review_after_trade()  # a call may have waited for this
             order.position.check_exits()  # and so may an exit that is too large
-        trading.continue_parent(order)
-    elif routing.parents[child.order_id].awaited:
+    trading.stop_routed_entry(order)
+    parent = routing.parents.get(child.order_id)
+    if parent is not None and (child.has_ended or parent.awaited):
         trading.continue_parent(order)
     events = trading.settle()
     note_order(state, order)

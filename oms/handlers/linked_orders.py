@@ -189,8 +189,8 @@ def _refusal_of_orders(
     if refusal is not None or guard is None:
         return refusal, None
     first, *others = orders
-    is_oco = first.link.order_class == OrderClass.OCO
-    if is_oco and state.rules.exits_follow_positions and (found := refusal_of_oco(first, position)):
+    needs_shares = first.link.order_class == OrderClass.OCO and state.rules.exits_follow_positions
+    if needs_shares and (found := refusal_of_oco(state, first, position)):
         return found, None
     if refusal := refusal_of_entry_by_account(state, guard, first, listing):
         return refusal, first

@@ -185,6 +185,8 @@ class Listing:
     """Stop orders, and exits of filled entries, that await their turn. This, `exits` and
     `for_close` are keyed by order_id."""
     exits: dict[int, SpecialOrder] = field(default_factory=dict)  # held until their entries fill
+    held_exits: dict[str, dict[int, LinkedOrder]] = field(default_factory=dict)
+    """By account and order_id: the exits that are not activated yet, wherever they wait."""
     pegs: OrderSet = field(init=False)  # in reference number order
     pegged_to: tuple[int | None, int | None] | None = None
     """The best prices for which `pegs` are priced; None: they may be stale."""
@@ -287,11 +289,20 @@ class Listing:
             self.special.add(order)
         if order.has_minimum_qty:
             self.minimum_quantity.add(order)
+        if isinstance(order, LinkedOrder) and order.link.is_held:
+            self.held_exits.setdefault(order.account, {})[order.order_id] = order
 
     def forget(self, order: Order) -> None:
         """Unregister an order that is closed or being replaced."""
         for known in (self.special, self.pegs, self.minimum_quantity):
             known.discard(order)
+        if self.held_exits:
+            self.forget_held(order)
+
+    def forget_held(self, order: Order) -> None:
+        held = self.held_exits.get(order.account)
+        if held and held.pop(order.order_id, None) is not None and not held:
+            del self.held_exits[order.account]
 
     def is_leaving(self, order: Order) -> bool:
         """Whether an order must not trade because its owner is halted."""

@@ -24,6 +24,7 @@ from oms.terms import NO_TERMS, Terms
 from oms.trading.account_checks import refusal_of_funds
 from oms.trading.exit_sizes import closable, needs_no_cover, without_exits
 from oms.trading.risk import Refusal
+from oms.trading.work import spend
 
 _TIMES: Final = (DAY, int(TimeInForce.GTC))
 
@@ -127,11 +128,28 @@ def refusal_of_list(orders: Sequence[LinkedOrder], listing: Listing, held: int) 
     return _refusal_of_stop_price(side, stop.stop_price, bounds)
 
 
-def refusal_of_oco(order: LinkedOrder, position: Position | None) -> Refusal | None:
+def _with_held_exits(state: ExchangeState, order: Order) -> int:
+    """The shares that the account's entries have got, and whose exits on the side of this order are
+    not active yet."""
+    held = state.listings[order.symbol].held_exits.get(order.account, {})
+    spend(state, len(held))
+    shares: dict[int, int] = {}
+    for each in held.values():
+        if (each.side == BUY) == (order.side == BUY):
+            entry_id = each.link.first_order_id
+            entry = state.sessions[each.owner].open_orders.get(entry_id)
+            shares[entry_id] = min(each.leaves_qty, entry.cum_qty if entry else each.leaves_qty)
+    return sum(shares.values())
+
+
+def refusal_of_oco(
+    state: ExchangeState, order: LinkedOrder, position: Position | None
+) -> Refusal | None:
     """Reject an OCO for shares that the account lacks, or that have exits already."""
     side, quantity = order.side, order.quantity
     held = 0 if position is None else closable(position, side)
-    free = 0 if position is None else max(without_exits(position, side), 0)
+    free = 0 if position is None else without_exits(position, side)
+    free = max(free - _with_held_exits(state, order), 0)
     if quantity <= free:
         return None
     kind = f"{'short' if side == BUY else 'long'} position"

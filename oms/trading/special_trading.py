@@ -507,7 +507,9 @@ class SpecialTrading:
             listing.remember(order)
             if isinstance(order, LinkedOrder) and order.link.is_held:
                 self._wait_for_entry(order)
-                return
+                if order.level is not listing.stops:
+                    return
+                listing.take_out(order)  # the last trade may have reached its new stop price
             if order.is_waiting_stop:
                 self._wait_for_trigger(order)
                 return
@@ -1094,6 +1096,20 @@ class SpecialTrading:
         else:
             self._wait_for_entry(stop)
 
+    def stop_routed_entry(self, entry: Order) -> None:
+        """Cancel the rest of an entry if the last price has reached its stop-loss. A fill at a
+        venue sets no price, so it triggers nothing by itself."""
+        state, listing, last_price = self.state, self.listing, self.listing.last_price
+        is_open = entry.leaves_qty and not state.routing.is_canceling(entry.order_id)
+        if not (is_open and last_price and isinstance(entry, LinkedOrder)):
+            return
+        for stop in others_of(state, entry):
+            watches = stop.link.is_held and stop.level is listing.stops
+            if watches and is_within(stop.stop_price, stop.side, last_price):
+                listing.take_out(stop)
+                self._stop_entry(stop, entry)
+                self.collect_triggered(2 * len(listing.triggered))
+
     def _make_room(self, order: LinkedOrder) -> bool:
         """Prepare the first exit of a list for its activation. It gets the shares of its position
         that have no exit, and the account's other orders for them give way if it cannot cover both.
@@ -1136,6 +1152,7 @@ class SpecialTrading:
             self._end(order, reason)
             return None
         order.link = order.link._replace(is_held=0)
+        listing.forget_held(order)
         order.order_reference_number = self.state.take_order_number()
         self.report(reports.order_event(EventKind.ORDER_ACTIVATED, order), order)
         if delays.waits_on_arrival(self.state, listing, order):

@@ -142,7 +142,7 @@ class NaiveLinks(NaiveExchange):
             has = 0 if self.revalue is None else self.shares(first["account"], first["symbol"])
             if has * (1 if first["side"] == 1 else -1) < 0:
                 return BROKEN_RULE
-        elif self.revalue is not None and first["quantity"] > self.without_exits(first):
+        elif self.revalue is not None and first["quantity"] > self.free_for_oco(first):
             return BROKEN_RULE
         unwanted = [name for name in TERMS if name not in ("stop", "group", "action")]
         fits = (
@@ -205,7 +205,8 @@ class NaiveLinks(NaiveExchange):
     def place(self, order, events, old=None):
         if order.pop("is_renewed", False):
             self.follow(order, events)
-        if not order.get("is_held"):
+        is_armed = order.get("role") == LOSS and self.has_shares(order["list"][0])
+        if not order.get("is_held") or (is_armed and order["list"][0]["status"] in LIVE):
             super().place(order, events, old)
         elif order["list"][0]["status"] in LIVE:
             self.wait_for_entry(order)
@@ -357,6 +358,16 @@ class NaiveLinks(NaiveExchange):
     def without_exits(self, order):
         alike = [o for o in self.active_exits() if self.place_of(o) == self.place_of(order)]
         return self.closable(order) - sum(map(self.leaves, alike))
+
+    def free_for_oco(self, order):
+        """The shares of an entry have exits from their fill on, also while these are held."""
+        held = [o for o in self.live if o.get("is_held") and o["status"] in LIVE]
+        shares = {
+            o["list"][0]["id"]: min(self.leaves(o), self.fields(o["list"][0])[10])
+            for o in held
+            if self.place_of(o) == self.place_of(order)
+        }
+        return self.without_exits(order) - sum(shares.values())
 
     def lower_exits(self, order, left, events):
         if left <= 0:
