@@ -16,6 +16,7 @@ from oms.state.routing import NO_QUOTE, Child, Levels, Quote, Venue
 from oms.state.work import JobKind
 from oms.trading.protection import follow_venues
 from oms.trading.routing import NO_ODD_LOTS
+from oms.trading.venue_moves import route_passed
 from oms.trading.work import spend, start_job
 
 _MOST_SHARES: Final = 2**32 - 1
@@ -50,7 +51,8 @@ def report_venue(state: ExchangeState, command: Command) -> list[Event]:
     symbols = [row[0] for row in rows]
     if not was_usable and state.routing.is_usable(venue, state.last_time_ns):
         symbols += venue.quotes  # its earlier prices count again
-    return follow_venues(state, filter(None, map(state.listings.get, dict.fromkeys(symbols))))
+    listings = list(filter(None, map(state.listings.get, dict.fromkeys(symbols))))
+    return follow_venues(state, listings) + route_passed(state, listings)
 
 
 def reporting_venue(state: ExchangeState, session: str, name: str) -> Venue | None:

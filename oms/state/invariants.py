@@ -24,7 +24,7 @@ _MEANINGS_WITHOUT_ORDER: Final = (*_FILLED, *_NOT_FILLED, NAMES_NO_ORDER)
 def check_invariants(state: ExchangeState) -> None:
     for symbol, listing in state.listings.items():
         assert listing.instrument.symbol == symbol, f"{listing.instrument} is listed as {symbol}"
-        listing.check_invariants()
+        listing.check_invariants(listing.symbol in state.routing.beyond_band)
         for order in listing.open_orders():
             _check_open_order(state, order, listing)
     for session in state.sessions.values():

@@ -131,7 +131,7 @@ class Routing:
 
     __slots__ = (
         *("answer_ms", "children", "due", "old_fills", "parents", "protects"),
-        *("round_lots", "venues"),
+        *("beyond_band", "round_lots", "tries", "venues"),
     )
 
     def __init__(self, rows: Iterable[Sequence[Any]] = ()) -> None:
@@ -145,6 +145,11 @@ class Routing:
         self.due: dict[int, None] = {}
         """The children whose reports wait for their busy instruments."""
         self.old_fills: OrderedDict[tuple[int, str], None] = OrderedDict()
+        self.beyond_band: dict[str, int] = {}
+        """By symbol: since when the protected prices lie beyond the instrument's own band."""
+        self.tries: OrderedDict[int, tuple[int, int]] = OrderedDict()
+        """By order_id, for recent orders that have left the book for a venue: their executed
+        shares, and how often they have left with these."""
         for what, *values in rows:
             self._restore(what, as_tuples(values))
 
@@ -168,6 +173,8 @@ class Routing:
             yield "parent", order_id, *(values if parent.awaited else values[:-1])
         yield from (("due", child_id) for child_id in self.due)
         yield from (("fill", *key) for key in self.old_fills)
+        yield from (("beyond", *each) for each in self.beyond_band.items())
+        yield from (("tries", order_id, *each) for order_id, each in self.tries.items())
 
     def _restore(self, what: str, values: tuple[Any, ...]) -> None:
         match what:
@@ -190,6 +197,10 @@ class Routing:
                 self.due[self.children[values[0]].child_id] = None
             case "fill":
                 self.old_fills[values] = None
+            case "beyond":
+                self.beyond_band[values[0]] = values[1]
+            case "tries":
+                self.tries[values[0]] = values[1], values[2]
             case _:
                 raise ValueError(f"routing has no row {what!r}")
 

@@ -385,9 +385,10 @@ class Listing:
             return None
         return lambda price: protection.free_range(now_ns, price)
 
-    def check_invariants(self) -> None:
+    def check_invariants(self, follows_venues: bool = False) -> None:
         band = price_band(self.auction_reference, self.instrument.price_band_bps)
-        assert self.has_luld or band == (self.band_low, self.band_high), f"the band is not {band}"
+        is_elsewhere = self.has_luld or follows_venues
+        assert is_elsewhere or band == (self.band_low, self.band_high), f"the band is not {band}"
         if self.trading_state == TradingState.TRADING and not self.is_busy:
             self.books.check_invariants(is_bounded=self.has_range)
             assert not self.triggered, "triggered orders have not had their turn"

@@ -17,7 +17,7 @@ from oms.state.exchange_state import ExchangeState
 from oms.state.order_state import LinkedOrder, Order
 from oms.state.price_protection import PriceProtection, luld_band
 from oms.state.trading_state import COLLECTING, TRADING, Listing
-from oms.trading import reports, stop_losses
+from oms.trading import reports, stop_losses, venue_moves
 from oms.trading.auction_orders import read_result
 from oms.trading.auctions import collar, is_beyond_collar, is_over, stages_for_the_close, uncross
 from oms.trading.cancels import finish_cancels
@@ -144,8 +144,14 @@ def _enter_state(turn: StageRun, trading_state: int, reason: str, pause_ends_ns:
     if pause_ends_ns:
         listing.held = (trading_state, reason)
     turn.spend(_STATE_UNITS)
-    if listing.protection is not None and (begins or auction_price):
-        listing.protection.start(state.last_time_ns, auction_price)
+    if state.routing.beyond_band.pop(listing.symbol, None) is not None:
+        listing.set_collar()
+    if (protection := listing.protection) is not None and (begins or auction_price):
+        protection.start(state.last_time_ns, auction_price)
+        if listing.has_luld and not auction_price:  # or it would need one pause for each band
+            band = band_at(state, listing, protection, state.last_time_ns)
+            if price := venue_moves.price_beyond(state, listing, band):
+                protection.reference_price = price
         if cancels := set_band(turn):
             return (*cancels, stage(StageKind.ANNOUNCE_STATE, begins))
     return _announce_state(turn, begins)

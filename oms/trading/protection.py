@@ -116,7 +116,7 @@ def passed_orders(state: ExchangeState, listing: Listing, side: int, limit: int)
         price = protected_price(state, listing, other) if is_within(best, side, limit) else 0
         if not (price and is_better(best, price, other)):
             break
-        if price != odd_at and _displays_a_round_lot(state, listing, other, price):
+        if price != odd_at and displays_a_round_lot(state, listing, other, price):
             break
         odd_at = price
         yield next(listing.book.orders(other))
@@ -124,7 +124,7 @@ def passed_orders(state: ExchangeState, listing: Listing, side: int, limit: int)
         yield order
 
 
-def _displays_a_round_lot(state: ExchangeState, listing: Listing, side: int, price: int) -> bool:
+def displays_a_round_lot(state: ExchangeState, listing: Listing, side: int, price: int) -> bool:
     """Whether this exchange's own quote crosses a protected price. O(round lot)."""
     missing = round_lot(state, listing)
     for order in listing.book.orders(side):

@@ -38,6 +38,7 @@ from oms.state.order_state import (
     Order,
     SpecialOrder,
     is_liquidation,
+    is_triggered_stop_loss,
     terms_of,
 )
 from oms.state.routing import NO_QUOTE, Child, Parent, Venue
@@ -166,10 +167,14 @@ def _offers(state: ExchangeState, listing: Listing, side: int) -> Iterator[Offer
             yield Offer(venue, price, shares)
 
 
-def has_protected_offer(state: ExchangeState, listing: Listing, side: int, limit: int) -> bool:
-    """Whether a new auto-routed order with this limit would find shares at a venue."""
+def has_protected_offer(
+    state: ExchangeState, listing: Listing, side: int, limit: int, *, at_limit: bool = False
+) -> bool:
+    """Whether a new auto-routed order with this limit would find shares at a venue. Only a
+    stop-loss takes them `at_limit`."""
     offers = _offers(state, listing, side) if state.routing.protects else ()
-    return any(each.price != limit and is_within(each.price, side, limit) for each in offers)
+    prices = (each.price for each in offers if at_limit or each.price != limit)
+    return any(is_within(price, side, limit) for price in prices)
 
 
 def _taken_offers(state: ExchangeState, listing: Listing, side: int) -> Iterator[Offer]:
@@ -215,7 +220,8 @@ def best_offers(
         return []
     if not (is_asked or routing.protects):
         return []
-    if are_taken or not is_asked:
+    takes_limit = is_asked or (is_triggered_stop_loss(order) and state.rules.stop_losses_wait)
+    if are_taken or not takes_limit:
         limit += -1 if side == BUY else 1  # it may trade and rest here at a venue's price
     if side == Side.SELL_SHORT and listing.short_sale_days:
         return []  # a child would sell at a best bid

@@ -19,7 +19,7 @@ from oms.state.price_protection import WINDOW_ROWS, PriceProtection
 from oms.state.protection_rules import ProtectionRules
 from oms.state.trading_state import CLOSED_STATES, NO_ENTRY, TRADING, Listing
 from oms.state.work import JobKind
-from oms.trading import reports, stop_losses
+from oms.trading import reports, stop_losses, venue_moves
 from oms.trading.auctions import collar
 from oms.trading.phases import (
     SETTLE,
@@ -164,7 +164,7 @@ def breaker_levels(state: ExchangeState) -> tuple[int, ...]:
 @stage_of(StageKind.WATCH)
 def _watch(turn: StageRun, done: int) -> Stages:
     """A busy instrument is left to the next tick."""
-    state = turn.state
+    state, beyond_band = turn.state, turn.state.routing.beyond_band
     for listing in next_of(turn, state.listings.values(), done):
         done += 1
         turn.spend(1)
@@ -175,8 +175,14 @@ def _watch(turn: StageRun, done: int) -> Stages:
                 _start_reopening(turn, listing)
         elif listing.protection is not None and listing.trading_state == TRADING:
             turn.submit_for(listing, (stage(StageKind.WATCH_PRICES),))
-        if not listing.is_busy and stop_losses.need_a_tick(state, listing):
+        has_venues = listing.away_bid or listing.away_ask or listing.symbol in beyond_band
+        if not listing.is_busy and (
+            stop_losses.need_a_tick(state, listing)
+            or (has_venues and venue_moves.band_is_behind(state, listing))
+        ):
             turn.submit_for(listing, (stage(StageKind.FOLLOW_BAND),))
+        if has_venues and not listing.is_busy and venue_moves.has_passed_orders(state, listing):
+            turn.submit_for(listing, venue_moves.ROUTE_PASSED)
         if _has_fallen(state, listing) and not listing.is_busy:
             turn.spend(_CHANGE_UNITS)
             turn.events += restrict_short_sales(state, listing, _DAYS_OF_RESTRICTION)
@@ -186,6 +192,7 @@ def _watch(turn: StageRun, done: int) -> Stages:
 @stage_of(StageKind.FOLLOW_BAND)
 def _follow_band(turn: StageRun) -> Stages:
     turn.spend(_CHANGE_UNITS)
+    venue_moves.follow_with_band(turn.state, turn.listing)
     stop_losses.follow_band(turn.state, turn.listing)
     return (SETTLE,)
 
@@ -223,6 +230,13 @@ def watch_is_due(state: ExchangeState, now_ns: int) -> bool:
     for listing in state.listings.values():
         protection = listing.protection
         if _has_fallen(state, listing) or stop_losses.need_a_tick(state, listing):
+            return True
+        has_venues = listing.away_bid or listing.away_ask
+        if (has_venues or listing.symbol in state.routing.beyond_band) and (
+            venue_moves.band_is_behind(state, listing)
+            or venue_moves.must_pause(state, listing, now_ns)
+            or venue_moves.has_passed_orders(state, listing)
+        ):
             return True
         if listing.phase_ends_ns:
             if now_ns >= listing.phase_ends_ns:
@@ -313,6 +327,8 @@ def _watch_prices(turn: StageRun) -> Stages:
         # If the auction trades nothing, the next band is centered on the limit that was reached.
         is_up = listing.book.best_bid == listing.band_high or listing.band_holds_back(Side.BUY)
         protection.reference_price = listing.band_high if is_up else listing.band_low
+        turn.trading().pause(LIMIT_STATE_PAUSE)
+    elif state.routing.beyond_band and venue_moves.must_pause(state, listing, state.last_time_ns):
         turn.trading().pause(LIMIT_STATE_PAUSE)
     else:
         protection.update_reference(state.last_time_ns)

@@ -1291,7 +1291,7 @@ class SpecialTrading:
             elif order.order_type == PEGGED:
                 listing.take_out(order)
                 order.price, order.level, listing.pegged_to = 0, listing.pegs, None
-            elif self._route_resting(order):
+            elif self.route_resting(order):
                 continue
             elif stop_losses.may_wait(order, self.state.rules):
                 self.set_aside(order)
@@ -1299,7 +1299,7 @@ class SpecialTrading:
                 self.cancel(order, _TRADE_THROUGH)
         return True
 
-    def _route_resting(self, order: Order) -> bool:
+    def route_resting(self, order: Order) -> bool:
         """Send a resting order to a venue with a better price, and return whether it has gone. A
         venue may return an odd lot again and again, so a hidden one would never come to rest."""
         state, listing = self.state, self.listing

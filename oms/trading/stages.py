@@ -138,6 +138,7 @@ class StageKind(IntEnum):
     # Dividends
     ADJUST_ORDERS = 120
     NOTE_ADJUSTED = 121
+    ROUTE_PASSED = 122
 
 
 _PERFORM: Final[dict[int, Callable[..., Stages]]] = {}

@@ -79,7 +79,7 @@ def is_due(state: ExchangeState, listing: Listing, order: Order) -> bool:
     limit, price = limit_of_turn(state, listing, order), listing.books.first_price(order)
     if limit == order.price or (price is not None and is_within(price, order.side, limit)):
         return True
-    return has_protected_offer(state, listing, order.side, limit)
+    return has_protected_offer(state, listing, order.side, limit, at_limit=True)
 
 
 def follow_band(state: ExchangeState, listing: Listing) -> None:
