@@ -84,15 +84,31 @@ def lock_halt(
 ) -> list[Event]:
     """Let a firm's own halt of these sessions last, if it cancels orders in an instrument in which
     orders of the firm wait. Return HaltLocked for each such instrument."""
+    symbols = _symbols_of_halt(state, firm, party, sessions)
+    until_ns = state.locked_halts.lock(party, state.last_time_ns) if symbols else 0
+    return [(int(EventKind.HALT_LOCKED), "", symbol, firm, until_ns) for symbol in symbols]
+
+
+def report_breach(state: ExchangeState, party: Party, sessions: list[Session]) -> list[Event]:
+    """The same for the halt of a breach action, which a firm can cause with its own limits or
+    trades. It needs no lock, because only an operator lifts it."""
+    if not (sessions and state.rules.delays_every_taker):
+        return []
+    firm = sessions[0].account.firm
+    symbols = _symbols_of_halt(state, firm, party, sessions)
+    return [(int(EventKind.HALT_LOCKED), "", symbol, firm, 0) for symbol in symbols]
+
+
+def _symbols_of_halt(
+    state: ExchangeState, firm: str, party: Party, sessions: list[Session]
+) -> list[str]:
     through = state.last_order_reference_number
-    symbols = sorted(
+    return sorted(
         access.rule.symbol
         for access in _of_symbol(state, party.symbol)
         if access.has_orders_of(firm)
         if any(each.count_orders(0, through, access.rule.symbol, 0) for each in sessions)
     )
-    until_ns = state.locked_halts.lock(party, state.last_time_ns) if symbols else 0
-    return [(int(EventKind.HALT_LOCKED), "", symbol, firm, until_ns) for symbol in symbols]
 
 
 def _of_symbol(state: ExchangeState, symbol: str) -> Iterable[Access]:

@@ -20,6 +20,7 @@ from oms.events import Event, EventKind
 from oms.state.exchange_state import ExchangeState
 from oms.state.sessions import Session
 from oms.trading.cancels import continue_cancels, queue_halts
+from oms.trading.commitments import report_breach
 from oms.trading.exit_fitting import fit_exits
 from oms.trading.margin_calls import count_prices, review
 from oms.trading.restatement import restate_positions
@@ -174,7 +175,12 @@ def unfreeze(state: ExchangeState) -> list[Event]:
 def _act_on_breach(state: ExchangeState, sums: DaySums) -> list[Event]:
     """Take the breach action of a firm or an account whose net value or loss is too high."""
     status = _STATUS_OF.get(sums.limits.breach_action)
-    return [] if status is None else raise_status(state, Party(sums.scope, sums.name, ""), status)
+    if status is None:
+        return []
+    party = Party(sums.scope, sums.name, "")
+    halts = status == Status.HALTED and state.statuses.of(party) < status
+    reports = report_breach(state, party, sessions_of(state, party)) if halts else []
+    return raise_status(state, party, status) + reports
 
 
 def raise_status(state: ExchangeState, party: Party, status: int) -> list[Event]:

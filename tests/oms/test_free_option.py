@@ -2,12 +2,14 @@
 
 from __future__ import annotations
 
+from functools import partial
+
 import pytest
 from holds_lab import BUY, FOK, IOC, PEGGED, SELL, SHORT, STOP, STOP_LIMIT, Holds, money
 from support.driver import SECOND_NS, of_kind
 
 from matching.types import PegType, SelfTradeAction, TimeInForce
-from oms.accounts.limits import AccountType, Scope, Status
+from oms.accounts.limits import AccountType, BreachAction, Limits, Scope, Status
 from oms.accounts.margin import US_RULES
 from oms.commands import CommandKind as Kind
 from oms.commands import SetMarginRules
@@ -228,3 +230,19 @@ def test_a_kill_switch_wins_but_is_reported_and_lasts_a_minute(session):
     assert "lift the halt in 59 s" in kill_switch(market, session, Status.ACTIVE)[-1].text
     market.now_ns = locked.until_ns
     assert not kill_switch(market, session, Status.ACTIVE)[-1].refusal
+
+
+@pytest.mark.parametrize(("scope", "name"), [(Scope.ACCOUNT, "A"), (Scope.FIRM, "F")])
+@pytest.mark.parametrize("waits", [True, False])
+def test_a_breach_action_that_cancels_a_waiting_order_is_reported(scope, name, waits):
+    market = Bump()
+    market.do(Kind.ADD_USER, "rita", "", UserRole.RISK, ("", "", b""), "F")
+    market.waits(BUY, 10, 100.10)
+    assert market.taken() == 10
+    (market.waits if waits else partial(market.rests, "A"))(BUY, 100, 100.10 if waits else 99.00)
+    limits = {"max_net_value": money(1), "breach_action": int(BreachAction.KILL)}
+    head = Kind.CHANGE_FIRM_LIMITS, TO_WEB_GATEWAYS, "R", "rita", 1, ""
+    events = market.do(*head, int(scope), name, tuple(map(limits.get, Limits._fields)))
+    assert len(of_kind(events, EventKind.ORDER_CANCELED)) == 1
+    halts = [(e.symbol, e.firm, e.until_ns) for e in of_kind(events, EventKind.HALT_LOCKED)]
+    assert halts == [("AAPL", "F", 0)] * waits
