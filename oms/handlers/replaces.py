@@ -28,10 +28,12 @@ from oms.terms import NO_TERMS, Terms, as_terms
 from oms.trading import reports
 from oms.trading.account_checks import refusal_of_replace_by_account, refusal_of_session
 from oms.trading.cancels import cancel_open_order
+from oms.trading.exit_sizes import is_tied, needs_no_cover
 from oms.trading.linked_orders import refusal_of_change
 from oms.trading.odd_lots import checks_for
 from oms.trading.risk import (
     CHECKS,
+    EXIT_CHECKS,
     REDUCE_CHECKS,
     REPLACE_CHECKS,
     Refusal,
@@ -150,10 +152,12 @@ def refusal_of_replace(
     if not passes:
         changes_kind = (order_type, tif) != (order.order_type, order.time_in_force)
         checks = CHECKS if changes_kind else REDUCE_CHECKS if reduces else REPLACE_CHECKS
+        if checks is REPLACE_CHECKS and is_tied(state, order):  # it cannot be enlarged
+            checks = EXIT_CHECKS
         refusal = first_refusal(
             checks_for(checks, state, changed, order), changed, listing, account
         )
-        if checks is not REDUCE_CHECKS:
+        if checks is CHECKS or checks is REPLACE_CHECKS:
             refusal = refusal or refusal_of_worst_value(changed, listing, account, state.rules)
         if (terms is not None or changes_kind) and isinstance(changed, SpecialOrder):
             refusal = refusal or refusal_of_terms(changed, listing, now_ns, state.rules)
@@ -167,7 +171,8 @@ def refusal_of_replace(
         refusal = refusal or refusal_of_arrival(changed, listing, now_ns, state.rules, order)
     if refusal is not None or guard is None:
         return refusal
-    return refusal_of_replace_by_account(state, guard, order, changed, listing)
+    is_free = needs_no_cover(state, order)
+    return refusal_of_replace_by_account(state, guard, order, changed, listing, is_free)
 
 
 def replace_open_order(

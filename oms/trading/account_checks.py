@@ -138,15 +138,21 @@ def refusal_of_funds(
 
 
 def refusal_of_replace_by_account(
-    state: ExchangeState, guard: SessionGuard, order: Order, changed: Order, listing: Listing
+    state: ExchangeState,
+    guard: SessionGuard,
+    order: Order,
+    changed: Order,
+    listing: Listing,
+    is_free: bool,
 ) -> Refusal | None:
-    """Check a replace that has passed all other checks. `order` would become `changed`."""
+    """Check a replace that has passed all other checks. `order` would become `changed`. `is_free`
+    says that it needs no cover at any price."""
     position = order.position
     assert position is not None, f"order {order.order_id} has no position"
     account, now_ns, rules = guard.account, state.last_time_ns, state.rules
     if account.limits.max_orders_per_s and (refusal := _refusal_of_rate(guard, now_ns)):
         return refusal
-    if not order.held_qty:
+    if is_free or not order.held_qty:
         return None  # an exit that holds nothing is checked when it starts to hold
     quantity = changed.quantity - order.cum_qty
     price = price_to_hold(changed, listing, rules)

@@ -232,6 +232,11 @@ REPLACE_CHECKS: Final[tuple[Check, ...]] = (
 )
 """The checks of any other replace. Side, order type and time in force cannot change."""
 
+EXIT_CHECKS: Final[tuple[Check, ...]] = tuple(
+    each for each in REPLACE_CHECKS if each not in (check_max_quantity, check_order_value)
+)
+"""The checks of new prices for an exit. It only closes, so no limit on its size blocks it."""
+
 
 def is_plain_order(
     listing: Listing,

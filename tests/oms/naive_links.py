@@ -119,7 +119,8 @@ class NaiveLinks(NaiveExchange):
         return events
 
     def account_refusal(self, order, before=None):
-        if before is not None and self.revalue is not None and not self.holds(before):
+        is_free = before is not None and (not self.holds(before) or self.needs_no_cover(before))
+        if is_free and self.revalue is not None:
             session, most = self.sessions[order["owner"]], self.limit(2, order["account"], "rate")
             return (56, "?", "?") if self.is_too_fast(session, most) else None
         return super().account_refusal(order, before) if self.asks_account else None
@@ -187,6 +188,17 @@ class NaiveLinks(NaiveExchange):
         refusal = super().change_refusal(order, quantity, price, terms)
         self.replacing = None
         return refusal
+
+    def replaces_an_exit(self):
+        return self.replacing is not None and self.is_tied(self.replacing[0])
+
+    def quantity_refusal(self, *asked):
+        return None if self.replaces_an_exit() else super().quantity_refusal(*asked)
+
+    def price_refusal(self, *asked):
+        """An exit may be worth any amount."""
+        refusal = super().price_refusal(*asked)
+        return None if refusal and refusal[0] == 13 and self.replaces_an_exit() else refusal
 
     def small_display_refusal(self, order):
         """The rules of a list come between those of the terms and those of the arrival."""
