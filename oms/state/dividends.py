@@ -31,15 +31,20 @@ class Dividend:
 
 
 class Dividends:
-    __slots__ = ("kept", "record_dates")
+    __slots__ = ("kept", "priced", "record_dates")
 
     def __init__(self, rows: Iterable[Sequence[Any]] = ()) -> None:
         """Start empty, or restore from the result of `rows`."""
         self.kept: dict[int, Dividend] = {}  # by number, the oldest first
         self.record_dates: dict[str, int] = {}  # by symbol, beside Clearing.announced
+        self.priced: dict[int, int] = {}
+        """By order_id: the reference number of the last replace that has set the prices of an open
+        linked order. Its own number also changes when it is activated or triggered."""
         for what, *values in rows:
             if what == "announced":
                 self.record_dates[values[0]] = values[1]
+            elif what == "priced":
+                self.priced[values[0]] = values[1]
             elif what == "dividend":
                 self.kept[values[0]] = Dividend(*values)
             else:
@@ -68,6 +73,7 @@ class Dividends:
 
     def rows(self) -> Iterator[tuple[Any, ...]]:
         yield from (("announced", *row) for row in self.record_dates.items())
+        yield from (("priced", *row) for row in self.priced.items())
         for each in self.kept.values():
             terms = each.symbol, each.date, each.cash, each.record_date, each.payment_date
             effects = each.price_before, each.adjustment, each.is_held, tuple(each.rights)

@@ -14,13 +14,11 @@ class ExDividend(NamedTuple):
     """One change of an instrument's prices by a dividend, or by its correction."""
 
     fall: int  # on the tick grid; below 0 if a correction has lowered the dividend
-    known_through: int  # an order with a higher reference number has come after the dividend
+    known_through: int  # prices with a higher reference number were set after the dividend
 
     def spares(self, order: Order) -> bool:
-        """Whether an order that is not adjusted yet stays open."""
+        """Whether an order that is not adjusted yet can follow the change."""
         if order.time_in_force not in LASTING or order.order_type == PEGGED:
-            return False
-        if order.order_reference_number > self.known_through:
             return False
         limit, stop_price = prices_to_move(order)
         if max(limit, stop_price) - self.fall > HIGHEST_PRICE:

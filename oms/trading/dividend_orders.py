@@ -1,7 +1,8 @@
 """The open orders of an instrument follow a dividend, or its correction, in pieces.
 
 The stages are queued in the command of the dividend, so they precede any opening. They wait for the
-sweep of the accounts, at whose end a mass cancel starts for the orders that are not spared.
+sweep of the accounts, at whose end a dividend starts a mass cancel for the orders that are not
+spared. A correction cancels nothing, because no position may lose its stop by an operator's slip.
 """
 
 from __future__ import annotations
@@ -9,11 +10,12 @@ from __future__ import annotations
 from collections.abc import Iterable
 from typing import Final
 
+from matching.stop_orders import WHOLE_TRAIL
 from matching.types import BUY, is_within, opposite_side
 from oms.events import AdjustmentCause, CancelReason, Event
 from oms.state.ex_dividend import ExDividend, prices_to_move
 from oms.state.exchange_state import ExchangeState
-from oms.state.order_state import Order, SpecialOrder
+from oms.state.order_state import LinkedOrder, Order, SpecialOrder
 from oms.state.trading_state import Listing
 from oms.state.work import JobKind
 from oms.trading import reports
@@ -42,7 +44,7 @@ def adjust_orders(
     if not listing.order_count:
         _note_adjusted(state, number)
         return []
-    adjust = stage(StageKind.ADJUST_ORDERS, 0, 0, *change)
+    adjust = stage(StageKind.ADJUST_ORDERS, 0, 0, state.last_order_reference_number, *change)
     return submit_for(state, listing, (adjust, stage(StageKind.NOTE_ADJUSTED, number)))
 
 
@@ -57,16 +59,24 @@ def is_adjusting(state: ExchangeState, symbol: str) -> bool:
     return any(each[0] == StageKind.NOTE_ADJUSTED for each in stages)
 
 
-def _known_orders(listing: Listing, fall: int, known_through: int) -> Iterable[Order]:
+def _unadjusted(listing: Listing, through: int, *change: int) -> Iterable[Order]:
     """An adjusted order leaves these with its new number. Each queue is read from its front, so the
     orders keep their sequence."""
-    return (each for each in listing.open_orders() if each.order_reference_number <= known_through)
+    return (each for each in listing.open_orders() if each.order_reference_number <= through)
 
 
-@for_each_order(StageKind.ADJUST_ORDERS, _known_orders, _ORDER_UNITS)
+def _priced_at(state: ExchangeState, order: Order) -> int:
+    """The reference number that an order had when its prices were set."""
+    if isinstance(order, LinkedOrder):
+        return state.dividends.priced.get(order.order_id, order.order_id)
+    return order.order_reference_number
+
+
+@for_each_order(StageKind.ADJUST_ORDERS, _unadjusted, _ORDER_UNITS)
 def _adjust(turn: StageRun, trading: SpecialTrading, order: Order) -> None:
-    change, listing = ExDividend(*turn.current[3:]), trading.listing
-    if not (change.spares(order) and any(prices_to_move(order))):
+    change, listing = ExDividend(*turn.current[4:]), trading.listing
+    is_known = _priced_at(turn.state, order) <= change.known_through
+    if not (is_known and change.spares(order) and any(prices_to_move(order))):
         return
     if isinstance(order, SpecialOrder) and order.level is listing.stops:
         listing.stops.remove(order)
@@ -79,8 +89,8 @@ def _adjust(turn: StageRun, trading: SpecialTrading, order: Order) -> None:
 
 
 def _move(trading: SpecialTrading, order: Order, fall: int) -> None:
-    """Reprice a resting or collected order. One that would meet an order of the other side, which
-    may be about to be canceled, waits for the opening."""
+    """Reprice a resting or collected order. One that would meet an order of the other side
+    waits for the opening."""
     listing, number = trading.listing, order.order_reference_number
     was_collected, was_displayed = order in listing.collected, order in listing.book
     listing.take_out(order)
@@ -110,7 +120,8 @@ def _reprice(trading: SpecialTrading, order: Order, fall: int) -> None:
     if isinstance(order, SpecialOrder):
         order.limit = order.price
         if stop_price and order.trails_by_percent:
-            order.best_price = order.best_price * (stop_price - fall) // stop_price
+            kept = WHOLE_TRAIL - order.trail_amount  # the best trade gives exactly the new stop
+            order.best_price = -(-(stop_price - fall) * WHOLE_TRAIL // kept)
             order.stop_price = 0
             start_trailing(order, listing)
         elif stop_price:

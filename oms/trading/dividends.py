@@ -12,13 +12,11 @@ from oms.events import BookingReason, Event
 from oms.price import decimal_text
 from oms.settlement_dates import as_date, date_text
 from oms.state.dividends import Dividend
-from oms.state.ex_dividend import ExDividend
 from oms.state.exchange_state import ExchangeState
 from oms.state.recent_actions import AppliedAction
 from oms.state.work import Cursor
 from oms.trading.bookings import book
 from oms.trading.dates import current_date
-from oms.trading.dividend_orders import cancel_other_orders
 from oms.trading.restatement import ACCOUNTS_PER_UNIT
 from oms.trading.revaluation import CALL_UNITS, position_units
 from oms.trading.work import Piece, spend
@@ -90,9 +88,6 @@ def correct_some(state: ExchangeState, symbol: str, cursor: Cursor, room: int) -
     if sweep.next_account < len(roster):
         return events, cursor
     ledger.end_sweep()
-    if moves_prices:
-        change = ExDividend(mark_before - mark, dividend.known_through)
-        events += cancel_other_orders(state, symbol, change)
     return events, None
 
 

@@ -270,6 +270,8 @@ class SpecialTrading:
                 session.open_orders[order.order_id] = order
                 self.state.remember_expiry(order)
             order.order_reference_number = state.take_order_number()
+            if isinstance(order, LinkedOrder) and state.dividends.kept:
+                self._note_prices(order, price, terms)
             order.leaves_qty = quantity - order.cum_qty
             order.price = price
             if isinstance(order, SpecialOrder):
@@ -293,6 +295,11 @@ class SpecialTrading:
         elif not keeps_place:
             self._place(order, displayed_number)
         return self.settle()
+
+    def _note_prices(self, order: LinkedOrder, price: int, terms: Terms | None) -> None:
+        """Keep the correction of an earlier dividend from moving the prices that a replace sets."""
+        if price != limit_of(order) or terms is not None:
+            self.state.dividends.priced[order.order_id] = order.order_reference_number
 
     def _renew(self, order: SpecialOrder, terms: Terms | None) -> None:
         """Reset a replaced order to a newly arrived one, optionally with new terms."""
@@ -1485,7 +1492,8 @@ class SpecialTrading:
         self.listing.forget(order)
         if self.state.routing.parents:
             self.state.routing.parents.pop(order.order_id, None)
-        if self.state.lists.open and isinstance(order, LinkedOrder):
+        if isinstance(order, LinkedOrder):
+            self.state.dividends.priced.pop(order.order_id, None)
             note_end(self.state, order)
         self.state.sessions[order.owner].close(order)
 
