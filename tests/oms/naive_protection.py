@@ -326,16 +326,18 @@ class NaiveProtection:
         self.set_band(symbol, events)
         self.settle(symbol, events)
 
+    def part_left(self, symbol):
+        """The price in parts of the close. Between firms only the trades that move marks count."""
+        instrument, firms = self.instruments[symbol], {a["firm"] for a in self.accounts.values()}
+        if self.revalue is None or len(firms) < 2 or not instrument["last"]:
+            return Fraction(instrument["last"] or instrument["close"], instrument["close"])
+        close = self.closing_mark(symbol) if self.evenings else instrument["close"]
+        return Fraction(self.traded_price(instrument), close)
+
     def watch_index(self, events):
         if not self.say_levels():
             return
-        sums = [
-            (
-                instrument["weight"],
-                Fraction(instrument["last"] or instrument["close"], instrument["close"]),
-            )
-            for instrument in self.instruments.values()
-        ]
+        sums = [(each["weight"], self.part_left(name)) for name, each in self.instruments.items()]
         weights = sum(weight for weight, _ in sums)
         index = sum(weight * worth for weight, worth in sums) / weights if weights else Fraction(1)
         level = 0
