@@ -406,6 +406,7 @@ def test_runs_meet_every_event_and_every_reason():
     never.add("rejected NOTIONAL_TOO_SMALL")  # notional_orders.txt
     # test_linked_runs.py has these.
     never |= {"ORDER_ACTIVATED", "ORDER_ADJUSTED", "canceled LINKED", "rejected INVALID_LINK"}
+    never |= {"canceled POSITION_REDUCED", "canceled SHARES_CLOSED_TWICE"}  # exits.txt
     never |= {"LIST_REPORTED", "rejected DUPLICATE_LIST_ID"}  # test_list_status.py
     # test_routed_runs.py has these.
     never |= {"ROUTING_SET", "ORDER_ROUTED", "CHILD_RECALLED", "CHILD_ENDED", "CANCEL_PENDING"}
