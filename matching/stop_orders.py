@@ -241,6 +241,13 @@ class StopOrders(Generic[O]):
         self.quiet_low, self.quiet_high = self._quiet_prices()
         return triggered
 
+    def reached(self, is_buy: bool, price: int) -> Iterator[O]:
+        """Orders of a side whose stop prices a price has reached, in trigger order; of each trail
+        only the first. They must not be removed meanwhile."""
+        side = self._buys if is_buy else self._sells
+        stops = side.next_stops.irange(maximum=(side.sign * price, _BEYOND_ALL_PRICES))
+        return (side.orders[number] for _, number in stops)
+
     def __contains__(self, order: O) -> bool:
         return self._side(order).orders.get(order.order_reference_number) is order
 

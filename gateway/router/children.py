@@ -328,7 +328,9 @@ class VenueChildren:
             return self._unreadable(child_id, message, problem)
         names = _exec_id(message, 17), _exec_id(message, 19)
         values = (0, 0) if is_bust else _shares_and_price(message)
-        return self._command(CommandKind.CORRECT_CHILD_FILL, child_id, *names, *values)
+        cum_qty = parse_quantity(message.get(14) or "")
+        stated = () if cum_qty is None else (cum_qty, _shares_and_price(message)[0])
+        return self._command(CommandKind.CORRECT_CHILD_FILL, child_id, *names, *values, *stated)
 
     def _unreadable(self, child_id: int, message: FixMessage, problem: str) -> Command:
         """The state machine refuses it, and that calls an operator. It has no shares, because rules

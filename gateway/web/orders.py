@@ -55,6 +55,8 @@ PENDING: Final = ord("A")
 """The status of an order that the exchange has not answered (FIX: Pending New)."""
 END_NOT_KEPT: Final = -1
 """The reason of an order that has closed during events that this gateway never saw."""
+FILL_BUSTED: Final = -2
+"""The reason of a filled order that counts as canceled, because it has lost a fill."""
 ADOPTED: Final = 1 << 61
 """Added to the order_id, it numbers the version of an order whose first event is gone."""
 
@@ -243,6 +245,10 @@ class Orders:
                 # For an order that the nodes have forgotten, it has the name of the last execution.
                 name, reason = before.client_id, before.reason
                 event = (kind, session, name, *event[3:])
+                if status == OrdStatus.FILLED:
+                    reason = 0  # the new fill of a correction has completed it again
+                elif before.status == OrdStatus.FILLED:
+                    reason = FILL_BUSTED
         else:
             own_ns = version_ns = max(time_ns, account.last_version_us * 1_000 + 1_000)
             account.last_version_us = own_ns // 1_000

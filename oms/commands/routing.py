@@ -81,7 +81,10 @@ class EndChild(NamedTuple):
 class CorrectChildFill(NamedTuple):
     """A venue has given the fill with the ExecID `exec_ref_id` other shares or another price, or
     has busted it, if `quantity` is 0. Answered as CorrectFill, or by VenueReportRefused. Ignored if
-    the fill has these values already."""
+    the fill has these values already.
+
+    The command may end with the venue's CumQty(14) after the change and its LastQty(32). They
+    identify a fill that was booked from a status or by an operator, and so without its ExecID."""
 
     kind: int
     session: str

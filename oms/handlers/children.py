@@ -101,7 +101,7 @@ def _repeated(child: FilledChild, quantity: int, price: int, cum_qty: int) -> Fi
         return found if is_same else None
     if not 0 < quantity <= cum_qty <= child.filled_qty:
         return None
-    return next((each for each in child.fills if each.quantity and not each.cum_qty), None)
+    return next((each for each in child.fills if each.is_unplaced), None)
 
 
 def _sharing(child: FilledChild, quantity: int, cum_qty: int) -> Fill | None:
@@ -127,12 +127,22 @@ def _problem_of_place(child: Child, filled: FilledChild | None, quantity: int, c
 
 
 def _correct_child_fill(state: ExchangeState, venue: Venue, command: Command) -> list[Event]:
-    child_id, exec_id, exec_ref_id, quantity, price = command[3:]
+    child_id, exec_id, exec_ref_id, quantity, price, *stated = command[3:]
     filled = _fills_at(state, venue, child_id)
     fill = filled.fill_named(exec_ref_id) if filled else None
     if filled and filled.fill_named(exec_id) and exec_id != exec_ref_id:
         return []
-    if fill is None:
+    unplaced = [each for each in filled.fills if each.is_unplaced] if filled else []
+    is_unsure = bool(unplaced) and (fill is None or fill.is_unplaced)
+    if filled and is_unsure:
+        fill = _changed_fill(filled, [fill] if fill else unplaced, quantity, stated)
+    if fill is None and is_unsure:
+        problem = (
+            f"fill {unplaced[0].number} was booked from a status or by an operator, and the shares "
+            "and CumQty(14) of this bust or correction do not identify it: ask the venue, then use "
+            "`exchange market routes bust` or `exchange market routes correct`"
+        )
+    elif fill is None:
         problem = "it corrects or busts a fill that is not booked, or is final"
     elif quantity == fill.quantity and (price == fill.price or not quantity):
         fill.add_exec_id(exec_id)
@@ -142,9 +152,24 @@ def _correct_child_fill(state: ExchangeState, venue: Venue, command: Command) ->
     elif problem := problem_of_correction(state, fill, quantity, price):
         problem = f"fill {fill.number} cannot be corrected or busted: {problem}"
     else:
+        if exec_ref_id not in fill.exec_ids:
+            fill.add_exec_id(exec_ref_id)
         fill.add_exec_id(exec_id)
         return correct_fill(state, fill, quantity, price)
     return _refused(venue, child_id, exec_id, quantity, price, problem)
+
+
+def _changed_fill(
+    child: FilledChild, fills: list[Fill], quantity: int, stated: list[int]
+) -> Fill | None:
+    """The one of these fills that a report leaves `quantity` shares. Such a fill may stand for
+    several of the venue, so the venue's CumQty(14) must show that the report is about all of it."""
+    if len(stated) != 2:
+        return None
+    cum_qty, last_qty = stated
+    shares_before = quantity + child.filled_qty - cum_qty
+    found = [each for each in fills if each.quantity == shares_before]
+    return found[0] if len(found) == 1 and last_qty == (quantity or shares_before) else None
 
 
 def _end_child(state: ExchangeState, venue: Venue, command: Command) -> list[Event]:

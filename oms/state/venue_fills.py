@@ -30,6 +30,11 @@ class Fill:
     execution_seq: int = 0  # the number of its OrderExecutedAway
     fee: int = 0
 
+    @property
+    def is_unplaced(self) -> bool:
+        """Whether it has shares that only a status or an operator has stated."""
+        return self.quantity > 0 and not self.cum_qty
+
     def add_exec_id(self, exec_id: str) -> None:
         self.exec_ids = self.exec_ids[0], *self.exec_ids[1:][2 - _EXEC_IDS_KEPT :], exec_id
 

@@ -183,6 +183,12 @@ def _watch(turn: StageRun, done: int) -> Stages:
             turn.submit_for(listing, (stage(StageKind.FOLLOW_BAND),))
         if has_venues and not listing.is_busy and venue_moves.has_passed_orders(state, listing):
             turn.submit_for(listing, venue_moves.ROUTE_PASSED)
+        if (
+            has_venues
+            and not listing.is_busy
+            and any(venue_moves.reached_stop_losses(state, listing))
+        ):
+            turn.submit_for(listing, venue_moves.TRIGGER_STOP_LOSSES)
         if _has_fallen(state, listing) and not listing.is_busy:
             turn.spend(_CHANGE_UNITS)
             turn.events += restrict_short_sales(state, listing, _DAYS_OF_RESTRICTION)
@@ -236,6 +242,7 @@ def watch_is_due(state: ExchangeState, now_ns: int) -> bool:
             venue_moves.band_is_behind(state, listing)
             or venue_moves.must_pause(state, listing, now_ns)
             or venue_moves.has_passed_orders(state, listing)
+            or any(venue_moves.reached_stop_losses(state, listing))
         ):
             return True
         if listing.phase_ends_ns:

@@ -139,6 +139,7 @@ class StageKind(IntEnum):
     ADJUST_ORDERS = 120
     NOTE_ADJUSTED = 121
     ROUTE_PASSED = 122
+    TRIGGER_BY_VENUES = 123
 
 
 _PERFORM: Final[dict[int, Callable[..., Stages]]] = {}

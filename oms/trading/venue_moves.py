@@ -1,5 +1,6 @@
-"""What an instrument does when the protected prices move away from it: the band follows them, and
-displayed orders that may route go to them. See docs/reference/order-protection.md.
+"""What an instrument does when the protected prices move away from it: the band follows them, they
+trigger stop-losses, and displayed orders that may route go to them. See
+docs/reference/order-protection.md.
 
 Only ticks and the reports of venues start this, so orders cost nothing more, and the compiled core
 needs no rule of its own. A trade at a new price centers the band on itself as always.
@@ -14,7 +15,7 @@ from typing import Final
 from matching.types import BUY, SELL, is_better
 from oms.events import Event
 from oms.state.exchange_state import ExchangeState
-from oms.state.order_state import Order
+from oms.state.order_state import LinkedOrder, Order
 from oms.state.trading_state import TRADING, Listing, price_band
 from oms.trading import protection, routing, stop_losses
 from oms.trading.commitments import awaited_by_change
@@ -25,11 +26,16 @@ _EXAMINED_MAX: Final = 200
 """Of the displayed orders of one side that a protected price has reached."""
 _ROUTED_TOGETHER: Final = 32
 _ROUTE_UNITS: Final = 40
+_STOPS_EXAMINED_MAX: Final = 2_000
+_STOPS_PER_UNIT: Final = 4
+_TRIGGERED_TOGETHER: Final = 500
+_TRIGGER_UNITS: Final = 6
 _TRIES_MAX: Final = 32
 """An order stays here after it has left the book so often in a row without a fill."""
 _TRIES_KEPT: Final = 10_000
 
 ROUTE_PASSED: Final = (stage(StageKind.ROUTE_PASSED), stage(StageKind.SETTLE, False))
+TRIGGER_STOP_LOSSES: Final = (stage(StageKind.TRIGGER_BY_VENUES), stage(StageKind.SETTLE, False))
 
 
 # --- the band -------------------------------------------------------------------------------------
@@ -82,6 +88,42 @@ def must_pause(state: ExchangeState, listing: Listing, now_ns: int) -> bool:
     if since_ns is None or now_ns - since_ns < state.protection.limit_state_ns:
         return False
     return listing.has_luld and _next_band(state, listing)[1]
+
+
+# --- stop-losses ----------------------------------------------------------------------------------
+
+
+def reached_stop_losses(state: ExchangeState, listing: Listing) -> Iterator[LinkedOrder]:
+    """The sales whose stop price is at or above the protected offer, and the purchases whose stop
+    price is at or below the protected bid. The next trade here would trigger them anyway, unless
+    a displayed round lot here contradicts the venue."""
+    is_trading = listing.trading_state == TRADING
+    if not (is_trading and listing.stops and protection.applies(state, listing)):
+        return
+    for other in (BUY, SELL):
+        price = protection.protected_price(state, listing, other)
+        if not price:
+            continue
+        is_crossed = protection.displays_a_round_lot(state, listing, other, price)
+        reached = () if is_crossed else listing.stops.reached(other == SELL, price)
+        for order in islice(reached, _STOPS_EXAMINED_MAX):
+            if (
+                isinstance(order, LinkedOrder)
+                and order.is_waiting_stop_loss
+                and not order.link.is_held
+            ):
+                yield order
+
+
+@stage_of(StageKind.TRIGGER_BY_VENUES)
+def _trigger_by_venues(turn: StageRun) -> Stages:
+    listing = turn.listing
+    turn.spend(min(len(listing.stops), 2 * _STOPS_EXAMINED_MAX) // _STOPS_PER_UNIT)
+    for order in list(islice(reached_stop_losses(turn.state, listing), _TRIGGERED_TOGETHER)):
+        turn.spend(_TRIGGER_UNITS)
+        listing.stops.remove(order)
+        listing.trigger(order)
+    return ()
 
 
 # --- displayed orders -----------------------------------------------------------------------------

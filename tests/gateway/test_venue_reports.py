@@ -90,6 +90,14 @@ def test_a_venue_corrects_and_busts_a_fill_of_an_ended_child(start, version, cor
     assert not lab.of_type("VenueReportRefused")
 
 
+def test_a_venue_busts_a_fill_that_was_booked_from_a_status(start):
+    fill(lab := start(), 20, 20)
+    fill(lab, 0, 60, (150, "I"), (39, "2"), (6, "100.01"))
+    fill(lab, 40, 20, (150, "H"), (19, "NEVER-SEEN"))
+    assert [each.last_qty for each in lab.of_type("ExecutionBusted")] == [40]
+    assert not lab.of_type("VenueReportRefused")
+
+
 @pytest.mark.parametrize("theirs", [("APPLE", ""), ("AAP", "L")])
 def test_the_venue_sees_only_its_own_symbol(start, theirs):
     lab = start(symbol_map=(MappedSymbol("AAPL", *theirs),))

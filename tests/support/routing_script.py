@@ -38,6 +38,7 @@ ROUTING_COMMANDS = {
     "venue_corrects": re.compile(
         r"(?P<venue>\w+) (?:busts|corrects) (?P<ref>\S+) of child (?P<child>\d+)"
         r"(?: to (?P<quantity>\d+) at (?P<price>\S+))? as (?P<exec_id>\S+)"
+        r"(?: with (?P<last_qty>\d+) leaving (?P<cum_qty>\d+))?"
     ),
     "correct_fill": re.compile(
         r"(?:void|correct) fill (?P<fill>\d+)(?: to (?P<quantity>\d+) at (?P<price>\S+))?"
@@ -82,9 +83,10 @@ class RoutingLines:
         fill = FillChild(*head, exec_id, int(quantity), _price(price))
         return fill if cum_qty is None else (*fill, int(cum_qty))
 
-    def _venue_corrects(self, venue, ref, child, quantity, price, exec_id):
+    def _venue_corrects(self, venue, ref, child, quantity, price, exec_id, last_qty, cum_qty):
+        stated = () if cum_qty is None else (int(cum_qty), int(last_qty))
         head = CommandKind.CORRECT_CHILD_FILL, OF_THE_ROUTER, venue, int(child)
-        return *head, exec_id, ref, int(quantity or 0), _price(price)
+        return *head, exec_id, ref, int(quantity or 0), _price(price), *stated
 
     def _correct_fill(self, fill, quantity, price):
         return CommandKind.CORRECT_FILL, int(fill), int(quantity or 0), _price(price)

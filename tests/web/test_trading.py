@@ -14,7 +14,7 @@ from gateway.http.errors import ApiError, Code
 from gateway.web import order_entry
 from gateway.web.journal_queries import OPEN, OrderFilter, Span
 from gateway.web.order_entry import NotKnown, NotSent, Unanswered
-from gateway.web.orders import END_NOT_KEPT, PENDING
+from gateway.web.orders import END_NOT_KEPT, FILL_BUSTED, PENDING
 from gateway.web.trading import Closed, OrderChange
 from gateway.web.v1.stream import order_update
 from matching.types import BUY, MARKET, SELL, OrderType, TimeInForce
@@ -468,6 +468,20 @@ def test_the_bust_of_an_order_that_the_nodes_have_forgotten_has_its_last_name(tm
         assert (of_nodes[0], of_nodes[2]) == (EventKind.EXECUTION_BUSTED, "first")
         update = json.loads(order_update("ACC1", bust.seq, bust.time_ns, bust.event))
         assert update["clientOrderId"] == bust.order.client_id == "second"
+
+    in_lab(tmp_path, test)
+
+
+def test_a_filled_order_that_loses_its_fill_has_a_reason(tmp_path):
+    async def test(lab):
+        gateway, changes = await lab.start(), []
+        gateway.entry.on_changes.append(changes.extend)
+        await gateway.trading.enter("ACC1", BID, "first")
+        lab.nodes.apply(over_fix(BID._replace(side=SELL), "FIX2"))
+        lab.nodes.apply((CommandKind.BUST_TRADE, 1, ""))
+        await gateway.entry.catch_up("ACC1")
+        reasons = [each.order.reason for each in changes if each.order.account == "ACC1"]
+        assert reasons == [0, 0, FILL_BUSTED]
 
     in_lab(tmp_path, test)
 

@@ -9,7 +9,7 @@ from msgspec import Meta, Struct
 from gateway.http.amounts import average_text, price_text
 from gateway.http.fields import MISSING, Amount, AmountOrNull, OffsetOrNull
 from gateway.web.journal_queries import Fill
-from gateway.web.orders import END_NOT_KEPT, PENDING, Order
+from gateway.web.orders import END_NOT_KEPT, FILL_BUSTED, PENDING, Order
 from gateway.web.v1.calls import MarginCall
 from matching.types import OrderType, PegType, SelfTradeAction, Side, TimeInForce
 from oms.events import CancelReason, Liquidity, OrdStatus, RejectReason
@@ -56,6 +56,7 @@ STATUS_NAMES: Final[dict[int, str]] = {
 }
 _CANCEL_REASONS: Final[dict[int, str]] = {
     END_NOT_KEPT: "END_NOT_KEPT",
+    FILL_BUSTED: "FILL_BUSTED",
     **{int(each): each.name for each in CancelReason},
 }
 _REJECT_REASONS: Final[dict[int, str]] = {int(each): each.name for each in RejectReason}
