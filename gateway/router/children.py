@@ -329,7 +329,7 @@ class VenueChildren:
         names = _exec_id(message, 17), _exec_id(message, 19)
         values = (0, 0) if is_bust else _shares_and_price(message)
         cum_qty = parse_quantity(message.get(14) or "")
-        stated = () if cum_qty is None else (cum_qty, _shares_and_price(message)[0])
+        stated = -1 if cum_qty is None else cum_qty, _shares_and_price(message)[0]
         return self._command(CommandKind.CORRECT_CHILD_FILL, child_id, *names, *values, *stated)
 
     def _unreadable(self, child_id: int, message: FixMessage, problem: str) -> Command:

@@ -83,8 +83,8 @@ class CorrectChildFill(NamedTuple):
     has busted it, if `quantity` is 0. Answered as CorrectFill, or by VenueReportRefused. Ignored if
     the fill has these values already.
 
-    The command may end with the venue's CumQty(14) after the change and its LastQty(32). They
-    identify a fill that was booked from a status or by an operator, and so without its ExecID."""
+    The command may end with the venue's CumQty(14) after the change (-1: none) and its LastQty(32).
+    They identify a fill that was booked from a status or by an operator, without its ExecID."""
 
     kind: int
     session: str

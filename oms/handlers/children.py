@@ -133,7 +133,7 @@ def _correct_child_fill(state: ExchangeState, venue: Venue, command: Command) ->
     if filled and filled.fill_named(exec_id) and exec_id != exec_ref_id:
         return []
     unplaced = [each for each in filled.fills if each.is_unplaced] if filled else []
-    is_unsure = bool(unplaced) and (fill is None or fill.is_unplaced)
+    is_unsure = bool(unplaced) and (fill is None or (fill.is_unplaced and bool(stated)))
     if filled and is_unsure:
         fill = _changed_fill(filled, [fill] if fill else unplaced, quantity, stated)
     if fill is None and is_unsure:
