@@ -3,18 +3,20 @@
 from __future__ import annotations
 
 from collections.abc import Iterable, Iterator
+from math import gcd
 from pathlib import Path
 from random import Random
 from typing import Final
 
 from harness.abuse.days import Entry, Recorder, close
 from oms.events import EventKind
+from oms.state.reference_data import HIGHEST_QUANTITY, Instrument
 from replicated_exchange.backtest.recorded import RecordedFlow
-from replicated_exchange.backtest.run import admitting
 from replicated_exchange.backtest.views import MIDNIGHT_NS
 from replicated_exchange.market.offline import OfflineMarket
 from replicated_exchange.play.files import FlowFile
 from replicated_exchange.play.run import survey_of
+from replicated_exchange.play.survey import Profile
 
 _OF_ORDERS: Final = frozenset(
     int(kind)
@@ -30,7 +32,7 @@ def recorded_day(path: Path) -> list[Entry]:
     """Play a LOBSTER or ITCH file. The day closes where the file ends. Raises FlowError."""
     survey, recorder = survey_of(FlowFile(path, repairs=False)), Recorder()
     instruments = [
-        admitting(symbol or "FLOW", locate, profile)
+        _admitting(symbol or "FLOW", locate, profile)
         for locate, (symbol, profile) in enumerate(survey.profiles.items(), 1)
     ]
     market = OfflineMarket(
@@ -41,6 +43,15 @@ def recorded_day(path: Path) -> list[Entry]:
     market.run(MIDNIGHT_NS + survey.last_ns + 1)
     close(market)
     return recorder.drain()
+
+
+def _admitting(symbol: str, locate: int, profile: Profile) -> Instrument:
+    """An instrument whose rules admit all requests of the file."""
+    band_bps = min(max(profile.safe_band_bps, 1_000), 1_000_000)
+    tick_size = gcd(profile.price_step, 100)
+    return Instrument(
+        symbol, locate, tick_size, 1, profile.opening_price, band_bps, HIGHEST_QUANTITY
+    )
 
 
 def dealt(entries: Iterable[Entry], accounts: int, seed: int) -> Iterator[Entry]:

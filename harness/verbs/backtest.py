@@ -178,6 +178,8 @@ def register(cli: click.Group) -> None:
         facts, parts = display.several_runs([row for _, row in found])
         if named["flow"]:
             title = f"recorded flow, seed {settings.seed}"
+            if zone := named["flow"]["time_zone"]:
+                title += f"; its times and --from are {zone}"
             parts += ["", Table.of_values(title, table_values(named["flow"]))]
         report(named | facts, *_heading(named["strategy"], settings, runs), "", *parts)
         _warn_about(named["flow"])

@@ -64,11 +64,14 @@ def one_run(result: Result) -> list[str | Table]:
         }
         for each in result.holdings
     )
+    span = f"{clock(result.start)[:8]} to {clock(result.end)[:8]}"
+    if flow and flow["time_zone"]:
+        span += f" {flow['time_zone']}, the time zone of the file and of --from"
     title = "fills"
     if len(result.fills) > FILLS_SHOWN:
         title = f"the last {FILLS_SHOWN} of {len(result.fills):,} fills; --fills FILE writes all"
     return [
-        Table.of_values(f"{clock(result.start)[:8]} to {clock(result.end)[:8]}", values),
+        Table.of_values(span, values),
         *(
             f"{count:,} rejected, the first because: {text}"
             for text, count in result.rejections.items()

@@ -2,13 +2,16 @@
 
 from __future__ import annotations
 
-from collections.abc import Iterator, Mapping
+from collections.abc import Iterable, Iterator, Mapping
+from heapq import merge
 from math import sqrt
+from operator import attrgetter
 from typing import Any, Final
 
 from matching.types import BUY
-from oms.events import Event, OrderExecuted, RejectReason, TradingState
+from oms.events import Event, OrderExecuted, RejectReason
 from oms.handlers.replaces import refusal_of_replace
+from oms.state.order_state import Order
 from replicated_exchange.backtest.desk import ACCOUNT
 from replicated_exchange.market.messages import SECOND_NS, Cancel, Reduce, Replace, Trade
 from replicated_exchange.market.offline import OfflineMarket
@@ -39,21 +42,35 @@ class BacktestMarket(OfflineMarket):
         self.floor.schedule(self.floor.now_ns + SECOND_NS, self.follow, (values,))
 
     def others(self, symbol: str, side: int) -> Iterator[tuple[int, int]]:
-        """See positions.Others.
+        """The positions.Others of the result, which no strategy may see.
 
         Simulated traders follow the strategy's trades and large orders, and the hidden value does
         not. So a price counts only up to LEEWAY beyond it. The value of the last second is allowed
-        too, or the strategy's equity would reveal news before the traders have reacted.
+        too, since the traders need time to react to news.
         """
-        if self.floor.tickers[symbol].latest.state != TradingState.TRADING:
-            return
         worse, limit = min if side == BUY else max, 0
         if symbol in self._values:
             values = self._values[symbol].price, self._earlier_values[symbol]
             limit = round(max(values) * (1 + LEEWAY) if side == BUY else min(values) * (1 - LEEWAY))
-        for order in self.machine.state.listings[symbol].book.orders(side):
+        listing = self.machine.state.listings[symbol]
+        orders: Iterable[Order] = listing.book.orders(side)
+        if len(listing.collected):
+            collected = (each for each in listing.collected.queue(side) if each.price)
+            orders = merge(orders, collected, key=attrgetter("price"), reverse=side == BUY)
+        for order in orders:
             if order.account != ACCOUNT:
                 yield worse(order.price, limit or order.price), order.leaves_qty
+
+    def displayed(self, symbol: str, side: int) -> Iterator[tuple[int, int]]:
+        """The positions.Others of the strategy's equity: the orders that the feed shows. Those of
+        others have no reserve."""
+        for order in self.machine.state.listings[symbol].book.orders(side):
+            if order.account != ACCOUNT:
+                yield order.price, order.leaves_qty
+
+    def _is_with_itself(self, event: Event) -> bool:
+        """Whether the strategy is on both sides. `event` is the incoming order's execution."""
+        return bool(event[1] == ACCOUNT and event[_MATCH] == self._own_match)
 
     def _show_book(self, symbol: str) -> None:
         self.touched[symbol] = None
@@ -67,10 +84,9 @@ class BacktestMarket(OfflineMarket):
         """The effect of a trade on the makers grows with the root of its size, so a strategy could
         push the price with many small trades, or with itself, and sell in large ones. Its small
         trades therefore count in proportion to their size, and those with itself not at all."""
-        is_resting, is_incoming = event[_MATCH] == self._own_match, event[1] == ACCOUNT
-        if is_resting and is_incoming:
+        if self._is_with_itself(event):
             trade = trade._replace(weight=0)
-        elif is_resting or is_incoming:
+        elif event[1] == ACCOUNT or event[_MATCH] == self._own_match:
             trade = trade._replace(weight=sqrt(min(trade.quantity / USUAL_SHARES, 1)))
         super()._show_trade(trade, event)
 

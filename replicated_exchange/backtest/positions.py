@@ -8,8 +8,7 @@ from typing import NamedTuple, TypeAlias
 from matching.types import BUY, SELL
 
 Others: TypeAlias = Callable[[str, int], Iterable[tuple[int, int]]]
-"""(price, shares) of the orders of others for a symbol and a side, the best first. There are none
-outside continuous trading."""
+"""(price, shares) of the orders of others for a symbol and a side, the best first."""
 
 
 class Position:
@@ -60,10 +59,11 @@ class Appraiser:
 
     Shares beyond their depth count at the last price of the walk, but never at a profit: nobody
     has offered to pay for them. On an empty side, that is the last price that `remember` has seen.
+    Unless `is_trading`, no order takes any shares, but the other side still limits their worth.
     """
 
-    def __init__(self, symbol: str, others: Others) -> None:
-        self._symbol, self._others = symbol, others
+    def __init__(self, symbol: str, others: Others, is_trading: Callable[[], bool]) -> None:
+        self._symbol, self._others, self._is_trading = symbol, others, is_trading
         self._remembered = {BUY: 0, SELL: 0}
 
     def remember(self, shares: int) -> None:
@@ -79,14 +79,15 @@ class Appraiser:
         amount, rest, last = self._walk(side, abs(shares))
         amount *= sign
         if rest:
-            prices = last or self._remembered[side], self._walk(opposite, 1)[2]
+            best_opposite, _ = next(iter(self._others(self._symbol, opposite)), (0, 0))
+            prices = last or self._remembered[side], best_opposite
             amount += min([cost * rest // abs(shares), *(sign * rest * x for x in prices if x)])
         return Worth(amount, rest)
 
     def _walk(self, side: int, shares: int) -> tuple[int, int, int]:
         """The amount, the shares that are left over, and the last price, or 0."""
         amount = price = 0
-        for price, available in self._others(self._symbol, side):
+        for price, available in self._others(self._symbol, side) if self._is_trading() else ():
             taken = min(shares, available)
             amount += taken * price
             shares -= taken

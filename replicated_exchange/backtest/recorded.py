@@ -7,7 +7,7 @@ from collections.abc import Callable, Iterable, Iterator
 from typing import Any, Final
 
 from matching.types import BUY, SELL, TimeInForce
-from oms.events import TradingState
+from oms.events import RejectReason, TradingState
 from oms.terms import Instruction, Terms
 from replicated_exchange.backtest.desk import ACCOUNT
 from replicated_exchange.backtest.views import MIDNIGHT_NS
@@ -76,7 +76,7 @@ class _Taker(Agent):
         self._traded = 0
         """The shares of the present row that the exchange has traded."""
         self._is_second = False
-        """A row without a side has an order for each side."""
+        """A hidden trade can have an order for each side."""
 
     def take(self, request: Request) -> Order:
         side = BUY if request.is_buy else SELL
@@ -89,28 +89,40 @@ class _Taker(Agent):
         self._on_report(order, report)
         if order.leaves or (request := self._hidden.pop(order, None)) is None:
             return
-        is_only_order = not (request.is_extra or self._is_second)
+        has_side = request.opposite_price or not self._is_second
         self._traded += order.executed
-        self._is_second = request.is_extra
-        if request.is_extra:
+        self._is_second = request.has_second
+        if request.has_second:
             return
         rest, self._traded = request.quantity - self._traded, 0
         if rest > 0:
-            facts = rest, request.hidden_price, order.side if is_only_order else 0
+            facts = rest, request.hidden_price, order.side if has_side else 0
             self.floor.add_trade(Trade(self.floor.now_ns, request.symbol, *facts))
 
 
 class RecordedFlow(Agent):
-    """Sends each request of a file at its recorded time. It reads the rows as it needs them."""
+    """Sends each request of a file at its recorded time. It reads the rows as it needs them.
 
-    def __init__(self, floor: Floor, file: FlowFile) -> None:
+    A strategy joins at `from_ns` after midnight. `hides_at(symbol, side, price)` reports whether it
+    has a hidden order there.
+    """
+
+    def __init__(
+        self,
+        floor: Floor,
+        file: FlowFile,
+        from_ns: int = 0,
+        hides_at: Callable[[str, int, int], bool] = lambda *_: False,
+    ) -> None:
         super().__init__(floor, "RECORDED", ())
+        self._from_ns, self._hides_at = from_ns, hides_at
         self._file, self._trades = file, _Trades()
         self._taker = _Taker(floor, self._trades.take)
         self._translator = Translator()
         self._requests = self._translate(file.pieces())
         self._recorded: dict[int, Order] = {}
-        self._gone = self._rejected = 0
+        self._gone = 0
+        self._rejections = Counter[int]()
 
     @property
     def facts(self) -> dict[str, Any]:
@@ -120,16 +132,19 @@ class RecordedFlow(Agent):
         facts = {
             "rows": self._translator.rows,
             "skipped": {str(reason): count for reason, count in skipped.most_common()},
-            "rejected": self._rejected,
+            "rejected": self._rejections.total(),
             **execution_facts(self._translator, *trades),
         }
-        return facts | file_facts(self._file, self._translator, facts)
+        reasons = [RejectReason(code).name for code, _ in self._rejections.most_common(1)]
+        reason = "".join(reasons).lower().replace("_", " ")
+        return facts | file_facts(self._file, self._translator, facts, reason, self._from_ns)
 
     def on_start(self) -> None:
         self._await_next()
 
     def on_report(self, order: Order, report: Report) -> None:
-        self._rejected += report.kind in (ReportKind.REJECTED, ReportKind.CHANGE_REJECTED)
+        if report.kind in (ReportKind.REJECTED, ReportKind.CHANGE_REJECTED):
+            self._rejections[report.code] += 1
         self._trades.take(order, report)
 
     def _translate(self, pieces: Iterable[list[Row]]) -> Iterator[Request]:
@@ -157,8 +172,13 @@ class RecordedFlow(Agent):
 
     def _take(self, request: Request) -> None:
         recorded = self._recorded.get(request.order)
-        if recorded and request.repair is Repair.STAND_IN and self._has_user_at(recorded):
-            # The unknown order counts as the older one, but its stand-in is behind the strategy.
+        holding = self.floor.holding(ACCOUNT, request.symbol)
+        if request.opposite_price and (holding.bids if request.is_buy else holding.asks):
+            # The unseen order would have traded with a better order of the strategy on arrival.
+            unseen = request._replace(is_buy=not request.is_buy, price=request.opposite_price)
+            self._taker.take(unseen._replace(has_second=True))
+        if recorded and self._is_behind_user(recorded, request):
+            # An order of unknown age counts as the older one, but the book would put it second.
             self.cancel(recorded)
             tick = self.floor.tickers[request.symbol].instrument.tick_size
             better = request.price + (-tick if request.is_buy else tick)
@@ -167,9 +187,12 @@ class RecordedFlow(Agent):
         if recorded and request.can_reproduce:
             self._trades.expect(order, recorded)
 
-    def _has_user_at(self, order: Order) -> bool:
+    def _is_behind_user(self, order: Order, take: Request) -> bool:
+        if take.hidden_price:
+            return self._hides_at(order.symbol, order.side, order.price)
         holding = self.floor.holding(ACCOUNT, order.symbol)
-        return order.price in (holding.bids if order.side == BUY else holding.asks)
+        prices = holding.bids if order.side == BUY else holding.asks
+        return take.repair is Repair.STAND_IN and order.price in prices
 
     def _change(self, request: Request) -> None:
         order = self._recorded[request.order]

@@ -8,11 +8,13 @@ from collections.abc import Sequence
 from dataclasses import dataclass, field
 from typing import Any, Final, NamedTuple
 
+from oms.events import TradingState
 from replicated_exchange.arguments import UNIT
 from replicated_exchange.backtest.positions import Appraiser, Others, Position, Worth
 from replicated_exchange.backtest.views import Fill, day_seconds
 from replicated_exchange.market.floor import Floor
 from replicated_exchange.market.messages import SECOND_NS
+from replicated_exchange.market.ticker import Ticker
 
 SAMPLES_MAX: Final = 100_000
 """More than the seconds of a day. A longer run keeps every second one, and so on."""
@@ -81,23 +83,31 @@ class Result:
 
 
 class _Account:
-    """The strategy in one instrument. `profits` has the recent changes, with their times."""
+    """The strategy in one instrument. `public` knows only what the strategy may know. `profits` has
+    the recent changes of the profit that it finds, with their times."""
 
-    def __init__(self, price: int, appraiser: Appraiser) -> None:
-        self.first_price, self.appraiser = price, appraiser
+    def __init__(self, ticker: Ticker, others: Others, displayed: Others) -> None:
+        def is_trading() -> bool:
+            return ticker.latest.state == TradingState.TRADING
+
+        self.first_price, symbol = ticker.latest.middle, ticker.instrument.symbol
+        self.appraiser = Appraiser(symbol, others, is_trading)
+        self.public = Appraiser(symbol, displayed, is_trading)
         self.position, self.worth = Position(), Worth(0, 0)
         self.profits = deque([(0, 0)])
 
 
 class Recorder:
-    """Values the fills of the strategy at the orders of others, from now on. `delay_ns` is the age
-    of the profit that the strategy sees."""
+    """Values the fills of the strategy at the orders of others, from now on. The profit that the
+    strategy sees is `delay_ns` old, and counts only the `displayed` orders, if these differ."""
 
-    def __init__(self, floor: Floor, others: Others, delay_ns: int = 0) -> None:
+    def __init__(
+        self, floor: Floor, others: Others, displayed: Others | None = None, delay_ns: int = 0
+    ) -> None:
         self._floor, self._interval_ns, self._delay_ns = floor, SECOND_NS, delay_ns
         self._accounts = {
-            symbol: _Account(self._price(symbol), Appraiser(symbol, others))
-            for symbol in floor.tickers
+            symbol: _Account(ticker, others, displayed or others)
+            for symbol, ticker in floor.tickers.items()
         }
         self._fills: list[Fill] = []
         self._trades: list[object] = []
@@ -139,8 +149,8 @@ class Recorder:
         """The book or the position may have changed."""
         account = self._accounts[symbol]
         position, profits, now_ns = account.position, account.profits, self._floor.now_ns
-        account.worth = account.appraiser.worth(position.shares, position.cost)
-        if (profit := position.cash + account.worth.amount) != profits[-1][1]:
+        worth = account.public.worth(position.shares, position.cost)
+        if (profit := position.cash + worth.amount) != profits[-1][1]:
             profits.append((now_ns, profit))
             while len(profits) > 1 and profits[1][0] <= now_ns - self._delay_ns:
                 profits.popleft()
@@ -158,7 +168,7 @@ class Recorder:
         have the first price as their cost."""
         account = self._accounts[symbol]
         cost = account.position.cost + (shares - account.position.shares) * account.first_price
-        return account.appraiser.worth(shares, cost).amount
+        return account.public.worth(shares, cost).amount
 
     def result(self, seed: int, orders: int, cash: int, flow: dict[str, Any] | None) -> Result:
         """The result until now. `cash` is that of the account."""
@@ -207,11 +217,15 @@ class Recorder:
 
     def _sample(self) -> None:
         for symbol, account in self._accounts.items():
-            account.appraiser.remember(account.position.shares)
+            position = account.position
+            account.appraiser.remember(position.shares)
+            account.public.remember(position.shares)
+            account.worth = account.appraiser.worth(position.shares, position.cost)
+            account.first_price = account.first_price or self._price(symbol)
             self.revalue(symbol)
             self._prices[symbol].append(self._price(symbol))
         self._times.append(self._floor.now_ns)
-        self._profits.append(sum(each.profits[-1][1] for each in self._accounts.values()))
+        self._profits.append(sum(x.position.cash + x.worth.amount for x in self._accounts.values()))
 
     def _holding(self, symbol: str) -> Holding:
         account = self._accounts[symbol]
@@ -241,5 +255,6 @@ class Recorder:
                 fill = later.pop()
                 position += fill.quantity if fill.side == "buy" else -fill.quantity
             positions.append(position)
-        profits, prices = ([x / UNIT for x in xs] for xs in (self._profits, self._prices[symbol]))
+        profits, first_price = [x / UNIT for x in self._profits], self._accounts[symbol].first_price
+        prices = [(each or first_price) / UNIT for each in self._prices[symbol]]
         return Curves(times, profits, symbol, prices, positions)

@@ -5,9 +5,8 @@ from __future__ import annotations
 from collections import deque
 from collections.abc import Callable, Mapping, Sequence
 from dataclasses import dataclass
-from math import gcd
 from pathlib import Path
-from typing import Final
+from typing import Final, TypeVar
 
 from exchange.config.fees import FeeSection, fees_command
 from gateway.web.refusals import rejected
@@ -17,11 +16,13 @@ from oms.accounts.margin import US_RULES
 from oms.commands import CommandKind, SetMarginRules
 from oms.events import Event, EventKind, RejectReason
 from oms.events.table import decode
-from oms.state.reference_data import HIGHEST_QUANTITY, Instrument
+from oms.price import HIGHEST_PRICE
+from oms.state.reference_data import Instrument
 from replicated_exchange.arguments import UNIT, price_units
 from replicated_exchange.backtest.desk import ACCOUNT, Desk, StrategyError
 from replicated_exchange.backtest.market import BacktestMarket
 from replicated_exchange.backtest.recorded import RecordedFlow
+from replicated_exchange.backtest.recorded_market import RecordedMarket, unpriced_instruments
 from replicated_exchange.backtest.result import Recorder, Result
 from replicated_exchange.backtest.strategy import Strategy, attach, check_new
 from replicated_exchange.backtest.views import MIDNIGHT_NS, fill_view
@@ -30,9 +31,7 @@ from replicated_exchange.market.offline import START_NS, Funds, usual_instrument
 from replicated_exchange.market.population import REALISTIC_PACE, populate
 from replicated_exchange.market.scenario import load_scenario
 from replicated_exchange.play.files import FlowFile
-from replicated_exchange.play.rows import clock_text
 from replicated_exchange.play.run import survey_of
-from replicated_exchange.play.survey import Profile
 
 __all__ = ["Settings", "StrategyError", "backtest"]
 
@@ -42,8 +41,9 @@ LONGEST_MINUTES: Final = 870
 """From 09:30 until midnight."""
 _DEFAULT_MINUTES: Final = 10
 _CENT: Final = 100
-_WIDEST_BAND_BPS: Final = 1_000_000
 _STEP_NS: Final = 10 * SECOND_NS
+
+M = TypeVar("M", bound=BacktestMarket)
 
 
 @dataclass(frozen=True, kw_only=True)
@@ -97,7 +97,7 @@ def backtest(
 
     run_until(start_ns)
     cash, delay_ns = round(settings.cash * UNIT), round(settings.delay_ms * MILLISECOND_NS)
-    recorder = Recorder(market.floor, market.others, delay_ns)
+    recorder = Recorder(market.floor, market.others, market.displayed, delay_ns)
     events = _OwnEvents(recorder, market.touched)
     market.observers.append(events.read)
     answers = events.reason_of, lambda: cash + recorder.seen_profit()
@@ -188,7 +188,7 @@ def _simulated(settings: Settings) -> tuple[BacktestMarket, RecordedFlow | None,
         for each in usual_instruments(prices)
     ]
     scenario = load_scenario(settings.scenario, prices) if settings.scenario else ()
-    market = _market(instruments, settings, START_NS)
+    market = _market(BacktestMarket, instruments, settings, START_NS)
     market.follow(populate(market.floor, settings.seed, settings.pace, scenario))
     duration_ns = round((settings.minutes or _DEFAULT_MINUTES) * 60 * SECOND_NS)
     if scenario and scenario[0].at_ns >= duration_ns:
@@ -206,7 +206,8 @@ def _at_price(instrument: Instrument, price: float) -> Instrument:
 
 def _recorded(settings: Settings) -> tuple[BacktestMarket, RecordedFlow | None, int, int]:
     path, symbols = Path(settings.flow or ""), list(_prices(settings))
-    survey = survey_of(FlowFile(path, symbols, orderbook=settings.orderbook))
+    file = FlowFile(path, symbols, orderbook=settings.orderbook)
+    survey = survey_of(file)
     if "" in survey.profiles:
         raise ValueError(f"the name of {path} has no symbol: give exactly one symbol")
     if len(survey.profiles) > MOST_SYMBOLS:
@@ -215,33 +216,25 @@ def _recorded(settings: Settings) -> tuple[BacktestMarket, RecordedFlow | None, 
     start_ns = survey.first_ns if settings.start is None else round(settings.start * SECOND_NS)
     end_ns = survey.last_ns + 1
     if start_ns >= end_ns:
-        raise ValueError(f"{path} ends at {clock_text(survey.last_ns)}: start earlier")
+        raise ValueError(f"{path} ends at {file.clock_text(survey.last_ns)}: start earlier")
     if settings.minutes is not None:
         end_ns = min(end_ns, start_ns + round(settings.minutes * 60 * SECOND_NS))
-    instruments = [
-        admitting(symbol, locate, profile)
-        for locate, (symbol, profile) in enumerate(survey.profiles.items(), 1)
-    ]
-    market = _market(instruments, settings, MIDNIGHT_NS + min(survey.first_ns, start_ns))
-    flow = RecordedFlow(market.floor, FlowFile(path, symbols, end_ns, settings.orderbook))
+    instruments = unpriced_instruments(survey.profiles)
+    first_ns = MIDNIGHT_NS + min(survey.first_ns, start_ns)
+    market = _market(RecordedMarket, instruments, settings, first_ns)
+    file = FlowFile(path, symbols, end_ns, settings.orderbook)
+    flow = RecordedFlow(market.floor, file, start_ns, market.hides_at)
     return market, flow, MIDNIGHT_NS + start_ns, MIDNIGHT_NS + end_ns
 
 
-def admitting(symbol: str, locate: int, profile: Profile) -> Instrument:
-    """An instrument whose rules admit all requests of the file."""
-    band_bps = min(max(profile.safe_band_bps, 1_000), _WIDEST_BAND_BPS)
-    tick_size = gcd(profile.price_step, _CENT)
-    return Instrument(
-        symbol, locate, tick_size, 1, profile.opening_price, band_bps, HIGHEST_QUANTITY
-    )
-
-
-def _market(instruments: Sequence[Instrument], settings: Settings, start_ns: int) -> BacktestMarket:
+def _market(
+    market: type[M], instruments: Sequence[Instrument], settings: Settings, start_ns: int
+) -> M:
     """Liquidation is off, so the account has no orders but those of the strategy."""
     kind = AccountType.MARGIN if settings.margin else AccountType.CASH
     funds = {ACCOUNT: Funds(kind, round(settings.cash * UNIT))}
     margin = SetMarginRules(CommandKind.SET_MARGIN_RULES, *US_RULES._replace(liquidates=0))
-    return BacktestMarket(instruments, funds, _fee_rates(settings), [margin], start_ns)
+    return market(instruments, funds, _fee_rates(settings), [margin], start_ns)
 
 
 def _fee_rates(settings: Settings) -> Sequence[RateRow]:
@@ -253,4 +246,11 @@ def _fee_rates(settings: Settings) -> Sequence[RateRow]:
                 "0.30% for a percentage of the value, and a minus sign for a rebate"
             )
         rates.append((name, rate))
+    if any(sum(rate.of_a_share(price) for _, rate in rates) < 0 for price in (1, HIGHEST_PRICE)):
+        name, rebate = min(rates, key=lambda each: min(each[1]))
+        raise ValueError(
+            f"the fees {settings.add_fee} to add and {settings.remove_fee} to remove are below 0 "
+            "together at some prices, so a strategy could earn by trading with itself: replace the "
+            f"rebate {rebate} with --{name}-fee 0, or with a smaller one in the other fee's unit"
+        )
     return fees_command([FeeSection("standard", tuple(rates))]).rates

@@ -115,7 +115,7 @@ class Strategy:
 
     @property
     def equity(self) -> float:
-        """Cash, and all positions at what the orders of others would pay for them."""
+        """Cash, and all positions at what the displayed orders of others would pay for them."""
         return self._running.equity() / UNIT
 
     # ---- time ----

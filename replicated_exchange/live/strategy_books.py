@@ -7,7 +7,6 @@ from collections.abc import Iterable, Iterator
 from typing import Final
 
 from matching.types import BUY, SELL
-from oms.events import TradingState
 from replicated_exchange.backtest.desk import Order
 from replicated_exchange.market.floor import Floor
 from replicated_exchange.market.messages import MILLISECOND_NS, Levels
@@ -44,8 +43,6 @@ class OthersBooks:
 
     def levels(self, symbol: str, side: int) -> Iterator[tuple[int, int]]:
         """See positions.Others."""
-        if self._floor.tickers[symbol].latest.state != TradingState.TRADING:
-            return
         largest, own = Counter[tuple[Order, int]](), Counter[int]()
         for order, price, shares in self._own[symbol]:
             if (order.side == "buy") == (side == BUY):

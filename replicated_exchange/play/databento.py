@@ -2,8 +2,9 @@
 
 A trade has up to three kinds of records: T for the incoming order, F for each resting order, and a
 C or M that takes the filled shares out of the book. Here F becomes the execution, and the reader
-subtracts its shares from the C or M. A T without an F is a hidden execution. Memory is O(open
-orders of the selected instruments).
+subtracts its shares from the C or M. Traded shares that no displayed order has had are a hidden
+execution. The schema has no trading states, so orders that overlap start an auction call. Memory is
+O(open orders of the selected instruments).
 """
 
 from __future__ import annotations
@@ -12,13 +13,15 @@ import re
 from collections import OrderedDict
 from collections.abc import Iterator, Sequence
 from dataclasses import dataclass, field
-from datetime import UTC, datetime
+from datetime import UTC, datetime, timedelta, timezone
 from decimal import Decimal
 from functools import lru_cache
 from operator import itemgetter
 from typing import Any, Final, NamedTuple
 
+from oms.price import HIGHEST_PRICE
 from oms.state.reference_data import is_symbol
+from replicated_exchange.play.hidden import RecordedPrices
 from replicated_exchange.play.lines import Lines, plain_number
 from replicated_exchange.play.rows import (
     DAY_NS,
@@ -32,7 +35,7 @@ from replicated_exchange.play.rows import (
 
 _NEEDED: Final = ("action", "side", "price", "size", "order_id")
 _OPTIONAL: Final = ("flags", "symbol", "instrument_id", "publisher_id")
-_TOP_OF_BOOK, _SNAPSHOT, _BY_PRICE, _BAD_TIME, _GAP = 64, 32, 16, 8, 4
+_LAST, _TOP_OF_BOOK, _SNAPSHOT, _BY_PRICE, _BAD_TIME, _GAP = 128, 64, 32, 16, 8, 4
 _ACTIONS: Final = frozenset("ACMRTFN")
 _SIDES: Final = frozenset("ABN")
 _LARGEST_SIZE: Final = 2**32 - 1
@@ -69,6 +72,19 @@ class _Instrument:
     first_id: int
     """Order ids are unique only in one instrument, so each gets a range."""
     orders: dict[int, _Order] = field(default_factory=dict)
+    prices: RecordedPrices = field(default_factory=RecordedPrices)
+    is_in_call: bool = False
+
+    def add(self, order_id: int, order: _Order) -> None:
+        self.orders[order_id] = order
+        if 0 < order.price <= HIGHEST_PRICE:
+            self.prices.add(order.is_buy, order.price)
+
+    def remove(self, order_id: int) -> _Order:
+        order = self.orders.pop(order_id)
+        if 0 < order.price <= HIGHEST_PRICE:
+            self.prices.remove(order.is_buy, order.price)
+        return order
 
 
 class _Record(NamedTuple):
@@ -89,6 +105,9 @@ class _Record(NamedTuple):
         terms = self.order_id, is_buy, shares, price, self.order_id * (kind is RowKind.REPLACE)
         return Row(self.number, self.time_ns, kind, self.instrument.symbol, *terms)
 
+    def extra(self, kind: RowKind, shares: int = 0) -> Row:
+        return self.row(kind, shares)._replace(repair=Repair.EXTRA)
+
 
 class DatabentoReader:
     """Takes a file in pieces. No `symbols` selects all instruments."""
@@ -98,9 +117,12 @@ class DatabentoReader:
     def __init__(self, symbols: Sequence[str] = (), encoding: str = "utf-8-sig") -> None:
         self.gaps = 0
         """Records after which the book may be wrong, because Databento has lost data."""
+        self.time_zone = "UTC"
+        """That of the first record."""
         self._symbols = symbols
         self._lines = Lines(encoding)
         self._books = _Books()
+        self.auction_seconds = self._books.auction_seconds
         self._width = 0
         self._values: itemgetter[Any] = itemgetter(0)
         self._has_receive_times = False
@@ -256,6 +278,7 @@ class DatabentoReader:
         if self._midnight_ns is None:
             self._midnight_ns = moment_ns - (moment_ns + offset_ns) % DAY_NS
             self._last_ns = moment_ns - self._midnight_ns + DAY_NS
+            self.time_zone = str(timezone(timedelta(seconds=offset_ns // SECOND_NS)))
         time_ns = moment_ns - self._midnight_ns
         has_fallen = time_ns < self._time_ns - _BACKWARDS_NS and not flags & _BAD_TIME
         if has_fallen or time_ns > self._last_ns:
@@ -305,12 +328,25 @@ def _second_of(text: str, zone: str) -> tuple[int, int] | None:
     return int(moment.timestamp()) * SECOND_NS, int(offset.total_seconds()) * SECOND_NS
 
 
+def _hidden_execution(trade: _Record) -> Row:
+    """The side of a T is that of the incoming order."""
+    row = trade.row(RowKind.HIDDEN_EXECUTION, trade.size)
+    return row._replace(is_buy=trade.side == "A", has_side=trade.side != "N")
+
+
 class _Books:
-    """Records to rows. Each record gives one row; a clear adds a deletion for each order."""
+    """Records to rows. Each record gives one row. Extra rows are the deletions of a clear, the
+    hidden part of a trade, and the start and the end of an auction call."""
 
     def __init__(self) -> None:
         self.time_ns = 0
         """Of the latest row."""
+        self.auction_seconds: set[int] = set()
+        """The seconds in which orders have started to overlap, or a cross has traded."""
+        self._unfilled: _Record | None = None
+        """A T with the shares that its Fs have not had so far."""
+        self._uncrossed: dict[str, _Record] = {}
+        """By symbol: the record after which the orders of a call no longer overlap."""
         self._rows: list[Row] = []
         self._trades: list[_Record] = []
         self._incoming_id = 0
@@ -322,6 +358,10 @@ class _Books:
     def take(self, record: _Record) -> list[Row]:
         """The rows that are certain after this record."""
         self._rows = []
+        if record.action == "T" or (record.action != "F" and record.time_ns > self.time_ns):
+            self._end_fills()
+        if self._uncrossed and record.time_ns > self.time_ns:
+            self._end_calls()
         if record.action != "T" or len(self._trades) >= _KEPT:
             self._end_trades(record)
         if self._snapshot and not (
@@ -331,12 +371,17 @@ class _Books:
         ):
             self._end_snapshot()
         if record.action == "T":
+            if record.instrument.is_in_call and record.side != "N":  # an auction has no side
+                self._end_trades(None)
+                self._end_call(record)
             self._trades.append(record)
             self._incoming_id = record.order_id
         elif record.action == "R" or self._snapshot:
             self._snapshot.append(record)
         else:
-            self._rows.append(self._row(record))
+            self._add_rows(record)
+        if self._uncrossed and record.flags & _LAST:
+            self._end_calls()
         if self._rows:
             self.time_ns = self._rows[-1].time_ns
         return self._rows
@@ -344,6 +389,7 @@ class _Books:
     def finish(self) -> list[Row]:
         """The rows that have waited for the next record."""
         self._rows = []
+        self._end_fills()
         self._end_trades(None)
         if self._snapshot:
             self._end_snapshot()
@@ -359,12 +405,55 @@ class _Books:
             is_filled = is_of_event or trade is self._trades[-1]
             if fill and is_filled and trade.instrument is fill.instrument:
                 self._rows.append(trade.row(RowKind.OTHER))
-            else:  # the side of a T is that of the incoming order
-                row = trade.row(RowKind.HIDDEN_EXECUTION, trade.size)
-                self._rows.append(
-                    row._replace(is_buy=trade.side == "A", has_side=trade.side != "N")
-                )
+                earlier = self._unfilled.size if self._unfilled else 0
+                self._unfilled = trade._replace(size=earlier + trade.size)
+            else:
+                self._rows.append(_hidden_execution(trade))
         self._trades.clear()
+
+    def _end_fills(self) -> None:
+        trade, self._unfilled = self._unfilled, None
+        if trade and trade.size > 0:
+            row = _hidden_execution(trade)
+            self._rows.append(row._replace(time_ns=self.time_ns, repair=Repair.EXTRA))
+
+    def _add_rows(self, record: _Record) -> None:
+        instrument = record.instrument
+        overlapped, order = instrument.prices.overlap, instrument.orders.get(record.order_id)
+        displayed = order.shares if order else record.size
+        row = self._row(record)
+        if instrument.prices.overlap:
+            self._uncrossed.pop(instrument.symbol, None)
+            if not (overlapped or instrument.is_in_call):
+                instrument.is_in_call = True
+                self.auction_seconds.add(record.time_ns // SECOND_NS)
+                self._rows.append(record.extra(RowKind.QUOTE))
+        elif instrument.is_in_call:
+            self._uncrossed[instrument.symbol] = record
+        self._rows.append(row)
+        if row.kind is RowKind.CROSS:
+            self.auction_seconds.add(record.time_ns // SECOND_NS)
+            self._unfilled = None
+        elif row.kind is RowKind.EXECUTE:
+            if record.size > displayed:  # the reserve of an iceberg
+                rest = record.size - displayed
+                self._rows.append(
+                    record.extra(RowKind.HIDDEN_EXECUTION, rest)._replace(is_buy=row.is_buy)
+                )
+            if (trade := self._unfilled) and trade.instrument is instrument:
+                self._unfilled = trade._replace(number=record.number, size=trade.size - record.size)
+
+    def _end_calls(self) -> None:
+        """A call ends with the event that has removed the overlap. In the middle of it, the book
+        still has orders that the auction has filled."""
+        for record in self._uncrossed.values():
+            self._end_call(record._replace(time_ns=max(record.time_ns, self.time_ns)))
+        self._uncrossed.clear()
+
+    def _end_call(self, record: _Record) -> None:
+        if record.instrument.is_in_call:
+            record.instrument.is_in_call = False
+            self._rows.append(record.extra(RowKind.RESUME))
 
     def _end_snapshot(self) -> None:
         """Orders that a snapshot repeats stay, so that no user's order moves ahead of them."""
@@ -373,12 +462,16 @@ class _Books:
         shown = {each.order_id: _Order(each.side == "B", each.price, each.size) for each in added}
         self._rows.append(clear.row(RowKind.OTHER))
         for order_id in [each for each, order in orders.items() if shown.get(each) != order]:
-            row = clear._replace(order_id=order_id).row(RowKind.DELETE, 0, orders.pop(order_id))
+            order = clear.instrument.remove(order_id)
+            row = clear._replace(order_id=order_id).row(RowKind.DELETE, 0, order)
             self._rows.append(row._replace(repair=Repair.EXTRA))
+        if not clear.instrument.prices.overlap:
+            self._end_call(clear)
         for each in added:
-            self._rows.append(
-                each.row(RowKind.OTHER) if each.order_id in orders else self._row(each)
-            )
+            if each.order_id in orders:
+                self._rows.append(each.row(RowKind.OTHER))
+            else:
+                self._add_rows(each)
 
     def _row(self, record: _Record) -> Row:
         action, order = record.action, record.instrument.orders.get(record.order_id)
@@ -394,11 +487,14 @@ class _Books:
         if order is None or action == "A":  # an M also refills an iceberg
             if record.side == "N" or not record.size:
                 return record.row(RowKind.OTHER)
-            new = _Order(record.side == "B", record.price, record.size)
-            record.instrument.orders.setdefault(record.order_id, new)
+            if order is None:
+                new = _Order(record.side == "B", record.price, record.size)
+                record.instrument.add(record.order_id, new)
             return record.row(RowKind.ADD, record.size)
         if record.size and (record.price != order.price or record.size > order.shares):
+            record.instrument.remove(record.order_id)
             order.price, order.shares = record.price, record.size
+            record.instrument.add(record.order_id, order)
             return record.row(RowKind.REPLACE, record.size, order)
         if record.size == order.shares:
             return record.row(RowKind.OTHER)
@@ -409,7 +505,8 @@ class _Books:
         cross, leaves the book by its C or M."""
         if not record.size or record.order_id == self._incoming_id != record.instrument.first_id:
             return record.row(RowKind.OTHER)
-        if order.price != record.price if order else record.side == "N":
+        is_cross = order.price != record.price if order else record.side == "N"
+        if is_cross or record.instrument.is_in_call:
             return record.row(RowKind.CROSS)
         self._filled[record.order_id] = self._filled.get(record.order_id, 0) + record.size
         if len(self._filled) > _KEPT:
@@ -421,5 +518,5 @@ class _Books:
             order.shares -= shares
             if order.shares > 0:
                 return record.row(RowKind.REDUCE, shares, order)
-            del record.instrument.orders[record.order_id]
+            record.instrument.remove(record.order_id)
         return record.row(RowKind.DELETE, shares, order)

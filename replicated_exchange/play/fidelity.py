@@ -2,12 +2,14 @@
 
 from __future__ import annotations
 
+from math import inf
 from typing import Any, Final
 
 from exchange.output import counted
 from replicated_exchange.play.files import FlowFile
 from replicated_exchange.play.lobster import LobsterReader
 from replicated_exchange.play.requests import Skipped, Translator
+from replicated_exchange.play.rows import SECOND_NS
 
 LOW_SHARE: Final = 0.9
 ENOUGH_LEVELS: Final = 50
@@ -35,26 +37,70 @@ def execution_facts(
     }
 
 
-def file_facts(file: FlowFile, translator: Translator, facts: dict[str, Any]) -> dict[str, Any]:
-    """Further keys. `facts` has `rejected` and the keys of execution_facts."""
-    found = (file_warning(file, translator), _share_warning(file, facts))
+def file_facts(
+    file: FlowFile, translator: Translator, facts: dict[str, Any], rejection: str, from_ns: int
+) -> dict[str, Any]:
+    """Further keys. `facts` has `rejected` and the keys of execution_facts. `rejection` is the most
+    frequent reason, and users trade from `from_ns` on."""
+    found = _rejection_warning(facts["rejected"], rejection), _share_warning(file, facts)
     return {
         "orderbook": file.orderbook and str(file.orderbook),
-        "warnings": [each for each in found if each],
+        "time_zone": file.time_zone,
+        "warnings": [*file_warnings(file, translator, from_ns), *filter(None, found)],
     }
 
 
-def file_warning(file: FlowFile, translator: Translator) -> str:
-    """A sentence if the file lacks a part of its market, whatever exchange plays it."""
+def file_warnings(file: FlowFile, translator: Translator, from_ns: int) -> list[str]:
+    """Sentences if the file lacks a part of its market, whatever exchange plays it."""
+    found = _book_warning(file, translator), _auction_warning(file, from_ns)
+    return [each for each in found if each]
+
+
+def _auction_warning(file: FlowFile, from_ns: int) -> str:
+    last_ns = inf if file.cut_at_ns is None else file.cut_at_ns
+    times = [each * SECOND_NS for each in sorted(file.auction_seconds)]
+    if not (times := [each for each in times if from_ns <= each < last_ns]):
+        return ""
+    return (
+        f"{file.path.name} has overlapping orders or an auction, first at "
+        f"{file.clock_text(times[0])} and last at {file.clock_text(times[-1])}. It has no trading "
+        "states, so your orders may have traded with orders that were waiting for an auction. "
+        "Choose a time of continuous trading with --from and an earlier end"
+    )
+
+
+def _rejection_warning(count: int, reason: str) -> str:
+    if not count:
+        return ""
+    remedy = "Remove that cause, or treat the result as an estimate"
+    if "band" in reason:
+        remedy = (
+            "Each trade moves the band, also one of yours: widen it with `exchange instruments "
+            "change SYMBOL --price-band-bps`"
+        )
+    return (
+        f"the exchange has rejected {counted(count, 'recorded request')}, so its book has differed "
+        f"from the recorded one. The most frequent reason: {reason}. {remedy}"
+    )
+
+
+def _book_warning(file: FlowFile, translator: Translator) -> str:
     name = file.path.name
     if file.gaps:
         return (
             f"{name} marks {file.gaps:,} records as following a loss of data, so its book may be "
             "wrong: choose another day, or a time before the loss"
         )
+    unknown = translator.skipped[Skipped.NEVER_ADDED]
+    if file.format_name != LobsterReader.format_name and unknown >= _FEWEST_FLAWS:
+        return (
+            f"{unknown:,} rows of {name} name orders that it has not added, so its book lacks "
+            "older orders and its best prices may be wrong. Use a recording that starts with an "
+            "empty book or a snapshot, and choose the time with --from"
+        )
     if not _lacks_orderbook(file):
         return ""
-    flaws = translator.repairs + translator.skipped[Skipped.NEVER_ADDED]
+    flaws = translator.repairs + unknown
     if file.levels is not None and file.levels < ENOUGH_LEVELS:
         cause = f"has only {counted(file.levels, 'price level')}"
     elif flaws >= max(_MANY_FLAWS * translator.rows, _FEWEST_FLAWS):
@@ -77,13 +123,13 @@ def _share_warning(file: FlowFile, facts: dict[str, Any]) -> str:
         return ""
     missed = executions - facts["executions_reproduced"]
     others, rejected = facts["trades_with_others"], facts["rejected"]
-    if others and 2 * (others + rejected) >= missed:
+    if 2 * rejected >= missed:
+        remedy = "The exchange has rejected recorded orders: remove the causes, and try again"
+    elif others and 2 * (others + rejected) >= missed:
         remedy = (
             "Other orders have traded in their place, and recorded orders do not react to that. "
             "Trade less, or treat the result as an estimate"
         )
-    elif 2 * rejected >= missed:
-        remedy = "The exchange has rejected recorded orders: remove the causes, and try again"
     elif _lacks_orderbook(file):
         remedy = _GET_ORDERBOOK
     elif file.orderbook:

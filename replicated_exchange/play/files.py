@@ -13,7 +13,7 @@ from replicated_exchange.play.compression import COMPRESSED, SUFFIXES, Damaged, 
 from replicated_exchange.play.lines import encoding_of
 from replicated_exchange.play.orderbook import Orderbook
 from replicated_exchange.play.repair import InferredBook, ShownBook
-from replicated_exchange.play.rows import FlowError, Row
+from replicated_exchange.play.rows import FlowError, Row, clock_text
 
 _Reader: TypeAlias = itch.ItchReader | lobster.LobsterReader | databento.DatabentoReader
 
@@ -56,6 +56,10 @@ class FlowFile:
         """Of a LOBSTER file, if its name has them."""
         self.gaps = 0
         """Records that Databento has marked as following a loss of data."""
+        self.auction_seconds: set[int] = set()
+        """The seconds in which a file without trading states has shown signs of an auction."""
+        self.time_zone: str | None = None
+        """That of the times, if the file states it."""
         self.bytes_read = 0
         """Of the file as it is stored, in the current pass."""
         self.cut_at_ns: int | None = None
@@ -63,6 +67,10 @@ class FlowFile:
         self._until_ns = until_ns
         self._wanted_orderbook = orderbook
         self._repairs = repairs
+
+    def clock_text(self, time_ns: int) -> str:
+        """A time of the file, with its zone if that is known."""
+        return f"{clock_text(time_ns)} {self.time_zone or ''}".rstrip()
 
     def pieces(self) -> Iterator[list[Row]]:
         """The rows of one piece at a time; a piece may have none. Raises FlowError."""
@@ -115,7 +123,8 @@ class FlowFile:
                             break
                         rows.append(row)
                     if isinstance(reader, databento.DatabentoReader):
-                        self.gaps = reader.gaps
+                        self.gaps, self.time_zone = reader.gaps, reader.time_zone
+                        self.auction_seconds = reader.auction_seconds
                     yield rows
                     if self.cut_at_ns is not None:
                         return

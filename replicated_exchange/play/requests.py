@@ -61,13 +61,20 @@ _NEVER_PLAYED: Final = {
     RowKind.UNSELECTED: Skipped.OTHER_SYMBOL,
 }
 
+_NO_REPAIRS: Final = (RowKind.EXECUTE, RowKind.HIDDEN_EXECUTION, *OF_OPERATOR)
+"""Extra rows of these kinds are the rest of a trade, or a trading state."""
+
 
 class Request(NamedTuple):
     """`order` identifies a maker's order from ENTER to its end, across replaces. `quantity` is the
     order's new total, executed shares included, and 0 in a CANCEL. `is_extra`: the request only
     keeps the book equal to the recorded one, and does not stand for its row. `hidden_price` is
     that of the trade without a displayed order which the request repeats; an ENTER with it is
-    hidden and post-only. `repair` is that of the row."""
+    hidden and post-only. `repair` is that of the row.
+
+    Two fields describe a TAKE with a `hidden_price`. `has_second`: a TAKE of the other side follows
+    for the same trade. `opposite_price`: if the trade has a side, the limit with which its resting
+    order would meet only better orders of users."""
 
     row: int
     time_ns: int
@@ -80,6 +87,8 @@ class Request(NamedTuple):
     is_extra: bool = False
     hidden_price: int = 0
     repair: Repair = Repair.NONE
+    has_second: bool = False
+    opposite_price: int = 0
 
     @property
     def is_post_only(self) -> bool:
@@ -133,7 +142,7 @@ class Translator:
         if row.repair is not Repair.EXTRA:
             self.rows += 1 + row.passed
             self.executions += row.kind is RowKind.EXECUTE
-        elif row.kind is not RowKind.EXECUTE:  # that is the rest of a diverted execution
+        elif row.kind not in _NO_REPAIRS:
             self.repairs += 1
         if row.passed:
             self.skipped[Skipped.OTHER_SYMBOL] += row.passed
@@ -224,17 +233,21 @@ class Translator:
             return Request(row.number, row.time_ns, action, symbol, *terms, True, price)
 
         sides = (row.is_buy,) if row.has_side else prices.sides_of(price)
+        opposite = prices.better_than(not sides[0], price) if len(sides) == 1 else 0
         # A displayed order that was never added is ahead of a user's order at the same price.
         if row.kind is RowKind.HIDDEN_EXECUTION and len(sides) == 1 and prices.is_free(price):
             self._last_number = number = self._last_number + 1
             return [
                 request(Action.ENTER, number, sides[0], price),
-                request(Action.TAKE, number, not sides[0], price)._replace(is_extra=False),
+                request(Action.TAKE, number, not sides[0], price)._replace(
+                    is_extra=False, opposite_price=opposite
+                ),
                 request(Action.CANCEL, number, sides[0], price),
             ]
         limits = [(is_buy, prices.better_than(is_buy, price)) for is_buy in sides]
         takes = [request(Action.TAKE, 0, not is_buy, limit) for is_buy, limit in limits if limit]
-        return takes and [*takes[:-1], takes[-1]._replace(is_extra=False)]
+        first = [each._replace(has_second=True) for each in takes[:-1]]
+        return takes and [*first, takes[-1]._replace(is_extra=False, opposite_price=opposite)]
 
     def _replace(self, row: Row, order: _Recorded) -> list[Request]:
         self._remove(row.order_id)

@@ -12,7 +12,7 @@ from exchange.output import first_lines, listed, say, warn
 from oms.price import format_price
 from replicated_exchange.play.display import progress
 from replicated_exchange.play.entries import Login, Obstacle
-from replicated_exchange.play.fidelity import file_facts, file_warning
+from replicated_exchange.play.fidelity import file_facts, file_warnings
 from replicated_exchange.play.files import FlowFile
 from replicated_exchange.play.lobster import LobsterReader
 from replicated_exchange.play.market import Market
@@ -53,7 +53,8 @@ def survey_of(file: FlowFile) -> Survey:
             show(file.bytes_read, f"{survey.rows:,} rows")
     if not survey.profiles and file.cut_at_ns is not None:
         raise FlowError(
-            f"it has no order before the row at {clock_text(file.cut_at_ns)}: give a later --to"
+            f"it has no order before the row at {file.clock_text(file.cut_at_ns)}: give a later "
+            "--to"
         )
     if file.format_name != LobsterReader.format_name and (
         absent := [symbol for symbol in file.symbols if symbol not in survey.profiles]
@@ -81,7 +82,7 @@ async def run(market: Market, file: FlowFile, survey: Survey, plan: Plan) -> Out
         "repriced": [],
     }
 
-    warning = file_warning(file, survey.translator)
+    warnings = file_warnings(file, survey.translator, plan.pace.from_ns)
 
     async def steps() -> None:
         if missing:
@@ -90,9 +91,9 @@ async def run(market: Market, file: FlowFile, survey: Survey, plan: Plan) -> Out
         facts["repriced"] = await _prepare(market, player, survey, logins)
         if file.orderbook:
             say(f"the price levels follow {file.orderbook}")
-        if warning:  # before a play that may take hours
+        for warning in warnings:  # before a play that may take hours
             warn(warning)
-        span = f"{clock_text(survey.first_ns)} to {clock_text(survey.last_ns)}"
+        span = f"{clock_text(survey.first_ns)} to {file.clock_text(survey.last_ns)}"
         say(f"playing {span} of {listed(list(profiles))} over {entry.upper()} {_names(logins)}")
         try:
             await _play(player, file, survey)
@@ -116,8 +117,10 @@ async def run(market: Market, file: FlowFile, survey: Survey, plan: Plan) -> Out
         raise error
     is_complete = error is None and not player.is_stopping
     facts |= player.facts()
-    facts |= file_facts(file, survey.translator, facts) | {"is_complete": is_complete}
-    return Outcome(facts, error, [each for each in facts["warnings"] if each != warning])
+    rejection = next((each["reason"] for each in facts["rejections"]), "")
+    facts |= file_facts(file, survey.translator, facts, rejection, plan.pace.from_ns)
+    facts["is_complete"] = is_complete
+    return Outcome(facts, error, [each for each in facts["warnings"] if each not in warnings])
 
 
 def _names(logins: list[Login]) -> str:

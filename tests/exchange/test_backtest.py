@@ -317,7 +317,8 @@ def test_a_sweep_of_the_simulated_book_is_a_loss(side, limit, seconds_left):
     assert abs(result.holdings[0].exit_price - 100) < 1
     assert max(result.curves.profits) == 0
     assert -result.drawdown <= result.profit < -1_000
-    assert sweeper.equity < 9_999_000
+    if seconds_left < 1:  # later the traders have followed, and the equity shows their bids
+        assert sweeper.equity < 9_999_000
 
 
 @pytest.mark.parametrize(
@@ -328,6 +329,8 @@ def test_a_sweep_of_the_simulated_book_is_a_loss(side, limit, seconds_left):
         (("3,3,2,1,1001000,-1", "4,1,3,5,1020000,1"), "sell", 102, 100),
         (("3,3,2,1,1001000,-1", "4,1,3,1,1050000,1", "4,3,1,1,999000,1"), "buy", 100.149, 99),
         (("3,7,0,0,0,-1", "4,1,3,500,1050000,1"), "buy", 99.90, 100),  # a bid for an auction
+        (("3,7,0,0,0,-1", "4,1,3,5,900000,-1"), "buy", 90, 100),  # and an offer
+        (("3,7,0,0,0,-1", "4,1,3,5,1050000,1"), "sell", 105, 100),
     ],
 )
 def test_shares_that_nobody_would_take_show_no_profit(flow, rows, side, price, beyond_depth):
@@ -544,6 +547,8 @@ def test_a_failure_shows_only_the_lines_of_the_user(tmp_path):
         ("--minutes nan", "minutes is nan"),
         ("--delay-ms 0", "give 0.01 to 60,000"),
         ("--add-fee 2bps", "is not a rate"),
+        ("--remove-fee 0.10%", "replace the rebate -0.0020 with --add-fee 0"),
+        ("--add-fee 0.001 --remove-fee -0.01%", "with --remove-fee 0"),
         ("--symbols AAPL=187,25", "write a list as AAPL=187.25,MSFT"),
         ("--from 10:00", "needs recorded flow"),
         ("--scenario nothing", "there is no such file"),

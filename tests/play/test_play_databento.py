@@ -207,8 +207,9 @@ def test_a_truncated_download_is_refused(read, compress):
 def test_lost_data_and_overlapping_orders_are_reported(tmp_path):
     (path := tmp_path / "day").write_text(mbo("A B 10 5 1, A A 10 5 2 132, A B 9 5 3"))
     flow = backtest(Watcher(), Settings(flow=path)).flow
-    assert (flow["trades_between_recorded"], flow["reproduced_share"]) == (1, None)
+    assert (flow["trades_between_recorded"], flow["reproduced_share"]) == (0, None)
     assert "as following a loss of data" in flow["warnings"][0]
+    assert "has overlapping orders" in flow["warnings"][1]
 
 
 def test_random_damage_gives_rows_or_a_refusal(read):

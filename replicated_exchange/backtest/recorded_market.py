@@ -1,0 +1,107 @@
+"""The market of a backtest on recorded flow. Its rules follow the rows so far, never later ones.
+
+A recording states no tick size, price band or previous close, and values from the whole file would
+tell a strategy its future. No command changes these while an instrument trades, so this market
+sets them in the listing. It has no log that could be replayed.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Iterable, Sequence
+from math import gcd
+from typing import Any, Final
+
+from matching.types import BUY, SELL
+from oms.commands import Command, CommandKind
+from oms.commands.marks import SetMark
+from oms.events import Event
+from oms.price import HIGHEST_PRICE
+from oms.state.reference_data import HIGHEST_QUANTITY, Instrument
+from oms.state.trading_state import price_band
+from replicated_exchange.backtest.desk import ACCOUNT
+from replicated_exchange.backtest.market import BacktestMarket
+from replicated_exchange.market.messages import Cancel, Enter, Reduce, Replace, Trade
+
+_CENT: Final = 100
+_BAND_BPS: Final = 1_000
+
+
+def unpriced_instruments(symbols: Iterable[str]) -> list[Instrument]:
+    """The exchange demands a reference price. The first order replaces it, and nobody sees it."""
+    return [
+        Instrument(symbol, locate, _CENT, 1, _CENT, _BAND_BPS, HIGHEST_QUANTITY)
+        for locate, symbol in enumerate(symbols, 1)
+    ]
+
+
+class RecordedMarket(BacktestMarket):
+    """Takes `unpriced_instruments`."""
+
+    def __init__(self, instruments: Sequence[Instrument], *arguments: Any) -> None:
+        self._midpoints = {each.symbol: 0 for each in instruments}
+        """The marks of the instruments in which no recorded order has traded yet."""
+        self._new_marks: dict[str, int] = {}
+        super().__init__(instruments, *arguments)
+        for symbol in self._midpoints:
+            self.floor.set_reference(self.floor.now_ns, symbol, 0)
+
+    def hides_at(self, symbol: str, side: int, price: int) -> bool:
+        """Whether the strategy has a hidden order at this price."""
+        orders = self.machine.state.listings[symbol].books.hidden.orders_at(side, price)
+        return any(order.account == ACCOUNT for order in orders)
+
+    def command(self, command: Command) -> Sequence[Event]:
+        events = super().command(command)
+        while self._new_marks:
+            super().command(SetMark(CommandKind.SET_MARK, *self._new_marks.popitem(), True))
+        return events
+
+    def _enter(self, request: Enter) -> None:
+        self._set_rules(request.account, request.symbol, request.price)
+        super()._enter(request)
+
+    def _change(self, request: Cancel | Reduce | Replace) -> None:
+        if isinstance(request, Replace) and (known := self._by_order.get(request.order)):
+            self._set_rules(request.account, known.request.symbol, request.price)
+        super()._change(request)
+
+    def _set_rules(self, account: str, symbol: str, price: int) -> None:
+        """The real exchange has accepted each recorded order, so none of them meets a band or a
+        tick size. The strategy's band lies around the present prices, because its market orders
+        hold the upper edge."""
+        listing, ticker = self.machine.state.listings[symbol], self.floor.tickers[symbol]
+        quote, band = ticker.latest, (1, HIGHEST_PRICE)
+        if account == ACCOUNT:
+            if prices := [each for each in (quote.bid, quote.ask, quote.last) if each]:
+                band = price_band(min(prices), _BAND_BPS)[0], price_band(max(prices), _BAND_BPS)[1]
+        elif price % listing.tick_size:
+            finer = listing.instrument._replace(tick_size=gcd(price, listing.tick_size))
+            listing.change_rules(finer)
+            seen_ns = self.floor.now_ns + ticker.kept_ns
+            self.floor.schedule(seen_ns, setattr, (ticker, "instrument", finer))
+        listing.band_low, listing.band_high = band
+
+    def _show_book(self, symbol: str) -> None:
+        if symbol in self._midpoints:
+            best = [next(self.displayed(symbol, side), (0, 0))[0] for side in (BUY, SELL)]
+            midpoint = sum(best) // 2 if all(best) else max(best)
+            if midpoint and midpoint != self._midpoints[symbol]:
+                self._set_reference(symbol, midpoint)
+        super()._show_book(symbol)
+
+    def _set_reference(self, symbol: str, price: int) -> None:
+        self._midpoints[symbol] = self._new_marks[symbol] = price
+        listing = self.machine.state.listings[symbol]
+        listing.change_rules(listing.instrument._replace(reference_price=price))
+        if not self.floor.tickers[symbol].latest.volume:
+            self.floor.set_reference(self.floor.now_ns, symbol, price)
+
+    def _show_trade(self, trade: Trade, event: Event) -> None:
+        if trade.symbol in self._midpoints and not self._is_with_itself(event):
+            del self._midpoints[trade.symbol]
+            self._new_marks[trade.symbol] = trade.price
+        super()._show_trade(trade, event)
+
+    def _state_changed(self, event: Event) -> None:
+        """The last price stays, since a recording has no splits."""
+        self.floor.set_state(self.floor.now_ns, event[2], int(event[4]))
