@@ -102,6 +102,26 @@ class NaiveRouting:
             self.book.append(order)
             self.told.append(("rests", order.left, order.limit))
 
+    def follow_prices(self) -> None:
+        """A venue has reported. Each resting order that may route, and that a protected price has
+        passed, sends one child to the best price that is left."""
+        if not self.protects or self._is_crossed():
+            return
+        passed = [
+            order
+            for order in sorted(self.book, key=lambda each: (-each.sign, -each.sign * each.limit))
+            if order.how in ("routable", "auto")
+            if any(order.sign * (order.limit - each[1]) > 0 for each in self._offers(order.sign))
+        ]
+        for order in passed:
+            sign, least = order.sign, order.how == "auto"
+            away = self._offers(sign) + self._unknown(order)
+            if away := [each for each in away if sign * (order.limit - each[1]) >= least]:
+                ranks = ((sign * p, self.fees[v], self.latency[v], v, n) for v, p, n in away)
+                price, _, _, venue, shares = min(ranks)
+                self.book.remove(order)
+                self._take(order, venue, sign * price, None, min(shares, order.left))
+
     def _take(self, order, venue, price, resting, count) -> None:
         order.left -= count
         if resting is None:

@@ -79,6 +79,7 @@ def test_the_decisions_are_those_of_the_model(seed):
                 model.quotes[venue, sign].items() or [(0, 0)] for sign in (-1, 1)
             )
             model.latency[venue] = latency
+            model.follow_prices()
             rows = (("AAPL", *bid, *ask),), (("AAPL", tuple(bids), tuple(asks)),)
             check((Kind.REPORT_VENUE, OF_THE_ROUTER, venue, True, latency, *rows))
         elif what < 0.6 and model.children:
