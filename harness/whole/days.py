@@ -30,7 +30,8 @@ async def night(world: World) -> AsyncIterator[None]:
     if not has_schedule:
         await world.operate("clearing settle --no-wait")
     yield
-    if not has_schedule and world.draw.chance(f"night {world.truth.day}").random() < 0.5:
+    may_jump = world.nights_change_the_date and not has_schedule
+    if may_jump and world.draw.chance(f"night {world.truth.day}").random() < 0.5:
         await world.jump_to(system.time_ns() + _DAY_NS)
     world.mornings += 1
     if has_schedule:

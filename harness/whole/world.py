@@ -134,6 +134,8 @@ class World:
         """Client order id -> the Exchange-Sequence of the answer that acknowledged it."""
         self.disturbance = asyncio.Lock()
         """Held during a fault, and during a jump in time."""
+        self.nights_change_the_date = True
+        """Whether a night without a schedule may last 24 hours."""
         self._may_trade, self._steps = asyncio.Event(), 0
         self._may_trade.set()
 

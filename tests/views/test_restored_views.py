@@ -205,6 +205,7 @@ async def check_copy(original, folder, backup, facts):
 async def play(folder, seed):
     draw, unknown = Draw(seed), set()
     world = World(draw, new_config(draw, folder, WITHOUT_SCHEDULE | WITH_ROUTER), folder)
+    world.nights_change_the_date = False  # a copy would close the books of its backup's date
     data = world.config.data_dir
     assert {process.kind for process in world.config.processes()} == {*PROCESSES} - {WITNESS}
     with created_files(data) as created:
