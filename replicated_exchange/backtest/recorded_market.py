@@ -20,7 +20,7 @@ from oms.state.reference_data import HIGHEST_QUANTITY, Instrument
 from oms.state.trading_state import price_band
 from replicated_exchange.backtest.desk import ACCOUNT
 from replicated_exchange.backtest.market import BacktestMarket
-from replicated_exchange.market.messages import Cancel, Enter, Reduce, Replace, Trade
+from replicated_exchange.market.messages import Cancel, Enter, Quote, Reduce, Replace, Trade
 
 _CENT: Final = 100
 _BAND_BPS: Final = 1_000
@@ -32,6 +32,18 @@ def unpriced_instruments(symbols: Iterable[str]) -> list[Instrument]:
         Instrument(symbol, locate, _CENT, 1, _CENT, _BAND_BPS, HIGHEST_QUANTITY)
         for locate, symbol in enumerate(symbols, 1)
     ]
+
+
+def _band_of(quote: Quote) -> tuple[int, int]:
+    """The band around the last price. An edge follows a best price that has passed it, as after a
+    gap, since the strategy could not trade otherwise."""
+    low, high = price_band(quote.last, _BAND_BPS)
+    for price in (quote.bid, quote.ask):
+        if price > high:
+            _, high = price_band(price, _BAND_BPS)
+        elif 0 < price < low:
+            low, _ = price_band(price, _BAND_BPS)
+    return low, high
 
 
 class RecordedMarket(BacktestMarket):
@@ -67,13 +79,11 @@ class RecordedMarket(BacktestMarket):
 
     def _set_rules(self, account: str, symbol: str, price: int) -> None:
         """The real exchange has accepted each recorded order, so none of them meets a band or a
-        tick size. The strategy's band lies around the present prices, because its market orders
-        hold the upper edge."""
+        tick size. The strategy needs a band, because its market orders hold the upper edge."""
         listing, ticker = self.machine.state.listings[symbol], self.floor.tickers[symbol]
         quote, band = ticker.latest, (1, HIGHEST_PRICE)
         if account == ACCOUNT:
-            if prices := [each for each in (quote.bid, quote.ask, quote.last) if each]:
-                band = price_band(min(prices), _BAND_BPS)[0], price_band(max(prices), _BAND_BPS)[1]
+            band = _band_of(quote) if quote.last else band
         elif price % listing.tick_size:
             finer = listing.instrument._replace(tick_size=gcd(price, listing.tick_size))
             listing.change_rules(finer)
