@@ -61,26 +61,6 @@ class NaiveRouting:
         bids, asks = ([price for _, price, _ in self._offers(sign)] for sign in (-1, 1))
         return bool(bids and asks) and max(bids) > min(asks)
 
-    def _rank(self, sign: int, venue: str, price: int) -> tuple:
-        before_fees = sign * price * self.protects
-        return before_fees, sign * price + self.fees[venue], self.latency.get(venue, -1), venue
-
-    def follow_prices(self) -> None:
-        """A resting order that may route gets a child when a protected price has passed it."""
-        passed = []
-        for sign in (1, -1) if self.protects and not self._is_crossed() else ():
-            costs = [sign * price for _, price, _ in self._offers(sign)]
-            mine = [o for o in self.book if o.sign == sign and o.how in ("routable", "auto")]
-            mine.sort(key=lambda order: -order.sign * order.limit)
-            passed += [order for order in mine if costs and min(costs) < sign * order.limit]
-        for order in passed:
-            sign, worst = order.sign, order.sign * order.limit - (order.how == "auto")
-            away = [o for o in self._offers(sign) + self._unknown(order) if sign * o[1] <= worst]
-            if away:
-                venue, price, shares = min(away, key=lambda each: self._rank(sign, *each[:2]))
-                self.book.remove(order)
-                self._take(order, venue, price, None, min(shares, order.left))
-
     def turn(self, order: NaiveOrder) -> None:
         sign = order.sign
         away = [each for each in self._offers(sign) if each[:2] not in order.missed]
@@ -100,7 +80,13 @@ class NaiveRouting:
             away = [each for each in away if self.protects and each[1] != order.limit]
         if order.how in ("routable", "auto"):
             shares += [(venue, price, None) for venue, price, count in away for _ in range(count)]
-        taken = sorted(shares, key=lambda share: self._rank(sign, *share[:2]))[: order.left]
+
+        def rank(share: tuple) -> tuple:
+            venue, price, _ = share
+            before_fees = sign * price * self.protects
+            return before_fees, sign * price + self.fees[venue], self.latency.get(venue, -1), venue
+
+        taken = sorted(shares, key=rank)[: order.left]
         for share in dict.fromkeys(taken):
             is_unknown = share[2] is None and share[1] not in self.quotes[share[0], sign]
             if is_unknown and any(each.venue == share[0] for each in self._children_of(order)):
