@@ -343,8 +343,10 @@ class _Books:
         """Of the latest row."""
         self.auction_seconds: set[int] = set()
         """The seconds in which orders have started to overlap, or a cross has traded."""
-        self._unfilled: _Record | None = None
-        """A T with the shares that its Fs have not had so far."""
+        self._trade: _Record | None = None
+        """The T whose Fs are being read."""
+        self._unfilled = self._fill_number = 0
+        """Its shares that they have not had so far, and the number of the last F."""
         self._uncrossed: dict[str, _Record] = {}
         """By symbol: the record after which the orders of a call no longer overlap."""
         self._rows: list[Row] = []
@@ -405,17 +407,18 @@ class _Books:
             is_filled = is_of_event or trade is self._trades[-1]
             if fill and is_filled and trade.instrument is fill.instrument:
                 self._rows.append(trade.row(RowKind.OTHER))
-                earlier = self._unfilled.size if self._unfilled else 0
-                self._unfilled = trade._replace(size=earlier + trade.size)
+                self._trade, self._fill_number = trade, fill.number
+                self._unfilled += trade.size
             else:
                 self._rows.append(_hidden_execution(trade))
         self._trades.clear()
 
     def _end_fills(self) -> None:
-        trade, self._unfilled = self._unfilled, None
-        if trade and trade.size > 0:
-            row = _hidden_execution(trade)
-            self._rows.append(row._replace(time_ns=self.time_ns, repair=Repair.EXTRA))
+        if self._trade and self._unfilled > 0:
+            rest = self._trade._replace(number=self._fill_number, time_ns=self.time_ns)
+            row = _hidden_execution(rest)
+            self._rows.append(row._replace(shares=self._unfilled, repair=Repair.EXTRA))
+        self._trade, self._unfilled = None, 0
 
     def _add_rows(self, record: _Record) -> None:
         instrument = record.instrument
@@ -433,15 +436,16 @@ class _Books:
         self._rows.append(row)
         if row.kind is RowKind.CROSS:
             self.auction_seconds.add(record.time_ns // SECOND_NS)
-            self._unfilled = None
+            self._trade = None
         elif row.kind is RowKind.EXECUTE:
             if record.size > displayed:  # the reserve of an iceberg
                 rest = record.size - displayed
                 self._rows.append(
                     record.extra(RowKind.HIDDEN_EXECUTION, rest)._replace(is_buy=row.is_buy)
                 )
-            if (trade := self._unfilled) and trade.instrument is instrument:
-                self._unfilled = trade._replace(number=record.number, size=trade.size - record.size)
+            if self._trade and self._trade.instrument is instrument:
+                self._unfilled -= record.size
+                self._fill_number = record.number
 
     def _end_calls(self) -> None:
         """A call ends with the event that has removed the overlap. In the middle of it, the book

@@ -10,7 +10,7 @@ import signal
 import pytest
 from support.embedded import embedded_exchange, new_embedded_exchange
 from support.few_levels import Watcher, with_levels, write_pair
-from support.recorded_flow import AAPL_HOUR, Flow, public_file
+from support.recorded_flow import AAPL_HOUR, MBO_HEADER, Flow, mbo_line, public_file
 
 import native
 from exchange.config.settings import client_tls, node_addresses
@@ -352,6 +352,26 @@ async def test_a_databento_file_is_played_exactly(tmp_path):
         facts = await play(local, path, "--add-instruments")
         assert (facts["format"], facts["reproduced_share"]) == ("Databento MBO", 1)
         await assert_played_exactly(local, flow, facts)
+
+
+@pytest.mark.long
+async def test_a_play_calls_an_auction_for_overlapping_orders_and_warns_of_rejections(tmp_path):
+    records = (
+        *(("A", "B", 1_005_000, 9, 1), ("A", "A", 995_000, 9, 2)),
+        *(("C", "B", 1_005_000, 9, 1), ("C", "A", 995_000, 9, 2)),
+        *(("A", "A", 1_000_000, 9, 3), ("T", "B", 1_000_000, 30, 0), ("F", "A", 1_000_000, 20, 3)),
+        ("A", "B", 1_500_000, 9, 4),
+    )
+    lines = (mbo_line((48_600 + at) * 10**9, "AAPL", *each) for at, each in enumerate(records))
+    (path := tmp_path / "day.csv").write_text("\n".join((MBO_HEADER, *lines)))
+
+    async with embedded_exchange(tmp_path / "x") as local:
+        facts = await play(local, path)
+        assert (facts["trades_between_recorded"], facts["executions_reproduced"]) == (0, 1)
+        auction, rejections = facts["warnings"]
+        assert "first at 13:30:01 UTC" in auction
+        assert "rejected 1 recorded request" in rejections
+        assert "Each trade moves the band" in rejections
 
 
 async def test_obstacles_are_named_and_limits_are_kept(tmp_path):
