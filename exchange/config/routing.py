@@ -23,8 +23,7 @@ from exchange.config.keys import (
 )
 from gateway.router.settings import MappedSymbol, Tags, VenueSettings
 from oms.accounts.fee_rates import HIGHEST_PER_SHARE, HIGHEST_PER_VALUE, Rate, parse_rate
-from oms.commands import Command
-from oms.commands.kinds import CommandKind
+from oms.commands.kinds import Command, CommandKind
 from oms.commands.routing import SetRouting
 from oms.events.routing import (
     DEFAULT_ANSWER_MS,

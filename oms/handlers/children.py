@@ -12,7 +12,7 @@ from typing import Final
 
 from matching.types import BUY
 from oms.accounts.fee_rates import Rate
-from oms.commands import Command, CommandKind
+from oms.commands import Command, CommandKind, CorrectChildFill, EndChild, FillChild
 from oms.events import Event, EventKind, Liquidity
 from oms.events.routing import OF_THE_ROUTER
 from oms.handlers.fill_corrections import (
@@ -37,12 +37,20 @@ from oms.trading.work import Piece, has_needs, queue_job, spend, step_of
 _BOOKING_UNITS: Final = 40
 _MOST_WAITING: Final = 200
 """Children whose reports wait with a correction, and such reports of one child."""
+_FILL, _END, _CORRECTION = (len(each._fields) for each in (FillChild, EndChild, CorrectChildFill))
+_LENGTHS: Final = {
+    CommandKind.FILL_CHILD: (_FILL, _FILL + 1, _FILL + 2),
+    CommandKind.END_CHILD: (_END,),
+    CommandKind.CORRECT_CHILD_FILL: (_CORRECTION, _CORRECTION + 2),
+}
 
 
 def take_report(state: ExchangeState, command: Command) -> list[Event]:
     """The handler of FillChild, EndChild and CorrectChildFill. A correction waits for long work, as
     a bust does. It changes the venue's CumQty(14), so the child's later reports wait behind it."""
     _, session, name, child_id, *_ = command
+    if len(command) not in _LENGTHS[command[0]]:  # also of a report that waits or is ignored
+        raise ValueError(f"too few or too many values to unpack in {command!r}")
     venue, waiting = reporting_venue(state, session, name), state.venue_fills.waiting
     if venue is None:
         return []

@@ -6,7 +6,7 @@ from itertools import starmap
 from typing import Final
 
 from matching.types import BUY, SELL, is_within
-from oms.commands import Command
+from oms.commands import Command, ReportVenue
 from oms.events import Event
 from oms.events.routing import OF_THE_ROUTER
 from oms.handlers.fill_corrections import follow_resting_orders
@@ -25,7 +25,8 @@ _LEVELS_PER_UNIT: Final = 2
 
 
 def report_venue(state: ExchangeState, command: Command) -> list[Event]:
-    _, session, name, is_up, latency_us, rows, *more = command
+    has_depth = len(command) > len(ReportVenue._fields)
+    _, session, name, is_up, latency_us, rows, levels = command if has_depth else (*command, ())
     venue = reporting_venue(state, session, name)
     if venue is None:
         return []
@@ -33,7 +34,7 @@ def report_venue(state: ExchangeState, command: Command) -> list[Event]:
     venue.alive_ns, venue.latency_us = state.last_time_ns if is_up else 0, max(latency_us, 0)
     if not is_up:
         rows = [(symbol, 0, 0, 0, 0) for symbol in venue.quotes]
-    depth = {symbol: sides for symbol, *sides in (more[0] if more else ())}
+    depth = {symbol: sides for symbol, *sides in levels}
     for symbol, bid, bid_qty, ask, ask_qty in rows:
         if (listing := state.listings.get(symbol)) is not None:
             quote = Quote(*_side(bid, bid_qty), *_side(ask, ask_qty))

@@ -32,7 +32,8 @@ ROWS_PER_PAGE: Final = 500
 
 
 def _round_lots(command: Command) -> dict[str, int]:
-    return dict(command[4]) if len(command) > 4 else {}
+    (rows,) = command[4:] or ((),)
+    return dict(rows)
 
 
 def _check_rules(state: ExchangeState, command: Command) -> None:
