@@ -25,8 +25,9 @@ _LEVELS_PER_UNIT: Final = 2
 
 
 def report_venue(state: ExchangeState, command: Command) -> list[Event]:
-    has_depth = len(command) > len(ReportVenue._fields)
-    _, session, name, is_up, latency_us, rows, levels = command if has_depth else (*command, ())
+    if len(command) == len(ReportVenue._fields):
+        command = (*command, ())
+    _, session, name, is_up, latency_us, rows, levels = command
     venue = reporting_venue(state, session, name)
     if venue is None:
         return []
