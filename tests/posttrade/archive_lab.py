@@ -80,6 +80,15 @@ class Lab:
     async def flush(self):
         return (await self.verb("archive", "flush", "--timeout", int(scaled(30))))["event_seq"]
 
+    async def state_at(self, event_seq):
+        """The number and the hash of a node's state at an event. Its present hash may differ even
+        at the last event, because a tick of the clock changes the state without one."""
+        await self.local.wait_until_level()
+        await self.verb("hash")  # a node stores the commit of an entry with the next one
+        code, facts = invoke("replay", self.config.data_dir / "node-1", "--at", event_seq)
+        assert code == 0, facts
+        return event_seq, facts["state_hash"]
+
     async def trade(self, orders):
         """Every third order rests, and the others trade with each other."""
         tls = client_tls(self.config, "gateway-fix")

@@ -79,7 +79,7 @@ async def test_a_locked_bucket_keeps_every_day(s3_server, secret_file, tmp_path)
         await lab.start("posttrade", f"node-{leader}")
         await lab.trade(10)
         end = await lab.flush()
-        state = (await lab.local.state_hashes())[1]
+        state = await lab.state_at(end)
         events = await lab.events()
         await lab.stop()
 

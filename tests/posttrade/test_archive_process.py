@@ -125,10 +125,7 @@ async def test_an_archive_replays_every_moment_and_outlives_a_restore(tmp_path):
         await lab.verb("confirm-restore", "--yes")
         await lab.trade(30)
         end = await lab.flush()
-        # A revaluation after the last event changes the nodes' present state.
-        await lab.local.wait_until_level()
-        await lab.verb("hash")  # a node stores the commit of an entry with the next one
-        state_hash = end, invoke("replay", data / "node-1", "--at", end)[1]["state_hash"]
+        state_hash = await lab.state_at(end)
         assert all(path.read_bytes() == content for path, content in stored.items())
 
         # Each consumer has read the archive, without the lost events, and then the nodes.
