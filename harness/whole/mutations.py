@@ -18,7 +18,8 @@ from oms.accounts.ledger import Position
 from oms.events import EventKind
 from oms.handlers import children
 from oms.state.routing import Routing
-from oms.trading import delays, protection, special_trading, stop_losses
+from oms.trading import delays, protection, stop_losses
+from oms.trading.special import lists
 from posttrade.clearing import trades
 from posttrade.store import mapping
 
@@ -134,7 +135,7 @@ MISTAKES: Final = (
     Mutation(
         "exits: outlast a partly filled entry",
         "the shares of a canceled entry lose their stop-loss",
-        special_trading,
+        lists,
         "keeps_exits",
         lambda _: lambda *_: False,
         noticed_by="the exits",

@@ -29,7 +29,7 @@ typedef enum {
 /* How a command has come to its turn. A cancel goes AHEAD of its session's waiting commands. */
 typedef enum { AT_ONCE, AHEAD, AFTER_WAITING } Way;
 
-/* Units of work, as in oms/dispatch.py and oms/trading/special_trading.py. */
+/* Units of work, as in oms/dispatch.py and oms/trading/special/units.py. */
 enum { ORDINARY_UNITS = 2, NEWCOMER_UNITS = 16, PLAIN_UNITS = 4, ORDER_UNITS = 56 };
 
 /* A pegged order. One with an expire time or a minimum quantity is an `object`. */

@@ -1,6 +1,6 @@
 """Which orders wait under fair access, and how they enter and leave the queue of their instrument.
 
-oms/trading/special_trading.py calls these functions, and oms/handlers/fair_access.py decides
+SpecialTrading calls these functions, and oms/handlers/fair_access.py decides
 when a wait is over. See docs/reference/fair-access.md.
 """
 

@@ -2,7 +2,7 @@
 
 See docs/reference/trading-day.md, "Price protection". Only ClockTick starts `WATCH`. A price that
 moves too far needs an immediate reaction, so the trade itself detects it
-(oms/trading/special_trading.py).
+(oms/trading/special/sweeps.py).
 """
 
 from __future__ import annotations
@@ -30,7 +30,8 @@ from oms.trading.phases import (
     report_band,
     set_band,
 )
-from oms.trading.special_trading import VOLATILITY_HALT, SpecialTrading
+from oms.trading.special.changes import VOLATILITY_HALT
+from oms.trading.special_trading import SpecialTrading
 from oms.trading.stages import StageKind, StageRun, Stages, next_of, stage, stage_of
 from oms.version import CURRENT_RULES, Rules
 

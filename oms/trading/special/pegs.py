@@ -1,0 +1,78 @@
+"""Pegged orders follow the best prices, in rounds."""
+
+from __future__ import annotations
+
+from itertools import islice
+from typing import Final
+
+from oms.state.order_state import SpecialOrder
+from oms.state.progress import BestPrices, PegRound
+from oms.state.trading_state import TRADING
+from oms.trading import protection
+from oms.trading.commitments import stands_still
+from oms.trading.special.turns import Turns
+from oms.trading.special.units import PEG_UNITS
+from oms.trading.turn_rules import price_of_peg
+
+_PEGS_TOGETHER: Final = 64
+
+
+class Pegs(Turns):
+    __slots__ = ()
+
+    def _start_peg_round(self) -> bool:
+        """Let the pegged orders follow if the best displayed prices have changed. Return whether
+        any order has to move."""
+        listing = self.listing
+        if not listing.pegs:
+            return False
+        best = protection.best_prices(self.state, listing)
+        if best == listing.pegged_to:
+            return False
+        listing.pegged_to = best
+        if not self._moving_pegs(pegs := PegRound(best), 1):
+            return False
+        self._progress.peg_round = pegs
+        return True
+
+    def _moving_pegs(self, pegs: PegRound, most: int) -> list[SpecialOrder]:
+        """The next pegged orders that do not have their price."""
+        listing, best = self.listing, pegs.best
+        orders = listing.pegs.may_move(pegs.after, *best)
+        moving = (each for each in orders if each.price != price_of_peg(each, listing, *best))
+        if listing.delayed:
+            moving = (each for each in moving if not stands_still(self.state, listing, each))
+        return list(islice(moving, most))
+
+    def _continue_pegs(self, pegs: PegRound) -> bool:
+        """Move some pegged orders. Return False if there is no room for that. If one of them halts
+        the instrument, the others stay without a price."""
+        listing, progress = self.listing, self._progress
+        orders = self._moving_pegs(pegs, _PEGS_TOGETHER)
+        if not orders:
+            progress.peg_round = None if pegs.are_out else PegRound(pegs.best, are_out=True)
+        for order in orders:
+            if self._room <= 0:
+                return False
+            if self._free_pegs:
+                self._free_pegs -= 1
+            else:
+                self._room -= PEG_UNITS
+            pegs.after = order.order_reference_number
+            listing.take_out(order)
+            if not pegs.are_out:
+                order.price, order.level = 0, listing.pegs
+                continue
+            self._price_peg(order, pegs.best)
+            is_interrupted = progress.turn or progress.price_to_trigger or listing.in_turn
+            if is_interrupted or listing.trading_state != TRADING:
+                break
+        return True
+
+    def _price_peg(self, order: SpecialOrder, best: BestPrices) -> None:
+        """Price a pegged order and run its turn. If there is no price to follow, it waits."""
+        order.price = price_of_peg(order, self.listing, *best)
+        if order.price:
+            self._trade_and_rest(order)
+        else:
+            order.level = self.listing.pegs
