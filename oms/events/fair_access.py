@@ -22,9 +22,9 @@ class AccessRuleSet(NamedTuple):
 
 
 class HaltLocked(NamedTuple):
-    """A firm's kill switch, or a breach action, has canceled orders in an instrument in which
-    orders of the firm waited under fair access. The firm cannot lift that halt before `until_ns`.
-    After a breach action that is 0, and only an operator can lift it."""
+    """A firm's kill switch, a breach action or the protection of a market maker has canceled orders
+    in an instrument in which orders of the firm waited under fair access. The firm cannot lift that
+    halt before `until_ns`. If that is 0, only an operator can lift it."""
 
     kind: int
     owner: str

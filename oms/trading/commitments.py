@@ -89,14 +89,17 @@ def lock_halt(
     return [(int(EventKind.HALT_LOCKED), "", symbol, firm, until_ns) for symbol in symbols]
 
 
-def report_breach(state: ExchangeState, party: Party, sessions: list[Session]) -> list[Event]:
-    """The same for the halt of a breach action, which a firm can cause with its own limits or
-    trades. It needs no lock, because only an operator lifts it."""
+def report_breach(
+    state: ExchangeState, party: Party, sessions: list[Session], until_ns: int = 0
+) -> list[Event]:
+    """The same for the halt of a breach action or of quote protection, which a firm can cause with
+    its own limits or trades. It needs no lock, because only an operator lifts it, or the clock at
+    `until_ns`."""
     if not (sessions and state.rules.delays_every_taker):
         return []
     firm = sessions[0].account.firm
     symbols = _symbols_of_halt(state, firm, party, sessions)
-    return [(int(EventKind.HALT_LOCKED), "", symbol, firm, 0) for symbol in symbols]
+    return [(int(EventKind.HALT_LOCKED), "", symbol, firm, until_ns) for symbol in symbols]
 
 
 def _symbols_of_halt(

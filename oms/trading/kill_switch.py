@@ -149,10 +149,12 @@ def _freeze(
     before = state.statuses.of(party)
     if before == Status.HALTED:
         return []
+    until_ns = frozen_ns and state.last_time_ns + frozen_ns
+    reports = report_breach(state, party, sessions_of(state, party), until_ns)
     events = put_status(state, party, int(Status.HALTED))
-    if frozen_ns:
-        ledger.frozen[account.name, symbol] = state.last_time_ns + frozen_ns, before
-    return events
+    if until_ns:
+        ledger.frozen[account.name, symbol] = until_ns, before
+    return events + reports
 
 
 def unfreeze_is_due(state: ExchangeState, now_ns: int) -> bool:

@@ -11,6 +11,7 @@ from support.driver import SECOND_NS, of_kind
 from matching.types import PegType, SelfTradeAction, TimeInForce
 from oms.accounts.limits import AccountType, BreachAction, Limits, Scope, Status
 from oms.accounts.margin import US_RULES
+from oms.accounts.quote_guard import QuoteRules
 from oms.commands import CommandKind as Kind
 from oms.commands import SetMarginRules
 from oms.events import CancelReason, EventKind
@@ -246,3 +247,17 @@ def test_a_breach_action_that_cancels_a_waiting_order_is_reported(scope, name, w
     assert len(of_kind(events, EventKind.ORDER_CANCELED)) == 1
     halts = [(e.symbol, e.firm, e.until_ns) for e in of_kind(events, EventKind.HALT_LOCKED)]
     assert halts == [("AAPL", "F", 0)] * waits
+
+
+@pytest.mark.parametrize(("waits", "pause_ns"), [(True, MS), (True, 0), (False, MS)])
+def test_a_pause_of_a_market_maker_that_cancels_a_waiting_order_is_reported(waits, pause_ns):
+    market = Bump()
+    market.do(Kind.ADD_REFERENCE_DATA, (("MSFT", 100, 1, money(50), 1_000, 10**7),), (), ())
+    market.open()
+    market.do(Kind.PROTECT_QUOTES, "A", "", tuple(QuoteRules(SECOND_NS, 1, 0, pause_ns)))
+    market.run(market.new_order("A", BUY, 2, money(50), "MSFT"))
+    (market.waits if waits else partial(market.rests, "A"))(BUY, 100, 100.10 if waits else 99.00)
+    events = market.run(market.new_order("B", SELL, 2, money(50), "MSFT"))
+    assert market.cancels() == [(100, "HALTED_BY_STATUS")]
+    halts = [(e.symbol, e.firm, e.until_ns) for e in of_kind(events, EventKind.HALT_LOCKED)]
+    assert halts == [("AAPL", "F", pause_ns and market.now_ns + pause_ns)] * waits
