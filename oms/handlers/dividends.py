@@ -175,6 +175,7 @@ def correct_dividend(state: ExchangeState, command: Command) -> list[Event]:
     if moves_prices(state, old, new):
         fall = mark_before - _price_now(state, old, _price_after(state, new))
         of_indices = _change_prices(state, old, new)
+        _rebase_later_dividends(state, new)
     if (action := _action_of(state, old)) is not None:
         action.terms, action.payment_date = _terms(symbol, new.cash), new.payment_date
         action.prices = action.prices._replace(after=_price_after(state, new))
@@ -210,11 +211,27 @@ def _change_prices(state: ExchangeState, old: Dividend, new: Dividend) -> list[E
     return events
 
 
+def _rebase_later_dividends(state: ExchangeState, corrected: Dividend) -> None:
+    """Let them start from the corrected price, so that their own corrections still move it."""
+    listing, price = state.listings[corrected.symbol], _price_after(state, corrected)
+    for action in _later_actions(state, corrected):
+        before, price = price, price_after(listing, action.terms, action.prices.into, price)
+        if (later := state.dividends.kept.get(action.dividend)) is not None:
+            later.price_before = before
+            action.prices = action.prices._replace(before=before, after=price)
+            _correct_ratio(state, later)
+
+
+def _correct_ratio(state: ExchangeState, dividend: Dividend) -> None:
+    symbol, before = dividend.symbol, dividend.price_before
+    after = max(before - payout(_terms(symbol, dividend.cash), 0), 1)
+    state.adjustments.correct(symbol, dividend.adjustment, after, before)
+
+
 def _correct_records(state: ExchangeState, old: Dividend, new: Dividend) -> None:
     """Correct the ratio that adjusts earlier prices, and the subscription prices of rights."""
-    symbol, outstanding = old.symbol, state.recent_actions.rights
-    after = old.price_before - payout(_terms(symbol, new.cash), 0)
-    state.adjustments.correct(symbol, old.adjustment, after)
+    outstanding = state.recent_actions.rights
+    _correct_ratio(state, new)
     more = _per_present_share(state, old, old.cash - new.cash)
     for name in old.rights:
         if (rights := outstanding.get(name)) is not None:

@@ -48,8 +48,9 @@ class Adjustments:
     def append(self, adjustment: Adjustment) -> None:
         self._by_symbol.setdefault(adjustment.symbol, []).append(adjustment)
 
-    def correct(self, symbol: str, place: int, after: int) -> None:
-        self._by_symbol[symbol][place] = self._by_symbol[symbol][place]._replace(after=after)
+    def correct(self, symbol: str, place: int, after: int, before: int) -> None:
+        rows = self._by_symbol[symbol]
+        rows[place] = rows[place]._replace(after=after, before=before)
 
     def rows(self) -> Iterator[tuple[Any, ...]]:
         for of_symbol in self._by_symbol.values():

@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from collections.abc import Iterable, Iterator, Sequence
+from collections.abc import Container, Iterable, Iterator, Sequence
 from dataclasses import dataclass, field
 from typing import Any
 
@@ -25,13 +25,13 @@ class Dividend:
     adjustment: int  # its place among the Adjustments of the instrument
     is_held: bool  # settled cash was on, so its money is unsettled until the payment date
     rights: Sequence[str]  # those whose subscription price it has lowered
-    known_through: int = 0  # the last order reference number when the orders had followed it
+    known_through: int = 0  # the last order reference number before it
     shares: dict[str, int] = field(default_factory=dict)
     """By account: the position for which it was paid. A bust revises it."""
 
 
 class Dividends:
-    __slots__ = ("kept", "priced", "record_dates")
+    __slots__ = ("kept", "moved", "priced", "record_dates")
 
     def __init__(self, rows: Iterable[Sequence[Any]] = ()) -> None:
         """Start empty, or restore from the result of `rows`."""
@@ -40,11 +40,16 @@ class Dividends:
         self.priced: dict[int, int] = {}
         """By order_id: the reference number of the last replace that has set the prices of an open
         linked order. Its own number also changes when it is activated or triggered."""
+        self.moved: dict[str, dict[int, int]] = {}
+        """By symbol, and by the reference number that a dividend has given an order outside a list:
+        the number that the order had when its owner set its prices."""
         for what, *values in rows:
             if what == "announced":
                 self.record_dates[values[0]] = values[1]
             elif what == "priced":
                 self.priced[values[0]] = values[1]
+            elif what == "moved":
+                self.moved.setdefault(values[0], {})[values[1]] = values[2]
             elif what == "dividend":
                 self.kept[values[0]] = Dividend(*values)
             else:
@@ -66,6 +71,10 @@ class Dividends:
         if (dividend := self.kept.get(number)) is not None:
             dividend.shares[account] = shares
 
+    def forget_moves(self, recent: Container[str]) -> None:
+        """No correction moves the orders of an instrument without a recent action."""
+        self.moved = {symbol: each for symbol, each in self.moved.items() if symbol in recent}
+
     def settle(self, date: int) -> None:
         for each in self.kept.values():
             if each.payment_date <= date:
@@ -74,6 +83,8 @@ class Dividends:
     def rows(self) -> Iterator[tuple[Any, ...]]:
         yield from (("announced", *row) for row in self.record_dates.items())
         yield from (("priced", *row) for row in self.priced.items())
+        for symbol, numbers in self.moved.items():
+            yield from (("moved", symbol, *row) for row in numbers.items())
         for each in self.kept.values():
             terms = each.symbol, each.date, each.cash, each.record_date, each.payment_date
             effects = each.price_before, each.adjustment, each.is_held, tuple(each.rights)

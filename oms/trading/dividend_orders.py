@@ -41,11 +41,12 @@ def adjust_orders(
     """Start to adjust the orders for the dividend with this number (0: it is not kept)."""
     if not state.rules.dividends_adjust_orders:
         return []
+    if (dividend := state.dividends.kept.get(number)) is not None:
+        dividend.known_through = change.known_through
     if not listing.order_count:
-        _note_adjusted(state, number)
         return []
     adjust = stage(StageKind.ADJUST_ORDERS, 0, 0, state.last_order_reference_number, *change)
-    return submit_for(state, listing, (adjust, stage(StageKind.NOTE_ADJUSTED, number)))
+    return submit_for(state, listing, (adjust, stage(StageKind.NOTE_ADJUSTED)))
 
 
 def cancel_other_orders(state: ExchangeState, symbol: str, change: ExDividend) -> list[Event]:
@@ -69,7 +70,16 @@ def _priced_at(state: ExchangeState, order: Order) -> int:
     """The reference number that an order had when its prices were set."""
     if isinstance(order, LinkedOrder):
         return state.dividends.priced.get(order.order_id, order.order_id)
-    return order.order_reference_number
+    number = order.order_reference_number
+    return state.dividends.moved.get(order.symbol, {}).get(number, number)
+
+
+def _renumber(state: ExchangeState, order: Order) -> None:
+    """Give an order a new reference number, which no correction takes for a replace."""
+    old, order.order_reference_number = order.order_reference_number, state.take_order_number()
+    if not isinstance(order, LinkedOrder):
+        moved = state.dividends.moved.setdefault(order.symbol, {})
+        moved[order.order_reference_number] = moved.pop(old, old)
 
 
 @for_each_order(StageKind.ADJUST_ORDERS, _unadjusted, _ORDER_UNITS)
@@ -128,7 +138,7 @@ def _reprice(trading: SpecialTrading, order: Order, fall: int) -> None:
             order.stop_price = stop_price - fall
             if order.terms.stop_price:
                 order.terms = order.current_terms()
-    order.order_reference_number = trading.state.take_order_number()
+    _renumber(trading.state, order)
     held_price = order.price if order.side == BUY else max(order.price, order.held_price)
     order.hold(order.leaves_qty, held_price)
     if fall < 0 and order.position is not None:
@@ -137,12 +147,6 @@ def _reprice(trading: SpecialTrading, order: Order, fall: int) -> None:
 
 
 @stage_of(StageKind.NOTE_ADJUSTED)
-def _end_adjusting(turn: StageRun, number: int) -> Stages:
+def _end_adjusting(turn: StageRun) -> Stages:
     turn.listing.books.invalidate_search()
-    _note_adjusted(turn.state, number)
     return ()
-
-
-def _note_adjusted(state: ExchangeState, number: int) -> None:
-    if (dividend := state.dividends.kept.get(number)) is not None:
-        dividend.known_through = state.last_order_reference_number

@@ -83,6 +83,7 @@ def begin_books(state: ExchangeState) -> None:
     settled_cash.begin_day(state)
     if state.rules.keeps_position_history:
         state.recent_actions.start_day(state.books_before, state.trades.last_numbers[0])
+        state.dividends.forget_moves(state.recent_actions.symbols())
 
 
 def _announcements(state: ExchangeState) -> Iterator[Event]:
