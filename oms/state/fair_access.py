@@ -61,6 +61,7 @@ class Ticket(NamedTuple):
     is_buy: bool = False
     account: str = ""
     kind: int = 0  # WaitKind
+    stop_qty: int = 0  # the shares of a stop-loss at the start of the wait
 
     @property
     def reach(self) -> int:
@@ -79,6 +80,7 @@ class Access:
     tickets: dict[int, Ticket] = field(default_factory=dict)  # by order_id
     of_firms: Counter[str] = field(default_factory=Counter)  # the number of tickets
     of_kinds: Counter[tuple[str, int]] = field(default_factory=Counter)  # by account and WaitKind
+    stop_shares: list[int] = field(default_factory=lambda: [0, 0])  # `stop_qty` by `is_buy`
     reaches: dict[tuple[str, bool], SortedList[tuple[int, int]]] = field(default_factory=dict)
     """By firm and `is_buy`: (reach, order_id) of the tickets that have a limit."""
 
@@ -136,6 +138,7 @@ class FairAccess:
         self._lines.add(line_of(order_id))
         if ticket.limit:
             access.of_kinds[ticket.account, ticket.kind] += 1
+            access.stop_shares[ticket.is_buy] += ticket.stop_qty
             of_side = access.reaches.setdefault((ticket.firm, ticket.is_buy), SortedList())
             of_side.add((ticket.reach, order_id))
 
@@ -146,6 +149,7 @@ class FairAccess:
         self._lines.remove(line_of(order_id))
         if ticket.limit:
             access.of_kinds[ticket.account, ticket.kind] -= 1
+            access.stop_shares[ticket.is_buy] -= ticket.stop_qty
             of_side = access.reaches[ticket.firm, ticket.is_buy]
             of_side.remove((ticket.reach, order_id))
             if not of_side:

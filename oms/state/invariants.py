@@ -118,6 +118,8 @@ def _check_link(order: LinkedOrder, session: Session, listing: Listing) -> None:
         assert order.level is listing.stops or order.level is listing.triggered, f"{what} trades"
     else:
         assert waits == (order.level is listing.exits), f"{what} waits for its entry: {waits}"
+    if order.link.is_held and not (waits and by_role[LinkRole.ENTRY].cum_qty == 0):
+        assert order.order_id in listing.held_exits[order.account], f"{what} is not in the index"
     is_queued = order.level is listing.triggered
     assert waits <= order.link.is_held <= (waits or is_queued), f"{what} is {order.link}"
     is_paired = role == LinkRole.STOP_LOSS and LinkRole.TAKE_PROFIT in by_role

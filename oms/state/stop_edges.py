@@ -1,21 +1,34 @@
-"""How far the waiting stop-losses may trade until the next tick (oms/trading/stop_losses.py)."""
+"""How far the waiting stop-losses may trade (oms/trading/stop_losses.py)."""
 
 from __future__ import annotations
 
 from collections.abc import Iterable, Iterator, Sequence
-from typing import Any
+from typing import Any, NamedTuple
+
+
+class Reach(NamedTuple):
+    """How far the waiting stop-losses of one side follow a band that the market has not moved."""
+
+    limit: int
+    seen_price: int  # the market's price as they or a tick left it, so any other is a new trade
 
 
 class StopEdges:
-    """`prices` has an edge of the price band, by symbol and by whether the orders buy."""
+    """Both fields are keyed by symbol and by whether the orders buy. `prices` has the edge of the
+    price band that holds until the next tick."""
 
-    __slots__ = ("prices",)
+    __slots__ = ("prices", "reaches")
 
     def __init__(self, rows: Iterable[Sequence[Any]] = ()) -> None:
         """Start empty, or restore from the result of `rows`."""
-        self.prices: dict[tuple[str, bool], int] = {
-            (symbol, buys): price for symbol, buys, price in rows
-        }
+        self.prices: dict[tuple[str, bool], int] = {}
+        self.reaches: dict[tuple[str, bool], Reach] = {}
+        for symbol, buys, price, *seen in rows:
+            if seen:
+                self.reaches[symbol, buys] = Reach(price, *seen)
+            else:
+                self.prices[symbol, buys] = price
 
     def rows(self) -> Iterator[tuple[Any, ...]]:
-        return ((*key, price) for key, price in self.prices.items())
+        yield from ((*key, price) for key, price in self.prices.items())
+        yield from ((*key, *reach) for key, reach in self.reaches.items())

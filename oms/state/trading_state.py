@@ -186,7 +186,8 @@ class Listing:
     `for_close` are keyed by order_id."""
     exits: dict[int, SpecialOrder] = field(default_factory=dict)  # held until their entries fill
     held_exits: dict[str, dict[int, LinkedOrder]] = field(default_factory=dict)
-    """By account and order_id: the exits that are not activated yet, wherever they wait."""
+    """By account and order_id: the exits that are not activated yet, wherever they wait. Those of
+    an entry without shares may be absent."""
     pegs: OrderSet = field(init=False)  # in reference number order
     pegged_to: tuple[int | None, int | None] | None = None
     """The best prices for which `pegs` are priced; None: they may be stale."""
@@ -289,7 +290,11 @@ class Listing:
             self.special.add(order)
         if order.has_minimum_qty:
             self.minimum_quantity.add(order)
-        if isinstance(order, LinkedOrder) and order.link.is_held:
+        if isinstance(order, LinkedOrder):
+            self.remember_held(order)
+
+    def remember_held(self, order: LinkedOrder) -> None:
+        if order.link.is_held:
             self.held_exits.setdefault(order.account, {})[order.order_id] = order
 
     def forget(self, order: Order) -> None:

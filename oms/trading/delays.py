@@ -107,8 +107,9 @@ def join(
         # After a change of the rule, no order passes one that has arrived earlier.
         release_ns = last.release_ns if joins_batch else max(release_ns, last.release_ns)
     head = order.owner, firm, now_ns, release_ns, is_batched
+    stop_qty = order.leaves_qty if stop_losses.may_wait(order, state.rules) else 0
     terms = limit, objection, order.side == BUY, order.account, int(_kind_of(order))
-    ticket = Ticket(*head, *terms) if limit else Ticket(*head)
+    ticket = Ticket(*head, *terms, stop_qty=stop_qty) if limit else Ticket(*head)
     state.fair_access.add(listing.symbol, order.order_id, ticket)
     listing.pegs.discard(order)  # it follows no price while it waits
     listing.delay(order)

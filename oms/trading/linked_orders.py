@@ -130,14 +130,18 @@ def refusal_of_list(orders: Sequence[LinkedOrder], listing: Listing, held: int) 
 
 def _with_held_exits(state: ExchangeState, order: Order) -> int:
     """The shares that the account's entries have got, and whose exits on the side of this order are
-    not active yet."""
-    held = state.listings[order.symbol].held_exits.get(order.account, {})
-    spend(state, len(held))
+    not active yet. Exits without shares leave the index until their entry trades. They count as no
+    work, because a restored node has them again."""
+    listing = state.listings[order.symbol]
     shares: dict[int, int] = {}
-    for each in held.values():
+    for each in list(listing.held_exits.get(order.account, {}).values()):
+        entry_id = each.link.first_order_id
+        entry = state.sessions[each.owner].open_orders.get(entry_id)
+        if entry is not None and not entry.cum_qty:
+            listing.forget_held(each)
+            continue
+        spend(state, 1)
         if (each.side == BUY) == (order.side == BUY):
-            entry_id = each.link.first_order_id
-            entry = state.sessions[each.owner].open_orders.get(entry_id)
             shares[entry_id] = min(each.leaves_qty, entry.cum_qty if entry else each.leaves_qty)
     return sum(shares.values())
 

@@ -353,7 +353,7 @@ class SpecialTrading(Pegs):
         """Resume trading. Pegged orders were not repriced meanwhile, and must not trade at stale
         prices with the stop orders that an auction has triggered."""
         self.listing.pegged_to = None
-        stop_losses.follow_band(self.state, self.listing)
+        stop_losses.follow_band(self.state, self.listing, is_opening=True)
         self._start_peg_round()
 
 

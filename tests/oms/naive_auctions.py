@@ -166,6 +166,7 @@ class NaiveAuctions:
         events.append((21, "", symbol, instrument["locate"], new, why))
         self.collect_triggered(symbol, events)
         if new == 2 and old != 2:
+            self.stop_reaches(symbol).clear()
             self.follow_band(symbol)
             self.let_pegs_follow(symbol, events)
         self.settle(symbol, events)

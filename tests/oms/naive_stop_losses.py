@@ -1,7 +1,7 @@
 """Triggered stop-losses that wait, as plainly as they can be said: a part of naive_exchange.py.
 
 They stand among the collected orders. An instrument keeps for each side the edge up to which they
-may go until the next tick.
+may go until the next tick, and their reach with the price of the market that they have last seen.
 """
 
 from __future__ import annotations
@@ -21,9 +21,29 @@ class NaiveStopLosses:
     def edge(self, symbol, buys):
         return self.band(self.instruments[symbol])[buys]
 
+    def stop_reaches(self, symbol):
+        return self.instruments[symbol].setdefault("reaches", {})
+
+    def market_price(self, symbol):
+        instrument, firms = self.instruments[symbol], {a["firm"] for a in self.accounts.values()}
+        if self.revalue is not None and len(firms) > 1:
+            return self.traded_price(instrument)
+        return instrument["last"] or instrument["reference"]
+
+    def reach_from(self, symbol, buys, price, bands):
+        for _ in range(bands):
+            price = self.around(self.instruments[symbol] | {"last": price}, 1)[buys]
+        return price, self.market_price(symbol)
+
+    def note_own_trades(self, order):
+        reaches, buys = self.stop_reaches(order["symbol"]), order["side"] == 1
+        if self.may_wait(order) and buys in reaches:
+            reaches[buys] = reaches[buys][0], self.market_price(order["symbol"])
+
     def limit_of_stop_loss(self, order):
         symbol, buys = order["symbol"], order["side"] == 1
-        limits = self.edge(symbol, buys), self.edges(symbol).get(buys), order["price"]
+        reach, _ = self.stop_reaches(symbol).get(buys, (None, None))
+        limits = self.edge(symbol, buys), self.edges(symbol).get(buys), reach, order["price"]
         return (min if buys else max)(filter(None, limits))
 
     def adjusted(self, order, cause):
@@ -38,7 +58,9 @@ class NaiveStopLosses:
 
     def keep_stop_loss(self, order, limit, events):
         if not self.instruments[order["symbol"]]["luld"]:
-            self.edges(order["symbol"]).setdefault(order["side"] == 1, limit)
+            symbol, buys = order["symbol"], order["side"] == 1
+            self.edges(symbol).setdefault(buys, limit)
+            self.stop_reaches(symbol).setdefault(buys, self.reach_from(symbol, buys, limit, 2))
         self.set_aside(order, events)
 
     def first_waiting(self, symbol, buys):
@@ -71,7 +93,15 @@ class NaiveStopLosses:
             b for b in (True, False) if self.first_waiting(symbol, b) and not instrument["luld"]
         ]
         instrument["edges"] = {buys: self.edge(symbol, buys) for buys in sides}
-        return before != instrument["edges"]
+        reached, price = self.stop_reaches(symbol), self.market_price(symbol)
+        instrument["reaches"] = {
+            buys: self.reach_from(symbol, buys, self.edge(symbol, buys), 2) for buys in sides
+        }
+        for buys in reached.keys() & sides:
+            is_same = reached[buys][1] == price
+            moved = self.reach_from(symbol, buys, price, 3)
+            instrument["reaches"][buys] = reached[buys] if is_same else moved
+        return (before, reached) != (instrument["edges"], instrument["reaches"])
 
     def is_held_back(self, symbol, buys):
         order, price = self.first_waiting(symbol, buys), self.displayed(symbol)[buys]

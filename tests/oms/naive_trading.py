@@ -187,6 +187,7 @@ class NaiveTrading:
         if old is not None and not moves:
             events.append((32, "", instrument["locate"], old))
         events += happened
+        self.note_own_trades(order)
         if waits:
             self.keep_stop_loss(order, limit, events)
         elif halted and (rests or (left > 0 and order["kind"] == 3)):

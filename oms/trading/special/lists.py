@@ -77,6 +77,8 @@ class Lists(Changes):
             if has_ended and not releases:
                 self._cancel_one(other, of_list)
                 continue
+            if is_entry:
+                self.listing.remember_held(other)
             if other.link.role != LinkRole.ENTRY and other.leaves_qty > most:
                 self._reduce_exit(other, other.leaves_qty - most)
             if releases:
@@ -179,6 +181,8 @@ class Lists(Changes):
             self.listing.stops.add(order)
         else:
             self.listing.keep_exit(order)
+            if not entry.cum_qty:
+                self.listing.forget_held(order)
 
     def _stop_entry(self, stop: LinkedOrder, entry: Order) -> None:
         """A trade has reached the stop price of a partly filled entry. Cancel the rest of the

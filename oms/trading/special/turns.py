@@ -137,8 +137,10 @@ class Turns(Sweeps):
         parents = self.state.routing.parents
         awaits = order.order_id in parents and bool(parents[order.order_id].children)
         rests = order.leaves_qty > 0 and not ends_because and may_rest(order) and not awaits
-        waits = isinstance(order, LinkedOrder)
-        waits = waits and stop_losses.must_wait(turn, ends_because, self.state.rules)
+        waits = False
+        if isinstance(order, LinkedOrder):
+            stop_losses.note_own_trades(self.state, self.listing, order)
+            waits = stop_losses.must_wait(turn, ends_because, self.state.rules)
         rests = rests and not waits
         if replaced_number is not None:
             has_only_moved = rests and not order.is_hidden and len(self.events) == place
