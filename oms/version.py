@@ -53,7 +53,8 @@ class Rules:
         """An order may be routable, or an intermarket sweep."""
         self.protects_each_trade = since_6
         """The prices of venues also bound resting orders, count beyond the band and while this
-        exchange's own prices cross them, and lead pegged orders and the band."""
+        exchange's own prices cross them, and lead pegged orders and the band. Those from before a
+        corporate action do not count."""
         self.routes_by_depth = since_6
         """An order that may route takes all known levels of venues, also beyond the band in its
         favour, and with its odd lot. It waits for the price behind a venue's last level."""

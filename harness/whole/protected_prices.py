@@ -6,6 +6,8 @@ It knows the router's reports and the events, and imports none of the rules.
 from __future__ import annotations
 
 from collections import Counter, defaultdict
+from collections.abc import Callable
+from math import log
 from typing import Any, NamedTuple
 
 from harness.whole.truth import BUY, IN_AUCTIONS, SECOND_NS
@@ -14,6 +16,7 @@ from oms.events.routing import ChildEnded, OrderRouted, RoutingSet
 from oms.terms import Instruction, Terms
 
 _LIVE_NS = 2 * SECOND_NS
+_DISTINCT = log(1.04)
 _DISPLAYED = (e.Liquidity.ADDED, e.Liquidity.ADDED_RESERVE)
 
 
@@ -26,6 +29,46 @@ class TradeThrough(NamedTuple):
 
 def _sign(side: int) -> int:
     return 1 if side == BUY else -1
+
+
+class PricesAfterActions:
+    """Passes reports on without the prices from before a corporate action
+    (docs/reference/venue-prices.md). The mark at the action stands for the last price."""
+
+    def __init__(self, report: Callable[[Any, int], None]) -> None:
+        self._report = report
+        self._latest: dict[str, tuple[Any, int]] = {}  # by venue
+        self._before: dict[tuple[str, str], int] = {}  # by venue and symbol
+        self._last: dict[str, int] = {}
+
+    def take(self, event: Any) -> None:
+        if isinstance(event, e.OrderExecuted):
+            self._last[event.symbol] = event.last_price
+        elif isinstance(event, e.CorporateActionApplied):
+            self._last[event.symbol] = event.price_after
+            if _distance(event.price_before, event.price_after) >= _DISTINCT:
+                for venue, (command, time_ns) in self._latest.items():
+                    self._before.setdefault((venue, event.symbol), event.price_before)
+                    self._report((*command[:5], ((event.symbol, 0, 0, 0, 0),)), time_ns)
+
+    def report(self, command: Any, time_ns: int) -> None:
+        self._latest[command[2]] = command, time_ns
+        rows = tuple(self._row(command[2], row) for row in command[5])
+        self._report((*command[:5], rows, *command[6:]), time_ns)
+
+    def _row(self, venue: str, row: Any) -> Any:
+        symbol, prices = row[0], [*filter(None, row[1::2])]
+        if prices and (before := self._before.pop((venue, symbol), 0)):
+            last = self._last[symbol]
+            is_old = any(_distance(each, before) < _distance(each, last) for each in prices)
+            if is_old and _distance(before, last) >= _DISTINCT:
+                self._before[venue, symbol] = before
+                return symbol, 0, 0, 0, 0
+        return row
+
+
+def _distance(one: int, other: int) -> float:
+    return abs(log(one) - log(other))
 
 
 class ProtectedPrices:

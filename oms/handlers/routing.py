@@ -42,6 +42,11 @@ def report_venue(state: ExchangeState, command: Command) -> list[Event]:
             for side, deeper in zip((SELL, BUY), depth.get(symbol, ()), strict=False):
                 quote = quote.with_levels(side, _in_order(side, quote.levels(side), deeper))
                 spend(state, len(deeper) // _LEVELS_PER_UNIT)
+            if symbol in venue.prices_before and quote != NO_QUOTE:
+                if venue.is_outdated(symbol, quote, listing.auction_reference):
+                    quote = NO_QUOTE
+                else:
+                    del venue.prices_before[symbol]
             venue.quotes[listing.symbol] = quote
             if quote == NO_QUOTE or 0 < quote.ask < quote.bid:
                 del venue.quotes[symbol]

@@ -20,6 +20,8 @@ NEXT_PRICE_NS: Final = 10**9
 FILLS_KEPT: Final = 20_000
 """Fills of ended children that are recognized when a venue repeats them."""
 NO_END: Final = -1
+_DISTINCT_PERCENT: Final = 104
+"""A smaller change by a corporate action cannot be told from a move of the market."""
 
 
 Levels: TypeAlias = tuple[tuple[int, int], ...]
@@ -66,6 +68,11 @@ class Quote(NamedTuple):
 
 
 NO_QUOTE: Final = Quote()
+
+
+def are_distinct(one: int, other: int) -> bool:
+    """Whether prices from before and after a corporate action can be told apart."""
+    return max(one, other) * 100 >= min(one, other) * _DISTINCT_PERCENT
 
 
 @dataclass(slots=True, eq=False)
@@ -124,6 +131,18 @@ class Venue:
     refused: int = 0  # reports
     quotes: dict[str, Quote] = field(default_factory=dict)
     children: OrderedDict[int, Child] = field(default_factory=OrderedDict)  # the oldest first
+    prices_before: dict[str, int] = field(default_factory=dict)
+    """By symbol: the last price before a corporate action that its quotes have not followed yet."""
+
+    def is_outdated(self, symbol: str, quote: Quote, last_price: int) -> bool:
+        """Whether a best price is nearer, by ratio, to the price before a corporate action than to
+        the last price."""
+        before = self.prices_before.get(symbol, last_price)
+        return are_distinct(before, last_price) and any(
+            (price * price > before * last_price) == (before > last_price)
+            for price in (quote.bid, quote.ask)
+            if price
+        )
 
 
 class Routing:
@@ -167,6 +186,7 @@ class Routing:
             yield "venue", venue.name, *venue.fee, venue.alive_ns, venue.latency_us, venue.refused
             for symbol, quote in venue.quotes.items():
                 yield "quote", venue.name, symbol, *quote.values()
+            yield from (("before", venue.name, *each) for each in venue.prices_before.items())
         yield from (("child", *as_tuples(astuple(each))) for each in self.children.values())
         for order_id, parent in self.parents.items():
             values = as_tuples(astuple(parent))  # rules 5 know no `awaited`
@@ -186,6 +206,8 @@ class Routing:
                 self.venues[values[0]] = Venue(values[0], Rate(*values[1:3]), *values[3:])
             case "quote":
                 self.venues[values[0]].quotes[values[1]] = Quote(*values[2:])
+            case "before":
+                self.venues[values[0]].prices_before[values[1]] = values[2]
             case "child":
                 child = Child(*values)
                 child.exec_ids, child.unbooked = list(child.exec_ids), list(child.unbooked)

@@ -15,6 +15,7 @@ from oms.accounts.statuses import Party
 from oms.events import Event, TradingState
 from oms.state.closes import Prices
 from oms.state.exchange_state import ExchangeState
+from oms.state.routing import are_distinct
 from oms.state.trading_state import Listing
 from oms.trading.kill_switch import put_status
 
@@ -22,6 +23,7 @@ from oms.trading.kill_switch import put_status
 def change_prices(state: ExchangeState, listing: Listing, changed: Callable[[int], int]) -> None:
     """Adjust all reference prices of the next day. A price of 0 means none and stays 0."""
     listing.restart_mark()
+    before = listing.auction_reference
     price = changed(listing.instrument.reference_price)
     listing.instrument = listing.instrument._replace(reference_price=price)
     listing.last_price = listing.last_price and changed(listing.last_price)
@@ -36,6 +38,16 @@ def change_prices(state: ExchangeState, listing: Listing, changed: Callable[[int
     if listing.protection is not None:
         listing.protection.start(state.last_time_ns, 0)
     listing.set_collar()
+    if state.rules.protects_each_trade and are_distinct(before, listing.auction_reference):
+        _drop_prices_of_venues(state, listing, before)
+
+
+def _drop_prices_of_venues(state: ExchangeState, listing: Listing, before: int) -> None:
+    """The router knows no corporate actions, and may report the old prices again."""
+    for venue in state.routing.venues.values():
+        venue.quotes.pop(listing.symbol, None)
+        venue.prices_before.setdefault(listing.symbol, before)
+    state.note_away_prices(listing)
 
 
 def end_instrument(state: ExchangeState, listing: Listing) -> list[Event]:

@@ -9,7 +9,7 @@ from random import Random
 from typing import Any, Final
 
 from harness.whole.client import Rows
-from harness.whole.protected_prices import ProtectedPrices
+from harness.whole.protected_prices import PricesAfterActions, ProtectedPrices
 from harness.whole.registry import operation, tally, view
 from harness.whole.trader import TICK
 from harness.whole.world import BETWEEN_S, World
@@ -95,12 +95,15 @@ async def trade_through_a_venue(world: World, chance: Random) -> None:
 def in_log_order(
     world: World, report: Callable[[Any, int], None], take: Callable[[Any, int], None]
 ) -> None:
-    """Give each ReportVenue to `report` and each event to `take`, with their times."""
+    """Give each ReportVenue to `report` and each event to `take`, with their times. A corporate
+    action appears as further reports that empty its instrument."""
+    actions = PricesAfterActions(report)
     for _, time_ns, values in world.events:
         event = decode(values)
         if isinstance(event, VenueReportRefused) and event.child_id == _NO_CHILD:
-            report(world.price_reports[int(event.exec_id)], time_ns)
+            actions.report(world.price_reports[int(event.exec_id)], time_ns)
         else:
+            actions.take(event)
             take(event, time_ns)
 
 
