@@ -215,7 +215,10 @@ def _first_commands(config: Config) -> Iterator[Command]:
     if rules := access_rules(config.instruments):
         yield SetAccessRules(CommandKind.SET_ACCESS_RULES, rules)
     if config.venues:
-        yield routing_command(config.routing, config.venues)
+        routing = routing_command(config.routing, config.venues)
+        if routing[4:]:  # a start under rules 5 drops a command with round lots
+            yield routing[:4]
+        yield routing
     state = config.cluster.opening_state
     if not (config.trading_day.enabled and state is TradingState.TRADING):  # the schedule opens it
         yield SetTradingState(CommandKind.SET_TRADING_STATE, "", int(state), "")

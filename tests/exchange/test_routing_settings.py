@@ -4,18 +4,23 @@ from __future__ import annotations
 
 import re
 import tomllib
+from contextlib import nullcontext
 from pathlib import Path
 
 import pytest
 
 from cluster.access import Denied, Grant, Role, check_submission
+from cluster.codec import OPERATE, ClientFrame, encode_batch, pack_commands
+from cluster.replica import Replica
+from cluster.upgrades import TooNew, Upgrades
 from exchange.config.differences import has_other_routing
 from exchange.config.exposure import findings
 from exchange.config.file import parse
 from exchange.config.keys import ConfigError
 from exchange.config.routing import routing_command
-from exchange.config.settings import first_grants
+from exchange.config.settings import _first_commands, first_grants
 from exchange.config.warnings import exchange_warnings
+from exchange.service.replicated import ExchangeService as Service
 from exchange.service.user_access import UserAccess
 from oms.commands import CommandKind
 from oms.events import EventKind
@@ -63,6 +68,20 @@ def test_round_lots_reach_the_exchange_and_a_file_without_any_is_warned():
         True,
         False,
     ]
+
+
+@pytest.mark.parametrize(("rules", "round_lots"), [(5, {}), (6, {"": 100})])
+def test_a_new_exchange_with_a_round_lot_has_its_venues_under_both_rules(rules, round_lots):
+    config, replica = config_of(FILE.replace("true", "true\nround_lot = 100")), Replica(Service())
+    replica.apply(1, 1, encode_batch(1, [], rules))
+    upgrades = Upgrades(replica, None, None)
+    known = upgrades.known_among(replica.service.first_commands([*_first_commands(config)], 2), 1)
+    replica.apply(2, 1, encode_batch(2, [ClientFrame("", 0, 0, pack_commands(known))], rules))
+    routing = replica.service.state.routing
+    assert (list(routing.venues), routing.protects, routing.round_lots) == (["B"], True, round_lots)
+    given = pack_commands([(OPERATE, "ann", "", routing_command(config.routing, config.venues))])
+    with pytest.raises(TooNew, match="upgrade --finish") if rules == 5 else nullcontext():
+        upgrades.admitted(given, 1)
 
 
 @pytest.mark.parametrize(

@@ -1,5 +1,6 @@
 """Examples of what differs between versions of the rules. recorded/ covers every switch."""
 
+from exchange_script import ScriptPlayer
 from operator_lab import Operators
 
 from oms.commands import SAME_TIME_IN_FORCE, CommandKind
@@ -113,3 +114,29 @@ def test_an_instrument_opens_while_its_split_waits_under_rules_4():
     assert exchange.events[-1][0] == EventKind.CHANGE_PROPOSED
     exchange.act("ann", CommandKind.SET_TRADING_STATE, "", TradingState.TRADING, "", certificate="")
     assert exchange.state.listings["AAPL"].trading_state == TradingState.TRADING
+
+
+def test_an_order_with_a_child_of_rules_5_waits_for_the_next_price_after_the_finish():
+    """The round lot comes in the middle of the wait."""
+    player = ScriptPlayer()
+    player.machine.state.rules = RULES[5]
+    player.play(
+        [
+            "venues B; protected",
+            "B quotes AAPL: ask 100 at 100.00",
+            "CLIENT1 buy 300 AAPL at 105.00 as A1 routable",
+            "CLIENT2 sell 1000 AAPL at 105.00 as S1",
+        ]
+    )
+    player.machine.state.rules = RULES[6]
+
+    def said(*lines: str) -> str:
+        return "\n".join(player.play(["bare", *lines]))
+
+    rest = said("B quotes AAPL: ask 100 at 100.01", "B fills child 2: 100 at 100.00 as E1")
+    assert "goes to B: BUY 100 AAPL at 100.01" in rest
+    assert "at 105.00, match" not in rest + said("restart", "venues B; protected from 100")
+    rest = said("B quotes AAPL: ask 100 at 100.02", "B fills child 5: 100 at 100.01 as E2")
+    assert "goes to B: BUY 100 AAPL at 100.02" in rest
+    odd = said("B quotes AAPL: ask 99 at 100.03", "CLIENT1 buy 10 AAPL at 105.00 as A2")
+    assert "A2 executed 10 at 105.00" in odd
