@@ -492,7 +492,7 @@ groups:
         labels:
           severity: ticket
         annotations:
-          summary: "The marks of {{ $value }} instruments are far from their last prices."
+          summary: "The marks of {{ $value }} instruments are far from the market."
           runbook_url: "docs/operate/runbooks.md#a-mark-is-far-from-the-market"
       - alert: ExchangeChildWithoutAnswer
         expr: |-

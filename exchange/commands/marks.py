@@ -36,7 +36,8 @@ def marks(
     """Show or set how marks and credit values follow the market.
 
     A trade within one firm moves no mark. The list shows the instruments whose mark differs from
-    the last price, or whose credit values differ from the closing price, the furthest first.
+    the last price or is far from the other venues, or whose credit values differ from the closing
+    price, the furthest first.
     """
     if min_value is not None:
         value = amount_of(min_value, may_be_zero=True)
@@ -57,7 +58,10 @@ def marks(
     if step_bps := facts.get("credit_step_bps"):
         rules.append(f"credit values improve by at most {step_bps / 100:g} % a day")
     rows = [
-        {name: value if name == "symbol" else format_price(value) for name, value in each.items()}
+        {
+            name: value if name == "symbol" else format_price(value) if value else "-"
+            for name, value in each.items()
+        }
         for each in facts["instruments"]
     ]
     title = f"prices that differ ({len(rows):,} of {facts['total']:,})"

@@ -107,8 +107,9 @@ def _mark_warnings(total: int = 0, symbols: Sequence[str] = ()) -> list[str]:
         return []
     more = f" and {total - len(symbols):,} more" if total > len(symbols) else ""
     return [
-        f"WARNING: the marks of {', '.join(symbols)}{more} are far from their last prices, so "
-        "accounts may be valued wrongly: see `exchange risk marks`"
+        f"WARNING: the marks of {', '.join(symbols)}{more} are far from their last prices or from "
+        "other venues, so accounts may be valued wrongly, and liquidations may stall: see "
+        "`exchange risk marks`"
     ]
 
 

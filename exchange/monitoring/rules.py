@@ -422,8 +422,8 @@ ALERTS: Final = (
     ),
     Alert(
         "ExchangeMarksFarFromMarket", TICKET, "15m", "a-mark-is-far-from-the-market",
-        "a mark is more than 10 % from the last price",
-        "The marks of {{ $value }} instruments are far from their last prices.",
+        "a mark is far from the last price or from the other venues",
+        "The marks of {{ $value }} instruments are far from the market.",
         "max by (exchange) (exchange_node_far_marks) > 0",
     ),
     Alert(

@@ -51,7 +51,7 @@ def call_metrics(state: ExchangeState) -> list[tuple[str, str, str, int]]:
             "counter",
             orders,
         ),
-        ("far_marks", "Instruments whose mark is far from the last price", "gauge", far),
+        ("far_marks", "Instruments whose mark is far from the market", "gauge", far),
         ("waiting_jobs", "Tasks that continue in later log entries", "gauge", waiting),
         ("waiting_commands", "Members' commands that are waiting", "gauge", state.waiting.count),
     ]

@@ -17,12 +17,15 @@ from oms.events import Event, EventKind
 from oms.price import BASIS_POINTS
 from oms.state.exchange_state import ExchangeState
 from oms.state.order_state import Order
-from oms.state.trading_state import Listing
+from oms.state.trading_state import TRADING, Listing
+from oms.trading.protection import quoted_prices
 
 INSTRUMENTS_LISTED: Final = 100
 """Most instruments in the answer of `mark_facts`."""
 FAR_BPS: Final = 1_000
 """A mark that differs from the last price by more than this part of itself is far from it."""
+_NEAR_BPS: Final = 200
+"""Venues so near to a mark cause no warning, however narrow the collar is."""
 _PRICES_PER_EVENT: Final = 200
 
 
@@ -77,38 +80,77 @@ def state_closing_prices(state: ExchangeState, symbols: Iterable[str]) -> list[E
     return [(*head, tuple(rows[at : at + _PRICES_PER_EVENT])) for at in starts]
 
 
-def _distance_bps(listing: Listing) -> int:
+def _distance_bps(listing: Listing, price: int) -> int:
     mark = listing.mark_price
-    return abs(listing.auction_reference - mark) * BASIS_POINTS // mark
+    return abs(price - mark) * BASIS_POINTS // mark
+
+
+def _price_at_venues(state: ExchangeState, listing: Listing) -> int:
+    """The price between the venues' bid and offer that is nearest to the mark. It is 0 if they
+    cross, or if they have only one side and that does not contradict the mark."""
+    (bid, ask), mark = quoted_prices(state, listing), listing.mark_price
+    if 0 < ask < bid:
+        return 0
+    return bid if bid > mark else ask if 0 < ask < mark else mark if bid and ask else 0
+
+
+def _left_by_venues(state: ExchangeState) -> dict[str, int]:
+    """The instruments that trade while the venues are beyond the collar of a liquidation, each with
+    that distance. Their prices move no mark, because a member can display any price there."""
+    if state.ledger is None:
+        return {}
+    most_bps = min(max(state.ledger.margin_rules.collar_bps, _NEAR_BPS), FAR_BPS)
+    found = {}
+    for venue in state.routing.venues.values():
+        for symbol, quote in venue.quotes.items():
+            listing = state.listings[symbol]
+            mark = listing.mark_price
+            away = mark * most_bps // BASIS_POINTS
+            is_beyond = quote.bid > mark + away or 0 < quote.ask < mark - away
+            if is_beyond and listing.trading_state == TRADING and symbol not in found:
+                found[symbol] = _distance_bps(listing, _price_at_venues(state, listing) or mark)
+    return {symbol: bps for symbol, bps in found.items() if bps >= most_bps}
 
 
 def far_marks(state: ExchangeState) -> list[str]:
-    """The instruments whose mark is far from their last price. O(instruments)."""
+    """The instruments whose mark is far from the venues, or else from a last price that is not
+    merely older than the venues' prices. O(instruments + quotes of venues)."""
     if state.ledger is None:
         return []
+    left = _left_by_venues(state)
     return [
         symbol
         for symbol, each in state.listings.items()
-        if (each.kept_price != each.last_price or each.quotes or each.move)
-        and _distance_bps(each) > FAR_BPS
-        and symbol not in state.ended
+        if symbol in left
+        or (
+            (each.kept_price != each.last_price or each.quotes or each.move)
+            and _distance_bps(each, each.auction_reference) > FAR_BPS
+            and symbol not in state.ended
+            and not _is_near_venues(state, each)
+        )
     ]
 
 
+def _is_near_venues(state: ExchangeState, listing: Listing) -> bool:
+    return all(_distance_bps(listing, each) <= FAR_BPS for each in quoted_prices(state, listing))
+
+
 def mark_facts(state: ExchangeState) -> dict[str, Any]:
-    """The settings, and the instruments whose mark is furthest from the last price, or whose credit
-    values are furthest from the closing price. O(instruments)."""
+    """The settings, and the instruments whose mark is furthest from the last price or the
+    venues, or whose credit values are furthest from the closing price. O(instruments)."""
     rules, securities = state.mark_rules, state.ledger.securities if state.ledger else {}
+    left = _left_by_venues(state)
 
     def distance_bps(symbol: str) -> int:
-        each = securities[symbol]
+        each, listing = securities[symbol], state.listings[symbol]
         lag_bps = (each.short_value - each.long_value) * BASIS_POINTS // max(each.close, 1)
-        return max(_distance_bps(state.listings[symbol]), lag_bps)
+        return max(_distance_bps(listing, listing.auction_reference), lag_bps, left.get(symbol, 0))
 
     apart = [
         symbol
         for symbol, each in securities.items()
         if each.long_value != each.short_value
+        or symbol in left
         or state.listings[symbol].mark_price != state.listings[symbol].auction_reference
     ]
     rows = [
@@ -122,6 +164,8 @@ def mark_facts(state: ExchangeState) -> dict[str, Any]:
         }
         for symbol in nlargest(INSTRUMENTS_LISTED, apart, key=distance_bps)
     ]
+    for row in rows if state.routing.venues else ():
+        row["venue_price"] = _price_at_venues(state, state.listings[str(row["symbol"])])
     return {
         "is_counted": state.ledger is not None,
         "min_value": rules.min_value,

@@ -52,6 +52,11 @@ def _best_offer(state: ExchangeState, listing: Listing, side: int, missed: Misse
     return best
 
 
+def quoted_prices(state: ExchangeState, listing: Listing) -> tuple[int, int]:
+    """The best bid and offer of a round lot at live venues, also without protection; 0: none."""
+    return _best_offer(state, listing, SELL), _best_offer(state, listing, BUY)
+
+
 def protected_price(state: ExchangeState, listing: Listing, side: int, missed: Missed = ()) -> int:
     """The worst price at which an order of this side may trade here; 0: any. While the venues'
     prices cross each other, no price could respect them all."""

@@ -9,6 +9,7 @@ from support.driver import SECOND_NS, of_kind
 
 from oms.commands import CommandKind as Kind
 from oms.events.routing import OF_THE_ROUTER
+from oms.trading.marks import far_marks, mark_facts
 
 AT_B = OF_THE_ROUTER, "B"
 
@@ -78,3 +79,48 @@ def test_the_largest_order_value_of_the_account_does_not_stop_it(bid_here, child
     broker.order("X1", BUY, 100, bid_here)
     assert len(of_kind(liquidate(broker), "ORDER_ROUTED")) == children
     assert broker.shares() == (100 if children else 66)
+
+
+def at_b(broker: Broker, quote: str) -> list:
+    """The events of some seconds in which B has these prices."""
+    said = f"B quotes AAPL: {quote}"
+    return [event for _ in range(2) for event in broker.say(said) + broker.tick()]
+
+
+@pytest.mark.parametrize(
+    ("is_long", "mark", "quote", "price"),
+    [
+        (True, "60.00", "bid 500 at 52.00 ask 500 at 52.02", 52_0200),
+        (False, "120.00", "bid 500 at 128.00 ask 500 at 128.02", 128_0000),
+    ],
+)
+def test_it_follows_the_venues_once_the_warned_operator_sets_the_mark(is_long, mark, quote, price):
+    broker = Broker("5000.00", liquidates=1)
+    broker.trade("A1", "X1", 100) if is_long else broker.sell_short(100)
+    broker.stays_at(mark)
+    broker.say("venues B; protected")
+    broker.now_ns += 3_600 * SECOND_NS
+    assert not of_kind(at_b(broker, quote), "LIQUIDATION_ORDERED")
+    (row,) = mark_facts(broker.state)["instruments"]
+    assert (far_marks(broker.state), row["venue_price"]) == (["AAPL"], price)
+
+    broker.do(Kind.SET_MARK, "AAPL", price, True)
+    assert len(of_kind(at_b(broker, quote), "ORDER_ROUTED")) == 1
+    assert far_marks(broker.state) == []
+
+
+@pytest.mark.parametrize(
+    ("quote", "far"),
+    [
+        ("ask 100 at 40.00", ["AAPL"]),
+        ("ask 99 at 40.00", []),
+        ("bid 100 at 40.00 ask 100 at 95.01", []),
+    ],
+)
+def test_a_price_that_a_member_displays_at_a_venue_calls_nobody(quote, far):
+    broker = Broker("5000.00", liquidates=1)
+    broker.trade("A1", "X1", 100)
+    broker.say("venues B; protected from 100")
+    at_b(broker, quote)
+    assert far_marks(broker.state) == far
+    assert (broker.sums("equity"), broker.state.ledger.calls.open) == ((5_000,), {})
