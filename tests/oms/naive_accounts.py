@@ -372,7 +372,8 @@ class NaiveAccounts:
         before = self.set_statuses.get((2, account, symbol), ACTIVE)
         if before == HALTED:
             return []
-        events = self.put_status(2, account, symbol, HALTED)
+        reports = self.halt_reports(account, symbol, pause and self.now + pause)
+        events = self.put_status(2, account, symbol, HALTED) + reports
         if pause:
             self.pauses[account, symbol] = [self.now + pause, before]
         return events

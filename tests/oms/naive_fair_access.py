@@ -47,6 +47,13 @@ class NaiveFairAccess:
         ]
         return sorted(found, key=lambda other: (-sign * other["granted"], other["id"]))
 
+    def halt_reports(self, account, symbol, until):
+        """One for each instrument in which the account has orders, and its firm delayed ones."""
+        firm = self.accounts[account]["firm"]
+        waits = {order["symbol"] for order in self.delayed(symbol or None) if order["firm"] == firm}
+        has = {order["symbol"] for order in self.live if order["account"] == account}
+        return [(239, "", each, firm, until) for each in sorted(waits & has)]
+
     def stands_still(self, order):
         instrument = self.instruments[order["symbol"]]
         if order["where"] != "book" or not self.own_takers(order, order["price"]):
