@@ -81,7 +81,8 @@ async def _measure(setup: Setup, load: Load) -> Facts:
         behind = fallen_behind(watched.readers, load.rate, audit.answered, load.seconds)
         shared["problems"] += behind
         kept_up = not behind
-        say("\n".join(behind) or f"all readers have kept up with {load.rate:,} requests/s")
+        for line in behind or [f"all readers have kept up with {load.rate:,} requests/s"]:
+            say(line)
     sent = audit.mix.total()
     facts: Facts = {
         "orders_per_s": round(audit.answered / load.seconds),

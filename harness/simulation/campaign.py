@@ -46,7 +46,8 @@ def run_campaign(seeds: range, jobs: int, say: Say) -> dict[str, Any]:
         if outcome.violation is not None:
             violations.append({"seed": outcome.seed, "violation": outcome.violation})
             if len(violations) <= _VIOLATIONS_SHOWN:
-                say(describe(outcome))
+                for line in describe(outcome).splitlines():
+                    say(line)
         now_s = time.monotonic()
         if now_s - told_s > 10:
             told_s = now_s

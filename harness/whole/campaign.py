@@ -34,7 +34,8 @@ def run_campaign(seeds: range, rounds: int, jobs: int, say: Say, *, slips: bool)
         runs.append({"seed": outcome.seed, "cpu_s": round(outcome.cpu_s, 1), **outcome.digests})
         if outcome.failure:
             violations.append({"seed": outcome.seed, "violation": outcome.failure})
-            say(describe(outcome, rounds, slips=slips))
+            for line in describe(outcome, rounds, slips=slips).splitlines():
+                say(line)
         else:
             say(f"seed {outcome.seed} has passed in {outcome.cpu_s:.1f} s of CPU time")
     return {

@@ -4,8 +4,9 @@ from __future__ import annotations
 
 import pytest
 
+from exchange.output import say
 from harness.simulation.mutations import without
-from harness.whole.campaign import describe
+from harness.whole import campaign
 from harness.whole.mutations import FOUND_AT, MISTAKES, find
 from harness.whole.run import Outcome
 
@@ -32,9 +33,11 @@ def test_each_mistake_fits_the_code_and_has_a_seed():
             assert getattr(mistake.owner, mistake.name) != real
 
 
-def test_a_failure_shows_the_last_actions_and_the_command_that_repeats_it():
+def test_a_failure_shows_the_last_actions_and_the_command_that_repeats_it(monkeypatch, capsys):
     outcome = Outcome(7, "candles: row 3", ["kill node-1"], {}, {}, 0)
-    assert describe(outcome, rounds=4).splitlines() == [
+    monkeypatch.setattr(campaign, "run_seed", lambda seed, rounds: outcome)
+    campaign.run_campaign(range(7, 8), 4, 1, say, slips=False)
+    assert capsys.readouterr().err.splitlines() == [
         "seed 7 has failed after these actions:",
         "    kill node-1",
         "candles: row 3",
