@@ -41,8 +41,8 @@ async def _enter(
 @operation
 async def strand_a_stop_loss(world: World, chance: Random) -> None:
     """In an instrument that nobody else trades, a GTC bracket meets a dividend and its correction.
-    Another member then triggers the stop-loss in an empty book, and offers it a few shares before
-    and within a halt. The rest waits for the traders."""
+    A trade of one share then triggers the stop-loss in an empty book. Another member offers it a
+    few shares before and within a halt. The rest waits for the traders."""
     symbol, sign = f"THIN{world.truth.day}", chance.choice((1, -1))
     opens, closes = ("BUY", "SELL")[::sign]
     async with night(world):
@@ -58,8 +58,8 @@ async def strand_a_stop_loss(world: World, chance: Random) -> None:
         await world.operate(f"instruments dividend {symbol} 2.50 --force")
         await world.operate_once(f"instruments correct-dividend {symbol} 0.50")
     price = 100 - 4 * sign
-    for side in (opens, closes):
-        await _enter(world, "ACC2", symbol, side, 1, price)
+    await _enter(world, "ACC2", symbol, opens, 1, price)
+    await _enter(world, "ACC1", symbol, closes, 1, price)  # a fail may bar ACC2 from selling short
     await _enter(world, "ACC2", symbol, opens, 30, price)
     await world.operate(f"market halt {symbol}")
     await world.operate(f"market auction {symbol}")
