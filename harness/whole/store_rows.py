@@ -74,7 +74,8 @@ def expected_rows(events: Sequence[tuple[int, int, Any]], zone: ZoneInfo) -> dic
             order, name = orders[one.order_id], one.cl_ord_id
             if kind is e.OrderCanceled:
                 order[1], name = one.reason, one.orig_cl_ord_id or name
-            order[2] = (shown(name), *state, order[1], seq)
+            is_late = isinstance(one, e.ExecutionBusted | e.OrderExecutedAway)
+            order[2] = (order[2][0] if is_late else shown(name), *state, order[1], seq)
         if kind is e.OrderExecutedAway:
             traded = one.side, one.last_qty, one.last_price, one.liquidity, one.fee, one.venue
             rows["executions"].append((seq, day, time_ns, 0, one.order_id, *whose, *traded))

@@ -41,6 +41,8 @@ _REPLACED: Final = int(EventKind.ORDER_REPLACED)
 _BUSTED: Final = int(EventKind.EXECUTION_BUSTED)
 _REDUCED: Final = int(EventKind.ORDER_REDUCED)
 _ADJUSTED: Final = int(EventKind.ORDER_ADJUSTED)
+KEEP_THE_NAME: Final = (_BUSTED, _AWAY)
+"""For an order that the nodes have forgotten, these events have the name of its last execution."""
 SELF_TRADE_PREVENTION: Final = "self-trade prevention"
 """The `detail` of a reduction that the member has not requested."""
 WITH_ITS_LIST: Final = "with its list"
@@ -137,11 +139,17 @@ class Changes:
 
 ORDER_CHANGES: Final = ", ".join(
     [
-        *(f"{name} = excluded.{name}" for name in tables.ORDER_STATE.split()),
+        "cl_ord_id = coalesce(nullif(excluded.cl_ord_id, ''), orders.cl_ord_id)",
+        *(f"{name} = excluded.{name}" for name in tables.ORDER_STATE.split()[1:]),
         "reason = coalesce(nullif(excluded.reason, 0), orders.reason)",
         "terms = coalesce(nullif(excluded.terms, ''), orders.terms)",
         "last_event_seq = excluded.last_event_seq, last_time_ns = excluded.last_time_ns",
     ]
+)
+
+_NAME_NEW_ROW: Final = (
+    "UPDATE orders SET cl_ord_id = first_cl_ord_id "
+    "WHERE order_id = ? AND day = ? AND cl_ord_id = ''"
 )
 
 _DATE_STATISTICS: Final = (
@@ -172,6 +180,7 @@ class Mapper:
         changes = self._changes = Changes()
         heads: dict[int, Row] = {}  # the columns up to `is_whole`
         latest: dict[int, Row] = {}  # rows of order_events
+        naming: dict[int, Row] = {}  # the rows of `latest` that KEEP_THE_NAME has followed
         reasons: dict[int, int] = {}
         all_terms: dict[int, str] = {}
         add_event = changes.rows[tables.ORDER_EVENTS].append
@@ -210,10 +219,11 @@ class Mapper:
                     former_name = storable(event[16])
                     if len(event) > 17 and event[17][:1] == b"U":  # the memo of an OUCH Replace
                         cause = NEW_PRIORITY
-                elif kind == _AWAY:
-                    self._executed_away((seq, day, time_ns), _named(event), name)
-                elif kind == _BUSTED:
-                    self._busted((seq, day, time_ns), _named(event), name)
+                elif kind in KEEP_THE_NAME:
+                    record = self._executed_away if kind == _AWAY else self._busted
+                    record((seq, day, time_ns), _named(event), name)
+                    if order_id in latest and latest[order_id][4] not in KEEP_THE_NAME:
+                        naming[order_id] = latest[order_id]
                 elif kind == _REDUCED and _named(event).prevented:
                     cause = SELF_TRADE_PREVENTION
                 elif kind == _REDUCED and _named(event).link:
@@ -228,8 +238,12 @@ class Mapper:
         new_orders = changes.rows[tables.ORDERS]
         for order_id, head in heads.items():
             row = latest[order_id]
-            # The event of a requested cancel has the name of the request.
-            name = row[18] or row[7] if row[4] == _CANCELED else row[7]
+            named = naming.get(order_id) if row[4] in KEEP_THE_NAME else row
+            if named is None:
+                name = ""
+                changes.statements.append((_NAME_NEW_ROW, head[:2]))
+            else:  # the event of a requested cancel has the name of the request
+                name = named[18] or named[7] if named[4] == _CANCELED else named[7]
             end = reasons.get(order_id, 0), all_terms.get(order_id, ""), row[0], row[2]
             order = head + (name,) + row[8:17] + end  # noqa: RUF005
             (new_orders if head[-1] else changes.earlier_orders).append(order)

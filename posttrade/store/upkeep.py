@@ -5,7 +5,7 @@ from __future__ import annotations
 from posttrade.store import schema as tables
 from posttrade.store.database import Database, StoreState
 from posttrade.store.lost_rows import set_aside
-from posttrade.store.mapping import bust_marks, fill_mark
+from posttrade.store.mapping import KEEP_THE_NAME, bust_marks, fill_mark
 from posttrade.store.schema import MIGRATIONS, OF_EVENTS, ORDER_STATE, VERSION, Dialect
 from posttrade.store.views import code_rows, views
 
@@ -100,8 +100,9 @@ _NAME = "CASE WHEN kind = 3 AND orig_cl_ord_id <> '' THEN orig_cl_ord_id ELSE cl
 _STATE = ORDER_STATE.split()[1:]
 _HAS_TERMS = "AND terms <> ''"
 _RESTATE_ORDERS = f"""
-    UPDATE orders SET (cl_ord_id, {", ".join(_STATE)}, last_event_seq, last_time_ns) =
-            {_last(f"{_NAME}, {', '.join(_STATE)}, event_seq, time_ns")},
+    UPDATE orders SET ({", ".join(_STATE)}, last_event_seq, last_time_ns) =
+            {_last(f"{', '.join(_STATE)}, event_seq, time_ns")},
+        cl_ord_id = coalesce({_last(_NAME, f"AND kind NOT IN {KEEP_THE_NAME}")}, first_cl_ord_id),
         reason = coalesce({_last("reason", "AND reason <> 0")}, 0),
         terms = coalesce({_last("terms", _HAS_TERMS)}, '')
     WHERE last_event_seq > ?"""

@@ -151,6 +151,31 @@ def test_an_order_follows_its_replace_its_bust_and_its_cancel_over_days(new_stor
     assert re.match(r"2026-12-26 \d\d:00:00", str(time))
 
 
+@pytest.mark.parametrize("how", ["in one write", "one by one", "cut back", "from the bust on"])
+def test_the_bust_of_a_forgotten_order_does_not_bring_an_old_name_back(how, new_store):
+    *earlier, bust, next_bust = batches = story(
+        order("a"),
+        order("s", SELL, 40),
+        order("t", SELL, 10),
+        (Kind.REPLACE_ORDER, "CLIENT1", 2, "b", "a", "AAPL", BUY, 2, DAY, 300, 99_0000),
+        (Kind.BUST_TRADE, 1, "wrong price"),
+        (Kind.BUST_TRADE, 2, "wrong price"),
+    )
+    for events in (bust.events, next_bust.events):  # as on the next day
+        for place, (seq, event) in enumerate(events):
+            if event[:2] == (EventKind.EXECUTION_BUSTED, "CLIENT1"):
+                events[place] = seq, (*event[:2], "a", *event[3:])
+    writes = {"one by one": [earlier, [bust], [next_bust]], "from the bust on": [[bust]]}
+    location = write(new_store(), *writes.get(how, [batches]), lacks_start="from" in how)
+    if how == "cut back":
+        with closing(connect(location, writes=True)) as database:
+            database.begin()
+            upkeep.cut_back(database, database.state(), bust.position.number)
+            database.commit()
+    names = select(location, "SELECT cl_ord_id FROM orders WHERE account = 'ACC1'")
+    assert names == [("a" if "from" in how else "b",)]
+
+
 def test_a_rejected_duplicate_leaves_the_original_order_open(in_sqlite):
     location = write(in_sqlite(), story(order("a"), order("a")))
     columns = "cl_ord_id, ord_status, reason, leaves_qty"
