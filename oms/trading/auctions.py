@@ -8,7 +8,7 @@ trades.
 from __future__ import annotations
 
 from collections import deque
-from collections.abc import Iterable
+from collections.abc import Iterable, Iterator, Sequence
 from copy import copy
 from functools import partial
 from typing import Final
@@ -237,18 +237,26 @@ def _cap_exits(turn: StageRun, closes: bool, attempt: int, read: int) -> Stages:
 
 
 def _read_capped(
-    auction: Auction, queues: Iterable[deque[Order]]
+    auction: Auction, queues: Sequence[deque[Order]]
 ) -> Reader[list[tuple[LinkedOrder, int]]]:
-    """The first exits that would trade more than is left of their positions, with what is left."""
+    """The first exits that would trade more than is left of their positions, with what is left.
+    That includes the shares that their accounts have got on the other side by then."""
     capped: list[tuple[LinkedOrder, int]] = []
-    for side, queue in zip(map(copy, auction.sides), queues, strict=True):
-        closings, left_qty = Closings(), auction.paired_qty
-        for order in queue:
-            if not left_qty or len(capped) == _CAPPED_TOGETHER:
+    for place in (0, 1):
+        closings, traded_qty = Closings(), 0
+        others = _allocations(auction, 1 - place, queues)
+        other, other_qty, added_qty = None, 0, 0
+        for order, allocated in _allocations(auction, place, queues):
+            if len(capped) == _CAPPED_TOGETHER:
                 break
-            side.allocated = 0
-            allocated = _allocation(side, order)
-            left_qty -= allocated
+            while is_exit(order) and added_qty < traded_qty:
+                if other is None or not other_qty:
+                    other, other_qty = next(others)
+                    yield _COVER_UNITS
+                shares = min(other_qty, traded_qty - added_qty)
+                closings.add(other, shares)
+                other_qty, added_qty = other_qty - shares, added_qty + shares
+            traded_qty += allocated
             # A reserve that trades at all would also get the shares that an exit loses.
             has_reserve = allocated > displayed_qty(order) and not is_exit(order)
             traded = closings.trade(order, order.leaves_qty if has_reserve else allocated)
@@ -256,6 +264,19 @@ def _read_capped(
                 capped.append((order, traded))
             yield _COVER_UNITS
     return capped
+
+
+def _allocations(
+    auction: Auction, place: int, queues: Sequence[deque[Order]]
+) -> Iterator[tuple[Order, int]]:
+    """The orders of one side that will trade, in turn, each with its shares."""
+    side, left_qty = copy(auction.sides[place]), auction.paired_qty
+    for order in queues[place]:
+        if not left_qty:
+            return
+        side.allocated = 0
+        left_qty -= _allocation(side, order)
+        yield order, side.allocated
 
 
 @stage_of(StageKind.QUEUE_AT_DOUBLE_PRICE)

@@ -86,12 +86,18 @@ class Closings:
         self.first_capped: LinkedOrder | None = None
         self.lacking_qty = 0
 
+    def add(self, order: Order, quantity: int) -> None:
+        """Count a trade of the other side."""
+        if order.position is not None and order.position.exits is not None:
+            self._closed[order.position] -= quantity
+
     def trade(self, order: Order, quantity: int) -> int:
         """Count the next trade, and return its shares. An exit may have fewer than `quantity`."""
         position = order.position
         if position is None or position.exits is None:
             return quantity
-        left = max(closable(position, order.side) - self._closed[position], 0)
+        shares = -position.quantity if order.side == BUY else position.quantity
+        left = max(shares - self._closed[position], 0)
         if is_exit(order) and quantity > left:
             self.first_capped = self.first_capped or order
             self.lacking_qty += quantity - left

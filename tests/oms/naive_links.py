@@ -417,10 +417,17 @@ class NaiveLinks(NaiveExchange):
             for buys in (True, False)
         ]
         capped, paired = [], min(sum(map(self.leaves, side)) for side in sides)
-        for side in sides if price else []:
+        for side, others in (sides, sides[::-1]) if price else []:
             due, trades = self.shares_of(side, paired), []
-            for order in side:
-                shares, most = due[order["id"]], self.most_of_exit(order, None, trades)
+            of_others = self.shares_of(others, paired)
+            for place, order in enumerate(side):
+                before, added = sum(due[o["id"]] for o in side[:place]), 0
+                for other in others:  # what the account gets before this order trades
+                    taken = min(of_others[other["id"]], before)
+                    before -= taken
+                    added += taken * (other["account"] == order["account"])
+                shares = due[order["id"]]
+                most = self.most_of_exit(order, None, [*trades, (order, -added)])
                 capped += [(order, most)] * (shares > most)
                 shown = order["shown"] or self.term(order, "display") or shares
                 trades.append((order, self.leaves(order) if shares > shown else min(shares, most)))
