@@ -255,6 +255,7 @@ def test_a_port_in_use(tmp_path, key):
     machine, is_udp = machine_in(tmp_path, toml=toml), key in ("rerequest", "marketdata_feed")
     address = machine.config.bind(key)
     with socket.socket(type=socket.SOCK_DGRAM if is_udp else socket.SOCK_STREAM) as it:
+        it.setsockopt(socket.SOL_SOCKET, socket.SO_REUSEADDR, not is_udp)  # it may be in TIME_WAIT
         it.bind(address)
         if not is_udp:
             it.listen()
