@@ -15,7 +15,7 @@ from posttrade.ledger import schema as ledger
 from posttrade.store.connect import connect
 from posttrade.store.database import EMPTYING, Database, Location, StoreState
 from posttrade.store.lost_rows import set_aside
-from posttrade.store.schema import OF_EVENTS, STORE, TABLES, VERSION, Table
+from posttrade.store.schema import OF_EVENTS, STORE, TABLES, VERSION, ZONES, Table
 from posttrade.store.upkeep import save_state
 
 
@@ -35,7 +35,7 @@ def set_store_aside(location: Location, time_zone: str) -> str:
             marks = EMPTYING, json.dumps([version, prefix])
             database.execute("UPDATE store SET version = ?, carry = ?", marks)
         database.commit()
-        for table in OF_EVENTS:
+        for table in (*OF_EVENTS, ZONES):
             _move(database, table, prefix + table.name)
         database.begin()
         if version == VERSION:

@@ -5,6 +5,7 @@ from __future__ import annotations
 
 from contextlib import closing
 from datetime import UTC, datetime
+from pathlib import Path
 
 import pytest
 from store_lab import applied, select
@@ -18,6 +19,7 @@ from posttrade.reports.selection import Selection, Store
 from posttrade.store.connect import read_store
 from posttrade.store.database import Location
 from posttrade.store.writer import StoreWriter
+from posttrade.store_aside import set_store_aside
 
 HOUR_NS = 3_600 * 10**9
 START_NS = int(datetime(2026, 12, 31, 9, tzinfo=UTC).timestamp()) * 10**9
@@ -102,6 +104,27 @@ def test_a_change_that_a_restore_has_lost_leaves_the_store(tmp_path):
     write(location, batches[4:], zone_changes=())
     assert select(location, "SELECT * FROM zones") == []
     assert days_of_trades(location) == [*OLD_DAYS, *[2027_01_01] * 4, 2027_01_02]
+
+
+@pytest.mark.parametrize(
+    ("change", "first_zone"),
+    [
+        ((0, 0, "Pacific/Auckland"), "Pacific/Auckland"),
+        ((MOVE_NS, 2027_01_01, "Asia/Tokyo"), "UTC"),
+    ],
+)
+def test_a_rebuild_in_postgres_starts_without_zones_and_finds_the_same(
+    postgres_server, change, first_zone
+):
+    location = Location(Path(), postgres_server.url(postgres_server.new_database()))
+    write(location, history(change))
+    days = days_of_trades(location)
+    prefix = set_store_aside(location, "UTC")
+    assert select(location, "SELECT * FROM zones") == []
+    assert select(location, f"SELECT * FROM {prefix}zones") == [(1, *change)]
+    write(location, history(change))
+    assert select(location, "SELECT time_zone FROM store") == [(first_zone,)]
+    assert days_of_trades(location) == days
 
 
 def test_a_zone_that_the_machine_lacks_stops_the_store_with_the_remedy(tmp_path):
