@@ -53,8 +53,19 @@ class ChangingNemesis(Nemesis):
                 return False
             if not other.is_voter and other.node_id in other.core.members.current.voter_ids:
                 return False
+        if self._is_needed_for_a_majority(member):
+            self.world.count("disks kept for a majority")
+            return False
         self.wiped[:] = [(member, self.checks.newest_committed + 1)]
         return True
+
+    def _is_needed_for_a_majority(self, member: Member) -> bool:
+        """A new voter that was restarted counts as a lost disk (E6). If a real one then takes the
+        majority's right to vote, the nodes must stop until a rescue (F2)."""
+        known = [each.core.members.current for each in self.members if each.core is not None]
+        voters = max(known, key=lambda each: each.epoch, default=Membership()).voter_ids
+        able = [each for each in self.members if each.node_id in voters and each.is_voter]
+        return member in able and len(able) == len(voters) // 2 + 1
 
 
 class NodeChanger:
