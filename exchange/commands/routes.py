@@ -47,7 +47,7 @@ def show(config: Config, symbol: str) -> None:
         "open children": [_child_row(each) for each in children],
     }
     protection = "on" if facts["protects"] else "off"
-    lot = facts.get("round_lots", {}).get(symbol) or facts.get("round_lot", 1)
+    lot = facts.get("round_lot_qty", {}).get(symbol) or facts.get("default_round_lot_qty", 1)
     if facts["protects"] and lot > 1:
         protection += f" for {lot:,} shares and more"
     report(

@@ -328,7 +328,8 @@ def routing_facts(state: ExchangeState, symbol: str) -> dict[str, Any]:
     venues = [facts_of(venue) for venue in routing.venues.values()]
     rules = {"protects": routing.protects, "answer_ms": routing.answer_ms}
     lots = dict(routing.round_lots)
-    return {**rules, "round_lot": lots.pop("", 1), "round_lots": lots, "venues": venues}
+    sizes = {"default_round_lot_qty": lots.pop("", 1), "round_lot_qty": lots}
+    return {**rules, **sizes, "venues": venues}
 
 
 def routing_metrics(state: ExchangeState) -> list[tuple[str, str, str, int]]:

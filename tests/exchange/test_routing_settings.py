@@ -25,7 +25,7 @@ from exchange.service.user_access import UserAccess
 from oms.commands import CommandKind
 from oms.events import EventKind
 from oms.events.routing import OF_THE_ROUTER
-from oms.operators.routing import routing_metrics
+from oms.operators.routing import routing_facts, routing_metrics
 from oms.state.exchange_state import ExchangeState
 from oms.state.replicated_configuration import replicated_configuration
 from oms.state_machine import ExchangeStateMachine
@@ -62,6 +62,9 @@ def test_round_lots_reach_the_exchange_and_a_file_without_any_is_warned():
     machine.apply((CommandKind.LOAD_REFERENCE_DATA, (), (), ()), 1)
     machine.apply(routing_command(new.routing, new.venues), 1)
     assert machine.state.routing.round_lots == {"": 100, "BRK.A": 1, "MSFT": 40}
+    facts = routing_facts(machine.state, "")
+    assert facts["default_round_lot_qty"] == 100
+    assert facts["round_lot_qty"] == {"BRK.A": 1, "MSFT": 40}
     held = replicated_configuration(machine.state)
     assert [has_other_routing(each, held) for each in (old, new)] == [True, False]
     assert ["round_lot" in " ".join(exchange_warnings(each)) for each in (old, new)] == [
