@@ -11,12 +11,13 @@ import asyncio
 import logging
 import ssl
 from collections import Counter, deque
-from collections.abc import AsyncGenerator, Callable, Collection, Mapping
+from collections.abc import AsyncGenerator, Callable, Collection, Mapping, Sequence
 from contextlib import aclosing
 from dataclasses import dataclass, field
 from functools import partial
-from typing import Any, Final, NamedTuple
+from typing import Any, Final, NamedTuple, TypeAlias
 
+import native
 from cluster.codec import (
     MAX_FRAME_BYTES,
     OLDER_PROGRAM,
@@ -42,6 +43,7 @@ from cluster.server.tls import dial_options, reason
 from cluster.service import Event
 from cluster.settings import Address
 from cluster.tcp import TcpConnection
+from native.events import NumberedEvents
 
 SILENCE_S: Final = 2.0
 """A node that does not answer for this long is given up."""
@@ -57,6 +59,10 @@ _JUMP_EVENTS: Final = 100_000
 """When a node's last event advances this far between two pieces, it may have skipped numbers."""
 _FAILURES: Final = (OSError, TimeoutError, CodecError)
 
+_Record: TypeAlias = tuple[int, int, int, int, int, Sequence[tuple[int, Event]]]
+"""The log index, the epoch, the time, the first event that is given (else the last one), the last
+event, and the numbered events."""
+
 logger = logging.getLogger(__name__)
 
 
@@ -70,7 +76,7 @@ class ReadBatch(NamedTuple):
 
     log_index: int
     time_ns: int
-    events: list[tuple[int, Event]]
+    events: Sequence[tuple[int, Event]]
     position: Position
     behind: int
 
@@ -92,6 +98,10 @@ class EventReader:
     * `cluster_id`: the expected exchange. "": the one that a majority of the nodes belongs to.
     * `patience_s`: how long a call waits while no node serves it. It then raises Unreachable, or
       NoQuorum if some node answers. None: for ever.
+    * `gather_s`: after it has reached the end of the log, the reader lets new events gather for
+      this long. Few large pieces cost both sides less than many small ones.
+    * `keeps_packed`: with the compiled core, the events of a batch may be NumberedEvents
+      (native/events.py) instead of a list.
 
     Every call raises ClientRefused when no node serves it and a majority refuses it.
     """
@@ -107,6 +117,8 @@ class EventReader:
         tls: ssl.SSLContext | None = None,
         cluster_id: str = "",
         patience_s: float | None = None,
+        gather_s: float = 0.0,
+        keeps_packed: bool = False,
     ) -> None:
         self.node_id: int | None = None
         """The node that has sent the latest events."""
@@ -116,6 +128,8 @@ class EventReader:
         self._tls = tls
         self._cluster_id = cluster_id
         self.patience_s = patience_s
+        self._gather_s = gather_s
+        self._keeps_packed = keeps_packed and native.IS_COMPILED
         self._resolver = Resolver()
 
     @property
@@ -127,7 +141,7 @@ class EventReader:
         self, after: Position | None = None, until: Position | None = None
     ) -> AsyncGenerator[ReadBatch, None]:
         """Yield the events that follow `after` (None: from the oldest one kept), up to `until`
-        (None: for ever). The reader holds at most two pieces of about 1,000 events, so a slow
+        (None: for ever). The reader holds at most two pieces of about 4,000 events, so a slow
         consumer costs neither it nor the node any memory."""
         search = Search(self.patience_s)
         while after is None or until is None or after.number < until.number:
@@ -215,12 +229,13 @@ class EventReader:
             request = (PROTOCOL_VERSION, self._name, self._cluster_id, *self._filter, after)
             connection.send(FrameKind.READ, *request)
             while True:
-                standing, last, records = await connection.receive(FrameKind.PIECE)
+                standing, last, records = await connection.receive_piece(self._keeps_packed)
                 if standing == Standing.BEHIND and not records:
                     search.problems[node_id] = "it has no leader, or is far behind it"
                     return
                 stays = standing == Standing.FOLLOWS or time() < leave_s
-                if stays:
+                gathers = self._gather_s and records and records[-1][4] == last
+                if stays and not gathers:
                     connection.send(FrameKind.NEXT)  # it travels while the consumer works
                 if last - known_last > _JUMP_EVENTS:
                     gaps = Gaps((await self._query(node_id))[0].gaps)
@@ -230,6 +245,9 @@ class EventReader:
                 search.restart()
                 if not stays:
                     return
+                if gathers:
+                    await asyncio.sleep(self._gather_s)
+                    connection.send(FrameKind.NEXT)
         finally:
             connection.abort()
 
@@ -397,32 +415,59 @@ class NodeConnection(TcpConnection):
         """Return the fields of the next frame of this kind. Raises ClientRefused, and _FAILURES."""
         async with asyncio.timeout(SILENCE_S):
             while True:
-                while self._bodies:
-                    value = decode_node_frame(self._bodies.popleft())
-                    if value[0] == kind:
-                        return value[1:]
-                    if value[0] == FrameKind.REFUSED:
-                        raise ClientRefused(value[1], refusal_of(value[1], *value[3:]))
-                if self._error is not None:
-                    raise self._error
-                self._has_news.clear()
-                await self._has_news.wait()
+                value = decode_node_frame(await self._next_body())
+                if value[0] == kind:
+                    return value[1:]
+                if value[0] == FrameKind.REFUSED:
+                    raise ClientRefused(value[1], refusal_of(value[1], *value[3:]))
+
+    async def receive_piece(self, keeps_packed: bool) -> tuple[int, int, Sequence[_Record]]:
+        """Return the node's standing, its last event and the records. Raises as `receive` does."""
+        if keeps_packed:
+            async with asyncio.timeout(SILENCE_S):
+                body = await self._next_body()
+            if piece := native.core.read_piece(body, FrameKind.PIECE, NumberedEvents):
+                return piece
+            self._bodies.appendleft(body)
+        standing, last, records = await self.receive(FrameKind.PIECE)
+        return standing, last, _numbered(records)
+
+    async def _next_body(self) -> bytes:
+        while not self._bodies:
+            if self._error is not None:
+                raise self._error
+            self._has_news.clear()
+            await self._has_news.wait()
+        return self._bodies.popleft()
 
 
-def _batches_of(
-    records: tuple[Any, ...], after: Position | None, end: int, gaps: Gaps
-) -> list[ReadBatch]:
-    """Unpack the records of a piece from a node whose last event is `end`. Raises CodecError."""
-    batches, passed = [], 0 if after is None else after.number
+def _numbered(records: tuple[Any, ...]) -> list[_Record]:
+    """Give the events of a piece their numbers. Raises CodecError."""
+    found: list[_Record] = []
     try:
         for log_index, epoch, time_ns, last, given, events in records:
             numbers = given or range(last - len(events) + 1, last + 1)
-            if (numbers[0] if numbers else last) <= passed:
+            numbered = list(zip(numbers, events, strict=True))
+            found.append(
+                (log_index, epoch, time_ns, numbers[0] if events else last, last, numbered)
+            )
+    except (TypeError, ValueError, LookupError) as error:
+        raise CodecError(f"the node has sent an invalid piece: {error}") from error
+    return found
+
+
+def _batches_of(
+    records: Sequence[_Record], after: Position | None, end: int, gaps: Gaps
+) -> list[ReadBatch]:
+    """The batches of a piece from a node whose last event is `end`. Raises CodecError."""
+    batches, passed, has_gaps = [], 0 if after is None else after.number, bool(gaps)
+    try:
+        for log_index, epoch, time_ns, first, last, events in records:
+            if first <= passed:
                 raise ValueError(f"a record does not follow event {passed}")
-            numbered, passed = list(zip(numbers, events, strict=True)), last
+            passed, behind = last, gaps.count(last, end) if has_gaps else end - last
             position = Position(SHARD, epoch, last)
-            behind = gaps.count(last, end) if gaps else end - last
-            batches.append(ReadBatch(log_index, time_ns, numbered, position, behind))
+            batches.append(ReadBatch(log_index, time_ns, events, position, behind))
     except (TypeError, ValueError) as error:
         raise CodecError(f"the node has sent an invalid piece: {error}") from error
     return batches

@@ -22,6 +22,9 @@ class Events:
     def number(self, place: int, /) -> int:
         """The event_seq of an event that came in a frame."""
 
+    def kinds(self) -> bytes:
+        """The kind of each event; 0 for one that does not fit into a byte."""
+
     def deliver(
         self,
         first_number: int,
@@ -41,6 +44,23 @@ class Events:
     @classmethod
     def of_frame(cls, body: bytes, kind: int, /) -> tuple[int, int, int, int, Self] | None:
         """(kind, time_ns, last_event_seq, answered, events) of a frame of this kind, else None."""
+
+def select_events(
+    packed: bytes,
+    first: int,
+    start: int,
+    kinds: frozenset[int],
+    hidden_kinds: frozenset[int],
+    owners: frozenset[str] | None,
+    /,
+) -> tuple[bytes, bytes] | None:
+    """cluster.clients.readers.Reading.select; None if the record is left to it."""
+
+def read_piece(
+    body: bytes, kind: int, part_class: type[_Part], /
+) -> tuple[int, int, list[tuple[int, int, int, int, int, _Part]]] | None:
+    """The standing, the last event and the records (cluster.reader._numbered) of a frame of this
+    kind; None if the frame is left to Python."""
 
 class Blocks(Sequence[bytes]):
     """Messages in one buffer, each behind its length (native/src/blocks.h)."""

@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from collections.abc import Callable, Iterable, Iterator, Sequence
+from collections.abc import Callable, Collection, Iterable, Iterator, Sequence
 from typing import TYPE_CHECKING, Any, Self, TypeAlias, overload
 
 import msgpack
@@ -21,6 +21,13 @@ else:
 Event: TypeAlias = tuple[Any, ...]
 
 _encode = msgspec.msgpack.Encoder().encode
+
+
+class _Kind(msgspec.Struct, array_like=True, gc=False):
+    kind: int
+
+
+_decode_kinds = msgspec.msgpack.Decoder(list[_Kind]).decode
 
 
 def unpack(data: bytes) -> Any:
@@ -98,3 +105,26 @@ class NumberedEvents(_Packed):
     def _items(self, start: int, stop: int) -> Sequence[tuple[int, Event]]:
         events = unpack(self.packed(start, stop))
         return [(self.number(place), event) for place, event in enumerate(events, start)]
+
+
+def of_kinds(
+    events: Sequence[tuple[int, Event]], kinds: frozenset[int]
+) -> Sequence[tuple[int, Event]]:
+    """The numbered events of some kinds. Others that are packed stay so."""
+    if type(events) is not NumberedEvents or 0 in (found := events.kinds()):
+        return [each for each in events if each[1][0] in kinds]
+    if kinds.isdisjoint(found):
+        return ()
+    packed, number = events.packed, events.number
+    places = (place for place, kind in enumerate(found) if kind in kinds)
+    return [(number(place), unpack(packed(place, place + 1))[0]) for place in places]
+
+
+def kinds_in(array: bytes) -> Collection[int]:
+    """The kinds of the events in a msgpack array."""
+    if native.IS_COMPILED:
+        events = Events()
+        events.add_packed(array)
+        if 0 not in (found := events.kinds()):
+            return found
+    return [head.kind for head in _decode_kinds(array)]

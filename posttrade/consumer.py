@@ -4,11 +4,14 @@ from __future__ import annotations
 
 from abc import ABC, abstractmethod
 from collections.abc import AsyncGenerator, Collection, Sequence
-from typing import Any, Protocol
+from typing import Any, Final, Protocol
 
 from cluster.reader import Position, ReadBatch
 from oms.events.table import RECORDED
 from posttrade.missed import Missed
+
+GATHER_S: Final = 0.04
+"""The `gather_s` of a consumer's EventReader."""
 
 
 class Unavailable(Exception):
@@ -40,6 +43,10 @@ class Consumer(ABC):
     """One `write` gets about this many events at most."""
     pause_s = 0.1
     """The least time between two writes while the consumer is up to date."""
+    busy_pause_s = 0.0
+    """A longer one after a write of many events, for a consumer that saves work in large writes."""
+    keeps_packed = False
+    """Whether the events of a batch may be NumberedEvents (native/events.py)."""
     reached_ns = 0
     """The time of the position that `open` has given; 0 if it is not known."""
 

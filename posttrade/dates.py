@@ -6,6 +6,7 @@ from collections.abc import Iterable, Sequence
 from typing import Any, Final, TypeAlias
 
 from cluster.reader import EventReader, ReadBatch
+from native.events import of_kinds
 from oms.calendar import Calendar, TradeDateFacts
 from oms.events import EventKind, TradeDateStarted
 from posttrade.consumer import Unavailable
@@ -13,6 +14,7 @@ from posttrade.consumer import Unavailable
 ZoneChanges: TypeAlias = Sequence[Sequence[Any]]
 
 DATE_STARTED: Final = int(EventKind.TRADE_DATE_STARTED)
+_STATING: Final = frozenset({DATE_STARTED})
 
 
 async def changes_at(nodes: EventReader) -> ZoneChanges:
@@ -33,5 +35,5 @@ def with_changes(calendar: Calendar, changes: ZoneChanges | None) -> Calendar:
 
 def changes_in(batches: Iterable[ReadBatch]) -> ZoneChanges | None:
     """The changes that these events state last, which are right for all of the events."""
-    stated = [event for batch in batches for _, event in batch.events if event[0] == DATE_STARTED]
+    stated = [event for batch in batches for _, event in of_kinds(batch.events, _STATING)]
     return TradeDateStarted(*stated[-1]).changes if stated else None

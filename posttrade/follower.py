@@ -20,6 +20,8 @@ FIRST_WAIT_S: Final = 0.1
 LONGEST_WAIT_S: Final = 5.0
 STUCK_S: Final = 20.0
 """A consumer that has not returned for this long is reported."""
+BUSY_EVENTS: Final = 200
+"""A write of so many events is followed by the consumer's `busy_pause_s`."""
 _LOST_HISTORY: Final = (Refusal.OTHER_HISTORY, Refusal.NOT_YET)
 _OVER_A_GAP: Final = (
     "Configure the archive that has these events, or run `exchange recovery skip-gap`, which "
@@ -128,16 +130,18 @@ class ConsumerRunner:
 
     async def _write(self, waiting: _Waiting) -> None:
         pause_s = self._consumer.pause_s
+        busy_pause_s = max(pause_s, self._consumer.busy_pause_s)
         while (batches := await waiting.take(timeout_s=LONGEST_WAIT_S)) is not None:
+            events = sum(len(each.events) for each in batches)
             if batches:
-                self.behind = batches[-1].behind + sum(len(each.events) for each in batches)
+                self.behind = batches[-1].behind + events
                 await self._call(self._consumer.write, batches)
                 self.position, self.behind = batches[-1].position, batches[-1].behind
                 self.reached_ns = max(self.reached_ns, batches[-1].time_ns)
             else:
                 await self._call(self._consumer.check)
             self._note_progress()
-            await waiting.pause(pause_s)
+            await waiting.pause(busy_pause_s if events >= BUSY_EVENTS else pause_s)
 
     @property
     def number(self) -> int:

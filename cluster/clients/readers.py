@@ -14,6 +14,7 @@ import logging
 from collections.abc import Callable
 from typing import Any, Final
 
+import native
 from cluster.codec import (
     NOT_KEPT,
     NOT_YET,
@@ -25,6 +26,7 @@ from cluster.codec import (
     Standing,
     embedded,
     event_heads,
+    pack,
     some_events,
 )
 from cluster.core import NodeCore
@@ -33,9 +35,9 @@ from cluster.service import Service
 from cluster.status import CLOSE_ENTRIES
 from cluster.storage.event_store import EventStore, EventStoreError, Record
 
-PIECE_EVENTS: Final = 1_000
+PIECE_EVENTS: Final = 4_000
 """A piece ends with the record that reaches this number of events, sent or not."""
-PIECE_RECORDS: Final = 128
+PIECE_RECORDS: Final = 256
 PIECE_BYTES: Final = 256 << 10
 HEARTBEAT_S: Final = 0.5
 """A reader that waits for new events gets an empty piece this often."""
@@ -88,20 +90,26 @@ class Reading:
         """Advance past a record, and return it with the events that the reader gets (codec.Read
         has the format)."""
         log_index, term, time_ns, first, count, packed = record
-        kinds, owners, start = self._kinds, self._owners, self.next_event_seq
-        hidden = self.hidden_kinds
+        start, self.next_event_seq = self.next_event_seq, first + count
+        wishes = self._kinds, self.hidden_kinds, self._owners
+        selected = native.IS_COMPILED and native.core.select_events(packed, first, start, *wishes)
+        numbers, events = selected or self.select(packed, first, start)
+        return log_index, term, time_ns, first + count - 1, embedded(numbers), embedded(events)
+
+    def select(self, packed: bytes, first: int, start: int) -> tuple[bytes, bytes]:
+        """Return the arrays of the numbers and of the events that the reader gets, from event
+        `start` on. The events in `packed` are numbered from `first`."""
+        kinds, hidden, owners = self._kinds, self.hidden_kinds, self._owners
+        heads = event_heads(packed)
         numbers = [
             number
-            for number, head in enumerate(event_heads(packed), first)
+            for number, head in enumerate(heads, first)
             if head.kind in kinds and (owners is None or head.owner in owners) and number >= start
             if head.owner or head.kind not in hidden
         ]
-        self.next_event_seq = first + count
-        if len(numbers) == count:
-            numbers = []
-        else:
-            packed = some_events(packed, [number - first for number in numbers])
-        return log_index, term, time_ns, first + count - 1, numbers, embedded(packed)
+        if len(numbers) == len(heads):
+            return pack(()), packed
+        return pack(numbers), some_events(packed, [number - first for number in numbers])
 
 
 class Readers:

@@ -26,7 +26,6 @@ from cluster.codec import (
     OPERATE,
     decode_batch,
     encode_batch,
-    event_heads,
     holds_commands,
     pack,
     pack_commands,
@@ -42,6 +41,7 @@ from cluster.snapshots.node_storage import NodeStorage
 from cluster.snapshots.store import encode_snapshot
 from cluster.storage.day_files import DayFileError
 from cluster.storage.event_store import EventStoreError, Record
+from native.events import kinds_in
 
 _PIECE_RECORDS: Final = 256
 _COPY: Final = "outgoing.tmp"
@@ -59,7 +59,7 @@ class Kept(NamedTuple):
 def record_without_secrets(service: type[Service], record: Record) -> Record:
     """Return a record with stand-ins for the secrets in its events."""
     secrets = service.secrets
-    if secrets.event_kinds.isdisjoint([head.kind for head in event_heads(record.packed)]):
+    if secrets.event_kinds.isdisjoint(kinds_in(record.packed)):
         return record
     return record._replace(packed=pack([*map(secrets.event, unpack(record.packed))]))
 

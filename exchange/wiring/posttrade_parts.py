@@ -26,7 +26,7 @@ from exchange.records.store_location import alerts_path, store_location, store_z
 from gateway.http.tokens import Tokens, read_or_make_key
 from posttrade.business import BusinessCounter
 from posttrade.caretaker import Caretaker
-from posttrade.consumer import Consumer, EventSource, Unavailable
+from posttrade.consumer import GATHER_S, Consumer, EventSource, Unavailable
 from posttrade.follower import ConsumerRunner
 from posttrade.gateway_port import Caller, Certificates, GatewayPort, PortRoute, Refusal
 from posttrade.gateway_roles import GatewayRoles
@@ -242,6 +242,8 @@ def _reader(config: Config, process: Process, consumer: Consumer) -> EventReader
         settings.node_addresses(config),
         categories=consumer.categories,
         kinds=consumer.kinds,
+        gather_s=GATHER_S,
+        keeps_packed=consumer.keeps_packed,
         tls=settings.client_tls(config, process.name),
         cluster_id=configured_exchange(config),
     )

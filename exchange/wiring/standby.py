@@ -29,7 +29,7 @@ from exchange.records.store_location import store_location
 from exchange.wiring import posttrade_parts
 from exchange.wiring.history_parts import history_writer
 from posttrade.caretaker import Caretaker
-from posttrade.consumer import Consumer, EventSource, Unavailable
+from posttrade.consumer import GATHER_S, Consumer, EventSource, Unavailable
 from posttrade.follower import ConsumerRunner
 from posttrade.holding import HoldReporter, report_of
 from posttrade.ledger.fail_statements import StatingFollower
@@ -142,6 +142,8 @@ class Standby:
             settings.node_addresses(self._own),
             categories=consumer.categories,
             kinds=consumer.kinds,
+            gather_s=GATHER_S,
+            keeps_packed=consumer.keeps_packed,
             tls=settings.client_tls(self._config, self._process.name),
             cluster_id=configured_exchange(self._config),
         )

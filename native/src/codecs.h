@@ -1,4 +1,4 @@
-/* The frequent messages of ITCH, the transports of ITCH and OUCH, and the hashes of events.
+/* The frequent messages of ITCH, the transports of ITCH, OUCH and events, and the hashes of events.
  *
  * Each function handles what it is sure of and stops at anything else, which Python then handles
  * or refuses. So no function here decides that a message is wrong. native/core.pyi has the
@@ -14,6 +14,8 @@ PyObject *submitted_sessions(PyObject *module, PyObject *args);
 PyObject *frame_blocks(PyObject *module, PyObject *args);
 PyObject *split_blocks(PyObject *module, PyObject *args);
 PyObject *split_packets(PyObject *module, PyObject *args);
+PyObject *select_events(PyObject *module, PyObject *args);
+PyObject *read_piece(PyObject *module, PyObject *args);
 PyObject *leaf_hashes(PyObject *module, PyObject *args);
 PyObject *tile_root(PyObject *module, PyObject *tile);
 

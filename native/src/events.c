@@ -2,18 +2,6 @@
 
 #include "names.h"
 
-static void add_event(Events *events, Text event)
-{
-    end_event(events, store_bytes(begin_event(events, event.size), event.at, event.size));
-}
-
-static void add_numbered_event(Events *events, uint64_t number, Text event)
-{
-    RESERVE(events->numbers, events->numbers_room, events->count + 1);
-    events->numbers[events->count] = number;
-    add_event(events, event);
-}
-
 static Text read_value(Reader *reader)
 {
     const uint8_t *start = reader->at;
@@ -77,6 +65,17 @@ static PyObject *events_number(Events *self, PyObject *argument)
     if (self->numbers == NULL || place >= self->count)
         return PyErr_Format(PyExc_IndexError, "no event with a number at %R", argument);
     return new_unsigned(self->numbers[place]);
+}
+
+static PyObject *events_kinds(Events *self, PyObject *Py_UNUSED(ignored))
+{
+    PyObject *kinds = allocated(PyBytes_FromStringAndSize(NULL, (Py_ssize_t)self->count));
+    for (size_t i = 0; i < self->count; i++) {
+        Reader reader = read_event(self, i);
+        uint64_t kind = read_array(&reader) ? read_unsigned(&reader) : 0;
+        PyBytes_AS_STRING(kinds)[i] = (char)(kind <= UINT8_MAX ? kind : 0);
+    }
+    return kinds;
 }
 
 /* The second field of an event. */
@@ -252,6 +251,7 @@ PyTypeObject EventsType = {
         {"add_packed", METHOD(events_add_packed), METH_O, NULL},
         {"packed", METHOD(events_packed), METH_VARARGS, NULL},
         {"number", METHOD(events_number), METH_O, NULL},
+        {"kinds", METHOD(events_kinds), METH_NOARGS, NULL},
         {"deliver", METHOD(events_deliver), METH_VARARGS, NULL},
         {"frame", METHOD(events_frame), METH_VARARGS, NULL},
         {"of_frame", METHOD(events_of_frame), METH_VARARGS | METH_CLASS, NULL},

@@ -29,6 +29,18 @@ static inline void end_event(Events *events, const uint8_t *end)
     events->ends[events->count++] = events->size;
 }
 
+static inline void add_event(Events *events, Text event)
+{
+    end_event(events, store_bytes(begin_event(events, event.size), event.at, event.size));
+}
+
+static inline void add_numbered_event(Events *events, uint64_t number, Text event)
+{
+    RESERVE(events->numbers, events->numbers_room, events->count + 1);
+    events->numbers[events->count] = number;
+    add_event(events, event);
+}
+
 /* The bytes of the events from `start` to before `stop`. */
 static inline Text events_between(const Events *events, size_t start, size_t stop)
 {

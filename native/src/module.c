@@ -31,6 +31,8 @@ static PyModuleDef definition = {
             {"frame_blocks", frame_blocks, METH_VARARGS, NULL},
             {"split_blocks", split_blocks, METH_VARARGS, NULL},
             {"split_packets", split_packets, METH_VARARGS, NULL},
+            {"select_events", select_events, METH_VARARGS, NULL},
+            {"read_piece", read_piece, METH_VARARGS, NULL},
             {"leaf_hashes", leaf_hashes, METH_VARARGS, NULL},
             {"tile_root", tile_root, METH_O, NULL},
             {0},

@@ -56,6 +56,22 @@ static inline bool starts_negative(uint8_t type)
     return type >= 0xe0 || (type >= 0xd0 && type <= 0xd3);
 }
 
+static inline bool starts_str(uint8_t type)
+{
+    return (type & 0xe0) == 0xa0 || (type >= 0xd9 && type <= 0xdb);
+}
+
+static inline bool starts_array(uint8_t type)
+{
+    return (type & 0xf0) == 0x90 || type == 0xdc || type == 0xdd;
+}
+
+/* The first byte of the next value, without passing it; 0 at the end. */
+static inline uint8_t next_type(const Reader *reader)
+{
+    return reader->at < reader->end ? *reader->at : 0;
+}
+
 /* The amount of a number below 0. */
 static inline uint64_t read_negative(Reader *reader)
 {

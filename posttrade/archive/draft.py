@@ -16,10 +16,11 @@ from typing import Any, BinaryIO, Final
 import zstandard
 
 from cluster import system
-from cluster.codec import embedded, event_heads, frame, unpack
+from cluster.codec import embedded, frame, unpack
 from cluster.folders import make_folder
 from cluster.server.small_files import write_file
 from cluster.storage.event_store import Record
+from native.events import kinds_in
 from oms.calendar import Calendar
 from oms.events import Event, EventKind, Occasion, StatementEnded, TradeDateStarted
 from oms.settlement_dates import date_text
@@ -103,7 +104,7 @@ class Draft:
     def _noted_events(self, record: Record) -> Sequence[Event]:
         """The events of a record that has one of _NOTED_KINDS. The calendar follows them."""
         packed = record[-1]
-        if not record.events or _NOTED_KINDS.isdisjoint([one.kind for one in event_heads(packed)]):
+        if not record.events or _NOTED_KINDS.isdisjoint(kinds_in(packed)):
             return ()
         events: Sequence[Event] = unpack(packed)
         for started in (TradeDateStarted(*one) for one in events if one[0] == DATE_STARTED):
