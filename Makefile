@@ -20,7 +20,7 @@ MORE_WORKERS = -n $(shell $(PYTHON) -c 'import os; print(min(4, (os.cpu_count() 
 LOCAL := not docker and not chaos and not interop and not services
 # The tests start hundreds of processes, which must not compile every module again.
 unexport PYTHONDONTWRITEBYTECODE
-TWINNED := tests/oms tests/protocols tests/gateway/test_ouch_*.py tests/gateway/test_fix_*.py tests/marketdata tests/cluster/test_build.py tests/cluster/test_compiled_*.py
+TWINNED := tests/oms tests/protocols tests/gateway/test_ouch_*.py tests/gateway/test_fix_*.py tests/marketdata tests/posttrade/test_compiled_*.py tests/cluster/test_build.py tests/cluster/test_compiled_*.py
 
 # Arguments for a single run: make demo KEEP=1, make test ARGS="-k session", make bench TRIALS=5
 KEEP   ?=
@@ -47,7 +47,7 @@ HEADERS := import sysconfig; print(sysconfig.get_path("include"))
 SANITIZED_CORE := build/sanitized/native/core.so
 SANITIZED := LD_PRELOAD=$$(cc -print-file-name=libasan.so) ASAN_OPTIONS=detect_leaks=0 \
   UBSAN_OPTIONS=print_stacktrace=1 PYTHONMALLOC=malloc \
-  PYTHONPATH=$(CURDIR)/build/sanitized:$(CURDIR):tests:tests/gateway $(BIN)/python -P
+  PYTHONPATH=$(CURDIR)/build/sanitized:$(CURDIR):tests:tests/gateway:tests/posttrade $(BIN)/python -P
 JSPUREFIX := jspurefix@5.11.4
 ALPACA_NPM := alpaca-3@npm:@alpacahq/alpaca-trade-api@3.1.3 alpaca-5@npm:@alpacahq/alpaca-trade-api@5.0.0
 # For every platform and every Python that we support; what is locked stays until ARGS=--upgrade.
@@ -221,6 +221,7 @@ test-edges: $(VENV)/.test  ## 1,000 random days with fields at their edges resto
 fuzz: .sanitized  ## the gateways' core against Python, with the same checks (20 minutes)
 	$(SANITIZED) -m fix_twins $(or $(ARGS),1 24 300)
 	$(SANITIZED) -m ouch_twins $(or $(ARGS),1 24 300)
+	$(SANITIZED) -m random_conduct $(or $(ARGS),1 24 300)
 
 test-browser: $(VENV)/.browser  ## both pages in Chromium; from then on also part of make test
 	$(PYTEST) tests/web/test_page.py tests/web/test_page_outages.py tests/web/test_page_restore.py tests/web/test_page_routing.py tests/web/test_page_scale.py tests/web/test_operations_page.py $(ARGS)

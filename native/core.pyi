@@ -77,6 +77,24 @@ def learn_classes(
 ) -> None:
     """Find the fields that native/src/objects.h names. Called before the first Store is made."""
 
+def learn_surveillance(
+    classes: dict[str, type],
+    *,
+    attribution: Callable[[bytes], tuple[bool, bool, str]],
+    take_trade: Callable[..., None],
+    judge_pair: Callable[..., None],
+    take_match: Callable[..., None],
+    means: dict[int, str | None],
+    replace: str,
+    reduction: str,
+) -> None:
+    """Find the fields that native/src/surveillance.h names, and keep the functions and texts of
+    posttrade.surveillance. `means` has the reasons of the cancels that the core takes."""
+
+def watch(judge: object, events_per_cut: int, events: Events, place: int, /) -> int:
+    """Monitor.take for numbered events from a place on. Returns the place of the first one that is
+    left to Python. Raises what the rules raise; the judge's memory is then unusable."""
+
 class Store:
     """Orders, names and books (native/src/store.h). `session` is a number from `add_session`.
     With a number `book` from `add_book`, the `pool` of the displayed orders is 2 * book, and that

@@ -2,6 +2,7 @@
 #include "codecs.h"
 #include "gateways.h"
 #include "run.h"
+#include "surveillance.h"
 
 static bool draw_hash_key(void)
 {
@@ -35,6 +36,8 @@ static PyModuleDef definition = {
             {"read_piece", read_piece, METH_VARARGS, NULL},
             {"leaf_hashes", leaf_hashes, METH_VARARGS, NULL},
             {"tile_root", tile_root, METH_O, NULL},
+            {"learn_surveillance", METHOD(learn_surveillance), METH_VARARGS | METH_KEYWORDS, NULL},
+            {"watch", watch_events, METH_VARARGS, NULL},
             {0},
         },
 };

@@ -12,8 +12,7 @@ static PyObject *class_named(PyObject *classes, const char *name)
     return class;
 }
 
-static bool find_slot(PyObject *classes, const char *class_name, const char *name,
-                      Py_ssize_t *offset)
+bool offset_of_slot(PyObject *classes, const char *class_name, const char *name, Py_ssize_t *offset)
 {
     PyObject *class = class_named(classes, class_name);
     PyObject *slot = class ? PyObject_GetAttrString(class, name) : NULL;
@@ -28,8 +27,7 @@ static bool find_slot(PyObject *classes, const char *class_name, const char *nam
     return is_slot;
 }
 
-static bool find_item(PyObject *classes, const char *class_name, const char *name,
-                      Py_ssize_t *offset)
+bool offset_of_item(PyObject *classes, const char *class_name, const char *name, Py_ssize_t *offset)
 {
     PyObject *class = class_named(classes, class_name);
     PyObject *fields = class ? PyObject_GetAttrString(class, "_fields") : NULL;
@@ -48,10 +46,10 @@ PyObject *learn_classes(PyObject *Py_UNUSED(module), PyObject *args)
     if (!PyArg_ParseTuple(args, "O!UUU", &PyDict_Type, &classes, &found.gross_value_control,
                           &found.net_value_control, &found.day_loss_control))
         return NULL;
-#define X(Class, name) &&find_slot(classes, #Class, #name, &found.Class##_##name)
+#define X(Class, name) &&offset_of_slot(classes, #Class, #name, &found.Class##_##name)
     bool ok = true SLOTS(X);
 #undef X
-#define X(Class, name) &&find_item(classes, #Class, #name, &found.Class##_##name)
+#define X(Class, name) &&offset_of_item(classes, #Class, #name, &found.Class##_##name)
     ok = ok TUPLE_FIELDS(X);
 #undef X
     if (!ok)

@@ -128,6 +128,12 @@ extern Layout layout;
 /* learn_classes(classes by name, GROSS_VALUE, NET_VALUE) */
 PyObject *learn_classes(PyObject *module, PyObject *args);
 
+/* The offset of a slot, and of a field of a named tuple. False: an exception is set. */
+bool offset_of_slot(PyObject *classes, const char *class_name, const char *name,
+                    Py_ssize_t *offset);
+bool offset_of_item(PyObject *classes, const char *class_name, const char *name,
+                    Py_ssize_t *offset);
+
 /* The assertions on types run in builds without NDEBUG, such as that of `make test-sanitized`.
  * There, Python's own macros for tuples and lists assert their types, too. */
 static inline PyObject **field_at(PyObject *object, PyTypeObject *class, Py_ssize_t offset)

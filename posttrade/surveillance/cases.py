@@ -11,6 +11,7 @@ from collections.abc import Iterable, Mapping
 from typing import Any, Final, NamedTuple
 
 from cluster.reader import ReadBatch
+from native.events import of_kinds
 from oms.commands import CommandKind
 from oms.events import (
     CaseWorked,
@@ -121,8 +122,7 @@ def record(db: sqlite3.Connection, batches: Iterable[ReadBatch]) -> bool:
     found = [
         (batch.position.number, batch.time_ns, event_seq, event)
         for batch in batches
-        for event_seq, event in batch.events
-        if event[0] in KINDS
+        for event_seq, event in of_kinds(batch.events, KINDS)
     ]
     changes: list[_AccountChange] = []
     acted, acted_in, first_change, has_steps = _NOBODY, 0, 0, False

@@ -6,7 +6,6 @@ from functools import partial
 from itertools import combinations
 from typing import Final, TypeAlias
 
-from oms.events import Event
 from posttrade.surveillance.facts import Activity, Instrument, Placed
 from posttrade.surveillance.parameters import DAY_NS, UNIT
 from posttrade.surveillance.reporter import Reporter
@@ -14,25 +13,24 @@ from posttrade.surveillance.rules import arranged, pairs
 from posttrade.surveillance.rules.habits import Hint
 from posttrade.surveillance.rules.pairs import CLIENTS, Pair, Trade, Washes
 
-Side: TypeAlias = tuple[Event, Activity]
-"""An execution and its party."""
 _Key: TypeAlias = tuple[str, str, str]
 _RING_PARTIES_MAX: Final = 20
 
 
 def take_trade(
-    reporter: Reporter, instrument: Instrument, buy: Side, sale: Side, buyer_takes: bool | None
+    reporter: Reporter,
+    instrument: Instrument,
+    trade: Trade,
+    one: Activity,
+    other: Activity,
+    first_takes: bool | None,
 ) -> None:
-    """`buyer_takes` is None in an auction."""
+    """The parties come in the order of their names. `first_takes` is None in an auction."""
     memory, rules, symbol = reporter.memory, reporter.rules, instrument.symbol
-    (bought, buyer), (sold, seller), now_ns = buy, sale, memory.time_ns
-    first_buys, quantity = buyer.party <= seller.party, bought[16]
-    one, other = (buyer, seller) if first_buys else (seller, buyer)
-    key = symbol, one.party, other.party
-    orders = bought[4], bought[3], sold[4], sold[3]
-    trade = Trade(memory.event_seq, now_ns, first_buys, quantity, bought[17], *orders)
-    if one is other and one.party == bought[4]:
-        clients = memory.clients.get(bought[3], ""), memory.clients.get(sold[3], "")
+    key, now_ns, quantity = (symbol, one.party, other.party), memory.time_ns, trade.quantity
+    if one is other and one.party == trade.buyer:
+        codes = memory.clients
+        clients = codes.get(trade.buy_order_id, ""), codes.get(trade.sell_order_id, "")
         crosses = memory.pairs.get((symbol, one.party, CLIENTS))
         trade = trade._replace(clients=clients)
         if clients[0] != clients[1] and not (crosses and crosses.has_swapped(*clients)):
@@ -50,22 +48,29 @@ def take_trade(
         pair.volume_before = instrument.continuous_volume - quantity
     if pair.today.day_start_ns != instrument.day_start_ns:
         pair.today = Washes(instrument.day_start_ns)
-    if buyer_takes is not None:
-        pair.takers |= 1 if buyer_takes == first_buys else 2
-    rule, traded = rules.wash_trades, (one.traded, other.traded)
-    is_washed = pair.take(trade, one is other, rule)
-    if not (is_washed or pair.turns):
-        return
+    if first_takes is not None:
+        pair.takers |= 1 if first_takes else 2
+    is_washed = pair.take(trade, one is other, rules.wash_trades)
+    if is_washed or pair.turns:
+        judge_pair(reporter, instrument, key, (one.traded, other.traded), is_washed)
+
+
+def judge_pair(
+    reporter: Reporter, instrument: Instrument, key: _Key, traded: tuple[int, int], is_washed: bool
+) -> None:
+    """Ask the rules about a pair's latest trade. `traded` is Activity.traded of both parties."""
+    memory, rules = reporter.memory, reporter.rules
+    pair, rule = memory.pairs[key], rules.wash_trades
     least = rule.matched_percent * pair.most_traded(traded)
     is_close = pair.turns and 100 * sum(pair.shares) >= least
     if is_close or (is_washed and pairs.is_material(pair.today, instrument.volume, rule)):
         volume = max(instrument.volume, instrument.previous_volume)
         if not _judge_washes(reporter, instrument, key, pair, volume):
             memory.washing[key] = None
-    if not pair.turns or {bought[4], sold[4]} & memory.makers:
+    if not pair.turns or {pair.trades[-1].buyer, pair.trades[-1].seller} & memory.makers:
         return
-    if reporter.report(pairs.one_sided_losses(pair, symbol, traded, rules.one_sided_losses)):
-        memory.pairs[key] = fresh = Pair(memory.event_seq, now_ns, traded, pair.today)
+    if reporter.report(pairs.one_sided_losses(pair, key[0], traded, rules.one_sided_losses)):
+        memory.pairs[key] = fresh = Pair(memory.event_seq, memory.time_ns, traded, pair.today)
         fresh.volume_before, fresh.is_known = instrument.continuous_volume, True
 
 

@@ -2,16 +2,21 @@
 
 The handlers read events by index, because they run for every order (docs/reference/event-types.md
 has the fields). The alerts depend on the events alone, and not on how they are divided among calls.
+
+The compiled core takes the frequent ones among packed events, and makes the same changes in the
+same memory (native/src/surveillance.h). This file is its reference.
 """
 
 from __future__ import annotations
 
 from collections.abc import Callable, Iterable
-from functools import lru_cache
+from functools import lru_cache, partial
 from types import MethodType
 from typing import Final
 
+import native
 from matching.types import BUY, STOPS, TimeInForce
+from native.events import NumberedEvents
 from oms import events as e
 from oms.accounts.limits import Status
 from oms.attribution import attribution_of
@@ -21,12 +26,15 @@ from oms.state.trading_state import AUCTIONS
 from oms.terms import Instruction, as_terms
 from posttrade.surveillance import counterparties, displayed, facts, payments
 from posttrade.surveillance.alerts import Alert, Step, side_name
+from posttrade.surveillance.books import Book
 from posttrade.surveillance.facts import FILLS_KEPT, PULLED_KEPT, Activity, Fill, Instrument, Placed
 from posttrade.surveillance.judge import Judge
 from posttrade.surveillance.memory import Limits, Memory
 from posttrade.surveillance.notes import MANY_CLIENTS, Settings
-from posttrade.surveillance.parameters import DAY_NS, MILLISECOND_NS, SECOND_NS
+from posttrade.surveillance.parameters import DAY_NS, MILLISECOND_NS, SECOND_NS, Parameters
 from posttrade.surveillance.rules import kyc
+from posttrade.surveillance.rules.cash import Purse
+from posttrade.surveillance.rules.pairs import Pair, Trade, Washes
 
 _BUY: Final = int(BUY)
 _RESTING: Final = frozenset(map(int, (TimeInForce.DAY, TimeInForce.GTC, TimeInForce.GTD)))
@@ -55,6 +63,8 @@ _MEANS: Final = {
     }.items()
 }
 """The cancellations that an owner can cause at will. `_means_of` knows two more."""
+_DEPENDS: Final = (CancelReason.SELF_TRADE, CancelReason.EXPIRED, CancelReason.HALTED_BY_STATUS)
+"""The reasons whose means depends on more than the reason."""
 _FOR_THE_FIRM: Final = ("principal", "proprietary")
 _FOR_A_CLIENT: Final = ("agency", "individual", "agent_for_member", "riskless_principal")
 _CLIENT_ID: Final = 3
@@ -76,6 +86,8 @@ class Monitor:
         self._handlers: dict[int, Callable[[int, Event], None]] = {
             kind: getattr(self, name) for kind, name in _HANDLERS.items()
         } | {kind: MethodType(each, self.memory) for kind, each in displayed.HANDLERS.items()}
+        if native.IS_COMPILED:
+            self._take_in_core = partial(native.core.watch, self._judge, limits.events_per_cut)
         self.use(self.memory.settings)
 
     def use(self, settings: Settings) -> None:
@@ -95,6 +107,8 @@ class Monitor:
                 self._judge.end_cases()
             if time_ns // SECOND_NS != memory.second:
                 self._judge.end_second()
+        if type(events) is NumberedEvents:
+            events = events.left_by(self._take_in_core)
         for event_seq, event in events:
             if (handler := handlers.get(event[0])) is not None:
                 memory.event_seq = event_seq
@@ -115,7 +129,7 @@ class Monitor:
         """None for an order of an omnibus account that names no client."""
         party = self._parties.get(account, account)
         if party == MANY_CLIENTS:
-            if not (client := _attribution(memo)[1]):
+            if not (client := _attribution(memo)[2]):
                 return None
             party = f"{account} for {client}"
         if (activity := instrument.activities.get(party)) is None:
@@ -159,11 +173,10 @@ class Monitor:
         self._count(event_seq, event, "placed", instrument, activity)
         is_own = False
         if memo:
-            capacity, client = _attribution(memo[:4] if memo[0] == _OUCH else memo)
-            is_own = capacity in _FOR_THE_FIRM
+            is_own, is_for_a_client, client = _attribution(memo[:4] if memo[0] == _OUCH else memo)
             if client:
                 memory.clients[event[3]] = client
-            if capacity in _FOR_A_CLIENT:
+            if is_for_a_client:
                 key = memory.firms.get(event[4], event[4]), event[5]
                 if key in memory.desks:
                     step = self._step(event_seq, event, "placed", "for a client")
@@ -440,9 +453,12 @@ class Monitor:
             instrument.traded_ns = memory.time_ns
         if maker is not None and taker is not None:
             sides = (event, taker), (resting, maker)
-            buy, sale = sides if is_buy else sides[::-1]
-            takes = is_buy if is_continuous else None
-            counterparties.take_trade(self._judge, instrument, buy, sale, takes)
+            (buy, buyer), (sale, seller) = sides if is_buy else sides[::-1]
+            first_buys, orders = buyer.party <= seller.party, (buy[4], buy[3], sale[4], sale[3])
+            trade = Trade(event_seq, memory.time_ns, first_buys, buy[16], buy[17], *orders)
+            parties = (buyer, seller) if first_buys else (seller, buyer)
+            first_takes = is_buy == first_buys if is_continuous else None
+            counterparties.take_trade(self._judge, instrument, trade, *parties, first_takes)
             if is_continuous and order is not None and order.improves and maker is not taker:
                 largest = max(resting[9], event[9])
                 counterparties.take_match(self._judge, order, taker, quantity, largest)
@@ -582,10 +598,11 @@ class Monitor:
 
 
 @lru_cache(maxsize=1_024)
-def _attribution(memo: bytes) -> tuple[str, str]:
-    """The capacity and the client code of an order, each "" if it has none."""
+def _attribution(memo: bytes) -> tuple[bool, bool, str]:
+    """Whether an order is for the firm, whether it is for a client, and its client code or ""."""
     found = attribution_of(memo)
-    return found.capacity, next((p.id[:64] for p in found.parties if p.role == _CLIENT_ID), "")
+    client = next((p.id[:64] for p in found.parties if p.role == _CLIENT_ID), "")
+    return found.capacity in _FOR_THE_FIRM, found.capacity in _FOR_A_CLIENT, client
 
 
 def _displayed(leaves: int, fields: tuple[int, ...] | None, link: Event = ()) -> int:
@@ -630,3 +647,16 @@ _HANDLERS: Final = {
 }
 KINDS: Final = frozenset((*_HANDLERS, *displayed.HANDLERS))
 """The events that surveillance reads."""
+
+if native.IS_COMPILED:
+    _CLASSES = Memory, Instrument, Book, Activity, Placed, Fill, Pair, Washes, Trade, Purse
+    native.core.learn_surveillance(
+        {each.__name__: each for each in (*_CLASSES, Parameters, *map(type, Parameters()))},
+        attribution=_attribution,
+        take_trade=counterparties.take_trade,
+        judge_pair=counterparties.judge_pair,
+        take_match=counterparties.take_match,
+        means={int(each): _MEANS.get(each) for each in CancelReason if each not in _DEPENDS},
+        replace=facts.REPLACE,
+        reduction=facts.REDUCTION,
+    )

@@ -48,6 +48,7 @@ class AlertWriter(SkippingConsumer):
 
     name = "surveillance"
     kinds = KINDS | cases.KINDS
+    keeps_packed = True
     pause_s = 0.2
 
     def __init__(self, path: Path, firms: Mapping[str, str] | None = None) -> None:

@@ -2,13 +2,15 @@
 
 from itertools import count
 
+from surveillance_twins import Twins
+
 from cluster.reader import Position, ReadBatch
 from oms.commands import CommandKind as Kind
 from oms.events import EventKind, TradingState
 from oms.state_machine import ExchangeStateMachine
 from oms.terms import Terms
 from posttrade.surveillance import notes
-from posttrade.surveillance.monitor import KINDS, Monitor
+from posttrade.surveillance.monitor import KINDS
 from replicated_exchange.market.offline import START_NS
 
 BUY, SELL = 1, 2
@@ -165,10 +167,12 @@ class Market:
         self.apply((Kind.END_DAY,))
 
     def alerts(self):
-        """All that the events raise if the market then stays silent."""
-        monitor = Monitor()
+        """All that the events raise if the market then stays silent. The core must agree."""
+        twins = Twins()
         for batch in self.batches:
-            monitor.take(batch.time_ns, batch.events)
+            twins.take(batch.time_ns, batch.events)
+        twins.check()
+        monitor = twins.compiled
         early = monitor.pending()
         raised = len(monitor.alerts)
         monitor.take(self.now_ns + 3_600 * 10**9, [])

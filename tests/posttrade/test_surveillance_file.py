@@ -10,6 +10,7 @@ from pathlib import Path
 
 import pytest
 from surveillance_lab import FOR_A_CLIENT, FOR_THE_FIRM, SELL, Market, layer
+from surveillance_twins import packed
 
 from cluster.gaps import Gaps
 from oms.commands import CommandKind
@@ -53,7 +54,7 @@ def follow(path, batches, *, is_killed=False):
     after = writer.open()
     for batch in batches:
         if after is None or batch.position.number > after.number:
-            writer.write([batch])
+            writer.write([batch._replace(events=packed(batch.events))])
     if is_killed:
         writer._monitor = None
     writer.close()

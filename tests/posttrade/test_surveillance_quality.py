@@ -4,6 +4,7 @@ from types import SimpleNamespace
 
 import pytest
 from click.testing import CliRunner
+from surveillance_twins import Twins
 
 from harness.abuse.__main__ import main
 from harness.abuse.days import Injected, Recorder, Simulation
@@ -11,19 +12,19 @@ from harness.abuse.players import Player, Stage
 from harness.abuse.score import scores
 from oms.events import BookingReason, EventKind
 from oms.state.snapshot import without_collector
-from posttrade.surveillance.monitor import Monitor
 
 
 @pytest.fixture(scope="module")
 def run():
-    """Two days of a slow market."""
-    simulation, monitor, payments = Simulation(seed=7, pace=0.1), Monitor(), set()
+    """Two days of a slow market, with and without the core."""
+    simulation, twins, payments = Simulation(seed=7, pace=0.1), Twins(), set()
     with without_collector():
         for day in simulation.days(2):
             for time_ns, events in day:
-                monitor.take(time_ns, events)
+                twins.take(time_ns, events)
                 payments.update(e[3:5] for _, e in events if e[0] == EventKind.ACCOUNT_BOOKED)
-    return scores(simulation.injected(), monitor.alerts), payments
+        twins.check()
+    return scores(simulation.injected(), twins.compiled.alerts), payments
 
 
 def test_the_rules_find_the_abusers_and_spare_the_honest(run):

@@ -1,0 +1,304 @@
+/* The trades of continuous trading: monitor.py and counterparties.py are the reference. */
+#include "surveillance.h"
+
+enum { FILLS_KEPT = 32, USUAL_KEPT = 31, TRADES_KEPT = 16 };
+
+/* One side of a trade. `activity` and `order` are references of its own, or NULL. */
+typedef struct {
+    const OrderEvent *event;
+    int64_t quantity, price;
+    uint64_t match_number, liquidity;
+    PyObject *activity, *order;
+    bool is_own;
+} Execution;
+
+static bool is_taker(const Execution *side)
+{
+    return side->liquidity == LIQUIDITY_REMOVED || side->liquidity == LIQUIDITY_REMOVED_AT_MIDPOINT;
+}
+
+/* False in an auction. */
+static bool read_execution(OrderEvent *event, Execution *side)
+{
+    *side = (Execution){.event = event};
+    side->quantity = read_amount(&event->rest);
+    side->price = read_amount(&event->rest);
+    side->match_number = read_unsigned(&event->rest);
+    uint64_t liquidity = side->liquidity = read_unsigned(&event->rest);
+    bool is_maker = liquidity == LIQUIDITY_ADDED || liquidity == LIQUIDITY_ADDED_HIDDEN ||
+                    liquidity == LIQUIDITY_ADDED_RESERVE ||
+                    liquidity == LIQUIDITY_ADDED_AT_MIDPOINT;
+    return !event->rest.failed && side->quantity > 0 && (is_maker || is_taker(side));
+}
+
+static bool are_equal(PyObject *one, PyObject *other)
+{
+    return PyObject_RichCompareBool(one, other, Py_EQ) == 1;
+}
+
+/* The position of the account, and the purse of its party. */
+static void book_execution(Watch *watch, const Execution *side)
+{
+    const OrderEvent *event = side->event;
+    PyObject *positions = AT(event->instrument, Instrument, positions);
+    PyObject *before = find(positions, event->account);
+    PyObject *position = before ? Py_NewRef(before) : new_number(0);
+    add_to(watch, &position, event->is_buy ? side->quantity : -side->quantity);
+    changed(PyDict_SetItem(positions, event->account, position));
+    Py_DECREF(position);
+    PyObject *purse = find(MEMORY(purses), find_or_same(watch->parties, event->account));
+    if (purse)
+        ADD(purse, Purse, traded, (wide)side->quantity * side->price);
+}
+
+/* Find the party of an execution, and take its shares off the order. */
+static void find_party(Watch *watch, Execution *side)
+{
+    const OrderEvent *event = side->event;
+    PyObject *order = side->order = Py_XNewRef(find(MEMORY(orders), event->order_id));
+    PyObject *incoming = MEMORY(incoming), *activity;
+    if (order) {
+        activity = AT(order, Placed, activity);
+        side->is_own = FLAG(order, Placed, is_own);
+        ADD(order, Placed, executed, side->quantity);
+        show_at_most(watch, order, event->leaves_qty);
+        if (event->leaves_qty == 0)
+            drop_placed(watch, order);
+    } else if (are_equal(PyTuple_GET_ITEM(incoming, 0), event->order_id)) {
+        activity = PyTuple_GET_ITEM(incoming, 1);
+        side->is_own = is_true(PyTuple_GET_ITEM(incoming, 2));
+    } else {
+        activity = activity_of(watch, event, NULL);
+    }
+    side->activity = activity == Py_None ? NULL : Py_XNewRef(activity);
+}
+
+static PyObject *new_fill(Watch *watch, const Execution *side)
+{
+    const OrderEvent *event = side->event;
+    PyObject *fill = allocated(learned.Fill->tp_alloc(learned.Fill, 0));
+    PUT(fill, Fill, order_id, event->order_id);
+    PUT(fill, Fill, account, event->account);
+    PUT(fill, Fill, event_seq, MEMORY(event_seq));
+    PUT(fill, Fill, time_ns, MEMORY(time_ns));
+    PUT(fill, Fill, is_buy, flag_of(event->is_buy));
+    AT(fill, Fill, quantity) = new_number(side->quantity);
+    AT(fill, Fill, value) = new_number((wide)side->quantity * side->price);
+    PUT(fill, Fill, is_taker, flag_of(is_taker(side)));
+    PUT(fill, Fill, is_own, flag_of(side->is_own));
+    PUT(fill, Fill, volume_before, AT(event->instrument, Instrument, continuous_volume));
+    PUT(fill, Fill, price_before, AT(event->instrument, Instrument, last_price));
+    PUT(fill, Fill, placed, side->order ? side->order : Py_None);
+    return fill;
+}
+
+/* Monitor._fill. The fill is borrowed from the party's list. */
+static PyObject *add_fill(Watch *watch, const Execution *side)
+{
+    PyObject *activity = side->activity, *fills = AT(activity, Activity, fills);
+    reach_second(watch, activity);
+    ADD(activity, Activity, executions, 1);
+    add_to(watch, is_taker(side) ? &AT(activity, Activity, taken) : &AT(activity, Activity, made),
+           side->quantity);
+    PyObject *fill = last_of(fills);
+    if (fill && are_equal(AT(fill, Fill, order_id), side->event->order_id) &&
+        GET(fill, Fill, time_ns) == watch->time_ns) {
+        ADD(fill, Fill, quantity, side->quantity);
+        ADD(fill, Fill, value, (wide)side->quantity * side->price);
+        return fill;
+    }
+    fill = new_fill(watch, side);
+    keep_latest(fills, fill, FILLS_KEPT);
+    Py_DECREF(fill);
+    return fill;
+}
+
+/* Monitor._executed. `against` is NULL or the order that the execution has met. */
+static void execute(Watch *watch, Execution *side, PyObject *against)
+{
+    PyObject *instrument = side->event->instrument;
+    set_number(&MEMORY(event_seq), side->event->event_seq);
+    book_execution(watch, side);
+    if (side->liquidity == LIQUIDITY_ADDED)
+        take_displayed(watch, side->event->reference, side->quantity);
+    find_party(watch, side);
+    if (side->activity == NULL)
+        return;
+    ADD(side->activity, Activity, traded, side->quantity);
+    PyObject *fill = add_fill(watch, side);
+    if (fill_may_matter(watch, instrument, side->activity, fill, side->quantity, against))
+        ASK_JUDGE("take_fill", "OOOLO", instrument, side->activity, fill, (long long)side->quantity,
+                  against ? against : Py_None);
+}
+
+static void keep_usual(PyObject *list, wide value)
+{
+    PyObject *number = new_number(value);
+    keep_latest(list, number, USUAL_KEPT);
+    Py_DECREF(number);
+}
+
+/* The price and the volumes in Monitor._traded, with Instrument.note_change. */
+static void count_trade(Watch *watch, PyObject *instrument, int64_t quantity, int64_t price)
+{
+    note_trade(watch, AT(instrument, Instrument, book), price, quantity);
+    wide last_price = GET(instrument, Instrument, last_price), change = price - last_price;
+    if (change && last_price) {
+        wide before = GET(instrument, Instrument, last_change);
+        if (change * before < 0)
+            keep_usual(AT(instrument, Instrument, bounces), Py_MIN(Py_ABS(change), Py_ABS(before)));
+        set_number(&AT(instrument, Instrument, last_change), change);
+    }
+    if (change)
+        set_number(&AT(instrument, Instrument, last_price), price);
+    ADD(instrument, Instrument, volume, quantity);
+    ADD(instrument, Instrument, continuous_volume, quantity);
+    PUT(instrument, Instrument, traded_ns, MEMORY(time_ns));
+    PUT(watch->memory, Memory, traded_ns, MEMORY(time_ns));
+}
+
+static PyObject *new_trade(Watch *watch, const Execution *buy, const Execution *sale,
+                           bool first_buys)
+{
+    PyObject *args = allocated(Py_BuildValue(
+        "((OOOLLOOOOO))", MEMORY(event_seq), MEMORY(time_ns), flag_of(first_buys),
+        (long long)buy->quantity, (long long)buy->price, buy->event->account, buy->event->order_id,
+        sale->event->account, sale->event->order_id, learned.no_clients));
+    PyObject *trade = allocated(PyTuple_Type.tp_new(learned.Trade, args, NULL));
+    Py_DECREF(args);
+    return trade;
+}
+
+/* Pair._returned_by: the earlier trade, which the caller releases, or NULL. */
+static PyObject *returned_by(Watch *watch, PyObject *pair, PyObject *trade)
+{
+    PyObject *waiting = AT(pair, Pair, unreturned);
+    wide quantity = GET(trade, Trade, quantity), price = GET(trade, Trade, price);
+    wide bps = RULE(wash_trades, WashTrades, return_bps);
+    wide since_ns = watch->time_ns - RULE(wash_trades, WashTrades, return_s) * SECOND_NS;
+    for (Py_ssize_t i = 0; i < PyList_GET_SIZE(waiting); i++) {
+        PyObject *earlier = PyList_GET_ITEM(waiting, i);
+        if (FLAG(earlier, Trade, first_buys) == FLAG(trade, Trade, first_buys) ||
+            GET(earlier, Trade, quantity) != quantity)
+            continue;
+        wide before = GET(earlier, Trade, price);
+        if (BASIS_POINTS * Py_ABS(before - price) <= bps * before &&
+            GET(earlier, Trade, time_ns) >= since_ns) {
+            Py_INCREF(earlier);
+            changed(PyList_SetSlice(waiting, i, i + 1, NULL));
+            return earlier;
+        }
+    }
+    keep_latest(waiting, trade, TRADES_KEPT);
+    return NULL;
+}
+
+/* Pair.take */
+static bool add_trade(Watch *watch, PyObject *pair, PyObject *trade, bool is_one_owner)
+{
+    PyObject *today = AT(pair, Pair, today), *last = last_of(AT(pair, Pair, trades));
+    bool first_buys = FLAG(trade, Trade, first_buys);
+    wide quantity = GET(trade, Trade, quantity), value = quantity * GET(trade, Trade, price);
+    add_to(watch, of_side(AT(pair, Pair, shares), first_buys), quantity);
+    add_to(watch, of_side(AT(pair, Pair, values), first_buys), value);
+    ADD(today, Washes, shares, quantity);
+    ADD(today, Washes, trades, 1);
+    ADD(today, Washes, bought, first_buys ? quantity : -quantity);
+    if (last && FLAG(last, Trade, first_buys) != first_buys)
+        ADD(pair, Pair, turns, 1);
+    keep_latest(AT(pair, Pair, trades), trade, TRADES_KEPT);
+    PyObject *earlier = is_one_owner ? NULL : returned_by(watch, pair, trade);
+    if (!is_one_owner && earlier == NULL)
+        return false;
+    int count = earlier ? 2 : 1;
+    ADD(today, Washes, count, 1);
+    ADD(today, Washes, washed_shares, count * quantity);
+    ADD(today, Washes, washed_value, count * value);
+    if (earlier)
+        give_to_list(AT(today, Washes, washed), earlier);
+    keep_latest(AT(today, Washes, washed), trade, TRADES_KEPT);
+    return true;
+}
+
+/* Whether counterparties.take_trade would keep the pair and its day. */
+static bool continues(Watch *watch, PyObject *instrument, PyObject *pair, PyObject *one,
+                      PyObject *other)
+{
+    wide longest_ns = RULE(one_sided_losses, OneSidedLosses, days) * DAY_NS;
+    wide since_seq = GET(pair, Pair, since_seq);
+    return watch->time_ns - GET(pair, Pair, since_ns) <= longest_ns &&
+           GET(one, Activity, since_seq) <= since_seq &&
+           GET(other, Activity, since_seq) <= since_seq &&
+           GET(AT(pair, Pair, today), Washes, day_start_ns) ==
+               GET(instrument, Instrument, day_start_ns);
+}
+
+/* counterparties.take_trade. Python starts pairs, and reads the client codes of one party. */
+static void take_trade(Watch *watch, const Execution *maker, const Execution *taker)
+{
+    const Execution *buy = taker->event->is_buy ? taker : maker,
+                    *sale = buy == taker ? maker : taker;
+    PyObject *instrument = taker->event->instrument, *buyer = buy->activity,
+             *seller = sale->activity;
+    PyObject *order = checked(watch, PyObject_RichCompare(AT(buyer, Activity, party),
+                                                          AT(seller, Activity, party), Py_LE));
+    bool first_buys = order == Py_True, first_takes = taker->event->is_buy == first_buys;
+    Py_XDECREF(order);
+    PyObject *one = first_buys ? buyer : seller, *other = first_buys ? seller : buyer;
+    PyObject *trade = new_trade(watch, buy, sale, first_buys);
+    PyObject *key = allocated(PyTuple_Pack(3, AT(instrument, Instrument, symbol),
+                                           AT(one, Activity, party), AT(other, Activity, party)));
+    PyObject *pair = find(MEMORY(pairs), key);
+    bool has_clients = one == other && (find(MEMORY(clients), buy->event->order_id) ||
+                                        find(MEMORY(clients), sale->event->order_id));
+    if (pair == NULL || has_clients || !continues(watch, instrument, pair, one, other)) {
+        returned(CALL(learned.take_trade, "OOOOOO", watch->judge, instrument, trade, one, other,
+                      flag_of(first_takes)));
+    } else {
+        set_number(&AT(pair, Pair, takers), GET(pair, Pair, takers) | (first_takes ? 1 : 2));
+        bool is_washed = add_trade(watch, pair, trade, one == other);
+        if (pair_may_matter(watch, instrument, pair, one, other, is_washed))
+            returned(CALL(learned.judge_pair, "OOO(OO)O", watch->judge, instrument, key,
+                          AT(one, Activity, traded), AT(other, Activity, traded),
+                          flag_of(is_washed)));
+    }
+    Py_DECREF(key);
+    Py_DECREF(trade);
+}
+
+/* Memory.forget_order if the order is filled. */
+static void finish(Watch *watch, Execution *side)
+{
+    if (side->event->leaves_qty == 0) {
+        discard(MEMORY(clients), side->event->order_id);
+        discard(MEMORY(called), side->event->order_id);
+    }
+    Py_XDECREF(side->activity);
+    Py_XDECREF(side->order);
+}
+
+/* Monitor._executed for both sides, and Monitor._traded. Python gets the trades of an order that
+ * has met its self-trade group. */
+bool take_executions(Watch *watch, OrderEvent *first, OrderEvent *second)
+{
+    Execution maker, taker;
+    PyObject *instrument = second->instrument;
+    if (MEMORY(first_side) != Py_None || MEMORY(evicted) != Py_None ||
+        !read_execution(first, &maker) || !read_execution(second, &taker) ||
+        maker.match_number != taker.match_number || first->instrument != instrument)
+        return false;
+    execute(watch, &maker, NULL);
+    execute(watch, &taker, maker.order);
+    count_trade(watch, instrument, taker.quantity, taker.price);
+    if (maker.activity && taker.activity) {
+        take_trade(watch, &maker, &taker);
+        if (maker.order && FLAG(maker.order, Placed, improves) && maker.activity != taker.activity)
+            returned(CALL(learned.take_match, "OOOLL", watch->judge, maker.order, taker.activity,
+                          (long long)taker.quantity,
+                          (long long)Py_MAX(first->quantity, second->quantity)));
+    }
+    keep_usual(AT(instrument, Instrument, sizes), taker.quantity);
+    finish(watch, &maker);
+    finish(watch, &taker);
+    return true;
+}

@@ -1,0 +1,75 @@
+"""The core's books and counts of surveillance against the reference. Every scripted market of the
+other tests runs both ways too (surveillance_lab.py)."""
+
+from itertools import islice
+
+import pytest
+from random_conduct import play, play_damaged
+from surveillance_lab import BUY, Market, layer
+from surveillance_twins import Twins, packed
+
+import native
+from bench.surveillance import batches_of, crowd
+from posttrade.surveillance.judge import Judge
+from posttrade.surveillance.memory import Limits
+from posttrade.surveillance.monitor import Monitor
+
+pytestmark = pytest.mark.skipif(not native.IS_COMPILED, reason=native.WHY_NOT)
+
+
+def followed(batches, twins):
+    for batch in batches:
+        twins.take(batch.time_ns, batch.events)
+    twins.check()
+    return twins
+
+
+@pytest.mark.parametrize("seed", [1, 2, 4])
+def test_random_conduct_gives_the_same_alerts_and_memory(seed):
+    twins = play(seed, 600)
+    assert twins.reference.alerts
+    assert twins.left < 0.3 * twins.events
+
+
+@pytest.mark.long
+def test_many_random_markets_raise_the_alerts_of_all_rules_that_the_core_screens():
+    rules = {alert.rule for seed in range(5, 25) for alert in play(seed, 1_000).compiled.alerts}
+    assert rules >= {"layering", "spoofing", "ramping", "wash_trades", "one_sided_losses"}
+    assert rules >= {"front_running", "quote_stuffing"}
+
+
+def test_damaged_events_fail_both_or_neither():
+    assert play_damaged(1, 600) > 0
+
+
+def test_a_crowd_loses_the_same_entries():
+    limits = Limits(250, 300, 400, 150, 120, 20, 100, 40, 20, 5, 30, 10)
+    twins = followed(islice(batches_of(crowd(300, 3)), 2_000), Twins(limits))
+    assert twins.compiled.memory.forgotten > 1_000
+
+
+def test_ordinary_orders_and_trades_reach_no_handler_and_no_rule(monkeypatch):
+    market = Market()
+    market.trade("ANN", "BOB", 100, 100.00)
+    twins = followed(market.batches, Twins())
+    market.batches.clear()
+    for _ in range(5):
+        bid, ask = market.quote("MAKER", 99.90, 100.10)
+        market.trade("ANN", "BOB", 100, 100.00)
+        market.cancel(market.replace(bid, 200, 99.80), ask)
+    monkeypatch.setattr(Judge, "take_fill", None)
+    monkeypatch.setattr(twins.compiled, "_handlers", dict.fromkeys(twins.compiled._handlers, 0))
+    for batch in market.batches:
+        twins.compiled.take(batch.time_ns, packed(batch.events))
+    assert twins.compiled.memory.instrument("ACME").volume == 600
+
+
+def test_the_error_of_a_rule_reaches_the_caller(monkeypatch):
+    market, monitor = Market(), Monitor()
+    layer(market)
+    market.enter("BOB", BUY, 100, 99.00)
+    monkeypatch.setattr(Judge, "take_fill", lambda *_: 1 // 0)
+    events = [each for batch in market.batches for each in batch.events]
+    with pytest.raises(ZeroDivisionError):
+        monitor.take(market.now_ns, packed(events))
+    assert monitor.memory.event_seq < events[-2][0]
