@@ -222,6 +222,7 @@ fuzz: .sanitized  ## the gateways' core against Python, with the same checks (20
 	$(SANITIZED) -m fix_twins $(or $(ARGS),1 24 300)
 	$(SANITIZED) -m ouch_twins $(or $(ARGS),1 24 300)
 	$(SANITIZED) -m random_conduct $(or $(ARGS),1 24 300)
+	$(SANITIZED) -m record_twins $(or $(ARGS),1 24 300)
 
 test-browser: $(VENV)/.browser  ## both pages in Chromium; from then on also part of make test
 	$(PYTEST) tests/web/test_page.py tests/web/test_page_outages.py tests/web/test_page_restore.py tests/web/test_page_routing.py tests/web/test_page_scale.py tests/web/test_operations_page.py $(ARGS)

@@ -75,6 +75,16 @@ class FeedOrders:
         `first`. Only the compiled class applies any."""
         return place
 
+    def apply_quoted(self, messages: Sequence[bytes], place: int, changed: set[int]) -> int:
+        """`apply_frequent` with `first` 0, which also adds to `changed` the stock locate of each
+        message that changes the `quote` of its instrument."""
+        return place
+
+    def quote(self, locate: int) -> tuple[int, int, int, int]:
+        """The price and the shares of the best bid, and of the best offer; 0 for an empty side."""
+        bids, asks = self.levels(locate << 1, 1), self.levels(locate << 1 | 1, 1)
+        return (bids[0][:2] if bids else (0, 0)) + (asks[0][:2] if asks else (0, 0))
+
     def add_side(self, side: int, stock: bytes, trades: bytearray) -> None:
         """Start a side of a book. `stock` is the field of its messages, and `apply_frequent`
         appends to `trades` (marketdata.trades.BookTrades.arrived)."""

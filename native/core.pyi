@@ -62,6 +62,35 @@ def read_piece(
     """The standing, the last event and the records (cluster.reader._numbered) of a frame of this
     kind; None if the frame is left to Python."""
 
+class OrderRows:
+    """Makes rows of the store from the frequent events about orders (native/src/order_rows.c).
+    `answer` is Mapper._answer. It leaves all events of the `orders_of_python` to Python."""
+
+    def __new__(
+        cls, answer: Callable[[bytes], bytes], orders_of_python: dict[int, Any], /
+    ) -> Self: ...
+    def take(
+        self, events: Events, place: int, time_ns: int, day: int, first_order_id: int, /
+    ) -> int:
+        """Take numbered events from `place` on, and return the place of the first one that is left
+        to Python. `first_order_id` is that of the first order of `day`."""
+
+    def forget(self) -> None:
+        """Ask all questions again."""
+
+    def finish(self) -> list[bytes]:
+        """The rows of each of mapping._PACKED_TABLES, and then the earlier orders; b"" for none."""
+
+def are_rows(rows: bytes, width: int, /) -> bool:
+    """Whether this is a msgpack array of arrays of `width` texts and signed integers of 64 bits."""
+
+def copy_data(rows: bytes, /) -> bytes:
+    """Such rows in the binary format of PostgreSQL's COPY."""
+
+def extend_sqlite(module_path: str | None, /) -> bool:
+    """Give all later connections of SQLite the function insert_rows (native/src/sql_rows.c). The
+    path is that of the module _sqlite3; None if it is built in. False: its library is hidden."""
+
 class Blocks(Sequence[bytes]):
     """Messages in one buffer, each behind its length (native/src/blocks.h)."""
 
@@ -244,6 +273,8 @@ class FeedOrders:
     def __init__(self, error: type[Exception], /) -> None: ...
     def __len__(self) -> int: ...
     def apply_frequent(self, messages: Sequence[bytes], place: int, first: int, /) -> int: ...
+    def apply_quoted(self, messages: Sequence[bytes], place: int, changed: set[int], /) -> int: ...
+    def quote(self, locate: int, /) -> tuple[int, int, int, int]: ...
     def add_side(self, side: int, stock: bytes, trades: bytearray, /) -> None: ...
     def enter(self, side: int, reference: int, shares: int, price: int, /) -> None: ...
     def remove(self, locate: int, reference: int, /) -> int: ...

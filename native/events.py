@@ -104,7 +104,12 @@ class NumberedEvents(_Packed):
 
     def _items(self, start: int, stop: int) -> Sequence[tuple[int, Event]]:
         events = unpack(self.packed(start, stop))
-        return [(self.number(place), event) for place, event in enumerate(events, start)]
+        return list(zip(map(self.number, range(start, stop)), events, strict=True))
+
+    def without_numbers(self) -> PackedEvents:
+        events = PackedEvents()
+        events.add_packed(self.packed(0, len(self)))
+        return events
 
 
 def of_kinds(
@@ -116,7 +121,7 @@ def of_kinds(
     if kinds.isdisjoint(found):
         return ()
     packed, number = events.packed, events.number
-    places = (place for place, kind in enumerate(found) if kind in kinds)
+    places = [place for place, kind in enumerate(found) if kind in kinds]
     return [(number(place), unpack(packed(place, place + 1))[0]) for place in places]
 
 

@@ -7,13 +7,14 @@ and an order counts once, whichever gateway took it and however many gateways re
 from __future__ import annotations
 
 from collections import Counter
-from collections.abc import AsyncGenerator, Awaitable, Callable, Iterator
+from collections.abc import AsyncGenerator, Awaitable, Callable, Iterator, Sequence
 from contextlib import aclosing
 from typing import Final
 
 from prometheus_client.core import CounterMetricFamily, Metric
 
 from cluster.reader import Extent, Position, ReadBatch
+from native.events import NumberedEvents, of_kinds
 from oms.events import EventKind, OrderExecuted, OrderRejected, RejectReason
 from posttrade.consumer import EventSource
 
@@ -23,6 +24,7 @@ _CUM_QTY, _LAST_QTY, _LAST_PRICE = map(
 )
 _AWAY: Final = int(EventKind.ORDER_EXECUTED_AWAY)
 _REASON: Final = OrderRejected._fields.index("reason")
+_WITH_DETAILS: Final = frozenset({_EXECUTED, _AWAY, _REJECTED})
 _PRICE_UNITS: Final = 10_000
 _OF_KINDS: Final = {
     EventKind.ORDER_CANCELED: ("order_cancels", "Orders canceled, for any reason"),
@@ -57,20 +59,23 @@ class BusinessCounter:
                 yield batch
 
     def _count(self, batch: ReadBatch, counted_through: int) -> None:
-        kinds = self._kinds
-        for number, event in batch.events:
-            if number > counted_through:
-                kind = event[0]
-                kinds[kind] += 1
-                if kind == _EXECUTED:
-                    shares = event[_LAST_QTY]
-                    self._first_executions += event[_CUM_QTY] == shares
-                    self._executed_shares += shares
-                    self._executed_value += shares * event[_LAST_PRICE]
-                elif kind == _AWAY:
-                    self._first_executions += event[_CUM_QTY] == event[_LAST_QTY]
-                elif kind == _REJECTED:
-                    self._rejections[event[_REASON]] += 1
+        events = batch.events
+        if type(events) is NumberedEvents and events and events.number(0) > counted_through:
+            found: Sequence[int] = events.kinds()
+        else:
+            events = [each for each in events if each[0] > counted_through]
+            found = [event[0] for _, event in events]
+        for kind in set(found):
+            self._kinds[kind] += found.count(kind)
+        for _, event in of_kinds(events, _WITH_DETAILS):
+            if event[0] == _REJECTED:
+                self._rejections[event[_REASON]] += 1
+                continue
+            shares = event[_LAST_QTY]
+            self._first_executions += event[_CUM_QTY] == shares
+            if event[0] == _EXECUTED:
+                self._executed_shares += shares
+                self._executed_value += shares * event[_LAST_PRICE]
 
     def collect(self) -> Iterator[Metric]:
         """For prometheus_client. A trade has two executions, one for each side."""

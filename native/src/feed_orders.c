@@ -183,6 +183,11 @@ static bool apply_message(FeedOrders *self, Text message, uint64_t number)
 
 /* --- methods ---------------------------------------------------------------------------------- */
 
+static bool is_array(PyObject *messages)
+{
+    return PyList_Check(messages) || PyTuple_Check(messages) || Py_IS_TYPE(messages, &BlocksType);
+}
+
 static Text message_at(PyObject *messages, Py_ssize_t place)
 {
     if (Py_IS_TYPE(messages, &BlocksType)) {
@@ -202,13 +207,65 @@ static PyObject *orders_apply_frequent(FeedOrders *self, PyObject *args)
     unsigned long long first;
     if (!PyArg_ParseTuple(args, "OnK", &messages, &place, &first))
         return NULL;
-    bool is_array = place >= 0 && (PyList_Check(messages) || PyTuple_Check(messages) ||
-                                   Py_IS_TYPE(messages, &BlocksType));
-    for (; is_array && apply_message(self, message_at(messages, place), first + (uint64_t)place);
+    bool is_valid = place >= 0 && is_array(messages);
+    for (; is_valid && apply_message(self, message_at(messages, place), first + (uint64_t)place);
          place++) {
         Text later = message_at(messages, place + MESSAGES_AHEAD);
         if (later.size >= ITCH_DELETE)
             prefetch(&self->table[home_of(self, load_big(later.at + ITCH_HEAD, 8))]);
+    }
+    return PyLong_FromSsize_t(place);
+}
+
+/* The best bid and the best offer of an instrument, each as its price and its shares. */
+typedef struct {
+    uint64_t values[4];
+} Quote;
+
+static Quote quote_of(const FeedOrders *self, size_t locate)
+{
+    Quote quote = {0};
+    for (size_t is_sell = 0; is_sell < 2; is_sell++) {
+        const Side *side = known_side(self, locate << 1 | is_sell);
+        if (side && side->ladder.best != NO_LEVEL) {
+            quote.values[2 * is_sell] = self->levels.all[side->ladder.best].price;
+            quote.values[2 * is_sell + 1] = self->levels.all[side->ladder.best].quantity;
+        }
+    }
+    return quote;
+}
+
+static PyObject *orders_quote(FeedOrders *self, PyObject *argument)
+{
+    size_t locate = PyLong_AsSize_t(argument);
+    if (PyErr_Occurred())
+        return NULL;
+    Quote quote = quote_of(self, locate);
+    PyObject *values = allocated(PyTuple_New(Py_ARRAY_LENGTH(quote.values)));
+    for (size_t i = 0; i < Py_ARRAY_LENGTH(quote.values); i++)
+        PyTuple_SET_ITEM(values, i, new_unsigned(quote.values[i]));
+    return values;
+}
+
+static PyObject *orders_apply_quoted(FeedOrders *self, PyObject *args)
+{
+    PyObject *messages, *changed;
+    Py_ssize_t place;
+    if (!PyArg_ParseTuple(args, "OnO!", &messages, &place, &PySet_Type, &changed))
+        return NULL;
+    for (; place >= 0 && is_array(messages); place++) {
+        Text message = message_at(messages, place);
+        size_t locate = message.size >= ITCH_HEAD ? load_big(message.at + 1, 2) : 0;
+        Quote before = quote_of(self, locate);
+        if (!apply_message(self, message, (uint64_t)place))
+            break;
+        Quote after = quote_of(self, locate);
+        if (memcmp(&before, &after, sizeof before)) {
+            PyObject *key = new_unsigned(locate);
+            if (PySet_Add(changed, key) < 0)
+                allocated(NULL);
+            Py_DECREF(key);
+        }
     }
     return PyLong_FromSsize_t(place);
 }
@@ -419,6 +476,8 @@ PyTypeObject FeedOrdersType = {
     .tp_as_sequence = &(PySequenceMethods){.sq_length = (lenfunc)orders_length},
     .tp_methods = (PyMethodDef[]){
         {"apply_frequent", METHOD(orders_apply_frequent), METH_VARARGS, NULL},
+        {"apply_quoted", METHOD(orders_apply_quoted), METH_VARARGS, NULL},
+        {"quote", METHOD(orders_quote), METH_O, NULL},
         {"add_side", METHOD(orders_add_side), METH_VARARGS, NULL},
         {"enter", METHOD(orders_enter), METH_VARARGS, NULL},
         {"remove", METHOD(orders_remove), METH_VARARGS, NULL},

@@ -1,6 +1,7 @@
 #include "blocks.h"
 #include "codecs.h"
 #include "gateways.h"
+#include "records.h"
 #include "run.h"
 #include "surveillance.h"
 
@@ -34,6 +35,9 @@ static PyModuleDef definition = {
             {"split_packets", split_packets, METH_VARARGS, NULL},
             {"select_events", select_events, METH_VARARGS, NULL},
             {"read_piece", read_piece, METH_VARARGS, NULL},
+            {"are_rows", are_rows, METH_VARARGS, NULL},
+            {"extend_sqlite", extend_sqlite, METH_VARARGS, NULL},
+            {"copy_data", copy_data, METH_O, NULL},
             {"leaf_hashes", leaf_hashes, METH_VARARGS, NULL},
             {"tile_root", tile_root, METH_O, NULL},
             {"learn_surveillance", METHOD(learn_surveillance), METH_VARARGS | METH_KEYWORDS, NULL},
@@ -49,6 +53,7 @@ PyMODINIT_FUNC PyInit_core(void)
         (PyModule_AddIntMacro(module, RULES_VERSION) < 0 ||
          PyModule_AddType(module, &EventsType) < 0 || PyModule_AddType(module, &StoreType) < 0 ||
          PyModule_AddType(module, &FeedOrdersType) < 0 ||
+         PyModule_AddType(module, &OrderRowsType) < 0 ||
          PyModule_AddType(module, &BlocksType) < 0 || !add_gateways(module)))
         Py_CLEAR(module);
     return module;

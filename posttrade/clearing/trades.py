@@ -23,6 +23,8 @@ _ACCOUNT, _SYMBOL, _SIDE, _QUANTITY, _PRICE, _MATCH_NUMBER, _FEE = map(
     ("account", "symbol", "side", "last_qty", "last_price", "match_number", "fee"),
 )
 _FEE_OF_BUST: Final = ExecutionBusted._fields.index("fee")
+_new: Final = tuple.__new__
+"""Makes a named tuple in a third of the time that its class takes."""
 
 
 def take_side(state: State, event: Event) -> None:
@@ -34,20 +36,20 @@ def take_side(state: State, event: Event) -> None:
     quantity = event[_QUANTITY] if event[_SIDE] == BUY else -event[_QUANTITY]
     # Dictionaries find a shared text sooner, and a million balances do not each keep a copy.
     account, symbol = intern(event[_ACCOUNT]), intern(event[_SYMBOL])
-    side = Side(event[_MATCH_NUMBER], account, symbol, quantity, event[_PRICE], fee)
-    first = state.first_side
+    match_number, first = event[_MATCH_NUMBER], state.first_side
+    side = _new(Side, (match_number, account, symbol, quantity, event[_PRICE], fee))
     # The events behind a gap may start with a second side, which the next balances include.
-    is_other = first is not None and first.match_number != side.match_number
+    is_other = first is not None and first.match_number != match_number
     if first is None or (is_other and not state.member(first.account).is_opened):
         state.first_side = side
         return
-    if (first.match_number, first.quantity) != (side.match_number, -quantity):
+    if is_other or first.quantity != -quantity:
         raise ValueError(
             f"trade {first.match_number} has only one side among the events: clearing needs the "
             "events of all sessions, without a gap"
         )
     state.first_side = None
-    state.ledger.link(side.match_number)
+    state.ledger.link(match_number)
     (_novate if is_trade else mirror)(state, (first, side))
 
 
@@ -56,7 +58,7 @@ def _novate(state: State, sides: tuple[Side, Side]) -> None:
     day, symbol = state.day, buy.symbol
     state.ledger.novate(day, buy, sale)
     batch = state.batches.get(day, symbol)
-    state.batches.put(Batch(day, symbol, 0, batch.trades + 1 if batch else 1))
+    state.batches.put(_new(Batch, (day, symbol, 0, batch.trades + 1 if batch else 1)))
     state.last_match = sides[0].match_number
 
 

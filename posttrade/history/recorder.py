@@ -14,6 +14,7 @@ stand alone, so the recorder frames each date as Nasdaq does:
 from __future__ import annotations
 
 import json
+import struct
 from collections import defaultdict
 from collections.abc import Callable, Iterable, Sequence
 from dataclasses import astuple, dataclass, field
@@ -22,6 +23,7 @@ from typing import Any, Final, Protocol
 
 from cluster.interface import AppliedBatch
 from cluster.reader import ReadBatch
+from native.events import NumberedEvents, of_kinds
 from oms.calendar import Calendar
 from oms.events import Event, EventKind, SystemEventCode
 from oms.events.table import Category, decode, kinds_of
@@ -40,6 +42,9 @@ _A, _B, _C, _D, _E, _H, _P, _Q, _R, _S, _U, _V, _X, _Y = b"ABCDEHPQRSUVXY"
 _STANDING: Final = (_R, _H, _Y, _V)
 """Messages that hold until the next one of their type and instrument, in the opening's order."""
 _OF_THE_NIGHT: Final = (_D, _X, _B, _S, *_STANDING)
+_BUSTS: Final = frozenset({int(EventKind.TRADE_BUSTED)})
+_ARRIVED: Final = struct.Struct("6Q")
+"""A trade in marketdata.trades.BookTrades.arrived."""
 _STATE_AT: Final = 19
 _FIELDS_AT: Final = 11
 _add, _executed, _executed_with_price, _cancel, _delete, _replace, _trade, _cross = map(
@@ -64,7 +69,8 @@ class Orders(Protocol):
     def take_off(self, locate: int, reference: int, shares: int, /) -> int: ...
     def find(self, reference: int, /) -> object | None: ...
     def in_sequence(self) -> Iterable[tuple[int, int, int, int]]: ...
-    def levels(self, side: int, depth: int | None, /) -> list[tuple[int, int, int]]: ...
+    def quote(self, locate: int, /) -> tuple[int, int, int, int]: ...
+    def apply_quoted(self, messages: Sequence[bytes], place: int, changed: set[int], /) -> int: ...
 
 
 @dataclass(slots=True)
@@ -100,6 +106,7 @@ class Recorder:
         self._waiting_breaks: list[bytes] = []
         self._quoted: dict[int, tuple[int, ...]] = {}
         self._changed: set[int] = set()
+        self._arrived = bytearray()
         if state:
             self._restore(state)
 
@@ -137,7 +144,7 @@ class Recorder:
         self._time_ns = max(self._time_ns, batch.time_ns)
         date, timestamp = self._date_and_time(self._time_ns)
         self.date = date = max(self.date, date)
-        events = [event for _, event in batch.events]
+        first_event_seq, events = _without_numbers(batch)
         if not self._phase:
             events = _from_start_of_day(events)
         if not events:
@@ -145,11 +152,11 @@ class Recorder:
         day = self.day if self.day and self.day.date == date else None
         if day:  # the clock goes back when daylight saving time ends
             timestamp = max(timestamp, day.timestamp)
-        applied = AppliedBatch(batch.log_index, 0, timestamp, batch.events[0][0], events)
+        applied = AppliedBatch(batch.log_index, 0, timestamp, first_event_seq, events)
         if not (messages := self._feed.messages(applied)):
             return
-        if any(message[0] == _B for message in messages):
-            self._note_busts(batch)
+        if (busts := of_kinds(batch.events, _BUSTS)) and any(each[0] == _B for each in messages):
+            self._note_busts(busts)
         if day is None:
             messages = self._pass_the_night(messages)
             if not messages:
@@ -206,13 +213,12 @@ class Recorder:
             self._second = second if is_whole else -1
         return self._local[0], self._local[1] + rest_ns
 
-    def _note_busts(self, batch: ReadBatch) -> None:
-        for event_seq, event in batch.events:
-            if event[0] == EventKind.TRADE_BUSTED:
-                it = decode(event)
-                self._new.busts.append(
-                    Bust(event_seq, it.symbol, it.match_number, it.quantity, it.price)
-                )
+    def _note_busts(self, busts: Iterable[tuple[int, Event]]) -> None:
+        for event_seq, event in busts:
+            it = decode(event)
+            self._new.busts.append(
+                Bust(event_seq, it.symbol, it.match_number, it.quantity, it.price)
+            )
 
     # --- the frame of a date ---
 
@@ -283,7 +289,14 @@ class Recorder:
         Returns the number of the last one. `is_written` selects System Events."""
         orders, symbols, changed = self._orders, self._symbols, self._changed.add
         time_ns, keep, trades = self._time_ns, new.messages.append, new.trades
-        for message in messages:
+        place, count = 0, len(messages)
+        while place < count:
+            if (stop := orders.apply_quoted(messages, place, self._changed)) > place:
+                self._keep_applied(messages, place, stop, new, number)
+                place, number = stop, number + stop - place
+                if place == count:
+                    break
+            message, place = messages[place], place + 1
             kind = message[0]
             if kind == _A:
                 locate, order, side, shares, _, price = _add(message)
@@ -327,6 +340,17 @@ class Recorder:
             keep(message)
         return number
 
+    def _keep_applied(
+        self, messages: Sequence[bytes], start: int, stop: int, new: Recorded, number: int
+    ) -> None:
+        """Add the messages that the core has applied, and their trades, after message `number`."""
+        new.messages += messages[start:stop]
+        for place, _, price, shares, match, _ in _ARRIVED.iter_unpack(self._arrived):
+            message = messages[place]
+            trade = self._time_ns, number + 1 + place - start, price, shares, match, message[0]
+            new.trades[self._symbols[message[1] << 8 | message[2]]] += trade
+        self._arrived.clear()
+
     def _on_system_event(self, code: str) -> None:
         self._phase = code
         if code == "O":  # the feed publishes these again
@@ -340,7 +364,7 @@ class Recorder:
             stock = message[_FIELDS_AT : _FIELDS_AT + 8]
             self._symbols[locate] = stock.decode().rstrip(" ")
             for side in (locate << 1, locate << 1 | 1):
-                self._orders.add_side(side, stock, bytearray())
+                self._orders.add_side(side, stock, self._arrived)
         last, self._standing[kind][locate] = self._standing[kind].get(locate, b""), message
         if kind == _H:
             self._changed.add(locate)
@@ -349,16 +373,14 @@ class Recorder:
     def _quote(self, number: int) -> None:
         """Add a quote for each instrument whose best prices or state have changed. An instrument's
         first quote of a date has an order."""
-        levels, states = self._orders.levels, self._standing[_H]
+        best_of, states, quoted = self._orders.quote, self._standing[_H], self._quoted
+        quotes, symbols, at = self._new.quotes, self._symbols, (self._time_ns, number)
         for locate in self._changed:
-            bids, asks = levels(locate << 1, 1), levels(locate << 1 | 1, 1)
-            bid, bid_size, _ = bids[0] if bids else (0, 0, 0)
-            ask, ask_size, _ = asks[0] if asks else (0, 0, 0)
-            state = states[locate][_STATE_AT] if locate in states else _H
-            quote, last = (bid, bid_size, ask, ask_size, state), self._quoted.get(locate)
-            if quote != last and (last or bids or asks):
-                self._quoted[locate] = quote
-                self._new.quotes[self._symbols[locate]] += (self._time_ns, number, *quote)
+            best, last = best_of(locate), quoted.get(locate)
+            quote = best + (states[locate][_STATE_AT] if locate in states else _H,)  # noqa: RUF005
+            if quote != last and (last or any(best)):
+                quoted[locate] = quote
+                quotes[symbols[locate]] += at + quote
         self._changed.clear()
 
 
@@ -379,7 +401,17 @@ def _starts_day(message: bytes) -> bool:
     return message[0] == _S and message[-1:] == b"O"
 
 
-def _from_start_of_day(events: list[Event]) -> list[Event]:
+def _without_numbers(batch: ReadBatch) -> tuple[int, Sequence[Event]]:
+    """The number of the first event, and the events. Packed ones stay so."""
+    events = batch.events
+    if not events:
+        return 0, ()
+    if type(events) is NumberedEvents:
+        return events.number(0), events.without_numbers()
+    return events[0][0], [event for _, event in events]
+
+
+def _from_start_of_day(events: Sequence[Event]) -> Sequence[Event]:
     for place, event in enumerate(events):
         is_system_event = event[0] == EventKind.SYSTEM_EVENT
         if is_system_event and decode(event).code == SystemEventCode.START_OF_MESSAGES:

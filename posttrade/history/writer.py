@@ -42,7 +42,9 @@ class HistoryWriter(SkippingConsumer):
 
     name = "history"
     kinds = KINDS
+    most_events = 20_000
     pause_s = 1.0
+    keeps_packed = True
 
     def __init__(
         self,

@@ -76,6 +76,7 @@ class LedgerWriter(SkippingConsumer):
     kinds = KINDS | CONFIRMED_KINDS | {int(EventKind.CLEARING_NOTED), DATE_STARTED}
     most_events = 20_000
     pause_s = 0.2
+    busy_pause_s = 0.5
 
     def __init__(
         self,

@@ -4,12 +4,17 @@ from __future__ import annotations
 
 from bisect import bisect_right
 from collections import defaultdict
-from collections.abc import Callable, Mapping, Sequence
+from collections.abc import Callable, Iterable, Mapping, Sequence
 from dataclasses import dataclass, field
+from enum import IntEnum
+from functools import partial
 from typing import Any, Final
 
+import native
+from cluster.codec import pack
 from cluster.reader import ReadBatch
 from matching.types import BUY, SELL
+from native.events import NumberedEvents, unpack
 from oms import events as e
 from oms.accounts.entitlements import CASH_PER_UNIT, ActionKind
 from oms.accounts.limits import clamped
@@ -23,6 +28,7 @@ from oms.sources import EXCHANGE, source_of
 from posttrade.dates import ZoneChanges, changes_in, with_changes
 from posttrade.store import schema as tables
 from posttrade.store.database import Row
+from posttrade.store.packed_rows import PackedRows
 from posttrade.store.schema import Table
 from posttrade.store.values import (
     LONGEST_TEXT,
@@ -90,6 +96,16 @@ _REMOVES: Final = frozenset({Liquidity.REMOVED, Liquidity.REMOVED_AT_MIDPOINT})
 _NO_LOGON: Final = ("", "")
 _NOT_KNOWN: Final = ("", "", "", "", "", 0)
 """The columns from `gateway` to `is_whole` of an order whose entry the store has not seen."""
+_PACKED_TABLES: Final = (
+    *(tables.ORDER_EVENTS, tables.ORDERS, tables.EXECUTIONS, tables.TRADES),
+    *(tables.ORDER_ATTRIBUTES, tables.REQUEST_PARTIES),
+)
+
+
+class _Question(IntEnum):
+    """Question in native/src/order_rows.c."""
+
+    FIRM, ORIGIN, TERMS, ATTRIBUTES, PARTIES = range(5)
 
 
 @dataclass(slots=True)
@@ -130,7 +146,10 @@ class Memory:
 class Changes:
     """The effect of some events on the tables, to be applied in the order of the fields."""
 
+    packed_rows: dict[Table, PackedRows] = field(default_factory=dict)
+    """Those that the compiled core has made."""
     rows: defaultdict[Table, list[Row]] = field(default_factory=lambda: defaultdict(list))
+    packed_earlier_orders: PackedRows | None = None
     earlier_orders: list[Row] = field(default_factory=list)
     """Orders that were entered before these events; ORDER_CHANGES updates those that exist."""
     statements: list[tuple[str, Row]] = field(default_factory=list)
@@ -169,6 +188,8 @@ class Mapper:
         self._firms = {**firms, **memory.firms}
         self._midnight_ns = 0
         self._changes = Changes()
+        self._core: native.core.OrderRows | None = None
+        """Exists during `changes_of`."""
 
     def follow(self, zone_changes: ZoneChanges | None) -> None:
         calendar = with_changes(self.calendar, zone_changes)
@@ -176,7 +197,11 @@ class Mapper:
             self.calendar, self._midnight_ns = calendar, 0
 
     def changes_of(self, batches: Sequence[ReadBatch]) -> Changes:
-        """Events of other kinds than KINDS are ignored."""
+        """Events of other kinds than KINDS are ignored.
+
+        Of packed events, the core takes the frequent ones. Once Python has taken an event of an
+        order, it also takes the later ones, as if they came in the next write.
+        """
         self.follow(changes_in(batches))
         changes = self._changes = Changes()
         heads: dict[int, Row] = {}  # the columns up to `is_whole`
@@ -186,8 +211,12 @@ class Mapper:
         all_terms: dict[int, str] = {}
         add_event = changes.rows[tables.ORDER_EVENTS].append
         day, last_seq, last_ns = self.memory.day, 0, 0
+        self._core = native.core.OrderRows(self._answer, heads) if native.IS_COMPILED else None
         for _, time_ns, events, _, _ in batches:
-            for seq, event in events:
+            left: Iterable[tuple[int, Event]] = events
+            if type(events) is NumberedEvents:
+                left = events.left_by(partial(self._take_frequent, time_ns))
+            for seq, event in left:
                 kind = event[0]
                 if kind not in KINDS:
                     continue
@@ -252,7 +281,9 @@ class Mapper:
             end = reasons.get(order_id, 0), all_terms.get(order_id, ""), row[0], row[2]
             order = head + (name,) + row[8:17] + end  # noqa: RUF005
             (new_orders if head[-1] else changes.earlier_orders).append(order)
-        changes.last_event = (last_seq, last_ns) if last_seq else None
+        if last_seq:
+            changes.last_event = max(changes.last_event or (0, 0), (last_seq, last_ns))
+        self._finish_frequent()
         return changes
 
     def _start_day(self, seq: int, time_ns: int) -> int:
@@ -265,6 +296,48 @@ class Mapper:
 
     def _add(self, table: Table, *row: int | str) -> None:
         self._changes.rows[table].append(_safe(*row))
+
+    # --- the compiled core ---
+
+    def _take_frequent(self, time_ns: int, events: NumberedEvents, place: int) -> int:
+        """Return the place of the next event for Python. It gets those that start a day, the first
+        order of a day, and the events that continue another one."""
+        memory, carry = self.memory, self.memory.carry
+        has_orders = memory.order_days and memory.order_days[-1] == memory.day
+        if time_ns >= self._midnight_ns or not has_orders or carry.first_side or carry.liquidation:
+            return place
+        assert self._core is not None, "only the core makes NumberedEvents"
+        stop = self._core.take(events, place, time_ns, memory.day, memory.first_order_ids[-1])
+        if stop > place:
+            self._changes.last_event = events.number(stop - 1), time_ns
+        return stop
+
+    def _answer(self, question: bytes) -> bytes:
+        """The columns that the core asks for. `name` is an account or a session."""
+        subject, name, data = unpack(question)
+        match _Question(subject):
+            case _Question.FIRM:
+                return pack((self._firms.get(name, ""),))
+            case _Question.ORIGIN:
+                return pack(self._origin(name, "", data))
+            case _Question.TERMS:
+                return pack((terms_text(unpack(data), ()),))
+            case _Question.ATTRIBUTES:
+                return pack(_safe(*attributes_in(data) or ()))
+            case _Question.PARTIES:
+                return pack(_parties_of_request(name, data))
+
+    def _forget_answers(self) -> None:
+        if self._core is not None:
+            self._core.forget()
+
+    def _finish_frequent(self) -> None:
+        core, self._core = self._core, None
+        if core is not None:
+            *of_tables, earlier = core.finish()
+            found = zip(_PACKED_TABLES, of_tables, strict=True)
+            self._changes.packed_rows = {table: PackedRows(data) for table, data in found if data}
+            self._changes.packed_earlier_orders = PackedRows(earlier) if earlier else None
 
     # --- orders ---
 
@@ -287,9 +360,9 @@ class Mapper:
 
     def _request_parties(self, at: Row, session: str, memo: bytes) -> None:
         if memo[:1] == FIX_MEMO:
-            attributes = (attributes_in(memo) or ("", 0, ""))[2]
-            row = *at, session, capacity_and_parties(memo)[1], attributes
-            self._changes.rows[tables.REQUEST_PARTIES].append(row)
+            self._changes.rows[tables.REQUEST_PARTIES].append(
+                at + _parties_of_request(session, memo)
+            )
 
     def _origin(self, session: str, name: str, memo: bytes) -> Row:
         """The columns from `gateway` to `parties`."""
@@ -511,6 +584,7 @@ class Mapper:
         for account, (firm, kind) in types.items():
             self._firms[account] = storable(firm)
             self._add(tables.ACCOUNT_HISTORY, *at, account, firm, kind)
+        self._forget_answers()
 
     def _sessions_defined(self, at: Row, event: e.SessionsDefined) -> None:
         for session, account in dict(event.sessions).items():
@@ -521,6 +595,7 @@ class Mapper:
         logon = storable(event.gateway_id), storable(event.address)
         self.memory.logons[event.owner] = logon
         self._add(tables.LOGONS, *at, event.owner, *logon)
+        self._forget_answers()
 
     def _mark_rules_set(self, at: Row, event: MarkRulesSet) -> None:
         self._add(tables.MARK_RULES, *at, event.min_value)
@@ -551,6 +626,11 @@ def bust_marks(match_number: int, *, is_busted: bool) -> list[tuple[str, Row]]:
 def fill_mark(execution_seq: int, *, is_busted: bool) -> tuple[str, Row]:
     """The statement that sets the flag of a fill at another venue."""
     return f"UPDATE executions SET is_busted = {is_busted:d} WHERE event_seq = ?", (execution_seq,)
+
+
+def _parties_of_request(session: str, memo: bytes) -> Row:
+    """The columns of `request_parties` from `session` on."""
+    return session, capacity_and_parties(memo)[1], (attributes_in(memo) or ("", 0, ""))[2]
 
 
 def _safe(*row: int | str) -> Row:

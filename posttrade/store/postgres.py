@@ -19,10 +19,12 @@ from psycopg.abc import Buffer
 from psycopg.adapt import Loader
 from psycopg.conninfo import conninfo_to_dict
 
+import native
 from cluster import versions
 from posttrade.consumer import Unavailable
 from posttrade.store.database import TOO_MANY_DAYS, Database, Location, Parameters, Row
 from posttrade.store.months import day_index, is_old, month_bounds
+from posttrade.store.packed_rows import PackedRows
 from posttrade.store.schema import TABLES, Dialect, Table
 
 _ROWS_PER_FETCH: Final = 2_000
@@ -105,6 +107,9 @@ class Postgres(Database):
     def insert(self, table: Table, rows: Iterable[Row]) -> None:
         statement = f"COPY {table.name} FROM STDIN (FORMAT BINARY)"
         with self._failures(), self._db.cursor() as cursor, cursor.copy(statement) as copy:
+            if isinstance(rows, PackedRows):
+                copy.write(native.core.copy_data(rows.data))
+                return
             copy.set_types(table.types)
             for row in rows:
                 copy.write_row(row)

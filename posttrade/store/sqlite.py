@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import _sqlite3
 import shutil
 import sqlite3
 import threading
@@ -12,15 +13,22 @@ from itertools import islice
 from operator import iadd
 from typing import Final
 
+import native
 from cluster.folders import make_folder
 from cluster.storage.database import statement_remedy
 from posttrade.consumer import Unavailable
 from posttrade.store.database import Database, Location, Parameters, Row
+from posttrade.store.packed_rows import PackedRows, in_pieces
 from posttrade.store.schema import Dialect, Table
 
 LOCK_WAIT_S: Final = 10.0
 _ROWS_PER_FETCH: Final = 2_000
-_ROWS_PER_INSERT: Final = 100
+_ROWS_PER_INSERT: Final = 50
+_MANY_ROWS: Final = 500
+"""insert_rows prepares its statements each time. For fewer rows the long one does not pay."""
+_TAKES_PACKED_ROWS: Final = native.IS_COMPILED and native.core.extend_sqlite(
+    getattr(_sqlite3, "__file__", None)
+)
 _INCREMENTAL: Final = 2
 """The value of auto_vacuum with which a file can shrink in steps."""
 _PAGES_PER_STEP: Final = 2_048
@@ -103,14 +111,25 @@ class Sqlite(Database):
 
     def _insert(self, table: Table, rows: Iterable[Row], end: str) -> None:
         """A statement with many rows takes two thirds of the time of one for each row."""
-        places, remaining = f"({', '.join('?' * len(table.columns))})", iter(rows)
+        places = f"({', '.join('?' * len(table.columns))})"
         # OR FAIL spares the journal of each statement. A failure ends the whole transaction.
         start = f"INSERT OR FAIL INTO {table.name} VALUES "
         of_many = f"{start}{', '.join([places] * _ROWS_PER_INSERT)}{end}"
+        of_one = f"{start}{places}{end}"
         with self._failures():
-            while len(some := list(islice(remaining, _ROWS_PER_INSERT))) == _ROWS_PER_INSERT:
-                self._db.execute(of_many, reduce(iadd, some, []))
-            self._db.executemany(f"{start}{places}{end}", some)
+            for piece in in_pieces(table, rows) if _TAKES_PACKED_ROWS else [rows]:
+                if _TAKES_PACKED_ROWS and isinstance(piece, PackedRows):
+                    count = len(piece)
+                    in_many = count - count % _ROWS_PER_INSERT if count >= _MANY_ROWS else 0
+                    values = piece.data, of_many, in_many, of_one
+                    self._db.execute("SELECT insert_rows(?, ?, ?, ?)", values).fetchall()
+                else:
+                    self._insert_values(iter(piece), of_many, of_one)
+
+    def _insert_values(self, rows: Iterator[Row], of_many: str, of_one: str) -> None:
+        while len(some := list(islice(rows, _ROWS_PER_INSERT))) == _ROWS_PER_INSERT:
+            self._db.execute(of_many, reduce(iadd, some, []))
+        self._db.executemany(of_one, some)
 
     def add_day(self, day: int, latest: int = 0) -> None:
         """One table holds all days."""

@@ -39,6 +39,8 @@ class StoreWriter(SkippingConsumer):
     name = "store"
     kinds = KINDS
     most_events = 20_000
+    busy_pause_s = 0.5
+    keeps_packed = True
 
     def __init__(
         self,
@@ -114,11 +116,14 @@ class StoreWriter(SkippingConsumer):
         for day in sorted((days | {row[1] for row in changes.earlier_orders}) - self._days):
             database.add_day(day, self._mapper.memory.day)
             self._days.add(day)
+        for table, packed in changes.packed_rows.items():
+            database.insert(table, packed)
         for table, rows in changes.rows.items():
             if rows:
                 database.insert(table, rows)
-        if changes.earlier_orders:
-            database.merge(tables.ORDERS, changes.earlier_orders, ORDER_CHANGES)
+        for orders in (changes.packed_earlier_orders, changes.earlier_orders):
+            if orders:
+                database.merge(tables.ORDERS, orders, ORDER_CHANGES)
         for statement, parameters in changes.statements:
             database.execute(statement, parameters)
         if not state.event_seq:

@@ -13,6 +13,7 @@ from port_lab import port_lab
 from support.odd_nodes import ODD_ANSWERS, odd_node
 from tls_lab import Certificates
 
+import native
 from cluster import reader as reader_module
 from cluster.access import Grant, Role
 from cluster.clients.readers import PIECE_EVENTS, PIECE_RECORDS
@@ -270,6 +271,24 @@ async def test_a_consumer_that_pauses_stops_the_node_and_loses_nothing():
             assert connection.reading.next_event_seq == 2 * PIECE_EVENTS + 1
             connection.abort()  # as after 10 s of silence
             assert events_of([first, *[batch async for batch in batches]]) == lab.log
+
+
+async def test_a_reader_that_gathers_gets_new_events_together_and_may_keep_them_packed(monkeypatch):
+    sleep, may_ask = asyncio.sleep, asyncio.Event()
+    monkeypatch.setattr(asyncio, "sleep", lambda s: may_ask.wait() if s == 77 else sleep(s))
+    async with port_lab() as lab:
+        lab.commit(ACCEPTED, ADDED)
+        async with aclosing(lab.reader(gather_s=77, keeps_packed=True).batches()) as batches:
+            first, waiting = await anext(batches), asyncio.ensure_future(anext(batches))
+            for event in (EXECUTED, ADDED):
+                lab.commit(event)
+                await read(lab.reader("other"))  # takes many more turns than a piece would
+            assert not waiting.done()
+            may_ask.set()
+            second, third = await waiting, await anext(batches)
+        assert (second.behind, third.behind) == (1, 0)
+        assert events_of([first, second, third]) == lab.log
+        assert isinstance(first.events, list) != native.IS_COMPILED
 
 
 async def test_roles_apply_to_readers(tmp_path):

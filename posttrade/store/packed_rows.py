@@ -1,0 +1,43 @@
+"""Rows as msgpack, which the compiled core makes and passes to the databases."""
+
+from __future__ import annotations
+
+from collections.abc import Iterable, Iterator
+from itertools import islice
+from typing import Final
+
+import native
+from cluster.codec import pack
+from native.events import count_of, unpack
+from posttrade.store.database import Row
+from posttrade.store.schema import Table
+
+_ROWS_PER_PIECE: Final = 10_000
+
+
+class PackedRows:
+    """`data` is an array of rows, whose values are texts and signed integers of 64 bits."""
+
+    def __init__(self, data: bytes) -> None:
+        self.data = data
+
+    def __len__(self) -> int:
+        return count_of(self.data)
+
+    def __iter__(self) -> Iterator[Row]:
+        rows: tuple[Row, ...] = unpack(self.data)
+        return iter(rows)
+
+
+def in_pieces(table: Table, rows: Iterable[Row]) -> Iterator[PackedRows | list[Row]]:
+    """The same rows, packed wherever they have only such values. It needs the core."""
+    if isinstance(rows, PackedRows):
+        yield rows
+        return
+    remaining = iter(rows)
+    while some := list(islice(remaining, _ROWS_PER_PIECE)):
+        try:
+            data = pack(some)
+        except (TypeError, ValueError, OverflowError):
+            data = b""
+        yield PackedRows(data) if native.core.are_rows(data, len(table.columns)) else some

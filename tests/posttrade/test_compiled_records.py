@@ -1,0 +1,108 @@
+"""Readers, the store and the history get the same with and without the compiled core."""
+
+from __future__ import annotations
+
+import sqlite3
+from collections import Counter
+from contextlib import closing
+
+import pytest
+import record_twins as twins
+from store_lab import ZONE, select, state_of, write
+
+import native
+from cluster.codec import pack
+from native.events import kinds_in, of_kinds
+from oms.calendar import Calendar
+from posttrade.business import BusinessCounter
+from posttrade.consumer import Unavailable
+from posttrade.store import schema, sqlite
+from posttrade.store.connect import connect
+from posttrade.store.mapping import _PACKED_TABLES, Mapper, Memory
+
+pytestmark = pytest.mark.skipif(not native.IS_COMPILED, reason=native.WHY_NOT)
+
+needs_function = pytest.mark.skipif(
+    not sqlite._TAKES_PACKED_ROWS, reason="this Python hides the functions of its SQLite"
+)
+
+
+@pytest.fixture(scope="module")
+def batches():
+    return twins.history(3, 1_500)
+
+
+def test_the_store_has_the_same_rows(batches, in_sqlite, new_store):
+    twins.compare_stores(1, batches, in_sqlite(), store := new_store())
+    assert select(store, "SELECT 1 FROM busts WHERE fee > 0")
+
+
+def test_packed_rows_reach_a_sqlite_without_the_function(batches, in_sqlite, monkeypatch):
+    monkeypatch.setattr(sqlite, "_TAKES_PACKED_ROWS", False)
+    twins.compare_stores(3, batches[:100], in_sqlite(), in_sqlite())
+
+
+def test_the_core_makes_rows_of_each_of_its_tables(batches):
+    mapper, counts = Mapper(Calendar(ZONE), Memory(), {}), Counter()
+    for batch in twins.packed(batches):
+        changes = mapper.changes_of([batch])
+        counts.update({table: len(rows) for table, rows in changes.packed_rows.items()})
+        counts["earlier"] += len(changes.packed_earlier_orders or ())
+        counts["in Python"] += len(changes.rows[schema.ORDER_EVENTS])
+    assert all(counts[each] for each in (*_PACKED_TABLES, "earlier", "in Python")), counts
+
+
+def test_the_history_has_the_same_messages_trades_and_quotes(batches):
+    counts = twins.compare_histories(batches)
+    assert counts["trades"] > 10 < counts["quotes"]
+
+
+@pytest.mark.parametrize(
+    "compare", [twins.compare_filters, twins.compare_decoders, twins.compare_wrong_events]
+)
+def test_damaged_input_has_the_same_result_or_is_left_to_python(batches, compare):
+    counts = compare(1, batches)
+    assert len(counts) == 2
+    assert min(counts.values()) > 20
+
+
+@needs_function
+def test_damaged_rows_are_refused():
+    assert min(twins.compare_wrong_rows(1, 500).values()) > 20
+
+
+def test_the_business_has_the_same_counts(batches):
+    def counted(some):
+        counter = BusinessCounter(None, None)
+        for batch in some:
+            counter._count(batch, batches[20].events[1][0])
+        return list(counter.collect())
+
+    assert counted(twins.packed(batches)) == counted(batches)
+
+
+def test_kinds_beyond_a_byte_are_found(batches):
+    events = [(1, (3, "")), (2, (259, "")), (3, (1, ""))]
+    (batch,) = twins.packed([batches[0]._replace(events=events)])
+    assert of_kinds(batch.events, frozenset({259, 1})) == events[1:]
+    assert list(kinds_in(pack([event for _, event in events]))) == [3, 259, 1]
+
+
+def test_a_refused_row_undoes_the_whole_write(batches, in_sqlite):
+    location = write(in_sqlite(), batches[:50])
+    before = state_of(location), select(location, "SELECT * FROM order_events")
+    with closing(sqlite3.connect(location.path)) as db:
+        db.execute("CREATE TRIGGER t BEFORE INSERT ON trades BEGIN SELECT raise(FAIL, 'no'); END")
+    with pytest.raises(Unavailable, match=r"has failed \(no\)"):
+        write(location, twins.packed(batches[50:]))
+    assert (state_of(location), select(location, "SELECT * FROM order_events")) == before
+
+
+def test_a_full_disk_and_a_number_beyond_63_bits_keep_their_errors(batches, in_sqlite):
+    with closing(connect(write(in_sqlite(), batches[:1]), writes=True)) as database:
+        with pytest.raises(OverflowError):
+            database.insert(schema.MARK_RULES, [(10**6, 0, 0, 2**63)])
+        database.execute("PRAGMA max_page_count = 1")
+        database.begin()
+        with pytest.raises(Unavailable, match=r"disk is full.*free disk space"):
+            database.insert(schema.MARK_RULES, ((10**6 + n, 0, 0, 0) for n in range(9_000)))
