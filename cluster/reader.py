@@ -461,13 +461,14 @@ def _batches_of(
 ) -> list[ReadBatch]:
     """The batches of a piece from a node whose last event is `end`. Raises CodecError."""
     batches, passed, has_gaps = [], 0 if after is None else after.number, bool(gaps)
+    new = tuple.__new__  # it makes a named tuple in a third of the time that its class takes
     try:
         for log_index, epoch, time_ns, first, last, events in records:
             if first <= passed:
                 raise ValueError(f"a record does not follow event {passed}")
             passed, behind = last, gaps.count(last, end) if has_gaps else end - last
-            position = Position(SHARD, epoch, last)
-            batches.append(ReadBatch(log_index, time_ns, events, position, behind))
+            position = new(Position, (SHARD, epoch, last))
+            batches.append(new(ReadBatch, (log_index, time_ns, events, position, behind)))
     except (TypeError, ValueError) as error:
         raise CodecError(f"the node has sent an invalid piece: {error}") from error
     return batches

@@ -1,5 +1,6 @@
 """The module that native/src is compiled to."""
 
+from array import array
 from collections.abc import Callable, Sequence
 from typing import Any, Self, TypeVar, overload
 
@@ -80,6 +81,10 @@ class OrderRows:
 
     def finish(self) -> list[bytes]:
         """The rows of each of mapping._PACKED_TABLES, and then the earlier orders; b"" for none."""
+
+def count_business(counts: array[int], events: Events, place: int, /) -> int:
+    """Add events from `place` on to BusinessCounter._of_core, and return the place of the first
+    one that is left to Python."""
 
 def are_rows(rows: bytes, width: int, /) -> bool:
     """Whether this is a msgpack array of arrays of `width` texts and signed integers of 64 bits."""

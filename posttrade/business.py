@@ -6,16 +6,20 @@ and an order counts once, whichever gateway took it and however many gateways re
 
 from __future__ import annotations
 
+from array import array
 from collections import Counter
-from collections.abc import AsyncGenerator, Awaitable, Callable, Iterator, Sequence
+from collections.abc import AsyncGenerator, Awaitable, Callable, Iterable, Iterator
 from contextlib import aclosing
+from functools import partial
+from itertools import zip_longest
 from typing import Final
 
 from prometheus_client.core import CounterMetricFamily, Metric
 
+import native
 from cluster.reader import Extent, Position, ReadBatch
-from native.events import NumberedEvents, of_kinds
-from oms.events import EventKind, OrderExecuted, OrderRejected, RejectReason
+from native.events import NumberedEvents
+from oms.events import Event, EventKind, OrderExecuted, OrderRejected, RejectReason
 from posttrade.consumer import EventSource
 
 _EXECUTED, _REJECTED = int(EventKind.ORDER_EXECUTED), int(EventKind.ORDER_REJECTED)
@@ -24,7 +28,7 @@ _CUM_QTY, _LAST_QTY, _LAST_PRICE = map(
 )
 _AWAY: Final = int(EventKind.ORDER_EXECUTED_AWAY)
 _REASON: Final = OrderRejected._fields.index("reason")
-_WITH_DETAILS: Final = frozenset({_EXECUTED, _AWAY, _REJECTED})
+_CORE_KINDS: Final = 256
 _PRICE_UNITS: Final = 10_000
 _OF_KINDS: Final = {
     EventKind.ORDER_CANCELED: ("order_cancels", "Orders canceled, for any reason"),
@@ -47,6 +51,9 @@ class BusinessCounter:
         self._kinds = [0] * (max(EventKind) + 1)
         self._rejections = Counter(dict.fromkeys(map(int, RejectReason), 0))
         self._first_executions = self._executed_shares = self._executed_value = 0
+        self._of_core = array("Q", [0] * (_CORE_KINDS + 3))
+        """The same counts of the events that the compiled core has taken: kinds, first executions,
+        shares and value."""
 
     async def batches(self, after: Position | None = None) -> AsyncGenerator[ReadBatch, None]:
         if self._counted_through is None:
@@ -59,27 +66,32 @@ class BusinessCounter:
                 yield batch
 
     def _count(self, batch: ReadBatch, counted_through: int) -> None:
-        events = batch.events
+        kinds, events = self._kinds, batch.events
+        left: Iterable[tuple[int, Event]] = events
         if type(events) is NumberedEvents and events and events.number(0) > counted_through:
-            found: Sequence[int] = events.kinds()
-        else:
-            events = [each for each in events if each[0] > counted_through]
-            found = [event[0] for _, event in events]
-        for kind in set(found):
-            self._kinds[kind] += found.count(kind)
-        for _, event in of_kinds(events, _WITH_DETAILS):
-            if event[0] == _REJECTED:
-                self._rejections[event[_REASON]] += 1
-                continue
-            shares = event[_LAST_QTY]
-            self._first_executions += event[_CUM_QTY] == shares
-            if event[0] == _EXECUTED:
-                self._executed_shares += shares
-                self._executed_value += shares * event[_LAST_PRICE]
+            left = events.left_by(partial(native.core.count_business, self._of_core))
+        for number, event in left:
+            if number > counted_through:
+                kind = event[0]
+                kinds[kind] += 1
+                if kind == _EXECUTED:
+                    shares = event[_LAST_QTY]
+                    self._first_executions += event[_CUM_QTY] == shares
+                    self._executed_shares += shares
+                    self._executed_value += shares * event[_LAST_PRICE]
+                elif kind == _AWAY:
+                    self._first_executions += event[_CUM_QTY] == event[_LAST_QTY]
+                elif kind == _REJECTED:
+                    self._rejections[event[_REASON]] += 1
 
     def collect(self) -> Iterator[Metric]:
         """For prometheus_client. A trade has two executions, one for each side."""
-        kinds, value = self._kinds, self._executed_value / 2 / _PRICE_UNITS
+        *of_kinds, first_executions, shares, value = self._of_core
+        kinds = [sum(counts) for counts in zip_longest(self._kinds, of_kinds, fillvalue=0)]
+        first_executions += self._first_executions
+        shares += self._executed_shares
+        value += self._executed_value
+        currency = value / 2 / _PRICE_UNITS
         orders = CounterMetricFamily("exchange_orders", "New orders", labels=["outcome"])
         orders.add_metric(["accepted"], kinds[EventKind.ORDER_ACCEPTED])
         orders.add_metric(["rejected"], kinds[_REJECTED])
@@ -90,10 +102,10 @@ class BusinessCounter:
             reasons.add_metric([names.get(reason, str(reason))], count)
         yield reasons
         for name, text, total in (
-            ("executed_orders", "Orders that had their first execution", self._first_executions),
+            ("executed_orders", "Orders that had their first execution", first_executions),
             ("trades", "Trades, including those of auctions", kinds[_EXECUTED] // 2),
-            ("traded_shares", "Shares traded", self._executed_shares // 2),
-            ("traded_value", "Price times quantity of all trades, in the currency", value),
+            ("traded_shares", "Shares traded", shares // 2),
+            ("traded_value", "Price times quantity of all trades, in the currency", currency),
             *((name, text, kinds[kind]) for kind, (name, text) in _OF_KINDS.items()),
         ):
             yield CounterMetricFamily(f"exchange_{name}", text, value=total)

@@ -58,7 +58,7 @@ static inline Reader read_event(const Events *events, size_t place)
 /* The fields with which every event about an order starts (oms.events.OrderFields). */
 typedef struct {
     Text name, symbol;
-    uint64_t side, quantity, price, leaves_qty, reference;
+    uint64_t side, quantity, price, cum_qty, leaves_qty, reference;
 } OrderFields;
 
 /* Read them from an event whose kind has been read. */
@@ -75,7 +75,7 @@ static inline OrderFields read_order_fields(Reader *reader)
     read_unsigned(reader); /* time_in_force */
     order.quantity = read_unsigned(reader);
     order.price = read_unsigned(reader);
-    read_unsigned(reader); /* cum_qty */
+    order.cum_qty = read_unsigned(reader);
     order.leaves_qty = read_unsigned(reader);
     read_unsigned(reader); /* cum_value */
     read_unsigned(reader); /* ord_status */

@@ -35,6 +35,7 @@ static PyModuleDef definition = {
             {"split_packets", split_packets, METH_VARARGS, NULL},
             {"select_events", select_events, METH_VARARGS, NULL},
             {"read_piece", read_piece, METH_VARARGS, NULL},
+            {"count_business", count_business, METH_VARARGS, NULL},
             {"are_rows", are_rows, METH_VARARGS, NULL},
             {"extend_sqlite", extend_sqlite, METH_VARARGS, NULL},
             {"copy_data", copy_data, METH_O, NULL},

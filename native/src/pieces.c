@@ -2,7 +2,7 @@
 #include "codecs.h"
 #include "output.h"
 
-enum { RECORD_FIELDS = 6, PIECE_FIELDS = 4, KINDS = 256 };
+enum { RECORD_FIELDS = 6, PIECE_FIELDS = 4, KINDS = 256, USUAL_EVENT_SIZE = 48 };
 
 /* Python's decoder limits the depth of arrays, so it gets an event with more of them. */
 enum { ARRAYS_OF_AN_EVENT = 500 };
@@ -134,6 +134,10 @@ static void read_numbered_events(Reader *reader, uint64_t last, Events *events)
     size_t count = read_array(reader);
     if (given ? given != count : count > last)
         fail(reader);
+    size_t expected = Py_MIN(count, (size_t)(reader->end - reader->at) / USUAL_EVENT_SIZE);
+    RESERVE(events->bytes, events->room, expected * USUAL_EVENT_SIZE);
+    RESERVE(events->ends, events->ends_room, expected);
+    RESERVE(events->numbers, events->numbers_room, expected);
     for (size_t i = 0; i < count && !reader->failed; i++) {
         uint64_t number = given ? read_unsigned(&numbers) : last - count + 1 + i;
         add_numbered_event(events, number, read_sound_value(reader));

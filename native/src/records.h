@@ -1,4 +1,4 @@
-/* The frequent rows and messages of the post-trade process. native/core.pyi has the contracts.
+/* The frequent rows and counts of the post-trade process. native/core.pyi has the contracts.
  *
  * Rows are a msgpack array of arrays, whose values are texts and integers of 64 bits with a sign.
  */
@@ -8,6 +8,7 @@
 
 extern PyTypeObject OrderRowsType;
 
+PyObject *count_business(PyObject *module, PyObject *args);
 PyObject *are_rows(PyObject *module, PyObject *args);
 PyObject *extend_sqlite(PyObject *module, PyObject *args);
 PyObject *copy_data(PyObject *module, PyObject *rows);

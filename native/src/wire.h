@@ -26,6 +26,7 @@ enum {
     ORDER_RESTATED = 41,
     SESSION_WAITS = 140,
     SESSION_CONTINUES = 141,
+    ORDER_EXECUTED_AWAY = 215,
 };
 
 /* Number of fields with which every event about an order starts. */

@@ -8,6 +8,7 @@ nodes.
 from __future__ import annotations
 
 import dataclasses
+import io
 import shutil
 from collections.abc import Iterable, Sequence
 from pathlib import Path
@@ -39,6 +40,7 @@ from posttrade.archive.reading import Cipher
 from posttrade.archive.storage import Storage, sha256_of
 from posttrade.dates import DATE_STARTED, with_changes
 
+_BUFFER_BYTES: Final = 128 << 10
 _COMPLETE: Final = "manifest.json"
 _NOTED_KINDS: Final = STARTING_KINDS | {EventKind.STATEMENT_ENDED, DATE_STARTED}
 _NS: Final = 1_000_000_000
@@ -49,9 +51,11 @@ class _Output:
 
     def __init__(self, path: Path) -> None:
         self.path, self.size = path, 0
-        self.file: BinaryIO = zstandard.ZstdCompressor(write_checksum=True).stream_writer(
+        compressor: Any = zstandard.ZstdCompressor(write_checksum=True).stream_writer(
             path.open("wb")
         )
+        # The compressor releases the GIL for each write, which can cost a thread switch.
+        self.file: BinaryIO = io.BufferedWriter(compressor, _BUFFER_BYTES)
 
 
 class Draft:

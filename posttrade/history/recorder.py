@@ -345,6 +345,8 @@ class Recorder:
     ) -> None:
         """Add the messages that the core has applied, and their trades, after message `number`."""
         new.messages += messages[start:stop]
+        if not self._arrived:
+            return
         for place, _, price, shares, match, _ in _ARRIVED.iter_unpack(self._arrived):
             message = messages[place]
             trade = self._time_ns, number + 1 + place - start, price, shares, match, message[0]
@@ -373,6 +375,8 @@ class Recorder:
     def _quote(self, number: int) -> None:
         """Add a quote for each instrument whose best prices or state have changed. An instrument's
         first quote of a date has an order."""
+        if not self._changed:
+            return
         best_of, states, quoted = self._orders.quote, self._standing[_H], self._quoted
         quotes, symbols, at = self._new.quotes, self._symbols, (self._time_ns, number)
         for locate in self._changed:
