@@ -66,6 +66,11 @@ class Driver:
         self.sweep_clock_ns: Callable[[], int] = time.perf_counter_ns
         self._sweep_ns = 0
         self._readers = readers
+        self._by_descriptor: dict[int, Any] = {
+            each.fileno(): each for each in (*self._senders, *readers)
+        }
+        self._descriptors = list(self._by_descriptor)
+        self._keep_alive_ns = 0
         self.lags_ns = array("q")
         """At a rate: how late the first request of each group left. Large values mean that this
         process got no CPU, or that the exchange did not read."""
@@ -116,16 +121,15 @@ class Driver:
             raise
 
     def _send_due(self, schedule: Schedule, due: int, now_ns: int) -> None:
-        first_unsent: int | None = None
+        """Send the first `due` requests of all, as far as they have not been sent."""
+        first_unsent, sessions = due, len(self.sessions)
         for number, session in enumerate(self.sessions):
-            missing = schedule.due_of(number, due) - session.sent
-            if missing <= 0:
-                continue
-            oldest = session.sent * len(self.sessions) + number
-            first_unsent = oldest if first_unsent is None else min(first_unsent, oldest)
-            if session.may_send:
-                session.send(missing)
-        if first_unsent is not None:
+            oldest = session.sent * sessions + number
+            if oldest < due:
+                first_unsent = min(first_unsent, oldest)
+                if session.may_send:
+                    session.send(schedule.due_of(number, due) - session.sent)
+        if first_unsent < due:
             self.lags_ns.append(now_ns - schedule.due_ns(first_unsent))
 
     def _fill_in_due_times(self) -> None:
@@ -170,15 +174,18 @@ class Driver:
 
     def _exchange(self, wait_ns: int) -> list[tuple[LoadSession, int]]:
         """Wait at most `wait_ns` for sockets; returns the number of new answers of each session."""
-        full = [session for session in self._senders if session.wants_to_write]
+        full = [session for session in self._senders if session.unsent]
         wait_s = max(0, min(wait_ns, _LONGEST_WAIT_NS)) / NS_PER_S
-        inputs: list[Any] = [*self._senders, *self._readers]
-        readable, writable, _ = select.select(inputs, full, (), wait_s)
+        readable, writable, _ = select.select(self._descriptors, full, (), wait_s)
         for session in writable:
             session.flush()
-        answers = [(session, count) for session in readable if (count := session.receive())]
-        if not readable:
-            now_ns = time.perf_counter_ns()
+        answers = []
+        for descriptor in readable:
+            session = self._by_descriptor[descriptor]
+            if count := session.receive():
+                answers.append((session, count))
+        if not readable and (now_ns := time.perf_counter_ns()) > self._keep_alive_ns:
+            self._keep_alive_ns = now_ns + _LONGEST_WAIT_NS
             for session in self._senders:
                 session.stay_alive(now_ns, _IDLE_NS)
         return answers

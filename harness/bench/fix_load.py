@@ -8,6 +8,8 @@ import time
 from array import array
 from collections.abc import Iterable, Iterator
 from itertools import accumulate
+from itertools import count as counting
+from operator import add
 from typing import Any, Final, NamedTuple
 
 from harness.bench.flow import CYCLE, Answer, Flow, Kind, Step
@@ -51,6 +53,9 @@ _CYCLE: Final = _NOT_ASCII.decode("latin-1")[len(_TIME) :][:_CYCLE_DIGITS]
 _THOUSANDS: Final = _NOT_ASCII.decode("latin-1")[len(_TIME) + _CYCLE_DIGITS :]
 _CHECK_SUMS: Final = [b"%03d" % value for value in range(256)]
 _BYTES_TWICE: Final = 2 * bytes(range(256))
+_AHEAD: Final = 64
+_FRESH_NS: Final = 100_000_000
+"""At least `_AHEAD` requests are made together. They are made again if they become this old."""
 _WIDTHS_PREPARED: Final = 5
 """Templates for the first ten million requests exist before the clock runs."""
 
@@ -104,7 +109,7 @@ class _Template(NamedTuple):
 
 
 class FixFrames:
-    """FIX requests with the present time, up to FIX_REQUESTS_MAX.
+    """FIX requests with a recent time, up to FIX_REQUESTS_MAX.
 
     Messages with the same cycle and the same thousands in MsgSeqNum(34) are cut from a template
     together. One translate() sets their times, names and numbers, and each CheckSum(10) follows
@@ -124,6 +129,10 @@ class FixFrames:
         self._current = -1, -1
         self._sums = b""
         """The sums of the current template, with those of the current cycle's number."""
+        self._made = b""
+        self._numbers, self._starts = range(0), [0]
+        """The requests in `_made`; where each starts there, and where the last one ends."""
+        self._stale_ns = 0
 
     def _template(self, width: int) -> _Template:
         messages, sums = [], []
@@ -140,22 +149,31 @@ class FixFrames:
 
     def take(self, first: int, count: int) -> bytes:
         """`count` requests from number `first` on; O(bytes) when called in rising order."""
-        now = format_utc_timestamp(time.time_ns()).encode()
-        pieces = []
-        while count:
-            cycle, place = divmod(first, CYCLE)
-            thousands, units = divmod(first + _FIRST_SEQ, 1_000)
-            end = place + min(count, CYCLE - place, 1_000 - units)
-            of_cycle = b"%0*d" % (_CYCLE_DIGITS, cycle)
-            of_seq = b"%d" % thousands if thousands else b""
-            text, ends, _ = self._template_for(len(of_seq), cycle, sum(of_cycle))
-            more = (2 * sum(now) + sum(of_seq)) & 255  # SendingTime(52) and TransactTime(60)
-            sums = self._sums[place:end].translate(_BYTES_TWICE[more : more + 256])
-            piece = text[ends[place] : ends[end]] % tuple(map(_CHECK_SUMS.__getitem__, sums))
-            pieces.append(piece.translate((_ASCII + now + of_cycle + of_seq).ljust(256)))
-            first += end - place
-            count -= end - place
-        return b"".join(pieces)
+        if first not in self._numbers or time.time_ns() >= self._stale_ns:
+            self._make(first, max(count, _AHEAD))
+        starts, at = self._starts, first - self._numbers.start
+        if at + count < len(starts):
+            return self._made[starts[at] : starts[at + count]]
+        behind = self._numbers.stop
+        return self._made[starts[at] :] + self.take(behind, first + count - behind)
+
+    def _make(self, first: int, most: int) -> None:
+        """Make requests from number `first` on, as far as they have the same template."""
+        now_ns = time.time_ns()
+        now = format_utc_timestamp(now_ns).encode()
+        cycle, place = divmod(first, CYCLE)
+        thousands, units = divmod(first + _FIRST_SEQ, 1_000)
+        end = place + min(most, CYCLE - place, 1_000 - units)
+        of_cycle = b"%0*d" % (_CYCLE_DIGITS, cycle)
+        of_seq = b"%d" % thousands if thousands else b""
+        text, ends, _ = self._template_for(len(of_seq), cycle, sum(of_cycle))
+        more = (2 * sum(now) + sum(of_seq)) & 255  # SendingTime(52) and TransactTime(60)
+        sums = self._sums[place:end].translate(_BYTES_TWICE[more : more + 256])
+        piece = text[ends[place] : ends[end]] % tuple(map(_CHECK_SUMS.__getitem__, sums))
+        self._made = piece.translate((_ASCII + now + of_cycle + of_seq).ljust(256))
+        # Each CheckSum is one byte longer than its %b.
+        self._starts = list(map(add, ends[place : end + 1], counting(-ends[place])))
+        self._numbers, self._stale_ns = range(first, first + end - place), now_ns + _FRESH_NS
 
     def _template_for(self, width: int, cycle: int, cycle_sum: int) -> _Template:
         if self._current != (width, cycle):

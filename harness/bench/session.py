@@ -76,7 +76,8 @@ class Connection:
         self.answered = 0
         """As counted by the scanner."""
         self.recording = Recording(folder)
-        self._unsent = b""
+        self.unsent = b""
+        """The bytes that the socket has not taken yet."""
         self._socket = socket.socket()
         self._written_ns = 0
 
@@ -121,14 +122,9 @@ class Connection:
         return count
 
     @property
-    def wants_to_write(self) -> bool:
-        """Whether the socket did not take all that was sent."""
-        return bool(self._unsent)
-
-    @property
     def may_send(self) -> bool:
         """False while too much waits for the socket."""
-        return len(self._unsent) < _UNSENT_BYTES_MAX
+        return len(self.unsent) < _UNSENT_BYTES_MAX
 
     def stay_alive(self, now_ns: int, idle_ns: int) -> None:
         """Send a heartbeat after `idle_ns` of silence."""
@@ -137,13 +133,13 @@ class Connection:
 
     def flush(self) -> None:
         """Write unsent data when the socket is writable."""
-        unsent, self._unsent = self._unsent, b""
+        unsent, self.unsent = self.unsent, b""
         self._write(unsent)
 
     def _write(self, data: bytes) -> None:
         self._written_ns = time.perf_counter_ns()
-        if self._unsent:
-            self._unsent += data
+        if self.unsent:
+            self.unsent += data
             return
         try:
             taken = self._socket.send(data)
@@ -152,7 +148,7 @@ class Connection:
         except OSError as error:
             raise LoadError(f"{self.name}: {error}") from error
         if taken < len(data):
-            self._unsent = data[taken:]
+            self.unsent = data[taken:]
 
 
 class LoadSession(Connection):
@@ -193,7 +189,7 @@ class LoadSession(Connection):
 
     def send(self, count: int) -> int:
         """Send the next requests, up to `count` of them; returns how many."""
-        count = min(count, self.left)
+        count = min(count, self.count - self.sent)
         if count:
             self._write(self._frames.take(self.sent, count))
             self.sent += count

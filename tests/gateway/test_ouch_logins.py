@@ -218,7 +218,7 @@ async def test_a_load_travels_over_tls(tmp_path, lab):
         while session.answered < orders:
             session.send(100)
             poll = select.poll()  # select() knows the first 1,024 files only
-            poll.register(session, select.POLLIN | select.POLLOUT * session.wants_to_write)
+            poll.register(session, select.POLLIN | select.POLLOUT * bool(session.unsent))
             assert poll.poll(20_000), "it goes on"
             session.flush()
             session.receive()
