@@ -20,7 +20,7 @@ MORE_WORKERS = -n $(shell $(PYTHON) -c 'import os; print(min(4, (os.cpu_count() 
 LOCAL := not docker and not chaos and not interop and not services
 # The tests start hundreds of processes, which must not compile every module again.
 unexport PYTHONDONTWRITEBYTECODE
-TWINNED := tests/oms tests/protocols tests/gateway/test_ouch_*.py tests/gateway/test_fix_*.py tests/marketdata tests/posttrade/test_compiled_*.py tests/cluster/test_build.py tests/cluster/test_compiled_*.py
+TWINNED := tests/oms tests/protocols tests/gateway/test_ouch_*.py tests/gateway/test_fix_*.py tests/gateway/test_compiled_*.py tests/marketdata tests/posttrade/test_compiled_*.py tests/cluster/test_build.py tests/cluster/test_compiled_*.py
 
 # Arguments for a single run: make demo KEEP=1, make test ARGS="-k session", make bench TRIALS=5
 KEEP   ?=
@@ -221,6 +221,7 @@ test-edges: $(VENV)/.test  ## 1,000 random days with fields at their edges resto
 fuzz: .sanitized  ## the gateways' core against Python, with the same checks (20 minutes)
 	$(SANITIZED) -m fix_twins $(or $(ARGS),1 24 300)
 	$(SANITIZED) -m ouch_twins $(or $(ARGS),1 24 300)
+	$(SANITIZED) -m client_twins $(or $(ARGS),1 24 300)
 	$(SANITIZED) -m random_conduct $(or $(ARGS),1 24 300)
 	$(SANITIZED) -m record_twins $(or $(ARGS),1 24 300)
 

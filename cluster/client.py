@@ -15,6 +15,7 @@ from collections import deque
 from collections.abc import Callable, Collection, Sequence
 from dataclasses import dataclass
 from enum import StrEnum
+from operator import attrgetter
 from typing import Any, Final, NamedTuple
 
 import native
@@ -35,6 +36,7 @@ from cluster.codec import (
     pack,
     pack_commands,
     refusal_of,
+    unpack,  # noqa: F401  for the twin of NodeLink.data_received
     unpack_commands,
 )
 from cluster.directory import NodeDirectory, note_members, voters_among
@@ -119,6 +121,8 @@ class ClientQueue:
     time they are freed.
     """
 
+    __slots__ = ("_frames", "_parts", "_parts_count", "_unsent", "answered", "pending")
+
     def __init__(self) -> None:
         self.answered = 0
         """Number up to which all commands are answered."""
@@ -188,6 +192,8 @@ class ClientQueue:
 class NodeLink(TcpConnection):
     """The TCP connection to one node."""
 
+    __slots__ = ("_client", "_last_received_s", "_reader", "_time", "has_answered")
+
     def __init__(self, client: ClusterClient, node_id: int, time: Callable[[], float]) -> None:
         self.node_id = node_id
         self.closed = asyncio.Event()
@@ -207,15 +213,24 @@ class NodeLink(TcpConnection):
         super().connection_made(transport)
         self._client.connected(self)
 
-    @reports_disk_errors
+    @native.twin
     def data_received(self, data: bytes) -> None:
         self._last_received_s = self._time()
         self.has_answered = True
+        self._read(data)
+
+    def _read(self, data: bytes) -> None:
         try:
             for body in self._reader.feed(data):
                 self._client.received(self, decode_node_frame(body, self._client.keeps_packed))
-        except CodecError as error:
-            self.fail(PeerRefused(f"it sent an invalid frame ({error}): check its address"))
+        except Exception as error:
+            self._handle_error(error)
+
+    @reports_disk_errors
+    def _handle_error(self, error: Exception) -> None:
+        if not isinstance(error, CodecError):
+            raise error
+        self.fail(PeerRefused(f"it sent an invalid frame ({error}): check its address"))
 
     @reports_disk_errors
     def connection_lost(self, exc: Exception | None) -> None:
@@ -245,6 +260,12 @@ class ClusterClient:
     failed. On start the client announces a new incarnation through the log; after that, no command
     of an earlier incarnation of the same client_id takes effect.
     """
+
+    __slots__ = (
+        "__dict__", "__weakref__", "_call_soon", "_clock_s", "_flush_scheduled", "_leader",
+        "_max_pending", "_on_batch", "_queue", "_state", "batch_timings", "keeps_packed",
+        "last_event_seq", "round_trips", "trace",
+    )  # fmt: skip
 
     def __init__(
         self,
@@ -295,6 +316,7 @@ class ClusterClient:
         self._state = ConnectionState.SEARCHING
         self._opened = False
         self._queue = ClientQueue()
+        self._clock_s = system.current().monotonic
         self.round_trips = Timings()
         """Time from sending a frame to the batch that answers its last command."""
         self.batch_timings = Timings()
@@ -492,17 +514,17 @@ class ClusterClient:
             return False
         return self.last_event_seq >= self._welcomed_at_event
 
-    @property
-    def pending(self) -> int:
-        """Number of commands without an answer."""
-        return self._queue.pending
+    # Reading this property runs no Python code.
+    pending: int = property(  # type: ignore[assignment]
+        attrgetter("_queue.pending"), doc="Number of commands without an answer."
+    )
 
     def submit(self, command: Command) -> int:
         """Send a command; returns its number, to be compared with EventBatch.answered.
 
         Raises QueueFull beyond max_pending, ClientRefused after a permanent refusal.
         """
-        return self.submit_all((command,))
+        return self.submit_packed(pack(command), 1)
 
     def submit_all(self, commands: Sequence[Command]) -> int:
         """Send commands, at least one, in this order; returns the number of the last one.
@@ -512,6 +534,7 @@ class ClusterClient:
         self._admit(len(commands))
         return self._queue.add(commands)
 
+    @native.twin
     def submit_packed(self, commands: bytes, count: int) -> int:
         """As `submit_all`, for at most COMMANDS_PER_FRAME packed commands, one behind the other."""
         assert count <= COMMANDS_PER_FRAME, f"{count} commands do not fit into a frame"
@@ -601,6 +624,7 @@ class ClusterClient:
 
     # --- sending ---
 
+    @native.twin
     def _flush(self) -> None:
         """Send the commands submitted in this turn. Without a leader their frame stays open for
         later ones."""
@@ -612,7 +636,7 @@ class ClusterClient:
         """Send all frames in one write. Frames that arrive together form one log entry, so after a
         failover no command waits for a second entry."""
         if frames:
-            sent_s, values = system.monotonic(), []
+            sent_s, values = self._clock_s(), []
             for made in frames:
                 made.sent_s = sent_s
                 values.append((_SUBMIT, made.first_number, made.commands))
@@ -801,11 +825,11 @@ class ClusterClient:
         if 0 < first <= passed:
             events = [numbered for numbered in events if numbered[0] > passed]
         self.last_event_seq = max(passed, last_event_seq)
-        arrived_s = system.monotonic()
+        arrived_s = self._clock_s()
         for completed in self._queue.answer(answered):
             self.round_trips.add(arrived_s - completed.sent_s)
         self._on_batch(EventBatch(time_ns, self.last_event_seq, self._queue.answered, events))
-        self.batch_timings.add(system.monotonic() - arrived_s)
+        self.batch_timings.add(self._clock_s() - arrived_s)
         if self.trace.under_way:
             self.trace.answered(answered, arrived_s)
 

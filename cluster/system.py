@@ -102,6 +102,11 @@ CURRENT: Final = ContextVar("system", default=System())  # noqa: B039
 _current: Final = CURRENT.get
 
 
+def current() -> System:
+    """The System of this context. Code that reads a clock for each order keeps that clock."""
+    return _current()
+
+
 def owns_process() -> bool:
     """Whether the service may fork, and change settings of the whole process."""
     return _current().owns_process

@@ -11,6 +11,8 @@ from itertools import accumulate
 from operator import sub
 from typing import Final, NamedTuple
 
+import native
+
 PEER_STALL_FACTOR: Final = 4.0
 """A log entry that kept this node busy for a second may keep a peer busy for this many more: an
 overloaded machine does not schedule fairly."""
@@ -49,6 +51,7 @@ class Timings:
         self._before = self._mark = self._counts.copy()
         """The counts where the recent values begin, and where they will begin next."""
 
+    @native.twin
     def add(self, seconds: float) -> None:
         self.total_s += seconds
         self._counts[bisect_left(_EDGES_S, seconds)] += 1

@@ -91,6 +91,8 @@ class _UnderWay:
 class ClientTrace:
     """The samples of one incarnation of a client. `one_in` 0 samples nothing."""
 
+    __slots__ = ("__dict__", "next_number", "under_way")
+
     def __init__(self, client_id: str = "", incarnation: int = 0, one_in: int = 0) -> None:
         self.next_number = next_sampled(incarnation, 1, one_in)
         """The owner calls `submitted` when a command's number has reached this one."""

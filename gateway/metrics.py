@@ -17,6 +17,7 @@ from prometheus_client.core import (
 )
 from prometheus_client.registry import Collector
 
+import native
 from cluster import system
 from cluster.timings import Timings
 
@@ -36,6 +37,8 @@ class Gauge(NamedTuple):
 class GatewayMetrics(Collector):
     """Reads plain integers at each scrape, which keeps counting cheap. `prefix` starts their names,
     for example exchange_fix."""
+
+    __slots__ = ("_latency_counts", "_latency_total_s")
 
     def __init__(self, prefix: str, is_ready: Callable[[], bool]) -> None:
         self.registry = CollectorRegistry()
@@ -62,6 +65,7 @@ class GatewayMetrics(Collector):
             self._leaderless_counts[bisect_left(_LEADERLESS_BUCKETS_S, period_s)] += 1
         self._has_leader = has_leader
 
+    @native.twin
     def observe_latency_s(self, latency_s: float) -> None:
         """Count an answer. The library's Histogram takes two locks for that."""
         self._latency_total_s += latency_s

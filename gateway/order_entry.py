@@ -27,6 +27,11 @@ class PastEvent(NamedTuple):
 class BaseOrderEntry(ABC, Generic[Settings]):
     """All sessions of one gateway. Everything runs on one event loop and nothing blocks."""
 
+    __slots__ = (
+        "__dict__", "__weakref__", "_observe_latency_s", "_outage", "_queue", "clock_ns",
+        "is_abandoned", "last_event_seq", "settings",
+    )  # fmt: skip
+
     clients_field: str
     """The field of `settings` that holds the clients by name."""
     needs_all_past_events: bool

@@ -62,6 +62,8 @@ class OutageMonitor:
     The monitor counts ticks, not seconds: a paused gateway cannot know whether there was a leader.
     """
 
+    __slots__ = ("_ticks", "expires_orders", "is_long")
+
     def __init__(self) -> None:
         self.is_long = False
         self.expires_orders = False

@@ -7,9 +7,10 @@ from __future__ import annotations
 
 from array import array
 from bisect import bisect_right
+from collections.abc import Callable
 from typing import Final
 
-from cluster import system
+import native
 
 ARRIVALS_MAX: Final = 200
 """Messages in one request."""
@@ -20,10 +21,12 @@ DELIVERIES_KEPT: Final = 1 << 17
 class Arrivals:
     """The times of recent deliveries, each of which has some consecutive messages."""
 
-    def __init__(self) -> None:
+    def __init__(self, clock_ns: Callable[[], int]) -> None:
+        self._clock_ns = clock_ns
         self._firsts, self._times_ns = array("q"), array("q")
         self._end = 0
 
+    @native.twin
     def note(self, first: int, count: int) -> None:
         """The messages from number `first` on are in the books now."""
         firsts = self._firsts
@@ -32,7 +35,7 @@ class Arrivals:
         elif len(firsts) >= 2 * DELIVERIES_KEPT:
             del firsts[:DELIVERIES_KEPT], self._times_ns[:DELIVERIES_KEPT]
         firsts.append(first)
-        self._times_ns.append(system.time_ns())
+        self._times_ns.append(self._clock_ns())
         self._end = first + count
 
     def time_ns(self, number: int) -> int | None:

@@ -70,7 +70,7 @@ class LiveBooks:
         self.store = MessageStore(
             settings.store_dir, session, settings.memory_bytes, max_bytes=settings.store_bytes
         )
-        self.arrivals = Arrivals() if settings.notes_arrivals else None
+        self.arrivals = Arrivals(system.current().time_ns) if settings.notes_arrivals else None
         self.followers: list[Follower] = []
         self.nodes = Nodes(cluster, settings.nodes, session)
         filler = GapFiller(self.nodes, self._spawn)
@@ -80,6 +80,8 @@ class LiveBooks:
             request=lambda *missing: filler.request(self.receiver, *missing),
             hold=True,
             joins=True,
+            # The readers of the ITCH stream wait for each message.
+            gathers=settings.itch_bind is None and system.owns_process(),
             on_gap=self._skip,
             on_lost=lambda text: on_failure(FeedError(f"{text}: restart this process")),
         )
@@ -90,6 +92,7 @@ class LiveBooks:
         self._settings = settings
         self._cluster = cluster
         self._on_failure = on_failure
+        self._clock_ns = system.current().monotonic_ns
         self._clock_offset_ns = system.time_ns() - system.monotonic_ns()
         """A node's clock minus the monotonic one."""
         self._applied_ns = 0
@@ -174,7 +177,7 @@ class LiveBooks:
         if self.arrivals is not None:
             self.arrivals.note(first, len(messages))
         store.append(messages)
-        self._applied_ns = system.monotonic_ns() + self._clock_offset_ns
+        self._applied_ns = self._clock_ns() + self._clock_offset_ns
         for follower in self.followers:
             follower.on_messages(messages)
 

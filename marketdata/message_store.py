@@ -15,6 +15,7 @@ from collections.abc import Callable, Iterator, Sequence
 from pathlib import Path
 from typing import Final
 
+import native
 from cluster.gaps import Gap
 from cluster.storage.day_files import (
     BLOCK_BYTES,
@@ -109,6 +110,7 @@ class MessageStore:
         """Number of the oldest message that can be read; `next_sequence_number` without any."""
         return min(self._files.first_number, self._oldest_in_memory)
 
+    @native.twin
     def append(self, messages: Sequence[bytes]) -> None:
         """Append messages. Does not raise."""
         if len(messages) > _MESSAGES_PER_CHUNK:

@@ -39,6 +39,10 @@ DATAGRAMS_PER_TURN = 64
 """Datagrams read from one line before yielding to the loop."""
 MAX_WAITING_DATAGRAMS = 4_000
 """Limit per line for `read_waiting`; this many full datagrams exceed the socket buffer."""
+GATHER_S = 0.002
+"""A receiver that gathers reads its lines at this interval while they are busy."""
+_BUSY_TURNS = 16
+"""The lines are busy when so many turns have come within as many ms."""
 _LARGEST_DATAGRAM = 65_535
 _LENGTHS = itch50.LENGTH_OF_FIRST_BYTE
 
@@ -361,6 +365,7 @@ class FeedReceiver(Arbitrator):
         timing: GapTiming | None = None,
         hold: bool = False,
         joins: bool = False,
+        gathers: bool = False,
         on_gap: Callable[[Gap], None] = lambda _: None,
         on_lost: Callable[[str], None] = lambda _: None,
     ) -> None:
@@ -369,11 +374,19 @@ class FeedReceiver(Arbitrator):
         continues after the gap and `counters.lost` counts the loss.
 
         Messages come as a list for each datagram. With `joins` and the compiled core, those of all
-        waiting datagrams come together, in one buffer.
+        waiting datagrams come together, in one buffer. With `gathers`, busy lines are read every
+        GATHER_S: messages come that much later at most, and the process wakes up less often.
 
         `on_gap` precedes the messages that follow a restore or a rescue. If delivered messages were
         lost in it, the receiver stops and calls `on_lost` with the text of `failure`."""
-        super().__init__(settings.session, on_messages, start_at=start_at, hold=hold, timing=timing)
+        super().__init__(
+            settings.session,
+            on_messages,
+            start_at=start_at,
+            hold=hold,
+            timing=timing,
+            clock_ns=system.current().monotonic_ns,
+        )
         self.failure = ""
         self._on_gap = on_gap
         self._on_lost = on_lost
@@ -386,6 +399,9 @@ class FeedReceiver(Arbitrator):
         self._sockets: dict[str, socket.socket] = {}
         self._reading = False
         self._timer: asyncio.TimerHandle | None = None
+        self._on_readable = self._read_and_count if gathers else self._read
+        self._turns = self._counted_ns = 0
+        self._gathering: asyncio.TimerHandle | None = None
 
     async def start(self) -> None:
         """Open both lines. Raises OSError when one cannot be opened."""
@@ -410,18 +426,26 @@ class FeedReceiver(Arbitrator):
     def pause(self) -> None:
         """Stop reading and requesting, for a slow consumer. Datagrams that the kernel then drops
         become a gap, which is requested after `resume`."""
-        for line_socket in self._sockets.values():
-            asyncio.get_running_loop().remove_reader(line_socket)
+        self._remove_readers()
+        if self._gathering is not None:
+            self._gathering.cancel()
         self._reading = False
         self._set_timer()
 
     def resume(self) -> None:
         """Continue reading after `pause`."""
         if not self._reading and not self.failure:
-            for line, line_socket in self._sockets.items():
-                asyncio.get_running_loop().add_reader(line_socket, self._read, line)
+            self._add_readers()
             self._reading = True
             self._set_timer()
+
+    def _add_readers(self) -> None:
+        for line, line_socket in self._sockets.items():
+            asyncio.get_running_loop().add_reader(line_socket, self._on_readable, line)
+
+    def _remove_readers(self) -> None:
+        for line_socket in self._sockets.values():
+            asyncio.get_running_loop().remove_reader(line_socket)
 
     def pass_gap(self, resumed: int) -> None:
         """Continue with this message, because the exchange has skipped the numbers before it."""
@@ -458,6 +482,33 @@ class FeedReceiver(Arbitrator):
         """Read everything that has arrived on both lines."""
         for line in self._sockets:
             self._read(line, MAX_WAITING_DATAGRAMS)
+
+    def _read_and_count(self, line: str) -> None:
+        """Read a line, and start to gather if the lines are busy."""
+        self._read(line)
+        self._turns += 1
+        if self._turns % _BUSY_TURNS == 0:
+            before_ns, self._counted_ns = self._counted_ns, self._clock_ns()
+            if self._reading and self._counted_ns - before_ns < _BUSY_TURNS * NS_PER_MS:
+                self._remove_readers()
+                self._gather()
+
+    def _gather(self) -> None:
+        self._gathering = asyncio.get_running_loop().call_later(GATHER_S, self._read_gathered)
+
+    def _read_gathered(self) -> None:
+        """Stop gathering when the lines are quiet, or have more than one turn can take."""
+        most = 0
+        for line, counters in self.counters.lines.items():
+            before = counters.datagrams
+            self._read(line)
+            most = max(most, counters.datagrams - before)
+        if not self._reading:
+            return
+        if 0 < most < DATAGRAMS_PER_TURN:
+            self._gather()
+        else:
+            self._add_readers()
 
     def _read_runs(self, line: str, datagrams: int = DATAGRAMS_PER_TURN) -> None:
         while datagrams > 0 and self._reading:

@@ -105,13 +105,16 @@ class ReRequestServer:
         settings: ServerSettings,
         on_older: Callable[[int], None] = lambda _: None,
         gaps: Gaps | None = None,
+        catch_up: Callable[[], None] = lambda: None,
     ) -> None:
-        """`on_older` is called with the number of a requested message older than the store."""
+        """`on_older` is called with the number of a requested message older than the store.
+        `catch_up` is called before the answer to a request for newer ones."""
         self.counters = ReRequestCounters()
         self._session = session
         self._session_field = moldudp64.session_field(session)
         self._store = store
         self._on_older = on_older
+        self._catch_up = catch_up
         self._gaps = Gaps() if gaps is None else gaps
         self._max_payload = settings.max_payload
         self._limiter = RateLimiter(settings.rerequests_per_s)
@@ -177,6 +180,8 @@ class ReRequestServer:
             counters.rate_limited += 1
             return None
         first, count = request.sequence_number, request.message_count
+        if first + count > self._store.next_sequence_number:
+            self._catch_up()
         if (notice := self._notice_of_gap(first)) is not None:
             self._bytes.left -= len(notice)
             counters.answered += 1

@@ -54,7 +54,12 @@ class MarketDataServer:
         self.glimpse = GlimpseServer(settings, session, self.logins, self._complete_books)
         self.books = books = LiveBooks(settings, self._cluster, self._stop_with)
         self.rerequests = ReRequestServer(
-            session, books.store, settings, books.fetch_older, books.nodes.gaps
+            session,
+            books.store,
+            settings,
+            books.fetch_older,
+            books.nodes.gaps,
+            books.receiver.read_waiting,
         )
         self.ticks = TickStream(books)
         self.stream = stream = ItchStream(settings, books, self.logins)

@@ -6,6 +6,9 @@ Code that can use it asks `IS_COMPILED` first, and has a way in Python that give
 from __future__ import annotations
 
 import os
+from collections.abc import Callable
+from functools import update_wrapper
+from typing import Any, TypeVar, cast
 
 DISTRIBUTION = "replicated-exchange"  # see exchange/installation.py
 
@@ -27,3 +30,23 @@ else:
         )
 
 IS_COMPILED = not WHY_NOT
+
+Method = TypeVar("Method", bound=Callable[..., Any])
+
+
+def twin(method: Method) -> Method:
+    """Decorate a method whose usual case the core does in its place (native/src/twins.h).
+
+    The twin works on the same attributes, also on those of the objects that the method calls, and
+    reads the constants of the method's module. A change of these must be made in both. It finds
+    an attribute fastest if its class names it in `__slots__`.
+    """
+    if not IS_COMPILED:
+        return method
+    name, inner = (
+        f"{method.__module__}.{method.__qualname__}",
+        getattr(method, "__wrapped__", method),
+    )
+    return cast(
+        Method, update_wrapper(core.Twin(name, method, inner.__globals__, globals()), method)
+    )

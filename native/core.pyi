@@ -328,6 +328,20 @@ def split_packets(
 ) -> int:
     """Append the whole packets of this type with which `data` starts. Returns their bytes."""
 
+class Twin:
+    """The C function for the method `name`, or else the method itself: see `native.twin`.
+    `constants` are the globals of its module, and `switches` those of `native`."""
+
+    def __new__(
+        cls,
+        name: str,
+        method: Callable[..., Any],
+        constants: dict[str, Any],
+        switches: dict[str, Any],
+        /,
+    ) -> Self: ...
+    def __call__(self, *arguments: Any, **options: Any) -> Any: ...
+
 class Templates:
     """A cache of at most `capacity` templates (gateway/templates.py). `learn(message, variables)`
     returns the Lesson for a new key; `variables` has a bit for each slot in use."""

@@ -288,6 +288,11 @@ class FixDecoder:
     returns its beginning as a LongMessage.
     """
 
+    __slots__ = (
+        "_buffer", "_long", "_max_message_bytes", "_resyncing", "_returns_long_messages",
+        "_search_from", "garbled",
+    )  # fmt: skip
+
     def __init__(
         self, max_message_bytes: int = MAX_MESSAGE_BYTES, *, returns_long_messages: bool = False
     ) -> None:
@@ -423,6 +428,8 @@ def encode_body(fields: Iterable[tuple[int, object]]) -> str:
 
 class FixEncoder:
     """Makes the messages of one sender to one target."""
+
+    __slots__ = ("_begin", "_comp_ids", "header")
 
     def __init__(self, begin_string: str, sender: str, target: str) -> None:
         self._begin = f"8={begin_string}\x019="

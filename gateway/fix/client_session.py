@@ -113,6 +113,11 @@ class ClientSession:
     `redelivered_through` is the last MsgSeqNum that it has given on this connection.
     """
 
+    __slots__ = (
+        "__dict__", "_rules", "_templates", "connection", "fix", "news_logon_seq", "notes",
+        "opening", "store", "unanswered", "unprocessed_from", "waits",
+    )  # fmt: skip
+
     def __init__(
         self,
         settings: FixSessionSettings,

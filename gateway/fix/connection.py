@@ -7,6 +7,7 @@ import socket
 from collections.abc import Callable
 from typing import Protocol
 
+import native
 from cluster.access import Names
 from cluster.server.failures import reports_disk_errors
 from cluster.server.tls import names_of
@@ -53,6 +54,12 @@ class Connection(TcpConnection):
     including the Logout.
     """
 
+    __slots__ = (
+        "_decoder", "_endpoint", "_inbox", "_is_writing_paused", "_reads_later", "_unread",
+        "_writes_later", "closing_since_ns", "core_reads", "core_writes", "is_reading_paused",
+        "session",
+    )  # fmt: skip
+
     def __init__(self, endpoint: Endpoint) -> None:
         self.session: FixSession | None = None
         """The session that writes to this connection."""
@@ -66,6 +73,8 @@ class Connection(TcpConnection):
         self.closing_since_ns = 0
         self.is_reading_paused = False
         """True while the endpoint does not read from this client."""
+        self.core_reads = self.core_writes = False
+        """Whether the twins of data_received() and flush() know this endpoint and session."""
         self._endpoint = endpoint
         self._decoder = FixDecoder(endpoint.max_message_bytes, returns_long_messages=True)
         self._inbox = Inbox()
@@ -97,6 +106,7 @@ class Connection(TcpConnection):
         self.opened_ns = self._endpoint.clock_ns()
         self._endpoint.connection_opened(self)
 
+    @native.twin
     @reports_disk_errors
     def data_received(self, data: bytes) -> None:
         if self._is_over:
@@ -174,6 +184,7 @@ class Connection(TcpConnection):
 
     # ---- writing ----
 
+    @native.twin
     def flush(self, now_ns: int) -> None:
         """Write what the session has to send, a piece in each turn of the loop and only as fast as
         the client reads."""
@@ -188,12 +199,15 @@ class Connection(TcpConnection):
         # The transport reports a full buffer a turn later than we can see it.
         limit = self._endpoint.write_buffer_bytes
         if session.is_behind or transport.get_write_buffer_size() > limit:
-            self._writes_later = True
-            self._endpoint.call_soon(self._write_on)
+            self._write_later()
 
     def _write(self, transport: asyncio.Transport, data: bytes, now_ns: int) -> None:
         """A test exchange replaces this with its faults."""
         transport.write(data)
+
+    def _write_later(self) -> None:
+        self._writes_later = True
+        self._endpoint.call_soon(self._write_on)
 
     def _write_on(self) -> None:
         self._writes_later = False

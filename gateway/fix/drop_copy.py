@@ -77,6 +77,7 @@ class DropCopy(OrderEntry):
     """All drop copy sessions of one gateway. They submit no commands."""
 
     _reporter = staticmethod(copied_message)
+    _core_reads = False
 
     def _owners(self, client: FixSessionSettings) -> tuple[str, ...]:
         """The trading sessions that it watches."""

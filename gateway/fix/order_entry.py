@@ -5,6 +5,7 @@
 
 The compiled core does the same for most orders and reports, many in one call: _take_frequent() and
 _report_frequent(). It stops at a message or event that it does not know, and continues behind it.
+The methods marked `native.twin` run in C altogether while nothing unusual happens.
 
 Exactly once, in: a command carries the MsgSeqNum it came with, and the replicated state remembers
 the highest of each session. After a crash the next number expected from a client is one above the
@@ -136,9 +137,16 @@ _OUTAGE_NEWS: Final = {
 class OrderEntry(BaseOrderEntry[FixGatewaySettings]):
     """All FIX sessions of one gateway."""
 
+    __slots__ = (
+        "_audience", "_periods", "_report_templates", "_stalled", "_waiting", "counters",
+        "sessions",
+    )  # fmt: skip
+
     clients_field = "sessions"
     needs_all_past_events = False
     _reporter: Reporter = staticmethod(application_message)
+    _core_reads = _core_writes = True
+    """See Connection. False in a subclass that changes what the twins do."""
 
     def _load(self) -> None:
         """Open the stores. Raises StoreError when one of them cannot be used."""
@@ -455,6 +463,7 @@ class OrderEntry(BaseOrderEntry[FixGatewaySettings]):
             session.set_version(session.fix.dictionary.name)  # a report before any Logon decides
         session.fix.send(msg_type, body, sending_time, event_seq, answered_seq)
 
+    @native.twin
     def _flush(self, session: ClientSession, now_ns: int) -> None:
         """Write this turn's messages to the store, then to the connection."""
         store = session.store
@@ -587,8 +596,9 @@ class OrderEntry(BaseOrderEntry[FixGatewaySettings]):
             # The cluster has forgotten the earlier numbers. The store must record that before an
             # order with a new number becomes a command.
             session.set_numbering(session.store.numbering._replace(reset_pending=False))
-        if session.connection is not None:
-            session.connection.is_logged_on = True
+        if (connection := session.connection) is not None:
+            connection.is_logged_on = True
+            connection.core_reads, connection.core_writes = self._core_reads, self._core_writes
         fix, logon = session.fix, session.fix.logon
         assert logon is not None, f"{session.settings.comp_id} is opening without a Logon"
         version, problem = version_of(logon), None
@@ -650,6 +660,7 @@ class OrderEntry(BaseOrderEntry[FixGatewaySettings]):
 
     # ---- events ----
 
+    @native.twin
     def on_batch(self, batch: EventBatch) -> None:
         """Take events from the cluster: number, store and send the reports."""
         if self.is_abandoned:
@@ -661,7 +672,7 @@ class OrderEntry(BaseOrderEntry[FixGatewaySettings]):
         touched: dict[ClientSession, None] = {}
         for session, events in events_by_reader(batch.events, self._audience).items():
             touched[session] = None
-            self._on_events(session, events, batch.time_ns, now_ns)
+            self._on_events(session, events, 0, batch.time_ns, now_ns)
         self.last_event_seq = batch.last_event_seq
         for session in list(self._waiting):
             touched[session] = None
@@ -673,10 +684,10 @@ class OrderEntry(BaseOrderEntry[FixGatewaySettings]):
             self._resume_stalled()
 
     def _on_events(
-        self, session: ClientSession, events: Numbered, time_ns: int, now_ns: int
+        self, session: ClientSession, events: Numbered, place: int, time_ns: int, now_ns: int
     ) -> None:
-        """Process the events of a session that happened at `time_ns`."""
-        place, count, times = 0, len(events), None
+        """Process the events of a session from index `place` on, which happened at `time_ns`."""
+        count, times = len(events), None
         while (place := self._report_frequent(session, events, place, time_ns, now_ns)) < count:
             event_seq, event = events[place]
             times = times or self._times(time_ns, now_ns)
@@ -691,6 +702,7 @@ class OrderEntry(BaseOrderEntry[FixGatewaySettings]):
     def _times(self, time_ns: int, now_ns: int) -> Times:
         return Times(format_utc_timestamp(now_ns), self._transact_times.format(time_ns))
 
+    @native.twin
     def _report_frequent(
         self, session: ClientSession, events: Numbered, place: int, time_ns: int, now_ns: int
     ) -> int:
@@ -759,6 +771,7 @@ class OrderEntry(BaseOrderEntry[FixGatewaySettings]):
             times = Times(format_utc_timestamp(now_ns), transact_time)
             self._on_event(session, event_seq, event, times)
 
+    @native.twin
     def _on_answered(self, session: ClientSession, answered: int, now_ns: int) -> None:
         """The cluster has applied all commands up to number `answered`."""
         first_received_ns = session.unanswered.answer(answered)

@@ -73,7 +73,7 @@ class FixGateway(SessionGateway[FixGatewaySettings]):
     def _open_order_entry(self, loop: asyncio.AbstractEventLoop) -> OrderEntry:
         self._fix = order_entry = self._order_entry_class(
             self.settings,
-            clock_ns=system.time_ns,
+            clock_ns=system.current().time_ns,
             call_soon=loop.call_soon,
             run_aside=self._threads.run_aside,
             observe_latency_s=self._metrics.observe_latency_s,

@@ -78,6 +78,11 @@ def check_positions(path: Path) -> int:
 class ClientSession:
     """One user's messages of the day and current connection."""
 
+    __slots__ = (
+        "__dict__", "connection", "day", "event_seq", "has_changed", "is_disabled", "is_partial",
+        "outbound", "room_while_waiting", "stream", "templates",
+    )  # fmt: skip
+
     def __init__(self, settings: OuchUserSettings, directory: Path, saved: SavedSession) -> None:
         """Continue from `saved`. Raises StreamLost if its messages are missing."""
         self.configure(settings)

@@ -111,6 +111,12 @@ class Connection(TcpConnection):
     most one socket read is buffered.
     """
 
+    __slots__ = (
+        "_gateway", "_inbox", "_is_catching_up", "_is_reading_paused", "_is_turn_scheduled",
+        "_next", "_problem", "_raw", "_reader", "_sent_ns", "_stream", "last_received_ns", "state",
+        "username",
+    )  # fmt: skip
+
     def __init__(self, gateway: Gateway) -> None:
         self.state = ConnectionState.CONNECTED
         self.username = ""
@@ -160,6 +166,7 @@ class Connection(TcpConnection):
         self.since_ns = self.last_received_ns = self._sent_ns = self._gateway.clock_ns()
         self._gateway.connection_opened(self)
 
+    @native.twin
     @reports_disk_errors
     def data_received(self, data: bytes) -> None:
         if self.state is ConnectionState.CLOSING:
@@ -303,14 +310,18 @@ class Connection(TcpConnection):
         self._is_catching_up = True
         self._catch_up_soon()
 
+    @native.twin
     def write_new(self, packets: bytes, count: int) -> None:
         """Send `packets`, the `count` messages just appended to the stream."""
         if self._is_catching_up or self.transport is None or self._stream is None:
             return
         self._next += count
         self._write(packets)
+        self._check_buffer(self.transport)
+
+    def _check_buffer(self, transport: asyncio.Transport) -> None:
         limit = self._gateway.settings.write_buffer_bytes
-        if self.transport.get_write_buffer_size() > limit and not self._is_catching_up:
+        if transport.get_write_buffer_size() > limit and not self._is_catching_up:
             # The transport reports a full buffer one turn late.
             self._is_catching_up = True
             self._catch_up_soon()

@@ -90,6 +90,10 @@ _PARTIAL = (
 class OuchOrderEntry(BaseOrderEntry[OuchGatewaySettings]):
     """All OUCH sessions of one gateway. Its clock is only for limits and latencies."""
 
+    __slots__ = (
+        "_audience", "_days", "_opening", "_stalled", "_unanswered", "counters", "sessions",
+    )  # fmt: skip
+
     clients_field = "users"
     needs_all_past_events = True
 
@@ -520,6 +524,7 @@ class OuchOrderEntry(BaseOrderEntry[OuchGatewaySettings]):
 
     # ---- events ----
 
+    @native.twin
     def on_batch(self, batch: EventBatch) -> None:
         """Take events from the cluster: number their messages, and send them."""
         if self.is_abandoned:
@@ -529,15 +534,16 @@ class OuchOrderEntry(BaseOrderEntry[OuchGatewaySettings]):
         timestamp = batch.time_ns % NS_PER_DAY
         for session, events in events_by_reader(batch.events, self._audience).items():
             if not session.is_disabled:
-                first = events.number(0) if type(events) is NumberedEvents else events[0][0]
-                is_new = first > session.event_seq  # false only after a start
-                unsaved = events if is_new else session.unsaved_events(events)
-                self._deliver(session, unsaved, timestamp)
+                self._deliver_unsaved(session, events, timestamp)
         self.last_event_seq = batch.last_event_seq
         self._observe(batch.answered)
+        self._resume_connections(batch.answered)
+
+    def _resume_connections(self, answered: int) -> None:
+        """Continue with those that have waited for an answer, or for room in the queue."""
         for session in list(self._opening):
             if session.opening is None or (
-                batch.answered >= session.opening and session.room_while_waiting is None
+                answered >= session.opening and session.room_while_waiting is None
             ):
                 del self._opening[session]
                 self._opened(session)
@@ -549,6 +555,11 @@ class OuchOrderEntry(BaseOrderEntry[OuchGatewaySettings]):
                 else:
                     connection.drain()
 
+    def _deliver_unsaved(self, session: ClientSession, events: Numbered, timestamp: int) -> None:
+        first = events.number(0) if type(events) is NumberedEvents else events[0][0]
+        is_new = first > session.event_seq  # false only after a start
+        self._deliver(session, events if is_new else session.unsaved_events(events), timestamp)
+
     def _deliver(self, session: ClientSession, events: Numbered, timestamp: int) -> None:
         """Convert a session's next events to messages, number them and send them."""
         session.has_changed = True
@@ -556,7 +567,14 @@ class OuchOrderEntry(BaseOrderEntry[OuchGatewaySettings]):
             # A user that was added on a later day shares the SoupBinTCP session of the others.
             first_seq, first = events[0]
             session.skip_to(self._days.day_of(first_seq) - (first[0] == _TRADING_DAY_STARTED))
-        place, count = 0, len(events)
+        self._convert(session, events, 0, timestamp)
+        self._send(session)
+
+    def _convert(
+        self, session: ClientSession, events: Numbered, place: int, timestamp: int
+    ) -> None:
+        """Add the messages of the events from index `place` on to the session's stream."""
+        count = len(events)
         while place < count and not session.is_disabled:
             if type(events) is NumberedEvents and not session.is_partial:
                 stop = session.outbound.add_frequent(timestamp, session.stream, events, place)
@@ -565,7 +583,6 @@ class OuchOrderEntry(BaseOrderEntry[OuchGatewaySettings]):
             if place < count:
                 self._on_event(session, *events[place], timestamp)
                 place += 1
-        self._send(session)
 
     def _on_event(
         self, session: ClientSession, event_seq: int, event: Event, timestamp: int
@@ -597,6 +614,7 @@ class OuchOrderEntry(BaseOrderEntry[OuchGatewaySettings]):
         if _SESSION_OPENED <= event[0] <= _SESSION_REFUSED:
             self._holder_changed(session, event)
 
+    @native.twin
     def _send(self, session: ClientSession) -> None:
         """Write a session's new messages to its stream, and send them to its client."""
         packets, count = session.stream.flush()

@@ -233,6 +233,8 @@ _CODES: Final = bytes(
 class Outbound:
     """One session. Memory: name and terms of its live orders, about 150 bytes each."""
 
+    __slots__ = ("_orders", "has_begun")
+
     def __init__(self, orders: dict[str, bytes] | None = None, has_begun: bool = False) -> None:
         """`orders` are the live orders from the previous day or an earlier process."""
         self._orders: dict[str, bytes] | native.core.OuchOrders = (
@@ -267,6 +269,7 @@ class Outbound:
         make = _MAKERS.get(event[0])
         return None if make is None else make(self, event, timestamp)
 
+    @native.twin
     def add_frequent(
         self, timestamp: int, stream: MessageStream, events: NumberedEvents, place: int
     ) -> int:

@@ -26,7 +26,7 @@ class OuchGateway(SessionGateway[OuchGatewaySettings]):
     def _open_order_entry(self, loop: asyncio.AbstractEventLoop) -> OuchOrderEntry:
         self._ouch = order_entry = OuchOrderEntry(
             self.settings,
-            clock_ns=system.monotonic_ns,  # messages carry the time of their events
+            clock_ns=system.current().monotonic_ns,  # messages carry the time of their events
             call_soon=loop.call_soon,
             run_aside=self._threads.run_aside,
             observe_latency_s=self._metrics.observe_latency_s,

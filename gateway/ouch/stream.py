@@ -16,6 +16,7 @@ from typing import TypeAlias
 
 from crc32c import crc32c
 
+import native
 from cluster.storage.disk import RealDiskFile
 from protocols.soupbintcp import HEADER_LENGTH, encode_sequenced_data
 
@@ -37,6 +38,11 @@ class StreamLost(Exception):
 
 class MessageStream:
     """Appended to as events arrive, read by lagging clients. Memory: 8 bytes per message."""
+
+    __slots__ = (
+        "__dict__", "_checksum", "_ends", "_files", "_handed_over", "_new", "_size",
+        "_written_count",
+    )  # fmt: skip
 
     def __init__(self, path: Path, saved: SavedStream | None = None) -> None:
         """Create a new file, or continue a saved one. Raises OSError if the file cannot be created,
@@ -105,6 +111,7 @@ class MessageStream:
         self._new.append(packets)
         self._ends.frombytes(ends)
 
+    @native.twin
     def flush(self) -> tuple[bytes, int]:
         """Write the new messages. Returns them as SoupBinTCP packets, and their number. Raises
         OSError on a full disk."""
@@ -118,9 +125,12 @@ class MessageStream:
         self._size = end = self._size + len(packets)
         assert end == self._offset(total), "a packet is header and message"
         if end - self._handed_over >= _WRITE_BACK_BYTES:
-            self._content.begin_write_back(self._handed_over, _WRITE_BACK_BYTES)
-            self._handed_over += _WRITE_BACK_BYTES
+            self._write_back()
         return packets, count
+
+    def _write_back(self) -> None:
+        self._content.begin_write_back(self._handed_over, _WRITE_BACK_BYTES)
+        self._handed_over += _WRITE_BACK_BYTES
 
     def read(self, first: int) -> tuple[bytes, int]:
         """Packets from message `first` (1 .. count) on, about PIECE_BYTES of them and at least one;

@@ -209,19 +209,14 @@ static PyObject *events_frame(Events *self, PyObject *args)
     return frame;
 }
 
-/* [kind, time, last number, answered, [number, event, number, event ...]] */
-static PyObject *events_of_frame(PyTypeObject *type, PyObject *args)
+Events *read_event_frame(PyTypeObject *type, Text body, EventFrame *frame)
 {
-    PyObject *body;
-    unsigned long long kind;
-    if (!PyArg_ParseTuple(args, "SK", &body, &kind))
+    Reader reader = reader_of(body);
+    if (read_array(&reader) != EVENT_FRAME_FIELDS || read_unsigned(&reader) != frame->kind)
         return NULL;
-    Reader reader = reader_of(text_of_bytes(body));
-    if (read_array(&reader) != 5 || read_unsigned(&reader) != kind)
-        Py_RETURN_NONE;
-    unsigned long long time_ns = read_unsigned(&reader);
-    unsigned long long last_number = read_unsigned(&reader);
-    unsigned long long answered = read_unsigned(&reader);
+    frame->time_ns = read_unsigned(&reader);
+    frame->last_event_seq = read_unsigned(&reader);
+    frame->answered = read_unsigned(&reader);
     size_t items = read_array(&reader);
     Events *events = new_events(type);
     RESERVE(events->bytes, events->room, (size_t)(reader.end - reader.at));
@@ -231,11 +226,22 @@ static PyObject *events_of_frame(PyTypeObject *type, PyObject *args)
         if (!reader.failed)
             add_numbered_event(events, number, event);
     }
-    if (reader.failed || items % 2 || reader.at != reader.end) {
-        Py_DECREF(events);
+    if (reader.failed || items % 2 || reader.at != reader.end)
+        Py_CLEAR(events);
+    return events;
+}
+
+static PyObject *events_of_frame(PyTypeObject *type, PyObject *args)
+{
+    PyObject *body;
+    EventFrame frame;
+    if (!PyArg_ParseTuple(args, "SK", &body, &frame.kind))
+        return NULL;
+    Events *events = read_event_frame(type, text_of_bytes(body), &frame);
+    if (events == NULL)
         Py_RETURN_NONE;
-    }
-    return Py_BuildValue("KKKKN", kind, time_ns, last_number, answered, events);
+    return Py_BuildValue("KKKKN", frame.kind, frame.time_ns, frame.last_event_seq, frame.answered,
+                         events);
 }
 
 // clang-format off

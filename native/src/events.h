@@ -15,6 +15,17 @@ typedef struct {
 
 extern PyTypeObject EventsType;
 
+/* A frame is [kind, time, last number, answered, [number, event, number, event ...]]. */
+typedef struct {
+    unsigned long long kind, time_ns, last_event_seq, answered;
+} EventFrame;
+
+enum { EVENT_FRAME_FIELDS = 5 };
+
+/* The events of a frame of the kind `frame->kind`, whose other fields are filled in. NULL, without
+ * an exception, for any other bytes. */
+Events *read_event_frame(PyTypeObject *class, Text body, EventFrame *frame);
+
 /* Where to write the next event, of `most` bytes at most. */
 static inline uint8_t *begin_event(Events *events, size_t most)
 {

@@ -65,16 +65,23 @@ static bool has_right_trailer(Text frame)
     return memcmp(frame.at + frame.size - sizeof expected, expected, sizeof expected) == 0;
 }
 
+Py_ssize_t skip_frames(Text *data, Py_ssize_t longest)
+{
+    for (Py_ssize_t count = 0;; count++) {
+        Text frame = {data->at, frame_size(*data)};
+        if (frame.size == 0 || (Py_ssize_t)frame.size > longest || !has_right_trailer(frame))
+            return count;
+        *data = text_behind(*data, frame.size);
+    }
+}
+
 PyObject *fix_frames(PyObject *Py_UNUSED(module), PyObject *args)
 {
     PyObject *data;
-    Py_ssize_t start, longest, count = 0;
+    Py_ssize_t start, longest;
     if (!PyArg_ParseTuple(args, "Snn", &data, &start, &longest))
         return NULL;
-    for (;; count++) {
-        Text rest = slice_of(data, start, PY_SSIZE_T_MAX), frame = {rest.at, frame_size(rest)};
-        if (frame.size == 0 || (Py_ssize_t)frame.size > longest || !has_right_trailer(frame))
-            return Py_BuildValue("nn", start, count);
-        start += (Py_ssize_t)frame.size;
-    }
+    Text all = slice_of(data, start, PY_SSIZE_T_MAX), rest = all;
+    Py_ssize_t count = skip_frames(&rest, longest);
+    return Py_BuildValue("nn", start + (rest.at - all.at), count);
 }

@@ -117,14 +117,6 @@ static uint8_t *write_body(uint8_t *at, const uint8_t *end, const Template *temp
     return at;
 }
 
-/* The state of a session (ClientSession.report_frequent), and what has been made for it. */
-typedef struct {
-    Text begin, comp_ids, sending_time;
-    unsigned long long next_out, last_event_seq, store_size;
-    Py_ssize_t room; /* messages that may still go to the socket */
-    Output records, offsets, frames;
-} Outlet;
-
 /* protocols.fix.FixEncoder.encode. The first byte of `body` is the MsgType. */
 static uint8_t *write_frame(uint8_t *start, const Outlet *outlet, Text body)
 {
@@ -174,6 +166,23 @@ static bool report(Outlet *outlet, Templates *templates, Text event, uint64_t ev
     return true;
 }
 
+Py_ssize_t report_fix(Outlet *outlet, Templates *templates, const Events *events, Py_ssize_t place,
+                      uint64_t time_ns, uint64_t now_ns)
+{
+    uint8_t times[2][LONGEST_VALUE];
+    Text transact_time = text_between(times[0], write_timestamp(times[0], time_ns));
+    outlet->sending_time = text_between(times[1], write_timestamp(times[1], now_ns));
+    size_t expected = expected_events(events, place);
+    outlet->records.expected = outlet->frames.expected = expected * USUAL_RECORD;
+    outlet->offsets.expected = expected * sizeof(uint64_t);
+    while ((size_t)place < events->count &&
+           report(outlet, templates, events_between(events, (size_t)place, (size_t)place + 1),
+                  events->numbers[place], transact_time))
+        place++;
+    outlet->sending_time = NO_TEXT;
+    return place;
+}
+
 PyObject *fix_reports(PyObject *Py_UNUSED(module), PyObject *args)
 {
     Templates *templates;
@@ -186,16 +195,7 @@ PyObject *fix_reports(PyObject *Py_UNUSED(module), PyObject *args)
                           &outlet.comp_ids, &outlet.last_event_seq, &outlet.next_out,
                           &outlet.store_size, &outlet.room))
         return NULL;
-    uint8_t times[2][LONGEST_VALUE];
-    Text transact_time = text_between(times[0], write_timestamp(times[0], time_ns));
-    outlet.sending_time = text_between(times[1], write_timestamp(times[1], now_ns));
-    size_t expected = expected_events(events, place);
-    outlet.records.expected = outlet.frames.expected = expected * USUAL_RECORD;
-    outlet.offsets.expected = expected * sizeof(uint64_t);
-    while ((size_t)place < events->count &&
-           report(&outlet, templates, events_between(events, (size_t)place, (size_t)place + 1),
-                  events->numbers[place], transact_time))
-        place++;
+    place = report_fix(&outlet, templates, events, place, time_ns, now_ns);
     PyObject *made =
         Py_BuildValue("nKNNN", place, outlet.last_event_seq, finish_output(&outlet.records),
                       finish_output(&outlet.offsets), finish_output(&outlet.frames));

@@ -135,13 +135,6 @@ static bool take_apart(Message *message, Rules rules, uint8_t *memo)
 
 /* --- messages --------------------------------------------------------------------------------- */
 
-/* gateway.fix.session_layer.session.Allowance */
-typedef struct {
-    unsigned long long next_in;
-    long long earliest_ns, latest_ns;
-    Py_ssize_t orders, cancels;
-} Allowance;
-
 /* How many messages of the type of a frame are still allowed. NULL for other types. */
 static Py_ssize_t *left_for(Text frame, Allowance *allowance)
 {
@@ -165,39 +158,49 @@ static bool is_expected(const Message *message, const Allowance *allowance)
            sent_ns >= allowance->earliest_ns && sent_ns <= allowance->latest_ns;
 }
 
+Py_ssize_t translate_fix(Templates *templates, Text table, Text *data, Py_ssize_t most,
+                         Allowance *allowance, Output *commands)
+{
+    Rules rules = {(const Rule *)table.at, table.size / sizeof(Rule)};
+    Message message;
+    uint8_t memo[LONGEST_FIX_MEMO];
+    Py_ssize_t count = 0;
+    for (; count < most; count++, allowance->next_in++) {
+        Text frame = {data->at, frame_size(*data)};
+        Py_ssize_t *left = frame.size ? left_for(frame, allowance) : NULL;
+        begin_message(&message, frame);
+        if (left == NULL || *left <= 0 || !take_apart(&message, rules, memo) ||
+            !is_expected(&message, allowance))
+            break;
+        const Template *template = find_template(templates, &message);
+        if (template == NULL)
+            break;
+        write_command(commands, template, &message);
+        *data = text_behind(*data, frame.size);
+        --*left;
+    }
+    return count;
+}
+
 PyObject *fix_commands(PyObject *Py_UNUSED(module), PyObject *args)
 {
     Templates *templates;
     PyObject *table, *data;
-    Py_ssize_t start, stop, most, count = 0;
+    Py_ssize_t start, stop, most;
     Allowance allowance;
     if (!PyArg_ParseTuple(args, "O!SSnnn(KLLnn)", &TemplatesType, &templates, &table, &data, &start,
                           &stop, &most, &allowance.next_in, &allowance.earliest_ns,
                           &allowance.latest_ns, &allowance.orders, &allowance.cancels))
         return NULL;
-    Rules rules = {(const Rule *)text_of_bytes(table).at, text_of_bytes(table).size / sizeof(Rule)};
-    Output commands = {.expected = slice_of(data, start, stop).size / 2};
+    Text all = slice_of(data, start, stop), rest = all;
+    Output commands = {.expected = all.size / 2};
     Py_ssize_t cancels_before = allowance.cancels;
-    Message message;
-    uint8_t memo[LONGEST_FIX_MEMO];
-    for (; count < most; count++, allowance.next_in++) {
-        Text rest = slice_of(data, start, stop), frame = {rest.at, frame_size(rest)};
-        Py_ssize_t *left = frame.size ? left_for(frame, &allowance) : NULL;
-        begin_message(&message, frame);
-        if (left == NULL || *left <= 0 || !take_apart(&message, rules, memo) ||
-            !is_expected(&message, &allowance))
-            break;
-        const Template *template = find_template(templates, &message);
-        if (template == NULL)
-            break;
-        write_command(&commands, template, &message);
-        start += (Py_ssize_t)frame.size;
-        --*left;
-    }
+    Py_ssize_t count =
+        translate_fix(templates, text_of_bytes(table), &rest, most, &allowance, &commands);
     if (PyErr_Occurred()) {
         Py_XDECREF(commands.bytes);
         return NULL;
     }
-    return Py_BuildValue("nnnN", start, count, cancels_before - allowance.cancels,
-                         finish_output(&commands));
+    return Py_BuildValue("nnnN", start + (rest.at - all.at), count,
+                         cancels_before - allowance.cancels, finish_output(&commands));
 }

@@ -2,7 +2,7 @@
 
 #include "gateways.h"
 
-enum { PAYLOAD_AT = 8, KIND_SENT = 1 };
+enum { PAYLOAD_AT = 8, KIND_SENT = 1, KIND_RECEIVED = 2 };
 
 static uint64_t load_little(const uint8_t *at, int size)
 {
@@ -43,9 +43,9 @@ void prepare_crc32c(void)
     }
 }
 
-static uint32_t crc32c_by_tables(Text text)
+static uint32_t crc32c_by_tables(uint32_t crc, Text text)
 {
-    uint32_t crc = UINT32_MAX;
+    crc = ~crc;
     for (; text.size >= SLICES; text.at += SLICES, text.size -= SLICES) {
         uint32_t before = crc;
         crc = 0;
@@ -61,9 +61,9 @@ static uint32_t crc32c_by_tables(Text text)
 /* The build with sanitizers uses the tables, so that both ways are tested on one machine. */
 #if defined(__x86_64__) && !defined(__SANITIZE_ADDRESS__)
 
-__attribute__((target("sse4.2"))) static uint32_t crc32c_by_processor(Text text)
+__attribute__((target("sse4.2"))) static uint32_t crc32c_by_processor(uint32_t before, Text text)
 {
-    uint64_t crc = UINT32_MAX;
+    uint64_t crc = ~before;
     for (; text.size >= 8; text.at += 8, text.size -= 8)
         crc = __builtin_ia32_crc32di(crc, load_little(text.at, 8));
     for (size_t i = 0; i < text.size; i++)
@@ -76,15 +76,32 @@ __attribute__((target("sse4.2"))) static uint32_t crc32c_by_processor(Text text)
 #define crc32c crc32c_by_tables
 #endif
 
+uint32_t continue_crc32c(uint32_t before, Text text)
+{
+    return crc32c(before, text);
+}
+
 /* --- records ---------------------------------------------------------------------------------- */
+
+/* Write the length and the checksum of a record whose payload stands in its place. */
+static void seal_record(uint8_t *record, const uint8_t *end)
+{
+    Text payload = text_between(record + PAYLOAD_AT, end);
+    store_little(store_little(record, payload.size, 4), crc32c(0, payload), 4);
+}
 
 void write_record_head(uint8_t *record, size_t message_size, uint64_t seq, uint64_t event_seq)
 {
     uint8_t *at = store_little(record + PAYLOAD_AT, KIND_SENT, 1);
     at = store_little(store_little(at, seq, 8), event_seq, 8);
     at = store_little(store_little(at, 0, 8), false, 1); /* answered_seq, is_admin */
-    Text payload = text_between(record + PAYLOAD_AT, at + message_size);
-    store_little(store_little(record, payload.size, 4), crc32c(payload), 4);
+    seal_record(record, at + message_size);
+}
+
+void write_received_record(uint8_t *record, uint64_t through_seq)
+{
+    uint8_t *at = store_little(record + PAYLOAD_AT, KIND_RECEIVED, 1);
+    seal_record(record, store_little(at, through_seq, 8));
 }
 
 /* records.payload_at */
@@ -93,7 +110,7 @@ static Text payload_of(Text record)
     if (record.size <= PAYLOAD_AT || load_little(record.at, 4) > record.size - PAYLOAD_AT)
         return NO_TEXT;
     Text payload = {record.at + PAYLOAD_AT, load_little(record.at, 4)};
-    return crc32c(payload) == load_little(record.at + 4, 4) ? payload : NO_TEXT;
+    return crc32c(0, payload) == load_little(record.at + 4, 4) ? payload : NO_TEXT;
 }
 
 /* SessionStore.read_frames */

@@ -1,7 +1,7 @@
 #include "gateways.h"
 
 #include "fix_store.h"
-#include "ouch_orders.h"
+#include "twins.h"
 
 int numbered_events(PyObject *object, void *events)
 {
@@ -36,6 +36,7 @@ bool add_gateways(PyObject *module)
 {
     prepare_crc32c();
     return PyModule_AddFunctions(module, functions) == 0 &&
+           PyModule_AddType(module, &TwinType) == 0 &&
            PyModule_AddType(module, &TemplatesType) == 0 &&
            PyModule_AddType(module, &OuchOrdersType) == 0;
 }

@@ -5,6 +5,7 @@
 #pragma once
 
 #include "events.h"
+#include "ouch_orders.h"
 #include "templates.h"
 
 PyObject *fix_frames(PyObject *module, PyObject *args);
@@ -15,7 +16,47 @@ PyObject *fix_stored_frames(PyObject *module, PyObject *args);
 PyObject *ouch_commands(PyObject *module, PyObject *args);
 PyObject *ouch_answers(PyObject *module, PyObject *args);
 
-/* Add these functions and their types to the module. */
+/* The same work on C values, for these functions and for the twins (twins.h). Python's `learn` may
+ * raise an exception in those that take templates. */
+
+/* gateway.fix.session_layer.session.Allowance */
+typedef struct {
+    unsigned long long next_in;
+    long long earliest_ns, latest_ns;
+    Py_ssize_t orders, cancels;
+} Allowance;
+
+/* The state of a session (ClientSession.report_frequent), and what has been made for it. */
+typedef struct {
+    Text begin, comp_ids, sending_time;
+    unsigned long long next_out, last_event_seq, store_size;
+    Py_ssize_t room; /* messages that may still go to the socket */
+    Output records, offsets, frames;
+} Outlet;
+
+/* The same for an OUCH session (Outbound.add_frequent). */
+typedef struct {
+    Text codes;
+    OuchOrders *orders;
+    unsigned long long time_ns, message_bytes;
+    Output packets, ends;
+} Answers;
+
+/* Both remove at most `most` requests from the start of `data`, and return their number. */
+Py_ssize_t translate_fix(Templates *templates, Text rules, Text *data, Py_ssize_t most,
+                         Allowance *allowance, Output *commands);
+Py_ssize_t translate_ouch(Templates *templates, Text *data, Py_ssize_t most, size_t longest,
+                          uint64_t days_before, Output *commands);
+
+/* Both return the place at which they have stopped. */
+Py_ssize_t report_fix(Outlet *outlet, Templates *templates, const Events *events, Py_ssize_t place,
+                      uint64_t time_ns, uint64_t now_ns);
+Py_ssize_t answer_ouch(Answers *answers, const Events *events, Py_ssize_t place);
+
+/* Whether `codes` has the size of the tables. */
+bool has_codes(const Answers *answers);
+
+/* Add the functions for Python and their types to the module. */
 bool add_gateways(PyObject *module);
 
 /* The bytes from `start` to before `stop`, as far as they exist. */
@@ -29,6 +70,11 @@ static inline Text slice_of(PyObject *bytes, Py_ssize_t start, Py_ssize_t stop)
 static inline Text text_between(const uint8_t *start, const uint8_t *end)
 {
     return (Text){start, (size_t)(end - start)};
+}
+
+static inline Text text_behind(Text text, size_t size)
+{
+    return (Text){text.at + size, text.size - size};
 }
 
 static inline uint8_t *write_text(uint8_t *at, Text text)

@@ -313,24 +313,18 @@ static uint8_t *write_answer(uint8_t *at, const Outbound *outbound, Reader reade
     }
 }
 
-PyObject *ouch_answers(PyObject *Py_UNUSED(module), PyObject *args)
+bool has_codes(const Answers *answers)
 {
-    Events *events;
-    PyObject *codes;
-    Py_ssize_t place;
-    unsigned long long time_ns, message_bytes;
-    Outbound outbound;
-    if (!PyArg_ParseTuple(args, "SO!KO&nK", &codes, &OuchOrdersType, &outbound.orders, &time_ns,
-                          numbered_events, &events, &place, &message_bytes))
-        return NULL;
-    if (text_of_bytes(codes).size != sizeof(Codes))
-        return BROKEN("the codes have %zd bytes, not %zu", PyBytes_GET_SIZE(codes), sizeof(Codes));
-    outbound.codes = (const Codes *)text_of_bytes(codes).at;
-    outbound.time_ns = time_ns;
-    Output packets = {.expected = expected_events(events, place) * USUAL_ANSWER};
-    Output ends = {.expected = expected_events(events, place) * sizeof(uint64_t)};
+    return answers->codes.size == sizeof(Codes);
+}
+
+Py_ssize_t answer_ouch(Answers *answers, const Events *events, Py_ssize_t place)
+{
+    Outbound outbound = {answers->time_ns, (const Codes *)answers->codes.at, answers->orders};
+    answers->packets.expected = expected_events(events, place) * USUAL_ANSWER;
+    answers->ends.expected = expected_events(events, place) * sizeof(uint64_t);
     for (; (size_t)place < events->count; place++) {
-        uint8_t *packet = begin_output(&packets, PACKET_HEAD + LONGEST_ANSWER);
+        uint8_t *packet = begin_output(&answers->packets, PACKET_HEAD + LONGEST_ANSWER);
         uint8_t *message = packet + PACKET_HEAD;
         const uint8_t *end = write_answer(message, &outbound, read_event(events, (size_t)place));
         if (end == NULL)
@@ -339,8 +333,26 @@ PyObject *ouch_answers(PyObject *Py_UNUSED(module), PyObject *args)
             continue;
         /* gateway.ouch.stream.MessageStream.add */
         store_big(store_big(packet, (uint64_t)(end - message) + 1, 2), 'S', 1);
-        end_output(&packets, end);
-        add_array_item(&ends, message_bytes += (uint64_t)(end - message));
+        end_output(&answers->packets, end);
+        add_array_item(&answers->ends, answers->message_bytes += (uint64_t)(end - message));
     }
-    return Py_BuildValue("nNN", place, finish_output(&packets), finish_output(&ends));
+    return place;
+}
+
+PyObject *ouch_answers(PyObject *Py_UNUSED(module), PyObject *args)
+{
+    Events *events;
+    PyObject *codes;
+    Py_ssize_t place;
+    Answers answers = {0};
+    if (!PyArg_ParseTuple(args, "SO!KO&nK", &codes, &OuchOrdersType, &answers.orders,
+                          &answers.time_ns, numbered_events, &events, &place,
+                          &answers.message_bytes))
+        return NULL;
+    answers.codes = text_of_bytes(codes);
+    if (!has_codes(&answers))
+        return BROKEN("the codes have %zu bytes, not %zu", answers.codes.size, sizeof(Codes));
+    place = answer_ouch(&answers, events, place);
+    return Py_BuildValue("nNN", place, finish_output(&answers.packets),
+                         finish_output(&answers.ends));
 }

@@ -125,31 +125,40 @@ static Text first_message(Text data, size_t longest)
     return is_data ? (Text){packet.at + 1, packet.size - 1} : NO_TEXT;
 }
 
-PyObject *ouch_commands(PyObject *Py_UNUSED(module), PyObject *args)
+Py_ssize_t translate_ouch(Templates *templates, Text *data, Py_ssize_t most, size_t longest,
+                          uint64_t days_before, Output *commands)
 {
-    Templates *templates;
-    PyObject *data;
-    Py_ssize_t start, most, longest, count = 0;
-    unsigned long long days_before;
-    if (!PyArg_ParseTuple(args, "O!SnnnK", &TemplatesType, &templates, &data, &start, &most,
-                          &longest, &days_before))
-        return NULL;
-    Output commands = {.expected = slice_of(data, start, PY_SSIZE_T_MAX).size};
     Request request;
+    Py_ssize_t count = 0;
     for (; count < most; count++) {
-        Text bytes = first_message(slice_of(data, start, PY_SSIZE_T_MAX),
-                                   Py_MIN((size_t)longest, LONGEST_MESSAGE));
+        Text bytes = first_message(*data, Py_MIN(longest, LONGEST_MESSAGE));
         if (bytes.size == 0 || !take_apart(&request, bytes, days_before))
             break;
         const Template *template = find_template(templates, &request.message);
         if (template == NULL)
             break;
-        write_command(&commands, template, &request.message);
-        start += (Py_ssize_t)(PACKET_HEAD + bytes.size);
+        write_command(commands, template, &request.message);
+        *data = text_behind(*data, PACKET_HEAD + bytes.size);
     }
+    return count;
+}
+
+PyObject *ouch_commands(PyObject *Py_UNUSED(module), PyObject *args)
+{
+    Templates *templates;
+    PyObject *data;
+    Py_ssize_t start, most, longest;
+    unsigned long long days_before;
+    if (!PyArg_ParseTuple(args, "O!SnnnK", &TemplatesType, &templates, &data, &start, &most,
+                          &longest, &days_before))
+        return NULL;
+    Text all = slice_of(data, start, PY_SSIZE_T_MAX), rest = all;
+    Output commands = {.expected = all.size};
+    Py_ssize_t count =
+        translate_ouch(templates, &rest, most, (size_t)longest, days_before, &commands);
     if (PyErr_Occurred()) {
         Py_XDECREF(commands.bytes);
         return NULL;
     }
-    return Py_BuildValue("nnN", start, count, finish_output(&commands));
+    return Py_BuildValue("nnN", start + (rest.at - all.at), count, finish_output(&commands));
 }

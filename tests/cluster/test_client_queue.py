@@ -105,6 +105,7 @@ class Link:
     """A connection of a client to node 1."""
 
     node_id = 1
+    transport = None
 
     def __init__(self):
         self.submitted = []

@@ -27,6 +27,7 @@ class Link:
     """A connection of a client to node 1 that keeps nothing."""
 
     node_id = 1
+    transport = None
 
     def write(self, value):
         pass

@@ -144,9 +144,7 @@ def test_the_length_of_a_packed_array(count: int) -> None:
 
 def test_market_data_knows_when_recent_messages_arrived(monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setattr(arrivals, "DELIVERIES_KEPT", 2)
-    clock = iter(range(1, 100))
-    monkeypatch.setattr(arrivals, "system", type("Clock", (), {"time_ns": lambda: next(clock)}))
-    kept = arrivals.Arrivals()
+    kept = arrivals.Arrivals(iter(range(1, 100)).__next__)
     for first in range(10, 60, 10):
         kept.note(first, 10)
     assert [kept.time_ns(number) for number in (29, 30, 49, 59, 60)] == [None, 3, 4, 5, None]

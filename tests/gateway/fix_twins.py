@@ -18,6 +18,7 @@ from functools import partial
 from pathlib import Path
 from random import Random
 
+from client_twins import give_damaged_frames, scalars
 from fix_damage import report_damaged_events, translate_mutated_requests
 from fix_random import RandomClient, cut, damaged, frame, mutated
 from fix_script import NOWHERE, ScriptTransport
@@ -25,10 +26,12 @@ from support.fake_cluster import START_NS, FakeCluster
 
 import native
 from cluster.client import ConnectionState
+from cluster.traces import ClientTrace
 from gateway.fix.connection import Connection
 from gateway.fix.drop_copy import DropCopy
 from gateway.fix.order_entry import OrderEntry
 from gateway.fix.session_layer.settings import FixGatewaySettings, FixSessionSettings
+from gateway.fix.session_layer.store import SessionStore
 from gateway.ouch.translate import translate
 from oms.commands import CommandKind
 from oms.events import TradingState
@@ -63,6 +66,7 @@ class Side:
         self.counted = Counter()
         """The counters of gateways that were killed."""
         self._soon = deque()
+        self._latencies_s = []
         with core_used(False):
             self.cluster = FakeCluster((*TRADERS, OUCH_USER), clock_ns=lambda: self.now_ns)
         traders = {
@@ -90,7 +94,12 @@ class Side:
         for client in list(self.cluster.clients):
             client.kill()
         self.gateways = [
-            kind(settings, clock_ns=lambda: self.now_ns, call_soon=self._soon.append)
+            kind(
+                settings,
+                clock_ns=lambda: self.now_ns,
+                call_soon=self._soon.append,
+                observe_latency_s=self._latencies_s.append,
+            )
             for kind, settings in self._settings.items()
         ]
         for gateway in self.gateways:
@@ -98,6 +107,7 @@ class Side:
                 "fix-1", {}, on_batch=gateway.on_batch, owners=gateway.owners, keeps_packed=True,
                 from_event_seq=gateway.from_event_seq, max_pending=gateway.queue_capacity,
             )  # fmt: skip
+            client.trace = ClientTrace(one_in=7)
             gateway._send = partial(self._count_report, gateway._send)
             gateway.attach(client)
             client.set_ready()
@@ -169,13 +179,21 @@ class Side:
         counters = {name: n for name, n in self.counters().items() if "compiled" not in name}
         output = {name: bytes(data) for name, data in self.written.items()}
         output["commands"] = bytes(self.cluster.submitted_bytes)
-        for data in (*self.written.values(), self.cluster.submitted_bytes):
+        output["latencies"] = self._latencies_s.copy()
+        for data in (*self.written.values(), self.cluster.submitted_bytes, self._latencies_s):
             data.clear()
         return output | {
             "counters": counters,
             "sessions": [gateway.session_facts() for gateway in self.gateways],
             "reading": {name: each.is_reading for name, each in self.transports.items()},
+            "state": [self._state_of(name) for name in self.written],
+            "traced": [each.number for each in self.cluster.clients[0].trace.under_way][-50:],
         }
+
+    def _state_of(self, name) -> list[dict]:
+        session = self.session(name)
+        parts = (session, session.fix, session.fix._limit, session.fix._cancel_limit, session.store)
+        return [scalars(part, "_file", "_day") for part in (*parts, session.unanswered)]
 
     def stores(self) -> dict:
         return {path.name: path.read_bytes() for path in self.folder.glob("*/*.store")}
@@ -326,6 +344,26 @@ class RandomRun:
             twins.advance(1, 1)
 
 
+def receive_damaged_frames(folder: Path, seed: int, count: int) -> Counter:
+    run = RandomRun(folder / "run", seed, spoiled=0)
+    run.play(8)
+    sides = [Side(folder / name, {}, 0) for name in ("core", "reference")]
+    for side in sides:
+        for name in TRADERS:
+            side.connect(name)
+            side.send(
+                name, [frame(RandomClient(Random(1), int(name[-1]), "FIX.4.4").logon(1, START_NS))]
+            )
+        side.run()
+    gateways = [(side.gateways[0], side.take_output) for side in sides]
+    classes = OrderEntry, SessionStore, Connection
+    counted = give_damaged_frames(gateways, classes, run.events, seed, count)
+    assert_same(sides[0].stores(), sides[1].stores(), "the stores")
+    for side in sides:
+        side.close()
+    return counted
+
+
 def main(first_seed: int, last_seed: int, steps: int) -> None:
     logging.disable()
     totals = defaultdict(Counter)
@@ -335,6 +373,7 @@ def main(first_seed: int, last_seed: int, steps: int) -> None:
             with tempfile.TemporaryDirectory() as folder:
                 run = RandomRun(Path(folder), seed, spoiled)
                 totals["spoiled sessions" if spoiled else "valid sessions"] += run.play(steps)
+                receive_damaged_frames(Path(folder) / "frames", seed, steps)
             totals["single requests"] += translate_mutated_requests(seed, 50 * steps)
             totals["single events"] += report_damaged_events(seed, run.events, 20 * steps)
         except Exception as error:

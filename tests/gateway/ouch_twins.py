@@ -17,6 +17,7 @@ from contextlib import suppress
 from pathlib import Path
 from random import Random
 
+from client_twins import give_damaged_frames, scalars
 from fix_damage import odd_frame
 from fix_random import cut, damaged
 from fix_twins import assert_same, core_used
@@ -58,13 +59,17 @@ class Side:
         self.written = {user: bytearray() for user in USERS}
         self.counters = Counter()
         self._soon = deque()
+        self._latencies_s = []
         settings = ouch_settings(folder, max_pending=max_pending)
         self._settings = dataclasses.replace(settings, users=users)
         self._start()
 
     def _start(self):
         self.gateway = gateway = OuchOrderEntry(
-            self._settings, clock_ns=lambda: START_NS, call_soon=self._soon.append
+            self._settings,
+            clock_ns=lambda: START_NS,
+            call_soon=self._soon.append,
+            observe_latency_s=self._latencies_s.append,
         )
         self._client = self.cluster.client(
             "ouch-1", {}, on_batch=gateway.on_batch, owners=USERS, keeps_packed=True,
@@ -119,11 +124,16 @@ class Side:
         counters = dataclasses.asdict(self.gateway.counters)
         output = {user: bytes(data) for user, data in self.written.items()}
         output["commands"] = bytes(self.cluster.submitted_bytes)
-        for data in (*self.written.values(), self.cluster.submitted_bytes):
+        output["is_timed"] = bool(self._latencies_s)
+        for data in (*self.written.values(), self.cluster.submitted_bytes, self._latencies_s):
             data.clear()
         return output | {
             "counters": [counters[name] for name in ("messages_in", "messages_out", "malformed")],
             "live": [each.outbound.live_orders for each in self.gateway.sessions.values()],
+            "state": [
+                *(scalars(each, "_received_ns", "_problem") for each in self.connections.values()),
+                *(scalars(each) | scalars(each.stream) for each in self.gateway.sessions.values()),
+            ],
         }
 
 
@@ -227,6 +237,25 @@ def answer_damaged_events(folder: Path, seed: int, events: list) -> Counter:
     return counted
 
 
+def receive_damaged_frames(folder: Path, seed: int, count: int) -> Counter:
+    _, events = play(folder / "run", seed, 8, spoiled=0)
+    sides = [Side(folder / name, users_of(2), 20_000) for name in ("core", "reference")]
+    for side in sides:
+        for user in USERS:
+            side.log_in(user)
+    gateways = [(side.gateway, side.take_output) for side in sides]
+    classes = OuchOrderEntry, Outbound, MessageStream, Connection
+    counted = Counter()
+    for part in range(count // 20):
+        counted += give_damaged_frames(gateways, classes, events, seed * count + part, 20)
+        for side in sides:  # an event that has no message disables its session
+            for session in side.gateway.sessions.values():
+                session.is_disabled = False
+    for side in sides:
+        side.stop()
+    return counted
+
+
 def main(first_seed: int, last_seed: int, steps: int) -> None:
     logging.disable()
     totals = defaultdict(Counter)
@@ -238,6 +267,7 @@ def main(first_seed: int, last_seed: int, steps: int) -> None:
                 totals["spoiled sessions" if spoiled else "valid sessions"] += counters
                 totals["single requests"] += translate_spoiled_requests(seed, 50 * steps)
                 totals["single events"] += answer_damaged_events(Path(folder), seed, events)
+                receive_damaged_frames(Path(folder) / "frames", seed, steps)
         except Exception as error:
             error.add_note(f"seed {seed}")
             raise

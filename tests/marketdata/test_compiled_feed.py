@@ -10,8 +10,10 @@ import pytest
 from order_flow import OrderFlow
 
 import native
+from marketdata.arrivals import Arrivals
 from marketdata.depth import MarketDepth
 from marketdata.feed import ItchFeed
+from marketdata.message_store import MessageStore
 from marketdata.receiver import Arbitrator
 from marketdata.trades import TradeTape
 from native.events import PackedEvents
@@ -181,3 +183,20 @@ def test_joined_datagrams_give_the_stream_and_the_counts_of_single_ones(seed):
     assert streams[0] == streams[1]
     assert len(streams[0]) > 100
     assert asdict(ours.counters) == asdict(reference.counters)
+
+
+def test_blocks_are_stored_and_timed_alike(tmp_path, monkeypatch):
+    found = []
+    for is_compiled in (True, False):
+        monkeypatch.setattr(native, "IS_COMPILED", is_compiled)
+        chance, folder = Random(1), tmp_path / str(is_compiled)
+        store, arrivals = MessageStore(folder, "DAY1"), Arrivals(iter(range(1_000)).__next__)
+        for _ in range(100):
+            messages = [chance.randbytes(40)] * chance.choice((0, 1, 2, 256, 257))
+            arrivals.note(store.next_sequence_number, len(messages))
+            store.append(blocks_of(messages))
+        numbers = range(1, store.next_sequence_number + 1, 50)
+        read = [(store.read(number, 2, 1_000), arrivals.time_ns(number)) for number in numbers]
+        store.close()
+        found.append((read, [path.read_bytes() for path in sorted(folder.iterdir())]))
+    assert found[0] == found[1]

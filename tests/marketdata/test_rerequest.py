@@ -15,7 +15,7 @@ from multicast_lab import LOOPBACK, a_lab, a_server, free_lines, losing, run, un
 
 from cluster.settings import Address
 from marketdata.message_store import MessageStore
-from marketdata.receiver import FeedReceiver
+from marketdata.receiver import GATHER_S, FeedReceiver
 from marketdata.rerequest import (
     BURST_S,
     BUSY_SHARE,
@@ -289,5 +289,50 @@ def test_a_receiver_that_pauses_reads_on_later_and_loses_nothing(tmp_path: Path)
             await until(
                 lambda: server.books.receiver.next_sequence_number == lab.position, "every message"
             )
+
+    run(test)
+
+
+def test_a_receiver_gathers_only_while_its_lines_are_busy(tmp_path: Path) -> None:
+    async def test() -> None:
+        async with a_lab(tmp_path) as lab:
+            deliveries: list[list[bytes]] = []
+            receiver = FeedReceiver(
+                lab.lines, on_messages=lambda _, new: deliveries.append(list(new)), gathers=True
+            )
+
+            async def is_read_at_once() -> bool:
+                await until(lambda: receiver.next_sequence_number == lab.position, "all messages")
+                lab.publish(10)
+                await asyncio.sleep(GATHER_S / 100)
+                return receiver.next_sequence_number == lab.position
+
+            await receiver.start()
+            lab.publish(0)
+            assert await is_read_at_once()
+            await lab.publish_many(100)
+            assert receiver.next_sequence_number < lab.position
+            receiver.pause()
+            await asyncio.sleep(3 * GATHER_S)
+            assert receiver.next_sequence_number < lab.position
+            receiver.resume()
+            await lab.publish_many(100)
+            await asyncio.sleep(20 * GATHER_S)
+            assert await is_read_at_once()
+            assert list(itertools.chain(*deliveries)) == lab.all_messages()
+            await receiver.close()
+
+    run(test)
+
+
+def test_a_request_for_messages_that_wait_at_the_lines_is_answered(tmp_path: Path) -> None:
+    async def test() -> None:
+        async with a_lab(tmp_path) as lab, a_server(lab) as server:
+            lab.publish(0)
+            assert server.books.store.next_sequence_number < lab.position
+            request = moldudp64.encode_request(lab.lines.session.encode(), lab.position - 1, 1)
+            answer = server.rerequests.answer(request, LOOPBACK, 1.0)
+            assert answer is not None
+            assert answer.endswith(lab.all_messages()[-1])
 
     run(test)

@@ -74,6 +74,8 @@ class FaultyConnection(Connection):
 class FaultyOrderEntry(OrderEntry):
     """All FIX sessions of one gateway of a test exchange."""
 
+    _core_reads = _core_writes = False
+
     def _load(self) -> None:
         self.takes_faults = False
         """False while the gateway reads the events from before its start, whose faults are over."""

@@ -58,6 +58,8 @@ class SessionSchedule:
 class Periods:
     """Follows a schedule. Between `from_ns` and `until_ns` there is nothing to do."""
 
+    __slots__ = ("_period", "_schedule", "from_ns", "until_ns")
+
     def __init__(self, schedule: SessionSchedule) -> None:
         self.from_ns = self.until_ns = 0
         self._schedule = schedule

@@ -165,6 +165,8 @@ class RateLimit:
     `per_s`, so the result depends only on the arrival times.
     """
 
+    __slots__ = ("_last_ns", "_refused", "_refused_since_ns", "_room", "_room_max", "per_s")
+
     def __init__(self, per_s: int) -> None:
         self.per_s = per_s
         self._room = self._room_max = per_s * NS_PER_SECOND
@@ -222,6 +224,8 @@ class _InboundGap:
     others are requested again. `highest` is the highest number received early, `asked_through` the
     last number requested.
     """
+
+    __slots__ = ("__dict__", "highest")
 
     def __init__(self, max_early: int) -> None:
         self.early: dict[int, _Early] = {}
@@ -286,6 +290,13 @@ class FixSession:
     An acceptor checks every field of what it receives; an initiator trusts the exchange.
     """
 
+    __slots__ = (
+        "__dict__", "_cancel_limit", "_frames", "_gap", "_is_logged_on", "_last_received_ns",
+        "_last_sent_ns", "_limit", "_new_count", "_piece_count", "_resends", "_sent_through",
+        "_test_sent_ns", "_tolerance_ns", "_traffic", "encoder", "is_behind", "next_in", "peer",
+        "state",
+    )  # fmt: skip
+
     def __init__(
         self,
         role: Role,
@@ -326,6 +337,7 @@ class FixSession:
         self._gap = _InboundGap(settings.max_early_messages)
         self._limit = RateLimit(max_messages_per_s)
         self._limits = {kind: RateLimit(max_messages_per_s) for kind in _COUNTED_APART}
+        self._cancel_limit = self._limits[CANCEL]
         self._ignored: LimitIgnored | None = None
         self._heartbeat_ns = 0
         self._last_sent_ns = 0
@@ -335,6 +347,7 @@ class FixSession:
         # Output: new messages come from `_frames`, all others from the store.
         self._frames: list[bytes] = []
         self._new_count = 0  # of new messages; `_frames` has one piece of them at most
+        self._piece_count = _MESSAGES_PER_PIECE  # for the compiled core
         self._is_logged_on = False  # new messages go to the peer
         self._sent_through = 0  # the highest number that went out for the first time
         self._last_seq = 0  # of the Logout that ended the session
@@ -744,7 +757,7 @@ class FixSession:
         orders = cancels = _NO_LIMIT
         if self._limit.per_s:
             orders = self._limit.allowed(received_ns)
-            cancels = self._limits[CANCEL].allowed(received_ns)
+            cancels = self._cancel_limit.allowed(received_ns)
         tolerance_ns = self._tolerance_ns
         return self.next_in, received_ns - tolerance_ns, received_ns + tolerance_ns, orders, cancels
 
@@ -754,7 +767,7 @@ class FixSession:
         self.heard(now_ns)
         if self._limit.per_s:
             self._limit.take_allowed(count - cancels, received_ns)
-            self._limits[CANCEL].take_allowed(cancels, received_ns)
+            self._cancel_limit.take_allowed(cancels, received_ns)
 
     def next_event(self, now_ns: int) -> Event | None:
         """Process early messages whose turn has come, and request any further gap. None: receive()

@@ -150,6 +150,11 @@ class SessionStore:
     while the client is logged on. `size` is that of the file after the next flush.
     """
 
+    __slots__ = (
+        "__dict__", "_file", "_offsets", "_pending", "_sync", "answered", "highest_answered",
+        "last_event_seq", "next_out", "numbering", "received_through", "size",
+    )  # fmt: skip
+
     def __init__(
         self,
         path: Path,
@@ -301,6 +306,7 @@ class SessionStore:
         self._pending.append(payload)
         self.size += RECORD.size + len(payload)
 
+    @native.twin
     def flush(self) -> None:
         """Write all added records to the file, in one go."""
         if not self._pending:
