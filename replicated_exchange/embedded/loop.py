@@ -166,7 +166,7 @@ class EmbeddedLoop(asyncio.SelectorEventLoop):
         """Close all connections of a host, and give it no new ones."""
         host.is_killed = True
         host.hurry()
-        self.break_links(lambda own, _: own is host)
+        self._close_links_of(lambda each: each is host)
         self.resume(host)
 
     async def end(self, host: Host) -> None:
@@ -192,8 +192,13 @@ class EmbeddedLoop(asyncio.SelectorEventLoop):
             for task in ended:
                 if not task.cancelled():
                     task.exception()
-        self.break_links(lambda own, _: is_meant(own))
+        self._close_links_of(is_meant)
         await asyncio.sleep(0)  # a transport closes its socket in the next turn
+
+    def _close_links_of(self, is_meant: Callable[[Host], bool]) -> None:
+        for transport, host in list(self._owners.items()):
+            if is_meant(host):
+                self._abort(transport, host)
 
     def _abort(self, transport: asyncio.Transport, host: Host) -> None:
         if cast(Any, transport)._sock is not None:
