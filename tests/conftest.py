@@ -9,6 +9,7 @@ import os
 import resource
 import signal
 import socket
+import ssl
 import sys
 import time
 import uuid
@@ -25,6 +26,8 @@ from support.child_processes import OWNER, end_leftovers, starts_an_exchange
 from support.stories import Story, rewrite_story
 
 import native
+from cluster.server import tls
+from cluster.settings import TlsSettings
 from exchange.loading import loading
 from oms.calendar import Calendar
 
@@ -265,6 +268,24 @@ def priority_stays() -> Iterator[None]:
     nice, worker = os.nice, os.getpid()
     with pytest.MonkeyPatch.context() as patch:
         patch.setattr(os, "nice", lambda more: nice(0 if os.getpid() == worker else more))
+        yield
+
+
+@pytest.fixture(scope="session", autouse=True)
+def quick_handshakes() -> Iterator[None]:
+    """Clients of the nodes in this process agree on keys with P-256. An embedded exchange makes a
+    thousand connections, and each takes three times as long where OpenSSL prefers P-384. All other
+    clients, all servers and all real processes keep the machine's preference."""
+    usual = tls._context
+
+    def context_of(side: int, files: TlsSettings) -> ssl.SSLContext:
+        context = usual(side, files)
+        if side == ssl.PROTOCOL_TLS_CLIENT:
+            context.set_ecdh_curve("prime256v1")
+        return context
+
+    with pytest.MonkeyPatch.context() as patch:
+        patch.setattr(tls, "_context", context_of)
         yield
 
 
