@@ -43,6 +43,9 @@ HISTORY ?= bench/history.jsonl
 CHAOS_SECONDS ?= 90
 FIND_HEADERS := import os, sys, sysconfig; sys.exit(not os.path.exists(sysconfig.get_path("include") + "/Python.h"))
 HEADERS := import sysconfig; print(sysconfig.get_path("include"))
+ON_ALL_CORES = $(if $(filter -j%,$(MAKEFLAGS)),,-j$(shell getconf _NPROCESSORS_ONLN))
+SANITIZING_CC := cc -std=gnu11 -Og -g -UNDEBUG -fsanitize=address,undefined -fno-sanitize-recover=all -fPIC
+SANITIZED_OBJECTS := $(patsubst native/src/%.c,build/sanitized/objects/%.o,$(wildcard native/src/*.c))
 # This package `native` comes first on the path, also in the processes that a test starts.
 SANITIZED_CORE := build/sanitized/native/core.so
 SANITIZED := LD_PRELOAD=$$(cc -print-file-name=libasan.so) ASAN_OPTIONS=detect_leaks=0 \
@@ -162,6 +165,11 @@ wheels: $(VENV)/.wheels  ## wheelhouse/: Linux on x86-64 and Arm, each Python (n
 demo: $(VENV)/.runtime  ## a real exchange; its leader is killed (KEEP=1: then a live market)
 	$(BIN)/exchange demo $(if $(KEEP),--keep) $(ARGS)
 
+# In a new checkout, each worker would compile all modules and rewrite all assertions for itself.
+.PHONY: .bytecode
+.bytecode: $(VENV)/.test
+	$(PYTEST) --collect-only -qqq
+
 test-quick: $(VENV)/.test  ## the suite for each commit: minutes
 	$(PYTEST) $(WORKERS) -m "$(LOCAL) and (quick or not (slow or long or processes or embedded))" \
 	  --ignore tests/clients --ignore tests/embedded $(ARGS)
@@ -183,9 +191,14 @@ test-compiled: compiled  ## the same tests against an installed wheel
 	$(PYTEST) $(WORKERS) -m "$(LOCAL)" $(TWINNED) $(ARGS)
 
 $(SANITIZED_CORE): $(wildcard native/*.py native/src/*) Makefile | $(BIN)/python .compiler
-	rm -rf build/sanitized && mkdir -p $(@D) && cp native/*.py $(@D)
-	cc -std=gnu11 -O1 -g -UNDEBUG -fsanitize=address,undefined -fno-sanitize-recover=all -shared -fPIC \
-	  -isystem $$($(BIN)/python -c '$(HEADERS)') native/src/*.c -o $@
+	@$(MAKE) --silent $(ON_ALL_CORES) $(SANITIZED_OBJECTS) INCLUDE=$$($(BIN)/python -c '$(HEADERS)')
+	rm -rf $(@D) && mkdir -p $(@D) && cp native/*.py $(@D)
+	@$(SANITIZING_CC) -shared $(SANITIZED_OBJECTS) -o $@
+
+build/sanitized/objects/%.o: native/src/%.c Makefile
+	@mkdir -p $(@D) && $(SANITIZING_CC) -isystem $(INCLUDE) -MMD -MP -c $< -o $@
+
+-include $(SANITIZED_OBJECTS:.o=.d)
 
 # A core that does not load would be replaced by Python, and nothing would be checked.
 .sanitized: $(VENV)/.test $(SANITIZED_CORE)
