@@ -2,6 +2,7 @@
 
 from array import array
 from collections.abc import Callable, Sequence
+from sqlite3 import Connection
 from typing import Any, Self, TypeVar, overload
 
 _Reader = TypeVar("_Reader")
@@ -92,9 +93,9 @@ def are_rows(rows: bytes, width: int, /) -> bool:
 def copy_data(rows: bytes, /) -> bytes:
     """Such rows in the binary format of PostgreSQL's COPY."""
 
-def extend_sqlite(module_path: str | None, /) -> bool:
-    """Give all later connections of SQLite the function insert_rows (native/src/sql_rows.c). The
-    path is that of the module _sqlite3; None if it is built in. False: its library is hidden."""
+def connect_sqlite(module_path: str | None, connect: Callable[[], Connection], /) -> Connection:
+    """Call `connect`. Its connection gets the SQL function run_for_rows (native/src/sql_rows.c), if
+    the core finds the library of the module _sqlite3. The path is None if that is built in."""
 
 class Blocks(Sequence[bytes]):
     """Messages in one buffer, each behind its length (native/src/blocks.h)."""

@@ -11,6 +11,7 @@ import logging
 import os
 import resource
 import signal
+import sys
 from collections.abc import AsyncIterator, Awaitable
 from functools import partial
 from pathlib import Path
@@ -34,7 +35,7 @@ from exchange.config.differences import DIFFERS, differences, zone_warning
 from exchange.config.exposure import check_exposure
 from exchange.config.file import FILE_NAME, Config
 from exchange.config.keys import ConfigError
-from exchange.config.process_table import FIX, NODE, OPERATIONS, OUCH, Process
+from exchange.config.process_table import FIX, NODE, OPERATIONS, OUCH, POST_TRADE, Process
 from exchange.config.sites import check_here
 from exchange.config.warnings import exchange_warnings
 from exchange.loading import loading
@@ -57,6 +58,10 @@ _REOPEN = (signal.SIGHUP, signal.SIGUSR1)
 _POLL_S = 1.0
 _LONGEST_POLL_S = 30.0
 
+
+_THREAD_SWITCH_S = 0.001
+"""A part of the post-trade process waits this long for the GIL after each call of its database,
+while another part computes. Python's 5 ms would let one busy part hold up all others."""
 
 logger = logging.getLogger(__name__)
 
@@ -243,6 +248,8 @@ async def _serve_once(config: Config, process: Process, make: Factory, stop: asy
         # These objects live as long as the service, so the collector can skip them.
         gc.collect()
         gc.freeze()
+        if process.kind is POST_TRADE:
+            sys.setswitchinterval(_THREAD_SWITCH_S)
     comparison = asyncio.create_task(_log_differences(config, process, service))
     try:
         try:

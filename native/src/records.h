@@ -10,7 +10,7 @@ extern PyTypeObject OrderRowsType;
 
 PyObject *count_business(PyObject *module, PyObject *args);
 PyObject *are_rows(PyObject *module, PyObject *args);
-PyObject *extend_sqlite(PyObject *module, PyObject *args);
+PyObject *connect_sqlite(PyObject *module, PyObject *args);
 PyObject *copy_data(PyObject *module, PyObject *rows);
 
 static inline int64_t read_signed(Reader *reader)

@@ -1,5 +1,5 @@
-/* Packed rows go into SQLite and PostgreSQL. The references are `insert` in sqlite.py and
- * postgres.py of posttrade/store. */
+/* Packed rows go into SQLite and PostgreSQL. The references are Sqlite._run and Postgres.insert
+ * in posttrade/store. */
 #include "output.h"
 #include "records.h"
 
@@ -59,7 +59,7 @@ PyObject *copy_data(PyObject *Py_UNUSED(module), PyObject *rows)
 
 /* --- SQLite -----------------------------------------------------------------------------------
  *
- * The connections of Python's module get the SQL function insert_rows. It runs inside one step of
+ * A connection of Python's module gets the SQL function run_for_rows. It runs inside one step of
  * a statement, so other threads have the interpreter meanwhile. It must use the very library that
  * the module uses, so the core looks its functions up there, and is not linked with any. */
 
@@ -127,7 +127,7 @@ static size_t bind_rows(Statement *statement, Reader *reader)
 }
 
 /* Run a statement until the next `rows` rows are used. False: the call has its error. */
-static bool run_for_rows(Call *call, Text sql, Reader *reader, size_t rows)
+static bool run_statement(Call *call, Text sql, Reader *reader, size_t rows)
 {
     Connection *connection = sqlite.context_db_handle(call);
     Statement *statement = NULL;
@@ -149,27 +149,42 @@ static bool run_for_rows(Call *call, Text sql, Reader *reader, size_t rows)
     return code == SQLITE_OK;
 }
 
-/* insert_rows(rows, statement for many rows, how many rows it gets, statement for each other) */
-static void insert_rows(Call *call, int Py_UNUSED(count), Value **values)
+/* run_for_rows(rows, statement for many rows, how many rows it gets, statement for each other) */
+static void run_for_rows(Call *call, int Py_UNUSED(count), Value **values)
 {
     Reader reader = reader_of(text_of_value(values[0]));
     size_t rows = read_array(&reader), first = (size_t)sqlite.value_int(values[2]);
-    if (run_for_rows(call, text_of_value(values[1]), &reader, first))
-        run_for_rows(call, text_of_value(values[3]), &reader, rows - first);
+    if (run_statement(call, text_of_value(values[1]), &reader, first))
+        run_statement(call, text_of_value(values[3]), &reader, rows - first);
 }
 
+static _Thread_local bool is_wanted;
+
+/* SQLite calls this for each new connection of the process. */
 static int add_function(Connection *connection, char **Py_UNUSED(error), const void *Py_UNUSED(api))
 {
-    return sqlite.create_function(connection, "insert_rows", 4, SQLITE_UTF8 | SQLITE_DIRECTONLY,
-                                  NULL, insert_rows, NULL, NULL);
+    if (!is_wanted)
+        return SQLITE_OK;
+    return sqlite.create_function(connection, "run_for_rows", 4, SQLITE_UTF8 | SQLITE_DIRECTONLY,
+                                  NULL, run_for_rows, NULL, NULL);
 }
 
-PyObject *extend_sqlite(PyObject *Py_UNUSED(module), PyObject *args)
+static bool find_sqlite(const char *path)
 {
-    const char *path;
-    if (!PyArg_ParseTuple(args, "z", &path))
-        return NULL;
     void *library = dlopen(path, RTLD_LAZY | RTLD_NOLOAD);
-    bool is_found = library SQLITE_FUNCTIONS(LOOK_UP);
-    return PyBool_FromLong(is_found && sqlite.auto_extension(add_function) == SQLITE_OK);
+    return library SQLITE_FUNCTIONS(LOOK_UP);
+}
+
+PyObject *connect_sqlite(PyObject *Py_UNUSED(module), PyObject *args)
+{
+    static bool is_found;
+    const char *path;
+    PyObject *connect;
+    if (!PyArg_ParseTuple(args, "zO", &path, &connect))
+        return NULL;
+    is_found = is_found || find_sqlite(path);
+    is_wanted = is_found && sqlite.auto_extension(add_function) == SQLITE_OK;
+    PyObject *connection = PyObject_CallNoArgs(connect);
+    is_wanted = false;
+    return connection;
 }

@@ -14,7 +14,7 @@ stand alone, so the recorder frames each date as Nasdaq does:
 from __future__ import annotations
 
 import json
-import struct
+from array import array
 from collections import defaultdict
 from collections.abc import Callable, Iterable, Sequence
 from dataclasses import astuple, dataclass, field
@@ -43,8 +43,6 @@ _STANDING: Final = (_R, _H, _Y, _V)
 """Messages that hold until the next one of their type and instrument, in the opening's order."""
 _OF_THE_NIGHT: Final = (_D, _X, _B, _S, *_STANDING)
 _BUSTS: Final = frozenset({int(EventKind.TRADE_BUSTED)})
-_ARRIVED: Final = struct.Struct("6Q")
-"""A trade in marketdata.trades.BookTrades.arrived."""
 _STATE_AT: Final = 19
 _FIELDS_AT: Final = 11
 _add, _executed, _executed_with_price, _cancel, _delete, _replace, _trade, _cross = map(
@@ -107,6 +105,7 @@ class Recorder:
         self._quoted: dict[int, tuple[int, ...]] = {}
         self._changed: set[int] = set()
         self._arrived = bytearray()
+        """The core appends trades here, as it does to marketdata.trades.BookTrades.arrived."""
         if state:
             self._restore(state)
 
@@ -347,7 +346,8 @@ class Recorder:
         new.messages += messages[start:stop]
         if not self._arrived:
             return
-        for place, _, price, shares, match, _ in _ARRIVED.iter_unpack(self._arrived):
+        values = iter(array("Q", self._arrived))
+        for place, _, price, shares, match, _ in zip(*[values] * 6, strict=True):
             message = messages[place]
             trade = self._time_ns, number + 1 + place - start, price, shares, match, message[0]
             new.trades[self._symbols[message[1] << 8 | message[2]]] += trade

@@ -18,7 +18,6 @@ from posttrade.store.lost_rows import set_aside
 from posttrade.store.schema import Dialect, Table, create_table
 
 CHECKPOINTS_KEPT: Final = 60
-_NAMES_PER_DELETE: Final = 500
 _ACCOUNT, _TIME = (itemgetter(Transfer._fields.index(name)) for name in ("account", "time_ns"))
 
 
@@ -69,9 +68,7 @@ def save_transfers(
 def save_tables(database: Database, changes: Changes) -> None:
     for name, (saved, dropped) in changes.tables.items():
         table = schema.OF_STATE[name]
-        found_by = " AND ".join(f"{column} = ?" for column in table.key)
-        for key in dropped:
-            database.execute(f"DELETE FROM {table.name} WHERE {found_by}", key)
+        database.delete(table, dropped)
         if saved:
             _merge(database, table, _plain(saved))
     for name, rows in changes.records.items():
@@ -90,15 +87,9 @@ def _merge(database: Database, table: Table, rows: Iterable[Row]) -> None:
 
 def save_books(database: Database, books: Sequence[BookChanges]) -> None:
     table = schema.BALANCES
-    delete = f"DELETE FROM {table.name} WHERE kind = ? AND asset = ? AND symbol = ? AND serial = ?"
-    for key, is_whole, amounts in books:
-        if is_whole:
-            database.execute(delete, key)
-        gone = [account for account, amount in amounts.items() if not amount]
-        for start in range(0, len(gone), _NAMES_PER_DELETE):
-            some = gone[start : start + _NAMES_PER_DELETE]
-            among = f"account IN ({', '.join('?' * len(some))})"
-            database.execute(f"{delete} AND {among}", (*key, *some))
+    database.delete(table, [key for key, is_whole, _ in books if is_whole])
+    gone = [(*key, name) for key, _, amounts in books for name, n in amounts.items() if not n]
+    database.delete(table, gone)
     if books:
         rows = (
             (kind, asset, symbol, serial, account, amounts[account])

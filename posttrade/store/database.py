@@ -110,6 +110,10 @@ class Database(ABC):
         clause instead, in which `excluded` is the new row."""
 
     @abstractmethod
+    def delete(self, table: Table, keys: Sequence[Row]) -> None:
+        """Delete the rows whose keys start with one of these, which have the same length."""
+
+    @abstractmethod
     def add_day(self, day: int, latest: int = 0) -> None:
         """Prepare the daily tables for the rows of a day. `latest` is the last day of which rows
         will follow, so that an old day can get the partition of its month at once."""

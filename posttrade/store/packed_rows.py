@@ -10,7 +10,6 @@ import native
 from cluster.codec import pack
 from native.events import count_of, unpack
 from posttrade.store.database import Row
-from posttrade.store.schema import Table
 
 _ROWS_PER_PIECE: Final = 10_000
 
@@ -29,7 +28,7 @@ class PackedRows:
         return iter(rows)
 
 
-def in_pieces(table: Table, rows: Iterable[Row]) -> Iterator[PackedRows | list[Row]]:
+def in_pieces(rows: Iterable[Row], width: int) -> Iterator[PackedRows | list[Row]]:
     """The same rows, packed wherever they have only such values. It needs the core."""
     if isinstance(rows, PackedRows):
         yield rows
@@ -40,4 +39,4 @@ def in_pieces(table: Table, rows: Iterable[Row]) -> Iterator[PackedRows | list[R
             data = pack(some)
         except (TypeError, ValueError, OverflowError):
             data = b""
-        yield PackedRows(data) if native.core.are_rows(data, len(table.columns)) else some
+        yield PackedRows(data) if native.core.are_rows(data, width) else some

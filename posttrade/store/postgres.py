@@ -6,7 +6,7 @@ process: no temporary table, prepared statement, setting, lock or cursor.
 
 from __future__ import annotations
 
-from collections.abc import Iterable, Iterator
+from collections.abc import Iterable, Iterator, Sequence
 from contextlib import contextmanager
 from decimal import Decimal
 from functools import reduce
@@ -115,16 +115,24 @@ class Postgres(Database):
                 copy.write_row(row)
 
     def merge(self, table: Table, rows: Iterable[Row], changes: str) -> None:
-        """Each column is sent as one array."""
-        arrays = ", ".join(f"?::{kind}[]" for kind in table.types)
-        statement = (
-            f"INSERT INTO {table.name} SELECT * FROM unnest({arrays}) "
-            f"ON CONFLICT ({table.key_in(self.dialect)}) DO UPDATE SET {changes}"
+        conflict = f"ON CONFLICT ({table.key_in(self.dialect)}) DO UPDATE SET {changes}"
+        self._with_rows(f"INSERT INTO {table.name}", table.types, rows, conflict)
+
+    def delete(self, table: Table, keys: Sequence[Row]) -> None:
+        names = table.key[: len(keys[0])] if keys else ()
+        types = [table.types[table.columns.index(name)] for name in names]
+        self._with_rows(
+            f"DELETE FROM {table.name} WHERE ({', '.join(names)}) IN (", types, keys, ")"
         )
-        remaining, width = iter(rows), len(table.columns)
+
+    def _with_rows(self, start: str, types: list[str], rows: Iterable[Row], end: str) -> None:
+        """Run a statement around a query for these rows. Each column is sent as one array."""
+        arrays = ", ".join(f"?::{kind}[]" for kind in types)
+        statement = f"{start} SELECT * FROM unnest({arrays}) {end}"
+        remaining, width = iter(rows), len(types)
         while values := reduce(iadd, islice(remaining, _ROWS_PER_MERGE), list[Any]()):
             columns = (values[place::width] for place in range(width))
-            self.execute(statement, list(map(_array, table.types, columns)))
+            self.execute(statement, list(map(_array, types, columns)))
 
     def add_day(self, day: int, latest: int = 0) -> None:
         """Unlike CREATE TABLE ... PARTITION OF, attaching a table does not wait for readers."""

@@ -6,9 +6,9 @@ import _sqlite3
 import shutil
 import sqlite3
 import threading
-from collections.abc import Iterable, Iterator
+from collections.abc import Iterable, Iterator, Sequence
 from contextlib import contextmanager, nullcontext
-from functools import reduce
+from functools import partial, reduce
 from itertools import islice
 from operator import iadd
 from typing import Final
@@ -25,10 +25,7 @@ LOCK_WAIT_S: Final = 10.0
 _ROWS_PER_FETCH: Final = 2_000
 _ROWS_PER_INSERT: Final = 50
 _MANY_ROWS: Final = 500
-"""insert_rows prepares its statements each time. For fewer rows the long one does not pay."""
-_TAKES_PACKED_ROWS: Final = native.IS_COMPILED and native.core.extend_sqlite(
-    getattr(_sqlite3, "__file__", None)
-)
+"""run_for_rows prepares its statements each time. For fewer rows the long one does not pay."""
 _INCREMENTAL: Final = 2
 """The value of auto_vacuum with which a file can shrink in steps."""
 _PAGES_PER_STEP: Final = 2_048
@@ -49,6 +46,26 @@ _WRITER_SETTINGS: Final = (
 _DAMAGED: Final = (sqlite3.SQLITE_CORRUPT, sqlite3.SQLITE_NOTADB)
 
 
+def _connect(address: str, *, writes: bool) -> tuple[sqlite3.Connection, bool]:
+    """Also return whether the connection has the core's function run_for_rows."""
+    connect = partial(
+        sqlite3.connect,
+        address,
+        LOCK_WAIT_S,
+        isolation_level=None,
+        check_same_thread=False,
+        uri=True,
+    )
+    if not (writes and native.IS_COMPILED):
+        return connect(), False
+    db = native.core.connect_sqlite(getattr(_sqlite3, "__file__", None), connect)
+    try:
+        db.execute("SELECT run_for_rows(x'90', '', 0, '')").fetchall()
+    except sqlite3.Error:
+        return db, False
+    return db, True
+
+
 class Sqlite(Database):
     dialect = Dialect.SQLITE
 
@@ -58,9 +75,7 @@ class Sqlite(Database):
             make_folder(location.path.parent)
         address = f"{location.path.absolute().as_uri()}?mode={'rwc' if writes else 'ro'}"
         with self._failures():
-            self._db = sqlite3.connect(
-                address, LOCK_WAIT_S, isolation_level=None, check_same_thread=False, uri=True
-            )
+            self._db, self._takes_packed_rows = _connect(address, writes=writes)
             try:
                 with _OPENING if writes else nullcontext():
                     is_new = writes and not location.path.stat().st_size
@@ -109,24 +124,35 @@ class Sqlite(Database):
         key = table.key_in(self.dialect)
         self._insert(table, rows, f" ON CONFLICT ({key}) DO UPDATE SET {changes}")
 
+    def delete(self, table: Table, keys: Sequence[Row]) -> None:
+        if keys:
+            found_by = " AND ".join(f"{name} = ?" for name in table.key[: len(keys[0])])
+            self._run(keys, len(keys[0]), f"DELETE FROM {table.name} WHERE {found_by}")
+
     def _insert(self, table: Table, rows: Iterable[Row], end: str) -> None:
-        """A statement with many rows takes two thirds of the time of one for each row."""
+        """A statement with many rows takes less time than one for each row."""
         places = f"({', '.join('?' * len(table.columns))})"
         # OR FAIL spares the journal of each statement. A failure ends the whole transaction.
         start = f"INSERT OR FAIL INTO {table.name} VALUES "
         of_many = f"{start}{', '.join([places] * _ROWS_PER_INSERT)}{end}"
-        of_one = f"{start}{places}{end}"
+        self._run(rows, len(table.columns), f"{start}{places}{end}", of_many)
+
+    def _run(self, rows: Iterable[Row], width: int, of_one: str, of_many: str = "") -> None:
+        """Run a statement for each row, or another one for _ROWS_PER_INSERT rows at a time. Each
+        call of SQLite releases the GIL, which a busy thread may then keep for milliseconds."""
         with self._failures():
-            for piece in in_pieces(table, rows) if _TAKES_PACKED_ROWS else [rows]:
-                if _TAKES_PACKED_ROWS and isinstance(piece, PackedRows):
-                    count = len(piece)
+            for piece in in_pieces(rows, width) if self._takes_packed_rows else [rows]:
+                if self._takes_packed_rows and isinstance(piece, PackedRows):
+                    count = len(piece) if of_many else 0
                     in_many = count - count % _ROWS_PER_INSERT if count >= _MANY_ROWS else 0
                     values = piece.data, of_many, in_many, of_one
-                    self._db.execute("SELECT insert_rows(?, ?, ?, ?)", values).fetchall()
+                    self._db.execute("SELECT run_for_rows(?, ?, ?, ?)", values).fetchall()
+                elif of_many:
+                    self._insert_values(iter(piece), of_one, of_many)
                 else:
-                    self._insert_values(iter(piece), of_many, of_one)
+                    self._db.executemany(of_one, piece)
 
-    def _insert_values(self, rows: Iterator[Row], of_many: str, of_one: str) -> None:
+    def _insert_values(self, rows: Iterator[Row], of_one: str, of_many: str) -> None:
         while len(some := list(islice(rows, _ROWS_PER_INSERT))) == _ROWS_PER_INSERT:
             self._db.execute(of_many, reduce(iadd, some, []))
         self._db.executemany(of_one, some)

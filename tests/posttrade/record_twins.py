@@ -155,7 +155,7 @@ def compare_decoders(seed: int, batches: list[ReadBatch]) -> Counter:
 def compare_stores(seed: int, batches: list[ReadBatch], one: Location, other: Location) -> None:
     """Python alone writes `one` at once. The core helps to write `other` in several parts."""
     ends = [0, *sorted(Random(seed).sample(range(1, len(batches)), 3)), len(batches)]
-    with patch.object(sqlite, "_TAKES_PACKED_ROWS", new=False):
+    with patch.object(native, "IS_COMPILED", new=False):
         write(one, batches)
     write(other, *(packed(batches[start:end]) for start, end in pairwise(ends)))
     assert_equal_stores(one, other)
@@ -199,7 +199,7 @@ def compare_wrong_rows(seed: int, steps: int) -> Counter:
     """Rows that the core accepts arrive in SQLite as Python reads them. Others do no harm."""
     chance, counts = Random(seed), Counter()
     plain = [each for each in VALUES if type(each) in (int, str)]
-    with closing(sqlite3.connect(":memory:")) as db:
+    with closing(sqlite._connect(":memory:", writes=True)[0]) as db:
         db.execute("CREATE TABLE t (a, b)")
         statements = "INSERT INTO t VALUES (?, ?), (?, ?)", 2, "INSERT INTO t VALUES (?, ?)"
         for _ in range(steps):
@@ -209,7 +209,7 @@ def compare_wrong_rows(seed: int, steps: int) -> Counter:
             with suppress(ValueError):
                 native.core.copy_data(data)
             with suppress(sqlite3.IntegrityError):
-                db.execute("SELECT insert_rows(?, ?, ?, ?)", (data, *statements))
+                db.execute("SELECT run_for_rows(?, ?, ?, ?)", (data, *statements))
             counts["rows", is_valid := native.core.are_rows(data, 2)] += 1
             with suppress(CodecError):  # msgspec makes no text that is not UTF-8
                 if is_valid and len(rows := unpack(data)) > 1:

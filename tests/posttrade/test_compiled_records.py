@@ -22,10 +22,6 @@ from posttrade.store.mapping import _PACKED_TABLES, Mapper, Memory
 
 pytestmark = pytest.mark.skipif(not native.IS_COMPILED, reason=native.WHY_NOT)
 
-needs_function = pytest.mark.skipif(
-    not sqlite._TAKES_PACKED_ROWS, reason="this Python hides the functions of its SQLite"
-)
-
 
 @pytest.fixture(scope="module")
 def batches():
@@ -38,7 +34,7 @@ def test_the_store_has_the_same_rows(batches, in_sqlite, new_store):
 
 
 def test_packed_rows_reach_a_sqlite_without_the_function(batches, in_sqlite, monkeypatch):
-    monkeypatch.setattr(sqlite, "_TAKES_PACKED_ROWS", False)
+    monkeypatch.setattr(native.core, "connect_sqlite", lambda path, connect: connect())
     twins.compare_stores(3, batches[:100], in_sqlite(), in_sqlite())
 
 
@@ -66,9 +62,18 @@ def test_damaged_input_has_the_same_result_or_is_left_to_python(batches, compare
     assert min(counts.values()) > 20
 
 
-@needs_function
 def test_damaged_rows_are_refused():
+    db, has_function = sqlite._connect(":memory:", writes=True)
+    db.close()
+    if not has_function:
+        pytest.skip("this Python hides the functions of its SQLite")
     assert min(twins.compare_wrong_rows(1, 500).values()) > 20
+
+
+def test_only_a_writer_of_the_store_has_the_function(batches, in_sqlite):
+    location = write(in_sqlite(), batches[:1])
+    with pytest.raises(Unavailable, match="no such function"):
+        select(location, "SELECT run_for_rows(x'90', '', 0, '')")
 
 
 def test_the_business_has_the_same_counts(batches):

@@ -92,6 +92,21 @@ async def test_failures_before_and_after_a_commit_lose_and_double_nothing(seed):
     assert follower.failures > 5
 
 
+@pytest.mark.parametrize(("events", "long_pauses"), [(4, 0), (5, 1)])
+async def test_a_large_write_is_followed_by_the_longer_pause(monkeypatch, events, long_pauses):
+    pauses, consumer = [], Rows()
+    consumer.busy_pause_s = 0.002
+
+    async def pause(_, seconds):
+        pauses.append(seconds)
+
+    monkeypatch.setattr(module, "BUSY_EVENTS", 5)
+    monkeypatch.setattr(module._Waiting, "pause", pause)
+    async with following(consumer, Log(events)):
+        await wait_for(lambda: consumer.rows and len(pauses) > 2, "it has paused", 10)
+    assert pauses.count(0.002) == long_pauses
+
+
 async def test_a_slow_consumer_stops_the_reading_and_is_reported(monkeypatch):
     monkeypatch.setattr(module, "STUCK_S", 0.05)
     free, log = threading.Event(), Log(1_000)
