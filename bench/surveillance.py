@@ -2,8 +2,9 @@
 
     python -m bench.surveillance [--events N] [--accounts N] [--instruments N]
 
-The events come at 50,000 a second of the exchange's time. The CPU time is that of the rules, the
-file of alerts and its checkpoints. It leaves out making the events. The memory is the process's.
+The events come at 50,000 a second of the exchange's time, 20 commands in a log entry. The CPU time
+is that of the rules, the file of alerts and its checkpoints. It leaves out making the events. The
+memory is the process's.
 """
 
 from __future__ import annotations
@@ -12,16 +13,20 @@ import argparse
 import resource
 import sys
 import time
-from collections.abc import Iterator
+from collections.abc import Iterator, Sequence
 from contextlib import closing
-from itertools import count
+from itertools import count, islice
 from pathlib import Path
 from random import Random
 from tempfile import TemporaryDirectory
 from typing import Final
 
+import msgspec
+
+import native
 from cluster.reader import Position, ReadBatch
 from matching.types import BUY, DAY, SELL, TimeInForce
+from native.events import NumberedEvents
 from oms.events import BookingReason, CancelReason, Event, EventKind, Liquidity
 from posttrade.surveillance.writer import AlertWriter
 
@@ -29,6 +34,7 @@ START_NS: Final = 1_799_071_200 * 10**9
 EVENT_NS: Final = 20_000
 PRICE: Final = 50_0000
 ROUNDS: Final = 10
+ENTRY_COMMANDS: Final = 20
 _RECENT: Final = 5_000
 """Cancels and trades choose among so many orders. An order that leaves them rests for good."""
 _MEMOS: Final = (b"", b"", b"F528=P", b"F528=A\x01109=CLIENT")
@@ -93,6 +99,19 @@ def batches_of(commands: Iterator[list[Event]]) -> Iterator[ReadBatch]:
         yield ReadBatch(index, time_ns, numbered, Position(0, 1, event_seq), 0)
 
 
+def packed(events: Sequence[tuple[int, Event]]) -> Sequence[tuple[int, Event]]:
+    """Numbered events as surveillance gets them from its reader: packed, if there is a core."""
+    frame = msgspec.msgpack.encode([1, 0, 0, 0, [part for each in events for part in each]])
+    found = NumberedEvents.of_frame(frame, 1) if native.IS_COMPILED else None
+    return found[-1] if found else events
+
+
+def _entry(batches: Iterator[ReadBatch]) -> ReadBatch:
+    """One log entry with the events of the next commands."""
+    some = list(islice(batches, ENTRY_COMMANDS))
+    return some[-1]._replace(events=packed([each for batch in some for each in batch.events]))
+
+
 def _peak_mib() -> int:
     peak = resource.getrusage(resource.RUSAGE_SELF).ru_maxrss
     return peak >> (20 if sys.platform == "darwin" else 10)
@@ -116,7 +135,7 @@ def main() -> None:
         for part in range(1, ROUNDS + 1):
             before, cpu_s = taken, 0.0
             while taken == before or taken < options.events * part // ROUNDS:
-                some = [next(batches) for _ in range(1_000)]
+                some = [_entry(batches) for _ in range(50)]
                 started_s = time.process_time()
                 writer.write(some)
                 cpu_s += time.process_time() - started_s

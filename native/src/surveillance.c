@@ -32,7 +32,8 @@ PyObject *learn_surveillance(PyObject *Py_UNUSED(module), PyObject *args, PyObje
     for (size_t i = 0; i < Py_ARRAY_LENGTH(kept); i++)
         Py_INCREF(kept[i]);
     found.no_clients = allocated(Py_BuildValue("ss", "", ""));
-    found.frombytes = allocated(PyUnicode_InternFromString("frombytes"));
+    PyObject *array = allocated(PyDict_GetItemString(classes, "array"));
+    found.frombytes = allocated(PyObject_GetAttrString(array, "frombytes"));
     found.values = allocated(PyUnicode_InternFromString("values"));
     learned = found;
     Py_RETURN_NONE;
@@ -53,6 +54,40 @@ void add_to_large(Watch *watch, PyObject **field, wide change)
     Py_DECREF(number);
     if (sum)
         Py_SETREF(*field, sum);
+}
+
+static int prefetch_field(PyObject *field, void *Py_UNUSED(argument))
+{
+    prefetch(field);
+    return 0;
+}
+
+/* An old item is no longer in the processor's cache. It is freed a few calls later, after it and
+ * then its fields have been fetched. */
+static void retire(Watch *watch, PyObject *item)
+{
+    size_t turn = watch->retirements++;
+    PyObject *fetched = watch->retired[(turn + RETIRED_MAX / 2) % RETIRED_MAX];
+    prefetch((char *)item - 16); /* the collector's links */
+    prefetch((char *)item + 48);
+    prefetch((char *)item + 112);
+    if (fetched && Py_TYPE(fetched)->tp_traverse)
+        Py_TYPE(fetched)->tp_traverse(fetched, prefetch_field, NULL);
+    Py_XSETREF(watch->retired[turn % RETIRED_MAX], item);
+}
+
+void keep_latest(Watch *watch, PyObject *list, PyObject *item, Py_ssize_t most)
+{
+    if (PyList_GET_SIZE(list) > most)
+        changed(PyList_SetSlice(list, 0, PyList_GET_SIZE(list) - most, NULL));
+    if (PyList_GET_SIZE(list) < most) {
+        changed(PyList_Append(list, item));
+        return;
+    }
+    PyObject **items = PySequence_Fast_ITEMS(list), *oldest = items[0];
+    memmove(items, items + 1, (size_t)(most - 1) * sizeof *items);
+    items[most - 1] = Py_NewRef(item);
+    retire(watch, oldest);
 }
 
 /* The str of an ASCII name. Recent ones are used again, and Python keeps their hashes. */
@@ -174,6 +209,8 @@ PyObject *watch_events(PyObject *Py_UNUSED(module), PyObject *args)
         (watch.rules = checked(&watch, PyObject_GetAttrString(watch.judge, "rules"))) &&
         (watch.parties = checked(&watch, PyObject_GetAttrString(watch.judge, "parties"))))
         place = take_from(&watch, events, (size_t)start, events_per_cut);
+    for (size_t i = 0; i < RETIRED_MAX; i++)
+        Py_XDECREF(watch.retired[i]);
     Py_XDECREF(watch.memory);
     Py_XDECREF(watch.rules);
     Py_XDECREF(watch.parties);

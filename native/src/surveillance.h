@@ -46,9 +46,9 @@
     X(Fill, account) X(Fill, event_seq) X(Fill, is_buy) X(Fill, is_own) X(Fill, is_taker)          \
     X(Fill, order_id) X(Fill, placed) X(Fill, price_before) X(Fill, quantity) X(Fill, time_ns)     \
     X(Fill, value) X(Fill, volume_before)                                                          \
-    X(Pair, shares) X(Pair, since_ns) X(Pair, since_seq) X(Pair, takers) X(Pair, today)            \
+    X(Pair, reported_turns) X(Pair, shares) X(Pair, since_ns) X(Pair, since_seq) X(Pair, takers) X(Pair, today)            \
     X(Pair, traded_before) X(Pair, trades) X(Pair, turns) X(Pair, unreturned) X(Pair, values)      \
-    X(Washes, bought) X(Washes, count) X(Washes, day_start_ns) X(Washes, shares) X(Washes, trades) \
+    X(Washes, bought) X(Washes, count) X(Washes, day_start_ns) X(Washes, is_reported) X(Washes, shares) X(Washes, trades) \
     X(Washes, washed) X(Washes, washed_shares) X(Washes, washed_value)                             \
     X(Purse, traded)
 
@@ -77,13 +77,15 @@ typedef struct {
 #undef X
     PyObject *attribution, *take_trade, *judge_pair, *take_match;
     PyObject *means, *replace, *reduction;
-    PyObject *no_clients, *frombytes, *values; /* ("", ""), and the names of two methods */
+    PyObject *no_clients, *frombytes, *values; /* ("", ""), array.frombytes, and "values" */
 } Learned;
 
 extern Learned learned;
 
 PyObject *learn_surveillance(PyObject *module, PyObject *args, PyObject *keywords);
 PyObject *watch_events(PyObject *module, PyObject *args);
+
+enum { RETIRED_MAX = 8 };
 
 /* One call of `watch_events`. After an exception the event runs to its end without calls of Python,
  * so no function needs to pass a failure on. */
@@ -92,6 +94,8 @@ typedef struct {
     int64_t time_ns;
     bool fits; /* every number that was read from the memory has had 64 bits at most */
     PyObject *error_type, *error, *traceback;
+    PyObject *retired[RETIRED_MAX]; /* a ring: see `keep_latest` */
+    size_t retirements;
 } Watch;
 
 /* An event about an order: oms.events.OrderFields, and in `rest` the `more` fields of its kind. */
@@ -160,11 +164,14 @@ static inline void changed(int result)
 }
 
 /* Append an item, and remove the oldest ones beyond `most`. */
-static inline void keep_latest(PyObject *list, PyObject *item, Py_ssize_t most)
+void keep_latest(Watch *watch, PyObject *list, PyObject *item, Py_ssize_t most);
+
+/* Hide a new object from the garbage collector, whose visits would cost more than making it.
+ * Instrument.__del__ breaks the cycles of orders and fills. */
+static inline PyObject *untracked(PyObject *object)
 {
-    changed(PyList_Append(list, item));
-    if (PyList_GET_SIZE(list) > most)
-        changed(PyList_SetSlice(list, 0, PyList_GET_SIZE(list) - most, NULL));
+    PyObject_GC_UnTrack(allocated(object));
+    return object;
 }
 
 /* The value of a key, borrowed, or NULL. Many tables are nearly always empty. */

@@ -5,8 +5,8 @@ static void add_to_journal(Watch *watch, PyObject *book, wide event_seq, wide ke
 {
     int64_t entry[] = {(int64_t)event_seq, watch->time_ns, (int64_t)key, (int64_t)shares};
     PyObject *bytes = allocated(PyBytes_FromStringAndSize((const char *)entry, sizeof entry));
-    PyObject *journal = AT(book, Book, journal);
-    returned(checked(watch, PyObject_CallMethodOneArg(journal, learned.frombytes, bytes)));
+    PyObject *arguments[] = {AT(book, Book, journal), bytes};
+    returned(checked(watch, PyObject_Vectorcall(learned.frombytes, arguments, 2, NULL)));
     Py_DECREF(bytes);
 }
 

@@ -140,7 +140,7 @@ static bool improves(Watch *watch, const OrderEvent *event)
 static PyObject *new_placed(Watch *watch, const OrderEvent *event, PyObject *activity,
                             int64_t shown, bool is_own)
 {
-    PyObject *order = allocated(learned.Placed->tp_alloc(learned.Placed, 0));
+    PyObject *order = untracked(learned.Placed->tp_alloc(learned.Placed, 0));
     PUT(order, Placed, activity, activity);
     PUT(order, Placed, order_id, event->order_id);
     PUT(order, Placed, account, event->account);
@@ -187,10 +187,10 @@ static void pull(Watch *watch, PyObject *order, int64_t left, PyObject *means)
     add_to(watch, of_side(AT(activity, Activity, canceled), FLAG(order, Placed, is_buy)), shares);
     ADD(activity, Activity, removed, shares);
     Py_SETREF(AT(order, Placed, pull),
-              allocated(PyTuple_Pack(3, MEMORY(event_seq), MEMORY(time_ns), means)));
+              untracked(PyTuple_Pack(3, MEMORY(event_seq), MEMORY(time_ns), means)));
     show_at_most(watch, order, left);
     if (left == 0) {
-        keep_latest(AT(activity, Activity, pulled), order, PULLED_KEPT);
+        keep_latest(watch, AT(activity, Activity, pulled), order, PULLED_KEPT);
         wide fleeting_ns = RULE(quote_stuffing, QuoteStuffing, fleeting_ms) * MILLISECOND_NS;
         if (watch->time_ns - GET(order, Placed, time_ns) <= fleeting_ns)
             ADD(activity, Activity, fleeting, PyUnicode_GET_LENGTH(means) ? 1 : 2);

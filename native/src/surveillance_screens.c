@@ -169,15 +169,19 @@ bool layer_may_matter(Watch *watch, PyObject *instrument, PyObject *activity)
 bool pair_may_matter(Watch *watch, PyObject *instrument, PyObject *pair, PyObject *one,
                      PyObject *other, bool is_washed)
 {
-    if (is_washed &&
-        100 * GET(AT(pair, Pair, today), Washes, washed_shares) >
-            RULE(wash_trades, WashTrades, volume_percent) * GET(instrument, Instrument, volume))
+    PyObject *today = AT(pair, Pair, today);
+    wide turns = GET(pair, Pair, turns), volume = GET(instrument, Instrument, volume);
+    bool is_reported =
+        FLAG(today, Washes, is_reported) && GET(pair, Pair, reported_turns) == turns + 1;
+    if (is_washed && !is_reported &&
+        100 * GET(today, Washes, washed_shares) >
+            RULE(wash_trades, WashTrades, volume_percent) * volume)
         return true;
     PyObject *before = AT(pair, Pair, traded_before), *shares = AT(pair, Pair, shares);
     wide most = Py_MAX(GET(one, Activity, traded) - VALUE(PyTuple_GET_ITEM(before, 0)),
                        GET(other, Activity, traded) - VALUE(PyTuple_GET_ITEM(before, 1)));
     wide both_ways = VALUE(*of_side(shares, false)) + VALUE(*of_side(shares, true));
-    return GET(pair, Pair, turns) &&
+    return turns &&
            (100 * both_ways >= RULE(wash_trades, WashTrades, matched_percent) * most ||
             100 * both_ways >= RULE(one_sided_losses, OneSidedLosses, share_percent) * most);
 }

@@ -76,7 +76,7 @@ static void find_party(Watch *watch, Execution *side)
 static PyObject *new_fill(Watch *watch, const Execution *side)
 {
     const OrderEvent *event = side->event;
-    PyObject *fill = allocated(learned.Fill->tp_alloc(learned.Fill, 0));
+    PyObject *fill = untracked(learned.Fill->tp_alloc(learned.Fill, 0));
     PUT(fill, Fill, order_id, event->order_id);
     PUT(fill, Fill, account, event->account);
     PUT(fill, Fill, event_seq, MEMORY(event_seq));
@@ -100,6 +100,10 @@ static PyObject *add_fill(Watch *watch, const Execution *side)
     ADD(activity, Activity, executions, 1);
     add_to(watch, is_taker(side) ? &AT(activity, Activity, taken) : &AT(activity, Activity, made),
            side->quantity);
+    for (Py_ssize_t i = 0; i < PyList_GET_SIZE(fills); i++) { /* the screens read them all */
+        prefetch(&AT(PyList_GET_ITEM(fills, i), Fill, is_buy));
+        prefetch(&AT(PyList_GET_ITEM(fills, i), Fill, quantity));
+    }
     PyObject *fill = last_of(fills);
     if (fill && are_equal(AT(fill, Fill, order_id), side->event->order_id) &&
         GET(fill, Fill, time_ns) == watch->time_ns) {
@@ -108,7 +112,7 @@ static PyObject *add_fill(Watch *watch, const Execution *side)
         return fill;
     }
     fill = new_fill(watch, side);
-    keep_latest(fills, fill, FILLS_KEPT);
+    keep_latest(watch, fills, fill, FILLS_KEPT);
     Py_DECREF(fill);
     return fill;
 }
@@ -131,10 +135,10 @@ static void execute(Watch *watch, Execution *side, PyObject *against)
                   against ? against : Py_None);
 }
 
-static void keep_usual(PyObject *list, wide value)
+static void keep_usual(Watch *watch, PyObject *list, wide value)
 {
     PyObject *number = new_number(value);
-    keep_latest(list, number, USUAL_KEPT);
+    keep_latest(watch, list, number, USUAL_KEPT);
     Py_DECREF(number);
 }
 
@@ -146,7 +150,8 @@ static void count_trade(Watch *watch, PyObject *instrument, int64_t quantity, in
     if (change && last_price) {
         wide before = GET(instrument, Instrument, last_change);
         if (change * before < 0)
-            keep_usual(AT(instrument, Instrument, bounces), Py_MIN(Py_ABS(change), Py_ABS(before)));
+            keep_usual(watch, AT(instrument, Instrument, bounces),
+                       Py_MIN(Py_ABS(change), Py_ABS(before)));
         set_number(&AT(instrument, Instrument, last_change), change);
     }
     if (change)
@@ -164,7 +169,7 @@ static PyObject *new_trade(Watch *watch, const Execution *buy, const Execution *
         "((OOOLLOOOOO))", MEMORY(event_seq), MEMORY(time_ns), flag_of(first_buys),
         (long long)buy->quantity, (long long)buy->price, buy->event->account, buy->event->order_id,
         sale->event->account, sale->event->order_id, learned.no_clients));
-    PyObject *trade = allocated(PyTuple_Type.tp_new(learned.Trade, args, NULL));
+    PyObject *trade = untracked(PyTuple_Type.tp_new(learned.Trade, args, NULL));
     Py_DECREF(args);
     return trade;
 }
@@ -189,7 +194,7 @@ static PyObject *returned_by(Watch *watch, PyObject *pair, PyObject *trade)
             return earlier;
         }
     }
-    keep_latest(waiting, trade, TRADES_KEPT);
+    keep_latest(watch, waiting, trade, TRADES_KEPT);
     return NULL;
 }
 
@@ -206,7 +211,7 @@ static bool add_trade(Watch *watch, PyObject *pair, PyObject *trade, bool is_one
     ADD(today, Washes, bought, first_buys ? quantity : -quantity);
     if (last && FLAG(last, Trade, first_buys) != first_buys)
         ADD(pair, Pair, turns, 1);
-    keep_latest(AT(pair, Pair, trades), trade, TRADES_KEPT);
+    keep_latest(watch, AT(pair, Pair, trades), trade, TRADES_KEPT);
     PyObject *earlier = is_one_owner ? NULL : returned_by(watch, pair, trade);
     if (!is_one_owner && earlier == NULL)
         return false;
@@ -216,7 +221,7 @@ static bool add_trade(Watch *watch, PyObject *pair, PyObject *trade, bool is_one
     ADD(today, Washes, washed_value, count * value);
     if (earlier)
         give_to_list(AT(today, Washes, washed), earlier);
-    keep_latest(AT(today, Washes, washed), trade, TRADES_KEPT);
+    keep_latest(watch, AT(today, Washes, washed), trade, TRADES_KEPT);
     return true;
 }
 
@@ -277,15 +282,28 @@ static void finish(Watch *watch, Execution *side)
     Py_XDECREF(side->order);
 }
 
-/* Monitor._executed for both sides, and Monitor._traded. Python gets the trades of an order that
- * has met its self-trade group. */
+/* Whether Monitor._co_owner may find a party for an execution. The usual self-trade group has the
+ * orders of one party. */
+static bool may_have_co_owner(Watch *watch, const Execution *side)
+{
+    if (MEMORY(evicted) == Py_None || !is_taker(side))
+        return false;
+    PyObject *evicted = AT(MEMORY(evicted), Placed, activity), *incoming = MEMORY(incoming);
+    PyObject *order = find(MEMORY(orders), side->event->order_id);
+    return !are_equal(PyTuple_GET_ITEM(incoming, 0), side->event->order_id) ||
+           PyTuple_GET_ITEM(incoming, 1) != evicted ||
+           (order && AT(order, Placed, activity) != evicted);
+}
+
+/* Monitor._executed for both sides, and Monitor._traded. */
 bool take_executions(Watch *watch, OrderEvent *first, OrderEvent *second)
 {
     Execution maker, taker;
     PyObject *instrument = second->instrument;
-    if (MEMORY(first_side) != Py_None || MEMORY(evicted) != Py_None ||
-        !read_execution(first, &maker) || !read_execution(second, &taker) ||
-        maker.match_number != taker.match_number || first->instrument != instrument)
+    if (MEMORY(first_side) != Py_None || !read_execution(first, &maker) ||
+        !read_execution(second, &taker) || maker.match_number != taker.match_number ||
+        first->instrument != instrument || may_have_co_owner(watch, &maker) ||
+        may_have_co_owner(watch, &taker))
         return false;
     execute(watch, &maker, NULL);
     execute(watch, &taker, maker.order);
@@ -297,7 +315,7 @@ bool take_executions(Watch *watch, OrderEvent *first, OrderEvent *second)
                           (long long)taker.quantity,
                           (long long)Py_MAX(first->quantity, second->quantity)));
     }
-    keep_usual(AT(instrument, Instrument, sizes), taker.quantity);
+    keep_usual(watch, AT(instrument, Instrument, sizes), taker.quantity);
     finish(watch, &maker);
     finish(watch, &taker);
     return true;

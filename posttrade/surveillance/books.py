@@ -8,7 +8,6 @@ from __future__ import annotations
 
 from array import array
 from bisect import bisect_left, insort
-from collections.abc import Iterator
 from typing import Any, Final, TypeVar
 
 from posttrade.surveillance.parameters import SECOND_NS
@@ -40,16 +39,20 @@ class Book:
 
     def change(self, event_seq: int, time_ns: int, key: int, shares: int) -> None:
         self.journal.fromlist([event_seq, time_ns, key, shares])
-        before = self.shares.get(key)
+        self._add(key, shares)
+
+    def _add(self, key: int, shares: int) -> bool:
+        """Return whether the best price of the side has changed."""
+        before, keys = self.shares.get(key), self.keys[key > 0]
         if before is None:
             self.shares[key] = shares
-            insort(self.keys[key > 0], key)
-        elif before + shares:
+            insort(keys, key)
+            return keys[-1] == key
+        if before + shares:
             self.shares[key] = before + shares
-        else:
-            del self.shares[key]
-            keys = self.keys[key > 0]
-            del keys[bisect_left(keys, key)]
+            return False
+        del self.shares[key], keys[bisect_left(keys, key)]
+        return not keys or keys[-1] < key
 
     def note_trade(self, event_seq: int, time_ns: int, price: int, shares: int) -> None:
         self.journal.fromlist([-event_seq, time_ns, price, shares])
@@ -79,8 +82,7 @@ class Book:
         """The books before the `first` and after the `last` event, each given with its time, and
         the quotes and trades between them. If the journal does not reach back far enough, a book is
         the oldest known one, and has that event and time."""
-        entries = list(self._since(first[1] - LEAD_NS))
-        entries.reverse()
+        entries = self._since(first[1] - LEAD_NS)
         past = self._without(entries)
         if entries and abs(entries[0][0]) > first[0] and self._may_lack_entries(len(entries)):
             first = abs(entries[0][0]), entries[0][1]
@@ -95,10 +97,10 @@ class Book:
                 break
             if event_seq < 0:
                 trades.append([time_ns, key, shares])
-                continue
-            past.change(event_seq, time_ns, key, shares)
-            if (quote := [time_ns, past.best(True), past.best(False)])[1:] != quotes[-1][1:]:
-                quotes.append(quote)
+            elif past._add(key, shares):
+                quote = [time_ns, past.best(True), past.best(False)]
+                if quote[1:] != quotes[-1][1:]:
+                    quotes.append(quote)
         return {
             "book_before": before or past._described(first[0] - 1, first[1]),
             "book_after": past._described(*last),
@@ -109,13 +111,12 @@ class Book:
     def _may_lack_entries(self, used: int) -> bool:
         return used == REPLAYED_MAX or (self.is_cut and used == self.entries)
 
-    def _since(self, time_ns: int) -> Iterator[tuple[int, int, int, int]]:
-        """Yield the entries from the newest back to a time."""
-        values = reversed(self.journal[-REPLAYED_MAX * _WIDTH :])
-        for shares, key, at_ns, event_seq in zip(values, values, values, values, strict=True):
-            if at_ns < time_ns:
-                return
-            yield event_seq, at_ns, key, shares
+    def _since(self, time_ns: int) -> list[tuple[int, int, int, int]]:
+        """The entries from a time on."""
+        starts = range(0, len(self.journal), _WIDTH)[-REPLAYED_MAX:]
+        older = bisect_left(starts, time_ns, key=lambda start: self.journal[start + 1])
+        values = iter(self.journal[starts.start + older * _WIDTH :])
+        return list(zip(values, values, values, values, strict=True))
 
     def _without(self, entries: list[tuple[int, int, int, int]]) -> Book:
         shares = dict(self.shares)

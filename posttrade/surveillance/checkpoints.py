@@ -13,7 +13,9 @@ import hashlib
 import io
 import pickle
 import zlib
+from collections.abc import Callable
 from dataclasses import MISSING, fields, is_dataclass
+from operator import attrgetter
 from typing import Any, Final
 
 from posttrade.surveillance import facts, parameters
@@ -57,8 +59,20 @@ class _Reader(pickle.Unpickler):
         return _ALLOWED[module, name]
 
 
+def _as_call(kind: Any) -> Callable[[Any], tuple[Any, ...]]:
+    values = attrgetter(*_FIELDS[kind.__name__])
+    return lambda each: (kind, values(each))
+
+
+class _Writer(pickle.Pickler):
+    """The most numerous objects are written as calls of their classes, without names of fields."""
+
+    dispatch_table = {each: _as_call(each) for each in (facts.Placed, facts.Fill, pairs.Trade)}
+
+
 def encode(memory: Memory) -> bytes:
-    body = zlib.compress(pickle.dumps(memory, protocol=5), 1)
+    _Writer(file := io.BytesIO(), protocol=5).dump(memory)
+    body = zlib.compress(file.getbuffer(), 1)
     return hashlib.sha256(_LAYOUT + body).digest() + body
 
 

@@ -229,6 +229,13 @@ class Instrument:
     bounces: list[int] = field(default_factory=list)
     """How much of a change of the price the next one has undone, for the latest such turns."""
 
+    def __del__(self) -> None:
+        """Orders and fills refer back to their parties. The core hides them from the garbage
+        collector, so only this frees those of a discarded memory."""
+        for activity in getattr(self, "activities", {}).values():
+            activity.resting = {}
+            activity.forget_past_orders()
+
     def note_change(self, change: int) -> None:
         if change * self.last_change < 0:
             self.bounces.append(min(abs(change), abs(self.last_change)))

@@ -9,6 +9,7 @@ same memory (native/src/surveillance.h). This file is its reference.
 
 from __future__ import annotations
 
+from array import array
 from collections.abc import Callable, Iterable
 from functools import lru_cache, partial
 from types import MethodType
@@ -651,7 +652,7 @@ KINDS: Final = frozenset((*_HANDLERS, *displayed.HANDLERS))
 if native.IS_COMPILED:
     _CLASSES = Memory, Instrument, Book, Activity, Placed, Fill, Pair, Washes, Trade, Purse
     native.core.learn_surveillance(
-        {each.__name__: each for each in (*_CLASSES, Parameters, *map(type, Parameters()))},
+        {each.__name__: each for each in (*_CLASSES, array, Parameters, *map(type, Parameters()))},
         attribution=_attribution,
         take_trade=counterparties.take_trade,
         judge_pair=counterparties.judge_pair,

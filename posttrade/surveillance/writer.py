@@ -34,7 +34,7 @@ from posttrade.surveillance.monitor import KINDS, Monitor
 from posttrade.surveillance.parameters import DAY_NS
 
 CHECKPOINT_S: Final = 10.0
-CHECKPOINT_SHARE: Final = 0.02
+CHECKPOINT_SHARE: Final = 0.01
 """A large memory lengthens the interval, so checkpoints take at most this share of the time."""
 CHECKPOINT_DAYS: Final = 7
 """The first checkpoint of so many days stays, for a restore."""

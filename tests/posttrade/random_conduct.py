@@ -12,8 +12,9 @@ from random import Random
 
 import msgspec
 from surveillance_lab import AT_THE_CLOSE, BUY, DAY, DAY_S, FIRMS, GTC, GTD, IOC, SELL, Market
-from surveillance_twins import Twins, packed
+from surveillance_twins import Twins
 
+from bench.surveillance import packed
 from native.events import unpack
 from oms.commands import CommandKind
 from oms.events import EventKind

@@ -1,20 +1,9 @@
 """Surveillance with packed events, which the core takes, beside its reference in Python."""
 
-import msgspec
-
-import native
-from native.events import NumberedEvents
+from bench.surveillance import packed
 from posttrade.surveillance import checkpoints
 from posttrade.surveillance.memory import Limits
 from posttrade.surveillance.monitor import Monitor
-
-
-def packed(events):
-    """Numbered events as a reader gets them: packed, if there is a core."""
-    if not native.IS_COMPILED:
-        return events
-    frame = msgspec.msgpack.encode([1, 0, 0, 0, [part for each in events for part in each]])
-    return NumberedEvents.of_frame(frame, 1)[-1]
 
 
 def described(memory):
@@ -79,6 +68,7 @@ class Twins:
         self.reference, compiled = (
             Monitor(checkpoints.decode(checkpoints.encode(each)), self.limits) for each in stored
         )
+        assert described(compiled.memory) == described(stored[1])
         self.compiled = self._counted(compiled)
         self.reference.alerts += alerts
         self.compiled.alerts += alerts

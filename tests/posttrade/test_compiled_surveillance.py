@@ -1,15 +1,17 @@
 """The core's books and counts of surveillance against the reference. Every scripted market of the
 other tests runs both ways too (surveillance_lab.py)."""
 
+import gc
 from itertools import islice
 
 import pytest
 from random_conduct import play, play_damaged
 from surveillance_lab import BUY, Market, layer
-from surveillance_twins import Twins, packed
+from surveillance_twins import Twins
 
 import native
-from bench.surveillance import batches_of, crowd
+from bench.surveillance import batches_of, crowd, packed
+from posttrade.surveillance.facts import Activity
 from posttrade.surveillance.judge import Judge
 from posttrade.surveillance.memory import Limits
 from posttrade.surveillance.monitor import Monitor
@@ -62,6 +64,19 @@ def test_ordinary_orders_and_trades_reach_no_handler_and_no_rule(monkeypatch):
     for batch in market.batches:
         twins.compiled.take(batch.time_ns, packed(batch.events))
     assert twins.compiled.memory.instrument("ACME").volume == 600
+
+
+def test_a_discarded_memory_is_freed_although_the_collector_does_not_see_its_orders():
+    def parties():
+        gc.collect()
+        return sum(type(each) is Activity for each in gc.get_objects())
+
+    market = Market()
+    market.cancel(*layer(market)[1:])
+    before, twins = parties(), followed(market.batches, Twins())
+    assert parties() == before + 4
+    del twins
+    assert parties() == before
 
 
 def test_the_error_of_a_rule_reaches_the_caller(monkeypatch):

@@ -10,8 +10,8 @@ from pathlib import Path
 
 import pytest
 from surveillance_lab import FOR_A_CLIENT, FOR_THE_FIRM, SELL, Market, layer
-from surveillance_twins import packed
 
+from bench.surveillance import packed
 from cluster.gaps import Gaps
 from oms.commands import CommandKind
 from oms.events import EventKind
