@@ -34,6 +34,9 @@ PyObject *learn_surveillance(PyObject *Py_UNUSED(module), PyObject *args, PyObje
     found.no_clients = allocated(Py_BuildValue("ss", "", ""));
     PyObject *array = allocated(PyDict_GetItemString(classes, "array"));
     found.frombytes = allocated(PyObject_GetAttrString(array, "frombytes"));
+    found.memory = allocated(PyUnicode_InternFromString("memory"));
+    found.rules = allocated(PyUnicode_InternFromString("rules"));
+    found.parties = allocated(PyUnicode_InternFromString("parties"));
     found.values = allocated(PyUnicode_InternFromString("values"));
     learned = found;
     Py_RETURN_NONE;
@@ -205,9 +208,9 @@ PyObject *watch_events(PyObject *Py_UNUSED(module), PyObject *args)
     if (learned.Memory == NULL || start < 0 || (events->count > 0 && events->numbers == NULL))
         return PyErr_Format(PyExc_TypeError, "learn_surveillance and numbered events are needed");
     size_t place = 0;
-    if ((watch.memory = checked(&watch, PyObject_GetAttrString(watch.judge, "memory"))) &&
-        (watch.rules = checked(&watch, PyObject_GetAttrString(watch.judge, "rules"))) &&
-        (watch.parties = checked(&watch, PyObject_GetAttrString(watch.judge, "parties"))))
+    if ((watch.memory = checked(&watch, PyObject_GetAttr(watch.judge, learned.memory))) &&
+        (watch.rules = checked(&watch, PyObject_GetAttr(watch.judge, learned.rules))) &&
+        (watch.parties = checked(&watch, PyObject_GetAttr(watch.judge, learned.parties))))
         place = take_from(&watch, events, (size_t)start, events_per_cut);
     for (size_t i = 0; i < RETIRED_MAX; i++)
         Py_XDECREF(watch.retired[i]);

@@ -77,7 +77,8 @@ typedef struct {
 #undef X
     PyObject *attribution, *take_trade, *judge_pair, *take_match;
     PyObject *means, *replace, *reduction;
-    PyObject *no_clients, *frombytes, *values; /* ("", ""), array.frombytes, and "values" */
+    PyObject *no_clients, *frombytes;            /* ("", ""), and array.frombytes */
+    PyObject *memory, *rules, *parties, *values; /* these names of attributes */
 } Learned;
 
 extern Learned learned;

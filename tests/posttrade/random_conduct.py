@@ -25,7 +25,6 @@ MEMOS = b"F528=P", b"F528=A", b"F528=A\x01109=ONE", b"F109=TWO", b"O0YPN", b"O0Y
 TERMS = (
     *({"display_qty": 100}, {"instructions": 1}, {"instructions": 2}, {"instructions": 4}),
     *({"min_qty": 100}, {"peg": 1, "peg_offset": -100}, {"peg": 3}, {"stop_price": 100_0000}),
-    *({"self_trade_group": 1, "self_trade_action": action} for action in (1, 2, 3, 4)),
 )
 PARAMETERS = {
     "layering.imbalance": (1, 2, 5),
@@ -34,6 +33,7 @@ PARAMETERS = {
     "layering.before_ms": (2, 200, 5_000),
     "layering.cancel_ms": (3, 5_000),
     "layering.quiet_s": (0,),
+    "layering.orders": (1, 2, 3),
     "spoofing.depth_percent": (0, 250),
     "spoofing.flip_depth_percent": (0,),
     "spoofing.bait_ms": (3, 2_000),
@@ -88,6 +88,7 @@ class RandomMarket(Market):
         self.random, self.price, self.names = Random(seed), 10_000, []
         self.accounts = list(FIRMS)[: self.random.choice((3, 5, 8))]
         self.special = self.random.choice((0.05, 0.3))
+        self.in_groups = self.random.choice((0.02, 0.5))
         for name, values in PARAMETERS.items():
             self.set(name, self.random.choice(values))
 
@@ -123,6 +124,8 @@ class RandomMarket(Market):
         lasts = random.choice((DAY, DAY, DAY, GTC, IOC))
         memo = random.choice(MEMOS) if random.random() < self.special else b""
         terms = random.choice(TERMS) if random.random() < self.special else {}
+        if random.random() < self.in_groups:
+            terms = {"self_trade_group": 1, "self_trade_action": random.choice((1, 2, 2, 3, 4))}
         if random.random() < self.special / 5:
             lasts = random.choice((GTD, AT_THE_CLOSE))
             terms = {"expire_time_ns": self.now_ns + 10**9} if lasts == GTD else {}

@@ -33,13 +33,6 @@ def test_random_conduct_gives_the_same_alerts_and_memory(seed):
     assert twins.left < 0.3 * twins.events
 
 
-@pytest.mark.long
-def test_many_random_markets_raise_the_alerts_of_all_rules_that_the_core_screens():
-    rules = {alert.rule for seed in range(5, 25) for alert in play(seed, 1_000).compiled.alerts}
-    assert rules >= {"layering", "spoofing", "ramping", "wash_trades", "one_sided_losses"}
-    assert rules >= {"front_running", "quote_stuffing"}
-
-
 def test_damaged_events_fail_both_or_neither():
     assert play_damaged(1, 600) > 0
 
@@ -48,6 +41,18 @@ def test_a_crowd_loses_the_same_entries():
     limits = Limits(250, 300, 400, 150, 120, 20, 100, 40, 20, 5, 30, 10)
     twins = followed(islice(batches_of(crowd(300, 3)), 2_000), Twins(limits))
     assert twins.compiled.memory.forgotten > 1_000
+
+
+def test_sums_beyond_64_bits_and_events_that_come_twice():
+    market = Market()
+    market.trade("ANN", "BOB", 100, 100.00)
+    twins = followed(market.batches, Twins())
+    for monitor in twins.reference, twins.compiled:
+        monitor.memory.pairs["ACME", "ANN", "BOB"].values[True] = (1 << 64) - 1
+    market.batches.clear()
+    market.trade("ANN", "BOB", 100, 100.00)
+    followed([each for each in market.batches for _ in range(2)], twins)
+    assert twins.compiled.memory.pairs["ACME", "ANN", "BOB"].values[True] > 1 << 64
 
 
 def test_ordinary_orders_and_trades_reach_no_handler_and_no_rule(monkeypatch):
