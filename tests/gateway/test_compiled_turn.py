@@ -4,6 +4,7 @@ in a steady session runs no Python. `make fuzz` is the long form of the random t
 from __future__ import annotations
 
 import asyncio
+import dataclasses
 import errno
 import os
 import sys
@@ -40,12 +41,12 @@ class Steady:
             side.connect("CLIENT1")
             side.send("CLIENT1", [fix_frame(self._sender.logon(1, START_NS))])
             side.run()
-            self.gateway, self._connection = side.gateways[0], side.transports["CLIENT1"].protocol
+            self.gateway, self.connection = side.gateways[0], side.transports["CLIENT1"].protocol
             self.written, self.close = side.written["CLIENT1"], side.close
         else:
             side, self._sender = ouch_twins.Side(folder, users_of(2), 20_000), None
             side.log_in("OUCH1")
-            self.gateway, self._connection = side.gateway, side.connections["OUCH1"]
+            self.gateway, self.connection = side.gateway, side.connections["OUCH1"]
             self.written, self.close = side.written["OUCH1"], side.gateway.close
         self.metrics = GatewayMetrics("exchange", lambda: True)
         self.gateway._observe_latency_s = self.metrics.observe_latency_s
@@ -53,7 +54,7 @@ class Steady:
         self.link = LinkedClient(self.gateway.on_batch, keeps_packed=True)
         self.gateway.attach(self.link.client)
 
-    def _order(self) -> bytes:
+    def order(self) -> bytes:
         self._number = number = self._number + 1
         if self._sender is None:
             order = EnterOrder(number, "B", 100, "AAPL", 99_0000, *"0YANN", "")
@@ -66,7 +67,7 @@ class Steady:
         """Send an order, and answer it as the leader. Returns the Python that has run."""
         self.link.written.clear()
         self.written.clear()
-        called = python_calls(self._connection.data_received, self._order())
+        called = python_calls(self.connection.data_received, self.order())
         called += python_calls(self.link.turn)
         (body,) = FrameReader(1_000).feed(bytes(self.link.written))
         _, number, commands = unpack(body)
@@ -91,6 +92,13 @@ def test_an_order_in_a_steady_session_runs_no_python(steady):
     client = steady.link.client
     assert (client.pending, client.round_trips.count, client.batch_timings.count) == (0, 2, 2)
     assert sum(steady.metrics._latency_counts) == 2
+
+
+def test_a_read_with_more_orders_than_the_queue_takes_waits(steady):
+    steady.gateway.settings = dataclasses.replace(steady.gateway.settings, max_pending=3)
+    steady.connection.data_received(b"".join(steady.order() for _ in range(5)))
+    assert steady.link.client.pending == 3
+    assert not steady.connection.transport.is_reading
 
 
 def test_the_twins_keep_no_references(steady):

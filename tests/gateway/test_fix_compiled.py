@@ -94,6 +94,19 @@ def test_an_order_behind_another_message_runs_in_the_core(tmp_path, version):
     assert (counters["compiled_in"], counters["messages_in"]) == (2, 4)
 
 
+def test_a_whole_order_behind_a_part_of_one_is_read_with_it(tmp_path):
+    twins, client = logged_on(tmp_path)
+    twins.send("CLIENT1", [order(client, 2)[:50], order(client, 2), order(client, 3)])
+    counters = twins.finish()
+    assert (counters["garbled"], counters["commands"]) == (1, 2)
+
+
+def test_an_order_that_fills_a_gap_releases_those_behind_it(tmp_path):
+    twins, client = logged_on(tmp_path)
+    twins.send("CLIENT1", [order(client, 3), order(client, 2)])
+    assert twins.finish()["commands"] == 2
+
+
 def test_the_longest_message_is_the_same_for_the_core(tmp_path):
     twins, client = logged_on(tmp_path)
     room = 512 - len(order(client, 2, (526, "")))
