@@ -21,9 +21,8 @@ from random import Random
 from tempfile import TemporaryDirectory
 from typing import Final
 
-import msgspec
-
 import native
+from cluster.codec import pack
 from cluster.reader import Position, ReadBatch
 from matching.types import BUY, DAY, SELL, TimeInForce
 from native.events import NumberedEvents
@@ -101,7 +100,7 @@ def batches_of(commands: Iterator[list[Event]]) -> Iterator[ReadBatch]:
 
 def packed(events: Sequence[tuple[int, Event]]) -> Sequence[tuple[int, Event]]:
     """Numbered events as surveillance gets them from its reader: packed, if there is a core."""
-    frame = msgspec.msgpack.encode([1, 0, 0, 0, [part for each in events for part in each]])
+    frame = pack([1, 0, 0, 0, [part for each in events for part in each]])
     found = NumberedEvents.of_frame(frame, 1) if native.IS_COMPILED else None
     return found[-1] if found else events
 
