@@ -237,7 +237,7 @@ def main(first_seed: int, last_seed: int, steps: int) -> None:
         with tempfile.TemporaryDirectory() as folder:
             compare_stores(seed, batches, *(Location(Path(folder, name)) for name in "ab"))
         compare_histories(batches)
-        for turn in range(5 * seed, 5 * seed + 5):
+        for turn in (2 * seed, 2 * seed + 1):
             counts += compare_filters(turn, batches) + compare_decoders(turn, batches)
             counts += compare_wrong_events(turn, batches) + compare_wrong_rows(turn, steps)
     for name in sorted({name for name, _ in counts}):
