@@ -50,7 +50,7 @@ SANITIZED_OBJECTS := $(patsubst native/src/%.c,build/sanitized/objects/%.o,$(wil
 SANITIZED_CORE := build/sanitized/native/core.so
 SANITIZED := LD_PRELOAD=$$(cc -print-file-name=libasan.so) ASAN_OPTIONS=detect_leaks=0 \
   UBSAN_OPTIONS=print_stacktrace=1 PYTHONMALLOC=malloc \
-  PYTHONPATH=$(CURDIR)/build/sanitized:$(CURDIR):tests:tests/gateway:tests/posttrade $(BIN)/python -P
+  PYTHONPATH=$(CURDIR)/build/sanitized:$(CURDIR):tests:tests/gateway:tests/posttrade:tests/cluster $(BIN)/python -P
 JSPUREFIX := jspurefix@5.11.4
 ALPACA_NPM := alpaca-3@npm:@alpacahq/alpaca-trade-api@3.1.3 alpaca-5@npm:@alpacahq/alpaca-trade-api@5.0.0
 # For every platform and every Python that we support; what is locked stays until ARGS=--upgrade.
@@ -231,12 +231,13 @@ test-false-prices: $(VENV)/.test  ## the same search with the real ledger: 2,000
 test-edges: $(VENV)/.test  ## 1,000 random days with fields at their edges restore (3 minutes)
 	PYTHONPATH=.:tests $(BIN)/python tests/oms/edge_days.py $(or $(ARGS),1 1000)
 
-fuzz: .sanitized  ## the gateways' core against Python, with the same checks (20 minutes)
+fuzz: .sanitized  ## the core of gateways and nodes against Python, with the same checks (20 minutes)
 	$(SANITIZED) -m fix_twins $(or $(ARGS),1 24 300)
 	$(SANITIZED) -m ouch_twins $(or $(ARGS),1 24 300)
 	$(SANITIZED) -m client_twins $(or $(ARGS),1 24 300)
 	$(SANITIZED) -m random_conduct $(or $(ARGS),1 24 300)
 	$(SANITIZED) -m record_twins $(or $(ARGS),1 24 300)
+	$(SANITIZED) -m node_twins $(or $(ARGS),1 24 300)
 
 test-browser: $(VENV)/.browser  ## both pages in Chromium; from then on also part of make test
 	$(PYTEST) tests/web/test_page.py tests/web/test_page_outages.py tests/web/test_page_restore.py tests/web/test_page_routing.py tests/web/test_page_scale.py tests/web/test_operations_page.py $(ARGS)

@@ -11,6 +11,7 @@ from collections.abc import Iterable, Iterator, Mapping
 from enum import StrEnum
 from typing import Any, Final, NamedTuple
 
+import native
 from cluster.codec import TOOL_PREFIX, safe_repr
 from cluster.service import Event, Service, ServiceAccess
 
@@ -165,6 +166,8 @@ class EventFilter:
     """Selects the events of a client's owners; None means all. It withholds credentials unless the
     client has named their owner, and the events about operators from other roles. `role` is None
     where roles are not enforced."""
+
+    __slots__ = native.slots_of("EventFilter")
 
     def __init__(
         self, access: ServiceAccess, role: str | None, owners: Iterable[str] | None

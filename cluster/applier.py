@@ -10,6 +10,7 @@ from collections.abc import Callable, Mapping
 from pathlib import Path
 from typing import Any, Final, Protocol
 
+import native
 from cluster import system
 from cluster.access import Grant, narrowed
 from cluster.garbage import EVENTS_PER_COLLECTION
@@ -34,6 +35,8 @@ class Applier:
     * `on_identity()`, `on_grants()`: an entry has changed them; its events are not yet stored.
     * `collect_garbage()` follows each few thousand events, once they are published and released.
     """
+
+    __slots__ = native.slots_of("Applier")
 
     def __init__(
         self,

@@ -24,6 +24,7 @@ import logging
 from collections.abc import Callable
 from typing import Any, Final, NamedTuple
 
+import native
 from cluster.runtime import Network, Runtime, Timer
 
 MESSAGES: Final = ("clock_request", "clock")
@@ -134,6 +135,8 @@ class ClockComparison:
 
 class NodeClock:
     """The time of one node. Runs on its event loop."""
+
+    __slots__ = native.slots_of("NodeClock")
 
     def __init__(
         self,

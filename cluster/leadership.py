@@ -13,6 +13,7 @@ from collections import deque
 from collections.abc import Callable, Sequence
 from typing import Final, Protocol
 
+import native
 from cluster import system
 from cluster.applier import RECENT_COMMITS, Applier
 from cluster.clock import LeaderClock
@@ -60,6 +61,8 @@ class Clients(Protocol):
 
 class Leadership:
     """Active between `begin` and `end`. NodeCore describes the arguments."""
+
+    __slots__ = native.slots_of("Leadership")
 
     clients: Clients
     """Set when the node starts: the port needs the node."""
@@ -288,13 +291,16 @@ class Leadership:
         cpu_ns = cpu_clock_ns()
         self.sequencer.measured(self.replica.last_costs, cpu_ns - begun_cpu_ns)
         self.recent_cpu.append((batch.time_ns, cpu_ns))
-        # Behind what clients have sent meanwhile.
-        if self.service.urgent_command(batch.time_ns) is not None:
+        self.continue_service(batch.time_ns)
+        self.timings["egress"].add(system.monotonic() - applied_s)
+
+    def continue_service(self, time_ns: int) -> None:
+        """After an entry: queue the service's next step behind what clients have sent meanwhile."""
+        if self.service.urgent_command(time_ns) is not None:
             self._runtime.call_soon(self._propose_next)
         elif (more := self.service.continuation()) is not None and not self.sequencer.is_full:
             self.submit_own(more)
         self._timer.arm()
-        self.timings["egress"].add(system.monotonic() - applied_s)
 
     # --- the term ---
 

@@ -36,6 +36,7 @@ from cluster.shared_runtime import SharedRuntime
 from cluster.snapshots.node_storage import NodeFolders, NodeStorage
 from cluster.snapshots.replay_process import ReplayProcess
 from cluster.status import Condition, Progress, status_of
+from cluster.steady_parts import add_steady_way
 from cluster.storage.disk import RealDisk
 from cluster.storage.event_store import EventStore
 from cluster.traces import TRACES_QUERY, NodeTrace
@@ -140,7 +141,9 @@ class Node:
             on_removed=self._removed,
             scheduled_commands=self._scheduled_commands,
             collect_garbage=IncrementalGc().collect,
-            cpu_clock_ns=system.thread_time_ns,
+            wall_clock_ns=system.direct(system.time_ns),
+            steady_clock_ns=system.direct(system.steady_ns),
+            cpu_clock_ns=system.direct(system.thread_time_ns),
             keeper=self._keeper,
             trace=self._trace,
             make_site=partial(_site_member, storage, runtime),
@@ -155,6 +158,7 @@ class Node:
             runtime,
             self.settings.tls,
         )
+        add_steady_way(self.core, self._port, runtime, is_live=system.owns_process())
         self._http = NodeHttp(self, self.settings.http_bind, self.settings.http_names)
         for sink in self._sinks.values():
             await sink.start()
@@ -359,6 +363,7 @@ class Node:
             "cpu_of_hashes_s": round(self._forks.cpu_s["hash"], 3),
             "executed_commands": replica.executed_commands,
             "python_commands": replica.python_commands,
+            "steady_entries": raft.steady.entries,
             "service_metrics": replica.service.metrics(),
             "duplicate_commands": replica.duplicate_commands,
             "fenced_frames": replica.fenced_frames,

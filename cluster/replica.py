@@ -16,6 +16,7 @@ from itertools import chain
 from operator import itemgetter
 from typing import Any, Final, NamedTuple
 
+import native
 from cluster.access import Grant, Role
 from cluster.codec import (
     GRANT,
@@ -113,6 +114,8 @@ class Action(NamedTuple):
 
 class Replica:
     """The deterministic part of a node. Same payloads, same events, on every node."""
+
+    __slots__ = native.slots_of("Replica")
 
     def __init__(self, service: Service) -> None:
         self.service = service

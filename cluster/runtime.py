@@ -8,15 +8,16 @@ from __future__ import annotations
 
 import asyncio
 import contextlib
-from collections.abc import Callable, Iterable
+from collections.abc import Callable, Iterable, Mapping
 from typing import Any, Protocol, TypeVar
 
 from cluster import system
 from cluster.forks import Done, Forks
 from cluster.identity import Introductions
 from cluster.settings import Address, NodeSettings
+from cluster.steady import SteadyWay
 from cluster.storage.journal import FlushDone, FlushJob, FlushThread, Journal
-from cluster.transport import PeerNetwork
+from cluster.transport import PeerLink, PeerNetwork
 
 T = TypeVar("T")
 Message = dict[str, Any]
@@ -35,6 +36,11 @@ class Network(Protocol):
 class Links(Network, Protocol):
     """The connections to all other nodes."""
 
+    steady: SteadyWay
+    """Is offered each message first. It sends through the transports of `by_peer`."""
+
+    @property
+    def by_peer(self) -> Mapping[int, PeerLink]: ...
     @property
     def refusals(self) -> dict[int, str]: ...
     def follow(self, addresses: dict[int, Address]) -> None: ...

@@ -14,6 +14,7 @@ from dataclasses import dataclass, field
 from operator import itemgetter
 from typing import Final
 
+import native
 from cluster.codec import TOOL_PREFIX, ClientFrame, Packed, array_head, encode_batch, split_array
 
 ENTRY_NS: Final = 5_000_000
@@ -109,6 +110,8 @@ class Sequencer:
 
     When the queue is full the node stops reading from its clients, so no command is dropped.
     """
+
+    __slots__ = native.slots_of("Sequencer")
 
     def __init__(self, max_batch_bytes: int, max_pending_bytes: int, rules_version: int) -> None:
         self.rules_version = rules_version

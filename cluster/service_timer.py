@@ -10,6 +10,7 @@ import random
 from collections.abc import Callable, Collection
 from typing import Final
 
+import native
 from cluster.codec import ClientFrame, pack_commands
 from cluster.runtime import Runtime, Timer
 from cluster.service import Service
@@ -24,6 +25,8 @@ _RANDOM_BYTES: Final = 16
 
 class ServiceTimer:
     """`wake` proposes an entry if the node can. `clients` returns the connected clients."""
+
+    __slots__ = native.slots_of("ServiceTimer")
 
     def __init__(
         self,

@@ -115,6 +115,13 @@ def owns_process() -> bool:
 # --- clocks ---
 
 
+def direct(clock: Callable[[], T]) -> Callable[[], T]:
+    """Return a clock of this module as the function of the operating system that it calls, if the
+    service owns its process. The compiled core then reads it without running Python code."""
+    is_here = getattr(clock, "__module__", None) == __name__
+    return getattr(_current(), clock.__name__) if is_here and owns_process() else clock
+
+
 def time_ns() -> int:
     """The wall clock."""
     return _current().time_ns()

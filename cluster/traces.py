@@ -14,6 +14,7 @@ from hashlib import blake2b
 from itertools import islice
 from typing import TYPE_CHECKING, Any, Final, NamedTuple
 
+import native
 from cluster import system
 from cluster.codec import TOOL_PREFIX, ClientFrame, array_length, split_array, unpack
 from cluster.service import Command
@@ -180,6 +181,8 @@ class NodeTrace:
 
     `describe(command)` returns the values that identify a command for people, or None if it is not
     to be traced. Nothing else of a command is kept. `next_message()` is the feed's position."""
+
+    __slots__ = native.slots_of("NodeTrace")
 
     def __init__(
         self,

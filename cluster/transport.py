@@ -15,9 +15,10 @@ from __future__ import annotations
 import asyncio
 import contextlib
 import logging
-from collections.abc import Callable, Coroutine
+from collections.abc import Callable, Coroutine, Mapping
 from typing import Any, Final
 
+import native
 from cluster.access import Names
 from cluster.codec import MAX_FRAME_BYTES as MAX_PEER_FRAME_BYTES
 from cluster.codec import CodecError, FrameReader, decode_raft_message, frame, safe_repr, unpack
@@ -37,6 +38,7 @@ from cluster.server.tls import (
     server_context,
 )
 from cluster.settings import Address, TlsSettings
+from cluster.steady import NO_WAY
 from cluster.tcp import TcpConnection
 from cluster.timings import PEER_STALL_FACTOR
 
@@ -91,6 +93,8 @@ class PeerNetwork:
         self._members = members
         self._peers = tuple(peer for peer in sorted(addresses) if peer != node_id)
         self._links: dict[int, _Link] = {}
+        self.by_peer: Mapping[int, PeerLink] = self._links
+        self.steady = NO_WAY
         self._has_lost_link = asyncio.Event()
         self._unknown: ConnectionSlots[_Link] = ConnectionSlots(_UNKNOWN_CONNECTIONS_MAX)
         """Connections from outside that have not introduced themselves."""
@@ -374,22 +378,34 @@ class PeerNetwork:
             self.on_disconnected(link.peer_id, link.epoch)
 
 
-class _Link(TcpConnection):
+class PeerLink(TcpConnection):
+    """A connection to a peer, as far as a sender needs it."""
+
+    __slots__ = native.slots_of("PeerLink", has_dict=True)
+
+    def __init__(self, epoch: int, transport: asyncio.Transport | None = None) -> None:
+        self.epoch, self.transport = epoch, transport
+        self.sent = False
+        """Whether a message has left since the last look for idle connections."""
+
+
+class _Link(PeerLink):
     """One connection. `dials` is the peer that this node dialled, None for an incoming connection.
     `names` are those in the certificate of an incoming peer, None without TLS. It is `settled` once
     the peer is known or the connection is lost."""
 
+    __slots__ = native.slots_of("_Link", has_dict=True)
+
     def __init__(
         self, network: PeerNetwork, dials: int | None, epoch: int, names: Names | None
     ) -> None:
+        super().__init__(epoch)
         self.peer_id: int | None = None
         self.process = 0
         self._greeted: int | None = None
         """The peer that has dialled and whose welcome is outstanding."""
         self.settled = asyncio.Event()
         self.lost_by: Exception | None = None
-        self.epoch = epoch
-        self.sent = False
         self.last_received_s = 0.0
         self._network = network
         self.dials = dials
@@ -405,12 +421,15 @@ class _Link(TcpConnection):
             self.transport.write(self._network.hello(self.dials, self.epoch))
 
     def data_received(self, data: bytes) -> None:
+        steady = self._network.steady
+        if not (data := steady.peer_data(self, data)):
+            return
         self.last_received_s = self._time()
         try:
             for body in self._reader.feed(data):
                 if self.peer_id is None:
                     self._introduce(body)
-                elif body != _PING_BODY:
+                elif body != _PING_BODY and not steady.peer_frame(self.peer_id, self.epoch, body):
                     self._network.on_message(self.peer_id, self.epoch, decode_raft_message(body))
         except CodecError as error:
             if self.peer_id is None:

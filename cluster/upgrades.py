@@ -9,6 +9,7 @@ from __future__ import annotations
 
 from collections.abc import Callable, Collection, Sequence
 
+import native
 from cluster.codec import OPERATE, given_command, holds_commands, pack_commands, unpack_commands
 from cluster.identity import Introductions
 from cluster.membership import Membership, change_command
@@ -22,6 +23,8 @@ class TooNew(Exception):
 
 class Upgrades:
     """One node's view. `members` returns the present membership."""
+
+    __slots__ = native.slots_of("Upgrades")
 
     def __init__(
         self, replica: Replica, introductions: Introductions, members: Callable[[], Membership]

@@ -10,6 +10,8 @@ from collections.abc import Callable
 from functools import update_wrapper
 from typing import Any, TypeVar, cast
 
+T = TypeVar("T")
+
 DISTRIBUTION = "replicated-exchange"  # see exchange/installation.py
 
 SWITCH = "EXCHANGE_PYTHON_ONLY"
@@ -50,3 +52,22 @@ def twin(method: Method) -> Method:
     return cast(
         Method, update_wrapper(core.Twin(name, method, inner.__globals__, globals()), method)
     )
+
+
+def slots_of(class_name: str, *, has_dict: bool = False) -> tuple[str, ...]:
+    """Return the `__slots__` of a class of a node: the fields that the core reads and writes
+    (native/src/steady.h). All others stay in the dict, which a base class may have already."""
+    shared = [name for owner, name in _node_slots() if owner == class_name]
+    return (*shared, *(() if has_dict else ("__dict__", "__weakref__")))
+
+
+def with_all_slots(part: T) -> T:
+    """Return an object after checking that each of those fields has a value."""
+    for owner, name in _node_slots():
+        if owner == type(part).__name__:
+            getattr(part, name)
+    return part
+
+
+def _node_slots() -> tuple[tuple[str, str], ...]:
+    return core.NODE_SLOTS if IS_COMPILED else ()

@@ -10,6 +10,7 @@ import logging
 from collections.abc import Callable, Iterable
 from typing import Any, Final
 
+import native
 from cluster.access import EventFilter
 from cluster.clients.event_frames import Outgoing, event_frames, events_by_receiver
 from cluster.clients.turns import Turns
@@ -25,6 +26,8 @@ logger = logging.getLogger(__name__)
 
 class Subscriptions:
     """The streams that have caught up, by the sessions that they follow."""
+
+    __slots__ = native.slots_of("Subscriptions")
 
     def __init__(self) -> None:
         self._by_owner: dict[str, list[EventStream]] = {}
@@ -62,6 +65,8 @@ class EventStream:
     * `refuse(code, text)` ends the connection.
     """
 
+    __slots__ = native.slots_of("EventStream")
+
     filter: EventFilter
 
     def __init__(
@@ -74,6 +79,9 @@ class EventStream:
         answered: Callable[[], int],
         refuse: Callable[[Refusal, str], None],
     ) -> None:
+        self.client_id = ""
+        self.transport: object = None
+        """That of `write`, for the steady way."""
         self.owners: frozenset[str] | None = None
         self.is_started = False
         self.is_writable = True
@@ -95,7 +103,7 @@ class EventStream:
         assert not self.is_started, f"{hello.client_id} has a stream already"
         events = self._events
         self.is_started = True
-        self.filter = events_filter
+        self.client_id, self.filter = hello.client_id, events_filter
         self.owners = None if hello.owners is None else frozenset(hello.owners)
         self._answered_sent = 0
         self._next_event_seq = hello.from_event_seq or events.next_event_seq

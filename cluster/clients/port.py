@@ -15,6 +15,7 @@ from functools import partial
 from itertools import chain
 from typing import Any, Final
 
+import native
 from cluster.access import (
     Denied,
     EventFilter,
@@ -74,6 +75,7 @@ from cluster.server.tls import (
     server_context,
 )
 from cluster.settings import Address, TlsSettings
+from cluster.steady import NO_WAY
 from cluster.storage.event_store import EventStore
 from cluster.submissions import reader_of
 from cluster.tcp import TcpConnection
@@ -90,6 +92,8 @@ _unidentified_log = LimitedLog(logger)
 
 class ClientPort:
     """All client connections of one node."""
+
+    __slots__ = native.slots_of("ClientPort")
 
     def __init__(
         self,
@@ -122,6 +126,7 @@ class ClientPort:
         self.subscriptions = Subscriptions()
         self.readers = Readers(host, events, runtime)
         self.notes = NoteBoard()
+        self.steady = NO_WAY
         self.is_reading = True
         """False under back pressure."""
         self._refusals = 0
@@ -284,6 +289,8 @@ class ClientPort:
 class ClientConnection(TcpConnection):
     """One client connection. `names` are those in the client's certificate, None without TLS."""
 
+    __slots__ = native.slots_of("ClientConnection", has_dict=True)
+
     def __init__(self, port: ClientPort, names: Names | None) -> None:
         self.names = names
         self.hello: Hello | None = None
@@ -320,12 +327,15 @@ class ClientConnection(TcpConnection):
     def connection_made(self, transport: asyncio.BaseTransport) -> None:
         super().connection_made(transport)
         assert self.transport is not None
+        self.stream.transport = self.transport
         self.transport.set_write_buffer_limits(high=_WRITE_BUFFER_BYTES)
         if not self._port.is_reading:
             self.transport.pause_reading()
         self._port.joined(self)
 
     def data_received(self, data: bytes) -> None:
+        if not (data := self._port.steady.client_data(self, data)):
+            return
         frames = self._reader.feed(data)
         if self._is_behind:  # the transport delivered more data after the pause
             self._frames = chain(self._frames, frames)
@@ -347,17 +357,8 @@ class ClientConnection(TcpConnection):
             for body in self._frames:
                 if self._is_closing:
                     return
-                request = decode_client_frame(body)
-                if isinstance(request, Submit):
-                    self._submit(request)
-                elif isinstance(request, Query):
-                    self._query(request)
-                elif isinstance(request, Next):
-                    self._next_piece()
-                elif isinstance(request, Read):
-                    self._start_reading(request)
-                else:
-                    self._introduce(request)
+                if not self._port.steady.client_frame(self, body):
+                    self._handle(decode_client_frame(body))
                 if time() >= end_s:
                     self._act_later()
                     return
@@ -380,7 +381,7 @@ class ClientConnection(TcpConnection):
         self.read_when_due()
 
     def connection_lost(self, exc: Exception | None) -> None:
-        self.transport = None
+        self.transport = self.stream.transport = None
         self._is_closing = True
         self._port.left(self)
         self.stream.stop()
@@ -427,27 +428,26 @@ class ClientConnection(TcpConnection):
 
     # --- frames in ---
 
+    def _handle(self, request: Hello | Submit | Query | Read | Next) -> None:
+        if isinstance(request, Submit):
+            self._submit(request)
+        elif isinstance(request, Query):
+            self._query(request)
+        elif isinstance(request, Next):
+            self._next_piece()
+        elif isinstance(request, Read):
+            self._start_reading(request)
+        else:
+            self._introduce(request)
+
     def _submit(self, request: Submit) -> None:
         if not self.welcomed or self.hello is None:
             return  # the client resends it after the next WELCOME
         client_id = self.hello.client_id
         is_tool = client_id.startswith(TOOL_PREFIX)
-        read = self._port.read_commands
-        sessions = read.sessions(request.commands, is_tool=is_tool)
-        if self.names is not None:
-            access = self._host.service.access
-            try:
-                if self._port.has_roles:
-                    grant = grant_of(self._host.grants, self.names, client_id)
-                    check_submission(client_id, grant, sessions, access)
-                    if "" in sessions:
-                        commands = read(request.commands, is_tool=is_tool)
-                        check_operator(self.names, grant, commands, access)
-                elif "" in sessions and access.takes_two_operators():
-                    check_names(self.names, read(request.commands, is_tool=is_tool))
-            except Denied as denied:
-                self._refuse(Refusal.DENIED, str(denied))
-                return
+        sessions = self._port.read_commands.sessions(request.commands, is_tool=is_tool)
+        if not self._may_submit(request.commands, sessions):
+            return
         try:
             packed = self._host.admitted(request.commands)
         except TooNew as refusal:
@@ -456,6 +456,25 @@ class ClientConnection(TcpConnection):
         if is_tool and self.names is not None:
             packed = _with_certificate(packed, self.names)
         self._propose(ClientFrame(client_id, self.hello.incarnation, request.first_number, packed))
+
+    def _may_submit(self, commands: bytes, sessions: set[str]) -> bool:
+        """Whether the certificate allows commands of these sessions. If not, refuse the client."""
+        if self.names is None or self.hello is None:
+            return True
+        client_id, access = self.hello.client_id, self._host.service.access
+        read = partial(self._port.read_commands, is_tool=client_id.startswith(TOOL_PREFIX))
+        try:
+            if self._port.has_roles:
+                grant = grant_of(self._host.grants, self.names, client_id)
+                check_submission(client_id, grant, sessions, access)
+                if "" in sessions:
+                    check_operator(self.names, grant, read(commands), access)
+            elif "" in sessions and access.takes_two_operators():
+                check_names(self.names, read(commands))
+        except Denied as denied:
+            self._refuse(Refusal.DENIED, str(denied))
+            return False
+        return True
 
     def _propose(self, client_frame: ClientFrame) -> None:
         self._host.submit(client_frame)

@@ -6,6 +6,7 @@ from collections import Counter
 from collections.abc import Collection, Hashable
 from typing import Final, Generic, Protocol, TypeVar
 
+import native
 from cluster.access import Names
 from cluster.codec import TOOL_PREFIX
 from cluster.server.connection_slots import ConnectionSlots
@@ -46,6 +47,8 @@ class ClientSlots(Generic[C]):
     certificate, and `admin-...` requires an operator's (cluster/server/tls.py). Without TLS any
     name is accepted. The readers of a client count under a name of their own.
     """
+
+    __slots__ = native.slots_of("ClientSlots")
 
     def __init__(self) -> None:
         self._unidentified: ConnectionSlots[C] = ConnectionSlots(UNIDENTIFIED_MAX)

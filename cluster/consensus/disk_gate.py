@@ -11,7 +11,10 @@ from collections import deque
 from collections.abc import Callable
 from typing import Final
 
+import native
+from cluster.codec import decode_raft_message
 from cluster.runtime import Message, Network, Runtime
+from cluster.steady import NO_WAY
 from cluster.storage.journal import FEW_BYTES, FlushJob, Journal
 
 _DISK_HANGS_S: Final = 1.0
@@ -30,6 +33,8 @@ class DiskGate:
     """The flushes of one journal and the messages that wait for them. `on_durable()` follows each
     flush. `on_error(error)` follows a failed one, after which no message may leave."""
 
+    __slots__ = native.slots_of("DiskGate")
+
     def __init__(
         self,
         journal: Journal,
@@ -46,7 +51,9 @@ class DiskGate:
         self._on_error = on_error
         self._started = self._done = 0
         self._started_s = 0.0
-        self._messages: deque[tuple[int, int, int | None, Message]] = deque()
+        self._messages: deque[tuple[int, int, int | None, Message | bytes]] = deque()
+        """Ticket, peer, epoch and message. The steady way leaves its acknowledgement as a frame."""
+        self.steady = NO_WAY
         self._on_thread = 0
         """Number of fast flushes before the loop runs one itself again."""
         self._is_behind = self._closed = False
@@ -86,7 +93,7 @@ class DiskGate:
     @property
     def holds_vote_request(self) -> bool:
         """Whether a request for votes still waits for the disk. A new term would void it."""
-        return any(waits[3]["type"] == "request_vote" for waits in self._messages)
+        return any(_unpacked(waits[3])["type"] == "request_vote" for waits in self._messages)
 
     @property
     def ticket(self) -> int:
@@ -129,7 +136,7 @@ class DiskGate:
                     self._flusher.submit(job)
 
     def _flushed(self, job: FlushJob, error: BaseException | None) -> None:
-        if self._closed:
+        if self._closed or (error is None and self.steady.flushed(job)):
             return
         try:
             if error is not None:
@@ -147,7 +154,11 @@ class DiskGate:
             while self._messages and self.is_served(self._messages[0][0]):
                 _, peer_id, epoch, message = self._messages.popleft()
                 if epoch is None or self._network.epoch(peer_id) == epoch:
-                    self._network.send(peer_id, message)
+                    self._network.send(peer_id, _unpacked(message))
             self._on_durable()
         except Exception as raised:
             self._on_error(raised)
+
+
+def _unpacked(message: Message | bytes) -> Message:
+    return decode_raft_message(message[4:]) if isinstance(message, bytes) else message

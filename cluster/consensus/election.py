@@ -20,6 +20,7 @@ import random
 from collections.abc import Callable
 from typing import Final
 
+import native
 from cluster.clock import NodeClock
 from cluster.consensus import guard
 from cluster.consensus.disk_gate import DiskGate
@@ -56,6 +57,8 @@ logger = logging.getLogger(__name__)
 
 class ElectionTimer:
     """Timeouts and pre-vote rounds of one member. Pure; times are seconds of a monotonic clock."""
+
+    __slots__ = native.slots_of("ElectionTimer")
 
     def __init__(
         self,

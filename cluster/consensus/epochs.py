@@ -16,6 +16,7 @@ import random
 from collections.abc import Sequence
 from typing import Final, Protocol
 
+import native
 from cluster.consensus.election import Elections
 from cluster.consensus.observer import Observer
 from cluster.consensus.voter_links import VoterLinks
@@ -75,6 +76,8 @@ class Raft(Protocol):
 
 class Epochs:
     """The epoch of the node `raft`, and those of its peers."""
+
+    __slots__ = native.slots_of("Epochs")
 
     def __init__(
         self,

@@ -14,6 +14,7 @@ from __future__ import annotations
 from collections.abc import Callable
 from typing import Final, NamedTuple, Protocol
 
+import native
 from cluster.codec import batch_payload, batch_time_ns
 from cluster.consensus.snapshot_link import SnapshotLink
 from cluster.runtime import Links, Message
@@ -60,6 +61,8 @@ class Host(Protocol):
 
 class LogFeed:
     """The feed of the node `raft`."""
+
+    __slots__ = native.slots_of("LogFeed")
 
     def __init__(self, raft: Host, time: Callable[[], float]) -> None:
         self.reports: dict[int, Report] = {}

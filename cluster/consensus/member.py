@@ -5,6 +5,7 @@ The normal case takes the direct path:
 2. Follower, `_take_next_entry`: it writes the entry and acknowledges it after the sync.
 3. Leader, `_advance`: a majority has the entry, so the leader commits and applies it.
 All other messages take the general path: `_handle` passes them through guard.py to pysyncobj.
+While `_review_way` allows it, the compiled core takes the direct path in the place of this file.
 
 When the leader is killed, its successor goes through this file and election.py:
 1. `_disconnected` calls `Elections.lost_connection`, which asks for pre-votes at once.
@@ -24,6 +25,7 @@ from collections.abc import Callable
 from functools import partial
 from typing import Any, Final
 
+import native
 from cluster.clock import MESSAGES as CLOCK_MESSAGES
 from cluster.clock import NodeClock
 from cluster.consensus import guard
@@ -44,6 +46,7 @@ from cluster.settings import Durability, NodeSettings
 from cluster.snapshots.node_storage import NodeStorage
 from cluster.snapshots.replay_check import Replay
 from cluster.snapshots.transfer import DayFiles
+from cluster.steady import NO_WAY
 from cluster.storage.epoch_entries import proven_commit_index
 from cluster.timings import PEER_STALL_FACTOR, Pauses
 
@@ -71,6 +74,8 @@ class Consensus:
     * `on_change()`: role, term, leader, standby or the verdict on this node's clock has changed.
     * `on_fatal(error)`: the process must stop: a broken disk, a violated safety rule, or a bug.
     """
+
+    __slots__ = native.slots_of("Consensus")
 
     def __init__(
         self,
@@ -108,6 +113,7 @@ class Consensus:
         """Set while this node observes."""
         self.site: Site | None = None
         """Set before the start if there are two sites."""
+        self.steady = NO_WAY
         self.pauses = Pauses()
         self.is_standby = False
         self.leader_changes = 0
@@ -309,6 +315,7 @@ class Consensus:
     async def close(self) -> None:
         """Leave the cluster. If this node leads, the others elect a new leader."""
         self._stopped = True
+        self.steady.close()
         if self.observer is not None:
             self.observer.stop()
         self.snapshots.stop()
@@ -320,6 +327,7 @@ class Consensus:
     def _fail(self, error: BaseException) -> None:
         if not self._failed:
             self._failed = self._stopped = True
+            self.steady.close()
             self._on_fatal(error)
 
     def _or_fail(self, step: Callable[..., None], *arguments: Any) -> None:
@@ -429,6 +437,17 @@ class Consensus:
 
     # --- the direct path ---
 
+    def _review_way(self) -> None:
+        """Open the steady way for a voter whose role is settled, and close it for any other node.
+        All code that may change one of these conditions closes the way first."""
+        is_calm = not (self._stopped or self._is_replaying or self._ticking or self._tick_scheduled)
+        votes = self.observer is None and self.elections.may_vote  # A20
+        has_role = self._was_ready and self.is_ready if self.is_leader else not self._was_ready
+        if is_calm and votes and has_role and self.site is None:
+            self.steady.open()
+        else:
+            self.steady.close()
+
     def propose(self, payload: bytes, *, is_stop: bool = False) -> None:
         """On the leader: append one batch to the log. It may be lost with the leadership."""
         assert self._core.is_leader, "only the leader proposes"
@@ -443,6 +462,7 @@ class Consensus:
     def _received(self, peer_id: int, epoch: int, message: Message) -> None:
         if self._stopped:
             return
+        self.steady.close()
         kind, epochs = message["type"], self.epochs
         try:
             if self.site is not None and not self.site.admits(peer_id, message):
@@ -462,6 +482,7 @@ class Consensus:
                 self._handle(peer_id, message)
         except Exception as error:
             self._fail(error)
+        self._review_way()
 
     def _take_next_entry(self, peer_id: int, message: Message) -> bool:
         """Take an append_entries that continues the log, or return False. A new commit index
@@ -542,6 +563,7 @@ class Consensus:
     def _apply(self) -> None:
         if self._ticking or self._failed:
             return
+        self.steady.close()
         core, started_s = self._core, self._time()
         core.apply_committed()
         self._discount_apply(self._time() - started_s)
@@ -556,6 +578,7 @@ class Consensus:
         if core.has_unannounced_commit:
             self._cancel_announcement()
             self._announcement = self._runtime.call_later(_ANNOUNCE_AFTER_S, self._announce_commit)
+        self._review_way()
 
     def _cancel_announcement(self) -> None:
         if self._announcement is not None:
@@ -775,6 +798,7 @@ class Consensus:
         return is_behind or self.journal.needs_sync() or seeks_vote
 
     def _schedule_tick(self) -> None:
+        self.steady.close()
         self._end_idleness()
         if not self._tick_scheduled and not self._stopped:
             self._tick_scheduled = True
@@ -787,6 +811,7 @@ class Consensus:
             return
         assert not self._ticking, "a tick inside a tick"
         self._ticking = True
+        self.steady.close()
         try:
             self._discount_lateness()
             self._gate.flush()  # the disk works while entries are applied
@@ -814,7 +839,9 @@ class Consensus:
         standby = core.standby_id, self.is_standby, self.observer is None
         view = (core.state, core.term, leader_id, standby, is_ready, self.clock.is_wrong)
         if view == self._last_view:
+            self._review_way()
             return
+        self.steady.close()
         if self._led_term and not core.is_leader:
             for peer_id in self.network.connected:
                 self._remember_acknowledged(peer_id)
@@ -830,6 +857,7 @@ class Consensus:
         self._last_view, self._was_ready = view, is_ready
         self._led_term = core.term if core.is_leader else 0
         self._or_fail(self._on_change)
+        self._review_way()
 
     def _update_standby(self) -> None:
         """The leader keeps its standby while it is connected: each change repeats or omits messages

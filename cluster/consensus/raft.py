@@ -19,6 +19,7 @@ from pysyncobj.node import Node
 from pysyncobj.transport import Transport
 from pysyncobj.version import VERSION
 
+import native
 from cluster import system
 from cluster.extras import how_to_install
 from cluster.runtime import Message, Network
@@ -77,6 +78,8 @@ class RaftCore(stock.SyncObj):  # type: ignore[misc]
     messages that pysyncobj creates. `offer_snapshot(peer_id)` replaces entries that the journal no
     longer has. An observer is not among the `voters`. Consensus describes the other callbacks.
     """
+
+    __slots__ = native.slots_of("RaftCore", has_dict=True)
 
     send_bytes = 1 << 20
     """Limit for the entries of one message; the first entry is always sent."""
@@ -141,6 +144,7 @@ class RaftCore(stock.SyncObj):  # type: ignore[misc]
             useFork=False,
             journalFile=journal,
         )
+        self._SyncObj__newAppendEntriesTime = 0.0  # pysyncobj reads all slots before it sets this
         super().__init__(own, list(self._peers.values()), conf=configuration, transport=transport)
         if base_index:
             self._SyncObj__raftLastApplied = self._SyncObj__raftCommitIndex = base_index

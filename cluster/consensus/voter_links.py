@@ -2,15 +2,19 @@
 
 from __future__ import annotations
 
+import native
 from cluster.runtime import Message, Network
 
 
 class VoterLinks:
     """A view of `links` for elections, clocks and hand-overs, in which observers do not exist."""
 
+    __slots__ = native.slots_of("VoterLinks")
+
     def __init__(self, links: Network) -> None:
         self.ids: set[int] = set()
         """The connected voters. Consensus maintains them."""
+        self.era: int | None = None
         self._links = links
         self.send, self.epoch, self.backlog = links.send, links.epoch, links.backlog
 
@@ -23,7 +27,7 @@ class VoterLinks:
                 last[:] = message, message | {"era": era}
             self._links.send(peer_id, last[1])
 
-        self.send = send
+        self.send, self.era = send, era
 
     @property
     def connected(self) -> list[int]:

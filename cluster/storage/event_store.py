@@ -19,6 +19,7 @@ from operator import itemgetter
 from pathlib import Path
 from typing import Final, NamedTuple
 
+import native
 from cluster.codec import pack, unpack
 from cluster.interface import AppliedBatch
 from cluster.storage.day_files import (
@@ -72,6 +73,8 @@ class EventStore:
     Events are written `block_bytes` at a time, on the caller's thread. Not thread-safe. Raises
     EventStoreError if the files cannot be opened.
     """
+
+    __slots__ = native.slots_of("EventStore")
 
     def __init__(
         self,

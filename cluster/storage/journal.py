@@ -21,8 +21,9 @@ import threading
 from collections.abc import Callable
 from dataclasses import dataclass
 from pathlib import Path
-from typing import Final, overload
+from typing import Final, NoReturn, overload
 
+import native
 from cluster import system
 from cluster.storage.disk import Disk, RealDisk, is_full
 from cluster.storage.replay import Entry, LogReplay, recover
@@ -82,6 +83,8 @@ class Journal:
     the directory if need be, locks it and reads everything back; it raises JournalError if another
     process has it, if a file is damaged, or if a newer program wrote it.
     """
+
+    __slots__ = native.slots_of("Journal")
 
     def __init__(
         self,
@@ -371,9 +374,13 @@ class Journal:
                 self.bytes_written += len(job.data)
                 self._writer.remove_below(job.first_index)
             except OSError as error:
-                self._failure, self._failed_by = self._describe(error), error
-                raise JournalError(self._failure) from error
+                self.fail(error)
             job.done = True
+
+    def fail(self, error: OSError) -> NoReturn:
+        """Refuse every further change, because a write or a sync has failed."""
+        self._failure, self._failed_by = self._describe(error), error
+        raise JournalError(self._failure) from error
 
     def flush_end(self, job: FlushJob) -> None:
         """Count what the job wrote as durable, as far as it is still part of the log."""

@@ -38,6 +38,7 @@ from typing import Final, NamedTuple
 
 from crc32c import crc32c
 
+import native
 from cluster.storage.disk import Disk, DiskFile, is_full, number_in
 
 MAGIC: Final = b"EXCHWAL\n"
@@ -218,6 +219,8 @@ def encode_mark(offset: int, number: int) -> bytes:
 class SegmentWriter:
     """Appends flushes to the newest segment and starts a new one when it is full. One thread at a
     time may use it. Every method may raise OSError; the writer must not be used after that."""
+
+    __slots__ = native.slots_of("SegmentWriter")
 
     def __init__(self, disk: Disk, directory: Path, segment_bytes: int) -> None:
         self._disk = disk

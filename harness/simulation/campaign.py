@@ -8,6 +8,7 @@ from collections import Counter
 from collections.abc import Callable, Iterator
 from typing import Any
 
+from harness.simulation.mutants import why_not
 from harness.simulation.mutations import MUTATIONS, notice
 from harness.simulation.run import Outcome, run_seed
 from harness.simulation.sites import has_sites
@@ -79,6 +80,9 @@ def run_mutations(
     rows: list[dict[str, Any]] = []
     with multiprocessing.get_context("spawn").Pool(jobs) as pool:
         for number, mutation in enumerate(MUTATIONS):
+            if mutation.is_steady and (reason := why_not()):
+                say(f"{mutation.rule}: left out, because {reason}")
+                continue
             started_s = time.monotonic()
             found: tuple[int, str] | None = None
             tried = 0

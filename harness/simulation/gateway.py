@@ -38,6 +38,7 @@ class Pipe(asyncio.Transport):
     def write(self, data: bytes | bytearray | memoryview) -> None:
         """Bytes to the other end, in order, unless the connection ends first."""
         if self.open and self._node_id not in Gateway.unreachable:
+            self.world.record(self._node_id, bytes(data))
             now_s = self.world.time()
             arrival_s = now_s + 0.0002 + 0.0005 * self.world.rng.random()
             self._last_arrival_s = max(self._last_arrival_s, arrival_s)

@@ -6,10 +6,11 @@ import random
 from collections.abc import Callable, Iterable
 from dataclasses import dataclass, replace
 from functools import partial
-from typing import Any
+from typing import Any, ClassVar
 
+import native
 from cluster.clients.port import ClientPort
-from cluster.codec import ClientFrame, CodecError
+from cluster.codec import ClientFrame, CodecError, pack
 from cluster.consensus.guard import SafetyViolation
 from cluster.consensus.member import Consensus
 from cluster.consensus.raft import RaftCore
@@ -21,6 +22,7 @@ from cluster.settings import NodeSettings
 from cluster.snapshots.node_storage import NodeStorage
 from cluster.snapshots.replay_process import Replayed, replay
 from cluster.snapshots.store import SnapshotStore, decode_snapshot, encode_snapshot
+from cluster.steady_parts import add_steady_way
 from cluster.storage.day_files import UnsyncedDayFiles
 from cluster.storage.event_store import EventStore, EventStoreError
 from cluster.storage.journal import FlushDone, FlushJob, Journal
@@ -73,6 +75,9 @@ class Watch:
 
 class Member:
     """A node that can be crashed and started again."""
+
+    steady_kind: ClassVar[Any] = native.core.Steady if native.IS_COMPILED else None
+    """The class of the steady way of all nodes; with None they run in Python alone."""
 
     def __init__(
         self, node_id: int, world: World, fabric: Fabric, watch: Watch, options: Options
@@ -235,6 +240,8 @@ class Member:
         self._watch_leading(core)
         self._watch_part(core.raft)
         self.port = ClientPort(core, storage.events, _no_answer, NOWHERE, runtime)
+        if Member.steady_kind is not None:
+            add_steady_way(core, self.port, runtime, watch=_WayWatch(self), kind=Member.steady_kind)
         self.core = core
         self.is_starting = True
         for _ in core.start(self.port).__await__():
@@ -288,7 +295,7 @@ class Member:
             campaign()
 
         def may_take_longer() -> bool:
-            return may_take_long() or any(n > raft.applied_index for n in self.long_entries)
+            return may_take_long() or self.has_long_entry(raft.applied_index)
 
         raft.campaign = watched_campaign  # type: ignore[method-assign]
         raft._may_take_long = may_take_longer
@@ -299,13 +306,21 @@ class Member:
 
         def watched(batch: AppliedBatch) -> None:
             append(batch)
-            self.watch.applied(self, batch)
-            seconds = self.long_entries.pop(batch.log_index, 0.0)
-            if seconds and self.runtime is not None and not self.is_starting:
-                self.world.note("node %d is busy for %.3f s", self.node_id, seconds)
-                self.runtime.be_busy(seconds)
+            self.applied(batch)
 
         events.append = watched  # type: ignore[method-assign]
+
+    def has_long_entry(self, applied_index: int) -> bool:
+        return any(index > applied_index for index in self.long_entries)
+
+    def applied(self, batch: AppliedBatch) -> None:
+        """The event store has taken a batch."""
+        self.world.record(self.node_id, pack(batch._replace(events=len(batch.events))))
+        self.watch.applied(self, batch)
+        seconds = self.long_entries.pop(batch.log_index, 0.0)
+        if seconds and self.runtime is not None and not self.is_starting:
+            self.world.note("node %d is busy for %.3f s", self.node_id, seconds)
+            self.runtime.be_busy(seconds)
 
     def _watch_snapshots(self, snapshots: SnapshotStore) -> None:
         publish = snapshots.publish
@@ -470,6 +485,27 @@ class Member:
         self.start_after(0.05)
 
 
+@dataclass
+class _WayWatch:
+    """Gets the steps of the steady way that the `_watch` methods of a Member cannot see."""
+
+    member: Member
+
+    def committed(self, index: int) -> None:
+        self.member.watch.committed(self.member, index)
+
+    def stamped(self, time_ns: int) -> None:
+        self.member.watch.stamped(self.member, time_ns)
+
+    def applied(self, batch: AppliedBatch) -> None:
+        self.member.world.steady_entries += 1
+        self.member.applied(batch)
+
+    def may_take_long(self) -> bool:
+        core = self.member.core
+        return core is not None and self.member.has_long_entry(core.raft.applied_index)
+
+
 class MemberRuntime(Life):
     """cluster.runtime.Runtime of one life of one member."""
 
@@ -579,7 +615,8 @@ class _DiskThread:
         if self.member.disk_hangs:
             self.submit(job)
         else:
-            self.done(job, self._write(job))
+            way = None if self.member.core is None else self.member.core.raft.steady
+            self.done(job, self._write(job, getattr(way, "write", None)))
 
     def close(self) -> None:
         self.running = None
@@ -594,10 +631,13 @@ class _DiskThread:
         else:
             world.after(0.0, self.done, job, self._write(job), life=self.life)
 
-    def _write(self, job: FlushJob) -> Exception | None:
+    def _write(
+        self, job: FlushJob, compiled: Callable[[FlushJob], None] | None = None
+    ) -> Exception | None:
         self.running, self.unfinished = None, job
+        self.member.world.record(self.member.node_id, job.data)
         try:
-            self.journal.flush_run(job)
+            (compiled or self.journal.flush_run)(job)
         except Exception as error:
             return error
         self.unfinished = None

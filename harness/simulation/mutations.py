@@ -1,7 +1,8 @@
 """Rules taken out one at a time: the simulation must notice, or the rule is not tested.
 
 Each mutation replaces one function of the real code in this process and puts it back. Most of them
-are edits of its source, so they say what is missing and nothing else.
+are edits of its source, so they say what is missing and nothing else. The nodes then run without
+the steady way, which has its own copy of some rules. A mutation of that copy edits the C source.
 """
 
 from __future__ import annotations
@@ -46,7 +47,9 @@ from cluster.storage.journal import Journal
 from cluster.storage.segment import SegmentWriter
 from cluster.upgrades import Upgrades
 from harness.simulation.checks import Checks
-from harness.simulation.run import run_seed
+from harness.simulation.member import Member
+from harness.simulation.mutants import steady_way_without
+from harness.simulation.run import run_seed, steady_kind
 
 Without = Callable[[Any], Any]
 
@@ -57,7 +60,7 @@ class Mutation(NamedTuple):
     `also` lists further changes as (owner, name, replacement). `noticed_by` must occur in the
     violation; it is for rules that stop a node only after another rule is broken. `unneeded` gives
     the reason why no seed has to detect the removal. With `needs_sites`, only seeds with
-    two sites are tried.
+    two sites are tried. With `is_steady`, the nodes have the steady way.
     """
 
     rule: str
@@ -69,6 +72,7 @@ class Mutation(NamedTuple):
     noticed_by: str = ""
     unneeded: str = ""
     needs_sites: bool = False
+    is_steady: bool = False
 
 
 def edited(old: str, new: str = "pass") -> Without:
@@ -945,7 +949,116 @@ SITES = (
     ),
 )
 
+
+def _in_core(rule: str, story: str, file_name: str, old: str, new: str, **more: Any) -> Mutation:
+    def build(_: object) -> Any:
+        return steady_way_without(f"steady_{file_name}.c", old, new)
+
+    return Mutation(f"core: {rule}", story, Member, "steady_kind", build, is_steady=True, **more)
+
+
+STEADY = (
+    _in_core(
+        "A4",
+        "an answer to an earlier leadership counts for the entries of this one",
+        "raft",
+        "message->term == current_term(way) && message->epoch == epoch",
+        "true",
+    ),
+    _in_core(
+        "A5",
+        "the leader counts itself before its disk",
+        "raft",
+        "Py_MIN(own_index, held_by_peers(way))",
+        "held_by_peers(way)",
+    ),
+    _in_core("majority", "two of five disks commit an entry", "raft", "holders >= needed", "true"),
+    _in_core(
+        "own term",
+        "entries of an earlier term count as committed",
+        "raft",
+        " || term_at(way, index) != current_term(way)",
+        "",
+        unneeded="the way opens only after the leader has committed an entry of its own term",
+    ),
+    _in_core(
+        "next entry",
+        "an entry of the leader goes behind one of another leader's",
+        "raft",
+        "message->previous_term == term_at(way, last_index(way))",
+        "true",
+    ),
+    _in_core(
+        "no gap",
+        "an entry goes into the log although the one before it is missing",
+        "raft",
+        "message->previous_index == last_index(way)",
+        "true",
+    ),
+    _in_core(
+        "commit within the log",
+        "a follower commits entries that it does not have",
+        "raft",
+        "Py_MIN(message->commit_index, last_index(way))",
+        "message->commit_index",
+    ),
+    _in_core(
+        "disk first",
+        "an acknowledgement leaves before the disk has the entry",
+        "raft",
+        "is_true(MY(Consensus, _acknowledgements_wait))",
+        "false",
+    ),
+    _in_core(
+        "room before the disk",
+        "a follower whose disk hangs keeps more and more in its memory",
+        "raft",
+        " || !disk_is_idle(way)",
+        "",
+    ),
+    _in_core(
+        "group commit", "a flush counts as done before it is synced", "shell", "sync_data(way);", ""
+    ),
+    _in_core(
+        "C6",
+        "a peer that does not read is sent more and more",
+        "shell",
+        "get_write_buffer_size)) == 0",
+        "get_write_buffer_size)) >= 0",
+    ),
+    _in_core(
+        "duplicates",
+        "commands that are sent again take effect again",
+        "apply",
+        "first != whole(OF(record, ClientRecord, last_number)) + 1",
+        "false",
+    ),
+    _in_core(
+        "clock: jumps",
+        "the leader's clock is set by hours, and the log has that time",
+        "queue",
+        "Py_ABS(wall_ns - steady_ns - offset_ns) <= whole(MY(NodeClock, _limit_ns))",
+        "true",
+    ),
+    _in_core(
+        "upgrade: commands of clients",
+        "a new gateway's command enters the log, and stops the old programs",
+        "queue",
+        "whole(MY(Replica, rules)) != whole(MY(Upgrades, newest))",
+        "false",
+    ),
+    Mutation(
+        "core: A20",
+        "the way opens for a node that lost its disk, and acknowledges entries",
+        consensus.Consensus,
+        "_review_way",
+        edited(" and self.elections.may_vote", ""),
+        is_steady=True,
+    ),
+)
+
 MUTATIONS = (
+    *STEADY,
     *SITES,
     *EPOCHS,
     *OBSERVERS,
@@ -964,6 +1077,8 @@ MUTATIONS = (
 def without(mutation: Mutation) -> Iterator[None]:
     """The real code without one rule."""
     with contextlib.ExitStack() as undo:
+        if not mutation.is_steady:
+            undo.enter_context(steady_kind(None))
         places = ((mutation.owner, mutation.name, mutation.without), *mutation.also)
         for owner, name, replacement in places:
             real = getattr(owner, name)
@@ -973,7 +1088,11 @@ def without(mutation: Mutation) -> Iterator[None]:
 
 
 def notice(mutation: Mutation, seed: int) -> str | None:
-    """Return this seed's violation without the rule; None if it detects nothing."""
+    """Return this seed's violation without the rule; None if it detects nothing. The steady way
+    must also give the same trace as Python."""
     with without(mutation):
-        violation = run_seed(seed).violation
+        outcome = run_seed(seed)
+    if (violation := outcome.violation) is None and mutation.is_steady:
+        with steady_kind(None):
+            violation = None if run_seed(seed) == outcome else "the trace differs from Python's"
     return violation if violation is not None and mutation.noticed_by in violation else None

@@ -8,15 +8,18 @@ rules must hold even then.
 
 from __future__ import annotations
 
+import asyncio
 from collections.abc import Callable, Collection
 from dataclasses import dataclass, field
 from itertools import combinations, permutations
 from typing import Any
 
 from cluster.clock import MESSAGES as CLOCK_MESSAGES
-from cluster.codec import decode_raft_message, pack
+from cluster.codec import decode_raft_message, frame, pack
 from cluster.identity import Introductions, PeerMismatch, PeerRemoved
 from cluster.settings import Address
+from cluster.steady import NO_WAY
+from cluster.transport import PeerLink
 from harness.simulation.world import Life, Violation, World
 
 SILENCE_S = 1.0
@@ -59,6 +62,8 @@ class SimulatedNetwork:
 
     def __post_init__(self) -> None:
         self.epochs: dict[int, int] = {}
+        self.by_peer: dict[int, PeerLink] = {}
+        self.steady = NO_WAY
         self.refusals: dict[int, str] = {}
         self.peers: Collection[int] | None = None
         """The nodes that it knows, once the membership has changed."""
@@ -98,20 +103,38 @@ class SimulatedNetwork:
         if peer_id in self.epochs:
             self.closed(peer_id, self.epochs[peer_id])
         self.epochs[peer_id] = epoch
+        self.by_peer[peer_id] = PeerLink(epoch, _PeerTransport(self, peer_id))
         self.on_connected(peer_id, epoch)
 
     def closed(self, peer_id: int, epoch: int) -> None:
         """The connection is gone at this end."""
         if self.epochs.get(peer_id) == epoch:
-            del self.epochs[peer_id]
+            del self.epochs[peer_id], self.by_peer[peer_id]
             self.on_disconnected(peer_id, epoch)
 
     def arrived(self, peer_id: int, epoch: int, body: bytes) -> None:
         """A message, if its connection still stands."""
         if self.fabric.keeps_first_messages:
             self.opened(peer_id, epoch)
-        if self.epochs.get(peer_id) == epoch:
+        if self.epochs.get(peer_id) == epoch and not self.steady.peer_frame(peer_id, epoch, body):
             self.on_message(peer_id, epoch, decode_raft_message(body))
+
+
+class _PeerTransport(asyncio.Transport):
+    """Takes the frames of the steady way, which must have the bytes that Python would write."""
+
+    def __init__(self, end: SimulatedNetwork, peer_id: int) -> None:
+        super().__init__()
+        self._end, self._peer_id = end, peer_id
+
+    def get_write_buffer_size(self) -> int:
+        return self._end.backlog(self._peer_id)
+
+    def write(self, data: bytes | bytearray | memoryview) -> None:
+        message = decode_raft_message(bytes(data[4:]))
+        if frame(message) != data:
+            raise Violation(f"node {self._end.node_id} packs {message} as {data!r}")
+        self._end.send(self._peer_id, message)
 
 
 @dataclass(slots=True)
@@ -309,6 +332,8 @@ class Fabric:
         if not way.epoch or end.epochs.get(receiver) != way.epoch:
             return
         kind, body = message["type"], pack(message)
+        # The source of a snapshot is a random number that does not come from the seed.
+        self._world.record(sender, pack(message | {"source": 0}) if "source" in message else body)
         if kind in CLOCK_MESSAGES:
             self._send_clock(way, body)
         elif way.lossy or (sender, receiver) in self.blocked:

@@ -8,6 +8,7 @@ import logging
 from collections.abc import Iterator
 from dataclasses import dataclass, field, replace
 from random import Random
+from typing import Any
 
 from cluster import system
 from cluster.consensus import disk_gate, guard, log_feed, raft
@@ -73,6 +74,9 @@ class Outcome:
     healing_s: float
     """From the end of the faults until everything was answered."""
     trace: list[str] = field(default_factory=list)
+    fingerprint: int = 0
+    steady_entries: int = field(default=0, compare=False)
+    """World has both. Only this one may depend on whether the nodes have the steady way."""
 
 
 class Run:
@@ -218,6 +222,8 @@ class Run:
             self.world.now_s,
             (answered_s or self.world.now_s) - self._healed_s,
             self.world.trace if violation else [],
+            self.world.fingerprint,
+            self.world.steady_entries,
         )
 
     def _heal(self) -> None:
@@ -317,7 +323,18 @@ def _run_sites(seed: int) -> Outcome:
     except Exception as error:  # a bug anywhere is a finding, with its seed
         violation = f"{type(error).__name__}: {error}"
     trace = world.trace if violation else []
-    return Outcome(seed, violation, world.statistics, world.steps, world.now_s, healing_s, trace)
+    facts = world.statistics, world.steps, world.now_s, healing_s
+    return Outcome(seed, violation, *facts, trace, world.fingerprint, world.steady_entries)
+
+
+@contextlib.contextmanager
+def steady_kind(kind: Any) -> Iterator[None]:
+    """Give the nodes of all runs this class as their steady way; with None they have none."""
+    usual, Member.steady_kind = Member.steady_kind, kind
+    try:
+        yield
+    finally:
+        Member.steady_kind = usual
 
 
 @contextlib.contextmanager

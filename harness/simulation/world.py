@@ -7,11 +7,14 @@ import random
 from collections import Counter, deque
 from collections.abc import Callable
 from dataclasses import dataclass
+from struct import Struct
 from typing import Any
+from zlib import crc32
 
 EPOCH_NS = 1_800_000_000_000_000_000
 """Wall clock at virtual time 0."""
 _TRACE_LINES = 2_000
+_WHO_AND_WHEN = Struct("<qd").pack
 
 
 class Violation(BaseException):
@@ -41,10 +44,14 @@ class World:
         self.busy_s = 0.0
         """How long the current call has kept its process busy so far."""
         self.steps = 0
+        self.steady_entries = 0
+        """Entries that the nodes have applied in the compiled core."""
         self.statistics: Counter[str] = Counter()
         self._trace: deque[tuple[float, str, tuple[Any, ...]]] = deque(maxlen=_TRACE_LINES)
         self._calls: list[tuple[float, int, Call]] = []
         self._count = 0
+        self.fingerprint = 0
+        """A checksum of all messages, frames, flushes and events, each with its node and time."""
 
     def time(self) -> float:
         """Virtual seconds since the start."""
@@ -85,6 +92,10 @@ class World:
     def note(self, text: str, *values: Any) -> None:
         """One line of the trace that a failing seed prints: text % values, formatted only then."""
         self._trace.append((self.now_s, text, values))
+
+    def record(self, node_id: int, data: bytes) -> None:
+        """Add to the fingerprint."""
+        self.fingerprint = crc32(data, crc32(_WHO_AND_WHEN(node_id, self.time()), self.fingerprint))
 
     @property
     def trace(self) -> list[str]:

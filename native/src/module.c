@@ -5,6 +5,8 @@
 #include "run.h"
 #include "surveillance.h"
 
+bool add_steady(PyObject *module); /* steady.h has short names, which are for its own files */
+
 static bool draw_hash_key(void)
 {
     PyObject *os = PyImport_ImportModule("os");
@@ -55,6 +57,7 @@ PyMODINIT_FUNC PyInit_core(void)
          PyModule_AddType(module, &EventsType) < 0 || PyModule_AddType(module, &StoreType) < 0 ||
          PyModule_AddType(module, &FeedOrdersType) < 0 ||
          PyModule_AddType(module, &OrderRowsType) < 0 ||
+         !add_steady(module) ||
          PyModule_AddType(module, &BlocksType) < 0 || !add_gateways(module)))
         Py_CLEAR(module);
     return module;

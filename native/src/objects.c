@@ -4,7 +4,7 @@
 
 Layout layout;
 
-static PyObject *class_named(PyObject *classes, const char *name)
+PyObject *class_named(PyObject *classes, const char *name)
 {
     PyObject *class = PyDict_GetItemString(classes, name);
     if (class == NULL || !PyType_Check(class))

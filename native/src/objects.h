@@ -128,6 +128,9 @@ extern Layout layout;
 /* learn_classes(classes by name, GROSS_VALUE, NET_VALUE) */
 PyObject *learn_classes(PyObject *module, PyObject *args);
 
+/* A class in a dict by name, borrowed. NULL: an exception is set. */
+PyObject *class_named(PyObject *classes, const char *name);
+
 /* The offset of a slot, and of a field of a named tuple. False: an exception is set. */
 bool offset_of_slot(PyObject *classes, const char *class_name, const char *name,
                     Py_ssize_t *offset);
