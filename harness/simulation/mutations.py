@@ -957,13 +957,20 @@ def _in_core(rule: str, story: str, file_name: str, old: str, new: str, **more: 
     return Mutation(f"core: {rule}", story, Member, "steady_kind", build, is_steady=True, **more)
 
 
+_OPENS_EARLY: dict[str, Any] = {
+    "also": ((consensus.Consensus, "_review_way", edited(" and has_role", "")),),
+    "noticed_by": "counts, but only",
+}
+"""The way opens only after the leader has committed an entry of its term, which hides two rules."""
+
 STEADY = (
     _in_core(
-        "A4",
+        "A4, opened early",
         "an answer to an earlier leadership counts for the entries of this one",
         "raft",
         "message->term == current_term(way) && message->epoch == epoch",
         "true",
+        **_OPENS_EARLY,
     ),
     _in_core(
         "A5",
@@ -974,12 +981,12 @@ STEADY = (
     ),
     _in_core("majority", "two of five disks commit an entry", "raft", "holders >= needed", "true"),
     _in_core(
-        "own term",
+        "own term, opened early",
         "entries of an earlier term count as committed",
         "raft",
         " || term_at(way, index) != current_term(way)",
         "",
-        unneeded="the way opens only after the leader has committed an entry of its own term",
+        **_OPENS_EARLY,
     ),
     _in_core(
         "next entry",
@@ -1030,8 +1037,8 @@ STEADY = (
         "duplicates",
         "commands that are sent again take effect again",
         "apply",
-        "first != whole(OF(record, ClientRecord, last_number)) + 1",
-        "false",
+        "PyUnicode_GET_LENGTH(client_id) == 0",
+        "true",
     ),
     _in_core(
         "clock: jumps",

@@ -13,6 +13,7 @@ import native
 from cluster.client import ClusterClient
 from cluster.node import Node, NodeFailed
 from exchange.service.replicated import ExchangeService
+from harness.simulation.mutants import steady_way_without, why_not
 from harness.simulation.run import run_seed, steady_kind
 from oms.commands import CommandKind, EnterOrder, OpenSession
 from replicated_exchange.embedded.ports import free_base_port
@@ -36,6 +37,16 @@ def test_damaged_frames_get_the_answers_of_python():
     assert counts["damaged"] > 10
     assert counts["steady"] > 100
     assert counts["offered"] > 1_000
+
+
+@pytest.mark.slow
+@pytest.mark.skipif(bool(why_not()), reason=why_not())
+@pytest.mark.xdist_group("mutants")
+def test_the_doubled_frames_of_that_comparison_reveal_a_missing_check_of_their_numbers():
+    check = "first != whole(OF(record, ClientRecord, last_number)) + 1"
+    with steady_kind(steady_way_without("steady_apply.c", check, "false")):
+        with pytest.raises(AssertionError, match="seed 0"):
+            compare(0, 100)
 
 
 class Trader:

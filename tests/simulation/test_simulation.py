@@ -11,6 +11,7 @@ from harness.simulation.campaign import run_campaign
 from harness.simulation.fault_scenarios import SCENARIOS, TWO_CLOCKS
 from harness.simulation.faults import FAULT_KINDS
 from harness.simulation.mistakes import MISTAKES
+from harness.simulation.mutants import why_not
 from harness.simulation.mutations import EPOCHS, MUTATIONS, OBSERVERS, UPGRADES, Mutation, notice
 from harness.simulation.options import SCENARIO_NAMES
 from harness.simulation.run import run_seed
@@ -89,6 +90,8 @@ NOTICED_BY = {
     "written anew": 20,
 }
 """The seed that is tried first, because it was the first to notice when this was written."""
+OF_THE_CORE = pytest.mark.xdist_group("mutants"), pytest.mark.skipif(bool(why_not()), reason=why_not())
+"""One worker compiles the files that the mutations share."""
 
 
 def campaign_of(seeds: range) -> dict:
@@ -208,7 +211,11 @@ def test_a_seed_gives_the_same_run_after_others():
 @pytest.mark.slow
 @pytest.mark.parametrize(
     "mutation",
-    [mutation for mutation in MUTATIONS if not (mutation.unneeded or mutation.needs_sites)],
+    [
+        pytest.param(mutation, marks=OF_THE_CORE if mutation.is_steady else ())
+        for mutation in MUTATIONS
+        if not (mutation.unneeded or mutation.needs_sites)
+    ],
     ids=lambda mutation: mutation.rule,
 )
 def test_a_rule_that_is_taken_out_is_noticed(mutation: Mutation):
