@@ -111,7 +111,7 @@ def add_steady_way(
         call_later=runtime.call_later,
         loop_time=runtime.time,
         monotonic=system.direct(system.monotonic),
-        raft_time=system.direct(raft.stock.monotonicTime),
+        raft_time=system.direct(raft.clock_in_use()),
         wait_timings=stages["batch_wait"],
         replicate_timings=stages["replicate"],
         apply_timings=stages["apply"],

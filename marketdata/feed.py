@@ -194,6 +194,8 @@ class FeedDates:
 class ItchFeed:
     """Turns batches into messages and counts them. Message numbers start at 1."""
 
+    __slots__ = ("__dict__", "_day_starts", "_locates", "_stocks", "dates", "next_sequence_number")
+
     def __init__(self) -> None:
         self.next_sequence_number = 1
         self.gaps = Gaps()

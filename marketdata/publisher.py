@@ -20,6 +20,7 @@ from contextlib import ExitStack
 from pathlib import Path
 from typing import Any
 
+import native
 from cluster import system
 from cluster.interface import AppliedBatch, NodeRole
 from cluster.settings import Address
@@ -47,6 +48,8 @@ class LineSender:
     counted: receivers recover from a loss, but a node must not wait for its network.
     """
 
+    __slots__ = ("_socket", "dropped", "sent")
+
     def __init__(self, interface: str, ttl: int) -> None:
         """Raises OSError when `interface` is not an address of this machine."""
         self.sent = 0
@@ -60,6 +63,7 @@ class LineSender:
         options(socket.IPPROTO_IP, socket.IP_MULTICAST_LOOP, 1)
         options(socket.SOL_SOCKET, socket.SO_SNDBUF, 1 << 20)
 
+    @native.twin
     def send(self, datagram: bytes, line: Address) -> None:
         """Send one datagram, or count it as dropped."""
         try:
@@ -90,6 +94,11 @@ class ItchPublisher:
     * ["status"] -> a dict of counts
     """
 
+    __slots__ = (
+        "__dict__", "_clock_s", "_groups", "_last_sent_s", "_line", "_max_payload", "_sender",
+        "_session", "_store", "_unicast", "feed",
+    )  # fmt: skip
+
     # Both are opened by `start`; the store continues where the restored feed does.
     _sender: LineSender
     _store: MessageStore
@@ -99,6 +108,8 @@ class ItchPublisher:
         self.feed = ItchFeed()
         self._settings = settings
         self._session = moldudp64.session_field(settings.session)
+        self._max_payload = settings.max_payload
+        self._clock_s = system.direct(system.monotonic)
         self._given_sender = sender
         self._opened = ExitStack()
         self._role = NodeRole.FOLLOWER
@@ -150,6 +161,7 @@ class ItchPublisher:
             self._timer.cancel()
         self._opened.close()
 
+    @native.twin
     def on_batch(self, batch: AppliedBatch) -> None:
         """Number, publish and store the messages of a batch."""
         messages = self.feed.messages(batch)
@@ -160,10 +172,9 @@ class ItchPublisher:
         if not messages:
             return
         if (line := self._line) is not None:
-            limit = self._settings.max_payload
-            for datagram in moldudp64.encode_data(self._session, first, messages, limit):
-                self._send(datagram, line)
-            self._last_sent_s = system.monotonic()
+            for each in moldudp64.encode_data(self._session, first, messages, self._max_payload):
+                self._send(each, line)
+            self._last_sent_s = self._clock_s()
         self._store.append(messages)
 
     def on_role(self, role: NodeRole) -> None:

@@ -61,6 +61,11 @@ def use_clock(clock: Callable[[], float]) -> None:
     stock.monotonicTime = clock
 
 
+def clock_in_use() -> Callable[[], float]:
+    clock: Callable[[], float] = stock.monotonicTime
+    return clock
+
+
 def _private(name: str) -> Any:
     """Return a property that reads a private attribute of pysyncobj."""
     return property(attrgetter(f"_SyncObj__{name}"))

@@ -315,7 +315,7 @@ class Member:
 
     def applied(self, batch: AppliedBatch) -> None:
         """The event store has taken a batch."""
-        self.world.record(self.node_id, pack(batch._replace(events=len(batch.events))))
+        self.world.record(self.node_id, pack((*batch[:4], len(batch.events))))
         self.watch.applied(self, batch)
         seconds = self.long_entries.pop(batch.log_index, 0.0)
         if seconds and self.runtime is not None and not self.is_starting:

@@ -5,6 +5,7 @@
  * contracts. */
 #pragma once
 
+#include "blocks.h"
 #include "events.h"
 
 PyObject *itch_messages(PyObject *module, PyObject *args);
@@ -18,6 +19,16 @@ PyObject *select_events(PyObject *module, PyObject *args);
 PyObject *read_piece(PyObject *module, PyObject *args);
 PyObject *leaf_hashes(PyObject *module, PyObject *args);
 PyObject *tile_root(PyObject *module, PyObject *tile);
+
+/* What the messages of one batch need of an ItchFeed. The time counts from midnight. */
+typedef struct {
+    uint64_t time_ns;
+    PyObject *stocks, *locates;
+} Feed;
+
+/* The work of `itch_messages` and of `cut_datagrams`. */
+size_t add_itch_messages(const Feed *feed, const Events *events, size_t place, Blocks *messages);
+PyObject *datagrams_of(Text session, uint64_t first, const Blocks *blocks, Py_ssize_t max_payload);
 
 extern PyTypeObject FeedOrdersType;
 

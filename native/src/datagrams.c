@@ -7,15 +7,9 @@
 
 enum { SESSION_SIZE = 10, HEADER_SIZE = 20, MESSAGES_MAX = 0xfffe, DATAGRAM_MAX = 0xffff };
 
-PyObject *cut_datagrams(PyObject *Py_UNUSED(module), PyObject *args)
+PyObject *datagrams_of(Text session, uint64_t first, const Blocks *blocks, Py_ssize_t max_payload)
 {
-    PyObject *session;
-    unsigned long long first;
-    Blocks *blocks;
-    Py_ssize_t max_payload;
-    if (!PyArg_ParseTuple(args, "SKO!n", &session, &first, &BlocksType, &blocks, &max_payload))
-        return NULL;
-    if (PyBytes_GET_SIZE(session) != SESSION_SIZE || max_payload < HEADER_SIZE)
+    if (session.size != SESSION_SIZE || max_payload < HEADER_SIZE)
         Py_RETURN_NONE;
     PyObject *datagrams = allocated(PyList_New(0));
     for (size_t start = 0, stop; start < blocks->count; start = stop) {
@@ -32,12 +26,23 @@ PyObject *cut_datagrams(PyObject *Py_UNUSED(module), PyObject *args)
         PyObject *datagram =
             allocated(PyBytes_FromStringAndSize(NULL, (Py_ssize_t)(HEADER_SIZE + size)));
         uint8_t *at = (uint8_t *)PyBytes_AS_STRING(datagram);
-        at = store_bytes(at, PyBytes_AS_STRING(session), SESSION_SIZE);
+        at = store_bytes(at, session.at, SESSION_SIZE);
         at = store_big(store_big(at, first + start, 8), stop - start, 2);
         store_bytes(at, blocks->bytes + from, size);
         give_to_list(datagrams, datagram);
     }
     return datagrams;
+}
+
+PyObject *cut_datagrams(PyObject *Py_UNUSED(module), PyObject *args)
+{
+    PyObject *session;
+    unsigned long long first;
+    Blocks *blocks;
+    Py_ssize_t max_payload;
+    if (!PyArg_ParseTuple(args, "SKO!n", &session, &first, &BlocksType, &blocks, &max_payload))
+        return NULL;
+    return datagrams_of(text_of_bytes(session), first, blocks, max_payload);
 }
 
 /* Append the messages of a datagram's body, if there are exactly `count` and each has the length of

@@ -3,11 +3,6 @@
 #include "codecs.h"
 #include "wire.h"
 
-typedef struct {
-    uint64_t time_ns;
-    PyObject *stocks, *locates;
-} Feed;
-
 static uint64_t read_up_to(Reader *reader, uint64_t most)
 {
     uint64_t value = read_unsigned(reader);
@@ -102,6 +97,20 @@ static uint8_t *write_message(uint8_t *at, const Feed *feed, Reader *reader)
     return is_private ? at : NULL;
 }
 
+size_t add_itch_messages(const Feed *feed, const Events *events, size_t place, Blocks *messages)
+{
+    for (; place < events->count; place++) {
+        uint8_t *message = begin_block(messages, ITCH_TRADE);
+        Reader reader = read_event(events, place);
+        const uint8_t *end = write_message(message, feed, &reader);
+        if (end == NULL || reader.failed)
+            break;
+        if (end > message)
+            end_block(messages, end);
+    }
+    return place;
+}
+
 PyObject *itch_messages(PyObject *Py_UNUSED(module), PyObject *args)
 {
     Events *events;
@@ -113,14 +122,5 @@ PyObject *itch_messages(PyObject *Py_UNUSED(module), PyObject *args)
                           &feed.locates, &BlocksType, &messages, &EventsType, &events, &place))
         return NULL;
     feed.time_ns = time_ns;
-    for (; (size_t)place < events->count; place++) {
-        uint8_t *message = begin_block(messages, ITCH_TRADE);
-        Reader reader = read_event(events, (size_t)place);
-        const uint8_t *end = write_message(message, &feed, &reader);
-        if (end == NULL || reader.failed)
-            break;
-        if (end > message)
-            end_block(messages, end);
-    }
-    return PyLong_FromSsize_t(place);
+    return PyLong_FromSize_t(add_itch_messages(&feed, events, (size_t)place, messages));
 }

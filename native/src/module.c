@@ -56,8 +56,7 @@ PyMODINIT_FUNC PyInit_core(void)
         (PyModule_AddIntMacro(module, RULES_VERSION) < 0 ||
          PyModule_AddType(module, &EventsType) < 0 || PyModule_AddType(module, &StoreType) < 0 ||
          PyModule_AddType(module, &FeedOrdersType) < 0 ||
-         PyModule_AddType(module, &OrderRowsType) < 0 ||
-         !add_steady(module) ||
+         PyModule_AddType(module, &OrderRowsType) < 0 || !add_steady(module) ||
          PyModule_AddType(module, &BlocksType) < 0 || !add_gateways(module)))
         Py_CLEAR(module);
     return module;

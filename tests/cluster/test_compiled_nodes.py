@@ -44,9 +44,9 @@ def test_damaged_frames_get_the_answers_of_python():
 @pytest.mark.xdist_group("mutants")
 def test_the_doubled_frames_of_that_comparison_reveal_a_missing_check_of_their_numbers():
     check = "first != whole(OF(record, ClientRecord, last_number)) + 1"
-    with steady_kind(steady_way_without("steady_apply.c", check, "false")):
-        with pytest.raises(AssertionError, match="seed 0"):
-            compare(0, 100)
+    mutant = steady_way_without("steady_apply.c", check, "false")
+    with steady_kind(mutant), pytest.raises(AssertionError, match="seed 0"):
+        compare(0, 100)
 
 
 class Trader:

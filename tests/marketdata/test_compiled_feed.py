@@ -8,12 +8,14 @@ from random import Random
 
 import pytest
 from order_flow import OrderFlow
+from test_publisher import a_publisher
 
 import native
+from cluster.interface import NodeRole
 from marketdata.arrivals import Arrivals
 from marketdata.depth import MarketDepth
 from marketdata.feed import ItchFeed
-from marketdata.message_store import MessageStore
+from marketdata.message_store import MessageStore, scan
 from marketdata.receiver import Arbitrator
 from marketdata.trades import TradeTape
 from native.events import PackedEvents
@@ -62,6 +64,26 @@ def test_packed_events_make_the_same_messages(seed):
         types |= {message[:1] for message in messages}
     assert types >= {b"A", b"D", b"E", b"U", b"R"} | ({b"X"} if seed < 3 else set())
     assert ours.snapshot() == reference.snapshot()
+
+
+@pytest.mark.parametrize("role", [NodeRole.LEADER, NodeRole.STANDBY, NodeRole.FOLLOWER])
+async def test_packed_events_are_published_and_stored_alike(tmp_path, role):
+    """The batches pass midnight, and the larger ones need several datagrams."""
+    flow = OrderFlow(1)
+    batches = [flow.opening(), *(flow.batch(size) for size in (1, 0, 300, 5) * 8)]
+    batches[20:] = [
+        each._replace(time_ns=each.time_ns + itch50.NS_PER_DAY) for each in batches[20:]
+    ]
+    results = []
+    for name, form in (("core", packed), ("python", lambda batch: batch)):
+        async with a_publisher(tmp_path / name) as (publisher, sender):
+            publisher.on_role(role)
+            for batch in batches:
+                publisher.on_batch(form(batch))
+            state = publisher.snapshot()
+        results.append((sender.datagrams, state, [*scan(tmp_path / name)]))
+    assert results[0] == results[1]
+    assert len(results[0][2]) > 1_000
 
 
 def test_the_core_makes_all_messages_of_plain_orders():

@@ -25,6 +25,17 @@ CHANGING_SEEDS = range(14, 16_000, 40)
 """As many seeds, all of which change their nodes."""
 OBSERVER_SEEDS = range(4, 8_000, 20)
 NOTICED_BY = {
+    "core: A4, opened early": 238,
+    "core: A5": 2,
+    "core: A20": 5,
+    "core: C6": 15,
+    "core: commit within the log": 17,
+    "core: disk first": 2,
+    "core: group commit": 6,
+    "core: majority": 2,
+    "core: next entry": 81,
+    "core: room before the disk": 237,
+    "core: upgrade: commands of clients": 827,
     "E1": 54,
     "E2": 134,
     "E2 propose": 94,
@@ -90,7 +101,10 @@ NOTICED_BY = {
     "written anew": 20,
 }
 """The seed that is tried first, because it was the first to notice when this was written."""
-OF_THE_CORE = pytest.mark.xdist_group("mutants"), pytest.mark.skipif(bool(why_not()), reason=why_not())
+OF_THE_CORE = (
+    pytest.mark.xdist_group("mutants"),
+    pytest.mark.skipif(bool(why_not()), reason=why_not()),
+)
 """One worker compiles the files that the mutations share."""
 
 
