@@ -957,10 +957,7 @@ def _in_core(rule: str, story: str, file_name: str, old: str, new: str, **more: 
     return Mutation(f"core: {rule}", story, Member, "steady_kind", build, is_steady=True, **more)
 
 
-_OPENS_EARLY: dict[str, Any] = {
-    "also": ((consensus.Consensus, "_review_way", edited(" and has_role", "")),),
-    "noticed_by": "counts, but only",
-}
+_OPENS_EARLY = (consensus.Consensus, "_review_way", edited(" and has_role", ""))
 """The way opens only after the leader has committed an entry of its term, which hides two rules."""
 
 STEADY = (
@@ -970,7 +967,8 @@ STEADY = (
         "raft",
         "message->term == current_term(way) && message->epoch == epoch",
         "true",
-        **_OPENS_EARLY,
+        also=(_OPENS_EARLY,),
+        noticed_by="counts, but only",
     ),
     _in_core(
         "A5",
@@ -986,7 +984,8 @@ STEADY = (
         "raft",
         " || term_at(way, index) != current_term(way)",
         "",
-        **_OPENS_EARLY,
+        also=(_OPENS_EARLY,),
+        noticed_by="was committed there",
     ),
     _in_core(
         "next entry",

@@ -34,6 +34,7 @@ NOTICED_BY = {
     "core: group commit": 6,
     "core: majority": 2,
     "core: next entry": 81,
+    "core: own term, opened early": 81,
     "core: room before the disk": 237,
     "core: upgrade: commands of clients": 827,
     "E1": 54,
