@@ -29,6 +29,7 @@ NOTICED_BY = {
     "core: A5": 2,
     "core: A20": 5,
     "core: C6": 15,
+    "core: clock: jumps": 833,
     "core: commit within the log": 17,
     "core: disk first": 2,
     "core: group commit": 6,
