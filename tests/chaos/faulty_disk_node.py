@@ -10,7 +10,7 @@ import sys
 import time
 from pathlib import Path
 
-from cluster.storage.disk import RealDiskFile
+from cluster.storage.disk import RealDisk, RealDiskFile
 from exchange.cli import main
 
 LOOK_AGAIN_S = 0.01
@@ -28,13 +28,17 @@ def wait_as_told(file: Path) -> None:
 
 def make_syncs_wait(file: Path) -> None:
     """Every fdatasync of this process asks the file first."""
-    sync_data = RealDiskFile.sync_data
 
-    def waiting_sync_data(self: RealDiskFile) -> None:
-        wait_as_told(file)
-        sync_data(self)
+    class WaitingFile(RealDiskFile):
+        """The steady way calls the methods of a subclass, instead of the system."""
 
-    RealDiskFile.sync_data = waiting_sync_data
+        def sync_data(self) -> None:
+            wait_as_told(file)
+            super().sync_data()
+
+    create, open_file = RealDisk.create, RealDisk.open
+    RealDisk.create = lambda disk, path: WaitingFile(create(disk, path)._descriptor)
+    RealDisk.open = lambda disk, path: WaitingFile(open_file(disk, path)._descriptor)
 
 
 if __name__ == "__main__":

@@ -18,14 +18,16 @@ from typing import Any
 
 import uvloop
 
+from cluster.codec import pack
 from cluster.node import Node
-from cluster.replica import Replica
 from cluster.settings import Address, NodeSettings
+from cluster.storage import disk
 from cluster.storage.disk import RealDiskFile
 from exchange.service.replicated import ExchangeService
 from oms.commands import CommandKind, LoadReferenceData, SetTradingState
 from oms.events import TradingState
 from oms.state.reference_data import Account, Instrument, SessionDefinition
+from oms.state_machine import ExchangeStateMachine
 
 NODES = (1, 2, 3)
 REFERENCE_DATA = (
@@ -79,7 +81,6 @@ def install_faults(path: Path) -> None:
     stopped process).
     `slow hash`: a state hash does not return. `long entry`, `longer entry`: an entry that contains
     LONG_ENTRY_MARK blocks the event loop for LONG_ENTRY_S."""
-    write_at, sync_data, apply = RealDiskFile.write_at, RealDiskFile.sync_data, Replica.apply
 
     def has(fault: str) -> bool:
         try:
@@ -87,24 +88,30 @@ def install_faults(path: Path) -> None:
         except FileNotFoundError:
             return False
 
-    def faulty_write_at(self: RealDiskFile, offset: int, data: bytes) -> None:
-        if has("full"):
-            raise OSError(errno.ENOSPC, os.strerror(errno.ENOSPC))
-        write_at(self, offset, data)
+    class FaultyFile(RealDiskFile):
+        """The steady way calls the methods of a subclass, instead of the system."""
 
-    def faulty_sync_data(self: RealDiskFile) -> None:
-        while has("hang"):
-            time.sleep(0.01)
-            if threading.current_thread() is threading.main_thread():
-                break
-        if has("fail"):
-            raise OSError(errno.EIO, os.strerror(errno.EIO))
-        sync_data(self)
+        def write_at(self, offset: int, data: bytes) -> None:
+            if has("full"):
+                raise OSError(errno.ENOSPC, os.strerror(errno.ENOSPC))
+            super().write_at(offset, data)
 
-    def faulty_apply(self: Replica, index: int, term: int, payload: bytes, *others: Any) -> Any:
-        if LONG_ENTRY_MARK.encode() in payload:
-            time.sleep(sum(seconds for fault, seconds in LONG_ENTRY_S.items() if has(fault)))
-        return apply(self, index, term, payload, *others)
+        def sync_data(self) -> None:
+            while has("hang"):
+                time.sleep(0.01)
+                if threading.current_thread() is threading.main_thread():
+                    break
+            if has("fail"):
+                raise OSError(errno.EIO, os.strerror(errno.EIO))
+            super().sync_data()
+
+    def slowed(apply: Any) -> Any:
+        def slow_apply(self: ExchangeStateMachine, commands: Any, *others: Any) -> Any:
+            if LONG_ENTRY_MARK.encode() in pack(commands):
+                time.sleep(sum(seconds for fault, seconds in LONG_ENTRY_S.items() if has(fault)))
+            return apply(self, commands, *others)
+
+        return slow_apply
 
     def slow_hash(self: ExchangeService, state_hash: Any = ExchangeService.state_hash) -> str:
         while has("slow hash"):
@@ -112,9 +119,9 @@ def install_faults(path: Path) -> None:
         return state_hash(self)
 
     ExchangeService.state_hash = slow_hash
-    RealDiskFile.write_at = faulty_write_at
-    RealDiskFile.sync_data = faulty_sync_data
-    Replica.apply = faulty_apply
+    ExchangeStateMachine.apply_all = slowed(ExchangeStateMachine.apply_all)
+    ExchangeStateMachine.apply_packed = slowed(ExchangeStateMachine.apply_packed)
+    disk.RealDiskFile = FaultyFile
 
 
 async def serve(settings: NodeSettings) -> None:
