@@ -24,6 +24,7 @@ from cluster.identity import new_cluster_id
 from cluster.interface import AppliedBatch, LeaderTask
 from cluster.membership import Membership, change_command, membership_of
 from cluster.new_history import unrecorded_loss
+from cluster.pace import Pace
 from cluster.runtime import Runtime, Timer
 from cluster.sequencer import Sequencer
 from cluster.service import Command
@@ -110,6 +111,7 @@ class Leadership:
             lambda: self.clients.clients,
             self._propose_next,
         )
+        self._pace = Pace(self.service, runtime, self.submit_own, self._after_rest)
         self._in_flight = self._is_quick = self._propose_scheduled = False
         self._first_waiting_s = self._proposed_s = 0.0
         self._counted_s = 0.0
@@ -173,9 +175,9 @@ class Leadership:
         if self._scheduled_commands is not None:
             commands = self._scheduled_commands(self.service.state, now_ns, self.clients.clients)
         commands = commands or self.service.due_commands(now_ns)
-        if commands and not self.sequencer.is_full:
-            self.submit_own(*commands)
-        elif self.service.urgent_command(now_ns) is not None:
+        commands = () if self.sequencer.is_full else commands
+        self._pace.ticked(self.sequencer.batches, commands)
+        if not commands and self.service.urgent_command(now_ns) is not None:
             self._propose_next()
 
     def _propose_turn(self) -> None:
@@ -291,16 +293,19 @@ class Leadership:
         cpu_ns = cpu_clock_ns()
         self.sequencer.measured(self.replica.last_costs, cpu_ns - begun_cpu_ns)
         self.recent_cpu.append((batch.time_ns, cpu_ns))
-        self.continue_service(batch.time_ns)
+        self.continue_service(batch.time_ns, cpu_ns - begun_cpu_ns)
         self.timings["egress"].add(system.monotonic() - applied_s)
 
-    def continue_service(self, time_ns: int) -> None:
+    def continue_service(self, time_ns: int, took_ns: int) -> None:
         """After an entry: queue the service's next step behind what clients have sent meanwhile."""
         if self.service.urgent_command(time_ns) is not None:
             self._runtime.call_soon(self._propose_next)
         elif (more := self.service.continuation()) is not None and not self.sequencer.is_full:
-            self.submit_own(more)
+            self._pace.continued(more, took_ns)
         self._timer.arm()
+
+    def _after_rest(self) -> None:
+        self.continue_service(self.replica.last_time_ns, 0)
 
     # --- the term ---
 
@@ -346,6 +351,7 @@ class Leadership:
         """Cancel everything that is due later."""
         self._ticks.stop()
         self._timer.stop()
+        self._pace.stop()
         self._mark_gate.clear()
         for timer in (self._successor_timer, *self._grace.values()):
             if timer is not None:

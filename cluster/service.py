@@ -268,6 +268,14 @@ class Service(ABC):
         """Return the commands that are due. They may be lost with a leader, or be applied twice."""
         return ()
 
+    def has_only_routine_work(self) -> bool:
+        """Whether no client waits for what `continuation` continues (cluster/pace.py)."""
+        return False
+
+    def in_small_piece(self, command: Command) -> Command:
+        """Return a due command or a continuation in a form that does less routine work at once."""
+        return command
+
     def has_timer(self) -> bool:
         """Whether a command can set a deadline (cluster/service_timer.py). Asked per entry."""
         return False

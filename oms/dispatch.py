@@ -64,6 +64,7 @@ class Dispatcher:
         self._state = state
         self._handlers = {int(kind): each for kind, each in handlers.items()}
         self._handlers[_CONTINUE_WORK] = self._continue_work
+        self._handlers[int(CommandKind.WORK_BRIEFLY)] = self._work_briefly
         self._handlers[int(CommandKind.RELEASE_ORDERS)] = self._release_orders
 
     def dispatch(self, command: Command) -> list[Event]:
@@ -295,6 +296,12 @@ class Dispatcher:
         """Whether a waiting command needs ContinueWork. One behind a delayed order does not."""
         access, queues = self._state.fair_access, self._state.waiting.queues
         return any(not access.holds_line(queue[0].symbol) for queue in queues.values())
+
+    def _work_briefly(self, state: ExchangeState, command: Command) -> list[Event]:
+        _, is_tick, units = command
+        kind = int(CommandKind.CLOCK_TICK) if is_tick else _CONTINUE_WORK
+        with state.work.limited(state.last_time_ns, units):
+            return self._handlers[kind](state, (kind,))
 
     def _continue_work(self, state: ExchangeState, command: Command) -> list[Event]:
         """The mass cancels, the jobs and the commands that wait each take their share."""

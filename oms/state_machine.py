@@ -59,7 +59,7 @@ HANDLERS: Final[dict[int, Handler]] = {
 }
 """The handler of each command kind: it changes the state and returns the events. The leader's
 commands are listed here, those of members in oms/members.py, and those of operators in
-oms/operators. The dispatcher handles ContinueWork and ReleaseOrders."""
+oms/operators. The dispatcher handles ContinueWork, WorkBriefly and ReleaseOrders."""
 
 
 class ExchangeStateMachine:

@@ -24,6 +24,7 @@ _OF_THE_LEADER: Final = (
     CommandKind.REOPEN_MARKET,
     CommandKind.START_AUDIT_TREE,
     CommandKind.CONTINUE_WORK,
+    CommandKind.WORK_BRIEFLY,
     CommandKind.RELEASE_ORDERS,
     CommandKind.SCHEDULE_TRADING_DAY,
     CommandKind.START_TRADE_DATE,

@@ -19,9 +19,10 @@ from cluster.storage.journal import FEW_BYTES, FlushJob, Journal
 
 _DISK_HANGS_S: Final = 1.0
 """A flush that takes longer counts as a disk that hangs."""
-_SLOW_S: Final = 0.005
+_SLOW_S: Final = 0.020
 """After a slower flush, the thread runs one further flush for each millisecond that it took. The
-time includes waiting for a core: with a lower limit, a busy machine would keep the thread busy."""
+time includes waiting for a core: with a lower limit, a busy machine would keep the thread busy,
+and each order would wait for two more changes of threads."""
 _THREAD_FLUSHES_MAX: Final = 100
 _WAITING_BYTES_MAX: Final = 32 << 20
 """A follower takes no more entries while this much waits for the disk."""

@@ -30,6 +30,7 @@ from oms.commands import (
     ReopenMarket,
     SetShortDisks,
     Settle,
+    WorkBriefly,
 )
 from oms.events import EventKind, RoleGranted
 from oms.events.table import Category, kinds_of
@@ -60,6 +61,8 @@ _MANY_ACCOUNTS: Final = 500
 """The same for a corporate action on as many holders."""
 _CLOCK_TICK: Final = ClockTick(CommandKind.CLOCK_TICK)
 _CHANGE_DATE: Final = int(JobKind.CHANGE_DATE), ""
+_ROUTINE: Final = frozenset({(int(JobKind.TICK), ""), (int(JobKind.REVALUE), "")})
+_SMALL_PIECE_UNITS: Final = 400
 
 _FAR_MARKS_NAMED: Final = 5
 
@@ -102,6 +105,7 @@ class ExchangeService(Service):
         int(CommandKind.SET_USER_ROLE): NewCommand(6),
         int(CommandKind.REMOVE_TEAM): NewCommand(6),
         int(CommandKind.SET_ROUND_TIMER): NewCommand(6),
+        int(CommandKind.WORK_BRIEFLY): NewCommand(6),
     }
     commands = SUBMITTED_COMMANDS
     operator_commands = OPERATOR_COMMANDS
@@ -237,6 +241,18 @@ class ExchangeService(Service):
         if self.state.routing.ended_waits(now_ns):
             return (_CLOCK_TICK,)
         return (_CLOCK_TICK,) if clock_is_due(self.state, now_ns) else ()
+
+    def has_only_routine_work(self) -> bool:
+        state = self.state
+        has_others = state.cancels.waiting or state.waiting.count
+        return not has_others and _ROUTINE.issuperset(state.work.waiting)
+
+    def in_small_piece(self, command: Command) -> Command:
+        is_tick, kind = command[0] == CommandKind.CLOCK_TICK, CommandKind.WORK_BRIEFLY
+        is_known = self.state.rules.version >= self.new_commands[kind].since
+        if is_known and (is_tick or command[0] == CommandKind.CONTINUE_WORK):
+            return WorkBriefly(kind, is_tick, _SMALL_PIECE_UNITS)
+        return command
 
     def has_timer(self) -> bool:
         return bool(self.state.fair_access.instruments)

@@ -58,6 +58,8 @@ _MISTAKES_SHARE = 0.25
 """Share of the runs with an operator who makes mistakes."""
 _AUDITED_SHARE = 0.5
 """Share of the runs with frequent snapshots in which hashes are compared and journals replayed."""
+_SLOW_FLUSH_S = 0.005
+"""Lower than in a live node, so that more flushes run beside the loop, where they take time."""
 _NAMED_SHARE = 0.5
 """Share of the runs whose configuration names the exchange."""
 
@@ -311,6 +313,7 @@ def _bound_apply(entries: int) -> None:
 def run_seed(seed: int) -> Outcome:
     """Run one seed. The same seed gives the same run, in any process."""
     with as_it_was(), _quiet_and_quick():
+        disk_gate._SLOW_S = _SLOW_FLUSH_S  # type: ignore[misc]
         return _run_sites(seed) if has_sites(seed) else Run(seed).go()
 
 
@@ -345,6 +348,7 @@ def as_it_was() -> Iterator[None]:
         (log_feed, "ANSWER_BYTES_MAX"),
         (raft, "_APPLY_ENTRIES"),
         (raft, "_BACKLOG_BYTES_MAX"),
+        (disk_gate, "_SLOW_S"),
         (disk_gate, "_WAITING_BYTES_MAX"),
         (guard, "MAX_APPLY_AHEAD"),
         (keeper, "_RETRY_AFTER_S"),

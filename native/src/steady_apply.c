@@ -332,7 +332,7 @@ static void apply_and_publish(Steady *way, const Entry *entry, double begun_s)
     learn_costs(way, entry->frames, costs_ns, cpu_ns - begun_cpu_ns);
     SEND(MY(Leadership, recent_cpu), append, TUPLE(time_ns, WHOLE(cpu_ns)));
     if (service_continues(way, time_ns))
-        SEND(way->Leadership, continue_service, time_ns);
+        SEND(way->Leadership, continue_service, time_ns, WHOLE(cpu_ns - begun_cpu_ns));
     add_timing(way, way->apply_timings, applied_s - begun_s);
     add_timing(way, way->egress_timings, read_clock(way, way->monotonic) - applied_s);
 }

@@ -20,6 +20,15 @@ class ContinueWork(NamedTuple):
     kind: int
 
 
+class WorkBriefly(NamedTuple):
+    """Leader command: a ContinueWork, or with `is_tick` a ClockTick, in which the jobs get only
+    about `units` of the entry's budget."""
+
+    kind: int
+    is_tick: bool
+    units: int
+
+
 class SetTradingState(NamedTuple):
     """Operator command: set the TradingState of one instrument, or of all (symbol ""). A halt
     overrides the schedule until an operator sets another state. A close overrides it for the rest

@@ -9,6 +9,7 @@ from __future__ import annotations
 
 from collections import OrderedDict
 from collections.abc import Iterable, Iterator, Sequence
+from contextlib import contextmanager
 from enum import IntEnum
 from typing import Any, Final, TypeAlias
 
@@ -141,6 +142,19 @@ class Work:
         """The units that jobs still get in this entry, whatever else has been spent. Their share is
         a third of the budget."""
         return -(-UNITS_TOGETHER // 3) - (self._of_jobs if now_ns == self._time_ns else 0)
+
+    @contextmanager
+    def limited(self, now_ns: int, units: int) -> Iterator[None]:
+        """Leave the jobs at most `units` meanwhile. Later commands get the rest of the budget."""
+        held = max(UNITS_TOGETHER - self.spent(now_ns) - units, 0)
+        of_jobs = max(self.owed(now_ns) - units, 0)
+        self.spend(now_ns, held)
+        self.note_job(of_jobs)
+        try:
+            yield
+        finally:
+            self.spend(now_ns, -held)
+            self.note_job(-of_jobs)
 
     def note_job(self, units: int) -> None:
         """Note that a job has spent the latest `units`."""

@@ -185,6 +185,7 @@ def test_only_what_nodes_say_themselves_cannot_be_submitted():
         CommandKind.REOPEN_MARKET,
         CommandKind.START_AUDIT_TREE,
         CommandKind.CONTINUE_WORK,
+        CommandKind.WORK_BRIEFLY,
         CommandKind.RELEASE_ORDERS,
         CommandKind.SCHEDULE_TRADING_DAY,
         CommandKind.STATE_OPENING,

@@ -159,9 +159,9 @@ def test_after_a_slow_flush_the_thread_has_the_next_ones():
     gate = Gate()
     gate.add()
     gate.flush()
-    gate.runtime.advance(0.006)
+    gate.runtime.advance(0.021)
     gate.disk.finish()
-    for _ in range(6):  # one for each millisecond
+    for _ in range(21):  # one for each millisecond
         gate.add()
         gate.flush(at_once=True)
         assert gate.disk.job is not None

@@ -199,6 +199,7 @@ MAY_SUBMIT: Final[dict[int, str | None]] = {
     CommandKind.START_AUDIT_TREE: None,
     CommandKind.CLOCK_TICK: None,
     CommandKind.CONTINUE_WORK: None,
+    CommandKind.WORK_BRIEFLY: None,
     CommandKind.RELEASE_ORDERS: None,
     CommandKind.STATE_OPENING: None,
     CommandKind.LOAD_REFERENCE_DATA: None,
