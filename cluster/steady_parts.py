@@ -8,7 +8,6 @@ from __future__ import annotations
 import functools
 from typing import Any, Final
 
-import msgspec
 from crc32c import crc32c
 
 import native
@@ -117,7 +116,7 @@ def add_steady_way(
         apply_timings=stages["apply"],
         egress_timings=stages["egress"],
         crc32c=crc32c,
-        pack=msgspec.msgpack.Encoder().encode,
+        pack=codec._encode,
         decode_batch=codec._decode_batch,
         submitted_sessions=native.core.submitted_sessions,
         shapes=port.read_commands._shapes,

@@ -7,14 +7,12 @@ import random
 from collections import Counter, deque
 from collections.abc import Callable
 from dataclasses import dataclass
-from struct import Struct
 from typing import Any
 from zlib import crc32
 
 EPOCH_NS = 1_800_000_000_000_000_000
 """Wall clock at virtual time 0."""
 _TRACE_LINES = 2_000
-_WHO_AND_WHEN = Struct("<qd").pack
 
 
 class Violation(BaseException):
@@ -95,7 +93,7 @@ class World:
 
     def record(self, node_id: int, data: bytes) -> None:
         """Add to the fingerprint."""
-        self.fingerprint = crc32(data, crc32(_WHO_AND_WHEN(node_id, self.time()), self.fingerprint))
+        self.fingerprint = crc32(data, crc32(f"{node_id} {self.time()}".encode(), self.fingerprint))
 
     @property
     def trace(self) -> list[str]:

@@ -387,6 +387,7 @@ void add_timing(Steady *way, PyObject *timings, double seconds);
 PyObject *clear_link(Steady *way, PyObject *peer);
 void send_to_peer(Steady *way, PyObject *link, PyObject *frame);
 void send_to_client(Steady *way, PyObject *stream, PyObject *frame);
+void let_others_run(const Steady *way);
 PyObject *catch_exception(Steady *way);
 void write_flush(Steady *way, PyObject *job);
 void run_flush(Steady *way, PyObject *job);

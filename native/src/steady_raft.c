@@ -221,6 +221,8 @@ bool take_acknowledgement(Steady *way, PyObject *peer, int64_t epoch,
 
 /* --- a follower --- */
 
+enum { FEW_ORDERS_BYTES = 256 };
+
 #define TIMER(name) MY(ElectionTimer, name)
 
 /* ElectionTimer.heard_leader */
@@ -305,6 +307,8 @@ bool take_next_entry(Steady *way, PyObject *peer, const AppendEntries *message)
         add_entry(way, command, message->entry_index, message->entry_term);
         acknowledge(way, peer, link);
         flush(way, true);
+        if (commits && message->command.size <= FEW_ORDERS_BYTES)
+            let_others_run(way);
     }
     if (commits) {
         commit(way, Py_MIN(message->commit_index, last_index(way)));

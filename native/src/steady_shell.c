@@ -5,6 +5,7 @@
  * Python code. */
 #include "steady.h"
 
+#include <sched.h>
 #include <unistd.h>
 
 PyObject *invoke_function(Steady *way, PyObject *function, PyObject **arguments, size_t count)
@@ -80,6 +81,14 @@ void send_to_peer(Steady *way, PyObject *link, PyObject *frame)
 void send_to_client(Steady *way, PyObject *stream, PyObject *frame)
 {
     SEND(OF(stream, EventStream, transport), write, frame);
+}
+
+/* Before work for which nobody waits. If the nodes share cores, the process that has just been
+ * woken may need this one. */
+void let_others_run(const Steady *way)
+{
+    if (way->is_live)
+        sched_yield();
 }
 
 /* The descriptor of the newest segment, or -1 if its object must make the calls. */

@@ -28,7 +28,11 @@ def kinds(events) -> list[EventKind]:
 
 
 def test_every_kind_of_command_has_a_handler():
-    of_the_dispatcher = CommandKind.CONTINUE_WORK, CommandKind.RELEASE_ORDERS
+    of_the_dispatcher = (
+        CommandKind.CONTINUE_WORK,
+        CommandKind.WORK_BRIEFLY,
+        CommandKind.RELEASE_ORDERS,
+    )
     assert {*HANDLERS, *of_the_dispatcher} == set(CommandKind) == set(SAMPLES)
 
 
