@@ -55,6 +55,8 @@ _STAY_S: Final = 2.0
 _UNREAD_FRAMES_MAX: Final = 4
 _MEMBERS_HEAD: Final = bytes((0x93, FrameKind.MEMBERS))
 """The first bytes of a MEMBERS frame: an array of three, and its kind."""
+_LARGE_PIECE_EVENTS: Final = 200
+_LONGER_GATHERING: Final = 5
 _JUMP_EVENTS: Final = 100_000
 """When a node's last event advances this far between two pieces, it may have skipped numbers."""
 _FAILURES: Final = (OSError, TimeoutError, CodecError)
@@ -99,7 +101,8 @@ class EventReader:
     * `patience_s`: how long a call waits while no node serves it. It then raises Unreachable, or
       NoQuorum if some node answers. None: for ever.
     * `gather_s`: after it has reached the end of the log, the reader lets new events gather for
-      this long. Few large pieces cost both sides less than many small ones.
+      this long, and five times as long after a large piece. Few large pieces cost both sides less
+      than many small ones.
     * `keeps_packed`: with the compiled core, the events of a batch may be NumberedEvents
       (native/events.py) instead of a list.
 
@@ -239,6 +242,7 @@ class EventReader:
                     connection.send(FrameKind.NEXT)  # it travels while the consumer works
                 if last - known_last > _JUMP_EVENTS:
                     gaps = Gaps((await self._query(node_id))[0].gaps)
+                is_large = last - known_last >= _LARGE_PIECE_EVENTS
                 piece, known_last = _batches_of(records, after, last, gaps), last
                 after, self.node_id = piece[-1].position if piece else after, node_id
                 yield piece, last
@@ -246,7 +250,7 @@ class EventReader:
                 if not stays:
                     return
                 if gathers:
-                    await asyncio.sleep(self._gather_s)
+                    await asyncio.sleep(self._gather_s * (_LONGER_GATHERING if is_large else 1))
                     connection.send(FrameKind.NEXT)
         finally:
             connection.abort()

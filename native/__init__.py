@@ -70,4 +70,4 @@ def with_all_slots(part: T) -> T:
 
 
 def _node_slots() -> tuple[tuple[str, str], ...]:
-    return core.NODE_SLOTS if IS_COMPILED else ()
+    return () if WHY_NOT else core.NODE_SLOTS

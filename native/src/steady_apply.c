@@ -236,15 +236,15 @@ static void store_and_sink(Steady *way, const Entry *entry, PyObject *batch, Tim
 
 /* --- the clients --- */
 
-/* EventStream.send_live. `events` is an empty list for a client that only gets an answer. */
+/* EventStream.send_live. `events` is empty for a client that only gets an answer. */
 static void send_live(Steady *way, PyObject *stream, PyObject *batch, PyObject *events)
 {
     if (!is_true(OF(stream, EventStream, _is_live)))
         return;
     PyObject *hidden_kinds = OF(OF(stream, EventStream, filter), EventFilter, hidden_kinds);
     PyObject *record = PyDict_GetItem(MY(Replica, clients), OF(stream, EventStream, client_id));
-    int64_t count = IS_A(events, NumberedEvents) ? (int64_t)((Events *)events)->count : 0;
-    if (count == 0 || count > way->events_per_frame || record == NULL ||
+    int64_t count = (int64_t)((Events *)events)->count;
+    if (count > way->events_per_frame || record == NULL ||
         !is_true(OF(stream, EventStream, is_writable)) || PySet_GET_SIZE(hidden_kinds) > 0 ||
         OF(stream, EventStream, owners) == Py_None ||
         OF(stream, EventStream, transport) == Py_None) {
@@ -253,6 +253,8 @@ static void send_live(Steady *way, PyObject *stream, PyObject *batch, PyObject *
     }
     PyObject *answered = OF(record, ClientRecord, last_number), *next = MY(Replica, next_event_seq);
     set(&OF(stream, EventStream, _next_event_seq), next);
+    if (count == 0 && whole(answered) == whole(OF(stream, EventStream, _answered_sent)))
+        return;
     set(&OF(stream, EventStream, _answered_sent), answered);
     send_to_client(way, stream,
                    SEND(events, frame, WHOLE(EVENTS_FRAME), OF(batch, AppliedBatch, time_ns),
@@ -272,7 +274,7 @@ static bool add_answered(Steady *way, PyObject *frame, PyObject *concerned)
             record_of(way, client_id, OF(hello, Hello, incarnation)) == NULL)
             return false;
         if (PyDict_GetItem(concerned, stream) == NULL)
-            put(concerned, stream, hold(way, allocated(PyList_New(0))));
+            put(concerned, stream, INSTANCE(NumberedEvents));
     }
     return true;
 }
@@ -315,9 +317,9 @@ static void apply_and_publish(Steady *way, const Entry *entry, double begun_s)
     Times times = {real(MY(Leadership, _counted_proposed_s)), real(MY(Leadership, _counted_s)),
                    begun_s};
     set_real(&MY(Leadership, _counted_s), 0.0);
-    PyObject *room =
-        BYTES(NULL, (PyTuple_GET_SIZE(entry->frames) + 1) * (Py_ssize_t)sizeof(int64_t));
-    int64_t *costs_ns = _Py_ALIGN_UP(content_of(room), sizeof(int64_t));
+    Py_ssize_t size = (PyTuple_GET_SIZE(entry->frames) + 1) * (Py_ssize_t)sizeof(int64_t);
+    PyObject *room = hold(way, allocated(PyByteArray_FromStringAndSize(NULL, size)));
+    int64_t *costs_ns = (int64_t *)PyByteArray_AS_STRING(room);
     int64_t begun_cpu_ns = read_clock_ns(way, MY(Leadership, _cpu_clock_ns));
     PyObject *batch = apply_frames(way, entry, costs_ns, begun_cpu_ns);
     store_and_sink(way, entry, batch, times);

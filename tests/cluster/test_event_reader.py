@@ -291,6 +291,18 @@ async def test_a_reader_that_gathers_gets_new_events_together_and_may_keep_them_
         assert isinstance(first.events, list) != native.IS_COMPILED
 
 
+async def test_a_reader_gathers_longer_after_a_large_piece(monkeypatch):
+    sleep, waits = asyncio.sleep, []
+    monkeypatch.setattr(asyncio, "sleep", lambda s: sleep(s if s < 77 else waits.append(s) or 0))
+    async with port_lab() as lab:
+        lab.commit(ACCEPTED)
+        async with aclosing(lab.reader(gather_s=77).batches()) as batches:
+            for count in (199, 200, 1, 1):
+                await anext(batches)
+                lab.commit(*[ADDED] * count)
+    assert waits == [77, 77, 5 * 77]
+
+
 async def test_roles_apply_to_readers(tmp_path):
     certificates = Certificates(tmp_path)
     async with port_lab(certificates=certificates) as lab:
