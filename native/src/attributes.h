@@ -37,7 +37,7 @@ typedef struct {
 
 #define SITE(name)                                                                                 \
     ({                                                                                             \
-        static Site site = {#name};                                                                \
+        static Site site = {.text = #name};                                                        \
         &site;                                                                                     \
     })
 

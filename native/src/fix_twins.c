@@ -263,7 +263,7 @@ static wide processed_through(Ref session)
 }
 
 /* With SessionStore.append_received, unless something else waits for that number. */
-static bool flush_session(Ref entry, const Ref *values)
+static bool flush_session(Ref Py_UNUSED(entry), const Ref *values)
 {
     Ref session = values[0], store = GET(session, store);
     wide through = processed_through(session);

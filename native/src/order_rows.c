@@ -260,7 +260,8 @@ static Text ask(OrderRows *self, Question subject, Text name, Text bytes)
         entry = names_add(&self->questions, question, hash);
         *target_of(&self->questions, entry) = fetch_answer(self, question);
     }
-    const uint8_t *answer = text_in(&self->answers, (Span){*target_of(&self->questions, entry)}).at;
+    const uint8_t *answer =
+        text_in(&self->answers, (Span){.start = *target_of(&self->questions, entry)}).at;
     return (Text){answer + 4, load_big(answer, 4)};
 }
 

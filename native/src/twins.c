@@ -97,5 +97,5 @@ PyTypeObject TwinType = {
     .tp_vectorcall_offset = offsetof(Twin, call),
     .tp_descr_get = twin_bind,
     .tp_dictoffset = offsetof(Twin, dict),
-    .tp_getset = (PyGetSetDef[]){{"__dict__", PyObject_GenericGetDict}, {0}},
+    .tp_getset = (PyGetSetDef[]){{.name = "__dict__", .get = PyObject_GenericGetDict}, {0}},
 };
