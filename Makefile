@@ -44,7 +44,7 @@ CHAOS_SECONDS ?= 90
 FIND_HEADERS := import os, sys, sysconfig; sys.exit(not os.path.exists(sysconfig.get_path("include") + "/Python.h"))
 HEADERS := import sysconfig; print(sysconfig.get_path("include"))
 ON_ALL_CORES = $(if $(filter -j%,$(MAKEFLAGS)),,-j$(shell getconf _NPROCESSORS_ONLN))
-SANITIZING_CC := cc -std=gnu11 -Og -g -UNDEBUG -fsanitize=address,undefined -fno-sanitize-recover=all -fPIC
+SANITIZING_CC := cc -std=gnu11 -Og -g -UNDEBUG -fsanitize=address,undefined -fno-sanitize-recover=all -fPIC -fvisibility=hidden
 SANITIZED_OBJECTS := $(patsubst native/src/%.c,build/sanitized/objects/%.o,$(wildcard native/src/*.c))
 # This package `native` comes first on the path, also in the processes that a test starts.
 SANITIZED_CORE := build/sanitized/native/core.so
