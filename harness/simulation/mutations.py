@@ -14,6 +14,7 @@ from collections.abc import Callable, Iterator
 from functools import partial
 from typing import Any, NamedTuple
 
+import native
 from cluster import core
 from cluster.clock import ClockComparison, NodeClock
 from cluster.codec import ClientFrame
@@ -75,11 +76,17 @@ class Mutation(NamedTuple):
     is_steady: bool = False
 
 
+def _is_twin(function: object) -> bool:
+    """The edited method replaces its twin, which would otherwise do the usual case unchanged."""
+    return native.IS_COMPILED and isinstance(function, native.core.Twin)
+
+
 def edited(old: str, new: str = "pass") -> Without:
     """The function with every line that is `old` (or the one place that reads so) replaced."""
 
     def edit(function: Any) -> Any:
-        source = textwrap.dedent(inspect.getsource(function))
+        function = function.__wrapped__ if _is_twin(function) else function
+        source = textwrap.dedent(inspect.getsource(function)).removeprefix("@native.twin\n")
         lines = source.splitlines()
         if any(line.strip() == old for line in lines):
             lines = [line.replace(old, new) if line.strip() == old else line for line in lines]
