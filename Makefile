@@ -182,13 +182,13 @@ test-long: $(VENV)/.test  ## the rest: long tests and further seeds (SHARE=7/20:
 	$(PYTEST) $(WORKERS) $(SLOWEST) -m "$(LOCAL) and long$(AND_MARKS)" $(IN_SHARE) $(ARGS)
 
 test-python: $(VENV)/.test  ## the tests of what has a compiled twin, without the core
-	EXCHANGE_PYTHON_ONLY=1 $(PYTEST) $(WORKERS) $(TWINNED) $(ARGS)
+	EXCHANGE_PYTHON_ONLY=1 $(PYTEST) $(WORKERS) -m "$(LOCAL)$(AND_MARKS)" $(TWINNED) $(ARGS)
 
 test-compiled: compiled  ## the same tests against an installed wheel
 	@$(MAKE) --no-print-directory COMPILED=1 .twinned
 
 .twinned:
-	$(PYTEST) $(WORKERS) -m "$(LOCAL)" $(TWINNED) $(ARGS)
+	$(PYTEST) $(WORKERS) -m "$(LOCAL)$(AND_MARKS)" $(TWINNED) $(ARGS)
 
 $(SANITIZED_CORE): $(wildcard native/*.py native/src/*) Makefile | $(BIN)/python .compiler
 	@$(MAKE) --silent $(ON_ALL_CORES) $(SANITIZED_OBJECTS) INCLUDE=$$($(BIN)/python -c '$(HEADERS)')
@@ -205,7 +205,8 @@ build/sanitized/objects/%.o: native/src/%.c Makefile
 	$(SANITIZED) -c 'import native.core; assert native.IS_COMPILED and native.core.__file__ == "$(CURDIR)/$(SANITIZED_CORE)"'
 
 test-sanitized: .sanitized  ## the core's tests with checks of memory, arithmetic and types
-	$(SANITIZED) -m pytest $(WORKERS) -o pythonpath= --core=$(SANITIZED_CORE) --capture=sys -k compiled $(TWINNED) $(ARGS)
+	$(SANITIZED) -m pytest $(WORKERS) -o pythonpath= --core=$(SANITIZED_CORE) --capture=sys \
+	  -m "$(LOCAL)$(AND_MARKS)" -k compiled $(TWINNED) $(ARGS)
 
 test-views: $(VENV)/.test  ## one long seed of the whole exchange (ROUNDS=20, SEED=1)
 	$(BIN)/exchange dev simulate --whole --seed $(SEED) --seeds 1 --rounds $(ROUNDS) $(ARGS)
