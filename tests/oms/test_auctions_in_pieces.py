@@ -4,7 +4,7 @@ from random import Random
 
 import pytest
 from auction_lab import BUY, CLOCK_TICK, END_DAY, GTC, GTD, PRICE, SELL, Auctions, put
-from support.driver import SECOND_NS, of_kind
+from support.driver import CONTINUE, SECOND_NS, of_kind
 
 from cluster.interface import AppliedBatch
 from marketdata.feed import ItchFeed
@@ -91,6 +91,27 @@ def test_pieces_give_the_events_and_the_state_of_one_piece(monkeypatch, in_piece
     assert comparable(divided.log) == comparable(whole.log)
     assert divided.final_hash() == whole.final_hash()
     assert len(of_kind(whole.log, EventKind.ORDER_EXECUTED)) > 20
+
+
+class BriefAuctions(Auctions):
+    """The leader is under load, and sends each tick and each continuation as WorkBriefly."""
+
+    def entry(self, *commands: tuple) -> list:
+        brief = {
+            each: (Kind.WORK_BRIEFLY, each == CLOCK_TICK, 12) for each in (CLOCK_TICK, CONTINUE)
+        }
+        return super().entry(*(brief[each] if each in [*brief] else each for each in commands))
+
+
+@pytest.mark.parametrize("seed", [1, 2])
+def test_brief_pieces_give_them_too(in_pieces, seed):
+    in_pieces(60)
+    usual, brief = Auctions(), BriefAuctions(restores=0.05)
+    two_days(usual, seed)
+    two_days(brief, seed)
+    assert brief.pieces > usual.pieces
+    assert comparable(brief.log) == comparable(usual.log)
+    assert brief.final_hash() == usual.final_hash()
 
 
 def fill_call(market: Auctions, symbol: str, count: int) -> None:

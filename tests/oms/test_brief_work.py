@@ -1,8 +1,9 @@
 """WorkBriefly does the work of a tick in smaller pieces, with the same result."""
 
 import pytest
-from support.driver import SECOND_NS, Check, Driver
+from support.driver import SECOND_NS, Check, Driver, of_kind
 
+from exchange.service.dates import date_in, next_date
 from oms.commands import CommandKind as Kind
 from oms.events import EventKind
 from oms.state.protection_rules import NO_PROTECTION
@@ -12,8 +13,8 @@ from oms.trading.work import room_left
 SYMBOLS = [f"S{number}" for number in range(SMALL_MARKET + 1)]
 
 
-def market_with_bands_that_move() -> Driver:
-    lab = Driver(check=Check.INVARIANTS, continues=True)
+def market_with_bands_that_move(now_ns: int = 0) -> Driver:
+    lab = Driver(now_ns=now_ns, check=Check.INVARIANTS, continues=True)
     instruments = [
         (name, 1 + at, 100, 1, 100_0000, 1_000, 10_000) for at, name in enumerate(SYMBOLS)
     ]
@@ -36,6 +37,36 @@ def test_small_pieces_have_the_events_of_a_whole_tick(units):
     assert [event for piece in pieces for event in piece] == expected
     assert sum(event[0] == EventKind.PRICE_BAND_SET for event in expected) == len(SYMBOLS)
     assert max(map(len, pieces)) <= 1 + units // 20
+
+
+def bands(events: list) -> list:
+    return sorted(of_kind(events, EventKind.PRICE_BAND_SET))
+
+
+def test_a_new_leader_continues_after_any_piece():
+    whole, brief = market_with_bands_that_move(), market_with_bands_that_move()
+    events = brief.apply((Kind.WORK_BRIEFLY, True, 400))
+    assert brief.has_work
+    while brief.has_work:
+        brief.restart()
+        events += brief.apply((Kind.WORK_BRIEFLY, False, 400))
+    assert events == whole.do(Kind.CLOCK_TICK)
+
+
+def test_midnight_between_two_pieces_loses_none_of_the_work():
+    midnight_ns = 86_400 * SECOND_NS
+    whole, brief = (market_with_bands_that_move(midnight_ns - 61 * SECOND_NS) for _ in range(2))
+    for lab in (whole, brief):
+        lab.run(date_in("UTC", lab.now_ns))
+    expected, events = whole.do(Kind.CLOCK_TICK), brief.apply((Kind.WORK_BRIEFLY, True, 400))
+    assert 0 < len(bands(events)) < len(bands(expected))
+    whole.now_ns = brief.now_ns = midnight_ns
+    expected += whole.run(next_date(whole.state, midnight_ns))
+    events += brief.apply(next_date(brief.state, midnight_ns))
+    while brief.has_work:
+        events += brief.apply((Kind.WORK_BRIEFLY, False, 400))
+    assert sorted(events) == sorted(expected)
+    assert brief.state.dates.date == 19700102
 
 
 def test_the_rest_of_the_budget_is_left_to_later_commands():
