@@ -27,6 +27,7 @@ from support.stories import Story, rewrite_story
 
 import native
 from cluster.server import tls
+from cluster.server.admission import passwords
 from cluster.settings import TlsSettings
 from exchange.loading import loading
 from oms.calendar import Calendar
@@ -41,6 +42,9 @@ for _name in [name for name in os.environ if name.startswith("AWS_")]:
     del os.environ[_name]
 os.environ |= dict.fromkeys(("AWS_CONFIG_FILE", "AWS_SHARED_CREDENTIALS_FILE"), os.devnull)
 os.environ |= {"AWS_EC2_METADATA_DISABLED": "true", "BOTO_CONFIG": os.devnull}
+
+# A hash names its own cost, so those that this process makes are quick to check everywhere.
+passwords._N = 1 << 6
 
 PROCESSES = "processes"
 EMBEDDED_LOOP = "embedded_loop"
