@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+from oms.events import EventKind
 from posttrade.store import schema as tables
 from posttrade.store.database import Database, StoreState
 from posttrade.store.lost_rows import set_aside
@@ -98,12 +99,13 @@ def _last(columns: str, condition: str = "") -> str:
 
 _NAME = "CASE WHEN kind = 3 AND orig_cl_ord_id <> '' THEN orig_cl_ord_id ELSE cl_ord_id END"
 _STATE = ORDER_STATE.split()[1:]
+_IS_CANCEL = f"AND kind = {int(EventKind.ORDER_CANCELED)}"
 _HAS_TERMS = "AND terms <> ''"
 _RESTATE_ORDERS = f"""
     UPDATE orders SET ({", ".join(_STATE)}, last_event_seq, last_time_ns) =
             {_last(f"{', '.join(_STATE)}, event_seq, time_ns")},
         cl_ord_id = coalesce({_last(_NAME, f"AND kind NOT IN {KEEP_THE_NAME}")}, first_cl_ord_id),
-        reason = coalesce({_last("reason", "AND reason <> 0")}, 0),
+        reason = coalesce({_last("reason", _IS_CANCEL)}, 0),
         terms = coalesce({_last("terms", _HAS_TERMS)}, '')
     WHERE last_event_seq > ?"""
 

@@ -20,6 +20,7 @@ sys.path.append(str(Path(__file__).parents[1] / "oms"))
 
 from random_accounts import account_commands
 from random_commands import stored_commands, timed_commands
+from random_lists import script_of
 
 ZONE = ZoneInfo("America/New_York")
 START_NS = 1_798_124_400 * 10**9
@@ -57,6 +58,11 @@ def random_history():
     fees = Kind.SET_FEES, ("standard",), tuple(rates), (), True
     script.insert(500, (script[500][0], fees))
     return batches_of(applied(script), 4 * DAY_NS)
+
+
+def history_of_exits():
+    """Brackets and OCOs whose positions other orders reduce."""
+    return batches_of(applied(script_of(1, 800, is_crowded=True)))
 
 
 def history_of_rules(version):

@@ -18,6 +18,7 @@ from store_lab import (
     applied,
     batches_of,
     events_of,
+    history_of_exits,
     history_of_rules,
     random_history,
     select,
@@ -174,6 +175,21 @@ def test_the_bust_of_a_forgotten_order_does_not_bring_an_old_name_back(how, new_
             database.commit()
     names = select(location, "SELECT cl_ord_id FROM orders WHERE account = 'ACC1'")
     assert names == [("a" if "from" in how else "b",)]
+
+
+def test_a_cut_back_leaves_the_rows_of_the_kept_events_also_for_reduced_exits(new_store):
+    batches = history_of_exits()
+    location = write(new_store(), batches)
+    with_reason = "SELECT event_seq FROM order_events WHERE kind = ? AND reason <> 0 ORDER BY 1"
+    reductions = select(location, with_reason, int(EventKind.ORDER_REDUCED))
+    assert len(reductions) >= 3
+    for (event_seq,) in reversed(reductions[:3]):
+        end = next(at for at, each in enumerate(batches) if each.position.number >= event_seq)
+        with closing(connect(location, writes=True)) as database:
+            database.begin()
+            upkeep.cut_back(database, database.state(), batches[end].position.number)
+            database.commit()
+        assert_equals_events(location, events_of(batches[: end + 1]))
 
 
 def test_a_rejected_duplicate_leaves_the_original_order_open(in_sqlite):
