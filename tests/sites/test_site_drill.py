@@ -180,6 +180,17 @@ async def run(site: Place, *words: str) -> str:
     return done.stdout
 
 
+async def hand_over(site: Place) -> None:
+    """The leader refuses while the new voters are behind, as they can be on a busy machine."""
+
+    async def is_done() -> bool:
+        done = await site.verb("promote", "--planned")
+        assert done.returncode == 0 or " lacks " in done.stderr, f"{done}\n{site.log_tails(12)}"
+        return done.returncode == 0
+
+    await wait_for(is_done, f"site {site.name} has caught up and takes over", 60, poll_s=0.3)
+
+
 async def until_it_has(site: Place, part: str, event_seq: int) -> None:
     """Wait for a part of the post-trade process."""
 
@@ -378,13 +389,13 @@ def test_the_old_site_rejoins_and_both_hand_over(
                 if isinstance(east, Place):
                     await run(east, "roll", "--wait-for", "gateway-fix")  # it may keep waiting
                 async with trading_at(east) as third:
-                    await run(east, "promote", "--planned")
+                    await hand_over(east)
                     await third.until_it_trades()
                     await until_it_has(east, "store", max(third.reports))
                     await run(east, "archive", "flush")
                     async with trading_at(west) as fourth:
                         await until_it_follows(west)
-                        await run(west, "promote", "--planned")
+                        await hand_over(west)
                         await fourth.until_it_trades()
             await run(west, "archive", "flush")
             kept = by_number(await run(west, "events", "read"))
