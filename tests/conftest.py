@@ -14,7 +14,7 @@ import sys
 import time
 import uuid
 from collections.abc import Callable, Generator, Iterator
-from functools import partial
+from functools import lru_cache, partial
 from pathlib import Path
 from typing import TYPE_CHECKING, Any
 from zoneinfo import ZoneInfo
@@ -42,9 +42,6 @@ for _name in [name for name in os.environ if name.startswith("AWS_")]:
     del os.environ[_name]
 os.environ |= dict.fromkeys(("AWS_CONFIG_FILE", "AWS_SHARED_CREDENTIALS_FILE"), os.devnull)
 os.environ |= {"AWS_EC2_METADATA_DISABLED": "true", "BOTO_CONFIG": os.devnull}
-
-# A hash names its own cost, so those that this process makes are quick to check everywhere.
-passwords._N = 1 << 6
 
 PROCESSES = "processes"
 EMBEDDED_LOOP = "embedded_loop"
@@ -290,6 +287,14 @@ def quick_handshakes() -> Iterator[None]:
 
     with pytest.MonkeyPatch.context() as patch:
         patch.setattr(tls, "_context", context_of)
+        yield
+
+
+@pytest.fixture(scope="session", autouse=True)
+def remembered_hashes() -> Iterator[None]:
+    """Most passwords that this process checks are ones that it has hashed a moment ago."""
+    with pytest.MonkeyPatch.context() as patch:
+        patch.setattr(passwords, "_scrypt", lru_cache(1_000)(passwords._scrypt))
         yield
 
 

@@ -3,8 +3,6 @@
 from __future__ import annotations
 
 import ipaddress
-import subprocess
-import sys
 from functools import cache
 
 import pytest
@@ -36,12 +34,6 @@ def test_a_hash_is_the_one_of_the_rfc() -> None:
     assert stored.fits("pleaseletmein")
     assert not stored.fits("pleaseletmeout")
     assert str(stored) == RFC_7914
-
-
-def test_outside_the_tests_a_hash_costs_16_mib() -> None:
-    program = f"from {hash_password.__module__} import *; print(hash_password('a'), NOBODYS_HASH)"
-    hashes = subprocess.check_output([sys.executable, "-c", program], text=True).split()
-    assert [PasswordHash.parse(each)[:3] for each in hashes] == [(16_384, 8, 1)] * 2
 
 
 def test_a_password_has_another_hash_each_time_and_fits_them_all() -> None:
