@@ -14,6 +14,7 @@ SHARED_RULES_VERSION: Final = 5
 """The oldest version under which this program runs in one cluster with an earlier release, until
 `exchange cluster upgrade --finish`. docs/reference/upgrades.md says what a release must keep for
 that."""
+USERS_MAX: Final = 2_000_000
 
 
 class Rules:
@@ -239,6 +240,12 @@ class Rules:
         """The reference price of an indication is the price of its paired shares."""
         self.feed_omits_unannounced_instruments = since_5
         """An instrument that is listed between two days has no message before its directory."""
+
+    @property
+    def users_max(self) -> int:
+        """The limit on users. It includes revoked users, whose names are kept so that an old login
+        cannot match a new user."""
+        return USERS_MAX if self.version >= 6 else 100_000
 
 
 RULES: Final = {each: Rules(each) for each in range(OLDEST_RULES_VERSION, RULES_VERSION + 1)}

@@ -13,14 +13,7 @@ from oms.events.users import TO_OPERATIONS_PAGES, TO_WEB_GATEWAYS, UserRole
 from oms.handlers.accounts import RefusedError, no_such
 from oms.handlers.queries import in_parts
 from oms.state.exchange_state import ExchangeState
-from oms.state.users import (
-    ENDED_LOGINS_MAX,
-    STAFF_ROLES,
-    USERS_MAX,
-    User,
-    user_problem,
-    web_session,
-)
+from oms.state.users import ENDED_LOGINS_MAX, STAFF_ROLES, User, user_problem, web_session
 from oms.state.work import Cursor, JobKind
 from oms.trading.records import define_sessions
 from oms.trading.work import Piece, finish_job, spend, start_job, step_of
@@ -52,8 +45,8 @@ def add_user(state: ExchangeState, command: Command) -> list[Event]:
     _check_account(state, account)
     if before is not None and before.role != UserRole.NOBODY:
         raise RefusedError(f"there is a user {name} already: `exchange users revoke {name}` first")
-    if before is None and len(state.users) >= USERS_MAX:
-        raise RefusedError(f"there are {USERS_MAX} users, the most that are allowed")
+    if before is None and len(state.users) >= (most := state.rules.users_max):
+        raise RefusedError(f"there are {most} users, the most that are allowed")
     _check_session(state, account)
     generation = state.restores.generation_after(0 if before is None else before.generation)
     user = User(name, account, role, generation, password, (), firm=firm)

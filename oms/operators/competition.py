@@ -20,7 +20,7 @@ from oms.operators.reference_data import check_additions
 from oms.price import format_exactly
 from oms.state.competition import TEAMS_MAX, Team
 from oms.state.exchange_state import ExchangeState
-from oms.state.users import USERS_MAX, User, user_problem, web_session
+from oms.state.users import User, user_problem, web_session
 from oms.trading.kill_switch import put_status
 from oms.trading.rounds import book_start, change_round, standings_now, stop_team
 
@@ -87,8 +87,9 @@ def _check_teams(state: ExchangeState, command: Command) -> None:
     count = len(asked.teams)
     if not 1 <= count <= TEAMS_TOGETHER or any(len(each) != count for each in asked[-3:]):
         raise RefusedError(f"a command adds 1 to {TEAMS_TOGETHER} teams, each with its credentials")
-    if len(competition.teams) + count > TEAMS_MAX or len(state.users) + count > USERS_MAX:
-        raise RefusedError(f"an exchange has at most {TEAMS_MAX:,} teams and {USERS_MAX:,} users")
+    users_max = state.rules.users_max
+    if len(competition.teams) + count > TEAMS_MAX or len(state.users) + count > users_max:
+        raise RefusedError(f"an exchange has at most {TEAMS_MAX:,} teams and {users_max:,} users")
     if asked.account_type not in (AccountType.CASH, AccountType.MARGIN):
         raise RefusedError("a team has a cash account or a margin account")
     _check_start(state, asked.cash, asked.shares)

@@ -11,8 +11,6 @@ from oms.events.users import TO_OPERATIONS_PAGES, TO_WEB_GATEWAYS, UserRole
 from oms.state.spellings import Spellings
 from oms.version import Rules
 
-USERS_MAX: Final = 100_000
-"""Includes revoked users, whose names are kept so that an old login cannot match a new user."""
 KEYS_PER_USER_MAX: Final = 10
 LAST_KEY_END_S: Final = 7_258_118_400  # the year 2200
 ENDED_LOGINS_MAX: Final = 32
