@@ -4,8 +4,10 @@ from __future__ import annotations
 
 import asyncio
 import hmac
-from collections.abc import Callable, Iterable
+from collections.abc import Callable, Iterator
+from contextlib import contextmanager
 from enum import StrEnum
+from math import inf
 from typing import Final, NamedTuple, Protocol
 
 from cluster import system
@@ -27,6 +29,7 @@ LOGIN_ENDED: Final = 4401
 """The code with which a WebSocket is closed when its credentials have ended."""
 KEY_HEADER: Final = "APCA-API-KEY-ID"
 SECRET_HEADER: Final = "APCA-API-SECRET-KEY"
+_ENDED: Final = "the login or the key has ended, or the role has changed"
 _NO_DIGEST: Final = bytes(32)
 _CHANGES_NOTHING: Final = ("GET", "HEAD", "OPTIONS")
 _NS_PER_S: Final = 1_000_000_000
@@ -95,9 +98,11 @@ class Authentication:
         self.tokens = tokens
         self._needs_factor = needs_factor
         self._key_problem = key_problem
-        self._keys_checked_s = 0
         self._passwords = passwords
-        self._streams: list[Iterable[Stream]] = []
+        self._streams: dict[str, list[Stream]] = {}
+        """By the name of the user."""
+        self._next_key_end_s = inf
+        """No key of an open stream expires before this time."""
         directory.on_change.append(self._close_ended)
 
     # --- requests ---
@@ -203,10 +208,28 @@ class Authentication:
 
     # --- streams ---
 
-    def watch(self, streams: Iterable[Stream]) -> None:
-        """Close each stream whose credentials end. `streams` is the caller's own collection of
-        open streams, which the caller keeps current."""
-        self._streams.append(streams)
+    @contextmanager
+    def watching(self, stream: Stream) -> Iterator[None]:
+        """Close a stream when its credentials end."""
+        name = stream.identity.user.name
+        self._streams.setdefault(name, []).append(stream)
+        self._next_key_end_s = min(self._next_key_end_s, stream.identity.key_end_s or inf)
+        try:
+            if not self.is_valid(stream.identity):  # they have ended during the handshake
+                stream.close(LOGIN_ENDED, _ENDED)
+            yield
+        finally:
+            self._streams[name].remove(stream)
+            if not self._streams[name]:
+                del self._streams[name]
+
+    def renewed(self, identity: Identity) -> Identity | None:
+        """The result of `identify` if the credentials of an open stream were shown again."""
+        is_expired = identity.claims is not None and identity.claims.exp <= system.time()
+        user = self._users.get(identity.user.name)
+        if user is None or is_expired or self.directory.distrust or not self.is_valid(identity):
+            return None
+        return identity if user is identity.user else identity._replace(user=user)
 
     def on_time(self) -> None:
         """To be called about ten times a second."""
@@ -215,20 +238,22 @@ class Authentication:
         if self.directory.distrust:
             for stream in self._open_streams():
                 stream.close(aiohttp.WSCloseCode.TRY_AGAIN_LATER, "cut off from the exchange")
-        if (now_s := int(system.time())) != self._keys_checked_s:
-            self._keys_checked_s = now_s
+        if (now_s := system.time()) >= self._next_key_end_s:
+            self._next_key_end_s = inf
             for stream in self._open_streams():
-                if 0 < stream.identity.key_end_s <= now_s:
+                if (end_s := stream.identity.key_end_s or inf) <= now_s:
                     stream.close(LOGIN_ENDED, "the key has expired")
+                else:
+                    self._next_key_end_s = min(self._next_key_end_s, end_s)
 
     def _close_ended(self, users: list[User]) -> None:
-        names = {user.name for user in users}
-        for stream in self._open_streams():
-            if stream.identity.user.name in names and not self.is_valid(stream.identity):
-                stream.close(LOGIN_ENDED, "the login or the key has ended, or the role has changed")
+        for user in users:
+            for stream in self._streams.get(user.name, ()):
+                if not self.is_valid(stream.identity):
+                    stream.close(LOGIN_ENDED, _ENDED)
 
     def _open_streams(self) -> list[Stream]:
-        return [stream for streams in self._streams for stream in streams]
+        return [stream for streams in self._streams.values() for stream in streams]
 
 
 def credentials_of(scheme: str, authorization: str) -> str | None:

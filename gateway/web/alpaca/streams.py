@@ -117,11 +117,9 @@ class TradeUpdates:
         self._counters = entry.counters
         self._limit = limit
         self._pacer = pacer
-        self._readers: set[Reader] = set()
         self._listeners: defaultdict[str, set[Reader]] = defaultdict(set)
         """The readers that listen to trade updates, by account."""
         entry.on_changes.append(self._on_changes)
-        authentication.watch(self._readers)
 
     def routes(self) -> list[Route]:
         """The routes of this class."""
@@ -142,13 +140,13 @@ class TradeUpdates:
             await socket.send_frame(refusal, aiohttp.WSMsgType.TEXT)
             await socket.close()
             return socket
-        with self._limit.counting(identity):
-            await self._serve(Reader(socket, call.request.transport, identity, self._pacer), call)
+        reader = Reader(socket, call.request.transport, identity, self._pacer)
+        with self._limit.counting(identity), self._authentication.watching(reader):
+            await self._serve(reader, call)
         return socket
 
     async def _serve(self, reader: Reader, call: Call) -> None:
         self._counters.streams += 1
-        self._readers.add(reader)
         listeners = self._listeners[reader.identity.user.account]
         try:
             reader.put(
@@ -167,7 +165,6 @@ class TradeUpdates:
                 reader.put(_message("listening", {"streams": ["trade_updates"] if listens else []}))
         finally:
             listeners.discard(reader)
-            self._readers.discard(reader)
             self._counters.slow_readers += reader.is_dropped
             await reader.end()
 
@@ -216,7 +213,6 @@ class DataStream:
         self._reader_counts: Counter[str] = Counter()
         self._bars: asyncio.Task[None] | None = None
         market_data.listeners.append(self._on_market_data)
-        authentication.watch(self._readers)
 
     def routes(self) -> list[Route]:
         """The routes of this class."""
@@ -255,9 +251,8 @@ class DataStream:
             await socket.send_frame(encode([refusal]), opcode)
             await socket.close()
             return socket
-        transport = call.request.transport
-        with self._limit.counting(identity):
-            reader = Reader(socket, transport, identity, self._pacer, is_binary=is_packed)
+        reader = Reader(socket, call.request.transport, identity, self._pacer, is_binary=is_packed)
+        with self._limit.counting(identity), self._authentication.watching(reader):
             await self._serve(reader, call, is_packed=is_packed)
         return socket
 

@@ -251,6 +251,7 @@ class Stream:
         pacer: Pacer,
     ) -> None:
         self._entry = entry
+        self._authentication = authentication
         self._market_data = market_data
         self._instruments = instruments
         self._counters = entry.counters
@@ -263,7 +264,6 @@ class Stream:
         entry.on_changes.append(self._on_changes)
         for kind in (EventKind.ACCOUNT_CALLED, EventKind.CALL_ENDED):
             entry.on_event[kind] = self._on_call
-        authentication.watch(self._readers)
         market_data.listeners.append(self._on_market_data)
 
     def routes(self) -> list[Route]:
@@ -290,11 +290,12 @@ class Stream:
             reader = _Subscriber(socket, call.request.transport, call.identity, self._pacer)
             self._readers.add(reader)
             try:
-                async for message in socket:
-                    request = self._request_in(message, reader)
-                    record_message(call.request, "" if request is None else request.action)
-                    if request is not None:
-                        await self._on_request(reader, request)
+                with self._authentication.watching(reader):
+                    async for message in socket:
+                        request = self._request_in(message, reader)
+                        record_message(call.request, "" if request is None else request.action)
+                        if request is not None:
+                            await self._on_request(reader, request)
             finally:
                 await self._leave(reader)
         return socket
