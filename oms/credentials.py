@@ -24,6 +24,7 @@ COMMAND_KINDS: Final = frozenset(
         CommandKind.CHANGE_PASSWORD,
         CommandKind.SET_PASSWORD,
         CommandKind.ADD_TEAMS,
+        CommandKind.SIGN_UP,
         CommandKind.SET_FACTOR,
         CommandKind.USE_CODE,
     }
@@ -62,7 +63,7 @@ def command_without_secrets(command: Command, swap: Swap = stand_in) -> Command:
             return command[0], name, account, role, own, *more
         case (CommandKind.ADD_USER_KEY, name, (key_id, digest), *more):
             return command[0], name, (key_id, swap(digest)), *more
-        case (CommandKind.CHANGE_PASSWORD, *_, password):
+        case (CommandKind.CHANGE_PASSWORD | CommandKind.SIGN_UP, *_, password):
             return *command[:-1], swap(password)
         case (CommandKind.SET_PASSWORD, name, (password,)):
             return command[0], name, (swap(password),)

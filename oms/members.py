@@ -37,6 +37,7 @@ from oms.handlers import (
     replaces,
     routing,
     sessions,
+    signup,
     users,
     watchlists,
 )
@@ -216,6 +217,7 @@ _COMMANDS: Final = (
     MemberCommand(Kind.CHANGE_PASSWORD, users.change_password, may_wait=False),
     MemberCommand(Kind.SET_FACTOR, logins.set_factor, may_wait=False),
     MemberCommand(Kind.USE_CODE, logins.use_code, may_wait=False),
+    MemberCommand(Kind.SIGN_UP, signup.sign_up, may_wait=False),
     MemberCommand(Kind.STATE_FAILS, state_fails, may_wait=False),
     MemberCommand(Kind.STATE_DEBTS, arrears.state_debts, may_wait=False),
     MemberCommand(Kind.STATE_LOANS, arrears.state_loans, may_wait=False),

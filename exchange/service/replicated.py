@@ -42,6 +42,7 @@ from oms.operators.outcomes import Outcome
 from oms.operators.records import Record, begin_record, end_record
 from oms.queries.clearing import payout_warnings
 from oms.queries.margin import call_metrics
+from oms.queries.signup import signup_metrics
 from oms.queries.table import OPERATOR_QUERIES, QUERIES
 from oms.state.exchange_state import ExchangeState
 from oms.state.snapshot import UnknownVersion, hashed_parts, without_secrets
@@ -103,6 +104,11 @@ class ExchangeService(Service):
         int(CommandKind.ADD_USER): NewCommand(6, earlier_fields=6),
         int(CommandKind.ADD_USER_KEY): NewCommand(6, earlier_fields=3),
         int(CommandKind.SET_USER_ROLE): NewCommand(6),
+        int(CommandKind.SET_SIGNUP_RULES): NewCommand(6),
+        int(CommandKind.ADD_INVITATIONS): NewCommand(6),
+        int(CommandKind.REVOKE_INVITATION): NewCommand(6),
+        int(CommandKind.SIGN_UP): NewCommand(6),
+        int(CommandKind.SET_USER_ADDRESS): NewCommand(6),
         int(CommandKind.REMOVE_TEAM): NewCommand(6),
         int(CommandKind.SET_ROUND_TIMER): NewCommand(6),
         int(CommandKind.WORK_BRIEFLY): NewCommand(6),
@@ -155,7 +161,8 @@ class ExchangeService(Service):
         return self._machine.python_commands
 
     def metrics(self) -> Sequence[tuple[str, str, str, int]]:
-        return [*call_metrics(self.state), *routing.routing_metrics(self.state)]
+        state = self.state
+        return [*call_metrics(state), *routing.routing_metrics(state), *signup_metrics(state)]
 
     def status(self) -> Mapping[str, Any]:
         """The zone is "" on an exchange that has none yet, and None before the first entry."""

@@ -48,7 +48,7 @@ class UserAccess(ServiceAccess):
     page_kinds = frozenset({*STEPS, *trade_history.KINDS})
     session_queries = frozenset(
         {"entry_status", "firm", "ranking", "active_users", "web_gateways", "session_accounts"}
-        | {"children", "venue_fills", "officers"}
+        | {"children", "venue_fills", "officers", "signup"}
     )
     page_commands = frozenset(
         kind for kind, each in DECLARED.items() if each.senders & (Sender.PAGE | Sender.COMPLIANCE)

@@ -29,6 +29,7 @@ from oms.commands.queries import *
 from oms.commands.reference_data import *
 from oms.commands.routing import *
 from oms.commands.sessions import *
+from oms.commands.signup import *
 from oms.commands.surveillance import *
 from oms.commands.users import *
 from oms.commands.watchlists import *

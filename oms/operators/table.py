@@ -31,6 +31,7 @@ from oms.operators import (
     reference_data,
     roles,
     routing,
+    signup,
     surveillance,
     users,
 )
@@ -58,6 +59,7 @@ _COMMANDS: Final[tuple[OperatorCommand, ...]] = (
     *reference_data.COMMANDS,
     *roles.COMMANDS,
     *routing.COMMANDS,
+    *signup.COMMANDS,
     *surveillance.COMMANDS,
     *cases.COMMANDS,
     *bookings.COMMANDS,

@@ -21,6 +21,7 @@ _OF_ONE_PERSON: Final = frozenset(
     {
         *(CommandKind.ADD_USER_KEY, CommandKind.SET_PASSWORD, CommandKind.RESET_FACTOR),
         *(CommandKind.LINK_USER, CommandKind.SET_RATE_CLASS, CommandKind.SET_USER_ROLE),
+        CommandKind.SET_USER_ADDRESS,
     }
 )
 """The proposals that end with their user, because a later user of that name is another person.

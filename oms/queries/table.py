@@ -41,6 +41,7 @@ from oms.queries.public_facts import (
     stock_locates,
     trade_date_facts,
 )
+from oms.queries.signup import invitations_page, signup_facts, signup_summary, user_at_address
 from oms.queries.standing import (
     active_users,
     live_instruments,
@@ -69,6 +70,7 @@ QUERIES: Final[dict[str, Callable[..., Any]]] = {
     "firm": firm_facts,
     "active_users": active_users,
     "officers": officers,
+    "signup": signup_facts,
     "web_gateways": web_gateways,
     "session_accounts": session_accounts,
     "live_instruments": live_instruments,
@@ -112,6 +114,9 @@ OPERATOR_QUERIES: Final[dict[str, Callable[..., Any]]] = {
     "withheld": withheld_page,
     "kyc": kyc_page,
     "kyc_of": kyc_facts,
+    "signups": signup_summary,
+    "invitations": invitations_page,
+    "user_at_address": user_at_address,
     "competition": competition_facts,
     "round": round_facts,
     "open_orders": orders.open_orders_page,

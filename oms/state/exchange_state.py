@@ -63,6 +63,7 @@ from oms.state.restores import Restores
 from oms.state.routing import Routing
 from oms.state.sessions import Session
 from oms.state.short_disks import ShortDisks
+from oms.state.signups import Signups
 from oms.state.spellings import Spellings
 from oms.state.stop_edges import StopEdges
 from oms.state.tasks import Findings, Tasks
@@ -133,6 +134,7 @@ class ExchangeState:
     dividends: Dividends = field(default_factory=Dividends)
     watchlists: Watchlists = field(default_factory=Watchlists)
     users: Users = field(default_factory=Users)
+    signups: Signups = field(default_factory=Signups)
     firm_actions: FirmActions = field(default_factory=FirmActions)
     competition: Competition = field(default_factory=Competition)
     fair_access: FairAccess = field(default_factory=FairAccess)

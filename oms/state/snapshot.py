@@ -89,6 +89,7 @@ from oms.state.restores import Restores
 from oms.state.routing import Routing
 from oms.state.sessions import Session
 from oms.state.short_disks import ShortDisks
+from oms.state.signups import Signups
 from oms.state.snapshot_v4 import (
     digest_orders,
     held_prices,
@@ -171,6 +172,7 @@ SECTIONS: Final[dict[str, Callable[[Iterable[Part]], Any]]] = {
     "lists": OrderLists,
     "stop_edges": StopEdges,
     "debts": Debts,
+    "signups": Signups,
 }
 """Fields of ExchangeState that store themselves: `rows()` yields tuples of plain values, none while
 the field has its initial value, and the class takes these rows back (with lists for tuples)."""

@@ -81,6 +81,7 @@ WITH_SECRETS = (
     c.SetFactor(Kind.SET_FACTOR, TO_WEB_GATEWAYS, "ann", 2, "R1", 7, "SECRET-5", (KEY, KEY[::-1])),
     c.UseCode(Kind.USE_CODE, TO_WEB_GATEWAYS, "ann", 3, "R2", 0, KEY),
     c.SetPassword(Kind.SET_PASSWORD, "ann", ("SECRET-3",)),
+    c.SignUp(Kind.SIGN_UP, TO_WEB_GATEWAYS, "R3", "C1", "key", b"a", b"a", b"", "SECRET-6"),
     c.AddTeams(Kind.ADD_TEAMS, 1, (), 1, TEAM, ("SECRET-4",), ("key-3",), (KEY,)),
 )
 
@@ -95,7 +96,7 @@ def test_each_command_with_a_field_for_credentials_has_a_stand_in():
 def test_a_log_without_secrets_gives_the_same_events_and_state_hash():
     real, replayed = Replica(ExchangeService()), Replica(ExchangeService())
     for index, command in enumerate((LOAD, *WITH_SECRETS), 1):
-        is_plain = command[0] in (LOAD[0], Kind.CHANGE_PASSWORD, Kind.SET_FACTOR, Kind.USE_CODE)
+        is_plain = command[0] == LOAD[0] or command[1] == TO_WEB_GATEWAYS
         given = command if is_plain else (OPERATE, "alice", "", command)
         frame = ClientFrame("", 0, 0, pack_commands([given]))
         entry = encode_batch(index, [frame], ExchangeService.rules_version)

@@ -142,6 +142,11 @@ MAY_SUBMIT: Final[dict[int, str | None]] = {
     CommandKind.LINK_USER: "operator",
     CommandKind.SET_RATE_CLASS: "operator",
     CommandKind.SET_USER_ROLE: "operator",
+    CommandKind.SET_SIGNUP_RULES: "operator",
+    CommandKind.ADD_INVITATIONS: "operator",
+    CommandKind.REVOKE_INVITATION: "operator",
+    CommandKind.SET_USER_ADDRESS: "operator",
+    CommandKind.SIGN_UP: "gateway",  # without effect under any session but TO_WEB_GATEWAYS
     CommandKind.ADD_TEAMS: "operator",
     CommandKind.CHANGE_ROUND: "operator",
     CommandKind.REMOVE_TEAM: "operator",
@@ -213,6 +218,7 @@ MAY_ASK: Final = {
     "market": WITH_A_ROLE | {"node"},
     "entry_status": WITH_A_ROLE | {"node"},
     "firm": WITH_A_ROLE | {"node"},  # without values; with them, only a web gateway
+    "signup": WITH_A_ROLE | {"node"},  # the same
     "ranking": WITH_A_ROLE | {"node"},  # the same
     "active_users": WITH_A_ROLE | {"node"},  # with values, only a reader of all sessions
     "officers": WITH_A_ROLE | {"node"},  # the same
@@ -270,6 +276,9 @@ MAY_ASK: Final = {
     "clearing": {"operator", "page"},
     "kyc": {"operator", "page"},
     "kyc_of": {"operator", "page"},
+    "signups": {"operator", "page"},
+    "invitations": {"operator", "page"},
+    "user_at_address": {"operator", "page"},
     "open_orders": {"operator", "page", "recorder"},
     "withheld": {"operator", "page", "recorder"},
     "known_orders": {"operator", "page"},

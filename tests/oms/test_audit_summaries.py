@@ -46,6 +46,7 @@ TABLES = {
         ("100 AAPL", "Bulls", "T1"),
     ),
     Kind.CHANGE_ROUND: ((3, True, 5_0000, (("AAPL", 100),)), ("--round 3", "100 AAPL")),
+    Kind.ADD_INVITATIONS: ((((b"a" * 16, "T1"), (b"b" * 16, "")), 5, 2**31, ""), ("T1", "62" * 5)),
     Kind.SET_ACCESS_RULES: ((rows(TWO, 3, 0),), TWO),
     Kind.SET_FEES: (((), (), rows(ACCOUNTS, "gold"), True), (*ACCOUNTS, "gold")),
     Kind.REMOVE_SESSIONS: ((("S1", "S2"),), ("S1", "S2")),
@@ -74,6 +75,8 @@ UNNAMED = {
     Kind.PROTECT_QUOTES: "numbers",
     Kind.ADD_USER_KEY: "a secret",
     Kind.SET_PASSWORD: "a secret",
+    Kind.SET_SIGNUP_RULES: "numbers",
+    Kind.SET_USER_ADDRESS: "digests",
 }
 """Their tables hold no objects."""
 

@@ -170,6 +170,16 @@ TEXTS: dict[int, tuple[tuple[Any, ...], str]] = {
         "compliance short-codes erase F 12",
     ),
     CommandKind.SET_ROUND_TIMER: ((3, 5_400), "competition timer 1h30m --round 3"),
+    CommandKind.SET_SIGNUP_RULES: (
+        (2, 100, 1, 5_0000, False, "", 10, 10**9, 12),
+        "apply [signup] --mode open --max-accounts 100 --type cash --cash 5.00",
+    ),
+    CommandKind.ADD_INVITATIONS: (
+        (3, 20, 2_000_000_000, "May"),
+        "users signup invite (3 rows) --uses 20",
+    ),
+    CommandKind.REVOKE_INVITATION: (("0a1b2c3d4e",), "users signup revoke 0a1b2c3d4e"),
+    CommandKind.SET_USER_ADDRESS: (("ann", "", 2, True), "users signup address ann --new-key"),
     CommandKind.REVOKE_USER: (("ann",), "users revoke ann"),
     CommandKind.REVOKE_USER_KEY: (("K1",), "users revoke --key K1"),
 }

@@ -97,7 +97,19 @@ def test_the_time_is_part_of_the_state():
         - {200}  # test_fair_access.py spoils its table
         - {230, 231}  # the next test spoils their tables
         - {175}  # test_identifiers.py spoils its table
-        - {141, 146, 147, 148, 150, 156, 157, 158, 170}  # the next test spoils their tables
+        - {
+            141,
+            146,
+            147,
+            148,
+            150,
+            156,
+            157,
+            158,
+            170,
+            191,
+            194,
+        }  # the next test spoils their tables
         - {45, 46, 51, 105}  # test_wrong_operator_commands.py has these
     ),
 )
@@ -122,7 +134,7 @@ def test_no_value_of_one_field_stops_the_exchange(kind):
     "kind",
     [
         *(38, *range(45, 59), 80, 86, 95, 96, 97, 112, 113, 114, 75, *range(140, 149), 150, 170),
-        *(180, 181, 182, 183),
+        *(180, 181, 182, 183, 190, 191, 194),
         *(230, 231),
         *(81, 82, 87, 99, 102, 103, *range(155, 160), 161),
     ],

@@ -1,0 +1,112 @@
+"""The sign-up of a customer. A web gateway only names the customer and the invitation: the rules of
+the operators decide what the account gets. The cost does not depend on the number of users."""
+
+from __future__ import annotations
+
+import re
+from enum import StrEnum
+from typing import Final
+
+from oms.accounts.limits import NO_LIMITS, Scope, Setter
+from oms.commands import Command, CommandKind
+from oms.events import Event, EventKind
+from oms.events.users import TO_WEB_GATEWAYS, UserRole
+from oms.handlers.accounts import set_limits
+from oms.handlers.reference_data import add_reference_data
+from oms.handlers.users import add_user
+from oms.state.exchange_state import ExchangeState
+from oms.state.signups import DIGEST_BYTES, SignupMode
+from oms.state.users import web_session
+from oms.trading.payments import refusal_by_total
+
+CUSTOMER_NAME: Final = re.compile("C[0-9A-Z]{9}")
+"""The names that a gateway may draw. It cannot take others that an operator may want."""
+_BLOCK_NOTE: Final = "opened with cash by a sign-up"
+
+
+class SignupRefusal(StrEnum):
+    """Why a sign-up has no effect."""
+
+    CLOSED = "closed"
+    NEEDS_CODE = "needs code"
+    WRONG_CODE = "wrong code"
+    FULL = "full"
+    OTHER_KEY = "other key"
+    ADDRESS_TAKEN = "address taken"
+    NAME_TAKEN = "name taken"
+
+
+def refusal_of_entry(state: ExchangeState, digest: bytes) -> SignupRefusal | None:
+    """Why nobody can sign up with this invitation, or without one. It depends on no address."""
+    signups, rules = state.signups, state.signups.rules
+    invitation = signups.invitation(digest)
+    if rules.mode == SignupMode.CLOSED:
+        return SignupRefusal.CLOSED
+    if not digest and rules.mode == SignupMode.INVITATION:
+        return SignupRefusal.NEEDS_CODE
+    team = invitation.team if invitation else ""
+    is_usable = invitation is not None and invitation.is_usable(state.last_time_ns)
+    if (digest and not is_usable) or (team and team not in state.competition.teams):
+        return SignupRefusal.WRONG_CODE
+    has_room = team or (
+        signups.accounts < rules.max_accounts and not refusal_by_total(state, "", rules.cash)
+    )
+    return None if has_room and len(state.users) < state.rules.users_max else SignupRefusal.FULL
+
+
+def refusal_of_person(
+    state: ExchangeState, name: str, key_id: str, address: bytes, mailbox: bytes
+) -> SignupRefusal | None:
+    """A name is never used again, so the link that carries it works once."""
+    signups, user = state.signups, name.lower()
+    if not signups.takes_key(key_id):
+        return SignupRefusal.OTHER_KEY
+    if signups.is_taken(address, mailbox):
+        return SignupRefusal.ADDRESS_TAKEN
+    known = ("account", state.accounts), ("firm", state.accounts_of)
+    if (
+        not CUSTOMER_NAME.fullmatch(name)
+        or any(
+            name in names or state.spellings[of].problem(of, [name], names) for of, names in known
+        )
+        or web_session(name) in state.sessions
+        or state.users.get(user) is not None
+        or state.users.problem_of_name(user)
+    ):
+        return SignupRefusal.NAME_TAKEN
+    return None
+
+
+def sign_up(state: ExchangeState, command: Command) -> list[Event]:
+    _, session, attempt_id, name, key_id, address, mailbox, digest, password = command
+    if session != TO_WEB_GATEWAYS or not key_id or {len(address), len(mailbox)} != {DIGEST_BYTES}:
+        return []
+    if refusal_of_entry(state, digest) or refusal_of_person(state, name, key_id, address, mailbox):
+        return []
+    signups, user = state.signups, name.lower()
+    if (invitation := signups.invitation(digest)) is not None:
+        signups.put_invitation(invitation._replace(used=invitation.used + 1))
+    signups.key_id = key_id
+    signups.put_address(user, address, mailbox)
+    team = invitation.team if invitation else ""
+    events = [] if team else _open_account(state, name)
+    trader = user, team or name, int(UserRole.TRADER), (password, "", b"")
+    (kind, owner, _, *rest), *sessions = add_user(state, (CommandKind.ADD_USER, *trader))
+    return [*events, *sessions, (kind, owner, attempt_id, *rest)]
+
+
+def _open_account(state: ExchangeState, name: str) -> list[Event]:
+    rules = state.signups.rules
+    state.signups.accounts += 1
+    account = name, rules.firm or name, rules.max_order_quantity, rules.max_order_value
+    funds = name, rules.account_type, rules.cash
+    events = add_reference_data(
+        state, (CommandKind.ADD_REFERENCE_DATA, (), (account,), (), (funds,))
+    )
+    if rules.limits != NO_LIMITS:
+        whose = int(Setter.EXCHANGE), int(Scope.ACCOUNT), name
+        events += set_limits(state, (CommandKind.SET_LIMITS, *whose, rules.limits))
+    if rules.cash and not rules.allows_payouts:
+        state.bookings.blocks[name] = _BLOCK_NOTE
+        events.append((int(EventKind.PAYOUTS_BLOCKED), "", name, True, _BLOCK_NOTE))
+    return events

@@ -1,0 +1,232 @@
+"""Operator commands for sign-up: its rules, invitation codes, and the mail address of a user."""
+
+from __future__ import annotations
+
+from collections.abc import Iterator, Sequence
+from typing import Any, Final
+
+from oms.accounts.limits import (
+    NO_LIMITS,
+    AccountType,
+    Limits,
+    Scope,
+    limit_problems,
+    limit_text,
+)
+from oms.audience import Audience
+from oms.commands import AddInvitations, Command, CommandKind, as_tuples
+from oms.events import Event
+from oms.events.users import TO_WEB_GATEWAYS
+from oms.handlers.accounts import HIGHEST_TRANSFER, RefusedError, ledger_of, refuse_if
+from oms.handlers.users import active_user
+from oms.local_time import time_text
+from oms.operators.accounts import type_text
+from oms.operators.declaration import WARNING, OperatorCommand
+from oms.operators.settings import table_text
+from oms.price import format_exactly
+from oms.state.exchange_state import ExchangeState
+from oms.state.reference_data import Account, account_problems
+from oms.state.signups import (
+    DIGEST_BYTES,
+    INVITATIONS_MAX,
+    Invitation,
+    SignupMode,
+    SignupRules,
+    invitation_id,
+)
+from oms.state.users import LAST_KEY_END_S
+from oms.trading.payments import note_problem
+
+INVITATIONS_TOGETHER: Final = 200
+"""Codes in one command."""
+_LONGEST_FIRM: Final = 12
+
+
+def _rules_in(command: Command) -> SignupRules:
+    return SignupRules(*as_tuples(command[1:]))
+
+
+def _check_rules(state: ExchangeState, command: Command) -> None:
+    rules = _rules_in(command)
+    ledger_of(state)
+    if rules.mode not in tuple(SignupMode) or len(rules.limits) != len(NO_LIMITS):
+        raise RefusedError("the rules come from a program of another release")
+    if rules.account_type not in (AccountType.CASH, AccountType.MARGIN):
+        raise RefusedError("a customer has a cash account or a margin account")
+    if not (0 <= rules.cash <= HIGHEST_TRANSFER and rules.max_accounts >= 0):
+        most = format_exactly(HIGHEST_TRANSFER)
+        raise RefusedError(f"the opening cash is from 0 to {most}, and max_accounts is at least 0")
+    if len(rules.firm) > _LONGEST_FIRM or not rules.firm.isascii():
+        raise RefusedError(f"the name of a firm has 1 to {_LONGEST_FIRM} ASCII characters")
+    refuse_if(state.spellings["firm"].problem("firm", [rules.firm], state.accounts_of))
+    account = Account("of a customer", rules.firm, rules.max_order_quantity, rules.max_order_value)
+    refuse_if("; ".join(account_problems(account) + limit_problems(Scope.ACCOUNT, rules.limits)))
+
+
+def _set_rules(state: ExchangeState, command: Command) -> list[Event]:
+    _check_rules(state, command)
+    state.signups.rules = _rules_in(command)
+    return []
+
+
+def _only_admits_fewer(state: ExchangeState, command: Command) -> bool:
+    """A command that opens sign-up again has the whole template, so closing may change it."""
+    old, new = state.signups.rules, _rules_in(command)
+    is_narrower = new.mode <= old.mode and new.max_accounts <= old.max_accounts
+    return new.mode == SignupMode.CLOSED or (is_narrower and new[2:] == old[2:])
+
+
+def _rules_text(mode: int, max_accounts: int, account_type: int, cash: int, *more: Any) -> str:
+    return (
+        f"apply [signup] --mode {SignupMode(mode).name.lower()} --max-accounts {max_accounts} "
+        f"--type {type_text(account_type)} --cash {format_exactly(cash)}"
+    )
+
+
+def _rules_rows(state: ExchangeState, command: Command) -> Iterator[str]:
+    rules = _rules_in(command)
+    yield f"each account belongs to firm {rules.firm}" if rules.firm else "each account is a firm"
+    value = format_exactly(rules.max_order_value)
+    yield f"an order has at most {rules.max_order_quantity:,} shares, and is worth at most {value}"
+    limits = zip(Limits._fields, rules.limits, strict=True)
+    yield from (f"{name} {limit_text(name, value)}" for name, value in limits if value)
+    if rules.cash and rules.allows_payouts:
+        total = format_exactly(rules.cash * rules.max_accounts)
+        yield f"{WARNING}the opening cash can be paid out, up to {total} in all"
+
+
+def _ended(state: ExchangeState) -> list[str]:
+    """O(INVITATIONS_MAX)."""
+    invitations = state.signups.invitations.items()
+    return [key for key, each in invitations if not each.is_usable(state.last_time_ns)]
+
+
+def _check_invitations(state: ExchangeState, command: Command) -> None:
+    asked, known = AddInvitations(*command), state.signups.invitations
+    if not 1 <= len(asked.codes) <= INVITATIONS_TOGETHER:
+        raise RefusedError(f"a command adds 1 to {INVITATIONS_TOGETHER} invitation codes")
+    if asked.uses < 1 or not state.last_time_ns // 10**9 < asked.end_s < LAST_KEY_END_S:
+        raise RefusedError("a code has at least one use, and ends between now and the year 2200")
+    refuse_if(note_problem(asked.note))
+    ids = {invitation_id(digest) for digest, _ in asked.codes if len(digest) == DIGEST_BYTES}
+    if len(ids) < len(asked.codes) or any(each in known for each in ids):
+        raise RefusedError("a code is invalid, or exists already: make new codes")
+    for _, team in asked.codes:
+        if team and team not in state.competition.teams:
+            raise RefusedError(
+                f"no team has the account {team}: `exchange accounts ranking` lists the teams"
+            )
+    excess = len(known) + len(ids) - INVITATIONS_MAX
+    if excess > 0 and excess > len(_ended(state)):
+        raise RefusedError(
+            f"an exchange has at most {INVITATIONS_MAX:,} usable codes: revoke some, or make codes "
+            "with more uses"
+        )
+
+
+def _add_invitations(state: ExchangeState, command: Command) -> list[Event]:
+    """Codes that have ended stay in the list until their room is needed."""
+    _check_invitations(state, command)
+    asked, signups = AddInvitations(*command), state.signups
+    if len(signups.invitations) + len(asked.codes) > INVITATIONS_MAX:
+        for key in _ended(state):
+            del signups.invitations[key]
+    for digest, team in asked.codes:
+        signups.put_invitation(Invitation(digest, team, asked.uses, 0, asked.end_s, asked.note))
+    return []
+
+
+def _code_text(digest: bytes, team: str) -> str:
+    return invitation_id(digest) + f" --team {team}" * bool(team)
+
+
+def _invitations_text(codes: Sequence[Any] | int, uses: int, end_s: int, note: str) -> str:
+    return f"{table_text('users signup invite', codes, _code_text)} --uses {uses}"
+
+
+def _invitation_rows(state: ExchangeState, command: Command) -> Iterator[str]:
+    asked = AddInvitations(*command)
+    if 0 < asked.end_s < LAST_KEY_END_S:
+        note = f": {asked.note!r}" if asked.note else ""
+        yield f"valid until {time_text(asked.end_s * 10**9)}{note}"
+    for digest, team in asked.codes:
+        effect = f"joins the team of account {team}" if team else "opens accounts"
+        yield f"code {invitation_id(digest)} {effect}"
+
+
+def _revoke_invitation(state: ExchangeState, command: Command) -> list[Event]:
+    _, key = command
+    if state.signups.invitations.pop(key, None) is None:
+        raise RefusedError(
+            f"there is no code with the id {key}: `exchange users signup codes` lists them"
+        )
+    return []
+
+
+def _check_address(state: ExchangeState, command: Command) -> None:
+    _, name, key_id, digests, is_new_key = command
+    signups = state.signups
+    if active_user(state, name).owner != TO_WEB_GATEWAYS:
+        raise RefusedError(f"{name} uses the operations page, which has no login by mail address")
+    if not key_id or set(map(len, digests)) != {DIGEST_BYTES}:
+        raise RefusedError("the address comes from a program of another release")
+    if not (is_new_key or signups.takes_key(key_id)):
+        raise RefusedError(
+            "the stored addresses have another web-factors.key: use the file of the web gateways. "
+            "If that is lost, --new-key ends the addresses of all other users"
+        )
+    if signups.takes_key(key_id) and signups.is_taken(digests[0], digests[1], name):
+        raise RefusedError("another user has this address, or another one of its mailbox")
+
+
+def _set_address(state: ExchangeState, command: Command) -> list[Event]:
+    _check_address(state, command)
+    _, name, key_id, (address, mailbox), _ = command
+    if not state.signups.takes_key(key_id):
+        state.signups.forget_all()
+    state.signups.key_id = key_id
+    state.signups.put_address(name, address, mailbox)
+    return []
+
+
+COMMANDS: Final = (
+    OperatorCommand(
+        kind=CommandKind.SET_SIGNUP_RULES,
+        handler=_set_rules,
+        text=_rules_text,
+        alone=_only_admits_fewer,
+        audience=Audience.ALL_ROLES,
+        check=_check_rules,
+        rows=_rules_rows,
+        overtakes=lambda command, waiting: waiting[0] == command[0],
+        is_idempotent=True,
+    ),
+    OperatorCommand(
+        kind=CommandKind.ADD_INVITATIONS,
+        handler=_add_invitations,
+        text=_invitations_text,
+        alone=False,
+        audience=Audience.ALL_ROLES,
+        check=_check_invitations,
+        rows=_invitation_rows,
+        is_idempotent=True,
+    ),
+    OperatorCommand(
+        kind=CommandKind.REVOKE_INVITATION,
+        handler=_revoke_invitation,
+        text=lambda key: f"users signup revoke {key}",
+        alone=True,
+        audience=Audience.ALL_ROLES,
+    ),
+    OperatorCommand(
+        kind=CommandKind.SET_USER_ADDRESS,
+        handler=_set_address,
+        text=lambda name, key_id, digests, is_new: (
+            f"users signup address {name}{' --new-key' * is_new}"
+        ),
+        alone=False,
+        audience=Audience.ALL_ROLES,
+        check=_check_address,
+        is_idempotent=True,
+    ),
+)
