@@ -27,6 +27,8 @@ COMMAND_KINDS: Final = frozenset(
         CommandKind.SIGN_UP,
         CommandKind.SET_FACTOR,
         CommandKind.USE_CODE,
+        CommandKind.ADD_PASSKEY,
+        CommandKind.RENAME_PASSKEY,
     }
 )
 """The commands that carry credentials."""
@@ -36,6 +38,7 @@ WITHHELD: Final = "withheld$"
 _KEY_MARK: Final = b"withheld"
 _SECRET_AT: Final = 8
 _RECOVERY_AT: Final = 10
+_PASSKEYS_AT: Final = 14
 
 
 Swap: TypeAlias = Callable[[Any], Any]
@@ -72,8 +75,10 @@ def command_without_secrets(command: Command, swap: Swap = stand_in) -> Command:
             return *command[:-3], *hidden
         case (CommandKind.SET_FACTOR, *_, secret, digests):
             return *command[:-2], swap(secret), tuple(map(swap, digests))
-        case (CommandKind.USE_CODE, *_, digest):
-            return *command[:-1], swap(digest)
+        case (CommandKind.USE_CODE | CommandKind.RENAME_PASSKEY, *_, last):
+            return *command[:-1], swap(last)
+        case (CommandKind.ADD_PASSKEY, *_, credential, label, digests):
+            return *command[:-3], swap(credential), swap(label), tuple(map(swap, digests))
     assert not command or command[0] not in COMMAND_KINDS, f"command {command[0]} has new fields"
     return command
 
@@ -92,6 +97,11 @@ def _user(row: Sequence[Any], swap: Swap) -> tuple[Any, ...]:
         hidden[_SECRET_AT] = swap(row[_SECRET_AT])
     if len(row) > _RECOVERY_AT:
         hidden[_RECOVERY_AT] = tuple(map(swap, row[_RECOVERY_AT]))
+    if len(row) > _PASSKEYS_AT:
+        hidden[_PASSKEYS_AT] = tuple(
+            (passkey_id, swap(credential), swap(label), *more)
+            for passkey_id, credential, label, *more in row[_PASSKEYS_AT]
+        )
     return tuple(hidden)
 
 

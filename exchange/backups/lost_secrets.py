@@ -31,9 +31,11 @@ def lost_secrets(state: ExchangeState, time_ns: int) -> list[LostSecret]:
         for key_id in (key_id for key_id, digest in user.keys if is_stand_in(digest)):
             revoke = f"exchange users revoke --key {shlex.quote(key_id)}"
             lost.append(LostSecret(user.name, "API key", (revoke, f"exchange users key {name}")))
+        reset = f"exchange users reset-factor {name}"
         if is_stand_in(user.secret):
-            reset = f"exchange users reset-factor {name}"
             lost.append(LostSecret(user.name, "second factor", (reset,)))
+        if any(is_stand_in(each.credential) for each in user.all_passkeys()):
+            lost.append(LostSecret(user.name, "passkey", (reset,)))
     for number, proposal in state.proposals.pending(time_ns):
         if _has_stand_in(proposal.command):
             withdraw = f"exchange compliance approvals withdraw {number}"

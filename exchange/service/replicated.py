@@ -66,6 +66,8 @@ _ROUTINE: Final = frozenset({(int(JobKind.TICK), ""), (int(JobKind.REVALUE), "")
 _SMALL_PIECE_UNITS: Final = 400
 
 _FAR_MARKS_NAMED: Final = 5
+_OF_A_PASSKEY = NewCommand(6, 0, lambda command: (int(CommandKind.USE_CODE), *command[1:5], 0, b""))
+"""No code has the step 0, so the substitute changes nothing."""
 
 
 class ExchangeService(Service):
@@ -109,6 +111,10 @@ class ExchangeService(Service):
         int(CommandKind.REVOKE_INVITATION): NewCommand(6),
         int(CommandKind.SIGN_UP): NewCommand(6),
         int(CommandKind.SET_USER_ADDRESS): NewCommand(6),
+        int(CommandKind.ADD_PASSKEY): _OF_A_PASSKEY,
+        int(CommandKind.USE_PASSKEY): _OF_A_PASSKEY,
+        int(CommandKind.RENAME_PASSKEY): _OF_A_PASSKEY,
+        int(CommandKind.REMOVE_PASSKEY): _OF_A_PASSKEY,
         int(CommandKind.REMOVE_TEAM): NewCommand(6),
         int(CommandKind.SET_ROUND_TIMER): NewCommand(6),
         int(CommandKind.WORK_BRIEFLY): NewCommand(6),

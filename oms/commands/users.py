@@ -120,9 +120,64 @@ class UseCode(NamedTuple):
     key: bytes
 
 
+class AddPasskey(NamedTuple):
+    """Give a user one more passkey (oms.state.users.Passkey), and end all logins. `digests`, if
+    there are any, replace the recovery codes. Answered as UseCode is."""
+
+    kind: int
+    session: str
+    name: str
+    generation: int
+    attempt_id: str
+    passkey_id: str
+    is_synced: bool
+    counter: int
+    credential: str
+    label: str
+    digests: tuple[bytes, ...]
+
+
+class UsePasskey(NamedTuple):
+    """Use up the challenges of a passkey up to the time `challenge_ns`. `is_alone`: the person has
+    shown nothing else. Answered as UseCode is."""
+
+    kind: int
+    session: str
+    name: str
+    generation: int
+    attempt_id: str
+    passkey_id: str
+    challenge_ns: int
+    counter: int
+    is_alone: bool
+
+
+class RenamePasskey(NamedTuple):
+    """Give a passkey another encrypted label. Answered as UseCode is."""
+
+    kind: int
+    session: str
+    name: str
+    generation: int
+    attempt_id: str
+    passkey_id: str
+    label: str
+
+
+class RemovePasskey(NamedTuple):
+    """Remove a passkey, and end all logins. Answered as UseCode is."""
+
+    kind: int
+    session: str
+    name: str
+    generation: int
+    attempt_id: str
+    passkey_id: str
+
+
 class ResetFactor(NamedTuple):
-    """Operator command: remove the second factor of a user, and end all logins. Answered by
-    UsersReported or CommandRefused."""
+    """Operator command: remove the second factor and the passkeys of a user, and end all logins.
+    Answered by UsersReported or CommandRefused."""
 
     kind: int
     name: str

@@ -5,6 +5,8 @@ A gateway checks a code. The rules only make sure that each code is used once in
 
 from __future__ import annotations
 
+from collections.abc import Sequence
+
 from oms.commands import Command, LinkUser
 from oms.events import Event
 from oms.handlers.accounts import RefusedError
@@ -13,12 +15,19 @@ from oms.state.exchange_state import ExchangeState
 from oms.state.users import DIGEST_BYTES, LONGEST_SUBJECT, RATE_CLASS, RECOVERY_CODES, User
 
 
+def are_recovery_codes(digests: Sequence[bytes]) -> bool:
+    """Whether a user may have these digests."""
+    return len(digests) <= RECOVERY_CODES and all(len(each) == DIGEST_BYTES for each in digests)
+
+
 def set_factor(state: ExchangeState, command: Command) -> list[Event]:
     _, owner, name, generation, attempt_id, step, secret, digests = command
     user = logged_in_user(state, owner, name, generation)
-    if user is None or len(digests) > RECOVERY_CODES or {*map(len, digests)} - {DIGEST_BYTES}:
+    if user is None or not are_recovery_codes(digests):
         return []
     recovery = tuple(digests) if secret else ()
+    if user.passkeys:  # they keep the recovery codes in use
+        recovery = tuple(digests) or user.recovery
     user = user._replace(secret=secret, last_step=max(step, user.last_step), recovery=recovery)
     return put_user(state, with_logins_ended(state, user), attempt_id)
 
@@ -26,11 +35,11 @@ def set_factor(state: ExchangeState, command: Command) -> list[Event]:
 def use_code(state: ExchangeState, command: Command) -> list[Event]:
     _, owner, name, generation, attempt_id, step, key = command
     user = logged_in_user(state, owner, name, generation)
-    if user is None or not user.secret:
+    if user is None or not user.has_factor:
         return []
     if key in user.recovery:
         user = user._replace(recovery=tuple(each for each in user.recovery if each != key))
-    elif not key and step > user.last_step:
+    elif user.secret and not key and step > user.last_step:
         user = user._replace(last_step=step)
     else:
         return []
@@ -40,13 +49,13 @@ def use_code(state: ExchangeState, command: Command) -> list[Event]:
 def check_reset(state: ExchangeState, command: Command) -> User:
     """The user of a ResetFactor, or RefusedError."""
     user = active_user(state, command[1])
-    if not user.secret:
+    if not user.has_factor:
         raise RefusedError(f"{user.name} has no second factor: `exchange users list` shows who has")
     return user
 
 
 def reset_factor(state: ExchangeState, command: Command) -> list[Event]:
-    user = check_reset(state, command)._replace(secret="", last_step=0, recovery=())
+    user = check_reset(state, command)._replace(secret="", last_step=0, recovery=(), passkeys=())
     return put_user(state, with_logins_ended(state, user))
 
 

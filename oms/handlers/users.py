@@ -160,7 +160,7 @@ def change_password(state: ExchangeState, command: Command) -> list[Event]:
     user = logged_in_user(state, owner, name, generation)
     if user is None:
         return []
-    return put_user(state, with_logins_ended(state, user._replace(password=password)))
+    return put_user(state, with_logins_ended(state, user.with_password(password)))
 
 
 def check_user(state: ExchangeState, command: Command) -> User:
@@ -170,7 +170,8 @@ def check_user(state: ExchangeState, command: Command) -> User:
 
 def set_password(state: ExchangeState, command: Command) -> list[Event]:
     user, (password,) = check_user(state, command), command[2]
-    return put_user(state, with_logins_ended(state, user._replace(password=password, subject=())))
+    user = user.with_password(password)._replace(subject=())
+    return put_user(state, with_logins_ended(state, user))
 
 
 def query_users(state: ExchangeState, command: Command) -> list[Event]:
@@ -217,7 +218,8 @@ def _rows(owner: str, users: Iterable[User]) -> list[tuple[Any, ...]]:
 def _without_hashes(user: User) -> User:
     keys = tuple((key_id, b"") for key_id, _ in user.keys)
     user = user._replace(secret=user.secret and WITHHELD, recovery=(b"",) * len(user.recovery))
-    return user._replace(password="", keys=keys, ended_logins=(), last_step=0)
+    passkeys = tuple(tuple(each._replace(credential="", label="")) for each in user.all_passkeys())
+    return user._replace(password="", keys=keys, ended_logins=(), last_step=0, passkeys=passkeys)
 
 
 def with_logins_ended(state: ExchangeState, user: User) -> User:

@@ -17,6 +17,7 @@ ENDED_LOGINS_MAX: Final = 32
 LONGEST_NAME: Final = 64
 DIGEST_BYTES: Final = 32
 RECOVERY_CODES: Final = 10
+PASSKEYS_PER_USER_MAX: Final = 10
 STEP_S: Final = 30
 """An authenticator shows one code for each step of this length since 1970 (RFC 6238)."""
 STEPS_OF_DRIFT: Final = 1
@@ -32,6 +33,25 @@ STAFF_ROLES: Final = (UserRole.OPERATOR, UserRole.COMPLIANCE)
 def web_session(account: str) -> str:
     """The trading session through which all users of an account trade."""
     return f"web-{account}"
+
+
+class Passkey(NamedTuple):
+    """A passkey of a user. Only gateways read `credential`, which has the credential ID and the
+    public key, and `label`, which is encrypted. Challenges up to `challenge_ns` are used.
+
+    `needs_password`: a new password or a restore has come since its last use, so it counts only as
+    a second factor until the next one. Its holder may be the reason for that password, and the lost
+    part of a restore may have removed it."""
+
+    passkey_id: str
+    credential: str
+    label: str
+    is_synced: bool
+    added_s: int
+    counter: int
+    used_s: int = 0
+    challenge_ns: int = 0
+    needs_password: bool = False
 
 
 class User(NamedTuple):
@@ -60,6 +80,7 @@ class User(NamedTuple):
     subject: tuple[str, ...] = ()  # (issuer, subject) at an OpenID provider, instead of a password
     rate_class: str = ""
     key_ends: tuple[tuple[str, int], ...] = ()  # (id, s since 1970) of the keys that expire
+    passkeys: tuple[tuple[Any, ...], ...] = ()  # the values of Passkey
 
     @property
     def owner(self) -> str:
@@ -86,6 +107,40 @@ class User(NamedTuple):
             keys=tuple(each for each in self.keys if each[0] != key_id),
             key_ends=tuple(each for each in self.key_ends if each[0] != key_id),
         )
+
+    @property
+    def has_factor(self) -> bool:
+        """Whether the password alone is not enough."""
+        return bool(self.secret or self.passkeys)
+
+    def all_passkeys(self) -> list[Passkey]:
+        """The passkeys in the order added."""
+        return [Passkey(*each) for each in self.passkeys]
+
+    def passkey(self, passkey_id: str) -> Passkey | None:
+        """The passkey with this id."""
+        return next((each for each in self.all_passkeys() if each.passkey_id == passkey_id), None)
+
+    def logs_in_alone(self, passkey: Passkey) -> bool:
+        """Whether a passkey needs no password. It never replaces the login at a provider."""
+        return not (passkey.needs_password or self.subject)
+
+    def with_passkey(self, changed: Passkey) -> User:
+        """The user with new values for one of its passkeys."""
+        new = tuple(changed)
+        return self._replace(passkeys=tuple(new if p[0] == new[0] else p for p in self.passkeys))
+
+    def with_passkeys_in_doubt(self, challenge_ns: int = 0) -> User:
+        """The user whose passkeys need the password, and have used all challenges up to a time."""
+        doubted = (
+            each._replace(needs_password=True, challenge_ns=max(each.challenge_ns, challenge_ns))
+            for each in self.all_passkeys()
+        )
+        return self._replace(passkeys=tuple(map(tuple, doubted)))
+
+    def with_password(self, password: str) -> User:
+        """The user with another password hash."""
+        return self._replace(password=password).with_passkeys_in_doubt()
 
     def has_ended(self, login: int) -> bool:
         """Whether a login of this generation has ended."""

@@ -50,7 +50,9 @@ def renumber(
 
 
 def _use_up_codes(state: ExchangeState, now_s: int) -> None:
-    """The lost part may have used any recovery code, and any code that a gateway accepts now."""
+    """The lost part may have used any recovery code, and any code or challenge that a gateway
+    accepts now. It may also have removed any passkey."""
     step = now_s // STEP_S + STEPS_OF_DRIFT
-    for user in [each for each in state.users if each.secret]:
-        state.users.put(user._replace(last_step=max(user.last_step, step), recovery=()))
+    for user in [each for each in state.users if each.has_factor]:
+        used_up = user._replace(last_step=max(user.last_step, step), recovery=())
+        state.users.put(used_up.with_passkeys_in_doubt(now_s * 1_000_000_000))

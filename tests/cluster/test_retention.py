@@ -73,6 +73,7 @@ def test_a_node_keeps_the_next_snapshot_and_one_of_each_period(floor, removed):
 KEY = b"SECRET".ljust(32, b"k")
 LOAD = (30, (("AAPL", 1, 100, 1, 10**6, 1_000, 1_000),), (("ACC1", "FIRM1", 1_000, 10**12),), ())
 TEAM = (("team", "T1", "F1", "tom"),)
+OF_ANN = (TO_WEB_GATEWAYS, "ann")
 WITH_SECRETS = (
     c.AddUser(Kind.ADD_USER, "ann", "ACC1", 2, ("SECRET-1", "key-1", KEY)),
     c.AddUserKey(Kind.ADD_USER_KEY, "ann", ("key-2", KEY)),
@@ -80,6 +81,8 @@ WITH_SECRETS = (
     c.ChangePassword(Kind.CHANGE_PASSWORD, TO_WEB_GATEWAYS, "ann", 1, "SECRET-2"),
     c.SetFactor(Kind.SET_FACTOR, TO_WEB_GATEWAYS, "ann", 2, "R1", 7, "SECRET-5", (KEY, KEY[::-1])),
     c.UseCode(Kind.USE_CODE, TO_WEB_GATEWAYS, "ann", 3, "R2", 0, KEY),
+    c.AddPasskey(Kind.ADD_PASSKEY, *OF_ANN, 3, "R3", "P1", False, 0, "SECRET-6", "SECRET-7", ()),
+    c.RenamePasskey(Kind.RENAME_PASSKEY, *OF_ANN, 4, "R4", "P1", "SECRET-8"),
     c.SetPassword(Kind.SET_PASSWORD, "ann", ("SECRET-3",)),
     c.SignUp(Kind.SIGN_UP, TO_WEB_GATEWAYS, "R3", "C1", "key", b"a", b"a", b"", "SECRET-6"),
     c.AddTeams(Kind.ADD_TEAMS, 1, (), 1, TEAM, ("SECRET-4",), ("key-3",), (KEY,)),
@@ -87,7 +90,7 @@ WITH_SECRETS = (
 
 
 def test_each_command_with_a_field_for_credentials_has_a_stand_in():
-    fields = {"credentials", "key", "password", "passwords", "digests"}
+    fields = {"credentials", "key", "password", "passwords", "digests", "label"}
     classes = {one for one in vars(c).values() if fields & set(getattr(one, "_fields", ()))}
     assert classes == set(map(type, WITH_SECRETS))
     assert {command.kind for command in WITH_SECRETS} == credentials.COMMAND_KINDS
@@ -107,7 +110,8 @@ def test_a_log_without_secrets_gives_the_same_events_and_state_hash():
         assert b"SECRET" not in hidden + of_archive
         assert replayed.service.state_hash() == real.service.state_hash()
     ann = real.service.state.users.get("ann")
-    assert (ann.generation, ann.recovery) == (4, (KEY[::-1],))
+    assert (ann.generation, ann.recovery) == (5, (KEY[::-1],))
+    assert ann.passkey("P1").label == "SECRET-8"
 
 
 @pytest.mark.parametrize("command", WITH_SECRETS)

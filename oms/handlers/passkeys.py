@@ -1,0 +1,66 @@
+"""The passkeys of users.
+
+A gateway checks signatures. The rules only make sure that each is used once in all gateways.
+"""
+
+from __future__ import annotations
+
+from typing import Final
+
+from oms.commands import Command
+from oms.events import Event
+from oms.handlers.logins import are_recovery_codes
+from oms.handlers.users import logged_in_user, put_user, with_logins_ended
+from oms.state.exchange_state import ExchangeState
+from oms.state.users import PASSKEYS_PER_USER_MAX, Passkey
+
+_NS_PER_S: Final = 1_000_000_000
+
+
+def add_passkey(state: ExchangeState, command: Command) -> list[Event]:
+    _, owner, name, generation, attempt_id, passkey_id, *own = command
+    is_synced, counter, credential, label, digests = own
+    user = logged_in_user(state, owner, name, generation)
+    if user is None or user.passkey(passkey_id) or len(user.passkeys) >= PASSKEYS_PER_USER_MAX:
+        return []
+    if not are_recovery_codes(digests):
+        return []
+    added_s = state.last_time_ns // _NS_PER_S
+    added = tuple(Passkey(passkey_id, credential, label, is_synced, added_s, counter))
+    user = user._replace(passkeys=(*user.passkeys, added), recovery=tuple(digests) or user.recovery)
+    return put_user(state, with_logins_ended(state, user), attempt_id)
+
+
+def use_passkey(state: ExchangeState, command: Command) -> list[Event]:
+    _, owner, name, generation, attempt_id, passkey_id, challenge_ns, counter, is_alone = command
+    user = logged_in_user(state, owner, name, generation)
+    if user is None or (passkey := user.passkey(passkey_id)) is None:
+        return []
+    if challenge_ns <= passkey.challenge_ns or (is_alone and not user.logs_in_alone(passkey)):
+        return []
+    used = passkey._replace(
+        counter=max(passkey.counter, counter),
+        used_s=state.last_time_ns // _NS_PER_S,
+        challenge_ns=challenge_ns,
+        needs_password=False,
+    )
+    return put_user(state, user.with_passkey(used), attempt_id)
+
+
+def rename_passkey(state: ExchangeState, command: Command) -> list[Event]:
+    _, owner, name, generation, attempt_id, passkey_id, label = command
+    user = logged_in_user(state, owner, name, generation)
+    if user is None or (passkey := user.passkey(passkey_id)) is None:
+        return []
+    return put_user(state, user.with_passkey(passkey._replace(label=label)), attempt_id)
+
+
+def remove_passkey(state: ExchangeState, command: Command) -> list[Event]:
+    _, owner, name, generation, attempt_id, passkey_id = command
+    user = logged_in_user(state, owner, name, generation)
+    if user is None or (passkey := user.passkey(passkey_id)) is None:
+        return []
+    user = user._replace(passkeys=tuple(each for each in user.passkeys if each != passkey))
+    if not user.has_factor:
+        user = user._replace(recovery=())
+    return put_user(state, with_logins_ended(state, user), attempt_id)
