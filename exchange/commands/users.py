@@ -41,7 +41,10 @@ _ROLES = (UserRole.TRADER, UserRole.VIEWER, UserRole.RISK, UserRole.OPERATOR, Us
 ROLES = {role.name.lower(): role for role in _ROLES}
 _PASSWORD_BYTES = 12
 _DAY_S = 86_400
-_OPTIONAL_COLUMNS = ("second_factor", "recovery_codes", "subject", "rate_class", "keys_expire")
+_OPTIONAL_COLUMNS = (
+    *("second_factor", "passkey_count", "recovery_codes"),
+    *("subject", "rate_class", "keys_expire"),
+)
 
 _ask_password_option = click.option(
     "--ask-password",
@@ -174,7 +177,7 @@ def user_rows(config: Config) -> list[dict[str, Any]]:
         {"name": user.name, "account": user.account, "role": UserRole(user.role).name.lower()}
         | {"keys": [key_id for key_id, _ in user.keys]}
         | ({"firm": user.firm} if user.firm else {})
-        | ({"second_factor": "totp", "recovery_codes": len(user.recovery)} if user.secret else {})
+        | (_factors(user) if user.has_factor else {})
         | dict(zip(("issuer", "subject"), user.subject, strict=False))
         | ({"rate_class": user.rate_class} if user.rate_class else {})
         | ({"keys_expire": _ends(config, user)} if user.key_ends else {})
@@ -182,6 +185,12 @@ def user_rows(config: Config) -> list[dict[str, Any]]:
         if answer.request_id == question.request_id
         for user in starmap(User, answer.users)
     ]
+
+
+def _factors(user: User) -> dict[str, Any]:
+    kind = "totp" if user.secret else "passkey"
+    passkeys = {"passkey_count": len(user.passkeys)} if user.passkeys else {}
+    return {"second_factor": kind, "recovery_codes": len(user.recovery), **passkeys}
 
 
 def _ends(config: Config, user: User) -> dict[str, str]:
@@ -224,8 +233,8 @@ def set_role(config: Config, name: str, role: str, account: str, firm: str) -> N
 def set_password(config: Config, name: str, ask_password: bool) -> None:
     """Give NAME a new password; it is printed once.
 
-    All logins of the user end. API keys, 2FA and open orders stay. A user who logged
-    in through the provider no longer does.
+    All logins of the user end. API keys, 2FA and open orders stay, and each passkey needs the new
+    password once. A user who logged in through the provider no longer does.
     """
     hashed, shown = _new_password(ask_password)
     _act_with_secrets(config, SetPassword(CommandKind.SET_PASSWORD, name, (hashed,)), name, shown)
@@ -238,7 +247,8 @@ def set_password(config: Config, name: str, ask_password: bool) -> None:
 def reset_factor(config: Config, name: str) -> None:
     """Reset the 2FA of NAME, who has lost the second factor.
 
-    All logins of the user end. Make sure that the request comes from that person.
+    The authenticator app, all passkeys and the recovery codes are removed, and all logins of the
+    user end. Make sure that the request comes from that person.
     """
     act_or_fail(config, ResetFactor(CommandKind.RESET_FACTOR, name))
     report({"name": name}, f"{name} has no second factor, and can set one up at the next login")

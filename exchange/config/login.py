@@ -89,8 +89,11 @@ class Login(LoginSettings):
     key_days: Annotated[int, Meta(ge=0, le=KEY_DAYS_MAX, examples=[90])] = 0
     """`exchange users add` and `exchange users key` make API keys that expire after so many days;
     0: they do not expire."""
+    passkeys: bool = False
+    """true: users can add [passkeys](login.md#passkeys), which log them in and count as a second
+    factor. They work at a page's `public_url`, or without one at localhost."""
     authenticator_name: Annotated[str, _APP_NAME] = "Exchange"
-    """The name of this exchange in authenticator apps."""
+    """The name of this exchange in authenticator apps, and for passkeys."""
     provider_issuer: Annotated[str, _ISSUER] = ""
     """The issuer of an OpenID Connect provider, exactly as in its tokens; "": there is none."""
     provider_name: Annotated[str, Text(40, "Example ID")] = "single sign-on"

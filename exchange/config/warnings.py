@@ -12,6 +12,7 @@ from exchange.config.file import LISTS, Config, tcp_addresses
 from exchange.config.keys import several
 from exchange.config.routing import routing_warnings
 from exchange.config.settings import trading_days
+from gateway.login.settings import suits_passkeys
 from oms.price import format_price
 
 _PLACES: Final = {
@@ -39,6 +40,12 @@ def exchange_warnings(config: Config) -> list[str]:
             "users who need 2FA can bypass it with an API key that never expires: set "
             "login.second_factor_limits_keys = true, after giving their programs keys that expire"
         )
+    for table, page in (("web", config.web), ("operations", config.operations)):
+        if config.login.passkeys and page.public_url and not suits_passkeys(page.public_url):
+            found.append(
+                f"browsers offer no passkeys at {page.public_url}: set {table}.public_url to an "
+                "https:// address with a host name"
+            )
     days = trading_days(config)
     if days is not None and days.schedule_at(system.time_ns()) is None:
         found.append(

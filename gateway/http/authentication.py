@@ -150,7 +150,7 @@ class Authentication:
         if claims is None or user is None or self.directory.distrust:
             return None
         pending = Pending(claims.pending)
-        if not (claims.key or user.secret) and self._needs_factor(user):
+        if not (claims.key or user.has_factor) and self._needs_factor(user):
             pending = Pending.ENROLMENT
         identity = Identity(user, claims.key, claims, pending, user.end_of(claims.key))
         return identity if self.is_valid(identity) else None

@@ -19,6 +19,8 @@ class Code(IntEnum):
     NOT_AUTHENTICATED = 40110000
     WRONG_PASSWORD = 40110001
     WRONG_SIGNATURE = 40110010
+    WRONG_PASSKEY = 40110020
+    PASSKEY_NOT_ENOUGH = 40110021
     BUYING_POWER = 40310000
     LIMIT = 40310001
     NOT_ALLOWED = 40320000
@@ -77,6 +79,16 @@ TITLES: Final[dict[Code, tuple[str, str]]] = {
         "The delivery has no valid signature",
         "Sign it as Standard Webhooks specifies, with the agreed secret and the current time. "
         "Every cause gets this answer.",
+    ),
+    Code.WRONG_PASSKEY: (
+        "The passkey is not accepted",
+        "It may have been removed, or belong to another page. Try again, or log in with your "
+        "password and a code or recovery code.",
+    ),
+    Code.PASSKEY_NOT_ENOUGH: (
+        "This passkey needs your password once",
+        "Your password has changed, or the exchange was restored. Enter user and password, and "
+        "use the passkey with them.",
     ),
     Code.BUYING_POWER: (
         "The account does not have enough buying power or shares",

@@ -5,7 +5,7 @@ from __future__ import annotations
 import asyncio
 from collections import deque
 from collections.abc import Callable, Iterable
-from typing import Final
+from typing import Any, Final
 
 from cluster import system
 from cluster.client import ClientRefused, ClusterClient, EventBatch, QueueFull
@@ -142,18 +142,22 @@ class UserDirectory:
     async def use_code(self, user: User, step: int, digest: bytes) -> User | None:
         """Use a code up at all processes. Returns None if another request or change came first.
         Raises ApiError if the exchange does not confirm it."""
-        head = int(CommandKind.USE_CODE), self.owner, user.name, user.generation
-        return await self._request(UseCode(*head, system.token_hex(8), step, digest))
+        return await self.request(UseCode(*self.head(CommandKind.USE_CODE, user), step, digest))
 
     async def set_factor(
         self, user: User, step: int, secret: str, digests: tuple[bytes, ...]
     ) -> User | None:
         """The same for a new second factor."""
-        head = int(CommandKind.SET_FACTOR), self.owner, user.name, user.generation
-        return await self._request(SetFactor(*head, system.token_hex(8), step, secret, digests))
+        head = self.head(CommandKind.SET_FACTOR, user)
+        return await self.request(SetFactor(*head, step, secret, digests))
 
-    async def _request(self, command: UseCode | SetFactor) -> User | None:
-        """The user as this very command has left it; None if it has changed nothing."""
+    def head(self, kind: CommandKind, user: User) -> tuple[int, str, str, int, str]:
+        """The first fields of a command about a user's second factors."""
+        return int(kind), self.owner, user.name, user.generation, system.token_hex(8)
+
+    async def request(self, command: Any) -> User | None:
+        """Send a command with an `attempt_id`. Returns the user as this very command has left it;
+        None if it has changed nothing."""
         self._confirmed[command.attempt_id] = None
         try:
             await self._send(command)

@@ -7,6 +7,7 @@ import hmac
 import logging
 from base64 import b32encode
 from collections.abc import Callable
+from contextlib import suppress
 from pathlib import Path
 from typing import Final, NamedTuple
 from urllib.parse import quote
@@ -94,8 +95,26 @@ class Codes:
 
     def sealed(self, name: str, secret: bytes) -> str:
         """The secret of a user as the nodes store it. Raises ApiError."""
+        return self._seal(secret, _purpose(name))
+
+    def sealed_label(self, name: str, label: str) -> str:
+        """The same for the label of a passkey, which may name a person and stays in the log."""
+        return label and self._seal(label.encode(), f"label of {name}")
+
+    def label_in(self, name: str, sealed: str) -> str:
+        """The label; "" without the right key, which a passkey does not need otherwise."""
+        with suppress(OSError):
+            return (self._unseal(sealed, f"label of {name}") or b"").decode()
+        return ""
+
+    def _unseal(self, text: str, purpose: str) -> bytes | None:
+        if is_missing_or_empty(self._key_file):
+            return None
+        return unseal(read_or_make_key(self._key_file), text, purpose)
+
+    def _seal(self, value: bytes, purpose: str) -> str:
         try:
-            return seal(read_or_make_key(self._key_file), secret, _purpose(name))
+            return seal(read_or_make_key(self._key_file), value, purpose)
         except OSError as error:
             self._log.warning("no second factor can be set up: %s", error)
             raise ApiError(Code.FAILED) from error
@@ -119,15 +138,14 @@ class Codes:
     def _proof(self, user: User, typed: str, now_s: float) -> Proof | None:
         if (digest := _digest(typed)) in user.recovery:
             return Proof(0, digest)
-        secret = self._secret(user)
+        secret = self._secret(user) if user.secret else None
         step = 0 if secret is None else step_of(secret, typed, now_s)
         return Proof(step) if step > user.last_step else None
 
     def _secret(self, user: User) -> bytes | None:
         secret, problem = None, "it is missing, or has another key"
         try:
-            if not is_missing_or_empty(self._key_file):
-                secret = unseal(read_or_make_key(self._key_file), user.secret, _purpose(user.name))
+            secret = self._unseal(user.secret, _purpose(user.name))
         except OSError as error:
             problem = str(error)
         if secret is None:

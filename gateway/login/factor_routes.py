@@ -13,6 +13,7 @@ from gateway.http.endpoint import Access, Call, Route, json_response
 from gateway.http.errors import ApiError, Code
 from gateway.login import codes
 from gateway.login.logins import PENDING_S, Logins
+from gateway.login.passkey_json import Assertion
 from gateway.login.password_routes import Text
 from oms.state.users import User
 
@@ -22,18 +23,23 @@ _Confirmation = Literal["nothing", "password", "code", "login"]
 
 class SecondFactor(Struct):
     """The second factor of a user, and the number of unused recovery codes. `confirmWith` is what
-    an enrolment needs now; "login" is a new login through the provider."""
+    an enrolment needs now; "login" is a new login through the provider, and a passkey can stand in
+    for "code". `isOn`: the user has an authenticator app or a passkey. `passkeys` is their number,
+    or null if the exchange has none."""
 
     isOn: bool
     recoveryCodes: int
     confirmWith: _Confirmation
+    hasApp: bool
+    passkeys: int | None
 
 
 class EnrolmentRequest(Struct, forbid_unknown_fields=True):
-    """The password, or a code of the present factor, as `confirmWith` says."""
+    """The password, or a present second factor, as `confirmWith` says."""
 
     password: Text = ""
     code: Text = ""
+    passkey: Assertion | None = None
 
 
 class Enrolment(Struct):
@@ -54,9 +60,10 @@ class FirstCode(Struct, forbid_unknown_fields=True):
 
 
 class OneCode(Struct, forbid_unknown_fields=True):
-    """A code of the authenticator, or a recovery code."""
+    """A code of the authenticator or a recovery code, or else the answer of a passkey."""
 
-    code: Text
+    code: Text = ""
+    passkey: Assertion | None = None
 
 
 class RecoveryCodes(Struct):
@@ -106,24 +113,19 @@ class FactorHandlers:
 
     async def show(self, call: Call) -> SecondFactor:
         """GET /v1/second-factor."""
-        user = _person(call)
-        return SecondFactor(bool(user.secret), len(user.recovery), _confirmation(call.identity))
+        user = person_in(call)
+        needed = _confirmation(call.identity)
+        passkeys = len(user.passkeys) if self._logins.passkeys else None
+        return SecondFactor(
+            user.has_factor, len(user.recovery), needed, bool(user.secret), passkeys
+        )
 
     async def enrol(self, call: Call) -> Enrolment:
-        """POST /v1/second-factor/enrolment. A stolen cookie must not be enough for this."""
+        """POST /v1/second-factor/enrolment."""
         import segno  # noqa: PLC0415
 
-        user, logins, needed = _person(call), self._logins, _confirmation(call.identity)
-        asked: EnrolmentRequest = call.body
-        if needed == "code":
-            await self._use(user, asked.code)
-        elif needed == "login":
-            detail = "your login is older than ten minutes: log out, and log in again first"
-            raise ApiError(Code.NOT_ALLOWED, detail)
-        elif needed != "nothing" and not await logins.by_password(
-            call, user.name, asked.password, ""
-        ):
-            raise ApiError(Code.NOT_THE_PASSWORD)
+        logins = self._logins
+        user = await confirmed(logins, call)
         secret = system.token_bytes(codes.SECRET_BYTES)
         uri = codes.uri_of(secret, logins.settings.authenticator_name, user.name)
         rows = ["".join(map(str, row)) for row in segno.make_qr(uri, error="m").matrix]
@@ -132,7 +134,7 @@ class FactorHandlers:
 
     async def confirm(self, call: Call) -> web.Response:
         """POST /v1/second-factor."""
-        user = _person(call)
+        user = person_in(call)
         asked: FirstCode = call.body
         secret = self._logins.tickets.read(asked.ticket, _purpose(user))
         step = 0 if secret is None else codes.step_of(secret, asked.code, system.time())
@@ -142,21 +144,28 @@ class FactorHandlers:
 
     async def renew(self, call: Call) -> web.Response:
         """POST /v1/second-factor/recovery-codes."""
-        user = await self._use(_person(call), call.body.code)
+        person_in(call)
+        user = await proven(self._logins, call)
         return await self._set(user, user.last_step, user.secret)
 
     async def remove(self, call: Call) -> web.Response:
         """POST /v1/second-factor/removal."""
-        user, logins = _person(call), self._logins
-        if await logins.needs_factor(user):
+        user, logins = person_in(call), self._logins
+        if user.passkeys and not (user.secret and logins.passkeys):
+            detail = (
+                "only passkeys would be left, which this exchange has turned off: ask an operator "
+                "to reset your 2FA"
+                if user.secret
+                else "you have no authenticator app: remove your passkeys instead"
+            )
+            raise ApiError(Code.NOT_ALLOWED, detail)
+        if not user.passkeys and await logins.needs_factor(user):
             detail = (
                 "2FA is required for your user: you can replace the second factor, but not "
                 "remove it"
             )
             raise ApiError(Code.NOT_ALLOWED, detail)
-        changed = await logins.directory.set_factor(
-            await self._use(user, call.body.code), 0, "", ()
-        )
+        changed = await logins.directory.set_factor(await proven(logins, call), 0, "", ())
         if changed is None:
             raise ApiError(Code.WRONG_CODE)
         return logins.with_login(web.Response(status=204), changed)
@@ -167,13 +176,7 @@ class FactorHandlers:
             raise ApiError(
                 Code.NOT_ALLOWED, "no single sign-on login is waiting for a code: log in again"
             )
-        return await self._logins.logged_in(await self._use(call.identity.user, call.body.code))
-
-    async def _use(self, user: User, code: str) -> User:
-        found = await self._logins.by_code(user, code)
-        if found is None:
-            raise ApiError(Code.WRONG_CODE)
-        return found
+        return await self._logins.logged_in(await proven(self._logins, call))
 
     async def _set(self, user: User, step: int, sealed: str) -> web.Response:
         recovery = codes.new_recovery_codes()
@@ -183,17 +186,43 @@ class FactorHandlers:
         return self._logins.with_login(json_response(RecoveryCodes([*recovery])), changed)
 
 
-def _person(call: Call) -> User:
+def person_in(call: Call, *, may_lack_code: bool = False) -> User:
     """The user of a login. An API key needs no second factor, and so must not change one."""
     if call.identity.key_id:
         raise ApiError(Code.NOT_ALLOWED, "an API key has no second factor: use POST /v1/login")
-    if call.identity.pending is Pending.CODE:
+    if call.identity.pending is Pending.CODE and not may_lack_code:
         raise ApiError(Code.LOGIN_PENDING)
     return call.identity.user
 
 
+async def proven(logins: Logins, call: Call) -> User:
+    """The user of a request whose body has a right code or passkey. Raises ApiError."""
+    asked: OneCode | EnrolmentRequest = call.body
+    found = await logins.by_factor(call, call.identity.user, asked.code, asked.passkey)
+    if found is None:
+        refused = "the passkey is not accepted: try again, or use a code" if asked.passkey else ""
+        raise ApiError(Code.WRONG_CODE, refused)
+    return found
+
+
+async def confirmed(logins: Logins, call: Call) -> User:
+    """The user of an EnrolmentRequest. A stolen cookie must not be enough for an enrolment. Raises
+    ApiError."""
+    user, needed = person_in(call), _confirmation(call.identity)
+    if needed == "code":
+        return await proven(logins, call)
+    if needed == "login":
+        detail = "your login is older than ten minutes: log out, and log in again first"
+        raise ApiError(Code.NOT_ALLOWED, detail)
+    if needed != "nothing" and not await logins.by_password(
+        call, user.name, call.body.password, ""
+    ):
+        raise ApiError(Code.NOT_THE_PASSWORD)
+    return user
+
+
 def _confirmation(identity: Identity) -> _Confirmation:
-    if identity.user.secret:
+    if identity.user.has_factor:
         return "code"
     if identity.claims is not None and system.time() < identity.claims.iat + PENDING_S:
         return "nothing"

@@ -4,20 +4,28 @@ from __future__ import annotations
 
 import asyncio
 from collections.abc import Awaitable, Callable
-from typing import Any, Final
+from functools import partial
+from typing import TYPE_CHECKING, Any, Final
 
 from msgspec import Struct
 
+from cluster import system
 from cluster.server.http_library import web
 from gateway.http.access_log import LOGIN, NOTE
 from gateway.http.authentication import LOGIN_S, Authentication, Identity, Pending
 from gateway.http.endpoint import Call, json_response
-from gateway.http.errors import ApiError
+from gateway.http.errors import ApiError, Code
+from gateway.http.rate_limit import RateLimit
 from gateway.http.user_directory import CONFIRMATION_S
 from gateway.login.codes import Codes, Proof
+from gateway.login.passkey_json import Assertion
 from gateway.login.sealing import Tickets
 from gateway.login.settings import LoginSettings
+from oms.commands import CommandKind, UsePasskey
 from oms.state.users import User
+
+if TYPE_CHECKING:
+    from gateway.login.passkeys import Passkeys, Signed
 
 PENDING_S: Final = 10 * 60
 """The time that a person has for the next step of a login or of an enrolment."""
@@ -57,30 +65,74 @@ class Logins:
             "secure": self.is_secure or None,
         }
         self._equity_of = equity_of
+        self.passkeys: Passkeys | None = None
+        if settings.passkeys:
+            from gateway.login import passkeys  # noqa: PLC0415
 
-    async def by_password(self, call: Call, name: str, password: str, code: str) -> User | None:
-        """The user, if the password is right, and the code of a user with a second factor too.
+            name = settings.authenticator_name
+            self.passkeys = passkeys.Passkeys(self.tickets, authentication.proxy, name)
+        # Each use is an entry of the log, and a program can sign without pause.
+        self._passkey_uses = RateLimit(per_minute=30, burst=30)
+
+    async def by_password(
+        self, call: Call, name: str, password: str, code: str, passkey: Assertion | None = None
+    ) -> User | None:
+        """The user, if the password is right, and for a user with a second factor also the code
+        or the passkey.
 
         The exchange is asked only when both are right, so neither the time of a refusal nor an
         outage shows that one of them was. Raises ApiError."""
+        check = self._check_of(call, code, passkey)
         user, peer = self.directory.users.get(name), self.authentication.proxy.peer(call.request)
         call.request[NOTE].claimed = "" if user is None else user.name
-        if user is None or not user.secret:
+        if user is None or not user.has_factor:
             return await self.authentication.by_password(name, password, peer)
-        proof: Proof | None = None
+        proof: Proof | Signed | None = None
 
-        def is_code_right() -> bool:
+        def is_factor_right() -> bool:
             nonlocal proof
-            proof = self.codes.check(user, code)
+            proof = check(user)
             return proof is not None
 
-        await self.authentication.by_password(name, password, peer, is_code_right)
-        return None if proof is None else await self.directory.use_code(user, *proof)
+        await self.authentication.by_password(name, password, peer, is_factor_right)
+        return await self.use(user, proof)
 
-    async def by_code(self, user: User, code: str) -> User | None:
-        """The user, if the code is right and was unused. Raises ApiError."""
-        proof = self.codes.check(user, code) if user.secret else None
-        return None if proof is None else await self.directory.use_code(user, *proof)
+    async def by_factor(
+        self, call: Call, user: User, code: str, passkey: Assertion | None
+    ) -> User | None:
+        """The user, if the code or the passkey's answer is right and unused. Raises ApiError."""
+        check = self._check_of(call, code, passkey)
+        return await self.use(user, check(user) if user.has_factor else None)
+
+    def _check_of(
+        self, call: Call, code: str, passkey: Assertion | None
+    ) -> Callable[[User], Proof | Signed | None]:
+        """Raises ApiError for a request that is wrong whoever its user is."""
+        if passkey is None:
+            return partial(self.codes.check, typed=code)
+        if self.passkeys is None:
+            raise ApiError(Code.INVALID_FIELD, "this exchange has no passkeys: send a code")
+        if code:
+            raise ApiError(Code.INVALID_FIELD, "send either code or passkey, not both")
+        origin = self.passkeys.origin_of(call.request)
+        return partial(self.passkeys.check, origin, assertion=passkey)
+
+    async def use(
+        self, user: User, proof: Proof | Signed | None, *, is_alone: bool = False
+    ) -> User | None:
+        """Use a proof up at all processes. Returns None without a proof, or if another request or
+        change came first. Raises ApiError."""
+        if proof is None:
+            return None
+        if isinstance(proof, Proof):
+            return await self.directory.use_code(user, *proof)
+        if wait_s := self._passkey_uses.take(user.name, system.time()).wait_s:
+            raise ApiError(Code.TOO_MANY_LOGINS, headers={"Retry-After": str(wait_s)})
+        head = self.directory.head(CommandKind.USE_PASSKEY, user)
+        passkey, challenge_ns, counter = proof
+        return await self.directory.request(
+            UsePasskey(*head, passkey.passkey_id, challenge_ns, counter, is_alone)
+        )
 
     async def needs_factor(self, user: User) -> bool:
         """Whether the settings require a second factor. An unknown equity counts as high."""
@@ -98,7 +150,7 @@ class Logins:
 
     async def logged_in(self, user: User) -> web.Response:
         """The answer for a user who has shown all that he or she has."""
-        must_enrol = not user.secret and await self.needs_factor(user)
+        must_enrol = not user.has_factor and await self.needs_factor(user)
         token, identity = self._new_login(
             user, Pending.ENROLMENT if must_enrol else Pending.NOTHING
         )

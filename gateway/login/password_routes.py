@@ -13,6 +13,7 @@ from gateway.http.authentication import NOBODY
 from gateway.http.endpoint import Access, Call, Route, problem_response
 from gateway.http.errors import ApiError, Code
 from gateway.login.logins import Logins
+from gateway.login.passkey_json import Assertion
 
 NEW_PASSWORD_LENGTH_MIN: Final = 8
 
@@ -28,19 +29,22 @@ _NewPassword = Annotated[
 
 
 class Login(Struct, forbid_unknown_fields=True):
-    """User name and password. A user with a second factor adds a code or a recovery code."""
+    """User name and password. A user with a second factor adds a code, a recovery code or the
+    answer of a passkey."""
 
     user: Text
     password: Text
     code: Text = ""
+    passkey: Assertion | None = None
 
 
 class PasswordChange(Struct, forbid_unknown_fields=True):
-    """The present password of the user, the new one, and a code as for a login."""
+    """The present password of the user, the new one, and a second factor as for a login."""
 
     password: Text
     newPassword: _NewPassword
     code: Text = ""
+    passkey: Assertion | None = None
 
 
 class PasswordHandlers:
@@ -79,7 +83,9 @@ class PasswordHandlers:
         if "Origin" in call.request.headers:
             self._logins.authentication.proxy.check_origin(call.request)
         asked: Login = call.body
-        user = await self._logins.by_password(call, asked.user, asked.password, asked.code)
+        user = await self._logins.by_password(
+            call, asked.user, asked.password, asked.code, asked.passkey
+        )
         if user is None:
             raise ApiError(Code.WRONG_PASSWORD)
         return await self._logins.logged_in(user)
@@ -111,7 +117,7 @@ class PasswordHandlers:
             detail = "newPassword must consist of printable ASCII characters"
             raise ApiError(Code.INVALID_FIELD, detail)
         name = call.identity.user.name
-        user = await self._logins.by_password(call, name, asked.password, asked.code)
+        user = await self._logins.by_password(call, name, asked.password, asked.code, asked.passkey)
         if user is None:
             raise ApiError(Code.NOT_THE_PASSWORD)
         async with self._hashing:  # a hash occupies a core for 50 ms

@@ -32,6 +32,7 @@ class LoginOptions(msgspec.Struct):
     """`provider` is the name of the OpenID provider; null: there is none."""
 
     provider: str | None
+    passkeys: bool
 
 
 class ProviderHandlers:
@@ -64,7 +65,8 @@ class ProviderHandlers:
     async def options(self, _: Call) -> LoginOptions:
         """GET /v1/login/options."""
         settings = self._settings
-        return LoginOptions(settings.provider_name if settings.provider_issuer else None)
+        provider = settings.provider_name if settings.provider_issuer else None
+        return LoginOptions(provider, settings.passkeys)
 
     async def start(self, call: Call) -> web.Response:
         """GET /v1/login/provider."""
@@ -94,8 +96,8 @@ class ProviderHandlers:
         except (Refused, Unavailable) as error:
             response = self._failed(error)
         else:
-            pending = Pending.CODE if user.secret else Pending.NOTHING
-            if not user.secret and await self._logins.needs_factor(user):
+            pending = Pending.CODE if user.has_factor else Pending.NOTHING
+            if not user.has_factor and await self._logins.needs_factor(user):
                 pending = Pending.ENROLMENT
             response = self._logins.with_login(_to("/"), user, pending)
             response.del_cookie(LOGGED_OUT)

@@ -5,9 +5,18 @@ from __future__ import annotations
 from dataclasses import dataclass
 from decimal import Decimal
 from pathlib import Path
+from urllib.parse import urlsplit
 
+from cluster.server.known_hosts import is_protected
 from oms.events.users import UserRole
 from oms.state.users import User
+
+
+def suits_passkeys(url: str) -> bool:
+    """Whether browsers offer passkeys to a page: it needs a protected connection and a host name.
+    No top-level domain is a number."""
+    host = (urlsplit(url).hostname or "") if is_protected(url) else ""
+    return bool(host) and ":" not in host and not host.rpartition(".")[2].isdigit()
 
 
 @dataclass(frozen=True)
@@ -20,6 +29,7 @@ class LoginSettings:
     """true: users with one of the second_factor_roles can use only API keys that expire."""
     roles_without_keys: tuple[UserRole, ...] = ()
     key_days: int = 0
+    passkeys: bool = False
     authenticator_name: str = "Exchange"
     provider_issuer: str = ""
     provider_name: str = "single sign-on"

@@ -56,13 +56,9 @@ def lab(tmp_path_factory, embedded_loop, provider):
 
 @pytest.fixture(scope="module")
 def browser(embedded_loop):
-    options = [
-        f"{each}, EXCLUDE localhost" if each.startswith("--host-resolver") else each
-        for each in OPTIONS
-    ]
     started = embedded_loop.run(playwright.async_playwright().start())
     try:
-        yield embedded_loop.run(started.chromium.launch(executable_path=BROWSER, args=options))
+        yield embedded_loop.run(started.chromium.launch(executable_path=BROWSER, args=OPTIONS))
     finally:
         embedded_loop.run(started.stop())
 

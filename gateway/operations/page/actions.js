@@ -101,7 +101,7 @@ export const DEPOSIT = {
 /** @type {Action} */
 export const RESET_FACTOR = {
   title: "Reset 2FA",
-  text: "The user's logins end, and the next one needs no code. Make sure that the request comes from that person.",
+  text: "The user's passkeys are removed and the logins end, and the next one needs no code. Make sure that the request comes from that person.",
   button: "Reset",
   path: "/v1/factor-resets",
   fields: [{ name: "user", label: "User" }],

@@ -31,7 +31,7 @@ function Page() {
   if (user === undefined) return html`<p class="starting">Waiting for the exchange …</p>`;
   return html`
     ${user === null
-      ? html`<${LoginForm} title="Operations" reason=${reason} logIn=${logIn} />`
+      ? html`<${LoginForm} title="Operations" reason=${reason} logIn=${logIn} resume=${resume} />`
       : user.pending ? html`<${PendingLogin} title="Operations" user=${user} resume=${resume} logOut=${logOut} />`
       : html`<${Console} user=${user} /><${ActionDialog} />`}
     <${Notices} />

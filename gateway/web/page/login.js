@@ -3,8 +3,9 @@
 import { html, useEffect, useLayoutEffect, useRef, useState } from "./vendor/preact-htm.js";
 import { Dialog } from "./dialog.js";
 import { notify } from "./notices.js";
+import { CodeField, ProofField, assertion, proofIn } from "./proof.js";
 import { Refusal, changeCredentials, messageOf, requestOnce } from "./requests.js";
-import { CodeField, SecondFactorDialog, useEnrolment, useSecondFactor } from "./second-factor.js";
+import { SecondFactorDialog, useEnrolment, useSecondFactor } from "./second-factor.js";
 
 const ICON = new URL("icon.svg", import.meta.url).href;
 export const LOGIN_ENDED = "Your login has ended. Log in again.";
@@ -19,43 +20,56 @@ let providerProblem = FROM_PROVIDER.get(new URLSearchParams(location.search).get
 if (providerProblem) history.replaceState(null, "", location.pathname + location.hash);
 
 /**
- * @param {{title: string, reason: string, logIn: (user: string, password: string, code: string) => Promise<void>}} props
- *   `reason` says why the form appears
+ * @param {{title: string, reason: string, logIn: (user: string, password: string, code: string) => Promise<void>,
+ *   resume: () => Promise<void>}} props `reason` says why the form appears
  */
-export function LoginForm({ title, reason, logIn }) {
+export function LoginForm({ title, reason, logIn, resume }) {
   const [problem, setProblem] = useState(reason || providerProblem);
-  const [provider, setProvider] = useState(/** @type {string | null} */ (null));
+  const [{ provider, passkeys }, setOptions] = useState({ provider: /** @type {string | null} */ (null), passkeys: false });
+  const [hasPassword, setHasPassword] = useState(false);
   const [waits, setWaits] = useState(false);
   const first = useRef(/** @type {HTMLElement | null} */ (null));
   useLayoutEffect(() => first.current?.focus(), []);
   useEffect(() => {
     providerProblem = "";
-    requestOnce("GET", "/v1/login/options").then((options) => setProvider(options.provider), () => {});
+    requestOnce("GET", "/v1/login/options").then(setOptions, () => {});
   }, []);
 
-  /** @param {SubmitEvent} event */
-  const submit = async (event) => {
-    event.preventDefault();
-    const form = new FormData(/** @type {HTMLFormElement} */ (event.target));
+  /** @param {() => Promise<void>} send */
+  const attempt = async (send) => {
     setWaits(true);
     setProblem("");
-    try {
-      await logIn(String(form.get("user")).trim(), String(form.get("password")), String(form.get("code")));
-    } catch (error) {
-      setProblem(messageOf(error));
-      setWaits(false);
-    }
+    await send().catch((error) => setProblem(messageOf(error)));
+    setWaits(false);
   };
+
+  /** @param {SubmitEvent} event */
+  const submit = (event) => {
+    event.preventDefault();
+    const form = new FormData(/** @type {HTMLFormElement} */ (event.target));
+    void attempt(() => logIn(String(form.get("user")).trim(), String(form.get("password")), String(form.get("code"))));
+  };
+
+  /** With a password the passkey is the second factor. @param {MouseEvent} event */
+  const withPasskey = (event) => attempt(async () => {
+    const form = new FormData(/** @type {HTMLButtonElement} */ (event.target).form ?? undefined);
+    const [user, password] = [String(form.get("user")).trim(), form.get("password")];
+    const passkey = await assertion("/v1/login/challenge");
+    await (hasPassword ? requestOnce("POST", "/v1/login", { user, password, passkey }) : requestOnce("POST", "/v1/login/passkey", { passkey }));
+    await resume();
+  });
 
   return html`
     <main class="login">
       <form onSubmit=${submit}>
         <h1><img src=${ICON} alt="" width="22" height="22" /> ${title}</h1>
         <label>User <input ref=${first} name="user" autocomplete="username" autocapitalize="none" spellcheck=${false} required /></label>
-        <label>Password <input name="password" type="password" autocomplete="current-password" required /></label>
-        <${CodeField} isOptional />
+        <label>Password <input name="password" type="password" autocomplete="current-password" required
+          onInput=${(/** @type {any} */ event) => setHasPassword(event.target.value !== "")} /></label>
+        <${CodeField} hint="only if you use 2FA" />
         <p class="problem" role="alert">${problem}</p>
         <button type="submit" class="primary" disabled=${waits}>${waits ? "Logging in …" : "Log in"}</button>
+        ${passkeys && html`<button type="button" disabled=${waits} onClick=${withPasskey}>Log in with ${hasPassword ? "password and passkey" : "a passkey"}</button>`}
         ${provider && html`<a class="provider" href=${PROVIDER_ROUTE}>Log in with ${provider}</a>`}
       </form>
     </main>
@@ -110,13 +124,13 @@ export function UserButtons({ user, logOut }) {
       <span class="wide">${user}</span>
     </button>
     <button type="button" class="quiet" onClick=${logOut}>Log out</button>
-    ${shown === "password" && html`<${PasswordDialog} user=${user} onClose=${close} onFactor=${() => setShown("factor")} />`}
-    ${shown === "factor" && html`<${SecondFactorDialog} user=${user} onClose=${close} />`}
+    ${shown === "password" && html`<${PasswordDialog} user=${user} onClose=${close} onOpen=${setShown} />`}
+    ${["factor", "passkeys"].includes(shown) && html`<${SecondFactorDialog} user=${user} isOfPasskeys=${shown === "passkeys"} onClose=${close} />`}
   `;
 }
 
-/** @param {{user: string, onClose: () => void, onFactor: () => void}} props */
-function PasswordDialog({ user, onClose, onFactor }) {
+/** @param {{user: string, onClose: () => void, onOpen: (dialog: string) => void}} props */
+function PasswordDialog({ user, onClose, onOpen }) {
   const factor = useSecondFactor();
   const [problem, setProblem] = useState("");
   const [waits, setWaits] = useState(false);
@@ -128,7 +142,7 @@ function PasswordDialog({ user, onClose, onFactor }) {
     setWaits(true);
     setProblem("");
     try {
-      await changeCredentials("/v1/password", { password: old, newPassword: wanted, code: form.get("code") ?? "" });
+      await changeCredentials("/v1/password", { password: old, newPassword: wanted, ...await proofIn(form) });
       notify("good", "Your password is changed, and your other logins have ended.");
       onClose();
     } catch (error) {
@@ -145,12 +159,18 @@ function PasswordDialog({ user, onClose, onFactor }) {
       <label>Current password <input name="old" type="password" autocomplete="current-password" required /></label>
       <label>New password <input name="new" type="password" autocomplete="new-password" required /></label>
       <label>New password again <input name="again" type="password" autocomplete="new-password" required /></label>
-      ${factor?.isOn && html`<${CodeField} />`}
+      ${factor?.isOn && html`<${ProofField} hasPasskeys=${factor.passkeys} />`}
       <input hidden autocomplete="username" value=${user} />
       <p class="factor-state">
         <span>${factor && (factor.isOn ? `Your second factor is on. Recovery codes left: ${factor.recoveryCodes}.` : "2FA is off.")}</span>
-        <button type="button" onClick=${onFactor}>Set up or change 2FA …</button>
+        <button type="button" onClick=${() => onOpen("factor")}>Set up or change 2FA …</button>
       </p>
+      ${factor && factor.passkeys !== null && html`
+        <p class="factor-state">
+          <span>${factor.passkeys ? `Passkeys: ${factor.passkeys}.` : "A passkey logs you in without a password."}</span>
+          <button type="button" onClick=${() => onOpen("passkeys")}>Passkeys …</button>
+        </p>
+      `}
     <//>
   `;
 }

@@ -35,7 +35,7 @@ function Page() {
   const reason = useStore(store, (state) => state.loginReason);
   if (user === undefined) return html`<p class="starting">Waiting for the exchange …</p>`;
   return html`
-    ${user === null ? html`<${LoginForm} title="Exchange" reason=${reason} logIn=${logIn} />`
+    ${user === null ? html`<${LoginForm} title="Exchange" reason=${reason} logIn=${logIn} resume=${resume} />`
       : user.pending ? html`<${PendingLogin} title="Exchange" user=${user} resume=${resume} logOut=${logOut} />`
       : user.firm ? html`<${FirmDesk} user=${user} />` : html`<${Workspace} />`}
     <${Notices} />

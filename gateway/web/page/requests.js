@@ -6,7 +6,7 @@ const ANSWER_MS = 20_000; // the server answers within 10 s, also without a lead
 const TRY_AGAIN = [0, 429, 502, 503, 504];
 const NO_ANSWER = [0, 502, 504];
 const OUTCOME_UNKNOWN = [50310004, 50310008];
-const LOGIN = "/v1/login";
+const LOGINS = ["/v1/login", "/v1/login/passkey"];
 
 /** A request has failed; the message is a sentence for people. Status 0: there was no answer. */
 export class Refusal extends Error {
@@ -95,7 +95,7 @@ export async function requestOnce(method, path, body, answerMs = ANSWER_MS) {
   const { status, value } = await send(method, path, body, answerMs);
   if (status === 401 && path !== renewingPath) await renewal;
   if (sender !== login) throw Object.assign(ended(), { isInDoubt: status < 400 || NO_ANSWER.includes(status) });
-  if (status === 401 && path !== LOGIN) {
+  if (status === 401 && !LOGINS.includes(path)) {
     if (cookie !== renewals) return requestOnce(method, path, body, answerMs);
     onLoggedOut();
     throw ended();

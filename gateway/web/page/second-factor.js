@@ -3,25 +3,22 @@
 import { html, useEffect, useLayoutEffect, useState } from "./vendor/preact-htm.js";
 import { Dialog } from "./dialog.js";
 import { notify } from "./notices.js";
+import { passkeySteps } from "./passkeys.js";
+import { CodeField, ProofField, proofIn } from "./proof.js";
 import { Refusal, changeCredentials, messageOf, requestOnce } from "./requests.js";
 
 const PATH = "/v1/second-factor";
 const QUIET_ZONE = 4;
 const MODULE_PX = 4;
-const CHANGES = [["recovery", "Make new recovery codes"], ["replace", "Move it to another authenticator"], ["remove", "Turn it off"]];
+const RENEW = ["recovery", "Make new recovery codes"];
+const CHANGES = [RENEW, ["replace", "Move it to another authenticator"], ["remove", "Turn it off"]];
+const CHANGES_WITH_PASSKEYS = [RENEW, CHANGES[1], ["remove", "Remove the authenticator app"]];
+const CHANGES_WITHOUT_APP = [RENEW, ["replace", "Add an authenticator app"]];
 
 /**
- * @typedef {{isOn: boolean, recoveryCodes: number, confirmWith: string}} Factor
+ * @typedef {{isOn: boolean, recoveryCodes: number, confirmWith: string, hasApp: boolean, passkeys: number | null}} Factor
  * @typedef {{name: string, content: any, button: string, send: (form: FormData) => Promise<unknown>}} Step
  */
-
-/** @param {{isOptional?: boolean}} props */
-export function CodeField({ isOptional }) {
-  return html`
-    <label>Code <input name="code" autocomplete="one-time-code" autocapitalize="none" spellcheck=${false} maxlength="64"
-      required=${!isOptional} placeholder=${isOptional ? "only if you use 2FA" : ""} /></label>
-  `;
-}
 
 /** The second factor of the user; null until it is known. */
 export function useSecondFactor() {
@@ -32,45 +29,58 @@ export function useSecondFactor() {
 
 /**
  * The steps of a form, for a dialog or for the whole page.
- * @param {"chosen" | "required" | "login"} cause "login": the provider has logged the user in, and a code is missing
+ * @param {"chosen" | "passkeys" | "required" | "login"} cause "login": the provider has logged the user in, and a code is missing
  * @param {() => unknown} done
  */
 export function useEnrolment(cause, done) {
   const [problem, setProblem] = useState("");
   const [waits, setWaits] = useState(false);
-  const load = async () => setStep(firstStep(await requestOnce("GET", PATH)));
-  const [step, setStep] = useState(/** @returns {Step} */ () => cause === "login"
-    ? {
-      name: "login", button: "Log in",
-      content: html`<p>Enter the code of your authenticator, or a recovery code.</p><${CodeField} />`,
-      send: (form) => requestOnce("POST", "/v1/login/code", { code: form.get("code") }).then(done),
-    }
-    : { name: "load", button: "Continue", content: null, send: load });
+  const [step, setStep] = useState(/** @returns {Step} */ () => ({ name: "load", button: "Continue", content: null, send: load }));
+  /** @param {Step} next */
+  const show = (next) => {
+    setProblem("");
+    setStep(next);
+  };
+  const passkeys = passkeySteps(show, showCodes, done);
+
+  async function load() {
+    if (cause === "passkeys") return passkeys.list();
+    setStep(cause === "login" ? loginStep(await requestOnce("GET", "/v1/login/options")) : firstStep(await requestOnce("GET", PATH)));
+  }
+
+  /** @param {{passkeys: boolean}} options @returns {Step} */
+  function loginStep(options) {
+    const content = html`<p>Enter the code of your authenticator, or a recovery code.</p><${ProofField} hasPasskeys=${options.passkeys} />`;
+    return { name: "login", button: "Log in", content, send: async (form) => requestOnce("POST", "/v1/login/code", await proofIn(form)).then(done) };
+  }
 
   /** @param {Factor} factor @returns {Step} */
-  function firstStep({ isOn, recoveryCodes, confirmWith }) {
-    if (isOn) {
+  function firstStep(factor) {
+    if (factor.isOn) {
+      const changes = !factor.hasApp ? CHANGES_WITHOUT_APP : factor.passkeys ? CHANGES_WITH_PASSKEYS : CHANGES;
       const content = html`
-        <p>Your second factor is on. Recovery codes left: ${recoveryCodes}. Each change ends your logins in other browsers.</p>
-        <label>Change <select name="change">${CHANGES.map(([value, text]) => html`<option value=${value}>${text}</option>`)}</select></label>
-        <${CodeField} />
+        <p>Your second factor is on. Recovery codes left: ${factor.recoveryCodes}. Each change ends your logins in other browsers.</p>
+        <label>Change <select name="change">${changes.map(([value, text]) => html`<option value=${value}>${text}</option>`)}</select></label>
+        <${ProofField} hasPasskeys=${factor.passkeys} />
       `;
-      return { name: "change", button: "Continue", content, send: change };
+      return { name: "change", button: "Continue", content, send: (form) => change(form, factor) };
     }
+    const offersPasskey = cause === "required" && factor.passkeys !== null;
     const content = html`
-      <p>${cause === "required" && "This login needs a second factor. "}With a second factor, each login takes a code from an authenticator app on your phone.</p>
-      ${confirmWith === "password" && html`<label>Current password <input name="password" type="password" autocomplete="current-password" required /></label>`}
+      <p>${cause === "required" && "This login needs a second factor. "}With a second factor, each login takes a code from an authenticator app on your phone${offersPasskey && ", or a passkey"}.</p>
+      ${offersPasskey && html`<button type="button" onClick=${() => passkeys.add(factor)}>Use a passkey instead</button>`}
+      ${factor.confirmWith === "password" && html`<label>Current password <input name="password" type="password" autocomplete="current-password" required /></label>`}
     `;
     return { name: "start", button: "Set up", content, send: (form) => enrol({ password: form.get("password") ?? "" }) };
   }
 
-  /** @param {FormData} form */
-  async function change(form) {
-    const proof = { code: form.get("code") };
+  /** @param {FormData} form @param {Factor} factor */
+  async function change(form, factor) {
+    const proof = await proofIn(form);
     if (form.get("change") === "replace") return enrol(proof);
     if (form.get("change") === "recovery") return showCodes(await changeCredentials(`${PATH}/recovery-codes`, proof));
     await changeCredentials(`${PATH}/removal`, proof);
-    notify("good", "Your second factor is off.");
+    notify("good", factor.passkeys ? "The authenticator app is removed. Your passkeys stay." : "Your second factor is off.");
     done();
   }
 
@@ -89,7 +99,7 @@ export function useEnrolment(cause, done) {
   /** @param {{recoveryCodes: string[]}} answer */
   function showCodes({ recoveryCodes }) {
     const content = html`
-      <p>Your second factor is on. Keep these recovery codes apart from your phone. Each replaces a code of the app once, and they are not shown again.</p>
+      <p>Your second factor is on. Keep these recovery codes apart from your phone. Together with your password, each replaces the app or the passkey once, and they are not shown again.</p>
       <ul class="recovery-codes" aria-label="Recovery codes">${recoveryCodes.map((code) => html`<li>${code}</li>`)}</ul>
     `;
     setStep({ name: "codes", button: "I have saved them", content, send: async () => done() });
@@ -111,12 +121,14 @@ export function useEnrolment(cause, done) {
   return { step, problem, waits, submit };
 }
 
-/** @param {{user: string, onClose: () => void}} props */
-export function SecondFactorDialog({ user, onClose }) {
-  const { step, problem, waits, submit } = useEnrolment("chosen", onClose);
-  useLayoutEffect(() => /** @type {HTMLElement | null} */ (document.querySelector("dialog[open] :is(input, select)"))?.focus(), [step.name]);
+/** @param {{user: string, isOfPasskeys: boolean, onClose: () => void}} props */
+export function SecondFactorDialog({ user, isOfPasskeys, onClose }) {
+  const { step, problem, waits, submit } = useEnrolment(isOfPasskeys ? "passkeys" : "chosen", onClose);
+  useLayoutEffect(() => {
+    if (!waits) /** @type {HTMLElement | null} */ (document.querySelector("dialog[open] :is(input, select, [type=submit])"))?.focus();
+  }, [step.name, waits]);
   return html`
-    <${Dialog} title=${`Two-factor authentication (2FA) for ${user}`} button=${step.button} isDisabled=${waits} problem=${problem} onSubmit=${submit} onClose=${onClose}>
+    <${Dialog} title=${`${isOfPasskeys ? "Passkeys of" : "Two-factor authentication (2FA) for"} ${user}`} button=${step.button} isDisabled=${waits} problem=${problem} onSubmit=${submit} onClose=${onClose}>
       ${step.content}
     <//>
   `;
