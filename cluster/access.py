@@ -156,7 +156,7 @@ def _may_receive(role: str, named: frozenset[str], owner: str, access: ServiceAc
     if owner in access.login_owners.values():
         return owner == access.login_owners.get(role)
     if role == Role.WEB:
-        return access.is_shown_on_web(owner)
+        return owner == access.all_web_sessions or access.is_shown_on_web(owner)
     if role == Role.PAGE:
         return not owner
     return role == Role.OPERATOR or owner in named or EVERYBODY in named
@@ -172,8 +172,9 @@ class EventFilter:
     def __init__(
         self, access: ServiceAccess, role: str | None, owners: Iterable[str] | None
     ) -> None:
-        self._access = access
+        self.access = access
         self._owners = None if owners is None else frozenset(owners)
+        self.has_web_sessions = access.all_web_sessions in (self._owners or ())
         self.login_owners = frozenset(access.login_owners.values())
         self.hidden_kinds: frozenset[int] = frozenset()
         if role not in _SEE_OPERATORS and (self._owners is None or "" in self._owners):
@@ -187,13 +188,16 @@ class EventFilter:
         wanted = self._owners
         for event_seq, event in enumerate(events, first_event_seq):
             owner = event[1]
-            if (wanted is not None and owner not in wanted) or event_seq < from_event_seq:
+            is_named = wanted is None or owner in wanted
+            if event_seq < from_event_seq or not (
+                is_named or (self.has_web_sessions and self.access.is_web_session(owner))
+            ):
                 continue
             if owner not in self.login_owners:
                 if owner or event[0] not in self.hidden_kinds:
                     yield event_seq, event
             elif wanted is not None:
-                yield event_seq, self._access.for_its_owner(event)
+                yield event_seq, self.access.for_its_owner(event)
 
 
 # --- commands -------------------------------------------------------------------------------------
@@ -299,6 +303,7 @@ def check_query(
         return
     role = grant_of(grants, certificate, TOOL_PREFIX).role
     is_for_page = asked in _FOR_THE_PAGE or asked in service.operator_queries
+    is_for_page &= asked not in service.access.queries_hidden_from_page
     if not (role == Role.OPERATOR or (role == Role.PAGE and is_for_page)):
         who = ", ".join(sorted(certificate))
         raise Denied(f"{who} may not ask for {safe_repr(asked)}: that is for operators")

@@ -234,7 +234,9 @@ async def ask_leader(
     return await _ask_node(addresses, await find_leader(addresses, tls), (question, *values), tls)
 
 
-async def ask_follower(addresses: Addresses, question: str, *, tls: Tls = None) -> Any:
+async def ask_follower(
+    addresses: Addresses, question: str, *values: int | str, tls: Tls = None
+) -> Any:
     """Query a node that has caught up, preferably a follower: for data that rarely changes. Raises
     Unreachable, also when no such node's release knows the query."""
     facts = await _statuses(addresses, tls)
@@ -243,8 +245,8 @@ async def ask_follower(addresses: Addresses, question: str, *, tls: Tls = None) 
     *better, last = sorted(level, key=lambda node: _unsuitability(facts[node]))
     for node in better:
         with suppress(Unreachable):
-            return await _ask_node(addresses, node, (question,), tls)
-    return await _ask_node(addresses, last, (question,), tls)
+            return await _ask_node(addresses, node, (question, *values), tls)
+    return await _ask_node(addresses, last, (question, *values), tls)
 
 
 def _unsuitability(status: dict[str, Any]) -> tuple[bool, bool]:

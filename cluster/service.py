@@ -86,6 +86,8 @@ class ServiceAccess:
     login_owners: ClassVar[Mapping[str, str]] = {}
     """By role: the owner of the events that hold the credentials of its users. Only a client of
     that role receives them, and only if it names the owner."""
+    all_web_sessions: ClassVar[str | None] = None
+    """Among the owners that a client names, it stands for each session that `is_web_session`."""
     recorder_sessions: ClassVar[frozenset[str]] = frozenset()
     """The sessions whose commands only a recorder of all sessions may submit."""
     named_sessions: ClassVar[frozenset[str]] = frozenset()
@@ -96,12 +98,18 @@ class ServiceAccess:
     """The kinds of operator commands that the page may give."""
     page_kinds: ClassVar[frozenset[int]] = frozenset()
     """The kinds of events that the page may read of all sessions, as a reader."""
+    queries_hidden_from_page: ClassVar[frozenset[str]] = frozenset()
+    """Those of Service.operator_queries that the page may not ask."""
     session_queries: ClassVar[frozenset[str]] = frozenset()
     """Those of Service.queries whose first value is a session. They need the right to its
     events."""
 
+    def is_session(self, name: str) -> bool:
+        """Whether a session has this name."""
+        return False
+
     def is_web_session(self, session: str) -> bool:
-        """Whether users trade through this session."""
+        """Whether users trade through this session. For one that exists, this never changes."""
         return False
 
     def is_shown_on_web(self, session: str) -> bool:

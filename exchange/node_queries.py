@@ -3,8 +3,9 @@
 from __future__ import annotations
 
 import ssl
-from collections.abc import Callable, Collection
+from collections.abc import Callable, Collection, Iterable
 from functools import partial
+from typing import Any
 
 from cluster import admin
 from cluster.errors import ClientRefused, Unreachable
@@ -12,16 +13,35 @@ from cluster.reader import EventReader, Position
 from cluster.settings import Address
 from gateway.days import DAY_EVENTS, start_of_two_days
 from oms.events import Event
-from oms.state.replicated_configuration import ReplicatedConfiguration
+from oms.state.replicated_configuration import ReplicatedConfiguration, read_configuration
 
 
 async def configuration(
-    addresses: dict[int, Address], *, tls: ssl.SSLContext | None = None
+    addresses: dict[int, Address],
+    accounts: Iterable[str] = (),
+    *,
+    of_leader: bool = False,
+    tls: ssl.SSLContext | None = None,
 ) -> ReplicatedConfiguration | None:
-    """The instruments, accounts, sessions and protection that the exchange holds; None when the log
-    has no first entry yet. Raises Unreachable."""
-    found = await admin.ask_follower(addresses, "configuration", tls=tls)
-    return None if found is None else ReplicatedConfiguration.of_values(found)
+    """The instruments, FIX and OUCH sessions and protection that the exchange holds, and those of
+    `accounts` that it has; None when the log has no first entry yet. Raises Unreachable."""
+    ask = admin.ask_leader if of_leader else admin.ask_follower
+
+    async def answer(question: str, *values: str) -> Any:
+        try:
+            return await ask(addresses, question, *values, tls=tls)
+        except Unreachable as error:
+            if question != "configuration" and is_refusal(error):
+                raise ValueError(str(error)) from error
+            raise
+
+    return await read_configuration(answer, accounts)
+
+
+def is_refusal(error: BaseException) -> bool:
+    """Whether a node has answered a query of cluster.admin with a refusal, as a node of an earlier
+    release does for a query that it lacks."""
+    return isinstance(error, Unreachable) and type(error.__cause__) is ValueError
 
 
 async def read_events(

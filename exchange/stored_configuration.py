@@ -70,7 +70,8 @@ def held_on_this_machine(config: Config) -> ReplicatedConfiguration | None:
     names = [f"node-{node_id}" for node_id in config.node_ids]
     if any(running_pid(config, name) is not None for name in names):
         with contextlib.suppress(admin.Unreachable):
-            return system.run(configuration(node_addresses(config), tls=client_tls(config)))
+            nodes, accounts = node_addresses(config), config.by_name("accounts")
+            return system.run(configuration(nodes, accounts, tls=client_tls(config)))
     for name in names:
         folder = config.data_dir / name
         if (folder / "wal").is_dir() and (held := stored_configuration(folder)) is not None:

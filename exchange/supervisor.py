@@ -377,7 +377,7 @@ class Supervisor:
         """Report where the file differs from the cluster, which keeps its own configuration."""
         addresses, tls = node_addresses(self._config), client_tls(self._config)
         with contextlib.suppress(Unreachable):
-            held = await configuration(addresses, tls=tls)
+            held = await configuration(addresses, self._config.by_name("accounts"), tls=tls)
             for sentence in [] if held is None else differences(self._config, held):
                 print(f"{DIFFERS}: {sentence}", file=sys.stderr, flush=True)
             changes = TradeDateFacts(*await ask_follower(addresses, "calendar", tls=tls)).changes

@@ -223,6 +223,8 @@ class Rules:
         """Readers learn that a user with an account is revoked, and can erase its data."""
         self.reports_former_officers = since_6
         """They also learn that a compliance officer is revoked, or gets another role."""
+        self.describes_first_users = since_6
+        """With the first user of an account, web gateways learn its FIX and OUCH sessions."""
         self.has_risk_and_compliance_users = since_5
         """A user may have one of these two roles."""
         self.knows_who_added_viewers = since_6

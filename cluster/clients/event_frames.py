@@ -26,7 +26,7 @@ def events_by_receiver(
     batch: AppliedBatch, by_owner: dict[str, list[Receiver]], of_all: list[Receiver]
 ) -> dict[Receiver, Outgoing]:
     """Return the events of each receiver that gets any: the events of the owners that list it, or
-    every event if it is in `of_all`."""
+    every event if it is in `of_all`. A subclass of dict supplies each owner that it lacks."""
     events = batch.events
     if type(events) is PackedEvents:
         return dict(events.deliver(batch.first_event_seq, by_owner, of_all, NumberedEvents))
@@ -35,7 +35,8 @@ def events_by_receiver(
     for event_seq, event in enumerate(events, batch.first_event_seq):
         lists = known.get(event[1])
         if lists is None:
-            receivers = (*of_all, *by_owner.get(event[1], ()))
+            own = by_owner.get(event[1], ()) if type(by_owner) is dict else by_owner[event[1]]
+            receivers = (*of_all, *own)
             known[event[1]] = lists = [parts.setdefault(each, []) for each in receivers]
         for flat in lists:
             flat.append(event_seq)

@@ -20,8 +20,32 @@ from cluster.storage.event_store import EventStore, EventStoreError
 
 CATCH_UP_EVENTS: Final = 2000
 """Events that one step reads from the store."""
+_AUDIENCES_KEPT: Final = 20_000
 
 logger = logging.getLogger(__name__)
+
+
+class _Audiences(dict[str, list["EventStream"]]):
+    """The streams that get the events of an owner, apart from those that get all. An entry is made
+    when an event needs it, so a stream of a million sessions costs nothing for the idle ones."""
+
+    def __init__(self) -> None:
+        self.named: dict[str, list[EventStream]] = {}
+        self.of_web: list[EventStream] = []
+        """The streams that follow all web sessions."""
+
+    def __missing__(self, owner: str) -> list[EventStream]:
+        streams = self.named.get(owner, [])
+        if self.of_web and owner:
+            access = self.of_web[0].filter.access
+            if not access.is_session(owner):
+                return streams  # it may become a web session
+            if access.is_web_session(owner):
+                streams = [*dict.fromkeys(streams + self.of_web)]
+        if len(self) >= _AUDIENCES_KEPT:
+            self.clear()
+        self[owner] = streams
+        return streams
 
 
 class Subscriptions:
@@ -30,22 +54,29 @@ class Subscriptions:
     __slots__ = native.slots_of("Subscriptions")
 
     def __init__(self) -> None:
-        self._by_owner: dict[str, list[EventStream]] = {}
+        self._by_owner = _Audiences()
         self._of_all: list[EventStream] = []
 
     def add(self, stream: EventStream) -> None:
         if stream.owners is None:
             self._of_all.append(stream)
+        if stream.filter.has_web_sessions:
+            self._by_owner.of_web.append(stream)
         for owner in stream.owners or ():
-            self._by_owner.setdefault(owner, []).append(stream)
+            self._by_owner.named.setdefault(owner, []).append(stream)
+        self._by_owner.clear()
 
     def remove(self, stream: EventStream) -> None:
         if stream.owners is None:
             self._of_all.remove(stream)
+        if stream.filter.has_web_sessions:
+            self._by_owner.of_web.remove(stream)
+        named = self._by_owner.named
         for owner in stream.owners or ():
-            self._by_owner[owner].remove(stream)
-            if not self._by_owner[owner]:
-                del self._by_owner[owner]
+            named[owner].remove(stream)
+            if not named[owner]:
+                del named[owner]
+        self._by_owner.clear()
 
     def publish(self, batch: AppliedBatch, answered: Iterable[EventStream]) -> None:
         """Send the events of an applied log entry. The clients of the `answered` streams had

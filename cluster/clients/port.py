@@ -665,9 +665,15 @@ class ClientConnection(TcpConnection):
         if not self._is_admitted(request):
             return
         if self._port.slots.introduce(self, f"{request.name} (reader)"):
-            hidden_kinds = self._filter(request.name, request.owners).hidden_kinds
-            self.reading = Reading(request, kinds, hidden_kinds, self.write, self._refuse)
+            wanted = self._filter(request.name, request.owners)
+            group = self._is_web_session if wanted.has_web_sessions else None
+            hidden_kinds = wanted.hidden_kinds
+            self.reading = Reading(request, kinds, hidden_kinds, self.write, self._refuse, group)
             self._next_piece()
+
+    def _is_web_session(self, owner: str) -> bool:
+        """A follower gets another service with each snapshot that it installs."""
+        return self._host.service.access.is_web_session(owner)
 
     def _next_piece(self) -> None:
         if self.reading is None:

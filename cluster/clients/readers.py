@@ -63,7 +63,8 @@ def wanted_kinds(service: Service, request: Read) -> frozenset[int]:
 
 
 class Reading:
-    """One reader's place in the event store. `send` and `refuse` are those of its connection."""
+    """One reader's place in the event store. `send` and `refuse` are those of its connection.
+    `is_in_group` selects further owners, for a request that names a group of sessions."""
 
     def __init__(
         self,
@@ -72,7 +73,9 @@ class Reading:
         hidden_kinds: frozenset[int],
         send: Callable[[tuple[Any, ...]], None],
         refuse: Callable[[Refusal, str], None],
+        is_in_group: Callable[[str], bool] | None = None,
     ) -> None:
+        self._is_in_group = is_in_group
         self.request = request
         self.send = send
         self.refuse = refuse
@@ -92,7 +95,8 @@ class Reading:
         log_index, term, time_ns, first, count, packed = record
         start, self.next_event_seq = self.next_event_seq, first + count
         wishes = self._kinds, self.hidden_kinds, self._owners
-        selected = native.IS_COMPILED and native.core.select_events(packed, first, start, *wishes)
+        is_compiled = native.IS_COMPILED and self._is_in_group is None
+        selected = is_compiled and native.core.select_events(packed, first, start, *wishes)
         numbers, events = selected or self.select(packed, first, start)
         return log_index, term, time_ns, first + count - 1, embedded(numbers), embedded(events)
 
@@ -101,6 +105,9 @@ class Reading:
         `start` on. The events in `packed` are numbered from `first`."""
         kinds, hidden, owners = self._kinds, self.hidden_kinds, self._owners
         heads = event_heads(packed)
+        if owners is not None and self._is_in_group is not None:
+            present = {head.owner for head in heads}
+            owners = frozenset(one for one in present if one in owners or self._is_in_group(one))
         numbers = [
             number
             for number, head in enumerate(heads, first)

@@ -175,9 +175,8 @@ def _sessions_that_stay(config: Config, held: ReplicatedConfiguration) -> list[s
 
 def _held(config: Config) -> ReplicatedConfiguration:
     """A follower may not have applied an approval yet, and `apply` would propose it again."""
-    if ask(config, "proposals")["approvals"] > 1:
-        return ReplicatedConfiguration.of_values(ask(config, "configuration"))
-    held = on_nodes(config, configuration)
+    of_leader = ask(config, "proposals")["approvals"] > 1
+    held = on_nodes(config, configuration, config.by_name("accounts"), of_leader=of_leader)
     if held is None:
         raise Failed("the exchange has not started yet: it will take the whole file")
     return held

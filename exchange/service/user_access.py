@@ -9,7 +9,7 @@ from gateway.records.rows import STEPS
 from oms.events import EventKind, UsersReported
 from oms.events.clearing import OF_THE_LEDGER
 from oms.events.routing import OF_THE_ROUTER
-from oms.events.users import TO_OPERATIONS_PAGES, TO_WEB_GATEWAYS, UserRole
+from oms.events.users import ALL_WEB_SESSIONS, TO_OPERATIONS_PAGES, TO_WEB_GATEWAYS, UserRole
 from oms.operators.declaration import Sender
 from oms.operators.table import DECLARED
 from oms.state.exchange_state import ExchangeState
@@ -21,6 +21,7 @@ class UserAccess(ServiceAccess):
     its account, so whatever a web gateway may do once, it may do from then on."""
 
     login_owners = {Role.WEB: TO_WEB_GATEWAYS, Role.PAGE: TO_OPERATIONS_PAGES}
+    all_web_sessions = ALL_WEB_SESSIONS
     recorder_sessions = frozenset({OF_THE_LEDGER})
     named_sessions = frozenset({OF_THE_ROUTER})
     operator_kinds = frozenset(
@@ -49,13 +50,18 @@ class UserAccess(ServiceAccess):
     session_queries = frozenset(
         {"entry_status", "firm", "ranking", "active_users", "web_gateways", "session_accounts"}
         | {"children", "venue_fills", "officers", "signup"}
+        | {"credentials", "shown_sessions"}
     )
+    queries_hidden_from_page = frozenset({"users", "named_users", "linked_users"})
     page_commands = frozenset(
         kind for kind, each in DECLARED.items() if each.senders & (Sender.PAGE | Sender.COMPLIANCE)
     )
 
     def __init__(self, state: ExchangeState) -> None:
         self._state = state
+
+    def is_session(self, name: str) -> bool:
+        return name in self._state.sessions
 
     def is_web_session(self, session: str) -> bool:
         found = self._state.sessions.get(session)

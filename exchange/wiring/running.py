@@ -41,7 +41,7 @@ from exchange.config.warnings import exchange_warnings
 from exchange.loading import loading
 from exchange.node_queries import configuration
 from exchange.wiring.services import Factory
-from oms.state.replicated_configuration import replicated_configuration
+from oms.state.replicated_configuration import named_accounts, outline
 from oms.version import RULES_VERSION
 
 EXIT_OK = 0
@@ -283,17 +283,18 @@ async def _log_differences(config: Config, process: Process, service: Any) -> No
     """Log where the file differs from the cluster, once there is something to compare it with."""
     if process.kind not in (NODE, FIX, OUCH):
         return
-    held, wait_s = None, _POLL_S
+    held, wait_s, accounts = None, _POLL_S, config.by_name("accounts")
     try:
         while held is None:
             await asyncio.sleep(wait_s)  # a node that has just started may lack the last entries
             wait_s = min(2 * wait_s, _LONGEST_POLL_S)
             if process.kind is NODE:
-                held = replicated_configuration(service.state)
+                held = outline(service.state)
+                held = held and held._replace(accounts=named_accounts(service.state, *accounts))
             else:
                 with contextlib.suppress(Unreachable):
                     tls = settings.client_tls(config, process.name)
-                    held = await configuration(settings.node_addresses(config), tls=tls)
+                    held = await configuration(settings.node_addresses(config), accounts, tls=tls)
         # With thousands of instruments this takes longer than a node may block its loop.
         for sentence in await asyncio.to_thread(differences, config, held):
             logger.warning("%s: %s", DIFFERS, sentence)

@@ -128,17 +128,17 @@ class Authentication:
 
     def by_key(self, key_id: str, secret: str) -> Identity | None:
         """The owner of a key. An unknown key takes as long as a wrong secret."""
-        user, stored = self._users.key(key_id) or (None, _NO_DIGEST)
-        is_right = hmac.compare_digest(digest_of(secret), stored)
-        if user is None or not is_right or self.directory.distrust:
+        name, stored = self._users.key(key_id) or ("", _NO_DIGEST)
+        user = self._users.get(name) if hmac.compare_digest(digest_of(secret), stored) else None
+        if user is None or self.directory.distrust:
             return None
         end_s = user.end_of(key_id)
         return Identity(user, key_id, key_end_s=end_s) if self._accepts_key(user, end_s) else None
 
     def owner_of(self, key_id: str) -> str:
         """The name of the user who has this key, or ""."""
-        user = self._users.owner_of(key_id)
-        return "" if user is None else user.name
+        name, _ = self._users.key(key_id) or ("", _NO_DIGEST)
+        return name
 
     def _accepts_key(self, user: User, end_s: int) -> bool:
         return not ((end_s and end_s <= system.time()) or self._key_problem(user.role, end_s > 0))

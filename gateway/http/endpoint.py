@@ -141,18 +141,20 @@ class Endpoints:
         *,
         how_to_log_in: str = "",
         on_request: Callable[[], None] = lambda: None,
+        on_admission: Callable[[User], None] = lambda user: None,
         log: AccessLog | None = None,
     ) -> None:
         """`last_seq()` is the number of the last event that the gateway has seen: each answer has
         it, so that a client can ask another gateway for at least as much. `how_to_log_in` is a
         sentence for requests without valid credentials; "": they need an API key. `on_request` is
-        called when the handling of a request starts."""
+        called when the handling of a request starts, and `on_admission` when its user may go on."""
         self._authentication = authentication
         self._limit_of = limit_of
         self._counters = counters
         self._last_seq = last_seq
         self._how_to_log_in = how_to_log_in
         self._on_request = on_request
+        self._on_admission = on_admission
         self._log = log
 
     def register(self, application: web.Application, routes: Sequence[Route]) -> None:
@@ -279,6 +281,7 @@ class Endpoints:
             called = _CALLED.get(role, f"a {role.name.lower()}")
             detail = f"{identity.user.name} is {called}, and this request needs the role {access}"
             raise ApiError(Code.NOT_ALLOWED, detail)
+        self._on_admission(identity.user)
         return identity
 
     async def _wait_for_event(self, text: str) -> None:

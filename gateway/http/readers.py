@@ -35,6 +35,8 @@ class StreamLimit:
             yield
         finally:
             self.of_account[identity.user.account] -= 1
+            if not self.of_account[identity.user.account]:
+                del self.of_account[identity.user.account]
             self._open[key] -= 1
             if not self._open[key]:
                 del self._open[key]

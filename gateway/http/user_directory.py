@@ -10,6 +10,7 @@ from typing import Any, Final
 from cluster import system
 from cluster.client import ClientRefused, ClusterClient, EventBatch, QueueFull
 from gateway.http.errors import ApiError, Code
+from gateway.http.user_table import UserTable
 from oms.commands import (
     ChangePassword,
     Command,
@@ -20,7 +21,7 @@ from oms.commands import (
     UseCode,
 )
 from oms.events import Event, EventKind, UsersReported
-from oms.state.users import User, Users
+from oms.state.users import User
 
 CONFIRMATION_S: Final = 5.0
 """How long a request waits for the exchange to confirm a change."""
@@ -40,62 +41,44 @@ class UserDirectory:
 
     _cluster: ClusterClient
 
-    def __init__(self, owner: str, users: Users | None = None) -> None:
+    def __init__(self, owner: str) -> None:
         self.owner = owner
-        self.users = Users() if users is None else users
+        self.users = UserTable()
         self.on_change: list[Callable[[list[User]], None]] = []
         """Called with the users that an event has added or changed."""
         self.distrust = ""
         """Why the users may be out of date, so that no credentials are accepted; set by the
         process."""
-        self._awaited = ""  # the id of the last query, until its answer is complete
+        self._awaited = ""  # the id of the QueryUsers, if one was needed
+        self._is_listed = asyncio.Event()
         self._unanswered: deque[tuple[int, asyncio.Event]] = deque()
         self._confirmed: dict[str, User | None] = {}  # by the id of a request that waits
-
-    @property
-    def accounts(self) -> list[str]:
-        """The accounts of all users, including revoked ones."""
-        return list(dict.fromkeys(user.account for user in self.users if user.account))
-
-    async def load(self, connect: Callable[..., ClusterClient]) -> None:
-        """Read all users over a connection that ends afterwards. `connect` takes the keyword
-        arguments of ClusterClient. Raises ClientRefused."""
-        answered = asyncio.Event()
-
-        def on_batch(batch: EventBatch) -> None:
-            self.on_batch(batch)
-            if batch.answered and not self.is_listing:
-                answered.set()
-
-        cluster = connect(
-            on_batch=on_batch, on_state=None, owners=[self.owner], from_event_seq=0, max_pending=1
-        )
-        try:
-            await cluster.start()
-            self.attach(cluster)
-            self.query()
-            await answered.wait()
-        finally:
-            await cluster.close()
 
     def attach(self, cluster: ClusterClient) -> None:
         """Set the connection through which commands are sent."""
         self._cluster = cluster
 
-    def query(self) -> None:
-        """Ask for all users. The answer follows all earlier events."""
-        kind = int(CommandKind.QUERY_USERS)
-        self._awaited = system.token_hex(8)
-        self._cluster.submit(QueryUsers(kind, self.owner, self._awaited))
-
-    @property
-    def is_listing(self) -> bool:
-        """Whether parts of the last query's answer are still to come."""
-        return bool(self._awaited)
+    async def load(self) -> None:
+        """Read all users from a follower, page by page, once a leader has welcomed the client. The
+        events bring every later change, so a page never replaces a user whom they have reported.
+        Raises ClientRefused."""
+        reader, place = self._cluster.reader(owners=()), 0
+        while True:
+            try:
+                _, (rows, place) = await reader.ask("credentials", self.owner, place)
+            except ValueError:  # a node of release 21407493 lists them only among the events
+                self._awaited, kind = system.token_hex(8), int(CommandKind.QUERY_USERS)
+                self._cluster.submit(QueryUsers(kind, self.owner, self._awaited))
+                await self._is_listed.wait()
+                return
+            for row in rows:
+                if row[0] not in self.users:
+                    self.users.put(User(*row))
+            if not place:
+                return
 
     def on_batch(self, batch: EventBatch) -> None:
-        """Take the users from a batch, and ignore all other events. Listeners are called once:
-        a gateway introduces itself to the leader again for each call with a new account."""
+        """Take the users from a batch, and ignore all other events. Listeners are called once."""
         changed: list[User] = []
         for _, event in batch.events:
             if event[0] == _USERS_REPORTED:
@@ -104,8 +87,8 @@ class UserDirectory:
                 if report.request_id in self._confirmed:
                     self._confirmed[report.request_id] = users[0]
                 changed += self._put([user for user in users if user.owner == self.owner])
-                if has_last_users([event], self._awaited):
-                    self._awaited = ""
+                if self._awaited and has_last_users([event], self._awaited):
+                    self._is_listed.set()
         for listener in self.on_change if changed else ():
             listener(changed)
         while self._unanswered and self._unanswered[0][0] <= batch.answered:
@@ -113,7 +96,7 @@ class UserDirectory:
 
     def _put(self, users: list[User]) -> list[User]:
         changed = [user for user in users if user != self.users.get(user.name)]
-        for user in changed:
+        for user in users:
             self.users.put(user)
         return changed
 

@@ -18,7 +18,7 @@ from typing import Annotated, Any, Final, Literal
 from msgspec import Meta, Struct
 
 from cluster import process_metrics, system
-from cluster.client import ClientRefused, ClusterClient, ConnectionState, EventBatch
+from cluster.client import ClientRefused, ClusterClient, ConnectionState
 from cluster.codec import Refusal
 from cluster.reader import EventReader
 from cluster.server.admission.password_checks import CheckThreads, PasswordChecks
@@ -140,7 +140,7 @@ class OperationsSite:
         self._cluster = cluster(
             settings.client_id,
             settings.nodes,
-            on_batch=self._on_batch,
+            on_batch=self._users.on_batch,
             on_state=self._on_state,
             owners=[self._users.owner],
             from_event_seq=0,
@@ -231,7 +231,8 @@ class OperationsSite:
         """Ask who the users are. The answer comes with the first leader."""
         with contextlib.suppress(ClientRefused):  # _on_state ends the process
             await self._cluster.start()
-            self._users.query()
+            await self._users.load()
+            self._knows_users = True
 
     async def _on_time(self, authentication: Authentication) -> None:
         monitor = CutOffMonitor(self._settings.cut_off_after_s)
@@ -240,10 +241,6 @@ class OperationsSite:
             monitor.tick(self._cluster)
             self._users.distrust = monitor.reason
             authentication.on_time()
-
-    def _on_batch(self, batch: EventBatch) -> None:
-        self._users.on_batch(batch)
-        self._knows_users = self._knows_users or bool(batch.answered)
 
     def _on_state(self, state: ConnectionState) -> None:
         logger.info("cluster: %s", state)

@@ -2,25 +2,33 @@
 
 All three come from the state of the nodes, in answers that have their place among the events. A
 gateway therefore needs neither exchange.toml nor the events with which they came about.
+
+It follows all web sessions under one name, and asks about an account when a user of it first sends
+a request. An idle customer therefore costs nothing. Under rules 5 a node may not know that name, so
+the gateway names each web session until the upgrade is finished.
 """
 
 from __future__ import annotations
 
 import asyncio
+import contextlib
 from collections.abc import Callable
 from typing import Final
 
+from cluster import system
+from cluster.reader import Position
 from cluster.server.failures import report_failure
 from gateway.http.user_directory import UserDirectory
 from gateway.web.catch_up import catch_up
 from gateway.web.order_entry import PATIENCE_S, NotKnown, NotSent, WebOrderEntry, new_name
-from gateway.web.orders import Account
 from oms.commands import Command, CommandKind, DescribeAccount, QueryAccountOrders
 from oms.events import AccountDescribed, Event, EventKind, OrderListed
+from oms.events.users import ALL_WEB_SESSIONS
 from oms.handlers.queries import ORDERS_PER_PAGE
+from oms.state.replicated_configuration import ReplicatedConfiguration
 from oms.state.users import User, web_session
 
-_ASKED_TOGETHER: Final = 16
+_ASKED_TOGETHER: Final = 64
 """Accounts whose queries are under way at a time."""
 _PAUSE_S: Final = 0.1
 
@@ -32,84 +40,126 @@ class Accounts:
         self._entry = entry
         self._journal = entry.journal
         self._orders = entry.journal.orders
-        self._users = users
+        self._owner = users.owner
+        self._web_sessions = {ALL_WEB_SESSIONS: None}
         self._learning: dict[str, asyncio.Task[None]] = {}
+        self._upgrading: asyncio.Task[None] | None = None
         self._turns = asyncio.Semaphore(_ASKED_TOGETHER)
         entry.on_event[EventKind.ACCOUNT_DESCRIBED] = self._on_description
+        users.on_change.append(self._on_users)
 
     async def catch_up(self) -> None:
-        """Take the accounts of the users, which are loaded by now, and the events that the journal
-        has missed. The client of the cluster is started afterwards. Raises ClientRefused."""
-        for name in self._users.accounts:
-            self._journal.add_account(name)
-        self._users.on_change.append(self._on_users)
-        cluster = self._entry.cluster
-        cluster.begin_at(await catch_up(self._journal, cluster) + 1)
+        """Take the events that the journal has missed. The client of the cluster is started
+        afterwards. Raises ClientRefused."""
+        end, cluster = await self._read_sessions(), self._entry.cluster
+        cluster.begin_at(await catch_up(self._journal, cluster, self._sessions(), end) + 1)
         self._follow()
 
-    def learn_all(self) -> None:
-        """Start to ask the exchange about all accounts."""
-        for account in self._orders.accounts.values():
-            self._start_learning(account)
+    def use(self, name: str) -> None:
+        """A user of this account has sent a request: ask for whatever the gateway lacks of it."""
+        if not name:
+            return
+        account = self._orders.accounts[name]
+        account.is_used = True
+        if not (account.described_for and account.listed_seq):
+            self._start_learning(name)
 
-    @property
-    def is_learning(self) -> bool:
-        """Whether answers about any account are missing."""
-        return bool(self._learning)
-
-    async def ready(self, account: str) -> None:
-        """Return when the gateway has all open orders of an account. Raises NotKnown."""
-        learning = self._learning.get(account)
-        if learning is not None and not (await asyncio.wait([learning], timeout=PATIENCE_S))[0]:
-            raise NotKnown("this gateway is still reading the account's open orders: ask again")
+    async def ready(self, account: str) -> bool:
+        """Return True when the gateway has all open orders of an account, and False if it cannot
+        ask the exchange for them. Raises NotKnown."""
+        self.use(account)
+        until_s = system.monotonic() + PATIENCE_S
+        while not self._orders.accounts[account].listed_seq:
+            if not self._entry.is_current:
+                return False
+            if system.monotonic() > until_s:
+                raise NotKnown("this gateway is still reading the account's open orders: ask again")
+            await asyncio.wait([self._start_learning(account)], timeout=_PAUSE_S)
+        return True
 
     def close(self) -> None:
         """Stop asking."""
-        for learning in self._learning.values():
-            learning.cancel()
+        for task in filter(None, (*self._learning.values(), self._upgrading)):
+            task.cancel()
+
+    # --- the sessions that are followed ---
+
+    async def _read_sessions(self) -> Position:
+        """Return the position from which on events report new sessions."""
+        reader = self._entry.cluster.reader(owners=())
+        try:
+            position, rows = await reader.ask("shown_sessions", self._owner)
+        except ValueError:
+            position, values = await reader.ask("configuration")
+            rows = ReplicatedConfiguration.of_values(values).sessions if values else ()
+            self._web_sessions = {name: None for name, of in rows if name == web_session(of)}
+            rows = [row for row in rows if web_session(row[1]) in self._web_sessions]
+        for session, account in rows:
+            self._orders.add_sessions(account, [session])
+        return position
+
+    def _sessions(self) -> list[str]:
+        return [*self._web_sessions, *self._orders.client_sessions]
 
     def _follow(self) -> None:
-        self._entry.cluster.follow([self._users.owner, *self._orders.of_session])
+        self._entry.cluster.follow([self._owner, *self._sessions()])
 
     def _on_users(self, users: list[User]) -> None:
-        names = dict.fromkeys(user.account for user in users if user.account)
-        new = [name for name in names if name not in self._orders.accounts]
-        for name in new:
-            self._start_learning(self._journal.add_account(name))
-        if new:
+        for name in self._name_sessions([user.account for user in users if user.account]):
+            self._start_learning(name)
+
+    def _name_sessions(self, accounts: list[str]) -> list[str]:
+        """Under rules 5: follow those of these accounts that are new, and return them."""
+        if ALL_WEB_SESSIONS in self._web_sessions:
+            return []
+        if new := [name for name in accounts if web_session(name) not in self._web_sessions]:
+            self._web_sessions |= dict.fromkeys(map(web_session, new))
+            self._follow()
+            if self._upgrading is None or self._upgrading.done():
+                self._upgrading = asyncio.create_task(self._follow_all_if_upgraded())
+                self._upgrading.add_done_callback(report_failure)
+        return new
+
+    async def _follow_all_if_upgraded(self) -> None:
+        with contextlib.suppress(TimeoutError, ValueError):
+            await self._entry.cluster.query("node", ("shown_sessions", self._owner))
+            self._web_sessions = {ALL_WEB_SESSIONS: None}
             self._follow()
 
     def _on_description(self, event: Event) -> None:
         described = AccountDescribed(*event)
-        account = self._orders.of_session[described.owner]
-        self._orders.describe(described)
-        if self._orders.add_sessions(account, described.sessions):
-            self._journal.set_listed(account.name, False)
+        name = self._orders.describe(described)
+        if self._orders.add_sessions(name, described.sessions):
+            self._journal.set_listed(name, False)
             self._follow()
-            self._start_learning(account)
+            self._start_learning(name)
 
-    def _start_learning(self, account: Account) -> None:
-        if account.name not in self._learning:
-            self._learning[account.name] = task = asyncio.create_task(self._learn(account))
+    # --- one account ---
+
+    def _start_learning(self, name: str) -> asyncio.Task[None]:
+        if name not in self._learning:
+            self._learning[name] = task = asyncio.create_task(self._learn(name))
             task.add_done_callback(report_failure)
+        return self._learning[name]
 
-    async def _learn(self, account: Account) -> None:
+    async def _learn(self, name: str) -> None:
         """Start again whenever the account turns out to have another session, because its events
         were not followed until then."""
-        sessions: list[str] = []
+        self._name_sessions([name])  # the nodes may have deleted the event of its first user
+        accounts, sessions = self._orders.accounts, list[str]()
         async with self._turns:
-            while sessions != account.sessions:
-                sessions, name = account.sessions.copy(), new_name()
+            while sessions != self._orders.sessions_of(name):
+                sessions, request = self._orders.sessions_of(name), new_name()
                 kind = int(CommandKind.DESCRIBE_ACCOUNT)
-                await self._ask(DescribeAccount(kind, web_session(account.name), 0, name), name)
-                if sessions == account.sessions and not self._journal.is_listed(account.name):
+                await self._ask(DescribeAccount(kind, web_session(name), 0, request), request)
+                if sessions == self._orders.sessions_of(name) and not accounts[name].listed_seq:
                     for session in sessions:
-                        await self._list(account, session)
-        if not self._journal.is_listed(account.name):
-            self._journal.set_listed(account.name, True)
-        del self._learning[account.name]
+                        await self._list(name, session)
+        if not accounts[name].listed_seq:
+            self._journal.set_listed(name, True)
+        del self._learning[name]
 
-    async def _list(self, account: Account, session: str) -> None:
+    async def _list(self, account: str, session: str) -> None:
         """Compare the open orders of a session with the exchange's. Orders that arrive meanwhile
         have higher numbers, so they are on the last page."""
         keys: set[int] = set()
@@ -126,7 +176,7 @@ class Accounts:
                 is_done = True
 
         while not is_done:
-            head = int(CommandKind.QUERY_ACCOUNT_ORDERS), web_session(account.name), 0
+            head = int(CommandKind.QUERY_ACCOUNT_ORDERS), web_session(account), 0
             name = new_name()
             await self._ask(QueryAccountOrders(*head, name, session, last_key, ()), name, take)
 

@@ -17,7 +17,6 @@ from cluster.errors import ClientRefused
 from cluster.reader import EventReader
 from gateway.web.journal import Journal
 from oms.events.table import Category
-from oms.state.replicated_configuration import ReplicatedConfiguration
 
 _OLD_ROWS_TOGETHER: Final = 20_000
 _PROGRESS_S: Final = 5.0
@@ -25,19 +24,17 @@ _PROGRESS_S: Final = 5.0
 logger = logging.getLogger(__name__)
 
 
-async def catch_up(journal: Journal, cluster: ClusterClient) -> int:
-    """Add the sessions of the journal's accounts, and take their events up to the present. Return
-    the last event that the file has ever seen. Raises ClientRefused."""
-    orders = journal.orders
-    _, values = await cluster.reader(owners=()).ask("configuration")
-    for session, name in ReplicatedConfiguration.of_values(values).sessions if values else ():
-        if name in orders.accounts:
-            orders.add_sessions(orders.accounts[name], [session])
-    reader = cluster.reader(owners=list(orders.of_session), categories=[Category.BUSINESS])
+async def catch_up(
+    journal: Journal, cluster: ClusterClient, owners: list[str], end: Position
+) -> int:
+    """Take the events of these sessions up to `end`. Return the last event that the file has ever
+    seen. Raises ClientRefused."""
+    journal.load_open_orders()
+    reader = cluster.reader(owners=owners, categories=[Category.BUSINESS])
     journal.gaps = await reader.gaps()
     journal.gaps.check_event(max(journal.last_seq, journal.old_last_seq))
     while True:
-        first_seq, end = await reader.extent()
+        first_seq, _ = await reader.extent()
         if (seen := max(journal.last_seq, journal.old_last_seq)) > end.number:
             return seen  # the leader refuses a gateway that is ahead of it
         await _take_old_rows(journal, first_seq)
@@ -47,13 +44,15 @@ async def catch_up(journal: Journal, cluster: ClusterClient) -> int:
                 "may be missing from lists",
                 *(journal.last_seq + 1, first_seq - 1),
             )
-            journal.skip_to(first_seq)
+            await journal.skip_to(first_seq)
         try:
-            await _take_events(journal, reader, end)
+            if owners:
+                await _take_events(journal, reader, end)
         except ClientRefused as refused:
             if refused.code is not Refusal.NOT_KEPT:
                 raise
         else:
+            journal.passed(end.number)
             journal.drop_old_events()
             return journal.last_seq
 
@@ -70,14 +69,12 @@ async def _take_old_rows(journal: Journal, first_seq: int) -> None:
 
 async def _take_events(journal: Journal, reader: EventReader, end: Position) -> None:
     report_s = system.monotonic() + _PROGRESS_S
-    if journal.orders.of_session:
-        async with aclosing(reader.batches(Position(number=journal.last_seq), end)) as batches:
-            async for batch in batches:
-                for seq, event in batch.events:
-                    journal.take(seq, batch.time_ns, event)
-                journal.passed(batch.position.number)
-                await journal.keep_up()
-                if system.monotonic() > report_s:
-                    report_s += _PROGRESS_S
-                    logger.info("reading event %d of %d", journal.last_seq, end.number)
-    journal.passed(end.number)
+    async with aclosing(reader.batches(Position(number=journal.last_seq), end)) as batches:
+        async for batch in batches:
+            for seq, event in batch.events:
+                journal.take(seq, batch.time_ns, event)
+            journal.passed(batch.position.number)
+            await journal.keep_up()
+            if system.monotonic() > report_s:
+                report_s += _PROGRESS_S
+                logger.info("reading event %d of %d", journal.last_seq, end.number)

@@ -8,23 +8,22 @@ from typing import Final
 from cluster import system
 from gateway.http.errors import ApiError, Code
 from oms.queries.instrument_names import InstrumentNames
-from oms.state.reference_data import Account, Instrument
-from oms.state.replicated_configuration import ReplicatedConfiguration
+from oms.state.reference_data import Instrument
+from oms.state.replicated_configuration import read_accounts, read_configuration
 
 _FRESH_S: Final = 5.0
 _FRESH_FOR_UNKNOWN_S: Final = 0.5
 
 
 class Instruments:
-    """`ask` returns what a node holds of its configuration, as plain values."""
+    """`ask` takes a query of the nodes and its values."""
 
-    def __init__(self, ask: Callable[[], Awaitable[object]], names: InstrumentNames) -> None:
+    def __init__(self, ask: Callable[..., Awaitable[object]], names: InstrumentNames) -> None:
         self._ask = ask
         self.names = names
         self._known: dict[str, Instrument] = {}
         self.access_rules: dict[str, tuple[int, int]] = {}
         """(delay_ms, batch_ms) of the instruments with fair access, as of the last `all`."""
-        self._accounts: dict[str, Account] = {}
         self._asked_s = float("-inf")
 
     def expire(self) -> None:
@@ -37,16 +36,14 @@ class Instruments:
         now_s = system.monotonic()
         if now_s - self._asked_s > fresh_s:
             try:
-                values = await self._ask()
+                held = await read_configuration(self._ask)
             except (TimeoutError, ValueError) as error:
                 if not self._known:
                     raise ApiError(Code.EXCHANGE_AWAY, headers={"Retry-After": "1"}) from error
                 return list(self._known.values())
-            if values is not None:
-                held = ReplicatedConfiguration.of_values(values)
+            if held is not None:
                 self._known = {each.symbol: each for each in held.instruments}
                 self.access_rules = {row[0]: (row[1], row[2]) for row in held.access_rules}
-                self._accounts = {each.account: each for each in held.accounts}
             self._asked_s = now_s
         return list(self._known.values())
 
@@ -59,6 +56,9 @@ class Instruments:
         return set(self._known) if "*" in symbols else self._known.keys() & symbols, unknown
 
     async def max_order_value(self, account: str) -> int:
-        """The most that one order of an account may be worth, in 1/10,000."""
-        await self.all(_FRESH_S if account in self._accounts else 0.0)
-        return self._accounts[account].max_order_value
+        """The most that one order of an account may be worth, in 1/10,000. Raises ApiError."""
+        try:
+            rows = await read_accounts(self._ask, [account])
+        except (TimeoutError, ValueError) as error:
+            raise ApiError(Code.EXCHANGE_AWAY, headers={"Retry-After": "1"}) from error
+        return rows[0].max_order_value

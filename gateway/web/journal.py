@@ -1,13 +1,14 @@
 """The journal of a web gateway: events, orders and statements of its accounts, in SQLite.
 
 Events pass through `Orders` on the event loop and become rows. A query first waits until all
-earlier rows are committed, so it reads the file and nothing else.
+earlier rows are committed, so it reads the file and nothing else. Memory holds the accounts that
+have open orders or were used recently.
 """
 
 from __future__ import annotations
 
 import sqlite3
-from collections.abc import Callable
+from collections.abc import Callable, Container
 from functools import partial
 from pathlib import Path
 from typing import Final, TypeVar
@@ -32,7 +33,17 @@ from gateway.web import journal_statements as statements
 from gateway.web import journal_tables as tables
 from gateway.web.journal_queries import LAST, OPEN, OrderFilter, Span
 from gateway.web.journal_statements import Head, Posted
-from gateway.web.journal_tables import DAY_SEQ, FIRST_SEQ, OLD_LAST_SEQ, Fact, NamedAnswer, Row
+from gateway.web.journal_tables import (
+    DAY_SEQ,
+    FIRST_SEQ,
+    LISTED_NS,
+    LISTED_SEQ,
+    NONE_LISTED,
+    OLD_LAST_SEQ,
+    Fact,
+    NamedAnswer,
+    Row,
+)
 from gateway.web.memos import is_of_a_named_change
 from gateway.web.orders import ORDER_EVENTS, Account, Change, Order, Orders
 from oms.accounts.statement import KINDS, Statement
@@ -53,11 +64,8 @@ WRITE_INTERVAL_S: Final = 0.5
 for this interval."""
 _DAY_NS: Final = 86_400 * 1_000_000_000
 _DROP_INTERVAL_S: Final = 600.0
-_LISTED: Final = "listed "
-"""With the name of an account: the event at which its open orders were compared with the
-exchange's. Earlier releases have 1 there."""
-_LISTED_NS: Final = "listed_ns "
-"""The same with the time."""
+IDLE_ACCOUNTS = 10_000
+"""After so many accounts have been loaded, the journal looks for idle ones."""
 _CARRIED: Final = "carried "
 """With a web session and a name: the fact that `is_carried` reports."""
 
@@ -77,7 +85,7 @@ class Journal:
         try:
             with noting_damage(path):
                 connection = open_database(path, tables.MIGRATIONS)
-                self._facts: dict[str, int] = dict(connection.execute("SELECT * FROM facts"))
+                self._facts = tables.common_facts(connection)
                 self._writer = Writer(connection, self._store, interval_s=WRITE_INTERVAL_S)
         except NewerFormat as error:
             raise OSError(str(error)) from error
@@ -92,7 +100,7 @@ class Journal:
             ) from error
         self._readers = Readers(path)
         self._on_loop = open_database(path)
-        """For the start, and for the single row of a closed order whose trade is busted."""
+        """For an account that is loaded, and the row of a closed order whose trade is busted."""
         self._rows: list[Row] = []
         self._statements: dict[str, Statement] = {}
         self._carried: dict[str, set[str]] = {}
@@ -100,7 +108,13 @@ class Journal:
             if fact.startswith(_CARRIED):
                 session, _, name = fact.removeprefix(_CARRIED).partition("\n")
                 self._carried.setdefault(session, set()).add(name)
-        self.orders = Orders(lambda key: self._read_now(partial(queries.order, key=key)))
+        self.orders = Orders(
+            lambda key: self._read_now(partial(queries.order, key=key)),
+            lambda name: self._read_now(partial(self._load_account, name)),
+        )
+        self._swept_seq = self._swept_count = 0
+        """The last event, and the accounts that stayed, when idle ones were last freed."""
+        self._is_new_day = False
         self.last_seq = self._writer.position.number
         """The last event that has passed, whether it has made a row or not."""
         self.gaps = Gaps()
@@ -108,45 +122,63 @@ class Journal:
 
     # --- accounts ---
 
-    def add_account(self, name: str) -> Account:
-        """Take the events of an account from now on, and load its open orders."""
-        return self._read_now(partial(self._load_account, name))
+    def load_open_orders(self) -> None:
+        """Load each account that has open orders. It stays in memory while it has any."""
+        for name in self._read_now(queries.accounts_with_open_orders):
+            self.orders.accounts[name].is_used = True
 
     def _load_account(self, name: str, connection: sqlite3.Connection) -> Account:
         account, newest = Account(name), Span(limit=1)
-        for order in queries.versions(connection, name, OrderFilter(), newest).rows:
-            account.last_version_us = order.version_ns // 1_000
-        for fill in queries.fills(connection, name, newest, "").rows:
-            account.last_fill_us = fill.time_ns // 1_000
-        everything = Span(is_ascending=True, limit=LAST - 1)
-        for order in queries.orders(connection, name, OrderFilter(OPEN), everything).rows:
-            account.open_orders[order.key] = order
-        self.orders.add_account(account)
+        if queries.has_orders(connection, name):
+            for order in queries.versions(connection, name, OrderFilter(), newest).rows:
+                account.last_version_us = order.version_ns // 1_000
+            for fill in queries.fills(connection, name, newest, "").rows:
+                account.last_fill_us = fill.time_ns // 1_000
+            everything = Span(is_ascending=True, limit=LAST - 1)
+            for order in queries.orders(connection, name, OrderFilter(OPEN), everything).rows:
+                account.open_orders[order.key] = order
+        if listed_seq := tables.read_fact(connection, LISTED_SEQ + name):
+            account.listed_seq = listed_seq
+            account.listed_ns = tables.read_fact(connection, LISTED_NS + name)
         self._statements[name] = statements.load(connection, name)
         return account
 
-    def is_listed(self, account: str) -> bool:
-        """Whether the journal is known to have all open orders of an account."""
-        return bool(self._facts.get(_LISTED + account))
+    def forget_idle(self, watched: Container[str] = ()) -> None:
+        """Free the accounts without open orders that were not used since the last call that freed
+        any. The file has all their rows by then. O(1) for each account that was loaded."""
+        accounts, kept = self.orders.accounts, self._swept_count
+        is_due = len(accounts) > kept + max(IDLE_ACCOUNTS, kept // 4)
+        if not is_due or self._writer.committed.number <= self._swept_seq:
+            return
+        for name, account in list(accounts.items()):
+            if not (account.is_used or account.open_orders or name in watched):
+                del accounts[name], self._statements[name]
+            account.is_used = False
+        self._swept_seq, self._swept_count = self.last_seq, len(accounts)
 
-    def set_listed(self, account: str, is_listed: bool) -> None:
-        """Record the result of `is_listed`."""
-        self._set(_LISTED + account, max(self.last_seq, 1) * is_listed)
-        self._set(_LISTED_NS + account, system.time_ns() * is_listed)
+    def set_listed(self, name: str, is_listed: bool) -> None:
+        """Record whether the journal is known to have all open orders of an account."""
+        account = self.orders.accounts[name]
+        account.is_used = True
+        account.listed_seq = max(self.last_seq, 1) * is_listed
+        account.listed_ns = system.time_ns() * is_listed
+        self._rows.append(Fact(LISTED_SEQ + name, account.listed_seq))
+        self._rows.append(Fact(LISTED_NS + name, account.listed_ns))
 
-    async def whole_from(self, account: str) -> int:
+    async def whole_from(self, name: str) -> int:
         """The event from which on the journal has all rows of a listed account."""
-        if self.is_listed(account) and _LISTED_NS + account not in self._facts:
-            self.set_listed(account, True)
+        account = self.orders.accounts[name]
+        if account.listed_seq and not account.listed_ns:
+            self.set_listed(name, True)
         if system.monotonic() >= self._first_seq[0]:
-            first_seq = await self.read(account, partial(tables.read_fact, name=FIRST_SEQ))
+            first_seq = await self.read(name, partial(tables.read_fact, name=FIRST_SEQ))
             self._first_seq = system.monotonic() + _DROP_INTERVAL_S / 10, first_seq
-        return max(self._facts.get(_LISTED + account, self.last_seq) + 1, self._first_seq[1])
+        return max((account.listed_seq or self.last_seq) + 1, self._first_seq[1])
 
-    def whole_from_ns(self, account: str) -> int:
+    def whole_from_ns(self, name: str) -> int:
         """A time from which on the same holds."""
         now_ns = system.time_ns()
-        return max(self._facts.get(_LISTED_NS + account, now_ns), now_ns - self._kept_ns)
+        return max(self.orders.accounts[name].listed_ns or now_ns, now_ns - self._kept_ns)
 
     @property
     def day_seq(self) -> int:
@@ -173,7 +205,7 @@ class Journal:
         if kind in KINDS or kind == EventKind.ACCOUNT_DESCRIBED:
             self._post(seq, time_ns, event)
         elif kind == EventKind.TRADING_DAY_STARTED:
-            self._set(DAY_SEQ, seq)
+            self._facts[DAY_SEQ], self._is_new_day = seq, True  # each session has this event
             self._carry_names(event[1], keeps_others=False)
         elif kind == EventKind.TRADING_DAY_ENDED:  # a request may overtake the next day's start
             self._carry_names(event[1], keeps_others=True)
@@ -189,7 +221,7 @@ class Journal:
     def take_listed(self, seq: int, time_ns: int, session: str, listed: OrderListed) -> None:
         """Take an open order of a session from the exchange's list, if the journal lacks it or has
         missed events of it."""
-        known = self.orders.of_session[session].open_orders.get(listed.order_id)
+        known = self.orders.accounts[self.orders.name_of(session)].open_orders.get(listed.order_id)
         if known is None or _progress(known) != _listed_progress(listed):
             change = self.orders.apply(seq, time_ns, (listed.kind, session, *listed[2:]))
             assert change is not None, f"session {session} is not followed"
@@ -202,19 +234,24 @@ class Journal:
     def passed(self, last_seq: int) -> None:
         """All events up to this one were taken."""
         self.last_seq = max(self.last_seq, last_seq)
+        if self._is_new_day:
+            self._is_new_day = False
+            self._set(DAY_SEQ, self.day_seq)
         self._writer.add(self._rows, Position(number=self.last_seq))
         self._rows.clear()
 
-    def skip_to(self, first_seq: int) -> None:
+    async def skip_to(self, first_seq: int) -> None:
         """Continue with this event, because the nodes no longer have the earlier ones."""
         if self.old_last_seq + 1 < first_seq:  # a day may have started meanwhile
             self._set(DAY_SEQ, first_seq - 1)
-            for account in self.orders.accounts:
-                self._carry_names(web_session(account), keeps_others=False)
+            for session in [*map(web_session, self.orders.accounts), *self._carried]:
+                self._carry_names(session, keeps_others=False)
         self._set(FIRST_SEQ, first_seq)
-        for account in self.orders.accounts:
-            self.set_listed(account, False)
+        self._rows.append(NONE_LISTED)
         self.passed(first_seq - 1)
+        await self._writer.written()
+        for account in self.orders.accounts.values():
+            account.listed_seq = account.listed_ns = 0
 
     def on_time(self) -> None:
         """Free the closed orders that the file has by now."""
@@ -225,6 +262,7 @@ class Journal:
         if self._writer.unwritten > tables.DROPPED_TOGETHER:
             await self._writer.written()
             self.on_time()
+        self.forget_idle()
 
     # --- a journal of version 1 ---
 
@@ -279,16 +317,15 @@ class Journal:
 
     def _post(self, seq: int, time_ns: int, event: Event) -> None:
         """Continue a statement. An answer to DescribeAccount gives it the true balances, which the
-        gateway asks for at its start and whenever it may have missed events of a session."""
-        account = self.orders.of_session.get(event[1])
-        if account is None:
+        gateway asks for when it starts to serve an account, and for each new session."""
+        said = AccountDescribed(*event) if event[0] == EventKind.ACCOUNT_DESCRIBED else None
+        if said is not None and not (said.request_id and said.is_counted):
+            return
+        if (account := self.orders.of_session(event[1])) is None:
             return
         statement = self._statements[account.name]
         before = Head.of(statement)
-        if event[0] == EventKind.ACCOUNT_DESCRIBED:
-            said = AccountDescribed(*event)
-            if not (said.request_id and said.is_counted):
-                return
+        if said is not None:
             lines = statement.take_balances(seq, time_ns, said.cash, said.positions, said.remaining)
         else:
             lines = statement.take(seq, time_ns, event)
@@ -306,18 +343,22 @@ class Journal:
 
     def _carry_names(self, session: str, *, keeps_others: bool) -> None:
         """Record the first names of a web session's open orders that were renamed."""
-        account = self.orders.of_session.get(session)
-        if account is None or session != web_session(account.name):
+        account = self.orders.accounts.get(self.orders.name_of(session))
+        if session in self.orders.client_sessions or not (account or session in self._carried):
             return
-        orders, before = account.open_orders.values(), self._carried.get(session, set())
+        orders, before = (
+            account.open_orders.values() if account else (),
+            self._carried.pop(session, set()),
+        )
         names = {each.first_id for each in orders if each.first_id and each.session == session}
-        self._carried[session] = names = names | before if keeps_others else names
+        if names := names | before if keeps_others else names:
+            self._carried[session] = names
         for name in sorted(names ^ before):
             self._set(f"{_CARRIED}{session}\n{name}", int(name in names))
 
     def _take_answer(self, seq: int, time_ns: int, answer: CancelRejected | OrdersCanceled) -> None:
         """Keep what a copy of the request must get again."""
-        account = self.orders.of_session.get(answer.owner)
+        account = self.orders.of_session(answer.owner)
         if account is None or answer.owner != web_session(account.name):
             return
         is_named = isinstance(answer, OrdersCanceled) or is_of_a_named_change(answer.memo)
@@ -327,7 +368,7 @@ class Journal:
 
     def _take_pending_cancel(self, seq: int, time_ns: int, event: Event) -> None:
         """Mark the order, and keep what shows that a mass cancel has counted it."""
-        account = self.orders.of_session.get(event[1])
+        account = self.orders.of_session(event[1])
         if account is None:
             return
         self._rows += self.orders.note_pending_cancel(seq, time_ns, decode(event))

@@ -157,7 +157,20 @@ def use_of_name(connection: sqlite3.Connection, account: str, name: str) -> Use 
     return None if found is None else Use(found[0], found[1], found[2], event_in(found[3]))
 
 
+def has_orders(connection: sqlite3.Connection, account: str) -> bool:
+    """Whether the journal has ever had an order of an account."""
+    text = "SELECT 1 FROM counts WHERE account = ? LIMIT 1"
+    return connection.execute(text, (account,)).fetchone() is not None
+
+
 # --- lists ---
+
+
+def accounts_with_open_orders(connection: sqlite3.Connection) -> list[str]:
+    """It reads the counts of each account that has ever had an order."""
+    shelves = _shelves(OrderFilter(OPEN), (False, True))
+    text = f"SELECT DISTINCT account FROM counts WHERE count > 0 AND shelf IN ({_marks(shelves)})"
+    return [name for (name,) in connection.execute(text, shelves)]
 
 
 def updates(

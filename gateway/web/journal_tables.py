@@ -112,6 +112,12 @@ DAY_SEQ: Final = "day_seq"
 """The names that were used after this event are those of the present trading day."""
 DROPPED_SEQ: Final = "dropped_seq"
 """The events before this one have passed web.kept_days."""
+LISTED_SEQ: Final = "listed "
+"""With the name of an account: Account.listed_seq. Earlier releases have 1 there."""
+LISTED_NS: Final = "listed_ns "
+"""The same with the time."""
+NONE_LISTED: Final = Fact("listed", 0)
+"""Removes these two facts of every account."""
 
 
 def event_in(blob: bytes) -> Event:
@@ -155,6 +161,11 @@ def read_fact(connection: sqlite3.Connection, name: str) -> int:
     """The value of a Fact."""
     found = connection.execute("SELECT value FROM facts WHERE name = ?", (name,)).fetchone()
     return int(found[0]) if found else 0
+
+
+def common_facts(connection: sqlite3.Connection) -> dict[str, int]:
+    """All facts but those that each account has."""
+    return dict(connection.execute("SELECT * FROM facts WHERE name < 'listed' OR name > 'listee'"))
 
 
 def check_journal(connection: sqlite3.Connection) -> int:
@@ -203,6 +214,8 @@ def store(connection: sqlite3.Connection, rows: list[Row]) -> None:
             connection.execute(text, (*row[:-1], _pack(row.event)))
         elif type(row) is Fact and row.value:
             connection.execute("REPLACE INTO facts VALUES (?, ?)", row)
+        elif row is NONE_LISTED:
+            connection.execute("DELETE FROM facts WHERE name BETWEEN 'listed' AND 'listee'")
         elif type(row) is Fact:
             connection.execute("DELETE FROM facts WHERE name = ?", (row.name,))
             if row == (OLD_LAST_SEQ, 0):

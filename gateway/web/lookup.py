@@ -98,6 +98,11 @@ class Lookup:
         found = (_pending(account, each, held) for each in requests if name in (None, each.key[1]))
         return [order for order in found if order is not None]
 
+    async def know_open_orders(self, account: str) -> None:
+        """Return when the gateway has all open orders of an account. Raises NotKnown."""
+        while not await self._accounts.ready(account):
+            await self._entry.catch_up(account)
+
     # --- one order ---
 
     async def order(self, account: str, key: int) -> Order | None:
@@ -206,14 +211,14 @@ class Lookup:
         order = await find()
         if order is None:
             await self._entry.catch_up(account)
-            await self._accounts.ready(account)
+            await self.know_open_orders(account)
             order = await find()
         return None if order is None else (await self.with_present_stops(account, [order]))[0]
 
     async def _page(self, account: str, query: Callable[..., Page[Item]]) -> Page[Item]:
-        await self._accounts.ready(account)
+        is_ready = await self._accounts.ready(account)
         page = await self._journal.read(account, query)
-        page.is_stale = not self._entry.is_current
+        page.is_stale = not (is_ready and self._entry.is_current)
         if page.is_stale and not page.rows:
             await self._entry.catch_up(account)  # which raises NotKnown
         return page

@@ -70,6 +70,7 @@ _LAST_QTY: Final = OrderExecuted._fields.index("last_qty")
 _ORIG_CL_ORD_ID: Final = OrderCanceled._fields.index("orig_cl_ord_id")
 _CANCEL_REASON: Final = OrderCanceled._fields.index("reason")
 _REJECT_REASON: Final = OrderRejected._fields.index("reason")
+_WEB: Final = web_session("")
 _DUPLICATE: Final = int(RejectReason.DUPLICATE_CL_ORD_ID)
 _START_AN_ORDER: Final = (ACCEPTED, REJECTED)
 _START_A_VERSION: Final = (*_START_AN_ORDER, REPLACED)
@@ -173,36 +174,68 @@ class Account:
     name: str
     last_version_us: int = 0
     last_fill_us: int = 0
-    sessions: list[str] = field(default_factory=list)
     open_orders: dict[int, Order] = field(default_factory=dict)
     positions: dict[str, int] | None = None
     """Shares by symbol; None while they are unknown or not counted."""
     described_for: str = ""
     """The request whose answer `positions` began with."""
+    listed_seq: int = 0
+    """The event at which its open orders were compared with the exchange's; 0 until then."""
+    listed_ns: int = 0
+    is_used: bool = True
+    """It has had an event or a request since the journal last looked for idle accounts."""
+
+
+class _Accounts(dict[str, Account]):
+    """The accounts in memory. Reading another one loads it."""
+
+    def __init__(self, load: Callable[[str], Account]) -> None:
+        self._load = load
+
+    def __missing__(self, name: str) -> Account:
+        account = self[name] = self._load(name)
+        return account
 
 
 class Orders:
-    """The open orders and the positions of all accounts that have users."""
+    """The open orders of all accounts that have users, and the positions of the active ones."""
 
-    def __init__(self, stored: Callable[[int], Order | None]) -> None:
-        """`stored` finds a closed order that `forget_closed` has removed from memory."""
-        self.accounts: dict[str, Account] = {}
-        self.of_session: dict[str, Account] = {}
-        """Events of other sessions are ignored."""
+    def __init__(
+        self, stored: Callable[[int], Order | None], load: Callable[[str], Account] = Account
+    ) -> None:
+        """`stored` finds a closed order that `forget_closed` has removed from memory, and `load` an
+        account that is not in memory."""
+        self.accounts: dict[str, Account] = _Accounts(load)
+        self.client_sessions: dict[str, str] = {}
+        """The account of each FIX and OUCH session that is followed."""
+        self._clients_of: dict[str, list[str]] = {}
         self._stored = stored
         self._closed: dict[int, Order] = {}
 
-    def add_account(self, account: Account) -> None:
-        """Take the events of an account's web session from now on."""
-        self.accounts[account.name] = account
-        self.add_sessions(account, [web_session(account.name)])
-
-    def add_sessions(self, account: Account, sessions: Iterable[str]) -> bool:
+    def add_sessions(self, account: str, sessions: Iterable[str]) -> bool:
         """Take the events of these sessions from now on. Return whether any of them is new."""
-        new = [session for session in sessions if session not in self.of_session]
-        account.sessions += new
-        self.of_session.update(dict.fromkeys(new, account))
+        new = [session for session in sessions if self.name_of(session) != account]
+        for session in new:
+            self.client_sessions[session] = account
+            self._clients_of.setdefault(account, []).append(session)
         return bool(new)
+
+    def sessions_of(self, account: str) -> list[str]:
+        """The web session of an account, and its other sessions that are followed."""
+        return [web_session(account), *self._clients_of.get(account, ())]
+
+    def name_of(self, session: str) -> str:
+        """The account of a web session or of another session that is followed; otherwise ""."""
+        name = self.client_sessions.get(session)
+        return name or (session[len(_WEB) :] if session.startswith(_WEB) else "")
+
+    def of_session(self, session: str) -> Account | None:
+        """The account for an event of this session; None if the event is ignored."""
+        if not (name := self.name_of(session)):
+            return None
+        account = self.accounts[name]
+        account.is_used = True
+        return account
 
     def recent(self, account: str, key: int) -> Order | None:
         """An order of an account that is open, or closed and not forgotten yet."""
@@ -219,7 +252,7 @@ class Orders:
         None if it changes no order of these accounts."""
         (kind, session, name, key, _, symbol, side, order_type, tif, quantity, price, cum_qty,
          leaves_qty, cum_value, status) = event[:15]  # fmt: skip
-        account = self.of_session.get(session)
+        account = self.of_session(session)
         if account is None:
             return None
         before, reason = None, 0
@@ -287,7 +320,7 @@ class Orders:
 
     def note_pending_cancel(self, seq: int, time_ns: int, pending: CancelPending) -> list[Change]:
         """Mark an open order whose cancel waits for other venues."""
-        open_orders = self.of_session[pending.owner].open_orders
+        open_orders = self.accounts[self.name_of(pending.owner)].open_orders
         if (before := open_orders.get(pending.order_id)) is None:
             return []
         order = open_orders[before.key] = replace(before, is_canceling=True)
@@ -295,7 +328,7 @@ class Orders:
 
     def close_unlisted(self, seq: int, time_ns: int, session: str, keys: set[int]) -> list[Change]:
         """Close the open orders of a session that are not among `keys`, the exchange's list."""
-        open_orders, changes = self.of_session[session].open_orders, []
+        open_orders, changes = self.accounts[self.name_of(session)].open_orders, []
         for before in list(open_orders.values()):
             if before.session == session and before.key not in keys:
                 order = self._closed[before.key] = replace(
@@ -309,23 +342,26 @@ class Orders:
                 changes.append(Change(seq, time_ns, (), order, before))
         return changes
 
-    def describe(self, described: AccountDescribed) -> None:
-        """Take the positions of an account. An answer to a query has all of them."""
-        account = self.of_session[described.owner]
+    def describe(self, described: AccountDescribed) -> str:
+        """Take the positions of an account, and return its name. An answer to a query has all of
+        them. Other events have the changed ones, which are of no use before an answer."""
+        name = self.name_of(described.owner)
+        account = self.accounts[name] if described.request_id else self.accounts.get(name)
+        if account is None or not (described.request_id or account.described_for):
+            return name
         is_new_answer = described.request_id not in ("", account.described_for)
         if account.positions is None or is_new_answer:
             account.positions = {}
-            account.described_for = described.request_id
+            account.described_for = described.request_id or account.described_for
         account.positions.update(described.positions)
         if not described.is_counted:
             account.positions = None
+        return name
 
 
 def adopted(account: str, seq: int, time_ns: int, listed: Event) -> Order:
     """An order of a web session as far as one OrderListed describes it."""
-    orders = Orders(lambda _: None)
-    orders.add_account(Account(account))
-    change = orders.apply(seq, time_ns, listed)
+    change = Orders(lambda _: None).apply(seq, time_ns, listed)
     assert change is not None, f"event {seq} is not of the web session of {account}"
     return change.order
 

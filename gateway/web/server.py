@@ -130,20 +130,15 @@ class WebGateway(GatewayProcess[WebGatewaySettings]):
         return self._site, self._site.entry.cluster
 
     async def _prepare(self, cluster: ClusterClient) -> None:
-        """Read the users, whose accounts determine the events to read, and then these events."""
-        site, settings = self._site, self.settings
-        await site.users.load(partial(self._make_cluster, settings.gateway_id, settings.nodes))
-        site.users.attach(cluster)
-        await site.accounts.catch_up()
-        await site.start()
+        self._site.users.attach(cluster)
+        await self._site.accounts.catch_up()
+        await self._site.start()
 
     def _send_first_commands(self) -> None:
-        self._site.users.query()
-        self._site.accounts.learn_all()
+        self._site.load_users()
 
     def _has_first_answers(self, cluster: ClusterClient) -> bool:
-        site = self._site
-        return not (cluster.pending or site.accounts.is_learning or site.users.is_listing)
+        return self._site.has_users and cluster.is_level
 
     async def _on_caught_up(self) -> None:
         await self._site.dates.refresh()
@@ -183,9 +178,10 @@ class WebSite:
         entry.on_batches.append(self.users.on_batch)
         self._kyc = KycWebhook(entry.cluster, settings.kyc_secret_file)
         entry.on_batches.append(self._kyc.on_batch)
+        self.has_users = False
         self.accounts = Accounts(entry, self.users)
         names = InstrumentNames(self._ask_node, settings.company_names)
-        self.instruments = Instruments(self._configuration, names)
+        self.instruments = Instruments(lambda *request: self._ask_node(request), names)
         passwords = PasswordChecks(system.monotonic_ns, threads.run_aside)
         self._authentication = Authentication(
             *(self.users, tokens, passwords),
@@ -208,7 +204,7 @@ class WebSite:
         self._stream = Stream(
             entry, self._authentication, self._market_data, self.instruments, limit, pacer
         )
-        self._trade_updates = TradeUpdates(entry, self._authentication, limit, pacer)
+        self._trade_updates = TradeUpdates(entry, self.accounts, self._authentication, limit, pacer)
         self._data_stream = DataStream(
             *(self._market_data, self._authentication, entry, self.instruments, limit, pacer),
             self.dates,
@@ -225,6 +221,16 @@ class WebSite:
         for task in self._watching:
             task.add_done_callback(report_failure)
 
+    def load_users(self) -> None:
+        """Start to read the users, and set `has_users` afterwards."""
+
+        async def load() -> None:
+            await self.users.load()
+            self.has_users = True
+
+        self._watching.append(task := asyncio.create_task(load()))
+        task.add_done_callback(report_failure)
+
     def _new_server(self) -> HttpServer:
         entry = self.entry
         application = web.Application(client_max_size=BODY_BYTES_MAX)
@@ -233,6 +239,7 @@ class WebSite:
         endpoints = Endpoints(
             *(self._authentication, limit, entry.counters, lambda: journal.last_seq),
             on_request=entry.note_request,
+            on_admission=lambda user: self.accounts.use(user.account),
             log=self.access_log,
         )
         routes = self._routes()
@@ -312,6 +319,7 @@ class WebSite:
     def on_time(self) -> None:
         """Time limits and heartbeats."""
         self.entry.on_time()
+        self.entry.journal.forget_idle(self._stream_limit.of_account)
         self._authentication.on_time()
         self._stream.on_time()
 
@@ -327,8 +335,8 @@ class WebSite:
         self.entry.journal.close()
 
     def session_facts(self) -> list[dict[str, Any]]:
-        """The rows of /sessions: the web session of each account, with the account's open orders.
-        It has no connection of its own, so its `peer` is the number of its open streams."""
+        """The rows of /sessions: the web session of each account that has open orders or was used
+        recently. It has no connection of its own, so its `peer` is the number of its streams."""
         rows = []
         for name, account in self.entry.journal.orders.accounts.items():
             streams = self._stream_limit.of_account[name]
@@ -340,9 +348,6 @@ class WebSite:
         return rows
 
     # --- questions to the nodes and to market data ---
-
-    async def _configuration(self) -> object:
-        return await self.entry.cluster.query("node", ("configuration",))
 
     async def _equity(self, account: str) -> int:
         return (await report_account(self.entry, account)).equity

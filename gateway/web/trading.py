@@ -7,6 +7,7 @@ client order ID was used before. The journal then has the first result, which a 
 from __future__ import annotations
 
 import asyncio
+import contextlib
 from collections.abc import Callable, Sequence
 from typing import Any, Final, NamedTuple
 
@@ -336,8 +337,11 @@ class Trading:
             return of_another_session(order)
         return no_such_order(order.order_id) if order.is_open else Closed(order)
 
-    def open_elsewhere(self, account: str) -> list[Order]:
-        """The open orders of an account that only their own sessions can cancel."""
+    async def open_elsewhere(self, account: str) -> list[Order]:
+        """The open orders of an account that only their own sessions can cancel, as far as the
+        gateway can learn them."""
+        with contextlib.suppress(NotKnown):
+            await self.lookup.know_open_orders(account)
         session, orders = web_session(account), self._orders.accounts[account].open_orders
         return [order for order in orders.values() if order.session != session]
 

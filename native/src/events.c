@@ -116,16 +116,19 @@ static PyObject *part_of(PyObject *parts, PyObject *receiver, PyTypeObject *type
     return failed ? NULL : part;
 }
 
-/* A list of the parts that get the events of an owner. */
+/* A list of the parts that get the events of an owner. A subclass of dict supplies each owner. */
 static PyObject *parts_for(Text owner, PyObject *by_owner, PyObject *of_all, PyObject *parts,
                            PyTypeObject *type)
 {
     PyObject *name = new_str(owner);
-    PyObject *own = name ? PyDict_GetItemWithError(by_owner, name) : NULL;
+    PyObject *own = name ? Py_XNewRef(PyDict_GetItemWithError(by_owner, name)) : NULL;
+    if (own == NULL && !PyErr_Occurred() && !PyDict_CheckExact(by_owner))
+        own = PyObject_GetItem(by_owner, name);
     Py_XDECREF(name);
     if (PyErr_Occurred())
         return NULL;
     PyObject *found = own ? PySequence_Concat(of_all, own) : PySequence_List(of_all);
+    Py_XDECREF(own);
     for (Py_ssize_t i = 0; found && i < PyList_GET_SIZE(found); i++) {
         PyObject *part = part_of(parts, PyList_GET_ITEM(found, i), type);
         if (part == NULL)

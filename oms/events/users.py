@@ -10,6 +10,8 @@ TO_WEB_GATEWAYS: Final = "web=users"
 because session names in exchange.toml have no equals sign."""
 TO_OPERATIONS_PAGES: Final = "operations=users"
 """The owner of the events about all other users."""
+ALL_WEB_SESSIONS: Final = "web=sessions"
+"""A client that follows this name gets the events of every web session, also of later ones."""
 
 
 class UserRole(IntEnum):

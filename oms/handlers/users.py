@@ -15,6 +15,7 @@ from oms.handlers.queries import in_parts
 from oms.state.exchange_state import ExchangeState
 from oms.state.users import ENDED_LOGINS_MAX, STAFF_ROLES, User, user_problem, web_session
 from oms.state.work import Cursor, JobKind
+from oms.trading.account_descriptions import report_accounts
 from oms.trading.records import define_sessions
 from oms.trading.work import Piece, finish_job, spend, start_job, step_of
 
@@ -76,7 +77,8 @@ def _open_session(state: ExchangeState, account: str) -> list[Event]:
     if not account or name in state.sessions:
         return []
     state.guard_session(state.add_session(name, account))
-    return define_sessions(state, [name])
+    has_others = state.rules.describes_first_users and len(state.sessions_of[account]) > 1
+    return define_sessions(state, [name]) + report_accounts(state, [account] * has_others)
 
 
 def add_user_key(state: ExchangeState, command: Command) -> list[Event]:
@@ -212,10 +214,11 @@ def _list_some(state: ExchangeState, owner: str, cursor: Cursor, room: int) -> P
 def _rows(owner: str, users: Iterable[User]) -> list[tuple[Any, ...]]:
     if owner:
         return [user.row() for user in users if user.owner == owner]
-    return [_without_hashes(user).row() for user in users]
+    return [without_hashes(user).row() for user in users]
 
 
-def _without_hashes(user: User) -> User:
+def without_hashes(user: User) -> User:
+    """The user as an operator may see it."""
     keys = tuple((key_id, b"") for key_id, _ in user.keys)
     user = user._replace(secret=user.secret and WITHHELD, recovery=(b"",) * len(user.recovery))
     passkeys = tuple(tuple(each._replace(credential="", label="")) for each in user.all_passkeys())

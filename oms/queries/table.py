@@ -49,7 +49,14 @@ from oms.queries.standing import (
     session_accounts,
     web_gateways,
 )
-from oms.state.replicated_configuration import replicated_configuration
+from oms.queries.users import (
+    credentials_page,
+    linked_users,
+    named_users,
+    shown_sessions,
+    users_page,
+)
+from oms.state.replicated_configuration import named_accounts, outline, replicated_configuration
 from oms.trading.action_checks import action_effect
 from oms.trading.entry_status import entry_status
 from oms.trading.marks import mark_facts
@@ -80,6 +87,10 @@ QUERIES: Final[dict[str, Callable[..., Any]]] = {
     "currency": currency_on,
     instrument_names.QUERY: instrument_names.names_page,
     "configuration": replicated_configuration,
+    "outline": outline,
+    "named_accounts": named_accounts,
+    "credentials": credentials_page,
+    "shown_sessions": shown_sessions,
     "children": routing.children_page,
     "venue_fills": routing.fills_page,
 }
@@ -88,6 +99,9 @@ QUERIES: Final[dict[str, Callable[..., Any]]] = {
 OPERATOR_QUERIES: Final[dict[str, Callable[..., Any]]] = {
     "accounts": accounts_page,
     "account": account_facts,
+    "users": users_page,
+    "named_users": named_users,
+    "linked_users": linked_users,
     "found_accounts": found_accounts,
     "balances": balances_of,
     "deliveries": deliveries_page,

@@ -70,7 +70,7 @@ from oms.state.tasks import Findings, Tasks
 from oms.state.trades import Trades
 from oms.state.trading_day import TradingDay
 from oms.state.trading_state import Containers, DayStatistics, Listing
-from oms.state.users import Users
+from oms.state.users import Users, web_session
 from oms.state.venue_fills import VenueFills
 from oms.state.waiting import Waiter, Waiting
 from oms.state.watchlists import Watchlists
@@ -177,6 +177,7 @@ class ExchangeState:
     store: Store | None = field(default_factory=_new_store)
     """The compiled core's books, names and orders. Without it they are Python objects."""
     session_list: list[Session] = field(default_factory=list)  # `sessions` by place
+    client_sessions: list[Session] = field(default_factory=list)  # those that are no web session
     leaving: Leaving = field(init=False)
 
     def __post_init__(self) -> None:
@@ -197,6 +198,8 @@ class ExchangeState:
         self.sessions[name] = session
         session.place, session.expiries = len(self.session_list), self.expiries
         self.session_list.append(session)
+        if name != web_session(account_name):
+            self.client_sessions.append(session)
         self.spellings["session"].add(name)
         self.sessions_of.setdefault(account_name, []).append(name)
         return session

@@ -5,6 +5,7 @@ The configuration files of the processes may differ; exchange/config/differences
 
 from __future__ import annotations
 
+from collections.abc import Awaitable, Callable, Iterable, Sequence
 from typing import TYPE_CHECKING, Any, NamedTuple
 
 from oms.commands.kinds import as_tuples
@@ -17,9 +18,13 @@ if TYPE_CHECKING:  # only a node needs the state, which takes long to load
     from oms.state.sessions import Session
     from oms.state.trading_state import Listing
 
+NAMES_PER_QUERY = 5_000
+Ask = Callable[..., Awaitable[Any]]
+
 
 class ReplicatedConfiguration(NamedTuple):
-    """All entries by name, in loading order. Each instrument has a protection entry."""
+    """Entries by name, in loading order. Each instrument has a protection entry. There may be a
+    million accounts, each with a web session, so a reader names the accounts that it needs."""
 
     instruments: tuple[Instrument, ...]
     accounts: tuple[Account, ...]
@@ -47,14 +52,59 @@ class ReplicatedConfiguration(NamedTuple):
         )
 
 
+async def read_configuration(
+    ask: Ask, accounts: Iterable[str] = ()
+) -> ReplicatedConfiguration | None:
+    """The outline, and those of these accounts that exist; None before the first entry of the log.
+    `ask` takes a query and its values, and raises ValueError if the node refuses it."""
+    try:
+        values = await ask("outline")
+    except ValueError:  # a node of release 21407493
+        values = await ask("configuration")
+    if values is None:
+        return None
+    held = ReplicatedConfiguration.of_values(values)
+    return held if held.accounts else held._replace(accounts=await read_accounts(ask, accounts))
+
+
+async def read_accounts(ask: Ask, accounts: Iterable[str]) -> tuple[Account, ...]:
+    """Those of these accounts that exist."""
+    names, rows = list(accounts), list[Any]()
+    try:
+        for first in range(0, len(names), NAMES_PER_QUERY):
+            rows += await ask("named_accounts", *names[first : first + NAMES_PER_QUERY])
+    except ValueError:
+        wanted = set(names)
+        rows = [row for row in (await ask("configuration"))[1] if row[0] in wanted]
+    return tuple(map(Account._make, rows))
+
+
+def named_accounts(state: ExchangeState, *names: str) -> tuple[Account, ...]:
+    """Those of these accounts that exist."""
+    return tuple(filter(None, map(state.accounts.get, names)))
+
+
+@Stepwise
+def outline(state: ExchangeState) -> Steps[ReplicatedConfiguration | None]:
+    """The configuration without accounts and web sessions."""
+    return (yield from _with(state, (), state.client_sessions))
+
+
 @Stepwise
 def replicated_configuration(state: ExchangeState) -> Steps[ReplicatedConfiguration | None]:
+    """The whole configuration. Only programs that share a cluster under rules 5 ask for it."""
+    return (yield from _with(state, tuple(state.accounts.values()), state.session_list))
+
+
+def _with(
+    state: ExchangeState, accounts: tuple[Account, ...], wanted: Sequence[Session]
+) -> Steps[ReplicatedConfiguration | None]:
     """None before the first entry of the log. It has the entries that exist at its first step."""
     if not state.is_loaded:
         return None
-    listings, accounts = list(state.listings.values()), tuple(state.accounts.values())
+    listings = list(state.listings.values())
     instruments = tuple(listing.instrument for listing in listings)
-    sessions = yield from mapped(_definition, state.session_list)
+    sessions = yield from mapped(_definition, wanted)
     protections = yield from mapped(_protection, listings)
     present = tuple(filter(None, sessions))
     kyc_rules = state.kyc.is_required, state.kyc.has_provider

@@ -161,10 +161,14 @@ _ALWAYS_IN_A_ROW: Final = len(User._fields) - len(User._field_defaults)
 class Users:
     """All users in the order added, and the owner of each key."""
 
-    __slots__ = ("_by_name", "_keys", "_spellings", "_subjects")
+    __slots__ = ("_by_name", "_keys", "_spellings", "_subjects", "names", "staff_names")
 
     def __init__(self, rows: Iterable[Sequence[Any]] = ()) -> None:
         """Start empty, or restore from `rows`. Lists are accepted for tuples."""
+        self.names: list[str] = []
+        """In the order added, so that a page of users is a slice."""
+        self.staff_names: list[str] = []
+        """Those who have, or have had, a user of the operations page. A name may appear twice."""
         self._by_name: dict[str, User] = {}
         self._keys: dict[str, tuple[User, bytes]] = {}
         self._spellings = Spellings()
@@ -207,6 +211,10 @@ class Users:
     def put(self, user: User) -> None:
         """Replace the user of the same name, or append `user`."""
         before = self._by_name.get(user.name)
+        if before is None:
+            self.names.append(user.name)
+        if user.owner == TO_OPERATIONS_PAGES and (before is None or before.owner != user.owner):
+            self.staff_names.append(user.name)
         for key_id, _ in () if before is None else before.keys:
             del self._keys[key_id]
         # A copy that is read again may meet the new user of a subject before the earlier one.

@@ -12,6 +12,7 @@ from cluster import admin, system
 from exchange.config.file import Config
 from exchange.config.members import InstrumentSection
 from exchange.config.settings import client_tls, node_addresses
+from exchange.node_queries import configuration
 from exchange.output import config_words, listed
 from oms.commands import AddReferenceData, Command, CommandKind, ResumeTrading, SetTradingState
 from oms.events import Event, TradingState
@@ -112,11 +113,13 @@ class Market:
             )
 
     async def configuration(self) -> ReplicatedConfiguration:
-        """Instruments, accounts and sessions. Raises Obstacle."""
-        found = await self.ask("configuration")
+        """Instruments and sessions. Raises Obstacle."""
+        found = await self._patiently(
+            lambda: configuration(self._nodes, of_leader=True, tls=self._tls)
+        )
         if found is None:
             raise Obstacle("the exchange is still starting: try again in a moment")
-        return ReplicatedConfiguration.of_values(found)
+        return found
 
     async def statuses(self) -> dict[str, dict[str, Any]]:
         """The trading state and last price of each instrument."""

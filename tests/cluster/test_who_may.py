@@ -224,6 +224,10 @@ MAY_ASK: Final = {
     "firm": WITH_A_ROLE | {"node"},  # without values; with them, only a web gateway
     "signup": WITH_A_ROLE | {"node"},  # the same
     "ranking": WITH_A_ROLE | {"node"},  # the same
+    "shown_sessions": WITH_A_ROLE | {"node"},  # the same
+    "credentials": WITH_A_ROLE | {"node"},  # with values, only the process of these users
+    "outline": WITH_A_ROLE | {"node"},
+    "named_accounts": WITH_A_ROLE | {"node"},
     "active_users": WITH_A_ROLE | {"node"},  # with values, only a reader of all sessions
     "officers": WITH_A_ROLE | {"node"},  # the same
     "web_gateways": WITH_A_ROLE | {"node"},  # the same
@@ -290,6 +294,9 @@ MAY_ASK: Final = {
     "busts": {"operator", "page"},
     "session": {"operator", "page"},
     "account_sessions": {"operator", "page"},
+    "users": {"operator"},
+    "named_users": {"operator"},
+    "linked_users": {"operator"},
     "grants": {"operator"},
     "found_accounts": {"operator", "page"},
     "timings": {"operator", "page"},

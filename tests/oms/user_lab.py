@@ -36,7 +36,12 @@ def add(
 ) -> tuple[Any, ...]:
     command = AddUser(CommandKind.ADD_USER, name, account, role, ("hash", key_id, DIGEST))
     event, *others = exchange.apply(command, 3)
-    assert others in ([], [(EventKind.SESSIONS_DEFINED, "", ((f"web-{account}", account),))])
+    if others:  # the first user of an account
+        defined, *described = others
+        assert defined == (EventKind.SESSIONS_DEFINED, "", ((f"web-{account}", account),))
+        sessions = tuple(exchange.state.sessions_of[account])
+        head = EventKind.ACCOUNT_DESCRIBED, f"web-{account}", "", sessions
+        assert [each[:4] for each in described] == [head] * (len(sessions) > 1)
     return event
 
 

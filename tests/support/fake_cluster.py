@@ -35,6 +35,7 @@ from gateway.records.trade_history import TradeHistory
 from marketdata.publisher import SINK_NAME
 from oms.commands import Command, CommandKind, LoadReferenceData, SetTradingState
 from oms.events import Event
+from oms.events.users import ALL_WEB_SESSIONS
 from oms.state.reference_data import Account, Instrument, SessionDefinition
 from oms.state_machine import ExchangeStateMachine
 
@@ -228,10 +229,12 @@ class FakeReader:
 
 
 def _wanted(numbered, owners, kinds=None):
+    has_web = ALL_WEB_SESSIONS in (owners or ())
     return [
         (number, event)
         for number, event in numbered
-        if (owners is None or event[1] in owners) and (kinds is None or event[0] in kinds)
+        if owners is None or event[1] in owners or (has_web and event[1].startswith("web-"))
+        if kinds is None or event[0] in kinds
     ]
 
 
@@ -335,11 +338,11 @@ class FakeClusterClient:
     async def query(
         self, sink: str, request: Any, *, timeout_s: float = 2.0, node_id: int | None = None
     ) -> Any:
-        """Only the queries about the feed, the indices, the dates, the currency and past events."""
+        """Only the queries about the feed, indices, dates, currency, sessions and past events."""
         if sink == SINK_NAME:
             return await self._ask_publisher(request, node_id)
-        if request[0] in ("indices", "calendar"):
-            return ExchangeService.queries[request[0]](self._cluster.machine.state)
+        if request[0] in ("indices", "calendar", "shown_sessions"):
+            return ExchangeService.queries[request[0]](self._cluster.machine.state, *request[1:])
         if request[0] == "currency":
             return self._cluster.currency
         return await self._past_events(*request[1:3])

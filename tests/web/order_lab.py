@@ -19,7 +19,6 @@ from matching.types import BUY, DAY, LIMIT
 from oms.commands import AddUser, CommandKind, EnterOrder
 from oms.events import TradingState
 from oms.events.users import TO_WEB_GATEWAYS, UserRole
-from oms.state.users import Users
 
 SYMBOLS = ("AAPL", "MSFT", "NVDA")
 BID = OrderRequest("AAPL", BUY, LIMIT, DAY, 10, 95_0000)
@@ -53,7 +52,8 @@ class Gateway:
         self.client = self.entry.cluster
         self.client.is_behind = True  # until it has caught up
         self.client.set_ready()
-        users = UserDirectory(TO_WEB_GATEWAYS, Users(nodes.machine.state.users.rows()))
+        self.users = users = UserDirectory(TO_WEB_GATEWAYS)
+        users.attach(self.client)
         self.entry.on_batches.append(users.on_batch)
         self.accounts = Accounts(self.entry, users)
         self.lookup = Lookup(
@@ -64,9 +64,9 @@ class Gateway:
     async def start(self):
         await self.accounts.catch_up()
         self.client.resume()
-        self.accounts.learn_all()
-        for account in self.journal.orders.accounts:
-            await self.accounts.ready(account)
+        await self.users.load()
+        await self.accounts.ready("ACC1")
+        await self.entry.catch_up("ACC1")  # behind the description of the account
 
     def stop(self, *, is_killed=False):
         if is_killed:

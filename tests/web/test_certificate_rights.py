@@ -20,7 +20,7 @@ from exchange.config.settings import client_tls, node_addresses
 from harness.local import wait_for
 from oms.commands import AddUser, CommandKind, EnterOrder, QueryUsers, RevokeUser, SetTradingState
 from oms.events import EventKind
-from oms.events.users import TO_OPERATIONS_PAGES, TO_WEB_GATEWAYS
+from oms.events.users import ALL_WEB_SESSIONS, TO_OPERATIONS_PAGES, TO_WEB_GATEWAYS
 
 pytestmark = pytest.mark.embedded(start="now")
 
@@ -150,6 +150,50 @@ async def test_a_web_gateway_trades_for_web_sessions_and_reads_accounts_with_use
     assert EventKind.ORDER_ACCEPTED in [event[0] for event in events]
     users = [event[4] for event in events if event[0] == EventKind.USERS_REPORTED]
     assert {row[0] for rows in users for row in rows} == {"ann"}
+
+
+async def test_the_name_of_all_web_sessions_covers_later_ones_and_no_other_session(lab) -> None:
+    await lab.web.verb("access", "grant", "web-8", "--role", "web", "--certificate")
+    await lab.web.verb("access", "grant", "md-8", "--role", "reader", "--certificate")
+    async with connected(lab, "md-8", [ALL_WEB_SESSIONS]) as (client, _):
+        assert "may not receive" in client.denial
+    rows = [(name, name, 100, 10**12) for name in ("NEW", "OTHER")]
+    async with connected(lab, "web-8", [ALL_WEB_SESSIONS]) as (client, live):
+        await lab.web.act((CommandKind.ADD_REFERENCE_DATA, (), rows, [("web-FIX", "OTHER")]))
+        await lab.web.add_user("newcomer", "NEW")
+        for account in ("OTHER", "ACC1", "NEW"):
+            await lab.web.act((CommandKind.ADJUST_CASH, account, 1))
+        await wait_for(lambda: live and live[-1][1] == "web-NEW", "the last booking", 10)
+        reader = client.reader(owners=[ALL_WEB_SESSIONS])
+        batches = reader.batches(until=(await reader.extent()).end)
+        read = [event async for batch in batches for _, event in batch.events]
+    async with connected(lab, "web-8", [ALL_WEB_SESSIONS]) as (_, stored):
+        for events in (live, stored, read):
+            assert {event[1] for event in events} == {"web-ACC1", "web-NEW"}
+
+
+async def test_each_process_reads_only_the_credentials_of_its_own_users(lab) -> None:
+    async def ask(name: str, *question: Any) -> Any:
+        nodes = node_addresses(lab.web.exchange.config)
+        return await admin.ask_leader(nodes, *question, tls=certificate(lab, name))
+
+    own = {"web-1": TO_WEB_GATEWAYS, "operations": TO_OPERATIONS_PAGES, "operator": None}
+    for name, its_owner in own.items():
+        for owner, user in ((TO_WEB_GATEWAYS, "ann"), (TO_OPERATIONS_PAGES, "olga")):
+            if owner == its_owner:
+                names = {row[0] for row in (await ask(name, "credentials", owner, 0))[0]}
+                assert names & {"ann", "olga"} == {user}
+                continue
+            with pytest.raises(admin.Unreachable, match="may not receive credentials"):
+                await ask(name, "credentials", owner, 0)
+    with pytest.raises(admin.Unreachable, match="users log in at"):
+        await ask("operations", "credentials", "", 0)
+    for question in (("users", 0), ("named_users", "ann")):
+        listed = repr(await ask("operator", *question))
+        assert ("'ann'" in listed, "scrypt" in listed) == (True, False)
+        for name in ("web-1", "operations"):
+            with pytest.raises(admin.Unreachable, match="that is for operators"):
+                await ask(name, *question)
 
 
 @pytest.mark.parametrize("role", ["reader", "gateway", "operator"])

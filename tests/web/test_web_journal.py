@@ -292,7 +292,7 @@ def test_a_row_that_cannot_be_decoded_stops_the_gateway_for_good(tmp_path, is_on
         asyncio.get_running_loop().set_exception_handler(lambda _, found: reported.append(found))
         with contextlib.closing(Journal(path, 1)) as journal, pytest.raises(DamagedDatabase):  # noqa: PT012
             if is_on_loop:
-                journal.add_account("ACC1")
+                journal.load_open_orders()
             await journal.read("ACC1", partial(queries.order, key=1))
         assert "a row cannot be decoded" in str(reported[0]["exception"])
 

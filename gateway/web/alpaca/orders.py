@@ -241,7 +241,7 @@ class OrderHandlers:
         for order in canceled.routed:
             shown = order_answer(order)
             rows.append({"id": shown["id"], "status": 202 if order.is_open else 422, "body": shown})
-        for order in self._trading.open_elsewhere(account):
+        for order in await self._trading.open_elsewhere(account):
             error = of_another_session(order)
             body = {"code": int(error.code), "message": error.detail}
             rows.append({"id": order_uuid(order.version), "status": error.status, "body": body})

@@ -25,6 +25,7 @@ from gateway.http.authentication import LOGIN_ENDED, Authentication, Identity
 from gateway.http.endpoint import Access, Call, Route
 from gateway.http.errors import ApiError, Code
 from gateway.http.readers import Reader, StreamLimit
+from gateway.web.accounts import Accounts
 from gateway.web.alpaca.ids import order_uuid
 from gateway.web.alpaca.market import quote_of, trade_of
 from gateway.web.alpaca.models import STATUS_NAMES, order_answer
@@ -111,8 +112,14 @@ class TradeUpdates:
     """`/stream`: events of the account's orders from the login on."""
 
     def __init__(
-        self, entry: WebOrderEntry, authentication: Authentication, limit: StreamLimit, pacer: Pacer
+        self,
+        entry: WebOrderEntry,
+        accounts: Accounts,
+        authentication: Authentication,
+        limit: StreamLimit,
+        pacer: Pacer,
     ) -> None:
+        self._accounts = accounts
         self._authentication = authentication
         self._counters = entry.counters
         self._limit = limit
@@ -147,6 +154,7 @@ class TradeUpdates:
 
     async def _serve(self, reader: Reader, call: Call) -> None:
         self._counters.streams += 1
+        self._accounts.use(reader.identity.user.account)  # a fill reports the position
         listeners = self._listeners[reader.identity.user.account]
         try:
             reader.put(

@@ -31,6 +31,7 @@ from exchange.config.members import LARGEST_QUANTITY, LARGEST_VALUE
 from exchange.config.process_table import OUCH, Process
 from exchange.config.simulated_traders import ACCOUNTS, PASSWORD_FILE, SESSIONS
 from exchange.http_client import CONNECT_ERRORS, get_json, is_ready, reload_gateway
+from exchange.node_queries import configuration
 from exchange.output import counted, listed
 from exchange.processes import writing_to
 from exchange.traders_status import guard_of
@@ -76,9 +77,10 @@ def patiently(step: Callable[[], _Result], deadline_s: float) -> _Result:
 
 def held_by(config: Config) -> ReplicatedConfiguration:
     """Raises Unreachable and NoQuorum."""
-    if (values := ask(config, "configuration")) is None:
+    accounts = [*sorted(ACCOUNTS), *config.by_name("accounts")]
+    if (held := on_nodes(config, configuration, accounts, of_leader=True)) is None:
         raise admin.NoQuorum("the exchange is still starting: try again in a moment")
-    return ReplicatedConfiguration.of_values(values)
+    return held
 
 
 def local_gateways(config: Config) -> list[Process]:

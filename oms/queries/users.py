@@ -1,0 +1,71 @@
+"""Users, and the sessions that they see. These reads leave nothing in the log, and the cost of one
+does not depend on the number of users."""
+
+from __future__ import annotations
+
+from typing import Any
+
+from oms.events.users import TO_OPERATIONS_PAGES, TO_WEB_GATEWAYS
+from oms.handlers.users import without_hashes
+from oms.state.exchange_state import ExchangeState
+from oms.state.steps import Steps, Stepwise, mapped
+from oms.state.users import User, web_session
+
+USERS_PER_PAGE = 5_000
+
+Rows = list[tuple[Any, ...]]
+
+
+@Stepwise
+def credentials_page(state: ExchangeState, owner: str, first: int) -> Steps[tuple[Rows, int]]:
+    """The users who log in at one kind of process, from a place in their list on, and the next
+    place; 0 at the end. Only a certificate that receives the events of `owner` may name it."""
+    if owner not in (TO_WEB_GATEWAYS, TO_OPERATIONS_PAGES):
+        raise ValueError(f"users log in at {TO_WEB_GATEWAYS} or at {TO_OPERATIONS_PAGES}")
+    names = state.users.names if owner == TO_WEB_GATEWAYS else state.users.staff_names
+
+    def row(name: str) -> tuple[Any, ...]:
+        user = state.users.get(name)
+        return user.row() if user is not None and user.owner == owner else ()
+
+    some, following = _page_of(names, first)
+    return [*filter(None, (yield from mapped(row, some)))], following
+
+
+@Stepwise
+def users_page(state: ExchangeState, first: int) -> Steps[dict[str, Any]]:
+    """A page of all users without their hashes, in the order added."""
+    users = map(state.users.get, _page_of(state.users.names, first)[0])
+    rows = yield from mapped(_shown, filter(None, users), 25)
+    return {"total": len(state.users), "users": rows}
+
+
+def named_users(state: ExchangeState, *names: str) -> Rows:
+    """Those of these users who exist, without their hashes."""
+    return [*map(_shown, filter(None, map(state.users.get, names[:USERS_PER_PAGE])))]
+
+
+def linked_users(state: ExchangeState, issuer: str, subject: str) -> Rows:
+    """The users as whom a provider's subject logs in, without their hashes."""
+    owners = TO_WEB_GATEWAYS, TO_OPERATIONS_PAGES
+    users = (state.users.with_subject(owner, issuer, subject) for owner in owners)
+    return [*map(_shown, filter(None, users))]
+
+
+@Stepwise
+def shown_sessions(state: ExchangeState, owner: str) -> Steps[list[tuple[str, str]]]:
+    """(session, account) of the FIX and OUCH sessions of accounts that have a web session. `owner`
+    is TO_WEB_GATEWAYS. An answer also proves that every node serves ALL_WEB_SESSIONS."""
+    if owner != TO_WEB_GATEWAYS or not (state.is_loaded and state.rules.describes_first_users):
+        raise ValueError("only a web gateway asks this, under rules 6 or later")
+    rows = yield from mapped(lambda one: (one.name, one.account.account), state.client_sessions)
+    return [row for row in rows if web_session(row[1]) in state.sessions_of[row[1]]]
+
+
+def _page_of(names: list[str], first: int) -> tuple[list[str], int]:
+    end = max(first, 0) + USERS_PER_PAGE
+    return names[max(first, 0) : end], end if end < len(names) else 0
+
+
+def _shown(user: User) -> tuple[Any, ...]:
+    return without_hashes(user).row()
