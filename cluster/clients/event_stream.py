@@ -54,34 +54,34 @@ class Subscriptions:
     __slots__ = native.slots_of("Subscriptions")
 
     def __init__(self) -> None:
-        self._by_owner = _Audiences()
+        self._audiences = _Audiences()
         self._of_all: list[EventStream] = []
 
     def add(self, stream: EventStream) -> None:
         if stream.owners is None:
             self._of_all.append(stream)
         if stream.filter.has_web_sessions:
-            self._by_owner.of_web.append(stream)
+            self._audiences.of_web.append(stream)
         for owner in stream.owners or ():
-            self._by_owner.named.setdefault(owner, []).append(stream)
-        self._by_owner.clear()
+            self._audiences.named.setdefault(owner, []).append(stream)
+        self._audiences.clear()
 
     def remove(self, stream: EventStream) -> None:
         if stream.owners is None:
             self._of_all.remove(stream)
         if stream.filter.has_web_sessions:
-            self._by_owner.of_web.remove(stream)
-        named = self._by_owner.named
+            self._audiences.of_web.remove(stream)
+        named = self._audiences.named
         for owner in stream.owners or ():
             named[owner].remove(stream)
             if not named[owner]:
                 del named[owner]
-        self._by_owner.clear()
+        self._audiences.clear()
 
     def publish(self, batch: AppliedBatch, answered: Iterable[EventStream]) -> None:
         """Send the events of an applied log entry. The clients of the `answered` streams had
         commands in the entry; they get an answer even without events."""
-        concerned = events_by_receiver(batch, self._by_owner, self._of_all)
+        concerned = events_by_receiver(batch, self._audiences, self._of_all)
         for stream in answered:
             concerned.setdefault(stream, [])
         for stream, events in concerned.items():

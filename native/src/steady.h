@@ -96,7 +96,7 @@
     X(Sequencer, batches) X(Sequencer, is_quick) X(Sequencer, pending_bytes)                       \
     X(Sequencer, rules_version)                                                                    \
     X(ServiceTimer, _awaits_until_s) X(ServiceTimer, _timer)                                       \
-    X(Subscriptions, _by_owner) X(Subscriptions, _of_all)                                          \
+    X(Subscriptions, _audiences) X(Subscriptions, _of_all)                                          \
     X(Timings, _counts) X(Timings, total_s) X(Upgrades, newest) X(Upgrades, oldest)                \
     X(_Client, active_ns) X(_Client, costs) X(_Client, frames) X(_Client, passed_over)             \
     X(_Link, _reader) X(_Link, last_received_s) X(_Link, peer_id)                                  \

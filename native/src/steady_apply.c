@@ -284,7 +284,7 @@ static void publish(Steady *way, PyObject *frames, PyObject *batch)
 {
     PyObject *concerned =
         SEND(OF(batch, AppliedBatch, events), deliver, OF(batch, AppliedBatch, first_event_seq),
-             MY(Subscriptions, _by_owner), MY(Subscriptions, _of_all),
+             MY(Subscriptions, _audiences), MY(Subscriptions, _of_all),
              (PyObject *)node_layout.NumberedEvents);
     if (has_raised())
         return;
