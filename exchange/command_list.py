@@ -338,4 +338,12 @@ COMMANDS = {
     "users reset-factor": ("exchange.commands.users", "Reset the 2FA of NAME, who has lost the second factor."),
     "users revoke": ("exchange.commands.users", "Revoke the password and all keys of NAME, or one key."),
     "users role": ("exchange.commands.users", "Give NAME another role, and keep password, 2FA and single sign-on."),
+    "users signup": ("exchange.commands.signup", "Invite customers who register themselves, and find them by mail address."),
+    "users signup address": ("exchange.commands.signup", "Let the user NAME log in and reset the password with a mail ADDRESS."),
+    "users signup close": ("exchange.commands.signup", "Take no more sign-ups, also with links that were sent already."),
+    "users signup codes": ("exchange.commands.signup", "Show the invitation codes by their ids, and how often each was used."),
+    "users signup find": ("exchange.commands.signup", "Show the user and the account of a mail ADDRESS."),
+    "users signup invite": ("exchange.commands.signup", "Make invitation codes; they are printed once."),
+    "users signup revoke": ("exchange.commands.signup", "End an invitation CODE, which may be given by its id."),
+    "users signup show": ("exchange.commands.signup", "Show who may sign up, what a new account gets, and how many there are."),
 }

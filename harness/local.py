@@ -44,6 +44,8 @@ WITH_WEB = {
     "addresses.web_http": '["127.0.0.1:8091"]',
 }
 """Changes for an exchange with a web gateway."""
+WEB_PORT = "<port of the web gateway>"
+"""In a change, such as that of web.public_url, it becomes the port that the exchange gets."""
 WITH_POST_TRADE = {
     "addresses.posttrade": '"127.0.0.1:8095"',
     "addresses.posttrade_web": '"127.0.0.1:8096"',
@@ -423,7 +425,7 @@ def new_local_exchange(
     path = write_exchange_folder(
         folder,
         base_port,
-        changes,
+        {key: text.replace(WEB_PORT, str(8080 + base_port)) for key, text in changes.items()},
         tls=tls,
         more=more,
         with_prices=with_prices,

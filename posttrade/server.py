@@ -37,6 +37,7 @@ FIGURES: Final = {
     "dead_letters": "Dead letters that the Kafka bridge has published",
     "sent_total": "Notifications sent",
     "given_up_total": "Notifications that have failed permanently",
+    "limited_total": "Sign-ups and password resets that a limit on mails has refused",
     "queued": "Notifications waiting for delivery",
     "failed": "Notifications in the list of failures",
     "left_out": "Notifications left out of a full queue, until queue.overflowed reports them",

@@ -26,6 +26,7 @@ from exchange.commands.nodes import (
 from exchange.commands.options import Failed, acting_verb, cli
 from exchange.commands.reference import apply_names
 from exchange.commands.sessions import check_reloaded, reload_gateways, reload_lines
+from exchange.commands.signup import apply_signup
 from exchange.config.differences import INSTRUMENT_RULES, ORDER_LIMITS, has_other_routing
 from exchange.config.fair_access import other_rules
 from exchange.config.file import Config, reference_data
@@ -65,8 +66,8 @@ _KYC_TEXTS: Final = (
     "--changes",
     is_flag=True,
     help="Also apply changed values: the firms and order limits of accounts, the rules "
-    "of closed instruments, names, delays and batches. Turn off what [kyc] no longer "
-    "has.",
+    "of closed instruments, names, delays, batches and [signup]. Turn off what [kyc] no "
+    "longer has.",
 )
 def apply(config: Config, changes: bool) -> None:
     """Apply exchange.toml while others trade.
@@ -104,6 +105,8 @@ def apply(config: Config, changes: bool) -> None:
     added = {row[0] for row in new["instruments"]}
     name_lines, proposed = apply_names(config, symbols, added, changes=changes)
     waiting += proposed
+    signup_lines, proposed = apply_signup(config, is_trusted=changes)
+    waiting += proposed
     moves = move_accounts(config, held, is_wanted=changes)
     waiting += moves.waiting
     facts: dict[str, Any] = removal.facts | moves.facts
@@ -118,7 +121,7 @@ def apply(config: Config, changes: bool) -> None:
         act_or_fail(config, SetApprovals(CommandKind.SET_APPROVALS, config.operators.approvals))
         lines.append(rule_text(config.operators.approvals))
         warn_of_one_person(config)
-    lines += [*name_lines, *kyc_lines]
+    lines += [*name_lines, *kyc_lines, *signup_lines]
     lines += _sessions_that_stay(config, held)
     gateways = reload_gateways(config)
     lines += reload_lines(gateways)

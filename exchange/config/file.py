@@ -52,6 +52,7 @@ from exchange.config.protection import Protection, check_protection
 from exchange.config.risk import Operators, Risk, check_margin
 from exchange.config.routing import RoutingSection, VenueSection, check_routing
 from exchange.config.sections import Addresses
+from exchange.config.signup import SignupSection, check_signup
 from exchange.config.sites import Sites, check_sites
 from exchange.config.text_file import read_text_file, toml_problem
 from exchange.config.trading_day import TradingDaySection, check_trading_day
@@ -108,6 +109,7 @@ class Config:
     web: sections.Web = field(default_factory=sections.Web)
     operations: sections.Operations = field(default_factory=sections.Operations)
     login: Login = field(default_factory=Login)
+    signup: SignupSection = field(default_factory=SignupSection)
     access_log: AccessLogSettings = field(default_factory=AccessLogSettings)
     marketdata: sections.MarketData = field(default_factory=sections.MarketData)
     posttrade: sections.PostTrade = field(default_factory=sections.PostTrade)
@@ -493,6 +495,13 @@ def parse(document: dict[str, Any], folder: Path = Path()) -> Config:
     check_kafka(config.kafka, config.addresses.posttrade is not None)
     has_post_trade = bool(config.addresses.posttrade and config.addresses.posttrade_web)
     check_notifications(config.notifications, has_post_trade)
+    check_signup(
+        config.signup,
+        config.web.public_url,
+        counts_cash=config.risk.enabled,
+        has_mail=config.notifications.mail_server is not None,
+        has_web=bool(config.addresses.web),
+    )
     check_archive(config.archive, has_process=config.addresses.posttrade is not None)
     check_fees(config.fees, config.by_name("accounts"), config.risk.enabled)
     named = config.by_name("instruments"), config.by_name("accounts")

@@ -53,6 +53,7 @@ from oms.commands.kinds import Command, CommandKind
 from oms.commands.market import SetTradingState
 from oms.commands.operators import SetApprovals
 from oms.commands.reference_data import LoadReferenceData
+from oms.commands.signup import SetSignupRules
 from oms.events.codes import TradingState
 from oms.events.routing import OF_THE_ROUTER
 from oms.state.protection_rules import NO_PROTECTION
@@ -60,6 +61,7 @@ from oms.state.protection_rules import NO_PROTECTION
 AUTHORITY: Final = "ca.pem"
 """File name of the development authority's certificate."""
 WEB_LOGINS_KEY: Final = "web-logins.key"
+WEB_FACTORS_KEY: Final = "web-factors.key"
 MEMBERS: Final = "members"
 """Base name of the certificate and key that are presented to members."""
 
@@ -209,6 +211,8 @@ def _first_commands(config: Config) -> Iterator[Command]:
     yield from clearing_commands(config.clearing, has_ledger=config.has_store, is_new=True)
     yield StateOpening(CommandKind.STATE_OPENING, only_if_due=False)
     yield from first_kyc_commands(config.kyc, [each.account for each in config.accounts])
+    if config.signup.is_enabled:
+        yield SetSignupRules(CommandKind.SET_SIGNUP_RULES, *config.signup.rules)
     yield from first_name_commands(config)
     protection = protection_command(config.protection, config.instruments)
     if protection[1:] != (NO_PROTECTION, ()):
@@ -329,8 +333,9 @@ def web_gateway_settings(config: Config, number: int) -> WebGatewaySettings:
     return WebGatewaySettings(
         **_gateway(WebGatewaySettings, config, process, config.web),
         token_key=config.data_dir / WEB_LOGINS_KEY,
-        factor_key=config.data_dir / "web-factors.key",
+        factor_key=config.data_dir / WEB_FACTORS_KEY,
         login=config.login,
+        signup=config.signup,
         access_log=config.access_log,
         access_folder=config.data_dir / access_files.FOLDER / process.name,
         rate_classes=config.rate_classes,

@@ -18,6 +18,7 @@ from posttrade.follower import ConsumerRunner
 from posttrade.gateway_port import PortRoute
 from posttrade.notifications.database import Database
 from posttrade.notifications.dispatcher import Dispatcher
+from posttrade.notifications.letters import LetterRules, Letters
 from posttrade.notifications.mail import Mailer
 from posttrade.notifications.officers import Announcer
 from posttrade.notifications.routes import Requests
@@ -56,6 +57,12 @@ def notification_parts(
     standing = Standing(database, own, reader, follower, wake)
     for_web += Requests(database, own, standing, wake).routes()
     parts: list[Part] = [follower, dispatcher, standing]
+    if (signup := config.signup).is_enabled:
+        limits = signup.mails_per_address, signup.mails_per_hour, signup.link_minutes
+        rules = LetterRules(*limits, config.web.public_url)
+        letters = Letters(database, own, rules, Mailer(own, tls, _password(own)), standing)
+        for_web += letters.routes()
+        parts.append(letters)
     if surveillance is not None:
         page_url = config.operations.public_url
         parts.insert(0, Announcer(database, own, standing, *surveillance, page_url, wake))

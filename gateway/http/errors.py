@@ -28,11 +28,13 @@ class Code(IntEnum):
     NOT_THE_PASSWORD = 40320002
     WRONG_CODE = 40320003
     LOGIN_PENDING = 40320004
+    SIGNUP_REFUSED = 40320020
     NOT_FOUND = 40410000
     WRONG_METHOD = 40510000
     TOO_SLOW = 40810000
     DELIVERY_REFUSED = 40910010
     CURSOR_GONE = 41010000
+    LINK_ENDED = 41010001
     TOO_LARGE = 41310000
     WRONG_TYPE = 41510000
     COMPRESSED = 41510001
@@ -118,6 +120,10 @@ TITLES: Final[dict[Code, tuple[str, str]]] = {
         "The login needs a second factor (2FA)",
         "`pending` of `GET /v1/me` says whether to set one up or to send a code.",
     ),
+    Code.SIGNUP_REFUSED: (
+        "The exchange does not take this sign-up",
+        "`reason` is CLOSED, NEEDS_CODE, WRONG_CODE or FULL. It does not depend on the address.",
+    ),
     Code.NOT_FOUND: ("Not found", "`detail` names the path, order or symbol."),
     Code.WRONG_METHOD: (
         "The path does not support this method",
@@ -132,6 +138,10 @@ TITLES: Final[dict[Code, tuple[str, str]]] = {
         "The cursor is no longer valid",
         "The exchange does not have the row that the cursor points to, usually because it was "
         "restored or rescued. Discard the rows that you have read, and start with the first page.",
+    ),
+    Code.LINK_ENDED: (
+        "The link of a mail is not valid",
+        "It is incomplete, has expired or has been used. Log in, or ask for a new one.",
     ),
     Code.TOO_LARGE: ("The body is too large", "No request needs more than 64 KiB."),
     Code.WRONG_TYPE: (

@@ -20,7 +20,7 @@ class Allowance(NamedTuple):
 class RateLimit:
     """`per_minute` requests a minute, and up to `burst` at once, for each key."""
 
-    def __init__(self, per_minute: int, burst: int) -> None:
+    def __init__(self, per_minute: float, burst: int) -> None:
         self.per_minute = per_minute
         self.burst = burst
         self._burst = float(burst)

@@ -48,9 +48,11 @@ class Logins:
         *,
         has_tls: bool,
         equity_of: Callable[[str], Awaitable[int]] | None = None,
+        name_of: Callable[[str, str], Awaitable[str]] | None = None,
     ) -> None:
         """`person_of` describes a user to the page. `has_tls`: the process itself speaks TLS.
-        `equity_of` takes an account, and may raise ApiError."""
+        `equity_of` takes an account, and may raise ApiError. So may `name_of`, which takes a mail
+        address and a peer, and returns the name of a user."""
         self.authentication = authentication
         self.directory = authentication.directory
         self.settings = settings
@@ -64,7 +66,7 @@ class Logins:
             "samesite": "Strict",
             "secure": self.is_secure or None,
         }
-        self._equity_of = equity_of
+        self._equity_of, self._name_of = equity_of, name_of
         self.passkeys: Passkeys | None = None
         if settings.passkeys:
             from gateway.login import passkeys  # noqa: PLC0415
@@ -83,7 +85,10 @@ class Logins:
         The exchange is asked only when both are right, so neither the time of a refusal nor an
         outage shows that one of them was. Raises ApiError."""
         check = self._check_of(call, code, passkey)
-        user, peer = self.directory.users.get(name), self.authentication.proxy.peer(call.request)
+        peer = self.authentication.proxy.peer(call.request)
+        if self._name_of and self.directory.users.get(name) is None:
+            name = await self._name_of(name, peer)
+        user = self.directory.users.get(name)
         call.request[NOTE].claimed = "" if user is None else user.name
         if user is None or not user.has_factor:
             return await self.authentication.by_password(name, password, peer)

@@ -18,7 +18,7 @@ from gateway.login.passkey_json import Assertion
 NEW_PASSWORD_LENGTH_MIN: Final = 8
 
 Text = Annotated[str, Meta(max_length=256)]
-_NewPassword = Annotated[
+NewPassword = Annotated[
     str,
     Meta(
         min_length=NEW_PASSWORD_LENGTH_MIN,
@@ -26,6 +26,12 @@ _NewPassword = Annotated[
         description="Printable ASCII characters.",
     ),
 ]
+
+
+def check_new_password(field: str, password: str) -> None:
+    """Raise ApiError for a NewPassword that cannot be hashed."""
+    if not (password.isascii() and password.isprintable()):
+        raise ApiError(Code.INVALID_FIELD, f"{field} must consist of printable ASCII characters")
 
 
 class Login(Struct, forbid_unknown_fields=True):
@@ -42,7 +48,7 @@ class PasswordChange(Struct, forbid_unknown_fields=True):
     """The present password of the user, the new one, and a second factor as for a login."""
 
     password: Text
-    newPassword: _NewPassword
+    newPassword: NewPassword
     code: Text = ""
     passkey: Assertion | None = None
 
@@ -113,9 +119,7 @@ class PasswordHandlers:
         """POST /v1/password. All logins and tokens of the user end, and the caller gets a new
         login."""
         asked: PasswordChange = call.body
-        if not (asked.newPassword.isascii() and asked.newPassword.isprintable()):
-            detail = "newPassword must consist of printable ASCII characters"
-            raise ApiError(Code.INVALID_FIELD, detail)
+        check_new_password("newPassword", asked.newPassword)
         name = call.identity.user.name
         user = await self._logins.by_password(call, name, asked.password, asked.code, asked.passkey)
         if user is None:

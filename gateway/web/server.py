@@ -60,6 +60,10 @@ from gateway.web.portfolio import report_account
 from gateway.web.post_trade import PostTrade
 from gateway.web.rate_classes import RateClasses
 from gateway.web.settings import WebGatewaySettings
+from gateway.web.signup.links import Links
+from gateway.web.signup.registry import Registry
+from gateway.web.signup.reset_routes import ResetHandlers
+from gateway.web.signup.signup_routes import SignupHandlers
 from gateway.web.sources import OrderSources
 from gateway.web.trading import Trading
 from gateway.web.v1.account import AccountHandlers
@@ -263,14 +267,19 @@ class WebSite:
         facts, dates = Facts(self._ask_node, instruments), self.dates
         currency = Currency(self._ask_node, dates, UTC)
         sources = OrderSources(self.settings.gateway_id, self._authentication.proxy)
+        registry, signup = Registry(self._ask_node, self.settings.factor_key), self.settings.signup
+        links = Links(signup, self._authentication, self._post_trade, self.entry.counters)
         logins = Logins(
             *(self._authentication, self.settings.login, Codes(self.settings.factor_key), user_of),
             has_tls=self.settings.tls is not None,
             equity_of=self._equity,
+            name_of=registry.user_name if signup.is_enabled else None,
         )
         return [
             *OrderHandlers(trading, sources).routes(),
             *login_routes(logins),
+            *SignupHandlers(links, registry, logins).routes(),
+            *ResetHandlers(links, registry, logins).routes(),
             *AccountHandlers(self.entry, trading.lookup).routes(),
             *StatementHandlers(self.entry, trading.lookup, self._post_trade, dates).routes(),
             *AllocationHandlers(self.entry).routes(),

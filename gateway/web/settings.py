@@ -16,6 +16,7 @@ from cluster.settings import Address
 from gateway.http.access_files import AccessLogSettings
 from gateway.login.settings import LoginSettings
 from gateway.settings import ProcessSettings
+from gateway.web.signup.settings import SignupSettings
 from oms.events.users import UserRole
 
 
@@ -72,8 +73,10 @@ class WebGatewaySettings(WebSettings, ProcessSettings):
     token_key: Path
     """File with the key that signs logins, the same at all web gateways."""
     factor_key: Path
-    """File with the key that encrypts second factors, the same at all web gateways."""
+    """File with the key that encrypts second factors and hides mail addresses, the same at all web
+    gateways."""
     login: LoginSettings = field(default_factory=LoginSettings)
+    signup: SignupSettings = field(default_factory=SignupSettings)
     access_log: AccessLogSettings = field(default_factory=AccessLogSettings)
     access_folder: Path
     rate_classes: tuple[RateClass, ...] = ()

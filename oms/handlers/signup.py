@@ -4,7 +4,6 @@ the operators decide what the account gets. The cost does not depend on the numb
 from __future__ import annotations
 
 import re
-from enum import StrEnum
 from typing import Final
 
 from oms.accounts.limits import NO_LIMITS, Scope, Setter
@@ -15,25 +14,13 @@ from oms.handlers.accounts import set_limits
 from oms.handlers.reference_data import add_reference_data
 from oms.handlers.users import add_user
 from oms.state.exchange_state import ExchangeState
-from oms.state.signups import DIGEST_BYTES, SignupMode
+from oms.state.signups import DIGEST_BYTES, SignupMode, SignupRefusal
 from oms.state.users import web_session
 from oms.trading.payments import refusal_by_total
 
 CUSTOMER_NAME: Final = re.compile("C[0-9A-Z]{9}")
 """The names that a gateway may draw. It cannot take others that an operator may want."""
 _BLOCK_NOTE: Final = "opened with cash by a sign-up"
-
-
-class SignupRefusal(StrEnum):
-    """Why a sign-up has no effect."""
-
-    CLOSED = "closed"
-    NEEDS_CODE = "needs code"
-    WRONG_CODE = "wrong code"
-    FULL = "full"
-    OTHER_KEY = "other key"
-    ADDRESS_TAKEN = "address taken"
-    NAME_TAKEN = "name taken"
 
 
 def refusal_of_entry(state: ExchangeState, digest: bytes) -> SignupRefusal | None:

@@ -38,7 +38,6 @@ def signup_facts(
         "of_entry": str(refusal_of_entry(state, code) or ""),
         "of_person": str(of_person or ""),
         "user": signups.user_at(exact),
-        "restored_s": state.restores.restored_s,
     }
 
 

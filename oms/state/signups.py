@@ -4,7 +4,7 @@ address leads to its user. See docs/reference/signup.md."""
 from __future__ import annotations
 
 from collections.abc import Iterable, Iterator, Sequence
-from enum import IntEnum
+from enum import IntEnum, StrEnum
 from typing import Any, Final, NamedTuple
 
 from oms.accounts.limits import NO_LIMITS, AccountType
@@ -22,6 +22,18 @@ class SignupMode(IntEnum):
     CLOSED = 0
     INVITATION = 1
     OPEN = 2
+
+
+class SignupRefusal(StrEnum):
+    """Why a sign-up has no effect."""
+
+    CLOSED = "closed"
+    NEEDS_CODE = "needs code"
+    WRONG_CODE = "wrong code"
+    FULL = "full"
+    OTHER_KEY = "other key"
+    ADDRESS_TAKEN = "address taken"
+    NAME_TAKEN = "name taken"
 
 
 class SignupRules(NamedTuple):

@@ -100,6 +100,13 @@ _ANNOUNCED: Final = (
 )
 """The alerts of surveillance that have been notified (officers.py). It needs no version either."""
 
+_LETTERS: Final = (
+    "CREATE TABLE IF NOT EXISTS letters (id TEXT PRIMARY KEY, kind TEXT NOT NULL, user TEXT NOT "
+    "NULL, address TEXT NOT NULL, token TEXT NOT NULL, due_ms INTEGER, end_ms INTEGER NOT NULL, "
+    "attempts INTEGER NOT NULL)"
+)
+"""The mails of sign-up (letters.py); `due_ms` is NULL once one is sent. It needs no version."""
+
 _Result = TypeVar("_Result")
 
 
@@ -186,6 +193,7 @@ class Database:
         db.execute("PRAGMA secure_delete = ON")
         db.execute(_SEEN)
         db.execute(_ANNOUNCED)
+        db.execute(_LETTERS)
         return db
 
     def _disconnect(self) -> None:

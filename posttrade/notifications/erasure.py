@@ -53,6 +53,7 @@ def erase_rows(db: sqlite3.Connection, users: Sequence[ErasedUser], until_ms: in
     go too, unless the address is still in use."""
     for table in ("destinations", "alerts"):
         db.executemany(f"DELETE FROM {table} WHERE {_OF_USER}", _values(users, until_ms))
+    db.executemany("DELETE FROM letters WHERE user = :name", _values(users, until_ms))
     in_use = {key_of_address(row[0]) for row in db.execute("SELECT address FROM destinations")}
     keys = db.execute("SELECT key FROM recent_requests WHERE key LIKE 'codes to %'").fetchall()
     unused = [(key,) for (key,) in keys if key not in in_use]

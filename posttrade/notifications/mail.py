@@ -49,6 +49,16 @@ _FOR_OFFICERS: Final = "To stop these mails, open Compliance, Notifications on t
 logger = logging.getLogger(__name__)
 
 
+def new_mail(key: str, sender: str, address: str, subject: str, now: datetime) -> EmailMessage:
+    """The headers of a mail. Each attempt has the same `key`."""
+    mail = EmailMessage(SMTP.clone(cte_type="7bit", max_line_length=998))
+    mail["From"], mail["To"], mail["Subject"] = sender, address, subject
+    mail["Date"] = format_datetime(now)
+    mail["Message-ID"] = f"<{key}@{sender.partition('@')[2]}>"
+    mail["Auto-Submitted"] = "auto-generated"
+    return mail
+
+
 def compose(delivery: Delivery, sender: str, now: datetime, page_url: str = "") -> EmailMessage:
     """Plain text. No header has text of a user but the address, which was checked."""
     notices = [json.loads(body) for body in delivery.bodies]
@@ -57,11 +67,7 @@ def compose(delivery: Delivery, sender: str, now: datetime, page_url: str = "") 
         subject += f" ({len(notices)} notifications)"
     elif about := notices[0]["data"].get("symbol") or notices[0]["data"].get("account"):
         subject += f": {plain(about)}"
-    mail = EmailMessage(SMTP.clone(cte_type="7bit", max_line_length=998))
-    mail["From"], mail["To"], mail["Subject"] = sender, delivery.address, subject
-    mail["Date"] = format_datetime(now)
-    mail["Message-ID"] = f"<{delivery.id}@{sender.partition('@')[2]}>"
-    mail["Auto-Submitted"] = "auto-generated"
+    mail = new_mail(delivery.id, sender, delivery.address, subject, now)
     paragraphs = [
         f"{textwrap.fill(each['message'], 76, break_long_words=False, break_on_hyphens=False)}\n"
         f"{each['timestamp'][:19].replace('T', ' ')} UTC"
@@ -112,13 +118,13 @@ class Mailer:
         self._refused = {key: each for key, each in self._refused.items() if key in waiting}
         self._failure = self._failure if waiting else ""
 
-    async def send(self, delivery: Delivery) -> Outcome:
-        """Make one attempt."""
+    async def send(self, delivery: Delivery, mail: EmailMessage | None = None) -> Outcome:
+        """Make one attempt. Without `mail`, it lists the notifications of the delivery."""
         if self._settings.mail_server is None:
             return Outcome(Result.GONE, "the exchange no longer sends mail")
         try:
             async with self._turns:
-                await self._submit(delivery)
+                await self._submit(delivery, mail)
         except aiosmtplib.SMTPRecipientsRefused as refused:
             return self._on_refusal(delivery, refused.recipients[0], at_recipient=True)
         except aiosmtplib.SMTPDataError as refused:
@@ -148,10 +154,10 @@ class Mailer:
         # The server's text may name the operator's hosts, so the user does not get it.
         return Outcome(result, f"the mail server answers with code {error.code}")
 
-    async def _submit(self, delivery: Delivery) -> None:
+    async def _submit(self, delivery: Delivery, mail: EmailMessage | None) -> None:
         settings = self._settings
         assert settings.mail_server is not None, "send() has checked it"
-        mail = compose(delivery, settings.mail_from, system.now(UTC), self._page_url)
+        mail = mail or compose(delivery, settings.mail_from, system.now(UTC), self._page_url)
         client = aiosmtplib.SMTP(
             hostname=settings.mail_server.host,
             port=settings.mail_server.port,

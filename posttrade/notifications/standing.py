@@ -101,6 +101,11 @@ class Standing:
             raise Refusal(403, f"{user[:64]} is not a user with the role compliance")
         return int(found[0][2])
 
+    async def active_users(self, names: Sequence[str]) -> list[Any]:
+        """(name, account, generation) of those that exist. Raises what `_ask` raises."""
+        answers = [await self._ask("active_users", EVERYBODY, *some) for some in _pieces(names)]
+        return [row for _, found in answers for row in found]
+
     async def is_live(self, symbol: str) -> bool:
         return bool((await self._ask("live_instruments", symbol))[1])
 

@@ -10,6 +10,8 @@ from collections.abc import Sequence
 from ipaddress import IPv4Address, IPv4Network, IPv6Address, IPv6Network, ip_address
 from typing import Final, NamedTuple, TypeAlias
 
+from protocols.mail_addresses import ONE_ADDRESS, bare_address
+
 URL_LENGTH_MAX: Final = 1_000
 Networks: TypeAlias = Sequence[IPv4Network | IPv6Network]
 
@@ -27,9 +29,6 @@ _ANY_HOST: Final = re.compile(
     r"https?://([\w.-]{1,253}|\[[0-9a-f:.]{2,45}\])(?::[0-9]+)?(?:[/?]|\Z)", _FLAGS
 )
 _RULE: Final = re.compile(rf"(?:(https?)://)?((?:\*\.)?{_NAME}|{_IPV4}){_PORT}", _FLAGS)
-_ATOM: Final = r"[\w#$&'*+/^`{}~-]+"
-"""Without %, ! and |, which mail servers read as routes, and without the = of encoded words."""
-_MAIL: Final = re.compile(rf"((?!-){_ATOM}(?:\.{_ATOM})*)@({_LABEL}\.{_NAME})", _FLAGS)
 _PUBLIC_IPV6: Final = IPv6Network("2000::/3")
 _NOT_PUBLIC: Final = (
     IPv4Network("192.0.0.0/24"),  # protocol assignments
@@ -114,9 +113,6 @@ def not_public(host: str) -> str:
 
 def checked_mail_address(text: str) -> str:
     """Return one bare address, which is safe in a header and in SMTP. Raises Forbidden."""
-    found = _MAIL.fullmatch(text) if len(text) <= 254 else None
-    if found is None or len(found[1]) > 64:
-        raise Forbidden(
-            "give one email address in ASCII, without a display name, such as ann@example.com"
-        )
-    return f"{found[1]}@{found[2].lower()}"
+    if (address := bare_address(text)) is None:
+        raise Forbidden(ONE_ADDRESS)
+    return address

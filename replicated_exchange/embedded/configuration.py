@@ -41,7 +41,7 @@ _VIRTUAL_TIME: Final = {
 }
 _OF_THE_INSTALLATION: Final = (
     *("data_dir", "base_port", "addresses", "sites", "tls", "login", "tuning", "venues"),
-    *("routing", "store", "kafka", "notifications", "archive"),
+    *("routing", "store", "kafka", "notifications", "signup", "archive"),
     *("cluster.id", "cluster.observers", "marketdata.feed_session", "kyc.webhook_secret_file"),
 )
 """Left out of a user's file: a test must not reach the servers and folders of a real exchange."""

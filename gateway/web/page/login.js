@@ -21,9 +21,9 @@ if (providerProblem) history.replaceState(null, "", location.pathname + location
 
 /**
  * @param {{title: string, reason: string, logIn: (user: string, password: string, code: string) => Promise<void>,
- *   resume: () => Promise<void>}} props `reason` says why the form appears
+ *   resume: () => Promise<void>, userLabel?: string, children?: any}} props `reason` says why the form appears
  */
-export function LoginForm({ title, reason, logIn, resume }) {
+export function LoginForm({ title, reason, logIn, resume, userLabel = "User", children }) {
   const [problem, setProblem] = useState(reason || providerProblem);
   const [{ provider, passkeys }, setOptions] = useState({ provider: /** @type {string | null} */ (null), passkeys: false });
   const [hasPassword, setHasPassword] = useState(false);
@@ -63,7 +63,7 @@ export function LoginForm({ title, reason, logIn, resume }) {
     <main class="login">
       <form onSubmit=${submit}>
         <h1><img src=${ICON} alt="" width="22" height="22" /> ${title}</h1>
-        <label>User <input ref=${first} name="user" autocomplete="username" autocapitalize="none" spellcheck=${false} required /></label>
+        <label>${userLabel} <input ref=${first} name="user" autocomplete="username" autocapitalize="none" spellcheck=${false} required /></label>
         <label>Password <input name="password" type="password" autocomplete="current-password" required
           onInput=${(/** @type {any} */ event) => setHasPassword(event.target.value !== "")} /></label>
         <${CodeField} hint="only if you use 2FA" />
@@ -71,6 +71,7 @@ export function LoginForm({ title, reason, logIn, resume }) {
         <button type="submit" class="primary" disabled=${waits}>${waits ? "Logging in …" : "Log in"}</button>
         ${passkeys && html`<button type="button" disabled=${waits} onClick=${withPasskey}>Log in with ${hasPassword ? "password and passkey" : "a passkey"}</button>`}
         ${provider && html`<a class="provider" href=${PROVIDER_ROUTE}>Log in with ${provider}</a>`}
+        ${children}
       </form>
     </main>
   `;

@@ -12,7 +12,7 @@ import { Header } from "./header.js";
 import { IndexStrip, IndexView } from "./indices.js";
 import { KeyList, onKey } from "./keys.js";
 import { Ladder } from "./ladder.js";
-import { LoginForm, PendingLogin } from "./login.js";
+import { PendingLogin } from "./login.js";
 import { selectFromAddress } from "./market.js";
 import { Markets } from "./markets.js";
 import { Banners, Notices } from "./notices.js";
@@ -20,7 +20,8 @@ import { Notifications } from "./notifications.js";
 import { countText } from "./numbers.js";
 import { cancelAll } from "./orders.js";
 import { Ranking, useIsTeam } from "./ranking.js";
-import { logIn, logOut, refreshStatus, resume, start } from "./session.js";
+import { logOut, refreshStatus, resume, start } from "./session.js";
+import { Entrance, VerificationLink, useHasLink } from "./signup.js";
 import { mayTrade, store } from "./state.js";
 import { Status } from "./status.js";
 import { useStore } from "./store.js";
@@ -33,9 +34,10 @@ const TABS = [["markets", "Markets"], ["chart", "Chart"], ["ladder", "Book"], ["
 function Page() {
   const user = useStore(store, (state) => state.user);
   const reason = useStore(store, (state) => state.loginReason);
+  const hasLink = useHasLink();
   if (user === undefined) return html`<p class="starting">Waiting for the exchange …</p>`;
   return html`
-    ${user === null ? html`<${LoginForm} title="Exchange" reason=${reason} logIn=${logIn} resume=${resume} />`
+    ${user === null || hasLink ? html`<${Entrance} reason=${reason} />`
       : user.pending ? html`<${PendingLogin} title="Exchange" user=${user} resume=${resume} logOut=${logOut} />`
       : user.firm ? html`<${FirmDesk} user=${user} />` : html`<${Workspace} />`}
     <${Notices} />
@@ -63,6 +65,7 @@ function Workspace() {
   return html`
     <${Header} />
     <${Conditions} />
+    <${VerificationLink} />
     <${IndexStrip} />
     ${view === "status" ? html`<${Status} />` : view === "ranking" ? html`<${Ranking} />`
       : view === "notifications" ? html`<${Notifications} />`

@@ -1,0 +1,282 @@
+"""users signup: invitation codes, and the mail addresses of customers."""
+
+from __future__ import annotations
+
+from contextlib import suppress
+from datetime import UTC
+from typing import Any, Final
+
+import click
+
+from cluster import admin, system
+from exchange.commands.nodes import (
+    act,
+    act_in_parts,
+    act_or_fail,
+    ask,
+    ask_all,
+    end_if_waiting,
+    proposals_in,
+)
+from exchange.commands.options import Failed, acting_verb, cli, config_verb, reraised
+from exchange.config.file import Config
+from exchange.config.settings import WEB_FACTORS_KEY
+from exchange.output import Table, counted, report, shown_zone, time_text, wants_json, warn
+from exchange.teams import team_key
+from gateway.web.signup.digests import AddressDigests, code_digest, digests_of, new_code
+from oms.accounts.limits import AccountType, Limits, limit_text
+from oms.commands import (
+    AddInvitations,
+    CommandKind,
+    RevokeInvitation,
+    SetSignupRules,
+    SetUserAddress,
+    as_tuples,
+)
+from oms.operators.signup import INVITATIONS_TOGETHER
+from oms.price import format_exactly
+from oms.state.signups import INVITATIONS_MAX, SignupMode, SignupRules, invitation_id
+from protocols.mail_addresses import ONE_ADDRESS, bare_address
+
+_DAY_S: Final = 86_400
+_MODES: Final[dict[int, str]] = {
+    SignupMode.CLOSED: "sign-up is closed",
+    SignupMode.INVITATION: "sign-up needs an invitation code",
+    SignupMode.OPEN: "sign-up is open to everybody",
+}
+
+
+@cli.group("users signup", epilog="Example: exchange users signup invite --uses 30 --days 14")
+def signup() -> None:
+    """Invite customers who register themselves, and find them by mail address.
+
+    [signup] in exchange.toml says who may sign up, and what a new account gets.
+    """
+
+
+def _rules_of(facts: dict[str, Any]) -> SignupRules:
+    return SignupRules(*as_tuples(facts["rules"]))
+
+
+def apply_signup(config: Config, *, is_trusted: bool) -> tuple[list[str], list[int]]:
+    """For `config apply`: give the exchange the rules of [signup]. Return sentences, and the
+    numbers of the changes that wait."""
+    ours, theirs = config.signup.rules, SignupRules()
+    with suppress(admin.Unreachable):  # nodes of an earlier release do not know the query
+        theirs = _rules_of(ask(config, "signups"))
+    if ours == theirs or not (config.signup.is_enabled or theirs.mode):
+        return [], []
+    if not (is_trusted or theirs == SignupRules()):
+        differ = "its template differs from" if ours.mode == theirs.mode else "unlike in"
+        return [f"{_MODES[theirs.mode]}; {differ} the file: --changes applies the file"], []
+    waiting = proposals_in(act(config, SetSignupRules(CommandKind.SET_SIGNUP_RULES, *ours)))
+    restart = "; restart web gateways and a post-trade process that run without [signup]"
+    return [_MODES[ours.mode] + restart * (theirs == SignupRules())], waiting
+
+
+@config_verb(signup, "show", "exchange users signup show")
+def show(config: Config) -> None:
+    """Show who may sign up, what a new account gets, and how many there are."""
+    facts = ask(config, "signups")
+    rules = _rules_of(facts)
+    limits = zip(Limits._fields, rules.limits, strict=True)
+    template = {
+        "type": AccountType(rules.account_type).name.lower(),
+        "cash": format_exactly(rules.cash).replace(",", ""),
+        "allow_payouts": rules.allows_payouts,
+        "firm": rules.firm or None,
+        "max_order_quantity": str(rules.max_order_quantity),
+        "order_value_limit": format_exactly(rules.max_order_value).replace(",", ""),
+        **{name: limit_text(name, value).replace(",", "") for name, value in limits if value},
+    }
+    shown = template | {"firm": rules.firm or "its own"}
+    opened = counted(facts["accounts"], "account")
+    report(
+        {
+            "mode": facts["mode"],
+            "accounts": facts["accounts"],
+            "max_accounts": rules.max_accounts,
+            "users": facts["addresses"],
+            "template": template,
+        },
+        f"{_MODES[rules.mode]}, and has opened {opened} of {rules.max_accounts:,}",
+        *[Table.of_values("a new account", shown)] * (rules != SignupRules()),
+    )
+
+
+@acting_verb(signup, "close", "exchange users signup close --reason 'a flood of sign-ups'")
+def close(config: Config) -> None:
+    """Take no more sign-ups, also with links that were sent already.
+
+    Customers still log in and reset their passwords. `exchange config apply --changes` opens
+    sign-up again.
+    """
+    rules = _rules_of(ask(config, "signups"))
+    if rules.mode != SignupMode.CLOSED:
+        closed = rules._replace(mode=int(SignupMode.CLOSED))
+        act_or_fail(config, SetSignupRules(CommandKind.SET_SIGNUP_RULES, *closed))
+    report({"mode": "closed"}, _MODES[SignupMode.CLOSED])
+
+
+@acting_verb(signup, "invite", "exchange users signup invite --uses 30 --note 'course of May'")
+@click.option(
+    "--count",
+    type=click.IntRange(1, INVITATIONS_MAX),
+    default=1,
+    show_default=True,
+    help="Codes to make; with teams, for each team.",
+)
+@click.option(
+    "--uses",
+    type=click.IntRange(1, 10**6),
+    default=1,
+    show_default=True,
+    help="Persons who can sign up with one code.",
+)
+@click.option(
+    "--days", type=click.IntRange(1, 3_650), default=30, show_default=True, help="Days of validity."
+)
+@click.option(
+    "--team",
+    "teams",
+    multiple=True,
+    metavar="TEAM",
+    help="The code joins this team of the competition, and opens no account. Repeatable.",
+)
+@click.option("--all-teams", is_flag=True, help="The same for each team.")
+@click.option("--note", default="", help="A remark for the list of codes. It must name no person.")
+def invite(
+    config: Config,
+    count: int,
+    uses: int,
+    days: int,
+    teams: tuple[str, ...],
+    all_teams: bool,
+    note: str,
+) -> None:
+    """Make invitation codes; they are printed once."""
+    if not config.signup.is_enabled:
+        raise Failed('sign-up is off: set signup.mode = "invitation" in exchange.toml')
+    chosen = _teams(config, teams) if teams or all_teams else {"": ""}
+    if count * len(chosen) > INVITATIONS_MAX:
+        raise click.UsageError(f"an exchange has at most {INVITATIONS_MAX:,} codes: raise --uses")
+    codes = [(new_code(), account) for account in chosen for _ in range(count)]
+    end_s = int(system.time()) + days * _DAY_S
+    waiting = act_in_parts(
+        config,
+        [(code_digest(code), account) for code, account in codes],
+        INVITATIONS_TOGETHER,
+        lambda part: AddInvitations(CommandKind.ADD_INVITATIONS, part, uses, end_s, note),
+    )
+    rows = [
+        {
+            "id": invitation_id(code_digest(code)),
+            "team": chosen[account] or None,
+            "code": code,
+            "link": f"{config.web.public_url}/#invitation={code}",
+        }
+        for code, account in codes
+    ]
+    facts: dict[str, Any] = {"invitations": rows, "uses": uses, "end_ns": end_s * 10**9}
+    table = Table("invitation codes", rows, ["id", *["team"] * ("" not in chosen), "code", "link"])
+    validity = f"each admits {counted(uses, 'person')} until {_time(end_s)}"
+    if not (waiting and wants_json()):
+        report(facts, table, validity)
+    end_if_waiting(waiting, **facts)
+    if ask(config, "signups")["mode"] == "closed":
+        warn("sign-up is closed, so no code works yet: `exchange config apply --changes` opens it")
+
+
+def _teams(config: Config, wanted: tuple[str, ...]) -> dict[str, str]:
+    """The names of these teams, or of all, by their accounts. A team may be named by either."""
+    teams = {account: name for name, account, *_ in ask(config, "competition")["teams"]}
+    if not teams:
+        raise Failed("there is no competition: `exchange competition teams FILE` starts one")
+    known = {team_key(account): account for account in teams}
+    known |= {team_key(name): account for account, name in teams.items()}
+    for name in wanted:
+        if team_key(name) not in known:
+            raise Failed(f"there is no team {name}: `exchange accounts ranking` lists the teams")
+    return {known[team_key(each)]: teams[known[team_key(each)]] for each in wanted} or teams
+
+
+def _time(time_s: int) -> str:
+    return time_text(time_s * 10**9, shown_zone() or UTC)
+
+
+@config_verb(signup, "codes", "exchange users signup codes")
+def codes(config: Config) -> None:
+    """Show the invitation codes by their ids, and how often each was used."""
+    rows = ask_all(config, "invitations")["invitations"]
+    cells = (
+        row | {"until": _time(row["end_s"]), "usable": "yes" if row["is_usable"] else "no"}
+        for row in rows
+    )
+    columns = ["id", "usable", "used", "uses", "until", "team", "note"]
+    report({"invitations": rows}, Table("invitation codes", cells, columns))
+
+
+@acting_verb(signup, "revoke", "exchange users signup revoke 3f9a61c07b")
+@click.argument("code")
+def revoke(config: Config, code: str) -> None:
+    """End an invitation CODE, which may be given by its id.
+
+    Links that were sent for it end too. Its customers stay.
+    """
+    is_id = len(code) == len(invitation_id(code_digest(code))) and code.isalnum()
+    key = code.lower() if is_id else invitation_id(code_digest(code))
+    act_or_fail(config, RevokeInvitation(CommandKind.REVOKE_INVITATION, key))
+    report({"revoked": key}, f"code {key} is revoked")
+
+
+def _digests(config: Config, text: str, *, takes_any_key: bool = False) -> AddressDigests:
+    """Raises ExitWith unless this machine has the key of the exchange's addresses."""
+    if (address := bare_address(text.strip())) is None:
+        raise click.UsageError(ONE_ADDRESS)
+    path, wanted = config.data_dir / WEB_FACTORS_KEY, ask(config, "signups")["key_id"]
+    with reraised(OSError, Failed):
+        makes_key = config.data_dir.is_dir() and takes_any_key
+        digests = digests_of(address, path, makes_key=makes_key)
+    if not takes_any_key and wanted not in ("", digests.key_id):
+        raise Failed(
+            f"{path} is missing, or is not the key of the stored addresses: run this command on "
+            "the machine of a web gateway"
+        )
+    return digests
+
+
+@config_verb(signup, "find", "exchange users signup find ann@example.com")
+@click.argument("address")
+def find(config: Config, address: str) -> None:
+    """Show the user and the account of a mail ADDRESS.
+
+    Run it on the machine of a web gateway.
+    """
+    found = ask(config, "user_at_address", _digests(config, address).address.hex())
+    if found is None:
+        raise Failed("no user has this address; a sign-up counts once its link has been used")
+    user, account = found
+    report({"user": user, "account": account}, f"user {user}, account {account}")
+
+
+@acting_verb(signup, "address", "exchange users signup address c7k2m9xq4p ann@example.org")
+@click.argument("name")
+@click.argument("address")
+@click.option(
+    "--new-key",
+    is_flag=True,
+    help="The old web-factors.key is lost. All other users lose their address.",
+)
+def set_address(config: Config, name: str, address: str, new_key: bool) -> None:
+    """Let the user NAME log in and reset the password with a mail ADDRESS.
+
+    It replaces the user's address, and is not confirmed by mail. Run it on the machine of a web
+    gateway.
+    """
+    is_first = not ask(config, "signups")["key_id"]
+    key_id, *digests = _digests(config, address, takes_any_key=new_key or is_first)
+    if not key_id:
+        raise Failed(f"there is no {config.data_dir}: run this on the machine of a web gateway")
+    kind = CommandKind.SET_USER_ADDRESS
+    act_or_fail(config, SetUserAddress(kind, name, key_id, as_tuples(digests), new_key))
+    report({"user": name}, f"{name} has this address now; its notifications stay as they are")

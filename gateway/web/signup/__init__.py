@@ -1,0 +1,1 @@
+"""Customers register themselves, and reset their passwords. See docs/reference/signup.md."""

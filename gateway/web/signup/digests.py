@@ -1,0 +1,52 @@
+"""The forms in which the nodes know mail addresses and invitation codes. They are part of the log's
+format, so they never change."""
+
+from __future__ import annotations
+
+import hashlib
+import hmac
+from base64 import b32encode
+from pathlib import Path
+from typing import Final, NamedTuple
+
+from cluster import system
+from cluster.server.small_files import is_missing_or_empty
+from gateway.http.tokens import read_or_make_key
+from oms.state.signups import DIGEST_BYTES
+from protocols.mail_addresses import mailbox_of
+
+_CODE_BYTES: Final = 10
+"""Nobody can search 80 bits, so a fast hash without a key protects them."""
+
+
+class AddressDigests(NamedTuple):
+    """The fields of SignUp. Without a key, all are empty."""
+
+    key_id: str = ""
+    address: bytes = b""
+    mailbox: bytes = b""
+
+
+def digests_of(address: str, key_file: Path, *, makes_key: bool = False) -> AddressDigests:
+    """Without the key, which no backup has, a digest cannot be tested against a guessed address.
+    The file is read at each use, so a copy from another machine counts at once. Raises OSError."""
+    if not makes_key and is_missing_or_empty(key_file):
+        return AddressDigests()
+    key = hmac.digest(read_or_make_key(key_file), b"mail addresses", "sha256")
+    key_id, exact, mailbox = (
+        hmac.digest(key, text.encode(), "sha256")[:DIGEST_BYTES]
+        for text in ("", address.lower(), mailbox_of(address))
+    )
+    return AddressDigests(key_id[:4].hex(), exact, mailbox)
+
+
+def new_code() -> str:
+    """An invitation code, such as `k7qm-2xwd-p5ra-3nfe`."""
+    text = b32encode(system.token_bytes(_CODE_BYTES)).decode().lower()
+    return "-".join(text[at : at + 4] for at in range(0, len(text), 4))
+
+
+def code_digest(typed: str) -> bytes:
+    """Empty for no code. People copy codes with blanks, hyphens and capitals."""
+    code = "".join(typed.replace("-", " ").split()).lower().encode(errors="replace")
+    return code and hashlib.sha256(b"invitation " + code).digest()[:DIGEST_BYTES]

@@ -1,0 +1,98 @@
+"""Asks the nodes who has a mail address, and whether somebody may sign up."""
+
+from __future__ import annotations
+
+import asyncio
+import logging
+from collections.abc import Awaitable, Callable
+from contextlib import suppress
+from pathlib import Path
+from typing import Any, Final, NamedTuple
+
+from cluster import system
+from cluster.server.admission.addresses import origin
+from cluster.server.limited_log import LimitedLog
+from gateway.http.errors import ApiError, Code
+from gateway.http.rate_limit import RateLimit
+from gateway.http.user_directory import CONFIRMATION_S
+from gateway.web.signup.digests import AddressDigests, digests_of
+from oms.events.users import TO_WEB_GATEWAYS
+from oms.state.signups import SignupRefusal
+from protocols.mail_addresses import bare_address
+
+_PAUSE_S: Final = 0.05
+_LOGINS_PER_MINUTE: Final = 600
+"""Of one client. Each login by address is a query to the leader, before any password is checked."""
+_WITHOUT_KEY: Final = (
+    "this gateway cannot look up mail addresses: tell the exchange's operator. You can log in with "
+    "the user name from your welcome mail"
+)
+
+_of_keys = LimitedLog(logging.getLogger(__name__))
+
+
+class Facts(NamedTuple):
+    """The answer of oms.queries.signup.signup_facts. The refusals are SignupRefusal or ""."""
+
+    mode: int
+    cash: int
+    needs_kyc: bool
+    team: str
+    of_entry: str
+    of_person: str
+    user: str
+
+
+class Registry:
+    """Any node answers, so a login by address needs neither a majority nor the post-trade process.
+    All methods raise ApiError."""
+
+    def __init__(self, ask_node: Callable[[tuple[Any, ...]], Awaitable[Any]], key_file: Path):
+        self._ask_node, self._key_file = ask_node, key_file
+        self._logins = RateLimit(_LOGINS_PER_MINUTE, _LOGINS_PER_MINUTE)
+
+    async def rules(self) -> Facts:
+        """The facts that concern no person."""
+        return await self._ask(AddressDigests())
+
+    async def look_up(
+        self, address: str, invitation: bytes = b"", name: str = "", *, makes_key: bool = False
+    ) -> tuple[AddressDigests, Facts]:
+        """`makes_key`: the first sign-up makes the key, if no second factor has made it."""
+        try:
+            digests = digests_of(address, self._key_file)
+            facts = await self._ask(digests, invitation, name)
+            if facts.of_person == SignupRefusal.OTHER_KEY:
+                raise OSError("it is missing, or is not the key of the stored addresses")
+            if makes_key and not digests.key_id:
+                digests = digests_of(address, self._key_file, makes_key=True)
+        except OSError as error:
+            _of_keys.warning(
+                "no mail address can be looked up with %s (%s): copy the file from another web "
+                "gateway, or from your own copy",
+                *(self._key_file, error),
+            )
+            raise ApiError(Code.FAILED, _WITHOUT_KEY) from error
+        return digests, facts
+
+    async def user_name(self, typed: str, peer: str) -> str:
+        """The name under which a login is checked. An unknown address gets one that no user has,
+        and that is the same for all its spellings: wrong passwords must be counted as for a known
+        one."""
+        if (address := bare_address(typed)) is None:
+            return typed
+        if self._logins.take(origin(peer), system.time()).wait_s:
+            raise ApiError(Code.TOO_MANY_LOGINS, headers={"Retry-After": "60"})
+        digests, facts = await self.look_up(address)
+        return facts.user or f"\0{digests.address.hex()}"
+
+    async def _ask(self, digests: AddressDigests, invitation: bytes = b"", name: str = "") -> Facts:
+        key_id, address, mailbox = digests
+        values = invitation.hex(), key_id, address.hex(), mailbox.hex(), name
+        with suppress(TimeoutError, ValueError):  # nodes of an earlier release refuse the query
+            async with asyncio.timeout(CONFIRMATION_S):
+                while True:
+                    with suppress(TimeoutError):  # the node is lost
+                        return Facts(**await self._ask_node(("signup", TO_WEB_GATEWAYS, *values)))
+                    await asyncio.sleep(_PAUSE_S)
+        raise ApiError(Code.EXCHANGE_AWAY, headers={"Retry-After": "1"})

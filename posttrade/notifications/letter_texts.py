@@ -1,0 +1,98 @@
+"""The texts of the mails of sign-up and password reset. Pure.
+
+Anybody can cause such a mail to any address, so none has a word that its sender has typed.
+"""
+
+from __future__ import annotations
+
+import textwrap
+from datetime import datetime
+from email.message import EmailMessage
+from enum import StrEnum
+from typing import Final, NamedTuple
+
+from posttrade.notifications.mail import new_mail
+
+
+class LetterKind(StrEnum):
+    """The values are stored, and gateways send them."""
+
+    CONFIRM = "confirm"
+    REGISTERED = "registered"
+    """A sign-up with an address that has an account."""
+    CONFIRMED = "confirmed"
+    """No mail: a gateway reports that a sign-up has made its user."""
+    WELCOME = "welcome"
+    RESET = "reset"
+    UNKNOWN = "unknown"
+    """No mail: a reset for an address without an account, which is only counted."""
+    CHANGED = "changed"
+
+    @property
+    def has_link(self) -> bool:
+        return self in (LetterKind.CONFIRM, LetterKind.RESET)
+
+
+class Letter(NamedTuple):
+    """The first columns of the table `letters`."""
+
+    id: str
+    kind: LetterKind
+    user: str
+    address: str
+    token: str
+
+
+_TEXTS: Final = {
+    LetterKind.CONFIRM: (
+        "Confirm your sign-up at {host}",
+        "Open this link within {minutes} to choose your password and finish your sign-up:",
+        "{page}/#confirm={token}",
+        "If you have not asked for this, ignore this mail. No account is opened, and the exchange "
+        "deletes your address.",
+    ),
+    LetterKind.REGISTERED: (
+        "You already have an account at {host}",
+        "Somebody has tried to sign up with this address, but your mailbox has an account already. "
+        "Log in with the address of your first sign-up, or reset your password:",
+        "{page}/",
+        "If that was not you, ignore this mail. Nothing has changed, and the sender has not "
+        "learned that you have an account.",
+    ),
+    LetterKind.WELCOME: (
+        "Welcome to {host}",
+        "Your sign-up is complete. Log in with this mail address, or with your user name {user}:",
+        "{page}/",
+        "This address gets your margin calls and price alerts. To change that, open Notifications "
+        "on the trading page.",
+    ),
+    LetterKind.RESET: (
+        "Reset your password at {host}",
+        "Open this link within {minutes} to choose a new password:",
+        "{page}/#reset={token}",
+        "If you have not asked for this, ignore this mail. Your password stays as it is.",
+    ),
+    LetterKind.CHANGED: (
+        "Your password at {host} has changed",
+        "The password of user {user} was reset with a link that this address has received, and all "
+        "logins have ended. If that was not you, secure your mailbox, reset the password again, "
+        "and contact the exchange's operator:",
+        "{page}/",
+    ),
+}
+"""The subject, and the paragraphs. Browsers send no part of a link after `#` to any server."""
+
+
+def compose_letter(
+    letter: Letter, sender: str, now: datetime, page_url: str, minutes: int
+) -> EmailMessage:
+    values = {"page": page_url, "host": page_url.partition("://")[2], "token": letter.token}
+    values |= {"user": letter.user, "minutes": f"{minutes} minute{'s' * (minutes > 1)}"}
+    subject, *paragraphs = (each.format(**values) for each in _TEXTS[letter.kind])
+    mail = new_mail(letter.id, sender, letter.address, subject, now)
+    wrapped = (
+        textwrap.fill(each, 76, break_long_words=False, break_on_hyphens=False)
+        for each in paragraphs
+    )
+    mail.set_content("\n\n".join(wrapped))
+    return mail
