@@ -13,6 +13,7 @@ from oms.events.table import decode
 from oms.events.users import TO_OPERATIONS_PAGES, TO_WEB_GATEWAYS
 from oms.operators import signup
 from oms.queries.signup import invitations_page, signup_facts
+from oms.state import work
 from oms.state.signups import SignupMode, SignupRules, invitation_id
 
 CASH = 10_000_0000
@@ -182,3 +183,32 @@ def test_an_operator_changes_an_address_or_starts_again_with_a_new_key():
     assert "another web-factors.key" in give(ANN, "new").problem
     assert give(ANN, "new", is_new=True).has_effect
     assert (site.state.signups.addresses, site.state.signups.key_id) == (1, "new")
+
+
+@pytest.mark.parametrize(
+    "command",
+    [(Kind.END_DAY,), (Kind.SPLIT_SHARES, "AAPL", 2, 1)],
+    ids=lambda command: command[0].name,
+)
+def test_a_sign_up_does_not_wait_for_work_on_all_accounts(command, monkeypatch):
+    site = Site(max_accounts=500, account_type=int(AccountType.MARGIN))
+    names = (f"C{number:09}" for number in range(500))
+
+    def sign_up():
+        name = next(names)
+        assert site.sign_up(name, name.encode().ljust(16)) == ""
+        return name
+
+    holders = tuple((sign_up(), "AAPL", 10, 1_000_0000) for _ in range(6))
+    site.act("ann", Kind.ADJUST_POSITIONS, holders)
+    monkeypatch.setattr(work, "UNITS_TOGETHER", 60)
+    site.act("ann", *command)
+    meanwhile = []
+    while site.replica.service.continuation():
+        meanwhile.append(sign_up())
+        for _ in range(3):
+            site.do(Kind.CONTINUE_WORK)
+    assert meanwhile
+    site.replica.service._machine.check_invariants()
+    accounts = [site.state.ledger.accounts[name] for name in meanwhile]
+    assert {(each.cash, each.equity, each.equity_before) for each in accounts} == {(CASH,) * 3}

@@ -23,15 +23,18 @@ const entrance = new Store({ form: "login", secret: "", options: /** @type {Opti
 /** @param {string} form */
 const show = (form, secret = "") => entrance.set({ form, secret });
 
-/** A token leaves the address bar at once, so that neither the history nor a shared URL has it. */
-function takeLink() {
-  const [, kind, secret] = LINK.exec(location.hash) ?? [];
+/**
+ * A token leaves the address bar at once, so that neither the history nor a shared URL has it.
+ * @param {string} url
+ */
+function takeLink(url) {
+  const [, kind, secret] = LINK.exec(new URL(url).hash) ?? [];
   if (!kind) return;
   history.replaceState(null, "", location.pathname);
   show(kind === "invitation" ? "signup" : kind, secret);
 }
-takeLink();
-addEventListener("hashchange", takeLink);
+takeLink(location.href);
+addEventListener("hashchange", (event) => takeLink(event.newURL));
 
 function useOptions() {
   useEffect(() => void request("GET", "/v1/signup").then((options) => entrance.set({ options }), () => {}), []);
