@@ -174,6 +174,9 @@ class Store:
         """See oms.compiled.sweep_in_core."""
 
     def add_session(self, session: Any, /) -> int: ...
+    def remove_session(self, session: int, /) -> None:
+        """Free a session without names and orders. It gets its number again if it returns."""
+
     def add_book(self, listing: Any, /) -> int: ...
     def compact(self) -> None:
         """Make all orders compact that a record can hold and Python does not."""

@@ -100,7 +100,12 @@ class ExchangeStateMachine:
         self._set_time(now_ns)
         if self.state.debts.of_firms:
             self.state.debts.count(len(commands := list(commands)))
-        return self._carry_out(commands, first_event_seq)
+        customers = self.state.customers
+        customers.wakes = True
+        try:
+            return self._carry_out(commands, first_event_seq)
+        finally:
+            customers.wakes = False
 
     def apply_packed(
         self, commands: bytes, now_ns: int, first_event_seq: int, events: PackedEvents
@@ -113,13 +118,17 @@ class ExchangeStateMachine:
         if state.debts.of_firms:
             state.debts.count(count_of(commands))
         version = state.rules.version
-        if state.store is None or not SHARED_RULES_VERSION <= version <= native.core.RULES_VERSION:
-            unpacked = unpack(commands)
-            self.python_commands += len(unpacked)
-            events.extend(self._carry_out(unpacked, first_event_seq))
-            return
-        calls = self._carry_out_packed, self._serve_packed, self._finish
-        state.store.apply(state, commands, events, first_event_seq, core_bounds(state), calls)
+        store, state.customers.wakes = state.store, True
+        try:
+            if store is None or not SHARED_RULES_VERSION <= version <= native.core.RULES_VERSION:
+                unpacked = unpack(commands)
+                self.python_commands += len(unpacked)
+                events.extend(self._carry_out(unpacked, first_event_seq))
+            else:
+                calls = self._carry_out_packed, self._serve_packed, self._finish
+                store.apply(state, commands, events, first_event_seq, core_bounds(state), calls)
+        finally:
+            state.customers.wakes = False
 
     def _carry_out_packed(self, events: PackedEvents, event_seq: int, command: bytes) -> None:
         self.python_commands += 1

@@ -300,5 +300,6 @@ class ExchangeService(Service):
         return (SetShortDisks(CommandKind.SET_SHORT_DISKS, nodes),)
 
     def may_take_long(self) -> bool:
-        has_many_holders = len(self.state.accounts) > _MANY_ACCOUNTS
+        ledger = self.state.ledger
+        has_many_holders = len(ledger.roster if ledger else self.state.accounts) > _MANY_ACCOUNTS
         return has_many_holders or self._machine.most_orders_of_an_instrument() > _MANY_ORDERS

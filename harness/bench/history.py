@@ -23,6 +23,7 @@ from cluster.snapshots.node_storage import NodeFolders, NodeStorage
 from cluster.storage.disk import RealDisk
 from cluster.storage.marker import write_marker
 from exchange.config import file as configuration
+from exchange.config.file import Config
 from exchange.config.settings import feed_settings, node_settings
 from exchange.service.replicated import ExchangeService
 from harness.bench.flow import MIDDLE_PRICE, QUANTITY, priced
@@ -106,11 +107,12 @@ class OrderFlow:
         return EnterOrder(CommandKind.ENTER_ORDER, *head, *DAY_LIMIT, QUANTITY, price)
 
 
-class _Log:
+class Log:
     """Appends entries to a node's journal, and lets the node's other files follow."""
 
     def __init__(self, storage: NodeStorage, sink: ItchPublisher, node_id: int) -> None:
         self.last_index = 1
+        self.service = storage.replica.service
         self._storage = storage
         self._sink = sink
         self._next_number = 1
@@ -162,16 +164,32 @@ def write_history(
     it, `per_entry` of them together. The snapshot also has the `names` of closed orders, and
     `special_percent` of its open ones are icebergs, hidden or stop orders. The last session of the
     configuration takes no part, and has used no name."""
-    gc.disable()  # nothing here is garbage before the process ends
     config = configuration.load(config_file)
-    first, *others = (node_settings(config, node_id) for node_id in config.node_ids)
-    sink = ItchPublisher(feed_settings(config, first.node_id))
     flow = OrderFlow(
         [item.comp_id for item in config.fix_sessions][:-1],
         [item.symbol for item in config.instruments],
         special_percent,
     )
-    history = asyncio.run(_write(first, sink, flow, (open_orders, names, commands), per_entry))
+
+    def before(log: Log) -> None:
+        log.append_commands(open_orders, per_entry, flow.resting, is_applied=True)
+        log.append_commands(names, per_entry, flow.passing, is_applied=True)
+
+    def after(log: Log) -> None:
+        log.append_commands(commands, per_entry, flow.mixed, is_applied=False)
+
+    return write_folders(config, before, after)
+
+
+def write_folders(
+    config: Config, before: Callable[[Log], None], after: Callable[[Log], None] | None = None
+) -> History:
+    """Make the folders of all nodes of a new exchange, which has one snapshot. The two functions
+    write the log before and after it."""
+    gc.disable()  # nothing here is garbage before the process ends
+    first, *others = (node_settings(config, node_id) for node_id in config.node_ids)
+    sink = ItchPublisher(feed_settings(config, first.node_id))
+    history = asyncio.run(_write(first, sink, before, after))
     for settings in (first, *others):
         if settings is not first:
             shutil.copytree(first.data_dir, settings.data_dir)
@@ -182,11 +200,9 @@ def write_history(
 async def _write(
     settings: NodeSettings,
     sink: ItchPublisher,
-    flow: OrderFlow,
-    counts: tuple[int, int, int],
-    per_entry: int,
+    before: Callable[[Log], None],
+    after: Callable[[Log], None] | None,
 ) -> History:
-    open_orders, names, commands = counts
     folders = NodeFolders(settings.data_dir, {SINK_NAME: sink.day_files()[0]})
     storage = NodeStorage(
         ExchangeService, RealDisk(), folders, segment_bytes=settings.segment_bytes
@@ -194,14 +210,13 @@ async def _write(
     sink.restore(None)
     await sink.start()
     try:
-        log = _Log(storage, sink, settings.node_id)
-        own = pack_commands([*settings.first_commands])
+        log = Log(storage, sink, settings.node_id)
+        own = pack_commands([*log.service.first_commands(settings.first_commands, time.time_ns())])
         log.append(ClientFrame("", 0, 0, own), is_applied=True)
         while (following := storage.replica.service.continuation()) is not None:  # the opening
             log.append(ClientFrame("", 0, 0, pack_commands([following])), is_applied=True)
         log.append(opening_frame(CLIENT, _INCARNATION, 1), is_applied=True)
-        log.append_commands(open_orders, per_entry, flow.resting, is_applied=True)
-        log.append_commands(names, per_entry, flow.passing, is_applied=True)
+        before(log)
         log.flush()
         index, event_seq = log.last_index, storage.replica.next_event_seq - 1
         derived = {SINK_NAME: sink.snapshot()}
@@ -210,7 +225,8 @@ async def _write(
         storage.snapshots.publish(index)
         while storage.journal.trim(log.last_index):
             pass
-        log.append_commands(commands, per_entry, flow.mixed, is_applied=False)
+        if after is not None:
+            after(log)
         log.flush()
         return History(index, size, log.last_index, event_seq)
     finally:

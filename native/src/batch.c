@@ -148,14 +148,16 @@ static bool carry_out(Run *run, const Command *command)
 {
     Start start = {run->events->count, run->last_match};
     Way way = AT_ONCE;
-    Outcome outcome = command->kind == FOR_PYTHON || !run->fits ? LEFT_TO_PYTHON
-                      : run->some_wait ? queue_if_needed(run, command, &way)
-                                       : handle(run, command);
+    /* The session may have become idle since the command was read. */
+    bool is_ours = command->kind != FOR_PYTHON && run->store->sessions[command->session]->object;
+    Outcome outcome = !is_ours || !run->fits ? LEFT_TO_PYTHON
+                      : run->some_wait       ? queue_if_needed(run, command, &way)
+                                             : handle(run, command);
     if (outcome == DONE || outcome == UNSETTLED)
         return finish(run, command, start, outcome, way);
-    if (outcome == LEFT_TO_PYTHON && !CALL_PYTHON(run, carry_out, "OKy#", run->events,
-                                                  next_event_seq(run), command->bytes.at,
-                                                  (Py_ssize_t)command->bytes.size))
+    if (outcome == LEFT_TO_PYTHON &&
+        !CALL_PYTHON(run, carry_out, "OKy#", run->events, next_event_seq(run), command->bytes.at,
+                     (Py_ssize_t)command->bytes.size))
         return false;
     return outcome != RAISED && serve(run);
 }

@@ -140,7 +140,7 @@ static bool read_fields(const Store *store, Reader *reader, Command *command)
     command->kind = (int)kind;
     command->is_numbered = kind >= ENTER_NUMBERED_ORDER;
     command->session = read_known(&store->session_names, reader);
-    if (reader->failed)
+    if (reader->failed || store->sessions[command->session]->object == NULL)
         return false;
     command->book = NO_BOOK;
     command->group_id = 0;

@@ -87,7 +87,7 @@
     X(SelfTradeGroups, is_known) X(SelfTradeGroups, _sizes)                                        \
     X(Session, account) X(Session, cancel_on_disconnect) X(Session, guard) X(Session, is_open)     \
     X(Session, last_msg_seq_num) X(Session, last_numbers) X(Session, name)                         \
-    X(Session, is_short_of_disk)                                                                   \
+    X(Session, is_short_of_disk) X(Session, place)                                                 \
     X(Session, order_entry_enabled) X(Session, statuses) X(Session, takes_orders)                  \
     X(SessionGuard, account) X(SessionGuard, free_ns) X(SessionGuard, last_order)                  \
     X(SessionGuard, repeated_ns) X(SessionGuard, repeats) X(SessionGuard, ledger)                  \

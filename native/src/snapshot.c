@@ -155,7 +155,9 @@ static void write_row(const Store *store, uint32_t slot, Buffer *buffer)
     const Record *order = record_at(store, slot);
     Text name = name_of(&store->sessions[order->session]->names, order->name);
     uint8_t *at = write_array(room_for(buffer, LONGEST_ROW + name.size), ROW_FIELDS);
-    at = write_bin(write_unsigned(at, order->session), name);
+    bool fits = true;
+    wide place = NUMBER(store->sessions[order->session]->object, Session, place);
+    at = write_bin(write_unsigned(at, (uint64_t)place), name);
     const int64_t fields[] = {
         order->order_id,
         (int64_t)order->reference - (int64_t)order->order_id,
@@ -306,7 +308,8 @@ static bool read_row(const Store *store, Reader *reader, uint64_t last_reference
     }
     int side = order->side;
     return !reader->failed && order_id > 0 && order->session < store->session_names.count &&
-           order->book < store->symbols.count && !row->cum_value == !order->cum_qty &&
+           store->sessions[order->session]->object && order->book < store->symbols.count &&
+           !row->cum_value == !order->cum_qty &&
            (side == BUY || side == SELL || side == SELL_SHORT || side == SELL_SHORT_EXEMPT) &&
            (order->order_type == PEGGED) == (row->special.terms.peg != 0);
 }

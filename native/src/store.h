@@ -87,7 +87,7 @@ typedef struct __attribute__((packed)) {
 } OpenOrder;
 
 typedef struct {
-    PyObject *object;     /* the Session */
+    PyObject *object;     /* the Session; NULL after `remove_session` */
     PyObject *keepers[2]; /* of the two texts */
     Text name, account;
     Names names;

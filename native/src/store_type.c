@@ -41,14 +41,17 @@ static bool as_order(PyObject *argument)
         uint64_t number;                                                                           \
         if (!has_arguments(count, 1 + arguments) || !as_number(args[0], below, &number))           \
             return NULL;                                                                           \
-        return function##_body(store, (uint32_t)number, found, args + 1);                          \
+        Type *subject = found;                                                                     \
+        if (subject == NULL)                                                                       \
+            return BROKEN("session %u is removed", (uint32_t)number);                              \
+        return function##_body(store, (uint32_t)number, subject, args + 1);                        \
     }                                                                                              \
     static PyObject *function##_body(Store *store UNUSED, uint32_t number UNUSED,                  \
                                      Type *name UNUSED, PyObject *const *args UNUSED)
 #define UNUSED __attribute__((unused))
 #define OF_SESSION(function, arguments)                                                            \
     METHOD_OF(function, arguments, store->session_names.count, SessionOrders, session,             \
-              store->sessions[number])
+              store->sessions[number]->object ? store->sessions[number] : NULL)
 #define OF_POOL(function, arguments)                                                               \
     METHOD_OF(function, arguments, 2 * store->symbols.count, Pool, pool,                           \
               &store->books[number / 2]->pools[number % 2])
@@ -96,13 +99,40 @@ static PyObject *add_session(Store *store, PyObject *object)
         !copy_text(FIELD(FIELD(object, Session, account), Account, account), &session.account,
                    &session.keepers[1]))
         return NULL;
-    if (names_find(&store->session_names, session.name, name_hash(session.name)) != NO_ENTRY)
+    Names *known = &store->session_names;
+    uint32_t entry = names_find(known, session.name, name_hash(session.name));
+    size_t number = entry == NO_ENTRY ? known->count : *target_of(known, entry);
+    if (entry != NO_ENTRY && store->sessions[number]->object)
         return BROKEN("session %R is there already", FIELD(object, Session, name));
     session.object = Py_NewRef(object);
-    RESERVE(store->sessions, store->sessions_room, store->session_names.count + 1);
-    store->sessions[store->session_names.count] =
-        memcpy(allocated(malloc(sizeof session)), &session, sizeof session);
-    return enlist(&store->session_names, session.name);
+    RESERVE(store->sessions, store->sessions_room, number + 1);
+    store->sessions[number] = memcpy(allocated(malloc(sizeof session)), &session, sizeof session);
+    return entry == NO_ENTRY ? enlist(known, session.name) : new_unsigned(number);
+}
+
+/* Stands for all removed sessions, whose names keep their numbers. */
+static SessionOrders removed_session;
+
+static void free_session(SessionOrders *session)
+{
+    if (session == &removed_session)
+        return;
+    Py_DECREF(session->object);
+    Py_DECREF(session->keepers[0]);
+    Py_DECREF(session->keepers[1]);
+    names_free(&session->names);
+    free(session->open);
+    free(session->closed);
+    free(session);
+}
+
+OF_SESSION(remove_session, 0)
+{
+    if (session->names.count || session->open_count || session->closed_first < session->closed_used)
+        return BROKEN("session %u has names or orders", number);
+    store->sessions[number] = &removed_session;
+    free_session(session);
+    Py_RETURN_NONE;
 }
 
 static PyObject *add_book(Store *store, PyObject *object)
@@ -840,16 +870,8 @@ static int store_clear(Store *self)
     memset((char *)self + sizeof(PyObject), 0, sizeof(Store) - sizeof(PyObject));
     for (size_t i = 0; i < store.materialized_count; i++)
         Py_DECREF(store.materialized[i].order);
-    for (size_t i = 0; i < store.session_names.count; i++) {
-        SessionOrders *session = store.sessions[i];
-        Py_DECREF(session->object);
-        Py_DECREF(session->keepers[0]);
-        Py_DECREF(session->keepers[1]);
-        names_free(&session->names);
-        free(session->open);
-        free(session->closed);
-        free(session);
-    }
+    for (size_t i = 0; i < store.session_names.count; i++)
+        free_session(store.sessions[i]);
     for (size_t i = 0; i < store.symbols.count; i++) {
         Book *book = store.books[i];
         Py_DECREF(book->object);
@@ -880,10 +902,7 @@ static void store_dealloc(Store *store)
     Py_TYPE(store)->tp_free(store);
 }
 
-#define FAST(function)                                                                             \
-    {                                                                                              \
-#function, METHOD(function), METH_FASTCALL, NULL                                           \
-    }
+#define FAST(function) {#function, METHOD(function), METH_FASTCALL, NULL}
 
 // clang-format off
 PyTypeObject StoreType = {
@@ -898,7 +917,7 @@ PyTypeObject StoreType = {
     .tp_methods = (PyMethodDef[]){
         {"apply", METHOD(store_apply), METH_VARARGS, NULL},
         {"sweep", METHOD(store_sweep), METH_VARARGS, NULL},
-        {"add_session", METHOD(add_session), METH_O, NULL},
+        {"add_session", METHOD(add_session), METH_O, NULL}, FAST(remove_session),
         {"add_book", METHOD(add_book), METH_O, NULL},
         {"free_some_names", METHOD(free_some_names), METH_NOARGS, NULL},
         {"compact", METHOD(compact), METH_NOARGS, NULL},

@@ -253,6 +253,14 @@ class AccountState(DaySums):
         if (most_long, most_short) == (self.most_long, self.most_short):
             del self.split_limits[symbol]
 
+    def split_share_limits(self, symbol: str, new_shares: int, old_shares: int) -> None:
+        """Let the limits on a position follow a split."""
+        limits = (
+            each if each == HIGHEST_VALUE else min(each * new_shares // old_shares, HIGHEST_VALUE)
+            for each in self.share_limits(symbol)
+        )
+        self.set_share_limits(symbol, *limits)
+
     def set_type(self, account_type: int) -> None:
         self.account_type = account_type
         self._choose_measures()
@@ -711,7 +719,7 @@ class Ledger:
     firms: dict[str, DaySums] = field(default_factory=dict)
     accounts: dict[str, AccountState] = field(default_factory=dict)
     accounts_of: dict[str, list[AccountState]] = field(default_factory=dict)
-    """An index by firm, in the order of definition."""
+    """An index by firm, in the order of `roster`."""
     frozen: dict[tuple[str, str], tuple[int, int]] = field(default_factory=dict)
     """By account and symbol: the end of a market maker's block, and the Status that follows it."""
     touched: list[AccountState] = field(default_factory=list)
@@ -722,7 +730,8 @@ class Ledger:
     margin_rules: MarginRules = ONE_RATE
     with_own_margin: set[str] = field(default_factory=set)  # an index of accounts
     calls: Calls = field(default_factory=Calls)
-    roster: list[AccountState] = field(default_factory=list)  # in the order of definition
+    roster: list[AccountState] = field(default_factory=list)
+    """The order of sweeps. It is that of definition, until a customer becomes idle."""
     sweep: Sweep | None = None
     stepped_date: int = 0  # the last date whose close has allowed the credit values a step
     has_cycles: bool = False
@@ -731,18 +740,38 @@ class Ledger:
     """The instruments for which the current command has called `keep_terms`."""
 
     def add_account(self, name: str, firm_name: str, account_type: int, cash: int) -> None:
-        firm = self.firm_named(firm_name)
+        self.enter(self.new_account(name, self.firm_named(firm_name), account_type, cash))
+
+    def new_account(self, name: str, firm: DaySums, account_type: int, cash: int) -> AccountState:
+        """An account that is not in the ledger yet. It has the next number."""
         account = AccountState(
             int(Scope.ACCOUNT), name, firm=firm, touched=self.touched, fees=self.fees
         )
         account.tariff = self.fees.tariff_of(name)
         account.number = len(self.roster)
-        self.roster.append(account)
         account.set_type(account_type)
         account.pay(cash)
         account.note_loss_limit()
-        self.accounts[name] = account
-        self.accounts_of.setdefault(firm_name, []).append(account)
+        return account
+
+    def enter(self, account: AccountState) -> None:
+        """Add the result of `new_account`."""
+        self.roster.append(account)
+        self.accounts[account.name], self.firms[account.firm.name] = account, account.firm
+        self.accounts_of.setdefault(account.firm.name, []).append(account)
+
+    def remove(self, account: AccountState) -> None:
+        """Take out an account without shares and orders. The last one gets its number."""
+        while account.positions:  # they would be a cycle, which a node never collects
+            del account.positions.popitem()[1].security.positions[account.name]
+        del self.accounts[account.name]
+        members = self.accounts_of[account.firm.name]
+        del members[bisect_left(members, account.number, key=number_of)]
+        last = self.roster.pop()
+        if last is not account:
+            self.roster[account.number], last.number = last, account.number
+            members = self.accounts_of[last.firm.name]
+            insort(members, members.pop(), key=number_of)
 
     def firm_named(self, name: str) -> DaySums:
         """The sums of a firm, created if necessary. They stay when its last account leaves."""
@@ -773,9 +802,9 @@ class Ledger:
     def set_limits(self, scope: int, name: str, setter: int, limits: Limits) -> None:
         """Set the limits of an existing firm or account. The lowest of all setters apply.
         For a firm, `watch_losses` must follow."""
+        sums = self.sums_of(scope)[name]
         by_setter = self.limits.setdefault((scope, name), {})
         by_setter[setter] = limits
-        sums = self.sums_of(scope)[name]
         sums.set_limits(lowest(by_setter.values()))
         if isinstance(sums, AccountState):
             sums.note_loss_limit()
@@ -889,7 +918,7 @@ class Ledger:
     def positions(self) -> Iterator[Position]:
         """All non-empty positions, by account, then by instrument in listing order."""
         places = {symbol: place for place, symbol in enumerate(self.securities)}
-        for account in self.accounts.values():
+        for account in self.roster:
             held = [each for each in account.positions.values() if not each.is_empty]
             if len(held) > 1:
                 held.sort(key=lambda position: places[position.security.symbol])

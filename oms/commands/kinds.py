@@ -12,10 +12,14 @@ from typing import (
 Command: TypeAlias = tuple[Any, ...]
 """Any named tuple of this package, or the equivalent plain tuple from the log."""
 
+_SEQUENCES: Final = list, tuple
+
 
 def as_tuples(value: Any) -> Any:
     """Convert the lists that a codec has produced back to tuples, at any depth."""
-    return tuple(map(as_tuples, value)) if isinstance(value, list | tuple) else value
+    if not isinstance(value, _SEQUENCES):
+        return value
+    return tuple([as_tuples(each) if isinstance(each, _SEQUENCES) else each for each in value])
 
 
 class CommandKind(IntEnum):

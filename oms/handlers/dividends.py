@@ -5,6 +5,7 @@ from __future__ import annotations
 
 from dataclasses import replace
 from functools import partial
+from itertools import islice
 from typing import Final
 
 from oms.accounts.entitlements import CASH_PER_UNIT, ActionKind, ActionPrices, ActionTerms, payout
@@ -157,14 +158,14 @@ def check_correction(state: ExchangeState, command: Command) -> None:
 def survey_differences(
     state: ExchangeState, command: Command, findings: Findings, room: int
 ) -> tuple[Findings, int, bool]:
-    """The findings are the next account, the holders so far, and the sum of their differences."""
-    (old, new), roster = old_and_new(state, command), ledger_of(state).roster
+    """The findings are the next holder, the holders so far, and the sum of their differences."""
+    (old, new), accounts = old_and_new(state, command), ledger_of(state).accounts
     first, positions, paid = map(int, findings or (0, 0, 0))
-    end = min(first + max(room // _ACCOUNT_UNITS, 1), len(roster))
-    for account in roster[first:end]:
-        if shares := old.shares.get(account.name):
+    end = min(first + max(room // _ACCOUNT_UNITS, 1), len(old.shares))
+    for name, shares in islice(old.shares.items(), first, end):
+        if shares and name in accounts:  # which wakes an idle customer for the sweep
             positions, paid = positions + 1, paid + difference_for(shares, old.cash, new.cash)
-    return (end, positions, stored(paid)), _ACCOUNT_UNITS * (end - first), end == len(roster)
+    return (end, positions, stored(paid)), _ACCOUNT_UNITS * (end - first), end == len(old.shares)
 
 
 def correct_dividend(state: ExchangeState, command: Command) -> list[Event]:

@@ -16,6 +16,7 @@ from oms.handlers.users import add_user
 from oms.state.exchange_state import ExchangeState
 from oms.state.signups import DIGEST_BYTES, SignupMode, SignupRefusal
 from oms.state.users import web_session
+from oms.state.waking import add_customer
 from oms.trading.payments import refusal_by_total
 
 CUSTOMER_NAME: Final = re.compile("C[0-9A-Z]{9}")
@@ -79,6 +80,8 @@ def sign_up(state: ExchangeState, command: Command) -> list[Event]:
     events = [] if team else _open_account(state, name)
     trader = user, team or name, int(UserRole.TRADER), (password, "", b"")
     (kind, owner, _, *rest), *sessions = add_user(state, (CommandKind.ADD_USER, *trader))
+    if not team:
+        add_customer(state, name)
     return [*events, *sessions, (kind, owner, attempt_id, *rest)]
 
 

@@ -23,7 +23,7 @@ from oms.operators.settings import (
 )
 from oms.state.exchange_state import ExchangeState
 from oms.state.kyc import ENDED_STATES, FINAL_STATES
-from oms.state.steps import Steps, Stepwise, mapped
+from oms.state.steps import Steps, Stepwise, found_in
 
 ACCOUNTS_PER_PAGE: Final = 500
 
@@ -140,13 +140,11 @@ def kyc_page(state: ExchangeState, wanted: str, first: int) -> Steps[dict[str, A
     """The rules, and a page of the accounts in definition order. `wanted` has the names of their
     states, with blanks between them."""
     states = [each for each in KycState if each.name in wanted.split()]
-    names = yield from mapped(
-        lambda name: name if state.kyc.of(name).state in states else "", state.accounts
-    )
-    found, last = [*filter(None, names)], state.kyc_findings.last_by_account()
+    found = yield from found_in(state.accounts, lambda one: state.kyc.of(one[0]).state in states)
+    some, last = found[first : first + ACCOUNTS_PER_PAGE], state.kyc_findings.last_by_account()
     return {
         "required": state.kyc.is_required,
         "provider": state.kyc.has_provider,
         "total": len(found),
-        "kyc": [_row(state, name, last) for name in found[first : first + ACCOUNTS_PER_PAGE]],
+        "kyc": [_row(state, each.account, last) for each in some],
     }

@@ -27,13 +27,12 @@ from oms.price import BASIS_POINTS
 from oms.queries.margin import payout_facts, rate_facts
 from oms.state.exchange_state import ExchangeState
 from oms.state.reference_data import Account, Instrument
-from oms.state.steps import Steps, Stepwise, mapped
+from oms.state.steps import Steps, Stepwise, found_in, mapped
 from oms.trading.account_checks import available_to_buy
 from oms.trading.payouts import are_payouts_blocked
 
 ACCOUNTS_PER_PAGE: Final = 500
 FOUND_PER_PAGE: Final = 100
-_NAMES_PER_STEP: Final = 1_000
 INSTRUMENTS_PER_PAGE: Final = 500
 POSITIONS_PER_PAGE: Final = 1_000
 DELIVERIES_PER_PAGE: Final = 2_500
@@ -47,11 +46,12 @@ CONFIDENTIAL_FIELDS: Final = {
 """Of the rows and the facts of an account."""
 
 
-def accounts_page(state: ExchangeState, first: int) -> dict[str, Any]:
+@Stepwise
+def accounts_page(state: ExchangeState, first: int) -> Steps[dict[str, Any]]:
     """A page of accounts from index `first`, in definition order, and their total number. Without a
     ledger it has only names, firms and statuses."""
-    accounts = islice(state.accounts.values(), first, first + ACCOUNTS_PER_PAGE)
-    rows = [account_row(state, account) for account in accounts]
+    accounts = islice(state.accounts.values_from(first), ACCOUNTS_PER_PAGE)
+    rows = yield from mapped(partial(account_row, state), accounts, 20)
     return {"is_counted": state.ledger is not None, "total": len(state.accounts), "accounts": rows}
 
 
@@ -60,13 +60,16 @@ def found_accounts(state: ExchangeState, text: str, first: int) -> Steps[dict[st
     """A page of the accounts whose name or firm contains a text, in any case. The account with
     exactly this name comes first. `found` is the number of all that fit."""
     wanted = text.upper()
+    exact = state.accounts.get(text) or state.accounts.get(wanted)
+    name = "" if exact is None else exact.account
 
-    def fits(each: Account) -> Account | None:
-        return each if wanted in each.account.upper() or wanted in each.firm.upper() else None
+    def fits(each: Account) -> bool:
+        is_found = wanted in each.account.upper() or wanted in each.firm.upper()
+        return is_found and each.account != name
 
-    found = [*filter(None, (yield from mapped(fits, state.accounts.values(), _NAMES_PER_STEP)))]
-    if (exact := state.accounts.get(text) or state.accounts.get(wanted)) is not None:
-        found = [exact, *(each for each in found if each is not exact)]
+    found = yield from found_in(state.accounts, fits)
+    if exact is not None:
+        found.insert(0, exact)
     rows = yield from mapped(partial(account_row, state), found[first : first + FOUND_PER_PAGE], 20)
     counts = {"total": len(state.accounts), "found": len(found)}
     return {"is_counted": state.ledger is not None, **counts, "accounts": rows}
@@ -271,7 +274,7 @@ def near_limits(state: ExchangeState, first: int) -> dict[str, Any]:
     last = first + ACCOUNTS_LOOKED_AT
     near = [
         {"scope": Scope(sums.scope).name.lower(), "name": sums.name, **most_used}
-        for sums in islice(chain(ledger.firms.values(), ledger.accounts.values()), first, last)
+        for sums in islice(chain(ledger.firms.values(), ledger.roster), first, last)
         if (most_used := _most_used(sums)) is not None
     ]
     is_more = last < len(ledger.firms) + len(ledger.accounts)

@@ -35,9 +35,9 @@ def fee_accounts_page(state: ExchangeState, first: int) -> dict[str, Any]:
     ledger = state.ledger
     if ledger is None:
         return {"total": 0, "fee_accounts": []}
-    accounts = islice(ledger.accounts.values(), first, first + ACCOUNTS_PER_PAGE)
-    rows = [_account_row(ledger.fees, account) for account in accounts]
-    return {"total": len(ledger.accounts), "fee_accounts": rows}
+    accounts = islice(state.accounts.values_from(first), ACCOUNTS_PER_PAGE)
+    rows = [_account_row(ledger.fees, ledger.accounts[each.account]) for each in accounts]
+    return {"total": len(state.accounts), "fee_accounts": rows}
 
 
 def _rates(schedule: Schedule) -> list[dict[str, Any]]:

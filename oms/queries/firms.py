@@ -12,6 +12,7 @@ from oms.accounts.sums import DaySums
 from oms.events.users import TO_WEB_GATEWAYS
 from oms.queries.accounts import account_row
 from oms.state.exchange_state import ExchangeState
+from oms.state.waking import if_awake
 from oms.trading.margin_calls import call_facts
 
 ACCOUNTS_PER_PAGE: Final = 100
@@ -48,10 +49,12 @@ def _totals(state: ExchangeState, firm: str, after: str) -> dict[str, Any]:
     names, ledger = state.accounts_of.get(firm, []), state.ledger
     first = bisect_right(names, after)
     some = [] if ledger is None else names[first : first + ACCOUNTS_ADDED_UP]
-    accounts = [] if ledger is None else [ledger.accounts[name] for name in some]
+    awake = {} if ledger is None else ledger.accounts
+    accounts = [*filter(None, (if_awake(awake, name) for name in some))]
+    idle_cash = sum(each.cash for each in map(state.customers.idle, some) if each is not None)
     return {
-        "cash": clamped(sum(each.cash for each in accounts)),
-        "equity": clamped(sum(each.equity for each in accounts)),
+        "cash": clamped(idle_cash + sum(each.cash for each in accounts)),
+        "equity": clamped(idle_cash + sum(each.equity for each in accounts)),
         "day_result": clamped(sum(each.equity - each.equity_before for each in accounts)),
         "calls": sum(each.is_called for each in accounts),
         "next": some[-1] if some and first + len(some) < len(names) else "",

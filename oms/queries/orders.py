@@ -6,6 +6,7 @@ Those that grow with the exchange run in steps (oms.state.steps), between which 
 from __future__ import annotations
 
 from collections.abc import Container, Iterable, Sequence
+from functools import partial
 from typing import Any, Final
 
 from oms.accounts.limits import Status
@@ -14,6 +15,8 @@ from oms.state.exchange_state import ExchangeState
 from oms.state.order_state import Order
 from oms.state.sessions import Session
 from oms.state.steps import Steps, Stepwise, mapped
+from oms.state.users import web_session
+from oms.state.waking import if_awake
 from oms.trading.reports import order_listed_to
 
 ORDERS_PER_PAGE: Final = 2_000
@@ -98,13 +101,24 @@ def selected_sessions(
     """The names of the sessions that fit, or none if nothing narrows them. Raises ValueError for an
     unknown name."""
     sessions = yield from _selected(state, firm, account, session, symbol)
-    return [each.name for each in sessions] if firm or account or session else []
+    if not (firm or account or session):
+        return []
+    names = [each.name for each in sessions]
+    if firm and not (account or session) and state.customers.accounts:
+        idle = partial(_idle_session, state)
+        names += filter(None, (yield from mapped(idle, state.accounts_of.get(firm, ()))))
+    return names
+
+
+def _idle_session(state: ExchangeState, account: str) -> str:
+    is_idle = account in state.customers.accounts and not if_awake(state.sessions_of, account)
+    return web_session(account) if is_idle else ""
 
 
 def _selected(
     state: ExchangeState, firm: str, account: str, session: str, symbol: str
 ) -> Steps[Sequence[Session]]:
-    """In the order of their definition."""
+    """In the order of their definition. An idle one is among them only if it is named."""
     asked = {"firm": firm, "account": account, "session": session, "instrument": symbol}
     for what, name in asked.items():
         if name:
@@ -112,10 +126,10 @@ def _selected(
     if not (firm or account or session):
         return state.session_list.copy()
     names: Iterable[str] = [session]
-    if not session:
-        accounts = [account] if account else state.accounts_of[firm]
-        lists = yield from mapped(lambda name: state.sessions_of.get(name, ()), accounts)
-        names = (name for each in lists for name in each)
+    if account and not session:
+        names = state.sessions_of.get(account, ())
+    elif not session:
+        names = [each.name for each in state.session_list if each.account.firm == firm]
     found = yield from mapped(state.sessions.__getitem__, names)
     fitting = (
         each

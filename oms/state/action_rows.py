@@ -30,7 +30,8 @@ def action_rows(state: ExchangeState) -> Iterator[tuple[Any, ...]]:
         yield "ended", symbol
     for whose, match_number in recent.exercised.items():
         yield "exercised", *whose, match_number
-    for name, account in () if state.ledger is None else state.ledger.accounts.items():
+    for account in () if state.ledger is None else state.ledger.roster:
+        name = account.name
         for symbol, limits in account.split_limits.items():
             yield "limits", name, symbol, *limits
         for symbol in sorted(account.positions):

@@ -4,7 +4,10 @@ payouts."""
 from __future__ import annotations
 
 from collections.abc import Iterable, Iterator, Sequence
+from sys import intern
 from typing import Any, Final, NamedTuple
+
+from oms.state.big_dict import BigDict
 
 REVERSIBLE_KEPT = 10_000
 """The latest bookings by operators that can be reversed."""
@@ -44,15 +47,16 @@ class Bookings:
         self.last_number: int = head[0]
         self.is_opened: bool = head[1]
         self.closing_date: int = head[2]
-        self.blocks: dict[str, str] = {}
+        blocks: dict[str, str] = {}
         self.reversible: dict[int, Reversible] = {}
         for row in rows:
             if len(row) == _BLOCK_FIELDS:
-                self.blocks[row[0]] = row[1]
+                blocks[row[0]] = intern(row[1])  # all customers have the same note
             else:
                 booking = Reversible(*row)
                 shares, cost = booking.holding
                 self.reversible[booking.number] = booking._replace(holding=(shares, cost))
+        self.blocks = BigDict(blocks.items())
 
     def remember(self, booking: Reversible) -> None:
         """Keep a booking, and forget the oldest one beyond the bound."""

@@ -28,6 +28,8 @@ if TYPE_CHECKING:
 
 _PIECE: Final = 256
 """Names or order_ids fetched at a time."""
+_NO_NAMES: Final = Names()
+"""Saves a new session the 256 dictionaries that it would drop at once."""
 
 
 class CompactNames(Names):
@@ -202,12 +204,15 @@ class CompactSession(Session):
     __slots__ = ("_number", "_store")
 
     def __init__(self, name: str, account: Account, store: Store) -> None:
-        super().__init__(name, account)
+        super().__init__(name, account, names=_NO_NAMES)
         self._store = store
         self._number = store.add_session(self)
         self.names = CompactNames(store, self._number)
         self.open_orders = CompactOpenOrders(store, self._number)
         self.closed_orders = CompactClosedOrders(store, self._number)
+
+    def release(self) -> None:
+        self._store.remove_session(self._number)
 
     def begin_day(self) -> Names:
         self._store.next_day(self._number)

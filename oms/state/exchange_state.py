@@ -6,7 +6,7 @@ from bisect import bisect_left, insort
 from collections import defaultdict, deque
 from collections.abc import Iterable, Mapping, Sequence
 from dataclasses import dataclass, field
-from itertools import islice
+from itertools import filterfalse, islice
 from typing import TYPE_CHECKING, Final
 
 import native
@@ -29,6 +29,7 @@ from oms.state.adjustments import Adjustments
 from oms.state.arrears import Arrears
 from oms.state.auctions import Auctions
 from oms.state.audit_trees import AuditTrees
+from oms.state.big_dict import BigDict
 from oms.state.bookings import Bookings
 from oms.state.cancels import Cancels
 from oms.state.clearing import Clearing
@@ -36,6 +37,7 @@ from oms.state.closes import Closes
 from oms.state.compact import CompactSession
 from oms.state.compact_books import CompactBook, CompactOrderSet, CompactPool
 from oms.state.competition import Competition
+from oms.state.customers import Customers
 from oms.state.dates import Dates
 from oms.state.debts import Debts
 from oms.state.dividends import Dividends
@@ -91,20 +93,16 @@ def _new_store() -> Store | None:
     return native.core.Store() if native.IS_COMPILED else None
 
 
-def _offer_for_warnings(session: Session, account: AccountState) -> None:
-    """The first session that is not removed receives the warnings of its account and firm."""
-    for sums in () if session.is_removed else (account, account.firm):
-        sums.session = sums.session or session.name
-
-
 @dataclass(slots=True, eq=False)
 class ExchangeState:
     """The state of the exchange. Two replicas are equal if the replicated fields are."""
 
     is_loaded: bool = False
-    accounts: dict[str, Account] = field(default_factory=dict)  # these three in loading order
+    accounts: BigDict[str, Account] = field(default_factory=BigDict)  # these three in loading order
     listings: dict[str, Listing] = field(default_factory=dict)
     sessions: dict[str, Session] = field(default_factory=dict)
+    """Only a lookup by name finds those of idle customers (oms.state.waking)."""
+    customers: Customers = field(default_factory=Customers)
     last_time_ns: int = 0
     last_order_reference_number: int = 0
     match_numbers: MatchNumbers = field(default_factory=MatchNumbers)
@@ -162,7 +160,7 @@ class ExchangeState:
     # Not replicated:
     rules: Rules = CURRENT_RULES  # those under which the current commands were proposed
     sessions_of: dict[str, list[str]] = field(default_factory=dict)  # an index by account
-    accounts_of: dict[str, list[str]] = field(default_factory=dict)
+    accounts_of: BigDict[str, list[str]] = field(default_factory=BigDict)
     """A sorted index by firm. A firm exists while it has accounts."""
     spellings: defaultdict[str, Spellings] = field(default_factory=lambda: defaultdict(Spellings))
     """An index of the names of each "account", "firm", "session" and "instrument"."""
@@ -189,9 +187,17 @@ class ExchangeState:
         self.spellings["firm"].add(account.firm)
         insort(self.accounts_of.setdefault(account.firm, []), account.account)
 
+    def awake_accounts(self) -> Iterable[Account]:
+        """All accounts but those of idle customers."""
+        if self.ledger is None:
+            return self.accounts.values()
+        return (self.accounts[each.name] for each in self.ledger.roster)
+
     def add_session(self, name: str, account_name: str) -> Session:
         """Define a session for an existing account."""
         account, store = self.accounts[account_name], self.store
+        if name != web_session(account_name) and account_name in self.customers.accounts:
+            self.sessions.get(web_session(account_name))  # it wakes, and stays the first
         session = Session(name, account) if store is None else CompactSession(name, account, store)
         session.is_short_of_disk = bool(self.short_disks.nodes)
         session.decide_whether_it_takes_orders()
@@ -203,6 +209,18 @@ class ExchangeState:
         self.spellings["session"].add(name)
         self.sessions_of.setdefault(account_name, []).append(name)
         return session
+
+    def remove_sessions(self, sessions: Sequence[Session]) -> None:
+        """Take out sessions that have nothing, and are the only ones of their accounts. O(the
+        sessions behind the first of them)."""
+        for session in sessions:
+            del self.sessions[session.name], self.sessions_of[session.account.account]
+            session.release()
+        first = min((each.place for each in sessions), default=len(self.session_list))
+        later = filterfalse(set(sessions).__contains__, self.session_list[first:])
+        self.session_list[first:] = kept = list(later)
+        for place, session in enumerate(kept, first):
+            session.place = place
 
     def add_listing(self, instrument: Instrument) -> Listing:
         self.listings[instrument.symbol] = listing = Listing(instrument, self._new_containers)
@@ -304,7 +322,7 @@ class ExchangeState:
     @property
     def has_marks(self) -> bool:
         """Whether trades can move marks. Otherwise the public closing price is the last price."""
-        return self.ledger is not None and len(self.ledger.accounts_of) > 1
+        return self.ledger is not None and len(self.accounts_of) > 1
 
     @property
     def indices_use_mark_trades(self) -> bool:
@@ -359,7 +377,30 @@ class ExchangeState:
         if self.ledger is not None:
             of_account = self.ledger.accounts[session.account.account]
             session.guard = SessionGuard(self.ledger, of_account)
-            _offer_for_warnings(session, of_account)
+            self._offer_for_warnings(session, of_account)
+
+    def _offer_for_warnings(self, session: Session, account: AccountState) -> None:
+        """The first session that is not removed receives the warnings of its account and firm."""
+        if not session.is_removed:
+            account.session = account.session or session.name
+            if not (account.firm.session or self.is_of_a_customer(session)):
+                account.firm.session = session.name
+
+    def is_of_a_customer(self, session: Session) -> bool:
+        """Whether it is the web session of a customer, which gets no warnings about the firm."""
+        account = session.account.account
+        return session.name == web_session(account) and account in self.customers.accounts
+
+    def choose_all_warned_sessions(self) -> None:
+        """Choose again after a restore, once the customers are known."""
+        assert self.ledger is not None, "nobody counts"
+        for firm in self.ledger.firms.values():
+            firm.session = ""
+        for session in self.session_list:
+            self._offer_for_warnings(session, self.ledger.accounts[session.account.account])
+        for account in self.ledger.roster:
+            if account.name not in self.sessions_of.keys():  # noqa: SIM118  without the idle ones
+                account.session = self.sessions_of.get(account.name, [""])[0]
 
     def choose_warned_sessions(self, changed: Iterable[Session]) -> None:
         """Choose the first session of accounts and firms again, after these sessions have come or
@@ -373,7 +414,8 @@ class ExchangeState:
 
     def _choose_for_firm(self, firm: DaySums, changed: Session) -> None:
         def is_fit(session: Session) -> bool:
-            return session.account.firm == firm.name and not session.is_removed
+            is_member = session.account.firm == firm.name and not session.is_removed
+            return is_member and not self.is_of_a_customer(session)
 
         if is_fit(changed):
             if not firm.session or changed.place < self.sessions[firm.session].place:

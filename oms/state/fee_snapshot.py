@@ -15,11 +15,11 @@ def fee_values(ledger: Ledger) -> tuple[Any, ...]:
     for an exchange without fees."""
     fees = ledger.fees
     paid = tuple(
-        (name, stored(each.fees_paid), stored(each.fees_before))
-        for name, each in ledger.accounts.items()
+        (each.name, stored(each.fees_paid), stored(each.fees_before))
+        for each in ledger.roster
         if each.fees_paid or each.fees_before
     )
-    if not (paid or fees.schedule.rates or fees.next_schedule):
+    if not (paid or fees.schedule.rates or fees.next_schedule or fees.balance):
         return ()
     schedules = tuple(
         (each.rate_rows(), tuple(each.tiers.items()))

@@ -51,7 +51,20 @@ def check_invariants(state: ExchangeState) -> None:
         assert stored == known, f"the store has {stored} orders, sessions know {known}"
     if state.ledger is not None:
         _check_ledger(state.ledger, state.sessions.values())
-        _check_fees(state.ledger)
+        idle = list(filter(None, state.customers.accounts.values()))
+        _check_places(state, state.ledger, len(idle))
+        _check_fees(state.ledger, sum(each.fees_paid for each in idle))
+
+
+def _check_places(state: ExchangeState, ledger: Ledger, idle: int) -> None:
+    roster, sessions = ledger.roster, state.session_list
+    assert len(ledger.accounts) == len(roster) == len(state.accounts) - idle, f"{idle} are idle"
+    assert [each.number for each in roster] == list(range(len(roster))), "a number is wrong"
+    assert sessions == list(state.sessions.values()), "the sessions are out of order"
+    assert [each.place for each in sessions] == list(range(len(sessions))), "a place is wrong"
+    for name, members in ledger.accounts_of.items():
+        numbers = [each.number for each in members]
+        assert numbers == sorted(numbers), f"the accounts of {name} are out of order"
 
 
 def _outlasts_its_time(state: ExchangeState, order: Order) -> bool:
@@ -243,11 +256,12 @@ def _check_exits(position: Position, sides: list[list[tuple[int, str, int]]]) ->
         assert exits.shares == [sum(each[2] for each in side) for side in sides], where
 
 
-def _check_fees(ledger: Ledger) -> None:
+def _check_fees(ledger: Ledger, of_idle: int) -> None:
     """Assert that the fees and rebates of all accounts sum to the exchange's fee account."""
     fees, accounts = ledger.fees, ledger.accounts.values()
     paid = sum(each.fees_paid for each in accounts), sum(each.fees_before for each in accounts)
-    assert (fees.balance, fees.balance_before) == paid, f"fee account {fees.balance}, paid {paid}"
+    received = fees.balance - of_idle, fees.balance_before - of_idle
+    assert received == paid, f"fee account {fees.balance}, paid {paid} and {of_idle}"
     for account in accounts:
         assert account.tariff is fees.tariff_of(account.name), f"{account.name} has another tariff"
         shares = sum(position.open_buy for position in account.positions.values())

@@ -9,6 +9,7 @@ from typing import Any, Final, NamedTuple
 from oms.accounts.limits import Status
 from oms.commands import as_tuples
 from oms.events.kyc import KycState
+from oms.state.big_dict import BigDict
 
 _ACTIVE: Final = int(KycState.ACTIVE)
 _MAY_BE_PAID: Final = (KycState.ACTIVE, KycState.ACCOUNT_CLOSED)
@@ -70,7 +71,7 @@ class Kyc:
         """Start empty, or restore from `rows`. Lists are accepted for tuples."""
         rows = iter(rows)
         self.is_required, self.has_provider = map(bool, next(rows, (False, False)))
-        self.records = {name: KycRecord(*as_tuples(fields)) for name, *fields in rows}
+        self.records = BigDict((row[0], KycRecord(*as_tuples(row[1:]))) for row in rows)
 
     def rows(self) -> Iterator[tuple[Any, ...]]:
         if self.is_required or self.has_provider or self.records:

@@ -80,6 +80,9 @@ class Session:
         self.is_open = False
         self.decide_whether_it_takes_orders()
 
+    def release(self) -> None:
+        """Call it when a session without names and orders leaves the state."""
+
     def begin_day(self) -> Names:
         """Reset names and numbers, except those of live orders, and forget closed orders. Return
         the previous day's names, for `Names.free_some`."""

@@ -9,6 +9,7 @@ from typing import Any, Final, NamedTuple
 
 from oms.accounts.limits import NO_LIMITS, AccountType
 from oms.commands.kinds import as_tuples
+from oms.state.big_dict import BigDict
 
 DIGEST_BYTES: Final = 16
 """Of an address and of an invitation code."""
@@ -85,13 +86,13 @@ class Signups:
         self.invitations: dict[str, Invitation] = {}
         for _ in range(invitations):
             self.put_invitation(Invitation(*next(rest)))
-        self._digests: dict[str, bytes] = {}
+        self._digests: BigDict[str, bytes] = BigDict(map(tuple, rest))
         """By user: the digest of the address, followed by that of the mailbox if it differs."""
-        self._users: dict[bytes, str] = {}
-        self._mailboxes: set[bytes] = set()
+        stored = self._digests.items()
+        self._users = BigDict((digests[:DIGEST_BYTES], name) for name, digests in stored)
+        mailboxes = filter(None, (digests[DIGEST_BYTES:] for _, digests in stored))
+        self._mailboxes = BigDict((each, True) for each in mailboxes)
         """Those that differ from their address."""
-        for name, digests in rest:
-            self.put_address(name, digests[:DIGEST_BYTES], digests[-DIGEST_BYTES:])
 
     def rows(self) -> Iterator[tuple[Any, ...]]:
         if self.rules != SignupRules() or self.key_id or self.invitations:
@@ -131,13 +132,13 @@ class Signups:
         self._users[address] = name
         self._digests[name] = address if address == mailbox else address + mailbox
         if address != mailbox:
-            self._mailboxes.add(mailbox)
+            self._mailboxes[mailbox] = True
 
     def forget(self, name: str) -> None:
         """Remove the address of a user, if it has one."""
         if digests := self._digests.pop(name, b""):
             del self._users[digests[:DIGEST_BYTES]]
-            self._mailboxes.discard(digests[DIGEST_BYTES:])
+            self._mailboxes.pop(digests[DIGEST_BYTES:], False)
 
     def forget_all(self) -> None:
-        self._digests, self._users, self._mailboxes = {}, {}, set()
+        self._digests, self._users, self._mailboxes = BigDict(), BigDict(), BigDict()

@@ -15,6 +15,7 @@ as lists):
     recent corporate actions, histories of positions    oms.state.action_rows
     names and orders                                    oms.state.order_parts
     rows of each section                                see SECTIONS
+    many users; customers                               oms.state.customer_rows
 
 The first part gives the numbers of all rows; each later part has at most ROWS_PER_PART of them.
 Every iteration order is determined by the log (loading order, order of first use), so equal states
@@ -55,6 +56,7 @@ from oms.state.cancels import Cancels
 from oms.state.clearing import Clearing
 from oms.state.closes import Closes
 from oms.state.competition import Competition
+from oms.state.customer_rows import customer_rows, restore_customers
 from oms.state.dates import Dates
 from oms.state.debts import Debts
 from oms.state.dividends import Dividends
@@ -114,6 +116,8 @@ ROWS_PER_PART = 2_000
 
 _RELEASED_VERSION: Final = 4
 """The version of the earlier releases. It does not name its rules; 3 and 4 have the same hash."""
+_USERS_IN_FIRST_PART: Final = 5
+"""Up to these rules the first part has all users, however many they are."""
 _RISK_AT: Final = 8
 """The place of `_risk` in the first part. The users follow."""
 _WATCHLISTS_PER_PART: Final = 100
@@ -230,13 +234,14 @@ def snapshot_parts(state: ExchangeState) -> Iterator[Part]:
 def _first_part(state: ExchangeState, rows: _Rows) -> Part:
     listings, sessions = state.listings.values(), state.sessions.values()
     lengths = tuple((name, len(of_section)) for name, of_section in rows.sections.items())
-    later = [_risk(state, rows), state.users.rows(), _records(state, rows), lengths]
+    users = () if "users" in rows.sections else state.users.rows()
+    later = [_risk(state, rows), users, _records(state, rows), lengths]
     while later and not any(later[-1]):
         later.pop()
     return (
         SNAPSHOT_VERSION,
         (state.rules.version, *_counters(state)),
-        tuple(map(tuple, state.accounts.values())),
+        tuple(map(tuple, state.awake_accounts())),
         tuple((*_listing_head(each), tuple(map(len, each.places()))) for each in listings),
         tuple(
             (*_session_head(each), len(each.closed_orders), len(each.names)) for each in sessions
@@ -296,6 +301,9 @@ def _restore(parts: Iterator[Part]) -> ExchangeState:
     state.note_routing()
     state.note_busy()
     state.note_loss_limits()
+    for name, count in sections[-1:]:
+        if name == "customers":  # they come last, so no lookup so far has found an idle one
+            restore_customers(state, _section_rows(parts, name, count))
     if state.store is not None:
         state.store.compact()
     return state
@@ -392,7 +400,10 @@ def without_secrets(parts: Iterator[Part], swap: Swap = stand_in) -> Iterator[Pa
         if len(of_sections) > len(names):
             yield of_sections.popleft()
     for name, part in zip(names, of_sections, strict=True):
-        yield tuple(row_without_secrets(row, swap) for row in part) if name == "tasks" else part
+        if name == "tasks":
+            yield tuple(row_without_secrets(row, swap) for row in part)
+        else:
+            yield users_without_secrets(part, swap) if name == "users" else part
 
 
 def _released_hash(state: ExchangeState) -> str:
@@ -546,20 +557,31 @@ def _restore_records(
 
 
 def _sections(state: ExchangeState) -> dict[str, list[tuple[Any, ...]]]:
-    """The rows of the SECTIONS that have any, and those of the marks, which the listings hold."""
+    """The rows of the SECTIONS that have any, and of the three that other objects hold."""
     found = {name: getattr(state, name).rows() for name in SECTIONS}
     found["marks"] = mark_rows(state.listings)
+    if len(state.users) > ROWS_PER_PART and state.rules.version > _USERS_IN_FIRST_PART:
+        found["users"] = state.users.rows()
+    found["customers"] = customer_rows(state)
     return {name: rows for name, each in found.items() if (rows := list(each))}
 
 
 def _restore_sections(state: ExchangeState, parts: Iterator[Part], lengths: Part) -> None:
     for name, count in lengths:
-        rows = list(chain.from_iterable(take(parts, count)))
-        assert all(isinstance(row, tuple | list) for row in rows), f"{name} has a wrong row"
+        if name == "customers":
+            return
+        rows = _section_rows(parts, name, count)
         if name == "marks":
             restore_marks(state.listings, rows)
         else:
-            setattr(state, name, SECTIONS[name](rows))
+            setattr(state, name, (Users if name == "users" else SECTIONS[name])(rows))
+        deque(rows, maxlen=0)
+
+
+def _section_rows(parts: Iterator[Part], name: str, count: int) -> Iterator[Part]:
+    for part in take(parts, count):
+        assert all(isinstance(row, (tuple, list)) for row in part), f"{name} has a wrong row"
+        yield from part
 
 
 # --- accounts -------------------------------------------------------------------------------------
@@ -609,7 +631,8 @@ def _ledger_values(ledger: Ledger, rules: Rules) -> tuple[Any, ...]:
         terms = stored(each.volume), each.is_hard_to_borrow, tuple(each.splits)
         securities.append((each.symbol, *_SECURITY.of(each), *terms))
     accounts = []
-    for name, account in ledger.accounts.items():
+    for account in ledger.roster:
+        name = account.name
         money = stored(account.cash), stored(account.equity_before), *_day_sums(account)
         quotes = tuple((symbol, guard.values()) for symbol, guard in account.quotes.items())
         accounts.append((name, account.firm.name, int(account.account_type), *money, quotes))

@@ -4,6 +4,13 @@ from __future__ import annotations
 
 from collections.abc import Container, Iterable
 
+from oms.state.big_dict import BigDict
+
+
+def _usual(key: str) -> tuple[str, ...]:
+    """The spellings of customers' users, accounts and web sessions, which take no memory here."""
+    return key, key.upper(), key[:4] + key[4:].upper()
+
 
 def _folded(name: str) -> str:
     return name.strip().casefold()
@@ -15,13 +22,17 @@ class Spellings:
     __slots__ = ("_names",)
 
     def __init__(self, names: Iterable[str] = ()) -> None:
-        self._names: dict[str, tuple[str, ...]] = {}
+        self._names: BigDict[str, tuple[str, ...]] = BigDict()
         for name in names:
             self.add(name)
 
     def add(self, name: str) -> None:
-        alike = self._names.get(key := _folded(name), ())
-        if name not in alike:
+        key = _folded(name)
+        if (
+            name != key
+            and name not in _usual(key)
+            and name not in (alike := self._names.get(key, ()))
+        ):
             self._names[key] = (*alike, name)
 
     def problem(self, what: str, names: Iterable[str], existing: Container[str]) -> str:
@@ -37,7 +48,8 @@ class Spellings:
                     "type the name without it"
                 )
             key = _folded(name)
-            alike = (each for each in self._names.get(key, ()) if each in existing)
+            known = *self._names.get(key, ()), *_usual(key)
+            alike = (each for each in known if each in existing and _folded(each) == key)
             other = min(alike, default=new.setdefault(key, name))
             if other != name:
                 return (

@@ -8,7 +8,9 @@ of its answer is consistent in itself, but later rows may be from later log entr
 from __future__ import annotations
 
 from collections.abc import Callable, Generator, Iterable
-from typing import Final, Generic, ParamSpec, TypeAlias, TypeVar
+from typing import Any, Final, Generic, ParamSpec, TypeAlias, TypeVar
+
+from oms.state.big_dict import BigDict
 
 Arguments = ParamSpec("Arguments")
 Answer = TypeVar("Answer")
@@ -17,6 +19,7 @@ Item = TypeVar("Item")
 Steps: TypeAlias = Generator[None, None, Answer]
 
 _ITEMS_PER_STEP: Final = 100
+_FILTERED_PER_STEP: Final = 500
 
 
 class Stepwise(Generic[Arguments, Answer]):
@@ -35,6 +38,17 @@ class Stepwise(Generic[Arguments, Answer]):
             except StopIteration as end:
                 answer: Answer = end.value
                 return answer
+
+
+def found_in(table: BigDict[Any, Item], fits: Callable[[Item], object]) -> Steps[list[Item]]:
+    """The values that fit, of a table that only grows. No step copies all of it."""
+    found: list[Item] = []
+    for part in table.dicts:
+        values = list(part.values())
+        for first in range(0, len(values), _FILTERED_PER_STEP):
+            found += filter(fits, values[first : first + _FILTERED_PER_STEP])
+            yield
+    return found
 
 
 def mapped(

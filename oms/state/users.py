@@ -8,6 +8,7 @@ from typing import Any, Final, NamedTuple
 
 from oms.commands.kinds import as_tuples
 from oms.events.users import TO_OPERATIONS_PAGES, TO_WEB_GATEWAYS, UserRole
+from oms.state.big_dict import BigDict
 from oms.state.spellings import Spellings
 from oms.version import Rules
 
@@ -169,7 +170,7 @@ class Users:
         """In the order added, so that a page of users is a slice."""
         self.staff_names: list[str] = []
         """Those who have, or have had, a user of the operations page. A name may appear twice."""
-        self._by_name: dict[str, User] = {}
+        self._by_name: BigDict[str, User] = BigDict()
         self._keys: dict[str, tuple[User, bytes]] = {}
         self._spellings = Spellings()
         self._subjects: dict[tuple[str, ...], User] = {}

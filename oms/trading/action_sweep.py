@@ -150,6 +150,8 @@ def _apply_some(state: ExchangeState, symbol: str, cursor: Cursor, room: int) ->
     if sweep.next_account < len(roster):
         return events, ()
     ledger.end_sweep()
+    if is_split and state.customers.accounts:
+        state.customers.splits.append((symbol, terms.new_shares, terms.old_shares))
     return events + _end_orders(state, terms), None
 
 
@@ -244,12 +246,8 @@ def _split_counts(
     limits, guard = account.share_limits(symbol), account.quotes.get(symbol)
     if guard is None and limits == (HIGHEST_VALUE, HIGHEST_VALUE):
         return 1
-
-    def new_limit(shares: int) -> int:
-        return shares if shares == HIGHEST_VALUE else min(in_new_shares(shares), HIGHEST_VALUE)
-
-    account.set_share_limits(symbol, *map(new_limit, limits))
-    if guard is not None and guard.rules.max_quantity:
-        most = max(new_limit(guard.rules.max_quantity), 1)  # 0 is no limit
+    account.split_share_limits(symbol, terms.new_shares, terms.old_shares)
+    if guard is not None and guard.rules.max_quantity not in (0, HIGHEST_VALUE):  # no limits
+        most = max(min(in_new_shares(guard.rules.max_quantity), HIGHEST_VALUE), 1)
         guard.rules = guard.rules._replace(max_quantity=most)
     return _LIMITS_UNITS

@@ -8,6 +8,7 @@ them before any order could meet them.
 
 from __future__ import annotations
 
+from functools import partial
 from itertools import compress
 from operator import attrgetter
 from typing import Final
@@ -19,6 +20,7 @@ from oms.accounts.sums import CHECKED_AFTERWARDS, DAY_LOSS, DaySums
 from oms.events import Event, EventKind
 from oms.state.exchange_state import ExchangeState
 from oms.state.sessions import Session
+from oms.state.waking import if_awake
 from oms.trading.cancels import continue_cancels, queue_halts
 from oms.trading.commitments import report_breach
 from oms.trading.exit_fitting import fit_exits
@@ -35,7 +37,8 @@ _name: Final = attrgetter("name")
 
 
 def sessions_of(state: ExchangeState, party: Party) -> list[Session]:
-    """The sessions that a status applies to, in definition order."""
+    """The sessions that a status applies to, in definition order. An idle customer gets that of
+    its firm or of everybody when it wakes."""
     scope, name, _ = party
     if scope == Scope.SESSION:
         return [state.sessions[name]] if name in state.sessions else []
@@ -44,7 +47,8 @@ def sessions_of(state: ExchangeState, party: Party) -> list[Session]:
     accounts = state.accounts_of.get(name, []) if scope == Scope.FIRM else [name]
     if len(accounts) > len(state.sessions):
         return [each for each in state.sessions.values() if each.account.firm == name]
-    names = (each for account in accounts for each in state.sessions_of.get(account, ()))
+    of = partial(if_awake, state.sessions_of) if scope == Scope.FIRM else state.sessions_of.get
+    names = (each for account in accounts for each in of(account) or ())
     return sorted((state.sessions[each] for each in names), key=attrgetter("place"))
 
 

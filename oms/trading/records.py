@@ -36,7 +36,10 @@ def define_accounts(state: ExchangeState, names: Iterable[str]) -> list[Event]:
     """Record accounts that are new or have changed."""
     rows = []
     for name in dict.fromkeys(names):
-        kind = 0 if state.ledger is None else int(state.ledger.accounts[name].account_type)
+        if (idle := state.customers.idle(name)) is not None:
+            kind = idle.standing.account_type
+        else:
+            kind = 0 if state.ledger is None else int(state.ledger.accounts[name].account_type)
         _, firm, *limits = state.accounts[name]
         rows.append((name, firm, kind, *limits))
     return _in_events(state, EventKind.ACCOUNTS_DEFINED, rows)
@@ -121,27 +124,32 @@ def _state_some(state: ExchangeState, occasion: Occasion, cursor: Cursor, room: 
     date, done, *rules_done = cursor
     ledger, is_opening = state.ledger, occasion == Occasion.OPENING
     names: list[str] = []
-    sessions: list[str] = []
+    sessions: list[tuple[str, str]] = []
     is_first = not (is_opening or done or rules_done)
     events = state_closing_prices(state, state.listings) if is_first else []
     units = 0
-    for name in islice(state.accounts if is_opening or ledger else (), done, None):
+    total, rest = _accounts_to_state(state, is_opening, done)
+    for name in rest:
         if units >= room:
             break
         own = state.sessions_of.get(name, []) if is_opening else []
         names.append(name)
-        sessions += own
+        sessions += ((each, name) for each in own)
         units += _ACCOUNT_UNITS + 2 * len(own)
-        if ledger is not None:
-            rows = _position_rows(ledger.accounts[name])
+        if is_opening and (idle := state.customers.idle(name)) is not None:
+            events += _balances((int(occasion), date, name, clamped(idle.cash)), [], own)
+        elif ledger is not None:
+            account = ledger.accounts[name]
+            rows = _position_rows(account)
             units += 2 * len(rows)
-            units += 0 if is_opening else receivables.close_account(state, ledger.accounts[name])
-            events += _balances(ledger.accounts[name], (int(occasion), date), rows, own)
+            units += 0 if is_opening else receivables.close_account(state, account)
+            events += _balances((int(occasion), date, name, clamped(account.cash)), rows, own)
     spend(state, units)
     if is_opening:
-        events = define_accounts(state, names) + define_sessions(state, sessions) + events
+        defined = _in_events(state, EventKind.SESSIONS_DEFINED, sessions)
+        events = define_accounts(state, names) + defined + events
     done += len(names)
-    if names and done < len(state.accounts):
+    if names and done < total:
         return events, (date, done)
     if not is_opening:
         first, most = sum(rules_done), max(room // _RULE_UNITS, _FEW_RULES)
@@ -158,6 +166,17 @@ def _state_some(state: ExchangeState, occasion: Occasion, cursor: Cursor, room: 
     return [*events, (int(EventKind.STATEMENT_ENDED), "", *facts, *called)], None
 
 
+def _accounts_to_state(
+    state: ExchangeState, is_opening: bool, done: int
+) -> tuple[int, Iterator[str]]:
+    """The number of all, and the names of those after the first `done`. A close leaves out the idle
+    customers, whose balances have not changed."""
+    if is_opening:
+        return len(state.accounts), (each.account for each in state.accounts.values_from(done))
+    roster = [] if state.ledger is None else state.ledger.roster
+    return len(roster), (roster[place].name for place in range(done, len(roster)))
+
+
 def _below_their_margin(state: ExchangeState) -> tuple[str, ...]:
     calls = () if state.ledger is None else islice(state.ledger.calls.open.items(), _CALLS_NAMED)
     return tuple(name for name, call in calls if call.reason == CallReason.MARGIN)
@@ -172,9 +191,10 @@ def _position_rows(account: AccountState) -> list[tuple[str, int, int, int]]:
 
 
 def _balances(
-    account: AccountState, when: tuple[int, int], rows: Sequence[Any], sessions: Iterable[str]
+    head: tuple[int, int, str, int], rows: Sequence[Any], sessions: Iterable[str]
 ) -> list[Event]:
-    head, size = (*when, account.name, clamped(account.cash)), ROWS_PER_EVENT
+    """`head` has the occasion, the date, the account and its cash."""
+    size = ROWS_PER_EVENT
     parts = [
         (*head, max(len(rows) - at - size, 0), tuple(rows[at : at + size]))
         for at in range(0, max(len(rows), 1), size)

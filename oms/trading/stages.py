@@ -128,6 +128,7 @@ class StageKind(IntEnum):
     START_ACCOUNTS = 93
     COUNT_RESTRICTIONS = 94
     COUNT_RESTRICTION = 95
+    REST_CUSTOMERS = 96
     # The change of the trade date
     FINISH_BOOKKEEPING = 110
     END_DATE = 111
@@ -375,10 +376,17 @@ def drain(items: deque[T]) -> Iterator[T]:
         yield items.popleft()
 
 
+def _after(items: Iterable[T], done: int) -> Iterator[T]:
+    """A list need not be read from its start."""
+    if isinstance(items, list):
+        return map(items.__getitem__, range(done, len(items)))
+    return islice(items, done, None)
+
+
 def next_of(turn: StageRun, items: Iterable[T], done: int) -> Iterator[T]:
     """Yield the items after the first `done` while the turn has room, and at least one. The caller
     spends the units of each."""
-    for item in islice(items, done, None):
+    for item in _after(items, done):
         yield item
         if not turn.has_room:
             return
@@ -386,6 +394,6 @@ def next_of(turn: StageRun, items: Iterable[T], done: int) -> Iterator[T]:
 
 def batch_of(turn: StageRun, items: Iterable[T], done: int, units_each: int) -> list[T]:
     """The items after the first `done` that fit into the turn, whose units this spends."""
-    batch = list(islice(islice(items, done, None), turn.items(units_each)))
+    batch = list(islice(_after(items, done), turn.items(units_each)))
     turn.spend(units_each * len(batch))
     return batch

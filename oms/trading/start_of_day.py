@@ -16,6 +16,7 @@ from oms.events import Event, EventKind, SystemEventCode
 from oms.state.exchange_state import ExchangeState
 from oms.trading import reports, settled_cash
 from oms.trading.fee_changes import start_fee_day
+from oms.trading.idle_customers import rest_customers
 from oms.trading.safeguards import restrict_short_sales
 from oms.trading.stages import StageKind, StageRun, Stages, next_of, stage, stage_of
 
@@ -47,7 +48,7 @@ def _system_events(*first: SystemEventCode) -> Iterator[Event]:
 def _reset_sessions(turn: StageRun, done: int) -> Stages:
     """Each session resets its names and numbers."""
     state = turn.state
-    for session in next_of(turn, state.sessions.values(), done):
+    for session in next_of(turn, state.session_list, done):
         done += 1
         turn.spend(_SESSION_UNITS + (len(session.open_orders) + len(session.closed_orders)) // 2)
         state.retired_names.append(session.begin_day())
@@ -133,7 +134,7 @@ def _start_accounts(turn: StageRun, done: int) -> Stages:
     if done < firms + len(ledger.roster):
         return (stage(StageKind.START_ACCOUNTS, done),)
     settled_cash.finish_start(state)
-    return ()
+    return rest_customers(state)
 
 
 @stage_of(StageKind.COUNT_RESTRICTIONS)
