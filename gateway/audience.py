@@ -7,11 +7,21 @@ from typing import TypeAlias, TypeVar
 
 from native.events import NumberedEvents
 from oms.events import Event
+from oms.events.users import ALL_WEB_SESSIONS
+from oms.state.users import web_session
 
 Reader = TypeVar("Reader")
 
 Numbered: TypeAlias = Sequence[tuple[int, Event]]
 """(event_seq, event) in the order of the log."""
+
+
+class WithWebSessions(dict[str, list[Reader]]):
+    """An audience in which the readers of ALL_WEB_SESSIONS also get each web session that no reader
+    names. They name the web sessions that others do."""
+
+    def __missing__(self, owner: str) -> list[Reader]:
+        return self.get(ALL_WEB_SESSIONS, []) if owner.startswith(web_session("")) else []
 
 
 def events_by_reader(
@@ -23,6 +33,7 @@ def events_by_reader(
         return events.deliver(0, audience, [], NumberedEvents)
     parts: dict[Reader, list[tuple[int, Event]]] = {}
     for numbered in events:
-        for reader in audience.get(numbered[1][1], ()):
+        owner = numbered[1][1]
+        for reader in audience.get(owner, ()) if type(audience) is dict else audience[owner]:
             parts.setdefault(reader, []).append(numbered)
     return parts

@@ -76,6 +76,7 @@ class Reloader:
             self._followed |= dict.fromkeys(entry.owners)
             new = tuple(each for each in entry.owners_of(clients) if each not in self._followed)
             past = await self._past_events(new) if new else []
+            past = [each for each in past if each[2][1] not in self._followed]  # a group has these
             if entry.is_abandoned:
                 raise Refused("the gateway is stopping")
             with self._stopping_on_failure():

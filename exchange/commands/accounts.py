@@ -18,6 +18,7 @@ from exchange.commands.nodes import (
     ask,
     ask_all,
     end_if_waiting,
+    on_nodes,
     proposals_in,
 )
 from exchange.commands.options import COUNT, FILE, Failed, acting_verb, cli, config_verb
@@ -35,6 +36,7 @@ from exchange.config.file import Config, read_table
 from exchange.config.keys import ConfigError, keys_of
 from exchange.config.members import LARGEST_QUANTITY, AccountSection
 from exchange.config.risk import PositionRow
+from exchange.node_queries import configuration
 from exchange.output import Table, counted, report, say, warn
 from oms import commands
 from oms.accounts.limits import AccountType, Scope
@@ -77,9 +79,14 @@ def accounts() -> None:
 
 
 @config_verb(accounts, "list", "exchange accounts list")
-def list_accounts(config: Config) -> None:
+@click.option("--find", default="", help="Only accounts with this text in their name or firm.")
+def list_accounts(config: Config, find: str) -> None:
     """Show each account: cash, equity, daily P&L, status."""
-    facts = ask_all(config, "accounts")
+    if find:
+        facts = ask_all(config, "found_accounts", find, key="accounts", count="found")
+        facts["total"] = facts.pop("found")
+    else:
+        facts = ask_all(config, "accounts")
     title, keys = "accounts; cash and positions are not tracked", ["account", "firm"]
     if facts["is_counted"]:
         title = "accounts"
@@ -354,7 +361,8 @@ def known_positions(config: Config, file: Path, columns: Sequence[str]) -> list[
     """The positions of a file, all of which the exchange can book: a file that is booked in part
     cannot be imported again. Raises ConfigError."""
     rows = read_positions(file, columns)
-    names = {one["account"] for one in ask_all(config, "accounts")["accounts"]}
+    held = on_nodes(config, configuration, {row[0] for row in rows.values()}, of_leader=True)
+    names = {one.account for one in held.accounts} if held else set()
     symbols = {one["symbol"] for one in ask_all(config, "instruments")["instruments"]}
     for place, (account, symbol, _, _) in rows.items():
         check_known(place, "account", account, names)

@@ -20,6 +20,7 @@ from oms.events import ChangeProposed, CommandRefused, Event, EventKind
 from oms.operators.outcomes import TaskWatch, answer_to, result_of
 
 T = TypeVar("T")
+_MANY_ROWS = 50_000
 
 
 def on_nodes(
@@ -34,15 +35,26 @@ def ask(config: Config, question: str, *values: Any) -> Any:
     return on_nodes(config, admin.ask_leader, question, *values)
 
 
-def ask_all(config: Config, question: str, *values: Any) -> Any:
-    """The same for a paged answer, which has rows under the name of the question and their number
-    in `total`: the first page, with the rows of all."""
+def ask_all(
+    config: Config, question: str, *values: Any, key: str = "", count: str = "total"
+) -> Any:
+    """The same for a paged answer, which has rows under `key` (by default the question) and their
+    number in `count`: the first page, with the rows of all. A search through many accounts has
+    parts, each with its own pages, and with the place of the following one in `next`."""
+    key, rows = key or question, list[Any]()
     facts = page = ask(config, question, *values, 0)
-    rows = list(page[question])
-    while page[question] and len(rows) < page["total"]:
-        page = ask(config, question, *values, len(rows))
-        rows += page[question]
-    return facts | {question: rows}
+    if facts[count] > _MANY_ROWS:
+        say(f"reading {facts[count]:,} rows or more, which takes a while")
+    total, before, place = 0, 0, tuple[int, ...]()
+    while True:
+        rows += page[key]
+        if not page[key] or len(rows) - before >= page[count]:
+            total += page[count]
+            if not page.get("next"):
+                facts.pop("next", None)
+                return facts | {key: rows, count: total}
+            before, place = len(rows), (page["next"],)
+        page = ask(config, question, *values, len(rows) - before, *place)
 
 
 def reason() -> str:

@@ -19,7 +19,7 @@ from exchange.commands.options import Failed
 from exchange.commands.reference import identifiers_of_nodes
 from exchange.commands.retention_checks import ENDED, evidence_held, owner_must_stay
 from exchange.commands.short_codes import opened_register
-from exchange.commands.users import user_rows
+from exchange.commands.users import named_rows, user_rows
 from exchange.config.file import Config
 from exchange.erasure import Erasure, read_marks
 from exchange.personal_data import PersonalData, PersonalDataError
@@ -105,7 +105,10 @@ class Search:
         return self._kyc[account]
 
     def _users(self, names: Sequence[str]) -> list[dict[str, Any]]:
-        rows = user_rows(self._config)
+        found = named_rows(self._config, *names)
+        for account in self.accounts:
+            found += user_rows(self._config, account)
+        rows = {each["name"]: each for each in found}.values()
         for name in sorted(set(names) - {each["name"] for each in rows}):
             if not any(name in mark.names for mark in self.marks):
                 raise Failed(f"there is no user {name!r}: `exchange users list` shows them")

@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+from collections.abc import Callable, Iterable
 from datetime import datetime
 from functools import partial
 from itertools import starmap
@@ -10,11 +11,13 @@ from typing import Any
 import click
 
 from cluster import admin, system
+from cluster.errors import Unreachable
 from cluster.server.admission.passwords import hash_password
-from exchange.commands.nodes import act, act_or_fail, end_if_waiting, on_nodes, proposals_in
+from exchange.commands.nodes import act, act_or_fail, ask, end_if_waiting, on_nodes, proposals_in
 from exchange.commands.options import Failed, acting_verb, cli, config_verb, read_password, reraised
 from exchange.config.file import Config
 from exchange.config.login import KEY_DAYS_MAX
+from exchange.node_queries import is_refusal
 from exchange.output import Table, report, tell, wants_json, warn
 from gateway.http.api_keys import NewKey, new_key
 from gateway.http.user_directory import has_last_users
@@ -156,9 +159,10 @@ def _lines(shown: dict[str, str]) -> list[str]:
 
 
 @config_verb(users, "list", "exchange users list")
-def list_users(config: Config) -> None:
+@click.option("--find", default="", help="Only users with this text in name, account or firm.")
+def list_users(config: Config, find: str) -> None:
     """Show each user, the account or firm, the role, the IDs of the keys, and how it logs in."""
-    rows = user_rows(config)
+    rows = user_rows(config, find)
     shown = [row | {"firm": row.get("firm", ""), "keys": " ".join(row["keys"])} for row in rows]
     for row, cells in zip(rows, shown, strict=True):
         if ends := row.get("keys_expire"):
@@ -168,11 +172,45 @@ def list_users(config: Config) -> None:
     report(rows, Table("users", shown, ["name", "account", "firm", "role", "keys", *used]))
 
 
-def user_rows(config: Config) -> list[dict[str, Any]]:
-    """All users, including revoked ones."""
-    question = QueryUsers(CommandKind.QUERY_USERS, "", system.token_hex(8))
-    is_done = partial(has_last_users, request_id=question.request_id)
-    events = on_nodes(config, partial(admin.submit, is_done=is_done), question)
+def user_rows(config: Config, text: str = "") -> list[dict[str, Any]]:
+    """The users whose name, account or firm contains a text in any case, also revoked ones."""
+
+    def fits(user: User) -> bool:
+        return any(text.upper() in each.upper() for each in (user.name, user.account, user.firm))
+
+    async def read(nodes: admin.Addresses, tls: admin.Tls) -> list[Any]:
+        rows, place = await admin.ask_leader(nodes, "users", text, 0, tls=tls)
+        found = [*rows]
+        while place:
+            rows, place = await admin.ask_leader(nodes, "users", text, place, tls=tls)
+            found += rows
+        return found
+
+    return _rows_of(config, lambda: on_nodes(config, read), fits)
+
+
+def named_rows(config: Config, *names: str) -> list[dict[str, Any]]:
+    """Those of these users who exist."""
+    read = partial(ask, config, "named_users", *names)
+    return _rows_of(config, read, lambda user: user.name in names)
+
+
+def _rows_of(
+    config: Config, read: Callable[[], Iterable[Any]], fits: Callable[[User], bool]
+) -> list[dict[str, Any]]:
+    """A node of release 21407493 refuses to `read`, and lists all its users among the events."""
+    try:
+        rows = read()
+    except Unreachable as error:
+        if not is_refusal(error):
+            raise
+        question = QueryUsers(CommandKind.QUERY_USERS, "", system.token_hex(8))
+        is_done = partial(has_last_users, request_id=question.request_id)
+        events = on_nodes(config, partial(admin.submit, is_done=is_done), question)
+        answers = (UsersReported(*e) for e in events if e[0] == EventKind.USERS_REPORTED)
+        rows = [
+            row for one in answers if one.request_id == question.request_id for row in one.users
+        ]
     return [
         {"name": user.name, "account": user.account, "role": UserRole(user.role).name.lower()}
         | {"keys": [key_id for key_id, _ in user.keys]}
@@ -181,9 +219,7 @@ def user_rows(config: Config) -> list[dict[str, Any]]:
         | dict(zip(("issuer", "subject"), user.subject, strict=False))
         | ({"rate_class": user.rate_class} if user.rate_class else {})
         | ({"keys_expire": _ends(config, user)} if user.key_ends else {})
-        for answer in (UsersReported(*e) for e in events if e[0] == EventKind.USERS_REPORTED)
-        if answer.request_id == question.request_id
-        for user in starmap(User, answer.users)
+        for user in filter(fits, starmap(User, rows))
     ]
 
 
@@ -211,7 +247,7 @@ def set_role(config: Config, name: str, role: str, account: str, firm: str) -> N
     """
     if (role == "risk") != bool(firm) or (firm and account):
         raise click.UsageError("the role risk needs --firm FIRM1, and neither goes with --account")
-    before = [row for row in user_rows(config) if row["name"] == name] if account or firm else []
+    before = named_rows(config, name) if account or firm else []
     act_or_fail(config, SetUserRole(CommandKind.SET_USER_ROLE, name, ROLES[role], account, firm))
     facts: dict[str, Any] = {"name": name, "role": role}
     lines = [f"{name} has the role {role}, and must log in again"]
@@ -283,7 +319,10 @@ def link(config: Config, name: str, subject: str, issuer: str | None) -> None:
 
 def _refuse_second_link(config: Config, name: str, issuer: str, forms: list[str]) -> None:
     """The nodes see only that two digests are equal, not that two forms have one subject."""
-    rows = user_rows(config)
+    rows = named_rows(config, name)
+    for form in forms:
+        read = partial(ask, config, "linked_users", issuer, form)
+        rows += _rows_of(config, read, lambda user: bool(user.subject))
     is_member = {row["name"]: bool(row["account"] or row.get("firm")) for row in rows}
     for row in rows:
         is_same = row.get("issuer") == issuer and row["subject"] in forms
@@ -321,8 +360,8 @@ def add_key(config: Config, name: str, key_days: int | None) -> None:
     """
     key, end_s, login = new_key(), _key_end_s(config, key_days), config.login
     refused = {name: login.key_problem(role, end_s > 0) for name, role in ROLES.items()}
-    for row in user_rows(config) if any(refused.values()) else ():
-        if row["name"] == name and (problem := refused.get(row["role"])):
+    for row in named_rows(config, name) if any(refused.values()) else ():
+        if problem := refused.get(row["role"]):
             raise click.UsageError(f"the gateways would refuse the key: {problem}")
     shown = _key_facts(config, key, end_s)
     command = AddUserKey(CommandKind.ADD_USER_KEY, name, (key.key_id, key.digest))

@@ -14,7 +14,7 @@ from typing import Final, NamedTuple
 
 from cluster.server.tls import is_open_to_others
 from cluster.settings import Address
-from exchange.config.file import LISTS, TABLES, Config, is_loopback
+from exchange.config.file import ALL_WEB_SESSIONS, LISTS, TABLES, Config, is_loopback
 from exchange.config.keys import ConfigError, keys_of, several
 from exchange.config.process_table import (
     FIX_MARKET_DATA,
@@ -224,6 +224,13 @@ def _at_other_ports(config: Config, servers: list[_Server]) -> Iterator[Finding]
             yield Finding(
                 f"drop_copy_sessions.{reader.comp_id}.sessions is empty, so it reads the "
                 'reports of all firms; list the sessions, or write ["*"] if that is intended'
+            )
+        has_customers = config.signup.is_enabled and config.signup.firm in reader.firms
+        if has_customers and ALL_WEB_SESSIONS not in reader.sessions:
+            yield Finding(
+                f"drop_copy_sessions.{reader.comp_id}.firms has only the accounts in this file, so "
+                f'it lacks the customers who sign up at {config.signup.firm}: sessions = ["web-*"] '
+                "adds the web orders of all accounts"
             )
     for_web = by_key.get("posttrade_web")
     if for_web and for_web.is_in_network and config.tls.authority is None:

@@ -61,6 +61,7 @@ from gateway.fix.session_layer.settings import FixSessionSettings
 from gateway.http.access_files import AccessLogSettings
 from gateway.ouch.settings import OuchUserSettings
 from marketdata.settings import unicast_lines
+from oms.events import users
 from oms.state.reference_data import (
     HIGHEST_STOCK_LOCATE,
     Account,
@@ -191,7 +192,8 @@ class Config:
 
     def copied_by(self, reader: members.DropCopySessionSection) -> tuple[str, ...]:
         """The sessions whose reports a drop copy has."""
-        groups = {EVERYBODY: self.sessions, ALL_WEB_SESSIONS: self.web_sessions}
+        customers = [users.ALL_WEB_SESSIONS] * self.signup.is_enabled  # the file has none of them
+        groups = {EVERYBODY: self.sessions, ALL_WEB_SESSIONS: [*self.web_sessions, *customers]}
         given = reader.sessions if reader.sessions or reader.firms else (EVERYBODY,)
         named = [groups.get(name, (name,)) for name in given]
         if reader.firms:

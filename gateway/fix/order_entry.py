@@ -37,7 +37,7 @@ import native
 from cluster.client import COMMANDS_PER_FRAME, EventBatch
 from cluster.codec import FROM_OLDEST_EVENT
 from cluster.folders import make_folder
-from gateway.audience import Numbered, events_by_reader
+from gateway.audience import Numbered, WithWebSessions, events_by_reader
 from gateway.control import Refused
 from gateway.fix.admission import ConnectionAdmission, Counters
 from gateway.fix.application.open_requests import (
@@ -95,6 +95,7 @@ from native.events import NumberedEvents
 from oms.commands import CommandKind, OpenSession
 from oms.events import Event, EventKind, SessionClosed, SessionOpened, SessionRefused
 from oms.events.table import decode
+from oms.events.users import ALL_WEB_SESSIONS
 from protocols.fix import (
     NS_PER_SECOND,
     FixMessage,
@@ -204,6 +205,8 @@ class OrderEntry(BaseOrderEntry[FixGatewaySettings]):
             session.settings = client
             for owner in self._owners(client):
                 self._audience.setdefault(owner, []).append(session)
+        if ALL_WEB_SESSIONS in self._audience:
+            self._audience = WithWebSessions(self._audience)
 
     def _owners(self, client: FixSessionSettings) -> tuple[str, ...]:
         """The trading sessions whose events this client receives: its own."""

@@ -23,6 +23,7 @@ from oms.events.kyc import KycState
 from oms.events.users import UserRole
 from oms.operators import surveillance
 from oms.operators.cases import UNCONFIRMED, CaseStep, case_command, selection_text
+from oms.operators.kyc import ACCOUNTS_PER_PAGE
 
 _MEDIA_TYPES: Final = {"json": "application/json", "csv": "text/csv"}
 
@@ -223,7 +224,8 @@ class Cases:
         )
 
     async def _reviews(self, call: Call) -> Any:
-        return await self._facts.ask("kyc", KycState.AML_REVIEW.name, call.query.first)
+        asked = "kyc", KycState.AML_REVIEW.name, call.query.first
+        return await self._facts.search(*asked, "kyc", "total", ACCOUNTS_PER_PAGE)
 
     async def _kyc(self, call: Call) -> Any:
         name = call.path("name")

@@ -17,15 +17,16 @@ from gateway.operations.audiences import may_read, proposals_for
 from gateway.web.page.status import Questions
 from oms.accounts.limits import Scope
 from oms.audience import row_for
-from oms.queries.accounts import CONFIDENTIAL_FIELDS
+from oms.queries.accounts import CONFIDENTIAL_FIELDS, FOUND_PER_PAGE
 
 _TIMEOUT_S: Final = 2.0
+_FIRST_MAX: Final = 1_000_000_000
 
 
 class PageQuery(Struct, forbid_unknown_fields=True):
     """How many rows are skipped."""
 
-    first: Annotated[int, Meta(ge=0, le=1_000_000_000)] = 0
+    first: Annotated[int, Meta(ge=0, le=_FIRST_MAX)] = 0
 
 
 class AccountsQuery(PageQuery):
@@ -68,7 +69,8 @@ class Facts:
 
     async def _accounts(self, call: Call) -> Any:
         if call.query.find is not None:
-            found = await self.ask("found_accounts", call.query.find, call.query.first)
+            asked = "found_accounts", call.query.find, call.query.first
+            found = await self.search(*asked, "accounts", "found", FOUND_PER_PAGE)
         else:
             found = await self.ask("accounts", call.query.first)
         return found | {"accounts": [_readable(call, each) for each in found["accounts"]]}
@@ -127,6 +129,21 @@ class Facts:
 
     async def _instruments(self, call: Call) -> Any:
         return await self.ask("instruments", call.query.first)
+
+    async def search(
+        self, question: str, wanted: str, first: int, key: str, count: str, size: int
+    ) -> Any:
+        """A page of `size` rows under `key`, and the number of all in `count`. A node searches many
+        accounts in parts, so that other queries need not wait for the whole. Raises ApiError."""
+        found = await self.ask(question, wanted, first)
+        place, rows = found.pop("next", 0), [*found[key]]
+        while place:
+            skipped = max(first - found[count], 0) if len(rows) < size else _FIRST_MAX
+            part = await self.ask(question, wanted, skipped, place)
+            found[count] += part[count]
+            rows += part[key]
+            place = part.get("next", 0)
+        return found | {key: rows[:size]}
 
     async def ask(self, *request: int | str) -> Any:
         """The leader's answer to a query. Raises ApiError."""

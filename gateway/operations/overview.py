@@ -166,15 +166,18 @@ class Overview:
         return bool(facts["is_known"])
 
     async def names(self) -> dict[str, list[str]]:
-        """The possible targets of an action."""
+        """The possible targets of an action. `partial` has the kinds of which there are more."""
         accounts = await self._accounts.read() or []
         sessions = await asyncio.gather(*(part.read() for part in self._sessions.values()))
-        return {
-            "firm": sorted({each["firm"] for each in accounts}),
+        found = {
+            "firm": sorted({each["firm"] for each in accounts[:NAMES_MAX]}),
             "account": [each["account"] for each in accounts],
-            "session": [_name(row) for rows in sessions for row in rows or ()][:NAMES_MAX],
-            "symbol": (await self.symbols() or [])[:NAMES_MAX],
+            "session": [*dict.fromkeys(_name(row) for rows in sessions for row in rows or ())],
+            "symbol": await self.symbols() or [],
         }
+        more = [kind for kind, names in found.items() if len(names) > NAMES_MAX]
+        more += ["firm"] * ("account" in more)
+        return {kind: names[:NAMES_MAX] for kind, names in found.items()} | {"partial": more}
 
     async def node(self, node_id: int) -> dict[str, Any] | None:
         """The whole status of a node; None if it does not answer."""
@@ -316,7 +319,7 @@ class Overview:
         while True:
             facts = await self._ask("accounts", len(found))
             found += facts["accounts"]
-            if not facts["accounts"] or len(found) >= min(facts["total"], NAMES_MAX):
+            if not facts["accounts"] or len(found) >= min(facts["total"], NAMES_MAX + 1):
                 return found
 
     async def _ask_limits(self) -> dict[str, Any]:
@@ -329,7 +332,9 @@ class Overview:
             first = facts["next"]
             if not first or len(found) >= ROWS_SHOWN:
                 found.sort(key=lambda one: -int(one["used_bps"]))
-                return {"isCounted": facts["is_counted"], "near": [_near(one) for one in found]}
+                near = [_near(one) for one in found[:ROWS_SHOWN]]
+                more = {"hasMore": True} if first or len(found) > ROWS_SHOWN else {}
+                return {"isCounted": facts["is_counted"], "near": near, **more}
 
     def _request(self, address: Address, path: str) -> AbstractAsyncContextManager[Any]:
         assert self._http is not None, "start() comes first"

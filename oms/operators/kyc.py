@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 from collections.abc import Iterator
+from itertools import islice
 from typing import Any, Final
 
 from oms.audience import Audience
@@ -136,15 +137,24 @@ def _row(state: ExchangeState, name: str, last_findings: dict[str, str]) -> dict
 
 
 @Stepwise
-def kyc_page(state: ExchangeState, wanted: str, first: int) -> Steps[dict[str, Any]]:
+def kyc_page(
+    state: ExchangeState, wanted: str, first: int, place: int = 0
+) -> Steps[dict[str, Any]]:
     """The rules, and a page of the accounts in definition order. `wanted` has the names of their
     states, with blanks between them."""
     states = [each for each in KycState if each.name in wanted.split()]
-    found = yield from found_in(state.accounts, lambda one: state.kyc.of(one[0]).state in states)
-    some, last = found[first : first + ACCOUNTS_PER_PAGE], state.kyc_findings.last_by_account()
+    if len(states) == len(KycState):
+        some = list(islice(state.accounts.values_from(first), ACCOUNTS_PER_PAGE))
+        counts = {"total": len(state.accounts)}
+    else:
+        found, more = yield from found_in(
+            state.accounts, lambda one: state.kyc.of(one[0]).state in states, place
+        )
+        some, counts = found[first : first + ACCOUNTS_PER_PAGE], {"total": len(found), **more}
+    last = state.kyc_findings.last_by_account()
     return {
         "required": state.kyc.is_required,
         "provider": state.kyc.has_provider,
-        "total": len(found),
+        **counts,
         "kyc": [_row(state, each.account, last) for each in some],
     }

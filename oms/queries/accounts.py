@@ -56,9 +56,16 @@ def accounts_page(state: ExchangeState, first: int) -> Steps[dict[str, Any]]:
 
 
 @Stepwise
-def found_accounts(state: ExchangeState, text: str, first: int) -> Steps[dict[str, Any]]:
+def found_accounts(
+    state: ExchangeState, text: str, first: int, place: int = 0
+) -> Steps[dict[str, Any]]:
     """A page of the accounts whose name or firm contains a text, in any case. The account with
-    exactly this name comes first. `found` is the number of all that fit."""
+    exactly this name comes first. `found` is the number of all that fit in this part."""
+    if not text:
+        some = islice(state.accounts.values_from(first), FOUND_PER_PAGE)
+        rows = yield from mapped(partial(account_row, state), some, 20)
+        counts = dict.fromkeys(("total", "found"), len(state.accounts))
+        return {"is_counted": state.ledger is not None, **counts, "accounts": rows}
     wanted = text.upper()
     exact = state.accounts.get(text) or state.accounts.get(wanted)
     name = "" if exact is None else exact.account
@@ -67,11 +74,11 @@ def found_accounts(state: ExchangeState, text: str, first: int) -> Steps[dict[st
         is_found = wanted in each.account.upper() or wanted in each.firm.upper()
         return is_found and each.account != name
 
-    found = yield from found_in(state.accounts, fits)
-    if exact is not None:
+    found, more = yield from found_in(state.accounts, fits, place)
+    if exact is not None and not place:
         found.insert(0, exact)
     rows = yield from mapped(partial(account_row, state), found[first : first + FOUND_PER_PAGE], 20)
-    counts = {"total": len(state.accounts), "found": len(found)}
+    counts = {"total": len(state.accounts), "found": len(found), **more}
     return {"is_counted": state.ledger is not None, **counts, "accounts": rows}
 
 

@@ -16,7 +16,7 @@ from oms.state.waking import if_awake
 from oms.trading.margin_calls import call_facts
 
 ACCOUNTS_PER_PAGE: Final = 100
-ACCOUNTS_ADDED_UP = 5_000
+ACCOUNTS_ADDED_UP = 1_000
 """Accounts in one part of a firm's totals."""
 _CALLS_COST: Final = 10
 """Finding and sorting one call takes as long as checking this many accounts."""

@@ -33,11 +33,18 @@ def credentials_page(state: ExchangeState, owner: str, first: int) -> Steps[tupl
 
 
 @Stepwise
-def users_page(state: ExchangeState, first: int) -> Steps[dict[str, Any]]:
-    """A page of all users without their hashes, in the order added."""
-    users = map(state.users.get, _page_of(state.users.names, first)[0])
-    rows = yield from mapped(_shown, filter(None, users), 25)
-    return {"total": len(state.users), "users": rows}
+def users_page(state: ExchangeState, text: str, first: int) -> Steps[tuple[Rows, int]]:
+    """The same without hashes, for the users whose name, account or firm contains a text in any
+    case."""
+    wanted = text.upper()
+
+    def row(name: str) -> tuple[Any, ...]:
+        user = state.users.get(name)
+        fits = user and wanted in f"{user.name}\n{user.account}\n{user.firm}".upper()
+        return _shown(user) if user and fits else ()
+
+    some, following = _page_of(state.users.names, first)
+    return [*filter(None, (yield from mapped(row, some, 50)))], following
 
 
 def named_users(state: ExchangeState, *names: str) -> Rows:

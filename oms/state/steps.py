@@ -8,6 +8,7 @@ of its answer is consistent in itself, but later rows may be from later log entr
 from __future__ import annotations
 
 from collections.abc import Callable, Generator, Iterable
+from itertools import islice
 from typing import Any, Final, Generic, ParamSpec, TypeAlias, TypeVar
 
 from oms.state.big_dict import BigDict
@@ -19,6 +20,8 @@ Item = TypeVar("Item")
 Steps: TypeAlias = Generator[None, None, Answer]
 
 _ITEMS_PER_STEP: Final = 100
+SEARCHED_TOGETHER = 100_000
+"""Release 21407493 has no more accounts than this, and its programs read only the first part."""
 _FILTERED_PER_STEP: Final = 500
 
 
@@ -40,15 +43,17 @@ class Stepwise(Generic[Arguments, Answer]):
                 return answer
 
 
-def found_in(table: BigDict[Any, Item], fits: Callable[[Item], object]) -> Steps[list[Item]]:
-    """The values that fit, of a table that only grows. No step copies all of it."""
-    found: list[Item] = []
-    for part in table.dicts:
-        values = list(part.values())
-        for first in range(0, len(values), _FILTERED_PER_STEP):
-            found += filter(fits, values[first : first + _FILTERED_PER_STEP])
-            yield
-    return found
+def found_in(
+    table: BigDict[Any, Item], fits: Callable[[Item], object], place: int
+) -> Steps[tuple[list[Item], dict[str, int]]]:
+    """The values that fit in the part from `place` on, of a table that only grows. If another part
+    follows, the second result has its place as "next". Other long reads run between two parts."""
+    end, found = max(place, 0) + SEARCHED_TOGETHER, list[Item]()
+    values = list(islice(table.values_from(max(place, 0)), SEARCHED_TOGETHER))
+    for first in range(0, len(values), _FILTERED_PER_STEP):
+        yield
+        found += filter(fits, values[first : first + _FILTERED_PER_STEP])
+    return found, {"next": end} if end < len(table) else {}
 
 
 def mapped(

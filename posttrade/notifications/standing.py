@@ -31,6 +31,8 @@ _LOOK_S: Final = 0.5
 _INSTRUMENTS_S: Final = 5.0
 _USERS_S: Final = 60.0
 """Rules before version 5 do not report revocations."""
+_USERS_IN_A_TURN = 5_000
+"""While no restore has raised doubts, each check continues with the next so many users."""
 
 
 class Standing:
@@ -48,6 +50,7 @@ class Standing:
     ) -> None:
         self._database, self._settings, self._on_queued = database, settings, on_queued
         self._reader, self._follower = reader, follower
+        self._checked_name = ""
         self.problem = ""
 
     def facts(self) -> dict[str, Any]:
@@ -114,7 +117,8 @@ class Standing:
     async def check_users(self) -> None:
         """Erase the users that the exchange no longer has."""
         (doubts,) = await self._column("SELECT doubts FROM state")
-        await self._erase_gone("active_users", "account != ''")
+        after, most = ("", -1) if doubts else (self._checked_name, _USERS_IN_A_TURN)
+        self._checked_name = await self._erase_gone("active_users", "account != ''", after, most)
         await self.check_officers()
         if doubts:
             query = "UPDATE state SET doubts = max(0, doubts - ?)"
@@ -125,14 +129,22 @@ class Standing:
         """Erase the users who are no longer compliance officers. Rules 5 do not report that."""
         await self._erase_gone("officers", "account = ''")
 
-    async def _erase_gone(self, question: str, condition: str) -> None:
-        query = f"SELECT name, account, generation FROM users WHERE {condition}"
-        for some in _pieces(await self._database.run(lambda db: db.execute(query).fetchall())):
+    async def _erase_gone(
+        self, question: str, condition: str, after: str = "", most: int = -1
+    ) -> str:
+        """Check the `most` users (-1: all) behind a name. Return the name behind which to go on."""
+        query = (
+            f"SELECT name, account, generation FROM users WHERE {condition} AND name > ? "
+            "ORDER BY name LIMIT ?"
+        )
+        rows = await self._database.run(lambda db: db.execute(query, (after, most)).fetchall())
+        for some in _pieces(rows):
             _, found = await self._ask(question, EVERYBODY, *(row[0] for row in some))
             active = {(name, account) for name, account, _ in found}
             if gone := [tuple(row) for row in some if (row[0], row[1]) not in active]:
                 await self._database.run(partial(_erase_users, gone))
                 await asyncio.to_thread(self._database.wipe_log)
+        return str(rows[-1][0]) if len(rows) == most else ""
 
     async def check_instruments(self) -> None:
         """End the alerts of instruments that are no longer listed."""

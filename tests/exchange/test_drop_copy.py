@@ -8,10 +8,13 @@ from pathlib import Path
 import pytest
 from support.drop_copy_reader import READER, Reader, facts_of, order
 from support.embedded import EmbeddedExchange, embedded_exchange
+from support.signup_lab import signup_lab
 
 from exchange.config.process_table import DROP_COPY
+from exchange.config.settings import first_grants
 from exchange.http_client import get_json
 from harness.local import wait_for
+from oms.events.users import ALL_WEB_SESSIONS
 from protocols.fix import FixMessage
 from replicated_exchange.clients.fix_client import FixClient
 
@@ -60,3 +63,25 @@ async def run(exchange: EmbeddedExchange) -> None:
 async def test_every_report_is_copied_once_whoever_is_killed(tmp_path: Path) -> None:
     async with embedded_exchange(tmp_path, more=READER) as exchange:
         await run(exchange)
+
+
+@pytest.mark.embedded(start="now")
+async def test_the_copy_of_all_web_sessions_has_the_customers_who_sign_up(tmp_path: Path) -> None:
+    more = READER.replace('"CLIENT1", "CLIENT2"', '"web-*"')
+    async with signup_lab(tmp_path, more=more) as site:
+        assert ALL_WEB_SESSIONS in first_grants(site.exchange.config)["drop-copy"].sessions
+        reader = Reader(site.exchange)
+        await reader.client.start()
+        _, cookie = await site.customer("kim@example.test")
+        bid = {"symbol": "AAPL", "side": "BUY", "quantity": 1, "price": "95"}
+        for name, key, headers in (
+            ("kim", None, cookie),
+            ("ann", await site.web.add_user("ann"), {}),
+        ):
+            body = bid | {"clientOrderId": name}
+            assert (
+                await site.web.ask(key, "POST", "/v1/orders", body, headers=headers)
+            ).status == 201
+        await wait_for(lambda: reader.told("web-ACC1"), "the last copy", 20.0)
+        assert [copy.get(11) for copy in reader.copies if copy.get(11)] == ["kim", "ann"]
+        await reader.client.stop()

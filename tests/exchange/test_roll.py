@@ -16,11 +16,13 @@ from pathlib import Path
 from types import SimpleNamespace
 from typing import Any
 
+import aiohttp
 import pytest
 from click.testing import CliRunner
 from roll_lab import longest_gap_ms, measured, under_load, verb
 from support import next_release
 from support.next_release import NEXT_RULES
+from support.web_lab import WebLab
 
 from cluster.build import run_module
 from cluster.verify import verify
@@ -28,6 +30,7 @@ from exchange.commands import upgrade
 from exchange.commands.options import ExitWith, cli
 from exchange.config.file import Config, load
 from exchange.config.process_table import NODE
+from exchange.http_client import is_ready
 from exchange.new_folder import write_exchange_folder
 from exchange.roll import control, hosts, steps
 from exchange.roll.platform import RollInterrupted, RollStopped, output_of, roll
@@ -42,6 +45,7 @@ from harness.local import (
     new_local_exchange,
     wait_for,
 )
+from oms.commands import CommandKind
 from oms.version import RULES_VERSION, SHARED_RULES_VERSION
 from replicated_exchange.embedded.ports import free_base_port
 
@@ -424,6 +428,49 @@ def test_an_upgrade_from_21407493_under_load_loses_and_doubles_nothing(tmp_path,
     with capsys.disabled():
         drill = under_load(LocalExchange(initialized_by(released, tmp_path), released), story)
         print(f"{drill.requests:,} requests, none lost or doubled")
+
+
+@pytest.mark.long
+@pytest.mark.processes
+async def test_web_gateways_of_21407493_and_of_this_program_serve_nodes_of_the_other(tmp_path):
+    released = program_of("21407493", tmp_path)
+    own_environment = "env", "-u", "PYTHONPATH", "-u", "EXCHANGE_PYTHON_ONLY"
+    program = command_of(tmp_path / "current", *own_environment, *run_module("exchange"))
+    exchange, keys = LocalExchange(initialized_by(released, tmp_path), released), []
+    order = {"symbol": "AAPL", "side": "BUY", "quantity": 1, "price": "95"}
+
+    async def all_trade_and_another_joins() -> None:
+        name = f"NEW{len(keys)}"
+        account = (name, name, 100, 10**12), (name, 1, 10**10)
+        await lab.act((CommandKind.ADD_REFERENCE_DATA, (), account[:1], (), account[1:]))
+        keys.append(await lab.add_user(name.lower(), name))
+        for count, key in enumerate(reversed(keys), 1):
+            assert (await lab.ask(key, "POST", "/v1/orders", order)).status == 201
+            assert (await lab.ask(key, "GET", "/v1/orders?status=OPEN")).body["total"] == count
+        assert len(await verb(exchange, "users", "list", "--find", "NEW")) == len(keys)
+        assert await is_ready(exchange.config.addresses.operations[0])
+
+    try:
+        await exchange.start()
+        async with aiohttp.ClientSession() as http:
+            lab = WebLab(exchange, http)
+            await all_trade_and_another_joins()
+            for names, to in (
+                (("gateway-web-1", "operations"), program),
+                (("gateway-web-1",), released),
+                ((), program),
+                (
+                    [one.name for one in exchange.config.processes() if one.kind is not NODE],
+                    program,
+                ),
+            ):
+                await verb(exchange, "roll", *names, "--program", to)
+                await all_trade_and_another_joins()
+            await verb(exchange, "upgrade", "--finish", "--yes")
+            for _ in range(2):
+                await all_trade_and_another_joins()
+    finally:
+        await exchange.stop()
 
 
 @pytest.mark.long

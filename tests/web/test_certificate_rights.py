@@ -188,7 +188,7 @@ async def test_each_process_reads_only_the_credentials_of_its_own_users(lab) -> 
                 await ask(name, "credentials", owner, 0)
     with pytest.raises(admin.Unreachable, match="users log in at"):
         await ask("operations", "credentials", "", 0)
-    for question in (("users", 0), ("named_users", "ann")):
+    for question in (("users", "", 0), ("named_users", "ann")):
         listed = repr(await ask("operator", *question))
         assert ("'ann'" in listed, "scrypt" in listed) == (True, False)
         for name in ("web-1", "operations"):

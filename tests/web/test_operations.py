@@ -331,3 +331,16 @@ async def test_a_viewer_reads_what_the_verbs_show(lab: OperationsLab) -> None:
     assert "waiting" in await read("/v1/changes")
     for path in ("/v1/accounts/NONE/positions", "/v1/firms/NONE/limits"):
         assert (await read(path))["code"] == Code.NOT_FOUND
+
+
+async def test_a_search_in_parts_gives_the_rows_of_one_search(lab: OperationsLab, monkeypatch):
+    async def searches() -> list[Any]:
+        pages = [f"/v1/accounts?find={text}" for text in ("acc", "acc&first=1", "ACC2", "none")]
+        found = [(await lab.ask("vera", "GET", path)).body for path in pages]
+        found.append(await lab.web.verb("accounts", "list", "--find", "acc"))
+        return [*found, await lab.web.verb("compliance", "kyc", "list", "--state", "active")]
+
+    whole = await searches()
+    assert whole[0]["found"] == len(whole[4]["accounts"]) == len(whole[1]["accounts"]) + 1 > 1
+    monkeypatch.setattr("oms.state.steps.SEARCHED_TOGETHER", 1)
+    assert await searches() == whole

@@ -279,6 +279,7 @@ function ActionForm({ action }) {
             : html`<input name=${field.name} value=${values[field.name]} placeholder=${field.hint} maxlength=${field.length ?? 64}
                 required=${!field.isOptional} list=${field.names && `names-${field.name}`} autocomplete="off" spellcheck=${false} onInput=${change} />`}
           ${field.note && html`<small class=${field.isWrong ? "down" : ""}>${field.note}</small>`}
+          ${field.names && names.partial?.includes(field.names(values)) && html`<small>Only the first names are suggested. Type any other one in full.</small>`}
           ${field.names && html`<datalist id=${`names-${field.name}`}>
             ${findNames(names[field.names(values)] ?? [], values[field.name]).slice(0, SUGGESTIONS).map((name) => html`<option value=${name}></option>`)}
           </datalist>`}

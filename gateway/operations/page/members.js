@@ -1,8 +1,9 @@
 /** Accounts and sessions: their lists, and the view of one of them. */
 
-import { html } from "../../web/page/vendor/preact-htm.js";
+import { html, useEffect, useState } from "../../web/page/vendor/preact-htm.js";
 import { countText, countedText, direction, dueText, moneyText, priceText } from "../../web/page/numbers.js";
 import { Table } from "../../web/page/table.js";
+import { namedTime } from "../../web/page/times.js";
 import { DEPOSIT, LIMITS, RESET_FACTOR, ask, reinstate, stop } from "./actions.js";
 import { addressOf, queryText } from "./address.js";
 import { Kyc, KycState } from "./compliance-case.js";
@@ -10,6 +11,7 @@ import { Facts, Figures, Find, Heading, POLL_MS, Panel, Party, Status, Trouble, 
 import { OpenOrders, Trades } from "./records.js";
 
 const ACCOUNTS_PER_PAGE = 100; // oms/queries/accounts.py has the same
+const POLLED_ACCOUNTS_MAX = 20_000; // a search visits every account, so it is not repeated among more
 const IN_MONEY = /value|loss/;
 
 /** @typedef {import("./parts.js").ViewProps} ViewProps */
@@ -33,8 +35,11 @@ function result(units) {
 function AccountList({ overview: { limits }, mayAct, place }) {
   const find = place.query.find?.trim() ?? "";
   const first = Math.max(0, Math.floor(Number(place.query.first)) || 0);
-  const answer = useAnswer(`/v1/accounts?${new URLSearchParams({ find, first: String(first) })}`, POLL_MS, "accounts");
+  const [hasFew, setHasFew] = useState(false);
+  const isPolled = !find || hasFew;
+  const answer = useAnswer(`/v1/accounts?${new URLSearchParams({ find, first: String(first) })}`, isPolled ? POLL_MS : 0, "accounts");
   const { accounts = [], found, total, is_counted: isCounted } = answer.value ?? {};
+  useEffect(() => setHasFew(total <= POLLED_ACCOUNTS_MAX), [total]);
   /** @param {any} each */
   const cells = (each) => [
     html`<${Party} scope="account" name=${each.account} />`, html`<${Party} scope="firm" name=${each.firm} />`,
@@ -52,12 +57,13 @@ function AccountList({ overview: { limits }, mayAct, place }) {
   const foot = answer.value && html`
     ${countOf({ shown: found, found, total }, "account")}
     ${accounts.length < found && accounts.length > 0 && ` These are ${countText(first + 1)} to ${countText(first + accounts.length)}.`}
+    ${!isPolled && total > POLLED_ACCOUNTS_MAX && (answer.isLoading ? " Searching …" : ` The values are of ${namedTime(answer.timeMs)}.`)}
     ${!isCounted && " This exchange does not track balances or positions."}
     ${first > 0 && html`<a href=${addressOf("accounts", "", { find, first: Math.max(0, first - ACCOUNTS_PER_PAGE) })}>Previous page</a>`}
     ${first + accounts.length < found && html`<a href=${addressOf("accounts", "", { find, first: first + accounts.length })}>Next page</a>`}
   `;
   return html`<div class="view">
-    <${NearLimits} near=${limits?.near} />
+    <${NearLimits} ...${limits} />
     <${Panel} title="Accounts" kind="whole tall" tools=${tools} foot=${foot}>
       <${Trouble} answer=${answer} />
       <${Table} caption="Accounts" heads=${["Account", "~Firm", "Status", ...(isCounted ? ["~Type", "~Cash#", "Equity#", "Daily P&L#", "~Orders today#"] : [])]}
@@ -66,11 +72,11 @@ function AccountList({ overview: { limits }, mayAct, place }) {
   </div>`;
 }
 
-/** @param {{near?: any[]}} props */
-export function NearLimits({ near }) {
+/** @param {{near?: any[], hasMore?: boolean}} props */
+export function NearLimits({ near, hasMore }) {
   if (!near?.length) return null;
   return html`
-    <${Panel} title="Near their limits" kind="whole marked">
+    <${Panel} title="Near their limits" kind="whole marked" foot=${hasMore && `More than these ${near.length} may be near a limit.`}>
       <${Table} caption="Firms and accounts that have used most of a limit" heads=${["~Who", "Name", "Limit", "Used#", "~Of#", "%#"]}
         rows=${near} cells=${(/** @type {any} */ each) => [
           each.scope, html`<${Party} scope=${each.scope} name=${each.name} />`, words(each.limit), each.used, each.most,

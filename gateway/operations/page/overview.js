@@ -34,7 +34,7 @@ export function Overview({ overview, problem, mayAct, place }) {
     <${Changes} changes=${overview.changes} mayAct=${mayAct} />
     <${Stopped} rows=${overview.stopped} mayAct=${mayAct} />
     <${Calls} calls=${overview.calls} />
-    <${NearLimits} near=${overview.limits?.near} />
+    <${NearLimits} ...${overview.limits} />
     <${Figures} figures=${figuresOf(overview, history.value)} />
     <${Charts} charts=${CHARTS} history=${history} place=${place} />
     <${Panel} title="Nodes"><${NodeTable} nodes=${overview.nodes} /><//>

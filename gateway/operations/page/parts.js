@@ -51,7 +51,7 @@ export function useAnswer(path, everyMs, subject = path) {
       isOver = true;
       clearTimeout(timer);
     };
-  }, [path, loads]);
+  }, [path, loads, everyMs]);
   return { ...(answer.subject === subject ? answer : none), isLoading: answer.path !== path || answer.loads !== loads };
 }
 

@@ -139,6 +139,7 @@ function Totals({ firm }) {
         <div><dt>Equity</dt><dd>${moneyText(toUnits(firm.equity))}</dd></div>
         <div><dt>Daily P&L</dt><dd>${result(firm.dayPnL)}</dd></div>
         <div class=${firm.calls ? "bad" : ""}><dt>Margin calls</dt><dd>${countText(firm.calls)}</dd></div>
+        ${firm.totalsTime && html`<div><dt>${zoned("Added up")}</dt><dd>${momentText(firm.totalsTime)}</dd></div>`}
       ` : html`<div><dt>Balances</dt><dd>not tracked</dd></div>`}
     </dl>
   `;

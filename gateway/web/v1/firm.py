@@ -1,14 +1,18 @@
 """`/v1/firm`: a risk user sees the firm's accounts, sets its limits and uses its kill switch.
 
 Each query and command names the user, and the state of the exchange decides which firm that is. The
-gateway keeps nothing about firms.
+gateway keeps only the latest totals of large firms.
 """
 
 from __future__ import annotations
 
+import asyncio
 from collections import Counter
-from typing import Any, Final
+from typing import Any, Final, NamedTuple
 
+from msgspec import UNSET
+
+from cluster import system
 from gateway.http.endpoint import Access, Call, Route
 from gateway.http.errors import ApiError, Code
 from gateway.web.order_entry import WebOrderEntry, new_name
@@ -44,6 +48,14 @@ _CODES: Final = {
     FirmRefusal.NOT_PERMITTED: Code.NOT_ALLOWED,
 }
 _TOTALS: Final = ("cash", "equity", "day_result")
+_PAUSE: Final = 10
+"""Totals that take several queries are shown again for so many times as long as they took."""
+
+
+class _Totals(NamedTuple):
+    sums: Counter[str]
+    time_ns: int = 0  # 0 if one query was enough
+    good_until_s: float = 0.0
 
 
 class FirmHandlers:
@@ -51,6 +63,8 @@ class FirmHandlers:
 
     def __init__(self, entry: WebOrderEntry) -> None:
         self._entry = entry
+        self._large: dict[str, _Totals] = {}
+        self._adding = asyncio.Lock()
 
     def routes(self) -> list[Route]:
         """The routes of this file."""
@@ -98,12 +112,7 @@ class FirmHandlers:
     async def firm(self, call: Call) -> Firm:
         """GET /v1/firm."""
         facts = await self._read(call, "firm")
-        totals, after = Counter[str](), ""
-        while True:
-            part = await self._read(call, "totals", after)
-            totals.update({name: part[name] for name in (*_TOTALS, "calls")})
-            if not (after := part["next"]):
-                break
+        totals, time_ns, _ = await self._totals(call, facts["firm"])
         cash, equity, result = (
             money_text(totals[name]) if facts["is_counted"] else None for name in _TOTALS
         )
@@ -117,7 +126,25 @@ class FirmHandlers:
             dayPnL=result,
             limits=limits_of(facts["limits"], totals["day_result"]),
             statuses=statuses_of(facts["statuses"]),
+            totalsTime=time_text(time_ns) if time_ns else UNSET,
         )
+
+    async def _totals(self, call: Call, firm: str) -> _Totals:
+        """The risk users of a large firm share one sum, which costs the leader a bounded share."""
+        part = await self._read(call, "totals", "")
+        sums = Counter({name: part[name] for name in (*_TOTALS, "calls")})
+        if not part["next"]:
+            return _Totals(sums)
+        async with self._adding:
+            known, started_s = self._large.get(firm), system.monotonic()
+            if known is None or started_s >= known.good_until_s:
+                time_ns = system.time_ns()
+                while part["next"]:
+                    part = await self._read(call, "totals", part["next"])
+                    sums.update({name: part[name] for name in sums})
+                until_s = system.monotonic() + _PAUSE * (system.monotonic() - started_s)
+                known = self._large[firm] = _Totals(sums, time_ns, until_s)
+        return known
 
     async def accounts(self, call: Call) -> FirmAccountList:
         """GET /v1/firm/accounts."""

@@ -5,7 +5,7 @@ from __future__ import annotations
 from collections.abc import Iterable, Sequence
 from typing import Annotated, Any, Final, Literal
 
-from msgspec import Meta, Struct
+from msgspec import UNSET, Meta, Struct, UnsetType
 
 from gateway.http.errors import ApiError, Code
 from oms.accounts.calls import CallReason
@@ -159,7 +159,8 @@ class FirmAccountList(Struct):
 
 
 class Firm(Struct):
-    """The sums over all accounts of the firm, and the limits and statuses of the whole."""
+    """The sums over all accounts of the firm, and the limits and statuses of the whole. A firm
+    with more than 1,000 accounts has `totalsTime`, from which on they were added up."""
 
     firm: str
     isCounted: bool
@@ -170,6 +171,7 @@ class Firm(Struct):
     dayPnL: str | None
     limits: list[FirmLimit]
     statuses: list[FirmStatus]
+    totalsTime: str | UnsetType = UNSET
 
 
 class FirmAction(Struct):
