@@ -1,0 +1,68 @@
+"""Customers sign up, each twice, while a trading day ends and the leader loses its power."""
+
+from __future__ import annotations
+
+import asyncio
+from typing import Final
+
+from cluster import admin, system
+from cluster.server.admission.passwords import NOBODYS_HASH
+from exchange.config.settings import node_addresses
+from exchange.records.store_location import store_location
+from harness.local import wait_for
+from harness.whole.registry import after_rounds
+from harness.whole.world import PATIENCE_S, World
+from oms.accounts.limits import Limits
+from oms.commands import CommandKind, SetSignupRules, SignUp
+from oms.events.users import TO_WEB_GATEWAYS
+from oms.state.signups import DIGEST_BYTES, SignupMode, SignupRules
+from posttrade.store.connect import read_store
+
+_CASH: Final = 2_500_0000
+_NAMES: Final = [f"C{number:09}" for number in range(4)]
+_RULES: Final = SignupRules(
+    mode=int(SignupMode.OPEN),
+    max_accounts=len(_NAMES) - 1,
+    cash=_CASH,
+    max_order_quantity=100,
+    max_order_value=_CASH,
+    limits=tuple(Limits(max_long=100)),
+)
+
+
+@after_rounds
+async def sign_customers_up(world: World) -> None:
+    """Each account within the limit is opened once, in the nodes and in the ledger."""
+    world.counts["sign-ups"] = world.draw.pick("sign-up", _RULES.max_accounts, 0, 0)
+    if not world.counts["sign-ups"]:
+        return
+    chance = world.draw.chance("sign-up")
+    rules = SetSignupRules(CommandKind.SET_SIGNUP_RULES, *_RULES)
+    await admin.submit_operator_command(node_addresses(world.config), rules, operator="operator")
+
+    async def sign_up() -> None:
+        for name in _NAMES * 2:
+            digest, head = name.encode().ljust(DIGEST_BYTES), (TO_WEB_GATEWAYS, system.token_hex(4))
+            person = name, "key", digest, digest, b"", str(NOBODYS_HASH)
+            world.nodes.submit(SignUp(CommandKind.SIGN_UP, *head, *person))
+            await asyncio.sleep(chance.uniform(0, 0.004))
+
+    async def kill_the_leader() -> None:
+        leader = await world.leader()
+        await asyncio.sleep(chance.uniform(0, 0.01))
+        await world.kill(leader, power=chance)
+        await world.restart(leader)
+
+    await asyncio.gather(sign_up(), kill_the_leader(), world.operate_once("market end-day --yes"))
+    await wait_for(lambda: not world.nodes.pending, "all sign-ups are answered", PATIENCE_S)
+    expected = [(name, _CASH) for name in _NAMES[:-1]]
+
+    def in_the_ledger() -> bool:
+        sums = "SELECT account, sum(amount) FROM clearing_balances WHERE account LIKE 'C0%' AND "
+        with read_store(store_location(world.config)) as store:
+            return sorted(store.rows(f"{sums} kind < 20 GROUP BY 1")) == expected
+
+    held = [(name, (await world.ask_nodes("account", name))["cash"]) for name, _ in expected]
+    assert (held, (await world.ask_nodes("signups"))["accounts"]) == (expected, len(expected)), held
+    await wait_for(in_the_ledger, "the ledger has the opening cash", PATIENCE_S)
+    await world.operate("clearing check")
