@@ -271,6 +271,13 @@ def _remains(config: Config, search: Search) -> Iterator[tuple[str, str, str, st
             "the log never changes. None of them lets anybody log in",
             of_law,
         )
+    if search.users and config.signup.is_enabled:
+        yield (
+            "the digest of the mail address of a sign-up",
+            in_log,
+            "the log never changes. Without web-factors.key, no address can be tested against it",
+            of_law,
+        )
     if search.accounts and config.has_surveillance:
         yield (
             "alerts, with the notes of officers",

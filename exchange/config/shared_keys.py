@@ -44,6 +44,7 @@ _APPLIED: Final = (
     "risk",
     "clearing",
     "kyc",
+    "signup",
     "routing",
     "venues",
     "operators",

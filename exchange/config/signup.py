@@ -65,7 +65,7 @@ class SignupSection(SignupSettings):
     """Largest price times quantity of one order, in currency; 0: no limit."""
     max_long: _Count = 0
     """Shares that it may hold of one instrument. This key and the next eleven are its
-    [limits](limits.md); 0: no limit."""
+    [limits](accounts.md#limits); 0: no limit."""
     max_short: _Count = 0
     """Shares of one instrument that it may be short."""
     max_gross_value: _Amount = 0

@@ -58,7 +58,8 @@ def _check_rules(state: ExchangeState, command: Command) -> None:
         raise RefusedError(f"the opening cash is from 0 to {most}, and max_accounts is at least 0")
     if len(rules.firm) > _LONGEST_FIRM or not rules.firm.isascii():
         raise RefusedError(f"the name of a firm has 1 to {_LONGEST_FIRM} ASCII characters")
-    refuse_if(state.spellings["firm"].problem("firm", [rules.firm], state.accounts_of))
+    if rules.mode != SignupMode.CLOSED:  # a firm that was added since must not prevent the closing
+        refuse_if(state.spellings["firm"].problem("firm", [rules.firm], state.accounts_of))
     account = Account("of a customer", rules.firm, rules.max_order_quantity, rules.max_order_value)
     refuse_if("; ".join(account_problems(account) + limit_problems(Scope.ACCOUNT, rules.limits)))
 

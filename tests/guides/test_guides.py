@@ -82,6 +82,11 @@ def test_competition(reader):
 
 
 @pytest.mark.long
+def test_signup(reader):
+    reader.follow(GUIDES / "use/signup.md")
+
+
+@pytest.mark.long
 def test_own_market(reader):
     reader.follow(GUIDES / "operate/own-market.md")
 

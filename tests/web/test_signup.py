@@ -11,6 +11,8 @@ from support.signup_lab import PASSWORD, signup_lab
 from support.web_lab import TWO_GATEWAYS
 
 from cluster import system
+from exchange.config.file import parse
+from exchange.config.keys import ConfigError
 from gateway.http.errors import Code
 from gateway.login.codes import code_at
 from harness.local import wait_for
@@ -269,6 +271,45 @@ async def test_an_erasure_leaves_no_address(site):
     assert files_with(site, "quux@") == set()
     await site.exchange.refusal("users", "signup", "find", "quux@example.test")
     assert (await log_in(site, "quux@example.test")).status == 401
+
+
+@pytest.mark.long
+async def test_without_a_majority_customers_log_in_and_a_confirmation_can_be_repeated(site):
+    await site.customer("max@example.test")
+    before, token = await accounts(site), await site.token("ned@example.test")
+    await asyncio.gather(*map(site.exchange.kill, ("node-1", "node-2")))
+    assert (await log_in(site, "max@example.test")).status == 200
+    assert (await site.post("/v1/password-reset", email="max@example.test")).status == 202
+    request = {"token": token, "password": PASSWORD}
+    assert (await site.post("/v1/signup/confirm", **request)).status == 503
+    await site.exchange.start_only("node-1", "node-2")
+    assert (await site.post("/v1/signup/confirm", 2, **request)).status == 200
+    assert await accounts(site) == before + 1
+
+
+@pytest.mark.parametrize(
+    ("changes", "key"),
+    [
+        ({"web": {}}, "web.public_url"),
+        ({"web": {"public_url": "http://trade.example.com"}}, "web.public_url"),
+        ({"risk": {}}, "risk.enabled"),
+        ({"notifications": {}}, "notifications.mail_server"),
+        ({"signup": {"mode": "open", "type": "house"}}, "signup.type"),
+        ({"signup": {"kyc_url": "javascript:alert(1)"}}, "signup.kyc_url"),
+    ],
+)
+def test_a_file_that_lacks_a_part_of_sign_up_is_refused(changes, key):
+    ports = {"web": 8080, "web_http": 8091, "posttrade": 8095, "posttrade_web": 8096}
+    whole = {
+        "addresses": {name: f"127.0.0.1:{port}" for name, port in ports.items()},
+        "web": {"public_url": "https://trade.example.com"},
+        "risk": {"enabled": True},
+        "notifications": {"mail_server": "127.0.0.1:25", "mail_from": "x@example.test"},
+        "signup": {"mode": "open", "max_day_loss": "0.50"},
+    }
+    assert parse(whole).signup.rules.limits[-1] == 5_000
+    with pytest.raises(ConfigError, match=f"^{key}: "):
+        parse(whole | changes)
 
 
 @pytest.mark.long

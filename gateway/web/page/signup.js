@@ -199,8 +199,8 @@ function passwordIn(form) {
 /** @param {{title: string, problem: string, again: string}} props `again` is the form that asks for a new link */
 function NoLink({ title, problem, again }) {
   return html`
-    <${Form} title=${title} problem=${problem}>
-      ${problem ? html`<button type="button" onClick=${() => show(again)}>Ask for a new link</button>` : html`<p class="muted">Checking the link …</p>`}
+    <${Form} title=${title} problem=${problem} button=${problem && "Ask for a new link"} send=${async () => show(again)}>
+      ${!problem && html`<p class="muted">Checking the link …</p>`}
     <//>
   `;
 }
