@@ -20,7 +20,7 @@ from exchange.config.keys import (
     units_of,
 )
 from exchange.config.members import LARGEST_QUANTITY, LARGEST_VALUE
-from gateway.web.signup.settings import SignupSettings
+from gateway.web.signup_settings import SignupSettings
 from oms.accounts.limits import IN_MONEY, AccountType, BreachAction, Limits
 from oms.state.signups import SignupMode, SignupRules
 from oms.version import USERS_MAX

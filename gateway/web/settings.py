@@ -16,7 +16,7 @@ from cluster.settings import Address
 from gateway.http.access_files import AccessLogSettings
 from gateway.login.settings import LoginSettings
 from gateway.settings import ProcessSettings
-from gateway.web.signup.settings import SignupSettings
+from gateway.web.signup_settings import SignupSettings
 from oms.events.users import UserRole
 
 

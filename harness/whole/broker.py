@@ -69,7 +69,7 @@ class Broker:
     def __init__(
         self, members: Mapping[str, Member], firm_limits: Mapping[str, int] | None = None
     ) -> None:
-        self._members, self._firm_limits = members, firm_limits or {}
+        self._members, self._firm_limits = dict(members), firm_limits or {}
         self.held: dict[str, Holding] = {name: Counter() for name in self._members}
         self.close: dict[str, int] = {}
         self.last: dict[str, int] = {}
@@ -102,6 +102,12 @@ class Broker:
         self._exercised: dict[
             str, int
         ] = {}  # in this entry: the rights that the issuer owed before
+
+    def admit(self, name: str, member: Member) -> None:
+        """Follow an account that the next entry defines, unless it is known."""
+        if name not in self._members:
+            self._members[name], self._statements[name] = member, Statement(name)
+            self.held[name], self._listed[name] = Counter(), Counter()
 
     def worth_of(self, account: str) -> Any:
         return worth(self.held[account], self.close)

@@ -25,7 +25,7 @@ from gateway.http.errors import ApiError, Code
 from gateway.http.rate_limit import RateLimit
 from gateway.login.sealing import Tickets
 from gateway.web.post_trade import NotServed, PostTrade
-from gateway.web.signup.settings import SignupSettings
+from gateway.web.signup_settings import SignupSettings
 from protocols.mail_addresses import ONE_ADDRESS, bare_address
 
 ANSWER_S: Final = 0.25

@@ -19,7 +19,7 @@ from gateway.login.password_routes import NewPassword, check_new_password
 from gateway.web.signup.digests import AddressDigests, code_digest
 from gateway.web.signup.links import Email, Links, LinkToken, MailRequested, Token
 from gateway.web.signup.registry import Facts, Registry
-from gateway.web.signup.settings import Mode
+from gateway.web.signup_settings import Mode
 from gateway.web.v1.logins import User
 from oms.commands import CommandKind, SignUp
 from oms.price import money_text

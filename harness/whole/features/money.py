@@ -46,6 +46,9 @@ class Books(Client):
             entry = list(group)
             closes = any(values[0] == EventKind.STATEMENT_ENDED for *_, values in entry)
             claims = _at_the_close(leader, entry[-1][0]) if closes else ledger
+            defined = (each[2] for *_, each in entry if each[0] == EventKind.ACCOUNTS_DEFINED)
+            for name, firm, account_type, *_ in (row for rows in defined for row in rows):
+                self._broker.admit(name, Member(firm, account_type, 0))
             self._broker.take(entry[0][0], time_ns, [values for *_, values in entry], claims)
         self._taken = len(events)
 

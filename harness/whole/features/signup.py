@@ -42,9 +42,9 @@ async def sign_customers_up(world: World) -> None:
 
     async def sign_up() -> None:
         for name in _NAMES * 2:
-            digest, head = name.encode().ljust(DIGEST_BYTES), (TO_WEB_GATEWAYS, system.token_hex(4))
-            person = name, "key", digest, digest, b"", str(NOBODYS_HASH)
-            world.nodes.submit(SignUp(CommandKind.SIGN_UP, *head, *person))
+            digest = name.encode().ljust(DIGEST_BYTES)
+            head = CommandKind.SIGN_UP, TO_WEB_GATEWAYS, system.token_hex(4), name
+            world.nodes.submit(SignUp(*head, "key", digest, digest, b"", str(NOBODYS_HASH)))
             await asyncio.sleep(chance.uniform(0, 0.004))
 
     async def kill_the_leader() -> None:
@@ -53,7 +53,7 @@ async def sign_customers_up(world: World) -> None:
         await world.kill(leader, power=chance)
         await world.restart(leader)
 
-    await asyncio.gather(sign_up(), kill_the_leader(), world.operate_once("market end-day --yes"))
+    await asyncio.gather(sign_up(), kill_the_leader(), world.operate_once("market end-day"))
     await wait_for(lambda: not world.nodes.pending, "all sign-ups are answered", PATIENCE_S)
     expected = [(name, _CASH) for name in _NAMES[:-1]]
 
