@@ -71,6 +71,7 @@ class Broker:
     ) -> None:
         self._members, self._firm_limits = dict(members), firm_limits or {}
         self.held: dict[str, Holding] = {name: Counter() for name in self._members}
+        self._admitted: list[str] = []
         self.close: dict[str, int] = {}
         self.last: dict[str, int] = {}
         self.day = 0
@@ -108,6 +109,7 @@ class Broker:
         if name not in self._members:
             self._members[name], self._statements[name] = member, Statement(name)
             self.held[name], self._listed[name] = Counter(), Counter()
+            self._admitted.append(name)
 
     def worth_of(self, account: str) -> Any:
         return worth(self.held[account], self.close)
@@ -414,6 +416,9 @@ class Broker:
 
     def _end_day(self, ledger: Any) -> None:
         total = Counter({MONEY: ledger.fees.balance})
+        for name in self._admitted:  # a close leaves out a customer who has never traded
+            if self.held[name].keys() <= {MONEY}:
+                self._stated.setdefault(name, Counter(self.held[name]))
         for stated in self._stated.values():
             total.update(stated)
         if without_zeros(total) != without_zeros(self._from_outside) or len(self._stated) != len(
