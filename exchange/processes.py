@@ -18,7 +18,7 @@ from cluster.folders import has_left
 from cluster.server.tls import is_node_name
 from exchange.config.file import Config
 from exchange.config.keys import ConfigError
-from exchange.config.process_table import NODE, Process
+from exchange.config.process_table import NODE, WEB, Process
 
 PR_SET_PDEATHSIG = 1
 _EMBEDDED = b" embedded\n"
@@ -183,6 +183,8 @@ def embedding_pid(config: Config, name: str) -> int | None:
 def _verb_of(config: Config, name: str) -> tuple[str, ...]:
     if is_node_name(name):  # also one that has just been removed
         return Process(NODE, int(name.removeprefix("node-")), "", {}).verb
+    if name.startswith(WEB.name):  # the same
+        return Process(WEB, int(name.rpartition("-")[2]), "", {}).verb
     return find_process(config, name).verb
 
 

@@ -15,11 +15,13 @@ from cluster.admin import Unreachable, ask_follower
 from cluster.build import run_module
 from cluster.server.tls import is_node_name
 from cluster.sites import losses
-from exchange.announcements import Event, as_json
+from exchange.announcements import Event, as_json, ending
 from exchange.config.differences import DIFFERS, differences, zone_warning
 from exchange.config.file import Config, is_loopback, with_learned
-from exchange.config.process_table import NODE, PROCESSES, Process
+from exchange.config.keys import ConfigError
+from exchange.config.process_table import NODE, PROCESSES, WEB, Process
 from exchange.config.settings import client_tls, has_https, node_addresses
+from exchange.config.shared_keys import with_present_gateways
 from exchange.config.sites import check_here
 from exchange.http_client import is_ready, leader_of, node_statuses
 from exchange.node_queries import configuration
@@ -78,7 +80,7 @@ class Supervisor:
         self._lines: dict[str, list[str]] = {}
         self._rolling = asyncio.Lock()
         self._node_program = ""
-        """The program onto which a node was last rolled. New nodes get it, too."""
+        """The program onto which a node was last rolled. New processes get it, too."""
         self._stop = asyncio.Event()
         self._ended_early: tuple[str, int] | None = None
         self._is_folder_gone: Callable[[], bool] = lambda: False
@@ -102,7 +104,7 @@ class Supervisor:
             async with contextlib.AsyncExitStack() as stack:
                 try:
                     await stack.enter_async_context(
-                        control.serving(self._config.data_dir, self._roll)
+                        control.serving(self._config.data_dir, self._roll, self._apply_gateways)
                     )
                 except OSError as error:  # some file systems have no sockets
                     print(
@@ -142,6 +144,9 @@ class Supervisor:
 
     async def _start(self, name: str, line: list[str], environment: dict[str, str] | None) -> None:
         await self._spawn(name, line, environment)
+        self._keep(name, line, environment)
+
+    def _keep(self, name: str, line: list[str], environment: dict[str, str] | None) -> None:
         self._lines[name] = line
         self._watchers[name] = asyncio.create_task(self._watch(name, line, environment))
 
@@ -163,9 +168,7 @@ class Supervisor:
             if program:
                 line = self._line_of(process, program)
                 self._node_program = program if process.kind is NODE else self._node_program
-            self._watchers[name].cancel()
-            await asyncio.gather(self._watchers[name], return_exceptions=True)
-            await self._end(name)
+            await self._end_for_good(name)
             try:
                 await self._start(name, line, environment_of(self._config.tuning, process))
             except OSError as error:
@@ -173,6 +176,57 @@ class Supervisor:
             pid = self._children[name].pid
             self._emit({"event": "rolled", "process": name, "pid": pid})
             return pid
+
+    async def _end_for_good(self, name: str) -> None:
+        """End a child so that its watcher neither reports nor restarts it."""
+        self._watchers[name].cancel()
+        await asyncio.gather(self._watchers[name], return_exceptions=True)
+        await self._end(name)
+
+    async def _apply_gateways(self) -> tuple[list[str], list[str]]:
+        """Start the web gateways that are new in the file. When they serve, stop those that have
+        left it. Returns the names of both. Raises Refused."""
+        async with self._rolling:
+            if not self._was_ready or self._stop.is_set():
+                raise Refused("it is starting or stopping")
+            try:
+                config = await asyncio.to_thread(with_present_gateways, self._config)
+            except ConfigError as error:
+                raise Refused(str(error)) from error
+            before = {each.http: each.name for each in self._processes if each.kind is WEB}
+            wanted = {each.name: each for each in config.processes(WEB)}
+            for name, gateway in wanted.items():
+                if (other := before.get(gateway.http, name)) != name and name in self._lines:
+                    raise Refused(
+                        f"{name} has the addresses of {other} now, because a gateway's place in "
+                        "addresses.web is its number. Keep the places, and put the number of a "
+                        "gateway that leaves into web.removed_gateways"
+                    )
+            self._config = with_learned(config)
+            added = [n for n in wanted if n not in self._lines and not running_pid(config, n)]
+            for name in added:
+                await self._add(wanted[name])
+            removed = [name for name in before.values() if name not in wanted]
+            for name in removed:
+                await self._end_for_good(name)
+                del self._lines[name]
+                self._processes = [each for each in self._processes if each.name != name]
+                self._emit({"event": "removed", "process": name, "pid": self._children[name].pid})
+            return added, removed
+
+    async def _add(self, process: Process) -> None:
+        """Start a process, and return when it serves. Raises Refused, and then forgets it."""
+        name, line = process.name, self._line_of(process, self._node_program)
+        environment = environment_of(self._config.tuning, process)
+        await self._spawn(name, line, environment)
+        while not self._has_started(name):
+            if await self._stopped_within(READY_POLL_S):
+                raise Refused("it is stopping")
+            if (code := self._children[name].returncode) is not None:
+                raise Refused(f"{name} {ending(code)}: see `exchange logs {name}`")
+        self._keep(name, line, environment)
+        self._processes = [*self._processes, process]
+        self._emit({"event": "added", "process": name, "pid": self._children[name].pid})
 
     async def _spawn(self, name: str, line: list[str], environment: dict[str, str] | None) -> None:
         self._children[name] = await asyncio.create_subprocess_exec(
@@ -216,7 +270,7 @@ class Supervisor:
         configured = self._config.processes()
         if any(each.name == name for each in configured):
             return False
-        self._processes = [each for each in configured if each.name in self._children]
+        self._processes = [each for each in configured if each.name in self._lines]
         return True
 
     def _is_here(self, process: Process) -> bool:
@@ -417,7 +471,8 @@ class Supervisor:
         if child.returncode is None:
             child.terminate()
         with contextlib.suppress(TimeoutError):
-            await asyncio.wait_for(child.wait(), STOP_TIMEOUT_S)
+            drain_s = self._config.web.drain_s if name.startswith(WEB.name) else 0
+            await asyncio.wait_for(child.wait(), STOP_TIMEOUT_S + drain_s)
         if child.returncode is None:
             print(f"{name}: still running after SIGTERM; sending SIGKILL", file=sys.stderr)
             child.kill()

@@ -92,7 +92,7 @@ class GatewayProcess(ABC, Generic[Settings]):
         self._http: HttpServer | None = None
         self._timer: asyncio.TimerHandle | None = None
         self._stopped: asyncio.Future[None] | None = None
-        self._is_closing = False
+        self._is_closing = self._has_failed = False
         self._cut_off = CutOffMonitor(settings.cut_off_after_s)
         self._threads = CheckThreads()
 
@@ -136,6 +136,9 @@ class GatewayProcess(ABC, Generic[Settings]):
     async def _on_listening(self, cluster: ClusterClient) -> None:
         """Start whatever else serves while clients are accepted."""
 
+    async def _before_closing(self) -> None:
+        """The gateway is no longer ready, and still accepts clients."""
+
     @abstractmethod
     async def _end_clients(self) -> None:
         """End the connections of clients before the gateway stops. Their last commands are sent."""
@@ -143,6 +146,10 @@ class GatewayProcess(ABC, Generic[Settings]):
     def _awaits_clients(self) -> bool:
         """Whether a client has yet to confirm the end of its session."""
         return False
+
+    def _further_pages(self) -> dict[str, Callable[[web.Request], Awaitable[web.Response]]]:
+        """The protocol's own pages for operators, by path."""
+        return {}
 
     def _problem(self) -> str:
         """The protocol's own reason why the process is not ready; "" if there is none."""
@@ -239,6 +246,8 @@ class GatewayProcess(ABC, Generic[Settings]):
             return
         self._is_closing = True
         if self._listener is not None:
+            if not self._has_failed:
+                await self._before_closing()
             self._listener.close()
         if self._timer is not None:
             self._timer.cancel()
@@ -296,6 +305,7 @@ class GatewayProcess(ABC, Generic[Settings]):
         return advice
 
     def _fail(self, error: BaseException) -> None:
+        self._has_failed = True
         if self._order_entry is not None:
             self._order_entry.abandon()
         if self._stopped is not None and not self._stopped.done():
@@ -313,11 +323,15 @@ class GatewayProcess(ABC, Generic[Settings]):
         application.router.add_get("/metrics", in_turn(share, self._serve_metrics))
         application.router.add_get("/sessions", in_turn(share, self._sessions))
         application.router.add_get("/traces", in_turn(share, self._traces))
+        for path, page in self._further_pages().items():
+            application.router.add_get(path, page)
         self._http = HttpServer(application, self.settings.http_names)
         await self._http.start(self.settings.http_bind)
 
     def _not_ready(self) -> str:
         """The reason why the gateway is not ready; "" if it is."""
+        if self._is_closing:
+            return "stopping"
         if self._cut_off.reason:
             return f"cut off: {self._cut_off.reason}"
         if problem := self._problem():

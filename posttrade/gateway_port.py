@@ -10,6 +10,7 @@ from __future__ import annotations
 import asyncio
 import hmac
 import json
+import re
 import ssl
 from collections.abc import Awaitable, Callable, Sequence
 from enum import Enum, auto
@@ -55,8 +56,8 @@ class Certificates(NamedTuple):
     """Admission with TLS."""
 
     context: ssl.SSLContext
-    gateways: Names
-    """The names in the certificates of the web gateways."""
+    gateways: re.Pattern[str]
+    """The names in the certificates of the web gateways, also of those that are added later."""
     is_operator: Callable[[Names], Awaitable[bool]]
     """Whether a certificate has the role of an operator or a page now. May raise Refusal."""
     roles: GatewayRoles | None = None
@@ -144,10 +145,10 @@ async def _check_certificate(
                 401,
                 f"{found} is not an operator: grant that role with `exchange cluster access grant`",
             )
-    elif not admission.gateways & names:
-        raise Refusal(401, f"{found} is not the name of a web gateway in exchange.toml")
+    elif not (own := Names(filter(admission.gateways.fullmatch, names))):
+        raise Refusal(401, f"{found} is not the name of a web gateway: see web.gateway_id")
     elif admission.roles is not None:
-        is_allowed = await admission.roles.allows(names)
+        is_allowed = await admission.roles.allows(own)
         if is_allowed is None:
             raise Refusal(503, "the post-trade process cannot reach the exchange: try again")
         if not is_allowed:

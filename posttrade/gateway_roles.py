@@ -20,7 +20,8 @@ class GatewayRoles:
     role cannot change without them."""
 
     def __init__(self, ask: Callable[..., Awaitable[tuple[Any, Any]]], gateways: Names) -> None:
-        """`ask` is that of an EventReader."""
+        """`ask` is that of an EventReader. A gateway that is added later joins `gateways` with its
+        first request."""
         self._ask, self._gateways = ask, names_in(gateways)
         self._allowed: frozenset[str] | None = None
         self._asked_s = float("-inf")
@@ -29,7 +30,9 @@ class GatewayRoles:
     async def allows(self, certificate: Names) -> bool | None:
         """None if the nodes have never answered."""
         async with self._turn:
-            if system.monotonic() - self._asked_s >= FRESH_S:
+            new = [name for name in names_in(certificate) if name not in self._gateways]
+            self._gateways += new
+            if new or system.monotonic() - self._asked_s >= FRESH_S:
                 with contextlib.suppress(TimeoutError, ClientRefused, ValueError):
                     async with asyncio.timeout(_PATIENCE_S):
                         _, found = await self._ask("web_gateways", EVERYBODY, *self._gateways)

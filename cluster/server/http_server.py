@@ -28,6 +28,8 @@ _CLOSE_S: Final = 1.0
 """How long a stopping process waits, twice, for clients that do not read their answers. aiohttp's
 default of two minutes would get the process killed. The rest of a refused body is read for the same
 time."""
+_QUIET_S: Final = 0.1
+"""A client that has sent nothing for so long is unlikely to have a request on its way."""
 
 _Handler = Callable[[web.Request], Awaitable[web.StreamResponse]]
 _Protocol = web.RequestHandler
@@ -107,6 +109,9 @@ class HttpServer:
         self._connections: dict[asyncio.Protocol, RepeatedRequests] = {}
         """By aiohttp's protocol."""
         self._repeats: set[asyncio.Task[None]] = set()
+        self._busy: dict[asyncio.Protocol, web.BaseRequest] = {}
+        """The requests that aiohttp is answering, including WebSockets."""
+        self._is_draining = False
 
     async def start(self, bind: Address | socket.socket) -> None:
         """Listen at an address, or on a socket that is bound. Raises OSError when the port is
@@ -135,7 +140,13 @@ class HttpServer:
         if connection is None:  # it has ended
             return await self._handle(handler, request)
         connection.on_request()
-        response = await self._handle(handler, request)
+        self._busy[request.protocol] = request
+        try:
+            response = await self._handle(handler, request)
+        finally:
+            del self._busy[request.protocol]
+        if self._is_draining:
+            response.force_close()
         connection.on_answer(cast(web.Request, request), response)
         return response
 
@@ -176,6 +187,26 @@ class HttpServer:
     def _on_failed_repeat(self, request: web.Request, error: Exception) -> Reply:
         _of_bugs.warning("%s %.200a failed", request.method, request.path, exc_info=error)
         return reply_of(self._error_page(request, HandlerFailed()))
+
+    async def drain(self, timeout_s: float) -> None:
+        """End each connection with its next answer, and return when only WebSockets remain or the
+        time is over. A client that finds its connection closed cannot know whether its request has
+        arrived, so one is closed without an answer only after a silence."""
+        self._is_draining = True
+        for requests in self._connections.values():
+            requests.forget()
+        loop = asyncio.get_running_loop()
+        end_s, quiet_s = loop.time() + timeout_s, loop.time() + _QUIET_S
+        while (now_s := loop.time()) < end_s:
+            sockets = sum("Upgrade" in request.headers for request in self._busy.values())
+            if self._repeats or len(self._busy) > sockets:
+                quiet_s = now_s + _QUIET_S
+            elif now_s >= quiet_s or len(self._connections) == sockets:
+                break
+            await asyncio.sleep(_QUIET_S / 5)
+        for inner, requests in list(self._connections.items()):
+            if inner not in self._busy:
+                requests.close_if_idle()
 
     async def close(self) -> None:
         """Stop listening, and end all connections."""

@@ -113,6 +113,15 @@ class RepeatedRequests:
                 return
         self._pass(data)
 
+    def forget(self) -> None:
+        """Leave the next request to aiohttp."""
+        self._known.clear()
+
+    def close_if_idle(self) -> None:
+        """Close the connection, unless a repeated request waits for its answer."""
+        if self._task is None:
+            self._transport.close()
+
     def close(self) -> web.Request | None:
         """The connection has ended. A request in progress is still carried out. If another one was
         held back, returns the first request with its head."""

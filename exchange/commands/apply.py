@@ -27,6 +27,7 @@ from exchange.commands.options import Failed, acting_verb, cli
 from exchange.commands.reference import apply_names
 from exchange.commands.sessions import check_reloaded, reload_gateways, reload_lines
 from exchange.commands.signup import apply_signup
+from exchange.commands.web_gateways import make_certificates, start_and_stop
 from exchange.config.differences import INSTRUMENT_RULES, ORDER_LIMITS, has_other_routing
 from exchange.config.fair_access import other_rules
 from exchange.config.file import Config, reference_data
@@ -75,7 +76,8 @@ def apply(config: Config, changes: bool) -> None:
     New instruments, accounts and sessions are added at once. Existing ones keep their
     values, unless --changes is given. A new instrument is closed until the schedule or `exchange
     market open SYMBOL` opens it. The gateways of this machine take new clients and changed
-    credentials; on other machines run `exchange sessions --reload` afterwards.
+    credentials; on other machines run `exchange sessions --reload` afterwards. New web gateways
+    get their certificate and their role, and `exchange up` starts them and stops removed ones.
 
     A FIX session or OUCH user that the file no longer has is logged out everywhere, and all its
     open orders are canceled. If the file is not beside the data folder, as in an operator's folder,
@@ -110,6 +112,7 @@ def apply(config: Config, changes: bool) -> None:
     moves = move_accounts(config, held, is_wanted=changes)
     waiting += moves.waiting
     facts: dict[str, Any] = removal.facts | moves.facts
+    make_certificates(config)
     if config.tls.roles:
         waiting += _let_gateways_serve(config)
     end_if_waiting(waiting, "; then type exchange config apply again", **facts)
@@ -123,6 +126,9 @@ def apply(config: Config, changes: bool) -> None:
         warn_of_one_person(config)
     lines += [*name_lines, *kyc_lines, *signup_lines]
     lines += _sessions_that_stay(config, held)
+    for what, some in zip(("added", "removed"), start_and_stop(config), strict=True):
+        if some:
+            lines.append(f"{what} web gateways: {listed(some)}")
     gateways = reload_gateways(config)
     lines += reload_lines(gateways)
     for name, result in gateways.items():
@@ -220,12 +226,14 @@ def _add(
 
 
 def _let_gateways_serve(config: Config) -> list[int]:
-    """Add to the roles of gateways and readers the sessions that the file gives them. Return the
-    numbers of the changes that wait."""
+    """Add to the roles of gateways and readers the sessions that the file gives them, and give
+    new web gateways their role. Return the numbers of the changes that wait."""
     waiting = []
     grants = on_nodes(config, admin.grants)
     for name, grant in first_grants(config).items():
         has = grants.get(name)
+        if has is None and grant.role == Role.WEB:
+            waiting += proposals_in(act(config, (GRANT, name, str(grant.role), ())))
         if has is None or has["role"] != grant.role or grant.role == Role.OPERATOR:
             continue  # an operator has decided otherwise
         new = [session for session in grant.sessions if session not in has["sessions"]]

@@ -15,6 +15,7 @@ import click
 from exchange.commands.options import FILE
 from exchange.config.file import Config
 from exchange.config.keys import ConfigError
+from exchange.config.process_table import WEB
 from exchange.output import warn
 
 _KEY: Final = {"APCA-API-KEY-ID": "APCA_API_KEY_ID", "APCA-API-SECRET-KEY": "APCA_API_SECRET_KEY"}
@@ -68,15 +69,13 @@ def _is_plain(text: str) -> bool:
 
 
 def _configured_urls(config: Config) -> list[SplitResult]:
-    if not config.addresses.web:
+    addresses = [each.addresses["web"] for each in config.processes(WEB)]
+    if not addresses:
         problem = "names no web gateway, through which this command trades; or give --url"
         raise ConfigError("addresses.web", problem, '["127.0.0.1:8080"]')
     scheme = "http" if config.web.tls_certificate is None else "https"
     hosts = {"0.0.0.0": "127.0.0.1"}
-    return [
-        _url(f"{scheme}://{hosts.get(each.host, each.host)}:{each.port}")
-        for each in config.addresses.web
-    ]
+    return [_url(f"{scheme}://{hosts.get(each.host, each.host)}:{each.port}") for each in addresses]
 
 
 def _trust(authority: Path | None, own: Path | None) -> ssl.SSLContext:

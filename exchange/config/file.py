@@ -45,6 +45,7 @@ from exchange.config.process_table import (
     OPERATORS_HTTP,
     PROCESSES,
     UNICAST_FEED,
+    WEB,
     Process,
     ProcessKind,
 )
@@ -233,6 +234,7 @@ class Config:
             for kind in kinds or PROCESSES
             if kind.runs_without_clients or getattr(self, kind.clients)
             for process in self.places(kind)
+            if kind is not WEB or process.number not in self.web.removed_gateways
         ]
 
     @property
@@ -287,6 +289,8 @@ class Config:
                 state = "is unknown here (`exchange cluster nodes add` adds a node)"
             problem = f"node {number} {state}: the nodes are {listed(self.node_ids)}"
             raise ConfigError("--id", problem, f"exchange run node --id {self.node_ids[0]}")
+        if kind is WEB and number in self.web.removed_gateways:
+            raise ConfigError("web.removed_gateways", f"has gateway {number}", "[]")
         if not found and kind.runs_without_clients:
             example = ", ".join(
                 f'{key} = ["127.0.0.1:{port}"]' for port, key in enumerate(kind.ports, 8090)
@@ -295,7 +299,8 @@ class Config:
         if not found and not getattr(self, kind.clients):
             example = f'[[{kind.clients}]] with {LISTS[kind.clients][1]} = "RISK1"'
             raise ConfigError(kind.clients, "there are none", example)
-        problem = f"{number} is not {kind.title} 1..{len(found)} (addresses.{kind.ports[0]})"
+        last = len(self.places(kind))
+        problem = f"{number} is not {kind.title} 1..{last} (addresses.{kind.ports[0]})"
         raise ConfigError("--id", problem, f"exchange run {kind.verb} --id 1")
 
     def bind(self, key: str, number: int = 1) -> Address:
@@ -587,6 +592,9 @@ def _check_addresses(config: Config) -> None:
             "node_client and node_http"
         )
         raise ConfigError("cluster.observers", problem, "[4]")
+    if (number := max(config.web.removed_gateways, default=0)) > len(config.addresses.web):
+        problem = f"there is no gateway {number} in addresses.web: remove the number too"
+        raise ConfigError("web.removed_gateways", problem, "[]")
     if config.cluster.observers and len(config.voter_ids) not in (3, 5):
         problem = f"the number of nodes that vote is {len(config.voter_ids)}, not 3 or 5"
         raise ConfigError("cluster.observers", problem, "[4]")

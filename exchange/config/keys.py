@@ -328,6 +328,9 @@ NETWORKS = Kind(
     "a network (address/bits, zero after the bits) or an address, in a list",
     '["10.0.0.0/8", "192.0.2.7"]',
 )
+GATEWAY_NUMBERS = Kind(
+    list_of(_reader(int, lambda number: number >= 1)), "a gateway's number, in a list", "[2]"
+)
 NODE_NUMBERS = Kind(
     list_of(_reader(int, lambda number: number >= 1)), "a node's number, in a list", "[4]"
 )

@@ -239,6 +239,9 @@ class Web(WebSettings):
     """The address at which people open the trading page, such as that of a
     [proxy](../operate/security.md). The gateways accept its host and origin, and single sign-on and
     mail link to it. With https://, login cookies are marked Secure."""
+    removed_gateways: Annotated[tuple[int, ...], keys.GATEWAY_NUMBERS] = ()
+    """Numbers of the gateways of `addresses.web` that [no longer run](../operate/web-gateways.md).
+    Their addresses stay in the list, so that the later ones keep their numbers."""
     gateway_id: Annotated[str, Text(16, "web")] = "web"
     """Name under which the gateways connect to the nodes, followed by the number of each: web-1."""
     tls_certificate: Path | None = None

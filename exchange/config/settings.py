@@ -5,7 +5,9 @@ from __future__ import annotations
 import os
 import ssl
 from collections.abc import Iterator
+from contextlib import suppress
 from dataclasses import fields, replace
+from functools import lru_cache
 from typing import Any, Final
 from urllib.parse import urlsplit
 
@@ -34,6 +36,7 @@ from exchange.config.process_table import Process, ProcessKind
 from exchange.config.protection import protection_command
 from exchange.config.risk import ledger_command, margin_commands
 from exchange.config.routing import routing_command
+from exchange.config.shared_keys import with_present_gateways
 from exchange.config.simulated_traders import users_at
 from exchange.config.trading_day import early_closing, phases
 from exchange.service.outage import OUTAGE_S, CallsAfterOutage
@@ -334,6 +337,7 @@ def web_gateway_settings(config: Config, number: int) -> WebGatewaySettings:
         **_gateway(WebGatewaySettings, config, process, config.web),
         token_key=config.data_dir / WEB_LOGINS_KEY,
         factor_key=config.data_dir / WEB_FACTORS_KEY,
+        others={each.name: each.http for each in config.processes(kinds.WEB) if each != process},
         login=config.login,
         signup=config.signup,
         access_log=config.access_log,
@@ -355,10 +359,9 @@ def _post_trade_settings(config: Config, gateway: Process) -> PostTradeSettings 
     return PostTradeSettings(address, client_tls(config, gateway.name), name)
 
 
-def operations_settings(config: Config, number: int) -> OperationsSettings:
-    """Settings of one operations page. Raises ConfigError for one that is not configured."""
-    process = config.process(kinds.OPERATIONS, number)
-    watched = (
+def watched_processes(config: Config) -> tuple[Watched, ...]:
+    """The processes that the operations page lists."""
+    return tuple(
         Watched(
             name=each.name,
             title=each.kind.title,
@@ -371,10 +374,26 @@ def operations_settings(config: Config, number: int) -> OperationsSettings:
         for each in config.processes()
         if each.kind not in (kinds.NODE, kinds.OPERATIONS)
     )
+
+
+def operations_settings(config: Config, number: int) -> OperationsSettings:
+    """Settings of one operations page. Raises ConfigError for one that is not configured."""
+    process = config.process(kinds.OPERATIONS, number)
+
+    @lru_cache(maxsize=1)
+    def of_file(changed_ns: int) -> tuple[Watched, ...]:
+        return watched_processes(with_present_gateways(config))
+
+    def processes_now() -> tuple[Watched, ...] | None:
+        with suppress(ConfigError, OSError):
+            return of_file(config.source.stat().st_mtime_ns if config.source else 0)
+        return None
+
     return OperationsSettings(
         bind=config.bind("operations", number),
         nodes=node_addresses(config),
-        processes=tuple(watched),
+        processes=watched_processes(config),
+        processes_now=processes_now,
         marketdata=config.addresses.marketdata_http,
         company_names=names_in(config),
         token_key=config.data_dir / "operations-logins.key",

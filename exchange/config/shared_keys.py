@@ -15,7 +15,7 @@ from typing import Any, Final, TypeAlias
 from cluster.settings import Address
 from exchange.config.file import CSV_LISTS, LISTS, TABLES, Config, load
 from exchange.config.keys import keys_of
-from exchange.config.process_table import NODE, PROCESSES, WITNESS
+from exchange.config.process_table import NODE, PROCESSES, WEB, WITNESS
 
 Digests: TypeAlias = dict[str, str]
 
@@ -33,7 +33,9 @@ _LOCAL_KEYS: Final = frozenset(
         "marketdata.ttl",
         "operations.public_url",
         "operations.trusted_proxies",
+        "web.drain_s",
         "web.public_url",
+        "web.removed_gateways",
         "web.trusted_proxies",
     }
 )
@@ -64,6 +66,18 @@ def with_present_clients(started: Config) -> Config:
     return dataclasses.replace(started, **{name: getattr(now, name) for name in names})
 
 
+def with_present_gateways(started: Config) -> Config:
+    """The configuration of a process with the web gateways that its file has now. Raises
+    ConfigError."""
+    now = started if started.source is None else load(started.source)
+    ports = {key: getattr(now.addresses, key) for key in WEB.ports}
+    return dataclasses.replace(
+        started,
+        addresses=dataclasses.replace(started.addresses, **ports),
+        web=dataclasses.replace(started.web, removed_gateways=now.web.removed_gateways),
+    )
+
+
 def digests_of(config: Config, *, has_own_archive: bool) -> Digests:
     """By key. The folder of the archive is a local path only if each site has its own."""
     found = {key: _digest(key, value) for key, value in _values(config)}
@@ -86,7 +100,9 @@ def _listed() -> list[str]:
 def _values(config: Config) -> Iterator[tuple[str, Any]]:
     for kind in (kind for kind in PROCESSES if kind not in (NODE, WITNESS)):
         for port in (kind.ports[0], *kind.optional_ports):
-            yield f"addresses.{port}", len(config.addresses_of(port))
+            count = len(config.addresses_of(port))
+            # Each site adds and removes its own web gateways.
+            yield f"addresses.{port}", min(count, 1) if kind is WEB else count
     sections = {name: getattr(config, name) for name in TABLES if name not in _LOCAL_TABLES}
     for name in _listed():
         sections |= {f"{name}.{who}": each for who, each in config.by_name(name).items()}

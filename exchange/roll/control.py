@@ -1,8 +1,9 @@
-"""The socket DATA/run/up.sock, at which `exchange up` takes requests to restart a child.
+"""The socket DATA/run/up.sock, at which `exchange up` takes requests about its children.
 
 Each side sends one line of JSON at a time. The server greets with {}, and answers
-{"process": NAME, "program": PATH or ""} with {"pid": PID}. Any answer may be {"problem": TEXT}
-instead. It serves one connection, so two rolls cannot stop two nodes at once.
+{"process": NAME, "program": PATH or ""} with {"pid": PID}, and {"web_gateways": true} with the
+names that it has "added" and "removed". Any answer may be {"problem": TEXT} instead. It serves one
+connection, so two rolls cannot stop two nodes at once.
 """
 
 from __future__ import annotations
@@ -20,6 +21,8 @@ from gateway.control import Refused, short_name
 
 Restart = Callable[[str, str], Awaitable[int]]
 """restart(process, program) -> pid. Raises Refused."""
+ApplyGateways = Callable[[], Awaitable[tuple[list[str], list[str]]]]
+"""Returns the web gateways that were added, and removed. Raises Refused."""
 
 
 def _path(data_dir: Path) -> Path:
@@ -31,9 +34,15 @@ def _line(**values: Any) -> bytes:
 
 
 @contextlib.asynccontextmanager
-async def serving(data_dir: Path, restart: Restart) -> AsyncIterator[None]:
+async def serving(data_dir: Path, restart: Restart, apply: ApplyGateways) -> AsyncIterator[None]:
     """Take requests of the same user. Raises OSError if the socket cannot be created."""
     one_roll = asyncio.Lock()
+
+    async def answer(request: Any) -> bytes:
+        if "web_gateways" in request:
+            added, removed = await apply()
+            return _line(added=added, removed=removed)
+        return _line(pid=await restart(str(request["process"]), str(request["program"])))
 
     async def serve(reader: asyncio.StreamReader, writer: asyncio.StreamWriter) -> None:
         ended = (OSError, ValueError, LookupError, TypeError, asyncio.CancelledError)
@@ -51,8 +60,7 @@ async def serving(data_dir: Path, restart: Restart) -> AsyncIterator[None]:
                 async for line in reader:
                     request = json.loads(line)
                     try:
-                        pid = await restart(str(request["process"]), str(request["program"]))
-                        writer.write(_line(pid=pid))
+                        writer.write(await answer(request))
                     except Refused as refusal:
                         writer.write(_line(problem=str(refusal)))
                     await writer.drain()
@@ -72,7 +80,7 @@ async def serving(data_dir: Path, restart: Restart) -> AsyncIterator[None]:
 
 
 class SupervisorLink:
-    """A connection to `exchange up`. Constructor and `restart` raise OSError and Refused."""
+    """A connection to `exchange up`. Constructor and requests raise OSError and Refused."""
 
     def __init__(self, data_dir: Path, timeout_s: float) -> None:
         with socket.socket(socket.AF_UNIX) as link, short_name(_path(data_dir)) as name:
@@ -90,6 +98,13 @@ class SupervisorLink:
         self._lines.write(_line(process=process, program=program))
         self._lines.flush()
         return int(self._answer()["pid"])
+
+    def apply_web_gateways(self) -> tuple[list[str], list[str]]:
+        """Run the web gateways that the file has now. Return those added, and those removed."""
+        self._lines.write(_line(web_gateways=True))
+        self._lines.flush()
+        answer = self._answer()
+        return answer["added"], answer["removed"]
 
     def close(self) -> None:
         """End the roll."""

@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import asyncio
+import re
 from collections.abc import Callable
 from contextlib import aclosing, closing
 from dataclasses import replace
@@ -16,7 +17,7 @@ from cluster.errors import ClientRefused, NoQuorum, Unreachable
 from cluster.reader import EventReader, Position
 from cluster.retention.client import NodeFailure
 from cluster.server.http_library import web
-from cluster.server.tls import server_context
+from cluster.server.tls import client_name, server_context
 from exchange.config import settings
 from exchange.config.file import Config
 from exchange.config.process_table import WEB, Process
@@ -205,7 +206,8 @@ def gateway_port(config: Config, process: Process, routes: list[PortRoute]) -> G
         )
         roles = GatewayRoles(reader.ask, gateways) if config.tls.roles else None
         is_operator = partial(_is_operator, config, process)
-        admission = Certificates(server_context(tls), gateways, is_operator, roles)
+        names = re.compile(re.escape(client_name(config.web.gateway_id)) + r"-\d{1,4}")
+        admission = Certificates(server_context(tls), names, is_operator, roles)
     else:
         key = read_or_make_key(config.data_dir / settings.WEB_LOGINS_KEY)
         admission = Tokens(key).post_trade_key

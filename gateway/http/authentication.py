@@ -236,8 +236,7 @@ class Authentication:
         if self._passwords.under_way:
             self._passwords.on_time()
         if self.directory.distrust:
-            for stream in self._open_streams():
-                stream.close(aiohttp.WSCloseCode.TRY_AGAIN_LATER, "cut off from the exchange")
+            self.close_streams(aiohttp.WSCloseCode.TRY_AGAIN_LATER, "cut off from the exchange")
         if (now_s := system.time()) >= self._next_key_end_s:
             self._next_key_end_s = inf
             for stream in self._open_streams():
@@ -245,6 +244,11 @@ class Authentication:
                     stream.close(LOGIN_ENDED, "the key has expired")
                 else:
                     self._next_key_end_s = min(self._next_key_end_s, end_s)
+
+    def close_streams(self, code: int, reason: str) -> None:
+        """Close the streams of all users."""
+        for stream in self._open_streams():
+            stream.close(code, reason)
 
     def _close_ended(self, users: list[User]) -> None:
         for user in users:

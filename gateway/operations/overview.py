@@ -97,6 +97,7 @@ class Overview:
         cluster: Questions,
         node_ids: Collection[int],
         processes: Sequence[Watched],
+        processes_now: Callable[[], Sequence[Watched] | None],
         marketdata: Address,
         dates: Dates,
         company_names: Mapping[str, str] | None = None,
@@ -105,7 +106,6 @@ class Overview:
         self._cluster = cluster
         self._node_ids = node_ids
         self._members = topology((), sorted(node_ids))
-        self._processes = processes
         self._failovers = Failovers(cluster)
         self.watch = self._failovers.watch
         self._http: aiohttp.ClientSession | None = None
@@ -122,6 +122,13 @@ class Overview:
         self._limits = _Part(10.0, self._ask_limits, is_long=True)
         self._accounts = _Part(30.0, self._ask_accounts, is_long=True)
         self._feed = _Part(2.0, lambda: self._get(marketdata, "/status"))
+        self._file = _Part(2.0, lambda: asyncio.to_thread(processes_now))
+        self._follow(processes)
+        self._actions: dict[str, dict[str, Any]] = {}
+        """The rows of the audit list by their source, because few of them change."""
+
+    def _follow(self, processes: Sequence[Watched]) -> None:
+        self._processes = processes
         self._sessions = {
             each.name: _Part(2.0, partial(self._get, each.http, "/sessions"), is_long=True)
             for each in processes
@@ -133,8 +140,6 @@ class Overview:
             for each in processes
             if each.has_parts
         ]
-        self._actions: dict[str, dict[str, Any]] = {}
-        """The rows of the audit list by their source, because few of them change."""
 
     async def start(self) -> None:
         """Be ready to ask."""
@@ -186,10 +191,11 @@ class Overview:
 
     async def connections(self, session: str) -> list[dict[str, Any]]:
         """The rows that the gateways have for a session, each with the name of its gateway."""
-        answers = await asyncio.gather(*(part.read() for part in self._sessions.values()))
+        parts = self._sessions
+        answers = await asyncio.gather(*(part.read() for part in parts.values()))
         return [
             {"gateway": gateway, **row}
-            for gateway, rows in zip(self._sessions, answers, strict=True)
+            for gateway, rows in zip(parts, answers, strict=True)
             for row in rows or ()
             if _name(row) == session
         ]
@@ -200,6 +206,9 @@ class Overview:
         """Everything that `role` may see; of the instruments those whose symbol starts with `find`,
         and of the sessions and the actions of operators those that have each word of `session` and
         of `action`."""
+        if (present := await self._file.read()) and present != self._processes:
+            self._follow(present)
+        processes, session_parts = self._processes, self._sessions
         (nodes, *problems), post_trade = await asyncio.gather(
             asyncio.gather(*(part.read() for part in (self._nodes, *self._problems))),
             asyncio.gather(*(part.read() for part in self._post_trade)),
@@ -221,12 +230,12 @@ class Overview:
                 for part in (
                     *(self._market, self._statuses, self._proposals, self._audit),
                     *(self._limits, self._calls, self._feed, self._names),
-                    *self._sessions.values(),
+                    *session_parts.values(),
                 )
             )
         )
         leader = leader_of(nodes)
-        by_gateway = dict(zip(self._sessions, sessions, strict=True))
+        by_gateway = dict(zip(session_parts, sessions, strict=True))
         readable = [row for audience, row in audit or () if audience.includes(role)]
         actions = _with_words(readable, action, _AUDIT_TEXTS)
         if nodes:
@@ -247,7 +256,7 @@ class Overview:
             "latency": latency_by_stage(leader),
             "feed": None if feed is None else feed_lines(feed),
             "gateways": [_gateway(name, rows) for name, rows in by_gateway.items()],
-            "processes": list(map(_process, self._processes, problems)),
+            "processes": list(map(_process, processes, problems)),
             "postTrade": [row for each in post_trade if each for row in _post_trade_parts(each)],
             "sessions": _sessions(by_gateway, session.upper()),
             "market": None

@@ -151,6 +151,7 @@ class OperationsSite:
             self._cluster,
             settings.nodes,
             settings.processes,
+            settings.processes_now,
             settings.marketdata,
             self._dates,
             settings.company_names,

@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from collections.abc import Mapping
+from collections.abc import Callable, Mapping
 from dataclasses import dataclass, field
 from datetime import UTC, tzinfo
 from pathlib import Path
@@ -39,6 +39,9 @@ class OperationsSettings:
     nodes: dict[int, Address]
     """Client protocol addresses of all nodes."""
     processes: tuple[Watched, ...]
+    processes_now: Callable[[], tuple[Watched, ...] | None] = lambda: None
+    """The same with the web gateways that the file has now; None if it cannot be read. It may
+    block."""
     marketdata: Address
     """HTTP of the market-data process."""
     company_names: Mapping[str, str] = field(default_factory=dict)

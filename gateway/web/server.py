@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import asyncio
 import contextlib
-from collections.abc import Callable
+from collections.abc import Awaitable, Callable
 from datetime import UTC
 from functools import partial
 from typing import Any, Final
@@ -14,7 +14,7 @@ from cluster.client import ClusterClient
 from cluster.folders import make_folder
 from cluster.server.admission.password_checks import CheckThreads, PasswordChecks
 from cluster.server.failures import report_failure
-from cluster.server.http_library import web
+from cluster.server.http_library import aiohttp, web
 from cluster.server.http_server import HttpServer
 from cluster.server.websockets import Pacer
 from gateway.currency import Currency
@@ -34,6 +34,7 @@ from gateway.login.codes import Codes
 from gateway.login.logins import Logins
 from gateway.metrics import Gauge
 from gateway.process import ClusterFactory, GatewayProcess, OrderEntry
+from gateway.web import key_check
 from gateway.web.accounts import Accounts
 from gateway.web.alpaca import account as alpaca_account
 from gateway.web.alpaca import market as alpaca_market
@@ -89,6 +90,8 @@ _IDLE_S: Final = 75.0
 """Longer than clients keep connections that they use again: one that is closed while an order is on
 its way leaves its client in doubt."""
 _HANDSHAKE_S: Final = 10.0
+_IN_FLIGHT_S: Final = 3.0
+"""How long a gateway that stops waits for the requests that it has. It outlasts an election."""
 
 
 class WebGateway(GatewayProcess[WebGatewaySettings]):
@@ -106,6 +109,7 @@ class WebGateway(GatewayProcess[WebGatewaySettings]):
     ) -> None:
         super().__init__(settings, cluster)
         make_folder(settings.data_dir)
+        self._key_files = settings.token_key, settings.factor_key
         self._site = WebSite(settings, self._new_cluster, self._threads)
         self.instruments = self._site.instruments
         entry, pacer = self._site.entry, self._site.pacer
@@ -134,6 +138,8 @@ class WebGateway(GatewayProcess[WebGatewaySettings]):
         return self._site, self._site.entry.cluster
 
     async def _prepare(self, cluster: ClusterClient) -> None:
+        if not self._site.entry.journal.last_seq:
+            await key_check.check_keys(self.settings.others, *self._key_files)
         self._site.users.attach(cluster)
         await self._site.accounts.catch_up()
         await self._site.start()
@@ -152,7 +158,18 @@ class WebGateway(GatewayProcess[WebGatewaySettings]):
             await self._site.instruments.all()
 
     async def _end_clients(self) -> None:
+        await self._site.server.drain(_IN_FLIGHT_S)
         await self._site.end_streams()
+
+    async def _before_closing(self) -> None:
+        await asyncio.sleep(self.settings.drain_s)
+
+    def _further_pages(self) -> dict[str, Callable[[web.Request], Awaitable[web.Response]]]:
+        async def keys(request: web.Request) -> web.Response:
+            files = () if self._listener is None else self._key_files
+            return web.json_response(key_check.fingerprints(*files))
+
+        return {key_check.PATH: keys}
 
     async def close(self) -> None:
         """End all connections, and write the journal."""
@@ -318,6 +335,9 @@ class WebSite:
     async def end_streams(self) -> None:
         """End all WebSockets, and the connections to other processes."""
         await self._stream.close()
+        self._authentication.close_streams(
+            aiohttp.WSCloseCode.GOING_AWAY, "the gateway is stopping"
+        )
         await self._data_stream.close()
         await self._market_data.close()
         self._old_lists.close()

@@ -41,6 +41,9 @@ class WebSettings:
     download_bytes_per_s: Annotated[int, Meta(ge=100_000, le=1_000_000_000)] = 20_000_000
     """Bytes that a gateway sends in a second for all [downloads of past days](historical-data.md)
     together."""
+    drain_s: Annotated[int, Meta(ge=0, le=20)] = 0
+    """How long a gateway that is told to stop goes on serving while /readyz answers 503, so that a
+    load balancer can notice it."""
     public_url: str = ""
     trusted_proxies: tuple[Network, ...] = ()
     """Networks or addresses of reverse proxies. For a request that comes through one, the records
@@ -75,6 +78,8 @@ class WebGatewaySettings(WebSettings, ProcessSettings):
     factor_key: Path
     """File with the key that encrypts second factors and hides mail addresses, the same at all web
     gateways."""
+    others: Mapping[str, Address] = field(default_factory=dict)
+    """The HTTP ports for operators of the other web gateways, by name."""
     login: LoginSettings = field(default_factory=LoginSettings)
     signup: SignupSettings = field(default_factory=SignupSettings)
     access_log: AccessLogSettings = field(default_factory=AccessLogSettings)

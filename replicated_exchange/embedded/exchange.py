@@ -19,7 +19,7 @@ from typing import Any, Final, NamedTuple, Self
 from cluster import system
 from cluster.settings import Address
 from exchange.config.file import FILE_NAME, Config
-from exchange.config.process_table import NODE
+from exchange.config.process_table import NODE, WEB
 from exchange.output import listed
 from exchange.processes import started_mark_path
 from replicated_exchange.embedded.commands import Command, Outcome
@@ -169,7 +169,7 @@ class Exchange:
 
     def _web_urls(self) -> list[str]:
         scheme = "https" if self._config.web.tls_certificate else "http"
-        return [f"{scheme}://{address}" for address in self._config.addresses.web]
+        return [f"{scheme}://{each.addresses['web']}" for each in self._config.processes(WEB)]
 
     # --- clients ---
 

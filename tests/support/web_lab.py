@@ -15,6 +15,7 @@ from cluster import admin, system
 from cluster.server.admission.passwords import hash_password
 from cluster.server.http_library import aiohttp
 from exchange.commands.users import ROLES
+from exchange.config.process_table import WEB
 from exchange.config.settings import client_tls, node_addresses
 from gateway.http.api_keys import new_key
 from harness.deadlines import scaled
@@ -147,7 +148,7 @@ class WebLab:
         user = Key(name, key.key_id, key.secret, password)
 
         async def is_known() -> bool:
-            gateways = range(1, len(self.exchange.config.addresses.web) + 1)
+            gateways = [each.number for each in self.exchange.config.processes(WEB)]
             answers = [await self.ask(user, "GET", "/v1/me", gateway=each) for each in gateways]
             return all(answer.status == 200 for answer in answers)
 

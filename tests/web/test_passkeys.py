@@ -10,7 +10,6 @@ from base64 import b32decode
 import pytest
 from support.embedded import entered
 from support.operations_lab import ADDRESS, OperationsLab
-from support.passkeys import PRESENT, SoftwarePasskey, text_of
 from support.web_lab import TWO_GATEWAYS, web_lab
 
 from cluster import system
@@ -18,6 +17,7 @@ from gateway.http.errors import Code
 from gateway.login.codes import code_at
 from gateway.login.settings import suits_passkeys
 from harness.local import wait_for
+from harness.software_passkey import PRESENT, SoftwarePasskey, text_of
 from oms.commands import CommandKind
 
 pytestmark = pytest.mark.embedded(start="now")
@@ -179,7 +179,7 @@ async def test_a_wrong_new_passkey_is_refused_with_its_cause(lab):
     for attribute, value, cause in [
         ("flags", PRESENT, "User verification is required"),
         ("origin", "https://example.net", "Unexpected client data origin"),
-        ("public_key", key.public_key | {-2: bytes(32)}, "Invalid EC key"),
+        ("public_key", key.public_key | {-2: bytes(31)}, "32 bytes long"),
         ("public_key", {1: 2}, "refused"),
         ("public_key", key.public_key | {9: bytes(2_000)}, "more than 1100 bytes"),
     ]:

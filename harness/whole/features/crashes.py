@@ -1,8 +1,9 @@
-"""Services are killed, paused, and lose their power."""
+"""Services are killed, paused, replaced, and lose their power."""
 
 from __future__ import annotations
 
 import asyncio
+import shutil
 from random import Random
 from typing import Final
 
@@ -35,6 +36,18 @@ async def kill_the_leader(world: World, chance: Random) -> None:
 @fault
 async def kill_a_web_gateway(world: World, chance: Random) -> None:
     await _kill(world, "gateway-web-2", power=_power_or_not(chance))
+
+
+@fault
+async def replace_a_web_gateway(world: World, chance: Random) -> None:
+    """It drains. A new one takes its place, while the nodes have all events that it must show."""
+    name = "gateway-web-2"
+    await world.exchange.terminate(name)
+    if world.first_kept <= 1:
+        shutil.rmtree(world.config.data_dir / name)
+    await asyncio.sleep(BETWEEN_S)
+    await world.restart(name)
+    world.write_back()
 
 
 @fault

@@ -131,6 +131,11 @@ spec:
             preStop:
               exec:
                 command: [sh, -c, 'exec exchange transfer --from "$POD_NUMBER"']
+          {{- else if eq $key "web" }}
+          lifecycle:
+            preStop:  # the Service takes a moment to stop sending new connections
+              exec:
+                command: [sleep, "5"]
           {{- end }}
           {{- end }}
           resources: {{ toJson $values.resources }}
