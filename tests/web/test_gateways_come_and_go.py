@@ -82,6 +82,7 @@ class Flow:
         assert sorted(self.ids) == sorted(self.updates) == sorted(in_book)
 
 
+@pytest.mark.long
 @pytest.mark.embedded(start="now")
 async def test_a_new_gateway_takes_over_the_clients_of_one_that_leaves(tmp_path):
     changes = BUSY | WITH_POST_TRADE | {"web.removed_gateways": "[2]"}

@@ -9,6 +9,8 @@ import pytest
 from support.browser_lab import expect, log_in, opened
 from support.web_lab import TWO_GATEWAYS, web_lab
 
+from harness.local import wait_for
+
 pytestmark = [pytest.mark.embedded(start=None), pytest.mark.long]
 
 ORDER = {"symbol": "AAPL", "side": "BUY", "quantity": 7}
@@ -38,7 +40,11 @@ async def test_the_page_stays_logged_in_and_misses_no_order(tmp_path):
         with closing(await balancer(lab.exchange.config.addresses.web)) as front:
             async with opened(f"http://127.0.0.1:{front.sockets[0].getsockname()[1]}") as page:
                 sent = []
-                page.on("websocket", lambda socket: socket.on("framesent", sent.append))
+
+                def note(frame):  # Playwright takes no built-in method
+                    sent.append(frame)
+
+                page.on("websocket", lambda socket: socket.on("framesent", note))
                 await log_in(page, "ann", ann.password)
                 await lab.ask(ann, "POST", "/v1/orders", ORDER | {"price": "91.01"})
                 await expect(page.get_by_role("row").filter(has_text="91.01").first).to_be_visible()
@@ -49,4 +55,5 @@ async def test_the_page_stays_logged_in_and_misses_no_order(tmp_path):
                 await lab.exchange.terminate("gateway-web-1")
                 await lab.ask(ann, "POST", "/v1/orders", ORDER | {"price": "91.03"}, gateway=2)
                 await expect(page.get_by_role("row").filter(has_text="91.03").first).to_be_visible()
-                assert any('"after":' in each for each in sent), "it has resumed"
+                await wait_for(lambda: '"after":' in "".join(sent), "its stream has resumed", 30)
+                await expect(page.get_by_text("Live", exact=True)).to_be_visible()
