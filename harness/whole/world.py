@@ -33,6 +33,7 @@ from harness.whole.draw import Draw
 from harness.whole.network import Network
 from harness.whole.truth import Truth
 from oms.commands import AddUser, CommandKind
+from oms.events import EventKind
 from replicated_exchange.embedded.host import Host
 from replicated_exchange.embedded.ports import free_port
 from replicated_exchange.embedded.services import Services
@@ -206,9 +207,15 @@ class World:
 
         def is_level() -> bool:
             self.check_services()
-            leader = self.exchange.leader_now()
-            return (
-                leader is not None and leader.events.next_event_seq - 1 == self.nodes.last_event_seq
+            leader, first = self.exchange.leader_now(), self.nodes.last_event_seq + 1
+            if leader is None or leader.events.next_event_seq <= first:
+                return leader is not None and leader.events.next_event_seq == first
+            # The client gets no credentials, and a login may be the last event.
+            return all(
+                event[0] == EventKind.USERS_REPORTED
+                for batch in leader.events.read_from(max(first, leader.events.first_event_seq))
+                for seq, event in enumerate(batch.events, batch.first_event_seq)
+                if seq >= first
             )
 
         await wait_for(is_level, "a client has all events of the leader", PATIENCE_S, 0.005)
