@@ -96,7 +96,7 @@ def check_move(state: ExchangeState, command: Command) -> None:
 
 
 def move_account(state: ExchangeState, command: Command) -> list[Event]:
-    """O(open orders of the account), and O(users) if a firm ends."""
+    """O(open orders of the account), and O(users who are no customers) if a firm ends."""
     check_move(state, command)
     _, name, firm, _ = command
     old_firm = state.accounts[name].firm
@@ -131,7 +131,7 @@ def revoked_users(state: ExchangeState, account: str) -> tuple[str, ...]:
     firm = state.accounts[account].firm
     if len(state.accounts_of[firm]) > 1:
         return ()
-    return tuple(u.name for u in state.users if u.firm == firm and u.role == UserRole.RISK)
+    return tuple(u.name for u in state.users.of(firm=firm) if u.role == UserRole.RISK)
 
 
 def _end_firm(state: ExchangeState, firm: str, users: tuple[str, ...]) -> list[Event]:

@@ -178,8 +178,7 @@ def _remove_team(state: ExchangeState, command: Command) -> list[Event]:
 
 
 def _user_names(state: ExchangeState, account: str) -> list[str]:
-    active = (user for user in state.users if user.role != UserRole.NOBODY)
-    return [user.name for user in active if user.account == account]
+    return [user.name for user in state.users.of(account) if user.role != UserRole.NOBODY]
 
 
 def _removal_rows(state: ExchangeState, command: Command) -> Iterator[str]:

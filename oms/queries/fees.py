@@ -11,6 +11,7 @@ from oms.accounts.ledger import AccountState
 from oms.accounts.limits import clamped
 from oms.queries.accounts import ACCOUNTS_PER_PAGE
 from oms.state.exchange_state import ExchangeState
+from oms.state.steps import Steps, Stepwise, mapped
 
 
 def fee_facts(state: ExchangeState, name: str) -> dict[str, Any]:
@@ -30,13 +31,16 @@ def fee_facts(state: ExchangeState, name: str) -> dict[str, Any]:
     }
 
 
-def fee_accounts_page(state: ExchangeState, first: int) -> dict[str, Any]:
+@Stepwise
+def fee_accounts_page(state: ExchangeState, first: int) -> Steps[dict[str, Any]]:
     """Tiers and fees of a page of accounts from index `first`, and the number of all accounts."""
     ledger = state.ledger
     if ledger is None:
         return {"total": 0, "fee_accounts": []}
     accounts = islice(state.accounts.values_from(first), ACCOUNTS_PER_PAGE)
-    rows = [_account_row(ledger.fees, ledger.accounts[each.account]) for each in accounts]
+    rows = yield from mapped(
+        lambda one: _account_row(ledger.fees, ledger.accounts[one[0]]), accounts, 20
+    )
     return {"total": len(state.accounts), "fee_accounts": rows}
 
 

@@ -301,9 +301,7 @@ def _restore(parts: Iterator[Part]) -> ExchangeState:
     state.note_routing()
     state.note_busy()
     state.note_loss_limits()
-    for name, count in sections[-1:]:
-        if name == "customers":  # they come last, so no lookup so far has found an idle one
-            restore_customers(state, _section_rows(parts, name, count))
+    _restore_customers(state, parts, sections)
     if state.store is not None:
         state.store.compact()
     return state
@@ -576,6 +574,13 @@ def _restore_sections(state: ExchangeState, parts: Iterator[Part], lengths: Part
         else:
             setattr(state, name, (Users if name == "users" else SECTIONS[name])(rows))
         deque(rows, maxlen=0)
+
+
+def _restore_customers(state: ExchangeState, parts: Iterator[Part], lengths: Part) -> None:
+    """They come last, so that no lookup of the restore finds an idle one."""
+    for name, count in lengths[-1:]:
+        if name == "customers":
+            restore_customers(state, _section_rows(parts, name, count))
 
 
 def _section_rows(parts: Iterator[Part], name: str, count: int) -> Iterator[Part]:

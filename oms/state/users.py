@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import re
 from collections.abc import Iterable, Iterator, Sequence
+from operator import itemgetter
 from typing import Any, Final, NamedTuple
 
 from oms.commands.kinds import as_tuples
@@ -162,7 +163,7 @@ _ALWAYS_IN_A_ROW: Final = len(User._fields) - len(User._field_defaults)
 class Users:
     """All users in the order added, and the owner of each key."""
 
-    __slots__ = ("_by_name", "_keys", "_spellings", "_subjects", "names", "staff_names")
+    __slots__ = ("_by_name", "_keys", "_places", "_spellings", "_subjects", "names", "staff_names")
 
     def __init__(self, rows: Iterable[Sequence[Any]] = ()) -> None:
         """Start empty, or restore from `rows`. Lists are accepted for tuples."""
@@ -171,6 +172,8 @@ class Users:
         self.staff_names: list[str] = []
         """Those who have, or have had, a user of the operations page. A name may appear twice."""
         self._by_name: BigDict[str, User] = BigDict()
+        self._places: BigDict[str, int] = BigDict()
+        """In `names`, of all users who are not named after their account, as a customer is."""
         self._keys: dict[str, tuple[User, bytes]] = {}
         self._spellings = Spellings()
         self._subjects: dict[tuple[str, ...], User] = {}
@@ -197,6 +200,16 @@ class Users:
         is_valid = user and (user.role, user.generation) == (UserRole.RISK, generation)
         return user.firm if user and is_valid else ""
 
+    def of(self, account: str = "", firm: str = "") -> list[User]:
+        """The users of an account, or the risk users of a firm, also revoked ones. The one who is
+        named after the account comes first, and the others in the order added. O(those others)."""
+        own = account.lower()
+        others = (
+            name for name, _ in sorted(self._places.items(), key=itemgetter(1)) if name != own
+        )
+        users = filter(None, map(self._by_name.get, (own, *others)))
+        return [user for user in users if (user.account, user.firm) == (account, firm)]
+
     def owner_of(self, key_id: str) -> User | None:
         """The owner of a key; None if it is unknown or revoked."""
         return self._keys[key_id][0] if key_id in self._keys else None
@@ -214,6 +227,9 @@ class Users:
         before = self._by_name.get(user.name)
         if before is None:
             self.names.append(user.name)
+        if user.name != user.account.lower() and user.name not in self._places:
+            last = len(self.names) - 1
+            self._places[user.name] = last if before is None else self.names.index(user.name)
         if user.owner == TO_OPERATIONS_PAGES and (before is None or before.owner != user.owner):
             self.staff_names.append(user.name)
         for key_id, _ in () if before is None else before.keys:

@@ -183,6 +183,14 @@ def test_many_users_are_in_parts_of_their_own_and_lose_their_secrets(monkeypatch
     assert hidden.state_hash() == broker.state_hash
 
 
+def test_the_users_of_an_account_are_found_without_the_other_customers():
+    broker = Broker(3, Check.RESTART)
+    broker.do(Kind.ADD_USER, "zoe", ANN, UserRole.VIEWER, ("hash", "", b""))
+    broker.do(Kind.SET_USER_ROLE, BOB.lower(), UserRole.VIEWER, ANN, "")
+    assert [user.name for user in broker.state.users.of(ANN)] == [ANN.lower(), BOB.lower(), "zoe"]
+    assert broker.state.users.of(BOB) == []
+
+
 def test_the_copies_of_the_benchmark_equal_sign_ups():
     signed_up, copied = Broker(4, twins=False), Broker(1, twins=False)
     copy_first_customer(copied.state, 4)
