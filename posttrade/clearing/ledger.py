@@ -385,7 +385,7 @@ class Ledger:
         """All positions of an account that are not 0."""
         if self._unposted:
             self._post_trades()
-        found, symbols = {}, self._symbols_of[account]
+        found, symbols = {}, self._symbols_of.get(account, {})
         for symbol in sorted(symbols):
             if position := self.position(account, symbol):
                 found[symbol] = position
@@ -401,7 +401,7 @@ class Ledger:
             self._post_trades()
         return sum(
             book.balances.get(account, 0)
-            for symbol in ("", *self._symbols_of[account])
+            for symbol in ("", *self._symbols_of.get(account, ()))
             for book in self._cash_books[symbol].values()
             if book.kind != _PENALTY
         )

@@ -36,6 +36,9 @@ class Table(Generic[Row]):
     def __len__(self) -> int:
         return len(self._rows)
 
+    def unordered(self) -> Iterable[Row]:
+        return self._rows.values()
+
     def get(self, *key: int | str) -> Row | None:
         return self._rows.get(key)
 

@@ -71,7 +71,7 @@ def hand_over(state: State, date: int) -> None:
     """At the end of a run, move what the venues have received or delivered out of the exchange.
     The transfers are the net deliveries and payments with each venue."""
     ledger = state.ledger
-    names = sorted(each.account for each in state.members if is_venue(each.account))
+    names = sorted(each.account for each in state.members.unordered() if is_venue(each.account))
     if not names:
         return
     ledger.link(date)

@@ -24,7 +24,8 @@ from posttrade.store.zones import calendar_in
 RUNS_SHOWN: Final = 10
 PROBLEMS_SHOWN: Final = 1_000
 _WITH_FAILS: Final = (
-    f"(kind = {Kind.OPEN:d} OR (asset = '' AND kind <> {Kind.DUE:d}) "
+    f"(kind = {Kind.OPEN:d} OR (asset = '' AND kind = {Kind.CLAIM:d}) "
+    f"OR (asset = '' AND kind = {Kind.HELD:d} AND account IN (SELECT account FROM clearing_fails)) "
     "OR (asset, account) IN (SELECT symbol, account FROM clearing_fails))"
 )
 _OF_DEBTORS: Final = "account IN (SELECT account FROM clearing_debtors)"

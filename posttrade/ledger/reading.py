@@ -5,11 +5,13 @@ from __future__ import annotations
 import json
 from collections import Counter
 from collections.abc import Collection, Iterator
+from itertools import chain
 from typing import Any, Final
 
 from oms.settlement_dates import Calendar
 from posttrade.clearing.ledger import Balance, Kind, Transfer
-from posttrade.clearing.state import LAYOUTS, RECORDS, SKIPPED, State
+from posttrade.clearing.rows import Table
+from posttrade.clearing.state import LAYOUTS, RECORDS, SKIPPED, Member, State
 from posttrade.consumer import Unavailable
 from posttrade.ledger import schema
 from posttrade.ledger.schema import LedgerPosition
@@ -20,6 +22,12 @@ from posttrade.store.values import storable
 ALL_KINDS: Final = tuple(Kind)
 LAST_DAY: Final = 9999_12_31
 _BOOK: Final = "kind, asset, symbol, serial, account"
+_KEY_RANGES: Final = (
+    f"kind = {Kind.HELD:d} AND asset = '' AND symbol = '' AND serial = 0",
+    f"kind = {Kind.HELD:d} AND asset > ''",
+    f"kind > {Kind.HELD:d}",
+)
+"""All balances, so divided that a search for one account does not read the cash of all."""
 
 
 def saved_position(database: Database) -> LedgerPosition | None:
@@ -69,11 +77,34 @@ def last_removed_day(database: Database) -> int:
     return int((database.one(query) or (0,))[0] or 0)
 
 
-def state_rows(database: Database) -> dict[str, list[Any]]:
+def state_rows(database: Database, *, with_members: bool = True) -> dict[str, list[Any]]:
     """The tables of the state, without the balances."""
     absent = [table for table in schema.ADDED if not database.has_table(table.name)]
     names = (name for name, table in schema.OF_STATE.items() if table not in absent)
-    return {name: list(rows_of(database, name)) for name in names}
+    wanted = (name for name in names if with_members or name != "members")
+    return {name: list(rows_of(database, name)) for name in wanted}
+
+
+class _StoredMembers(Table[Member]):
+    """Reads each member at its first use, because a question concerns few of a million."""
+
+    def __init__(self, database: Database) -> None:
+        super().__init__(1, ())
+        self._database = database
+
+    def get(self, *key: int | str) -> Member | None:
+        if super().get(*key) is None:
+            for member in rows_of(
+                self._database, "members", "WHERE account = ?", storable(str(*key))
+            ):
+                self.put(member)
+        return super().get(*key)
+
+
+def whole_state(database: Database) -> State:
+    """The state of clearing with all members and balances, which outlasts the transaction."""
+    position(database)
+    return _state_of(database, state_rows(database), balances(database))
 
 
 def read_state(
@@ -83,11 +114,18 @@ def read_state(
     symbol: str = "",
     condition: str = "",
 ) -> State:
-    """The state of clearing, with the balances that `balances` selects."""
+    """The state of clearing for a question, with the balances that `balances` selects. Its members
+    can only be looked up by name, and only within the transaction."""
     position(database)
     found = balances(database, kinds, account, symbol, condition=condition)
+    state = _state_of(database, state_rows(database, with_members=False), found)
+    state.members = _StoredMembers(database)
+    return state
+
+
+def _state_of(database: Database, rows: dict[str, list[Any]], found: Iterator[Balance]) -> State:
     try:
-        return State({**state_rows(database), "balances": found})
+        return State({**rows, "balances": found})
     except ValueError as error:
         raise Unavailable(f"{database.location} cannot be used: {error}") from error
 
@@ -133,7 +171,8 @@ def balances(
     if at is not None:
         add(-1, page_after(database, at), (at + 1, 0))
     query = f"SELECT * FROM {schema.BALANCES.name} WHERE {chosen}"
-    for row in database.rows(query, values):
+    parts = _KEY_RANGES if account else ("1 = 1",)
+    for row in chain.from_iterable(database.rows(f"{query} AND {one}", values) for one in parts):
         if not changes or row[:5] not in changes:
             yield Balance._make(row)
         else:

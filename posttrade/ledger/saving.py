@@ -18,6 +18,9 @@ from posttrade.store.lost_rows import set_aside
 from posttrade.store.schema import Dialect, Table, create_table
 
 CHECKPOINTS_KEPT: Final = 60
+MEMBERS_COPIED_MAX = 10_000
+"""With more members, a checkpoint has no copy of them, and each change keeps the former row."""
+_NAMES_PER_QUERY: Final = 500
 _ACCOUNT, _TIME = (itemgetter(Transfer._fields.index(name)) for name in ("account", "time_ns"))
 
 
@@ -75,6 +78,28 @@ def save_tables(database: Database, changes: Changes) -> None:
         database.insert(schema.OF_HISTORY[name], _plain(rows))
 
 
+def save_former_members(database: Database, changes: Changes, event_seq: int) -> None:
+    """Call it before `save_tables`. Members are never dropped."""
+    names = [each.account for each in changes.tables.get("members", ((), ()))[0]]
+    if not names or database.one(f"SELECT 1 FROM {schema.CHECKPOINTS.name} LIMIT 1") is None:
+        return
+    for first in range(0, len(names), _NAMES_PER_QUERY):
+        some = names[first : first + _NAMES_PER_QUERY]
+        among = f"WHERE account IN ({', '.join('?' * len(some))})"
+        former = {each.account: each for each in reading.rows_of(database, "members", among, *some)}
+        rows = [(event_seq, name, json.dumps(former.get(name))) for name in some]
+        database.merge(schema.FORMER_MEMBERS, rows, f"member = {schema.FORMER_MEMBERS.name}.member")
+
+
+def _members_at(database: Database, event_seq: int) -> list[Any]:
+    """The members after the event of a checkpoint that has no copy of them."""
+    members = {each.account: each for each in reading.rows_of(database, "members")}
+    later = f"SELECT account, member FROM {schema.FORMER_MEMBERS.name} WHERE event_seq > ?"
+    for name, member in database.rows(f"{later} ORDER BY event_seq DESC", (event_seq,)):
+        members[name] = json.loads(member)
+    return [*filter(None, members.values())]
+
+
 def _plain(rows: Iterable[Iterable[Any]]) -> list[Row]:
     """Without flags and enumerations, which each database would store in its own way."""
     return [tuple(each if isinstance(each, str) else int(each) for each in row) for row in rows]
@@ -100,14 +125,17 @@ def save_books(database: Database, books: Sequence[BookChanges]) -> None:
         _merge(database, table, rows)
 
 
-def save_checkpoint(database: Database, position: LedgerPosition) -> None:
+def save_checkpoint(database: Database, position: LedgerPosition, *, with_members: bool) -> None:
     """Keep a copy of the state, to which `cut_back` can return. It needs no balances, because they
     follow from the transfers."""
     assert not position.is_settling, "a run is undone as a whole"
-    name, content = schema.CHECKPOINTS.name, json.dumps([position, reading.state_rows(database)])
+    tables = reading.state_rows(database, with_members=with_members)
+    name, content = schema.CHECKPOINTS.name, json.dumps([position, tables])
     _merge(database, schema.CHECKPOINTS, [(position.event_seq, content)])
     newest = f"SELECT event_seq FROM {name} ORDER BY event_seq DESC LIMIT {CHECKPOINTS_KEPT}"
     database.execute(f"DELETE FROM {name} WHERE event_seq NOT IN ({newest})")
+    oldest = f"SELECT min(event_seq) FROM {name}"
+    database.execute(f"DELETE FROM {schema.FORMER_MEMBERS.name} WHERE event_seq <= ({oldest})")
 
 
 def remove_transfers(database: Database, page: int, last_seq: int, stays: str) -> None:
@@ -146,7 +174,10 @@ def cut_back(database: Database, latest: int) -> int:
         f"DELETE FROM {schema.TRANSFERS.name} WHERE page >= ? AND event_seq > ?",
         (position.page, kept),
     )
-    for table in (schema.PAGES, schema.CHECKPOINTS, *schema.OF_HISTORY.values()):
+    if "members" not in tables:
+        tables["members"] = _members_at(database, kept)
+    of_checkpoints = schema.CHECKPOINTS, schema.FORMER_MEMBERS
+    for table in (schema.PAGES, *of_checkpoints, *schema.OF_HISTORY.values()):
         database.execute(f"DELETE FROM {table.name} WHERE event_seq > ?", (kept,))
     replaced = {table: tables.get(name, []) for name, table in schema.OF_STATE.items()}
     for table, rows in (replaced | {schema.BALANCES: balances}).items():

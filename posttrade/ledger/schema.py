@@ -49,10 +49,20 @@ class Page(NamedTuple):
 
 
 class Checkpoint(NamedTuple):
-    """The position and the tables of the state after an event, in JSON."""
+    """The position and the tables of the state after an event, in JSON. If it lacks the members,
+    they follow from their FormerMember rows."""
 
     event_seq: int
     content: str
+
+
+class FormerMember(NamedTuple):
+    """The row of a member before the transaction that ends with an event. `member` is its JSON, or
+    null for a new one."""
+
+    event_seq: int
+    account: str
+    member: str
 
 
 @dataclass(frozen=True, eq=False)
@@ -81,16 +91,17 @@ BALANCES: Final = _table("saved_balances", Balance, 5)
 REMOVED: Final = _table("removed_sums", Balance, 5)
 """The sums of the transfers that the retention has removed."""
 CHECKPOINTS: Final = _table("checkpoints", Checkpoint, 1)
+FORMER_MEMBERS: Final = _table("former_members", FormerMember, 2)
 OF_STATE: Final = {name: _table(name, *layout) for name, layout in LAYOUTS.items()}
 OF_HISTORY: Final = {
     name: _table(name, *layout, *_INDEXES.get(name, ())) for name, layout in RECORDS.items()
 }
 TABLES: Final = (
-    *(POSITION, PAGES, TRANSFERS, BALANCES, REMOVED, CHECKPOINTS),
+    *(POSITION, PAGES, TRANSFERS, BALANCES, REMOVED, CHECKPOINTS, FORMER_MEMBERS),
     *OF_STATE.values(),
     *OF_HISTORY.values(),
 )
-ADDED: Final = REMOVED, OF_STATE["called"], OF_STATE["debtors"]
+ADDED: Final = REMOVED, FORMER_MEMBERS, OF_STATE["called"], OF_STATE["debtors"]
 """The tables that the ledger of an earlier release lacks."""
 
 KIND_NAMES: Final = {int(kind): kind.name.lower() for kind in Kind}

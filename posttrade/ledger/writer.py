@@ -133,7 +133,7 @@ class LedgerWriter(SkippingConsumer):
         """A large ledger takes seconds, during which the store's writer must not wait."""
         with read_store(self._location) as reader:
             position = self._position = reading.position(reader)
-            state, self._gap = reading.read_state(reader), gaps.open_gap(reader)
+            state, self._gap = reading.whole_state(reader), gaps.open_gap(reader)
             state.ledger.mark_changed(reading.unsaved_keys(reader))
             latest = f"WHERE name = ? ORDER BY event_seq DESC LIMIT {REFUSALS_KEPT}"
             self._loans = deque(
@@ -216,6 +216,9 @@ class LedgerWriter(SkippingConsumer):
         database = self._begin()
         position = saving.save_transfers(database, position, changes.transfers, self._calendar)
         position = position._replace(is_settling=int(is_settling))
+        has_few_members = len(state.members) <= saving.MEMBERS_COPIED_MAX
+        if not has_few_members:
+            saving.save_former_members(database, changes, position.event_seq)
         saving.save_tables(database, changes)
         self._unsaved += len(changes.transfers)
         if with_books or self._unsaved > UNSAVED_TRANSFERS_MAX:
@@ -227,7 +230,7 @@ class LedgerWriter(SkippingConsumer):
         event_seq, day = self._checkpoint
         is_due = day != state.day or position.event_seq > event_seq + EVENTS_PER_CHECKPOINT
         if is_due and not is_settling:
-            saving.save_checkpoint(database, position)
+            saving.save_checkpoint(database, position, with_members=has_few_members)
             self._checkpoint = position.event_seq, state.day
         saving.save_position(database, position)
         database.commit()

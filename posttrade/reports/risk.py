@@ -59,10 +59,7 @@ class _Records:
         sql = "SELECT symbol, event_seq, action, new_shares, old_shares, price_before, price_after"
         for symbol, *terms in store.rows(f"{sql} FROM corporate_actions"):
             self._actions[symbol].append(Action(*terms))
-        self._firms: defaultdict[str, list[tuple[int, str]]] = defaultdict(list)
-        sql = "SELECT account, event_seq, firm FROM account_history ORDER BY event_seq DESC"
-        for name, event_seq, its_firm in store.rows(sql):
-            self._firms[name].append((event_seq, its_firm))
+        self._firms: dict[str, list[tuple[int, str]]] = {}
         self._ends = [each.event_seq for each in self.days]
         self._price_dates, self._prices = price_dates, prices or {}
         own = [each.trading_date for each in self.days]
@@ -100,6 +97,9 @@ class _Records:
 
     def _firm_of(self, account: str, index: int) -> str:
         """A store that starts after an account was defined has its firm only in its trades."""
+        if account not in self._firms:
+            sql = "SELECT event_seq, firm FROM account_history WHERE account = ? ORDER BY 1 DESC"
+            self._firms[account] = [(row[0], row[1]) for row in self._store.rows(sql, (account,))]
         end, firms = self.days[index].event_seq, self._firms[account]
         if not firms or firms[-1][0] >= end:
             sql = "SELECT firm FROM executions WHERE day IN (SELECT day FROM days) AND account = ?"
@@ -125,7 +125,37 @@ class _Records:
         for account, equity in self._store.rows(sql, where.parameters):
             if self._firm in ("", firm := self._firm_of(account, index)):
                 sums[account if level is Level.ACCOUNT else firm] += equity
+        if level is Level.FIRM and not self._account:
+            sums.update(self._idle_cash(index))
         return Counter() if level is Level.SECTOR else sums
+
+    def _idle_cash(self, index: int) -> dict[str, int]:
+        """By firm: the cash of the accounts that a close has left out. It is that of the account's
+        last booking or balances, whichever is later. O(accounts)."""
+        end = self.days[index].event_seq
+        start = self.days[index - 1].event_seq if index else 0
+
+        def last(column: str, table: str) -> str:
+            rows = f"{table} AS x WHERE x.account = h.account AND x.event_seq < {end:d}"
+            return f"(SELECT x.{column} FROM {rows} ORDER BY x.event_seq DESC LIMIT 1)"
+
+        is_booked = (
+            f"{last('event_seq', 'bookings')} > coalesce({last('event_seq', 'balances')}, 0)"
+        )
+        booked, closed = (last("cash", table) for table in ("bookings", "balances"))
+        cash = f"CASE WHEN {is_booked} THEN {booked} ELSE {closed} END"
+        stated = (
+            f"SELECT 1 FROM balances AS b WHERE b.account = h.account AND b.event_seq > {start:d} "
+            f"AND b.event_seq < {end:d} AND b.occasion = {Occasion.CLOSING:d}"
+        )
+        sql = (
+            f"SELECT h.firm, {cash} FROM account_history AS h WHERE NOT EXISTS ({stated}) "
+            f"AND h.event_seq = {last('event_seq', 'account_history')}"
+        )
+        sums = Counter[str]()
+        for firm, amount in self._store.rows(sql):
+            sums[firm] += amount or 0
+        return sums
 
     def head(self) -> dict[str, Any]:
         """`date` is 0 before the first close."""

@@ -203,6 +203,38 @@ def test_a_restore_undoes_the_lost_events(location, whole, tmp_path, share):
     assert rows_in(written(location, lab)) == whole
 
 
+@cases("share", 0.6)
+def test_a_restore_undoes_the_changes_of_many_members(location, tmp_path, share, monkeypatch):
+    """The checkpoints have no copy of them. One member changes twice, and another one is new."""
+    monkeypatch.setattr(saving, "MEMBERS_COPIED_MAX", 0)
+    batches = four_days().batches()
+    kept, end = int(len(batches) * share), batches[-1]
+    with closing(LedgerWriter(location)) as writer:
+        writer.open()
+        for first in range(0, len(batches), 100):
+            writer.write(batches[first : first + 100])
+        with read_store(location) as database:
+            name = next(reading.rows_of(database, "members")).account
+        for number, account in enumerate((name, "NEW", name), end.position.number + 1):
+            event = int(EventKind.ACCOUNTS_DEFINED), "", ((account, f"F{number}", MARGIN),)
+            place = end.position._replace(number=number)
+            writer.write([end._replace(events=[(number, event)], position=place)])
+        writer.gaps = Gaps([(kept, 10**9)])
+        writer.on_lost_history(place, "")
+    with closing(LedgerWriter(location)) as writer:
+        number = writer.open().number
+    with closing(LedgerWriter(shorter := Location(tmp_path / "shorter.db"))) as writer:
+        writer.open()
+        writer.write(batches[:number])
+    with read_store(location) as ours, read_store(shorter) as theirs:
+        assert sorted(reading.rows_of(ours, "members")) == sorted(
+            reading.rows_of(theirs, "members")
+        )
+        assert not any(
+            '"members"' in text for _, text in ours.rows("SELECT * FROM clearing_checkpoints")
+        )
+
+
 def test_a_second_writer_and_a_rebuild_make_the_writer_start_again(location, whole):
     lab = four_days()
     with closing(LedgerWriter(location)) as first, closing(LedgerWriter(location)) as second:
