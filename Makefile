@@ -58,7 +58,7 @@ LOCK := uv pip compile --quiet --no-config --universal --python-version 3.11 --g
   --custom-compile-command "make lock"
 
 .DEFAULT_GOAL := help
-.PHONY: help install compiled .compiler .project .dependencies wheels demo test-quick test test-python test-compiled .twinned .sanitized test-sanitized test-views test-backups test-guides test-money fuzz test-browser check bench bench-report bench-smoke bench-guard bench-stalls bench-peers simulate mutation chaos soak docker-test interop lock audit clean
+.PHONY: help install compiled .compiler .project .dependencies wheels demo test-quick test test-python test-compiled .twinned .sanitized test-sanitized test-views test-backups test-guides test-money fuzz test-browser check bench bench-report bench-smoke bench-guard bench-stalls bench-customers bench-peers simulate mutation chaos soak docker-test interop lock audit clean
 
 FIRST_TARGETS := install demo check test-quick test simulate-whole bench-guard bench docs reference clean help-all
 LIST_TARGETS := awk -F':[^\#]*\#\# +' '/^[a-z-]+:[^\#]*\#\# /{printf "  make %-18s %s\n", $$1, $$2}' Makefile
@@ -326,12 +326,16 @@ bench-smoke: $(VENV)/.runtime  ## a second over each protocol, and each expensiv
 	$(BIN)/exchange dev bench all --smoke
 	$(BIN)/exchange dev bench growth --orders 100
 	$(BIN)/exchange dev bench stalls --orders 10000 --limit-ms 250
+	$(BIN)/exchange dev bench customers --users 2000 --limit-ms 250
 
 bench-guard: $(VENV)/.runtime  ## each flow at full load: is anything lost, in Python, or waiting?
 	$(BIN)/exchange dev bench guard $(ARGS)
 
 bench-stalls: $(VENV)/.runtime  ## a million open orders: no command may make others wait for 25 ms
 	$(BIN)/exchange dev bench stalls $(ARGS)
+
+bench-customers: $(VENV)/.runtime  ## a million customers: memory, start, and the cost of an order
+	$(BIN)/exchange dev bench customers $(ARGS)
 
 bench-peers: $(VENV)/.peers  ## Aeron, QuickFIX/J, etcd, NATS ... for the same work
 	$(BIN)/python -m bench.peers --seconds $(BENCH_SECONDS) $(ARGS)

@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 import os
-from collections.abc import Iterable, Mapping
+from collections.abc import Container, Iterable, Mapping
 from contextlib import suppress
 from pathlib import Path
 from typing import Any, Final, NamedTuple
@@ -34,11 +34,15 @@ def cpu_of_children(pids: Iterable[int]) -> float:
     parents = set(pids)
     while True:
         ended_s = _of_ended_children(parents)
-        everybody = (int(name) for name in os.listdir("/proc") if name.isdecimal())
-        running = [pid for pid in everybody if _stat(pid, _PARENT) in parents]
-        running_s = sum(map(cpu_seconds, running))
+        running_s = sum(map(cpu_seconds, children_of(parents)))
         if _of_ended_children(parents) == ended_s:  # else one of them has ended in between
             return ended_s + running_s
+
+
+def children_of(parents: Container[int]) -> list[int]:
+    """The running children of these processes."""
+    everybody = (int(name) for name in os.listdir("/proc") if name.isdecimal())
+    return [pid for pid in everybody if _stat(pid, _PARENT) in parents]
 
 
 def _of_ended_children(parents: set[int]) -> float:

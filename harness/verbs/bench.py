@@ -242,6 +242,21 @@ def embedded(runs: int) -> Facts:
     return measure_embedded(runs)
 
 
+@_measurement("customers", "--users 1000000 --json")
+@_number("--users", 1_000_000, 2_000, 1_900_000)
+@_number("--limit-ms", 68.0, 1, None, "Longest wait of an order, in CPU time of the leader.")
+def customers(users: int, limit_ms: float) -> Run:
+    """Measure an exchange with many customers, of whom few are active.
+
+    Compares the cost of an order with that among 1,000 customers. Then it runs all processes, and
+    reports their memory and start, and how long a snapshot and the change of the day delay orders.
+    A million customers need 12 GiB of memory.
+    """
+    from harness.bench.customers import run_customers
+
+    return run_customers(users, limit_ms)
+
+
 @_measurement("revaluation", "--accounts 100000 --json")
 @_number("--accounts", 100_000, 1, 1_000_000)
 def revaluation(accounts: int) -> Facts:
