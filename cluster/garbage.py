@@ -1,12 +1,13 @@
 """Garbage collection in a node: small and frequent collections, and never a full one.
 
 Orders and events form no cycles (a test checks this). Objects that do, such as connections, are
-young when they are dropped.
+young when they are dropped. A gateway has many old ones, and uses ConnectionGc.
 """
 
 from __future__ import annotations
 
 import gc
+import sys
 from collections.abc import Iterator
 from contextlib import contextmanager
 from typing import Final
@@ -19,6 +20,9 @@ although all are released with the batch. A full collection scans every order: h
 million, during which nothing is matched and the other nodes elect a new leader."""
 EVENTS_PER_COLLECTION: Final = 2_000
 """Each pause then stays near 0.5 ms."""
+_FEW_CONNECTIONS: Final = 250
+_CONNECTIONS_PER_FREEZE: Final = 50
+_BLOCKS_PER_CONNECTION: Final = 300
 
 
 @contextmanager
@@ -59,3 +63,28 @@ class IncrementalGc:
             self._found_some = gc.collect(1 if self._found_some else 0) > 0
             if not self._found_some:
                 gc.freeze()
+
+
+class ConnectionGc:
+    """Keeps the connections of a server out of full collections, which take most of a second with
+    15,000 of them. A connection that has ended leaves no cycle (a test checks this), so it is freed
+    although it is frozen. If other frozen garbage doubles the memory, all objects are scanned."""
+
+    _opened = 0
+    _blocks = 0
+    """Allocated after the last scan of all objects, or at the first freeze."""
+
+    def on_connection(self, open_count: int) -> None:
+        """Count a new connection, one of `open_count`."""
+        if open_count < _FEW_CONNECTIONS or not (gc.isenabled() and system.owns_process()):
+            return
+        self._opened += 1
+        if self._opened % _CONNECTIONS_PER_FREEZE:
+            return
+        explained = 2 * self._blocks + _BLOCKS_PER_CONNECTION * open_count
+        if self._blocks and sys.getallocatedblocks() > explained:
+            gc.unfreeze()
+            self._blocks = 0
+        gc.collect()
+        gc.freeze()
+        self._blocks = self._blocks or sys.getallocatedblocks()

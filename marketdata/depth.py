@@ -16,7 +16,7 @@ feed_orders.py keeps the orders, and trades.py the trades.
 
 from __future__ import annotations
 
-from collections.abc import Callable, Iterator, Sequence
+from collections.abc import Callable, Iterable, Iterator, Sequence
 from itertools import pairwise
 from typing import Final, NamedTuple
 
@@ -280,6 +280,11 @@ class MarketDepth:
     def order_count(self) -> int:
         """Orders in all books."""
         return len(self._orders)
+
+    def symbols_in(self, messages: Iterable[bytes]) -> set[str]:
+        """The instruments that these applied messages name by their stock locate."""
+        locates = map(int.from_bytes, {message[1:3] for message in messages})
+        return {self._books[each].symbol for each in locates if each in self._books}
 
     def book(self, symbol: str) -> InstrumentBook | None:
         """The book of an instrument, None when the feed has not named it."""

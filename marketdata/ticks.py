@@ -2,26 +2,42 @@
 
 Each reader has at most one waiting message per instrument and kind: a newer state replaces the
 older one. So a slow reader costs no memory, and one that reads nothing at all is disconnected.
+
+A message of the feed updates the topics of its instrument at once. A sweep over all topics finds
+the changes that no message names, such as those of a new day or of a corporate action.
 """
 
 from __future__ import annotations
 
 import asyncio
 import json
-from collections.abc import Iterable
+from collections.abc import Iterable, Sequence
 from typing import Any, Final, NamedTuple
 
+import msgspec
+
+from cluster import system
+from cluster.gaps import Gap
 from cluster.server.failures import report_failure
 from cluster.server.http_library import aiohttp, web
 from cluster.server.known_hosts import is_same_origin
-from cluster.server.websockets import Pacer, SharedState, WebSocketReader, new_socket
+from cluster.server.websockets import (
+    INTERVAL_MS,
+    INTERVAL_MS_MAX,
+    Pacer,
+    SharedState,
+    WebSocketReader,
+    new_socket,
+)
 from marketdata.depth import PriceLevel
 from marketdata.indices import index_as_json
 from marketdata.live_books import LiveBooks
 from marketdata.quotes import price_text, top_of_book
 from oms.price import format_price
 
-INTERVAL_S: Final = 0.1
+SWEEP_S: Final = 0.1
+_UPDATES_SHARE: Final = 0.1
+"""Of the time, for updates between the sweeps. It also bounds the ticks that a gateway reads."""
 HEARTBEAT_S: Final = 5.0
 SEND_TIMEOUT_S: Final = 10.0
 """A reader that accepts nothing for this long is disconnected."""
@@ -30,6 +46,8 @@ ALL: Final = "*"
 KINDS: Final = {"symbols": "TICK", "books": "BOOK"}
 """The kind of topic, by the field of a request."""
 EXAMPLE: Final = '{"action": "subscribe", "symbols": ["AAPL"]}'
+
+_encode: Final = msgspec.json.Encoder().encode
 
 
 class Topic(NamedTuple):
@@ -60,7 +78,13 @@ class TickStream:
         self._topics: dict[Topic, _Published] = {}
         self._task: asyncio.Task[None] | None = None
         self._indices = SharedState(self._pacer)
+        self._named: set[str] | None = set()
+        """The symbols of the messages since the last update; None: too many to list them."""
+        self._updating: asyncio.Handle | None = None
+        self._paid_at_s = 0.0
+        """When a pause has made up for the time of the last update."""
         view.indices.listeners.append(self._publish_indices)
+        view.followers.append(self)
 
     @property
     def readers(self) -> int:
@@ -122,6 +146,10 @@ class TickStream:
         if not isinstance(names_indices := request.get("indices", False), bool):
             self._refuse(reader, "indices must be true or false")
             return
+        interval_ms = request.get("intervalMs", INTERVAL_MS)
+        if type(interval_ms) is not int or not 0 <= interval_ms <= INTERVAL_MS_MAX:
+            self._refuse(reader, f"intervalMs must be a whole number from 0 to {INTERVAL_MS_MAX}")
+            return
         topics: list[Topic] = []
         unknown: list[str] = []
         depth = self._view.depth
@@ -139,7 +167,7 @@ class TickStream:
             examples = ", ".join(depth.symbols[:20]) or "none yet"
             self._refuse(reader, f"unknown symbol {unknown[0][:40]!r}; known: {examples}")
         if action == "subscribe":
-            self._subscribe(reader, topics)
+            self._subscribe(reader, topics, interval_ms)
         else:
             self._unsubscribe(reader, topics)
         if names_indices:
@@ -161,13 +189,13 @@ class TickStream:
     def _refuse(self, reader: WebSocketReader, problem: str) -> None:
         reader.put(_encode({"type": "ERROR", "message": f"{problem}; example: {EXAMPLE}"}))
 
-    def _subscribe(self, reader: WebSocketReader, topics: Iterable[Topic]) -> None:
+    def _subscribe(self, reader: WebSocketReader, topics: list[Topic], interval_ms: int) -> None:
         for topic in topics:
             if topic not in self._topics:
                 self._topics[topic] = _Published(self._pacer)
                 self._update(topic, self._topics[topic])
             self._readers[reader].add(topic)
-            reader.follow(self._topics[topic])
+            reader.follow(self._topics[topic], interval_ms)
 
     def _unsubscribe(self, reader: WebSocketReader, topics: Iterable[Topic]) -> None:
         for topic in self._readers[reader].intersection(topics):
@@ -178,11 +206,37 @@ class TickStream:
 
     # --- messages to readers ----------------------------------------------------------------------
 
+    def on_messages(self, messages: Sequence[bytes]) -> None:
+        """The books have taken these messages."""
+        if not self._topics:
+            return
+        if self._named is None or len(messages) > 10 * len(self._topics):
+            self._named = None
+        else:
+            self._named |= self._view.depth.symbols_in(messages)
+        if self._updating is None:
+            loop, pause_s = asyncio.get_running_loop(), self._paid_at_s - system.monotonic()
+            self._updating = loop.call_later(max(pause_s, 0), self._update_named)
+
+    def on_gap(self, gap: Gap) -> None:
+        """The next sweep finds the changes."""
+
+    def _update_named(self) -> None:
+        begun_s, cpu_s = system.monotonic(), system.thread_time()
+        named, self._named, self._updating = self._named, set(), None
+        topics: Iterable[Topic] = self._topics
+        if named is not None:
+            topics = (Topic(kind, symbol) for symbol in sorted(named) for kind in KINDS.values())
+        for topic in topics:
+            if (published := self._topics.get(topic)) is not None:
+                self._update(topic, published)
+        self._paid_at_s = begun_s + (system.thread_time() - cpu_s) / _UPDATES_SHARE
+
     async def _publish(self) -> None:
         loop = asyncio.get_running_loop()
         seen, heartbeat_s = 0, loop.time() + HEARTBEAT_S
         while True:
-            await asyncio.sleep(INTERVAL_S)
+            await asyncio.sleep(SWEEP_S)
             if self._view.version != seen:
                 seen = self._view.version
                 for topic, published in self._topics.items():
@@ -219,10 +273,6 @@ class TickStream:
 
 def _rows(levels: Iterable[PriceLevel]) -> list[list[Any]]:
     return [[format_price(price), shares, orders] for price, shares, orders in levels]
-
-
-def _encode(message: dict[str, Any]) -> bytes:
-    return json.dumps(message, separators=(",", ":")).encode()
 
 
 def _refuse_foreign_pages(request: web.Request) -> None:

@@ -7,11 +7,14 @@ from __future__ import annotations
 
 import asyncio
 import logging
+import resource
 import socket
 from collections.abc import Awaitable, Callable, Iterable
 from functools import partial
 from typing import Final, cast
 
+from cluster import system
+from cluster.garbage import ConnectionGc
 from cluster.server.connection_slots import ConnectionSlots
 from cluster.server.http_library import aiohttp, web
 from cluster.server.known_hosts import KnownHosts
@@ -24,6 +27,8 @@ CONNECTIONS_MAX: Final = 200
 """Limit for monitoring clients, which need only a few."""
 _SHARE_OF_ONE: Final = 4
 """One address may use at most 1/4 of all connections."""
+_OTHER_FILES: Final = 500
+"""Of the limit on open files, so many are kept for databases, logs and other ports."""
 _CLOSE_S: Final = 1.0
 """How long a stopping process waits, twice, for clients that do not read their answers. aiohttp's
 default of two minutes would get the process killed. The rest of a refused body is read for the same
@@ -63,6 +68,20 @@ def _not_ascii(request: web.BaseRequest) -> str | None:
     return next((name for name in names if not request.headers.get(name, "").isascii()), None)
 
 
+def _within_file_limit(connections: int) -> int:
+    """Connections must not take the last descriptors: a file that cannot be opened stops a
+    process."""
+    files, _ = resource.getrlimit(resource.RLIMIT_NOFILE)
+    room = max(CONNECTIONS_MAX, files - _OTHER_FILES)
+    if not system.owns_process() or files == resource.RLIM_INFINITY or connections <= room:
+        return connections
+    logger.warning(
+        "the limit of %d open files allows %d connections instead of %d: raise `ulimit -Hn`",
+        *(files, room, connections),
+    )
+    return room
+
+
 def _logger_for(observer: Observer) -> type[aiohttp.abc.AbstractAccessLogger]:
     """Only its access logger learns of the requests that aiohttp cannot parse."""
 
@@ -93,7 +112,7 @@ class HttpServer:
         self._hosts = KnownHosts(names)
         self._error_page = error_page
         self.slots: ConnectionSlots[HttpConnection] = ConnectionSlots(
-            connections_max, max(1, connections_max // _SHARE_OF_ONE)
+            _within_file_limit(connections_max), max(1, connections_max // _SHARE_OF_ONE)
         )
         self._runner = web.AppRunner(
             application,
@@ -104,6 +123,8 @@ class HttpServer:
             shutdown_timeout=_CLOSE_S,
             lingering_time=_CLOSE_S,
             auto_decompress=False,
+            # aiohttp would round timers to seconds, and ping thousands of WebSockets in one turn.
+            timeout_ceil_threshold=float("inf"),
         )
         self._server: asyncio.Server | None = None
         self._connections: dict[asyncio.Protocol, RepeatedRequests] = {}
@@ -112,6 +133,7 @@ class HttpServer:
         self._busy: dict[asyncio.Protocol, web.BaseRequest] = {}
         """The requests that aiohttp is answering, including WebSockets."""
         self._is_draining = False
+        self._gc = ConnectionGc()
 
     async def start(self, bind: Address | socket.socket) -> None:
         """Listen at an address, or on a socket that is bound. Raises OSError when the port is
@@ -233,6 +255,7 @@ class HttpServer:
         """Register a connection that has begun."""
         requests = RepeatedRequests(transport, inner, self._repeats, self._on_failed_repeat)
         self._connections[inner] = requests
+        self._gc.on_connection(len(self._connections))
         return requests
 
     def leave(self, inner: _Protocol) -> None:
@@ -265,6 +288,7 @@ class HttpConnection(asyncio.Protocol):
         self._server.slots.leave(self)
         self._server.leave(self._inner)
         self._inner.connection_lost(exc)
+        self._inner._data_received_cb = None  # a cycle with its WebSocket: see ConnectionGc
 
     def data_received(self, data: bytes) -> None:
         self._requests.data_received(data)

@@ -2,15 +2,17 @@
 
 A reader gets two kinds of messages. Events, such as a fill, are written at once and never left out.
 Of a state, such as a quote, only the newest one counts. The Pacer writes all waiting states of a
-reader with one system call, in time that the other work of the process leaves.
+reader with one system call, in time that the other work of the process leaves. A reader chooses the
+shortest interval between two messages of a state.
 """
 
 from __future__ import annotations
 
 import asyncio
 from collections import deque
-from collections.abc import Callable, Hashable, Iterator
-from functools import lru_cache
+from collections.abc import Callable, Hashable, Iterator, Sequence
+from contextlib import contextmanager
+from functools import lru_cache, partial
 from typing import Final
 
 from cluster import system
@@ -20,6 +22,9 @@ UNREAD_BYTES_MAX: Final = 4 << 20
 REQUEST_BYTES_MAX: Final = 64 << 10
 TOO_SLOW: Final = 4408
 """Close code, modeled on HTTP's 408."""
+INTERVAL_MS: Final = 100
+"""Between two messages of a state, unless its reader asks for another interval."""
+INTERVAL_MS_MAX: Final = 60_000
 SHARE_MAX: Final = 0.5
 SHARE_MIN: Final = 0.02
 """The Pacer's share of the time in an idle process, and in a busy one."""
@@ -31,6 +36,8 @@ _TURN_S: Final = 0.000_25
 _TIMER_STEP_S: Final = 0.001
 _RETRY_S: Final = 0.1
 _WRITTEN_AHEAD_BYTES: Final = 32 << 10
+_JOINED_MAX: Final = 1_000
+"""Messages in one write. These count for no limit."""
 _CLOSE_S: Final = 1.0
 _LINGER_S: Final = 30.0
 """Time in which a closed reader can still receive what was written, and the reason."""
@@ -48,14 +55,19 @@ class Socket(web.WebSocketResponse):
             self.first_close_code = int(self.close_code or code)
         return await super().close(code=code, message=message, drain=drain)
 
+    async def write_eof(self) -> None:  # type: ignore[override]
+        try:
+            await super().write_eof()
+        finally:
+            self._exception = None  # its traceback is a cycle: see ConnectionGc
+
 
 def new_socket() -> web.WebSocketResponse:
     """A WebSocket that pings its peer every 30 s."""
     return Socket(compress=False, max_msg_size=REQUEST_BYTES_MAX, heartbeat=30, timeout=_CLOSE_S)
 
 
-@lru_cache(maxsize=256)
-def _frame(message: bytes, opcode: int) -> bytes:
+def _new_frame(message: bytes, opcode: int) -> bytes:
     """A message as a server's frame (RFC 6455, 5.2). It has no mask, so all readers share it.
 
     These frames are written past aiohttp. That needs a socket without compression, and an aiohttp
@@ -69,6 +81,9 @@ def _frame(message: bytes, opcode: int) -> bytes:
     else:
         head = bytes((0x80 | opcode, 127)) + length.to_bytes(8, "big")
     return head + message
+
+
+_frame: Final = lru_cache(maxsize=256)(_new_frame)
 
 
 class Pacer:
@@ -87,7 +102,7 @@ class Pacer:
         """Duration of the last round."""
         self._clock = clock
         self._cpu_clock = cpu_clock
-        self._changed: set[SharedState] = set()
+        self._changed: set[_Audience] = set()
         self._waiting: set[WebSocketReader] = set()
         self._round: Iterator[None] | None = None
         self._paid_at_s = 0.0
@@ -101,10 +116,17 @@ class Pacer:
         self._waiting.add(reader)
         self._start()
 
-    def add_readers_of(self, state: SharedState) -> None:
-        """The same for all readers of a state, in O(1)."""
-        self._changed.add(state)
+    def add_all(self, audience: _Audience) -> None:
+        """The same for all readers of an audience, in O(1)."""
+        self._changed.add(audience)
         self._start()
+
+    @contextmanager
+    def aside(self) -> Iterator[None]:
+        """For writes that cannot wait, and that no order has caused. They do not lower `share`."""
+        cpu_s = self._cpu_clock()
+        yield
+        self._cpu_s += self._cpu_clock() - cpu_s
 
     def _start(self) -> None:
         if self._round is None:
@@ -117,8 +139,8 @@ class Pacer:
             begun_s = self._clock()
             changed, self._changed = self._changed, set()
             readers, self._waiting = self._waiting, set()
-            for state in changed:
-                readers |= state.readers
+            for audience in changed:
+                readers |= audience.readers
                 yield
             for reader in readers:
                 reader.write_states()
@@ -152,23 +174,100 @@ class Pacer:
             self._schedule()
 
 
+class Throttle:
+    """Calls `act` at once after a quiet interval, and otherwise at the end of the interval."""
+
+    __slots__ = ("_act", "_interval_s", "_next_s", "_timer")
+
+    def __init__(self, interval_ms: int, act: Callable[[], None]) -> None:
+        self._interval_s = interval_ms / 1_000
+        self._act = act
+        self._next_s = 0.0
+        self._timer: asyncio.TimerHandle | None = None
+
+    def request(self) -> None:
+        """Ask for a call. Requests that wait together get one."""
+        if self._timer is None:
+            loop = asyncio.get_running_loop()
+            if (wait_s := self._next_s - loop.time()) > 0:
+                self._timer = loop.call_later(wait_s, self._call)
+            else:
+                self._call()
+
+    def cancel(self) -> None:
+        """Drop a request that waits."""
+        if self._timer is not None:
+            self._timer.cancel()
+            self._timer = None
+
+    def _call(self) -> None:
+        self._timer = None
+        self._next_s = asyncio.get_running_loop().time() + self._interval_s
+        self._act()
+
+
+class _Audience:
+    """The readers that follow one state with the same interval."""
+
+    __slots__ = ("interval_ms", "readers", "state", "throttle", "version")
+
+    def __init__(self, state: SharedState, interval_ms: int) -> None:
+        self.state = state
+        self.interval_ms = interval_ms
+        self.readers: set[WebSocketReader] = set()
+        self.version = state.version
+        """A reader with an older version is due for the newest one."""
+        self.throttle = Throttle(interval_ms, partial(state.release, interval_ms))
+
+
 class SharedState:
     """A state that many readers follow as JSON text, such as the quote of an instrument."""
 
-    __slots__ = ("_pacer", "frame", "readers", "sequence")
+    __slots__ = ("_audiences", "_level", "_pacer", "frame", "readers", "sequence", "version")
 
     def __init__(self, pacer: Pacer) -> None:
         self._pacer = pacer
-        self.readers: set[WebSocketReader] = set()
+        self.readers: dict[WebSocketReader, _Audience] = {}
         self.frame = b""
         """The newest message; empty before the first."""
-        self.sequence = 0
+        self.sequence = self.version = 0
+        self._audiences: dict[int, _Audience] = {}
+        self._level: dict[int, _Audience] = {}
+        """The audiences that have the newest version. The others wait for their throttles."""
 
     def publish(self, message: bytes, sequence: int = 0) -> None:
         """Replace the state. The cost does not depend on the number of readers."""
-        self.frame = _frame.__wrapped__(message, aiohttp.WSMsgType.TEXT)
+        self.frame = _new_frame(message, aiohttp.WSMsgType.TEXT)
         self.sequence = sequence
-        self._pacer.add_readers_of(self)
+        self.version += 1
+        level, self._level = self._level, {}
+        for audience in level.values():
+            audience.throttle.request()
+
+    def release(self, interval_ms: int) -> None:
+        """Let the Pacer write the state to the readers with this interval."""
+        audience = self._level[interval_ms] = self._audiences[interval_ms]
+        audience.version = self.version
+        self._pacer.add_all(audience)
+
+    def add(self, reader: WebSocketReader, interval_ms: int) -> _Audience:
+        """For WebSocketReader.follow."""
+        if (audience := self._audiences.get(interval_ms)) is None:
+            audience = _Audience(self, interval_ms)
+            self._audiences[interval_ms] = self._level[interval_ms] = audience
+        audience.readers.add(reader)
+        self.readers[reader] = audience
+        return audience
+
+    def remove(self, reader: WebSocketReader) -> _Audience:
+        """For WebSocketReader.unfollow."""
+        audience = self.readers.pop(reader)
+        audience.readers.remove(reader)
+        if not audience.readers:
+            audience.throttle.cancel()
+            del self._audiences[audience.interval_ms]
+            self._level.pop(audience.interval_ms, None)
+        return audience
 
 
 class WebSocketReader:
@@ -198,8 +297,8 @@ class WebSocketReader:
         self._unread_bytes = 0
         """Of `_events` and `_paced`."""
         self._states: dict[Hashable, bytes] = {}
-        self._followed: dict[SharedState, bytes] = {}
-        """The frame of each shared state that was written last."""
+        self._followed: dict[_Audience, int] = {}
+        """The version of each shared state that was written last."""
         self._stalled: tuple[int, float] | None = None
         """The size of a full buffer, and since when it has had this size."""
         self._retry: asyncio.TimerHandle | None = None
@@ -224,6 +323,16 @@ class WebSocketReader:
                 self._level.clear()
                 self._sending = asyncio.create_task(self._send_events())
 
+    def put_all(self, messages: Sequence[tuple[bytes, int]]) -> None:
+        """`put` for each message and its sequence, with one system call if the reader keeps up."""
+        transport = self._open_transport()
+        if transport is not None and self._keeps_up(transport) and len(messages) <= _JOINED_MAX:
+            transport.write(b"".join([_new_frame(each, self._opcode) for each, _ in messages]))
+            self.last_sequence = max(self.last_sequence, messages[-1][1])
+        else:
+            for message, sequence in messages:
+                self.put(message, sequence)
+
     async def level(self) -> None:
         """Return when all events were written."""
         await self._level.wait()
@@ -244,26 +353,23 @@ class WebSocketReader:
 
     # --- what the Pacer writes ---
 
-    def follow(self, state: SharedState) -> None:
-        """Send a shared state now and after each change."""
-        state.readers.add(self)
-        self._followed[state] = b""
+    def follow(self, state: SharedState, interval_ms: int = 0) -> None:
+        """Send a shared state now and after changes, at most once in each interval. For a state
+        that the reader follows already, this sets the interval."""
+        self.unfollow(state)
+        self._followed[state.add(self, interval_ms)] = -1
         self._pacer.add(self)
 
     def unfollow(self, state: SharedState) -> None:
         """Send a shared state no more."""
-        state.readers.discard(self)
-        self._followed.pop(state, None)
+        if self in state.readers:
+            del self._followed[state.remove(self)]
 
     def put_state(self, key: Hashable, message: bytes) -> None:
         """Send a message soon, instead of an unsent one with the same key."""
         if not self._states:
             self._pacer.add(self)
         self._states[key] = message
-
-    def forget_state(self, key: Hashable) -> None:
-        """Drop the unsent state with this key."""
-        self._states.pop(key, None)
 
     def put_paced(self, message: bytes) -> None:
         """Send a public message with the next states. It is never left out."""
@@ -288,9 +394,10 @@ class WebSocketReader:
             self._paced.clear()
             self._states.clear()
         followed = self._followed
-        for state, written in followed.items():
-            if state.frame is not written:
-                followed[state] = state.frame
+        for audience, written in followed.items():
+            if audience.version > written:
+                state = audience.state
+                followed[audience] = state.version
                 frames.append(state.frame)
                 self.last_sequence = max(self.last_sequence, state.sequence)
         transport.write(b"".join(frames))
@@ -307,6 +414,11 @@ class WebSocketReader:
         self._retry = loop.call_later(_RETRY_S, self._pacer.add, self)
 
     # --- room, and the end ---
+
+    @property
+    def is_closed(self) -> bool:
+        """Whether this side has ended the connection."""
+        return self._transport is None
 
     def _open_transport(self) -> asyncio.Transport | None:
         transport = self._transport
@@ -340,8 +452,8 @@ class WebSocketReader:
     async def end(self) -> None:
         """Release everything, after the connection has ended or close() was called."""
         self._stop_writing()
-        for state in list(self._followed):
-            self.unfollow(state)
+        for audience in list(self._followed):
+            self.unfollow(audience.state)
         if self._closing is not None:
             await asyncio.wait([self._closing], timeout=_CLOSE_S)
             self._closing.cancel()

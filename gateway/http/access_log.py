@@ -43,6 +43,7 @@ _HARMLESS: Final = re.compile(
 _PARAMETERS: Final = ("account", "client_order_id", "symbol", "symbols")
 _SEGMENTS_MAX: Final = 8
 _ROLES: Final = {int(role): role.name.lower() for role in UserRole}
+_BEFORE_THE_LIMIT: Final = (Code.NOT_AUTHENTICATED, Code.CUT_OFF)
 _UNREADABLE: Final = "UNKNOWN"
 """The method of the request that aiohttp makes up for bytes that are not HTTP."""
 
@@ -118,6 +119,18 @@ def record_message(request: web.Request, action: str) -> None:
         note.code = 0 if action else int(Code.INVALID_FIELD)
         note.log.record(request, note, 0, event="message", action=action)
         note.code = 0
+
+
+def record_answer(
+    request: web.Request, action: str, status: int, code: int, order: str, started_s: float
+) -> None:
+    """Record a message on a WebSocket that was answered like a call."""
+    note = request[NOTE]
+    if note.log is not None:
+        note.code, note.order = code, order
+        duration_s = system.monotonic() - started_s
+        note.log.record(request, note, status, duration_s, event="message", action=action)
+        note.code, note.order = 0, ""
 
 
 class AccessLog:
@@ -203,7 +216,8 @@ class AccessLog:
             action=action,
             close_code=note.close_code,
         )
-        if event == "call":
+        is_answer = event == "message" and status > 0
+        if event == "call" or is_answer:
             transport = request.transport
             line.aborted = not status or transport is None or transport.is_closing()
         if note.identity is not None:
@@ -213,7 +227,9 @@ class AccessLog:
             line.key = note.key_id
         line.claimed = "" if note.claimed == line.user else note.claimed
         # No rate limit bounds the other lines.
-        is_limited = line.user is not None and status != 429 and event != "message"
+        is_limited = line.user is not None and status != 429
+        if event == "message":
+            is_limited = is_limited and is_answer and note.code not in _BEFORE_THE_LIMIT
         self._put(USERS if is_limited else OTHERS, line)
 
     def _head_of(self, request: web.BaseRequest) -> tuple[str, str, str, str]:

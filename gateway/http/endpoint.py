@@ -80,10 +80,12 @@ class Call(NamedTuple):
     request: web.Request
     body: Any
     query: Any
+    parts: dict[str, str] | None = None
+    """Of a message on a WebSocket, whose `request` is the handshake: the parts of the path."""
 
     def path(self, name: str) -> str:
         """A part of the path."""
-        return self.request.match_info[name]
+        return (self.parts or self.request.match_info)[name]
 
 
 Handler = Callable[[Call], Awaitable[Any]]
@@ -239,6 +241,12 @@ class Endpoints:
             return json_response(found, route.status, headers)
 
         return serve
+
+    def admit_again(self, identity: Identity, access: Access, headers: dict[str, str]) -> Identity:
+        """`admit` for a message on an open WebSocket, whose credentials may have ended."""
+        self._on_request()
+        self._counters.requests += 1
+        return self.admit(self._authentication.renewed(identity), access, headers)
 
     def _identify(self, request: web.Request, note: Note) -> Identity | None:
         note.identity = None  # of an earlier request with this head

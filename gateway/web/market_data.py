@@ -9,6 +9,7 @@ from __future__ import annotations
 import asyncio
 import contextlib
 import logging
+from collections import Counter, defaultdict
 from collections.abc import Callable, Mapping
 from typing import Any, Final
 from urllib.parse import quote
@@ -19,6 +20,7 @@ from cluster import system
 from cluster.server.failures import report_failure
 from cluster.server.http_library import aiohttp
 from cluster.server.limited_log import LimitedLog
+from cluster.server.websockets import INTERVAL_MS
 from cluster.settings import Address
 from gateway.http.errors import ApiError, Code
 
@@ -30,6 +32,9 @@ _CONNECTIONS: Final = 50
 _TOPICS_PER_REQUEST: Final = 2_000
 """The market-data process accepts requests of 64 KiB."""
 _SUBSCRIBE_AGAIN_S: Final = 1.0
+_TICKS_PER_INTERVAL: Final = 4
+"""The gateway throttles ticks again for each reader, and the two delays add up. So it asks for a
+fraction of the interval of its fastest reader."""
 _PING_S: Final = 6.0
 """Longer than the interval of the heartbeats, so only a silent process is pinged."""
 
@@ -71,8 +76,8 @@ class MarketData:
         self.listeners: list[Callable[[Topic, bytes], None]] = []
         """Called with each tick and book."""
         self._session: aiohttp.ClientSession | None = None
-        self._wanted: dict[Topic, int] = {}
-        """Number of readers of each topic."""
+        self._wanted: dict[Topic, Counter[int]] = {}
+        """Number of readers of each topic, by their interval in ms."""
         self._confirmed: set[Topic] = set()
         """Wanted topics for which a message has arrived over the present connection."""
         self.newest: dict[Topic, bytes] = {}
@@ -124,25 +129,27 @@ class MarketData:
 
     # --- ticks ---
 
-    def want(self, topic: Topic) -> None:
-        """A reader subscribes."""
-        count = self._wanted.get(topic, 0)
-        self._wanted[topic] = count + 1
-        if not count:
+    def want(self, topic: Topic, interval_ms: int = INTERVAL_MS) -> None:
+        """A reader subscribes. Listeners may get the topic more often than at this interval."""
+        readers = self._wanted.setdefault(topic, Counter())
+        readers[interval_ms] += 1
+        if readers[interval_ms] == 1:
             self._changed.set()
             if self._task is None:
                 self._task = asyncio.create_task(self._follow())
                 self._task.add_done_callback(report_failure)
 
-    def unwant(self, topic: Topic) -> None:
+    def unwant(self, topic: Topic, interval_ms: int = INTERVAL_MS) -> None:
         """A reader has left."""
-        count = self._wanted.pop(topic) - 1
-        if count:
-            self._wanted[topic] = count
-        else:
+        readers = self._wanted[topic]
+        readers[interval_ms] -= 1
+        if not readers[interval_ms]:
+            del readers[interval_ms]
+            self._changed.set()
+        if not readers:
+            del self._wanted[topic]
             self.newest.pop(topic, None)
             self._confirmed.discard(topic)
-            self._changed.set()
 
     async def _follow(self) -> None:
         """Keep one WebSocket to the market-data process, for ever."""
@@ -180,12 +187,17 @@ class MarketData:
     async def _subscribe(self, socket: aiohttp.ClientWebSocketResponse) -> None:
         """Keep the subscriptions equal to the wanted topics. The market-data process refuses an
         instrument until the feed has named it, so refused topics are requested again."""
-        sent: set[Topic] = set()
+        sent: dict[Topic, int] = {}
         while True:
             self._changed.clear()
-            wanted = set(self._wanted)
-            await _send(socket, "unsubscribe", sent - wanted)
-            await _send(socket, "subscribe", wanted - self._confirmed)
+            wanted = {topic: min(readers) for topic, readers in self._wanted.items()}
+            missing: defaultdict[int, set[Topic]] = defaultdict(set)
+            for topic, interval_ms in wanted.items():
+                if topic not in self._confirmed or sent.get(topic) != interval_ms:
+                    missing[interval_ms // _TICKS_PER_INTERVAL].add(topic)
+            await _send(socket, {"action": "unsubscribe"}, sent.keys() - wanted.keys())
+            for interval_ms, topics in missing.items():
+                await _send(socket, {"action": "subscribe", "intervalMs": interval_ms}, topics)
             sent = wanted
             with contextlib.suppress(TimeoutError):
                 async with asyncio.timeout(_SUBSCRIBE_AGAIN_S):
@@ -197,6 +209,8 @@ class MarketData:
             topic = (tick.type, tick.symbol)
             if topic in self._wanted:
                 self._confirmed.add(topic)
+                if data == self.newest.get(topic):  # each subscription repeats the state
+                    return
                 self.newest[topic] = data
                 for listener in self.listeners:
                     listener(topic, data)
@@ -204,12 +218,14 @@ class MarketData:
             _of_ticks.warning("ticks of %s: %s", self._base, data[:200])
 
 
-async def _send(socket: aiohttp.ClientWebSocketResponse, action: str, topics: set[Topic]) -> None:
+async def _send(
+    socket: aiohttp.ClientWebSocketResponse, head: dict[str, Any], topics: set[Topic]
+) -> None:
     ordered = sorted(topics)
     for start in range(0, len(ordered), _TOPICS_PER_REQUEST):
         part = ordered[start : start + _TOPICS_PER_REQUEST]
         symbols = [symbol for kind, symbol in part if kind == "TICK"]
         books = [symbol for kind, symbol in part if kind == "BOOK"]
-        request = {"action": action, "symbols": symbols, "books": books}
+        request = {**head, "symbols": symbols, "books": books}
         more = {"indices": True} if INDICES in part else {}
         await socket.send_str(_encode({**request, **more}).decode())

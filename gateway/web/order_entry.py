@@ -248,6 +248,13 @@ class WebOrderEntry:
                 waiter.set_result(False)
         self.journal.on_time()
 
+    def give_up(self) -> None:
+        """End all waits as if they had lasted too long. For a gateway that stops."""
+        while self._waits:
+            _, waiter = self._waits.popleft()
+            if not waiter.done():
+                waiter.set_result(False)
+
     def abandon(self) -> None:
         """After a failure: write and answer nothing more."""
         self._is_abandoned = True

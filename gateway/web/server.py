@@ -82,6 +82,7 @@ from gateway.web.v1.orders import OrderHandlers
 from gateway.web.v1.ranking import RankingHandlers
 from gateway.web.v1.statement import StatementHandlers
 from gateway.web.v1.stream import Stream
+from gateway.web.v1.stream_orders import StreamOrders
 from oms.events.users import TO_WEB_GATEWAYS
 from oms.queries.instrument_names import InstrumentNames
 from oms.state.users import web_session
@@ -222,8 +223,19 @@ class WebSite:
         self.dates = Dates(self._ask_node, settings.time_zone)
         self._stream_limit = limit = StreamLimit(settings.max_streams_per_key)
         self.pacer = pacer = Pacer()
+        self._endpoints = Endpoints(
+            *(self._authentication, RateClasses(settings).limit_of, entry.counters),
+            lambda: journal.last_seq,
+            on_request=entry.note_request,
+            on_admission=lambda user: self.accounts.use(user.account),
+            log=self.access_log,
+        )
+        self._trading = Trading(entry, Lookup(entry, self.accounts, self._old_lists))
+        self._sources = OrderSources(settings.gateway_id, self._authentication.proxy)
+        self._order_routes = OrderHandlers(self._trading, self._sources).routes()
         self._stream = Stream(
-            entry, self._authentication, self._market_data, self.instruments, limit, pacer
+            *(entry, self._authentication, self._market_data, self.instruments, limit, pacer),
+            StreamOrders(self._endpoints, self._order_routes, entry, self._trading.lookup),
         )
         self._trade_updates = TradeUpdates(entry, self.accounts, self._authentication, limit, pacer)
         self._data_stream = DataStream(
@@ -253,17 +265,8 @@ class WebSite:
         task.add_done_callback(report_failure)
 
     def _new_server(self) -> HttpServer:
-        entry = self.entry
         application = web.Application(client_max_size=BODY_BYTES_MAX)
-        limit = RateClasses(self.settings).limit_of
-        journal = entry.journal
-        endpoints = Endpoints(
-            *(self._authentication, limit, entry.counters, lambda: journal.last_seq),
-            on_request=entry.note_request,
-            on_admission=lambda user: self.accounts.use(user.account),
-            log=self.access_log,
-        )
-        routes = self._routes()
+        endpoints, routes = self._endpoints, self._routes()
         endpoints.register(application, routes)
         for version, title in (("v1", "Exchange"), ("v2", "Exchange: Alpaca's interface")):
             of_version = [route for route in routes if route.is_of(version)]
@@ -279,11 +282,10 @@ class WebSite:
         )
 
     def _routes(self) -> list[Route]:
-        trading = Trading(self.entry, Lookup(self.entry, self.accounts, self._old_lists))
+        trading, sources = self._trading, self._sources
         instruments = self.instruments
         facts, dates = Facts(self._ask_node, instruments), self.dates
         currency = Currency(self._ask_node, dates, UTC)
-        sources = OrderSources(self.settings.gateway_id, self._authentication.proxy)
         registry, signup = Registry(self._ask_node, self.settings.factor_key), self.settings.signup
         links = Links(signup, self._authentication, self._post_trade, self.entry.counters)
         logins = Logins(
@@ -293,7 +295,7 @@ class WebSite:
             name_of=registry.user_name if signup.is_enabled else None,
         )
         return [
-            *OrderHandlers(trading, sources).routes(),
+            *self._order_routes,
             *login_routes(logins),
             *SignupHandlers(links, registry, logins).routes(),
             *ResetHandlers(links, registry, logins).routes(),

@@ -73,3 +73,15 @@ def test_garbage_is_found_also_when_it_was_in_use_while_other_garbage_was_found(
     del in_use
     young.collect()
     assert Ring.alive == 0
+
+
+def test_many_connections_are_frozen_and_a_leak_is_bounded(monkeypatch: pytest.MonkeyPatch) -> None:
+    calls: list[str] = []
+    for name in ("collect", "freeze", "unfreeze"):
+        monkeypatch.setattr(garbage.gc, name, lambda name=name: calls.append(name))
+    connections = garbage.ConnectionGc()
+    for open_count, blocks in ((10, 10**6), (1_000, 10**6), (9_000, 3 * 10**6), (9_000, 10**7)):
+        monkeypatch.setattr(garbage.sys, "getallocatedblocks", lambda blocks=blocks: blocks)
+        for _ in range(50):
+            connections.on_connection(open_count)
+    assert calls == ["collect", "freeze", "collect", "freeze", "unfreeze", "collect", "freeze"]

@@ -117,10 +117,15 @@ def test_a_reader_that_was_behind_gets_the_last_state_without_a_further_change()
             state = SharedState(pacer)
             reader.follow(state)
             events = 0
+            client._response.connection.transport.pause_reading()
             while not reader._events:
                 reader.put(b"x" * 100_000)
                 events += 1
+            for number in range(100):  # its interval is 0
+                state.publish(b"%d" % number)
+                await asyncio.sleep(0)
             state.publish(b"last")
+            client._response.connection.transport.resume_reading()
             got = [await client.receive_str() for _ in range(events + 1)]
             assert got[-1] == "last"
 
@@ -133,6 +138,9 @@ class Process:
     def __init__(self) -> None:
         self.now_s = self.cpu_s = 0.0
         self._calls: list[tuple[float, Callable[[], None]]] = []
+
+    def time(self) -> float:
+        return self.now_s
 
     def work(self, seconds: float) -> None:
         self.now_s += seconds

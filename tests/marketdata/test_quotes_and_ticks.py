@@ -15,7 +15,7 @@ import uvloop
 from multicast_lab import Lab, a_lab, a_server, run, until
 from order_flow import START_NS, SYMBOLS
 
-from cluster.server.websockets import TOO_SLOW
+from cluster.server.websockets import INTERVAL_MS, TOO_SLOW
 from harness.deadlines import scaled
 from marketdata import history, ticks
 from marketdata.server import MarketDataServer
@@ -246,7 +246,7 @@ def test_ticks_and_books_are_the_newest_state(tmp_path: Path) -> None:
             begun_s = asyncio.get_running_loop().time()
             await traded(lab, server, 400)
             seconds = asyncio.get_running_loop().time() - begun_s
-            await asyncio.sleep(3 * ticks.INTERVAL_S)
+            await asyncio.sleep(3 * ticks.SWEEP_S)
             await socket.send_json({"action": "unsubscribe", "symbols": ["*"], "books": ["*"]})
             while (message := json.loads(await socket.receive_str(timeout=scaled(10))))[
                 "type"
@@ -256,7 +256,7 @@ def test_ticks_and_books_are_the_newest_state(tmp_path: Path) -> None:
                     count[message["type"], message["symbol"]] += 1
             assert message["symbols"] == message["books"] == []
             assert set(newest) == {("BOOK", "MSFT"), *(("TICK", symbol) for symbol in SYMBOLS)}
-            assert max(count.values()) <= seconds / ticks.INTERVAL_S + 6
+            assert max(count.values()) <= seconds * 1_000 / INTERVAL_MS + 6
             for symbol in SYMBOLS:
                 _, quote = await get(server, f"/v1/quotes/{symbol}")
                 tick = newest["TICK", symbol]
@@ -309,6 +309,8 @@ def test_wrong_requests_to_the_stream_are_explained(tmp_path: Path) -> None:
                 for text, problem in (
                     ("[" * 10_000, "action must be"),
                     ('{"action": "buy"}', "action must be"),
+                    ('{"action": "subscribe", "intervalMs": -1}', "intervalMs must be"),
+                    ('{"action": "subscribe", "intervalMs": true}', "intervalMs must be"),
                     ('{"action": "subscribe", "symbols": "AAPL"}', "list of symbols"),
                     ('{"action": "subscribe", "books": ["AAPL", "X"]}', "'X'; known: AAPL"),
                 ):

@@ -7,7 +7,7 @@ import hashlib
 import json
 import signal
 from collections.abc import AsyncIterator
-from contextlib import asynccontextmanager
+from contextlib import AsyncExitStack, asynccontextmanager
 from typing import Any
 
 from support.web_lab import Key, Site, WebLab, next_answer
@@ -216,3 +216,55 @@ async def test_one_reader_cannot_stop_the_ticks_of_another(site: Site) -> None:
         await lab.ask(ann, "POST", "/v1/orders", bid)
         await next_of(careful, "TICK", bid="99.12", bidSize=7)
         await lab.ask(ann, "DELETE", "/v1/orders")
+
+
+async def test_each_reader_has_its_own_interval_and_gets_the_last_state(site: Site) -> None:
+    lab, ann, loop = site.lab, site.ann, asyncio.get_running_loop()
+    bid = {"symbol": "NVDA", "side": "BUY", "quantity": 1, "price": "99.00"}
+
+    async def ticks(socket: aiohttp.ClientWebSocketResponse, key: str) -> list[tuple[int, float]]:
+        found = [(0, 0.0)]
+        while found[-1][0] != 30:
+            message = await socket.receive_json()
+            if size := (message[0] if key == "bs" else message).get(key):
+                found.append((size, loop.time() - begun_s))
+        return found[1:]
+
+    async with AsyncExitStack() as sockets:
+        alpaca = await sockets.enter_async_context(lab.http.ws_connect(lab.url("/v2/iex")))
+        await alpaca.send_json({"action": "auth", "key": ann.key_id, "secret": ann.secret})
+        await alpaca.send_json({"action": "subscribe", "quotes": ["NVDA"]})
+        readers = [ticks(alpaca, "bs")]
+        for asked in ({}, {"intervalMs": 1_000}, {"intervalMs": 50}, {"intervalMs": 0}):
+            socket = await sockets.enter_async_context(stream(lab, ann, {"symbols": ["NVDA"]}))
+            await next_of(socket, "TICK")
+            await socket.send_json({"action": "subscribe", "symbols": ["NVDA"]} | asked)
+            assert (await next_of(socket, "SUBSCRIBED")).get("intervalMs") == asked.get(
+                "intervalMs"
+            )
+            readers.append(ticks(socket, "bidSize"))
+        await asyncio.sleep(2)
+        begun_s, reading = loop.time(), asyncio.gather(*readers)
+        for number in range(1, 31):
+            await lab.ask(ann, "POST", "/v1/orders", bid)
+            await asyncio.sleep(begun_s + number * 0.019 - loop.time())
+        heard = await reading
+        for wrong in (-1, 60_001, 0.5, "20"):
+            await socket.send_json({"action": "subscribe", "intervalMs": wrong})
+            assert "intervalMs must be" in (await next_of(socket, "ERROR"))["message"]
+    assert [len(each) for each in heard] == [7, 7, 2, 13, 30]
+    assert all(size == 1 and time_s < 0.019 for (size, time_s), *_ in heard), "the first at once"
+    await lab.ask(ann, "DELETE", "/v1/orders")
+
+
+async def test_each_of_many_idle_readers_gets_its_heartbeats(site: Site, monkeypatch: Any) -> None:
+    monkeypatch.setattr("gateway.web.v1.stream._HEARTBEATS_PER_TURN", 2)
+    loop = asyncio.get_running_loop()
+    async with AsyncExitStack() as stack:
+        sockets = [
+            await stack.enter_async_context(stream(site.lab, site.eve, {})) for _ in range(7)
+        ]
+        for _ in range(2):
+            begun_s = loop.time()
+            await asyncio.gather(*(next_of(each, "HEARTBEAT") for each in sockets))
+            assert 4.8 < loop.time() - begun_s < 5.2

@@ -1,7 +1,8 @@
 """The WebSockets of Alpaca's interface: `/stream` has order events, `/v2/iex` market data.
 
 A client sends its key in the first message, not in a header. Market data is conflated as in
-`/v1/stream`, so a trade message stands for all trades since the one before it.
+`/v1/stream` at its default interval, so a trade message stands for all trades since the one before
+it.
 """
 
 from __future__ import annotations
@@ -17,7 +18,7 @@ from msgspec import Meta, Struct
 
 from cluster.server.failures import report_failure
 from cluster.server.http_library import aiohttp, web
-from cluster.server.websockets import Pacer, new_socket
+from cluster.server.websockets import INTERVAL_MS, Pacer, Throttle, new_socket
 from gateway.dates import Dates
 from gateway.http.access_log import NOTE, record_message, record_opening
 from gateway.http.amounts import NS_PER_S, price_text
@@ -219,6 +220,7 @@ class DataStream:
         self._last: dict[str, dict[str, Any]] = {}
         """The last tick of each symbol that has a reader."""
         self._reader_counts: Counter[str] = Counter()
+        self._throttles: dict[str, Throttle] = {}
         self._bars: asyncio.Task[None] | None = None
         market_data.listeners.append(self._on_market_data)
 
@@ -307,6 +309,7 @@ class DataStream:
         for symbol in after - before:
             self._market_data.want(("TICK", symbol))
             self._reader_counts[symbol] += 1
+            self._throttles.setdefault(symbol, Throttle(INTERVAL_MS, partial(self._tick, symbol)))
             newest = self._market_data.newest.get(("TICK", symbol))
             if newest is not None:
                 self._last.setdefault(symbol, msgspec.json.decode(newest))
@@ -315,15 +318,18 @@ class DataStream:
             self._reader_counts[symbol] -= 1
             if not self._reader_counts[symbol]:  # or the next reader gets old volume as a trade
                 self._last.pop(symbol, None)
+                self._throttles.pop(symbol).cancel()
         if self._bars is None and any(channels[each] for each in BAR_KINDS):
             self._bars = asyncio.create_task(self._bar_source.run())
             self._bars.add_done_callback(report_failure)
 
     def _on_market_data(self, topic: Topic, data: bytes) -> None:
         kind, symbol = topic
-        if kind != "TICK" or not self._reader_counts[symbol]:
-            return
-        tick = msgspec.json.decode(data)
+        if kind == "TICK" and symbol in self._throttles:
+            self._throttles[symbol].request()
+
+    def _tick(self, symbol: str) -> None:
+        tick = msgspec.json.decode(self._market_data.newest["TICK", symbol])
         before = self._last.get(symbol)
         self._last[symbol] = tick
         time_ns = tick["ts"] * 1_000_000

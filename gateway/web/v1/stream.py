@@ -1,4 +1,5 @@
-"""`/v1/stream`: events of the account's orders from any number on, ticks and books.
+"""`/v1/stream`: events of the account's orders from any number on, ticks and books. A client's
+orders on the same connection go to stream_orders.py.
 
 An ORDER_UPDATE is a pure function of an event, its number and its time, so every gateway sends the
 same bytes, and a reader continues at any of them after the last number that it has seen.
@@ -7,8 +8,9 @@ same bytes, and a reader continues at any of them after the last number that it 
 from __future__ import annotations
 
 import asyncio
-from collections import defaultdict
+from collections import OrderedDict, defaultdict
 from functools import partial
+from itertools import islice
 from typing import Annotated, Any, Final, Literal
 
 import msgspec
@@ -17,7 +19,7 @@ from msgspec import Meta, Struct
 from cluster import system
 from cluster.server.failures import report_failure
 from cluster.server.http_library import aiohttp, web
-from cluster.server.websockets import Pacer, SharedState, new_socket
+from cluster.server.websockets import INTERVAL_MS, INTERVAL_MS_MAX, Pacer, SharedState, new_socket
 from gateway.http.access_log import record_message, record_opening
 from gateway.http.amounts import average_text, price_text
 from gateway.http.authentication import Authentication
@@ -60,6 +62,7 @@ from gateway.web.v1.models import (
     link_answer,
     reason_name,
 )
+from gateway.web.v1.stream_orders import ACTIONS, Sender, StreamOrders
 from oms.events import Event, EventKind
 from oms.events.table import decode
 from oms.linked_orders import Link
@@ -69,6 +72,9 @@ from oms.terms import as_terms
 
 NOT_KEPT: Final = 4410
 HEARTBEAT_S: Final = 5.0
+_HEARTBEATS_PER_TURN: Final = 20
+_MESSAGES_PER_TURN: Final = 64
+"""Of one client. Other work waits for no more than these."""
 _READ_TOGETHER: Final = 500
 _SYMBOLS_MAX: Final = 1_000
 
@@ -142,13 +148,14 @@ class Heartbeat(Struct, tag_field="type", tag="HEARTBEAT"):
 
 class Subscribed(Struct, omit_defaults=True, tag_field="type", tag="SUBSCRIBED"):
     """The present subscriptions of a reader. If it follows orders, no event up to `sequence` is
-    missing."""
+    missing. `intervalMs` confirms that of the request."""
 
     symbols: list[str]
     books: list[str]
     orders: bool
     sequence: int | None = None
     indices: bool = False
+    intervalMs: int | None = None
 
 
 class ErrorMessage(Struct, tag_field="type", tag="ERROR"):
@@ -168,13 +175,14 @@ class From(Struct, forbid_unknown_fields=True):
 
 
 class Subscription(Struct, forbid_unknown_fields=True):
-    """A request of a reader."""
+    """A request of a reader. `intervalMs` applies to its `symbols` and `books`."""
 
     action: Literal["subscribe", "unsubscribe"]
     symbols: Symbols = []
     books: Symbols = []
     orders: From | None = None
     indices: bool = False
+    intervalMs: Annotated[int, Meta(ge=0, le=INTERVAL_MS_MAX)] | None = None
 
 
 _encode: Final = msgspec.json.Encoder().encode
@@ -228,7 +236,8 @@ class _Subscriber(Reader):
 
     def __init__(self, *arguments: Any) -> None:
         super().__init__(*arguments)
-        self.topics: set[Topic] = set()
+        self.topics: dict[Topic, int] = {}
+        """The interval of each, in ms."""
         self.is_live = False
         """Whether it has caught up and gets new events as they arrive."""
         self.after = 0
@@ -249,18 +258,21 @@ class Stream:
         instruments: Instruments,
         limit: StreamLimit,
         pacer: Pacer,
+        orders: StreamOrders,
     ) -> None:
         self._entry = entry
+        self._orders = orders
         self._authentication = authentication
         self._market_data = market_data
         self._instruments = instruments
         self._counters = entry.counters
         self._limit = limit
         self._pacer = pacer
-        self._readers: set[_Subscriber] = set()
+        self._readers: OrderedDict[_Subscriber, float] = OrderedDict()
+        """The time of each one's next heartbeat, the earliest first."""
         self._of_account: defaultdict[str, set[_Subscriber]] = defaultdict(set)
         self._states: dict[Topic, SharedState] = {}
-        self._beat_s = 0.0
+        self._is_beating = False
         entry.on_changes.append(self._on_changes)
         for kind in (EventKind.ACCOUNT_CALLED, EventKind.CALL_ENDED):
             entry.on_event[kind] = self._on_call
@@ -270,7 +282,12 @@ class Stream:
         """The routes of this file."""
         return [
             Route(
-                *("GET", "/v1/stream", self.serve, "WebSocket: orders, ticks, books"),
+                *(
+                    "GET",
+                    "/v1/stream",
+                    self.serve,
+                    "WebSocket: order entry and events, ticks, books",
+                ),
                 Access.VIEWER,
                 status=101,
             )
@@ -288,20 +305,17 @@ class Stream:
             await socket.prepare(call.request)
             record_opening(call.request, call.identity)
             reader = _Subscriber(socket, call.request.transport, call.identity, self._pacer)
-            self._readers.add(reader)
+            self._readers[reader] = system.monotonic() + HEARTBEAT_S
             try:
                 with self._authentication.watching(reader):
-                    async for message in socket:
-                        request = self._request_in(message, reader)
-                        record_message(call.request, "" if request is None else request.action)
-                        if request is not None:
-                            await self._on_request(reader, request)
+                    await self._read(reader, call.request)
             finally:
                 await self._leave(reader)
         return socket
 
     async def close(self) -> None:
-        """End all connections."""
+        """Answer the orders that are under way, and end all connections."""
+        await self._orders.close()
         for reader in list(self._readers):
             reader.close(
                 aiohttp.WSCloseCode.GOING_AWAY, "the gateway is stopping: connect to another one"
@@ -310,15 +324,44 @@ class Stream:
 
     def on_time(self) -> None:
         """Heartbeats. To be called about ten times a second."""
-        now_s = system.monotonic()
-        if now_s >= self._beat_s:
-            self._beat_s = now_s + HEARTBEAT_S
-            beat = _encode(Heartbeat(self._entry.last_seq, system.time_ns() // 1_000_000))
-            for reader in self._readers:
+        if not self._is_beating:
+            self._beat()
+
+    def _beat(self) -> None:
+        """Send the heartbeats that are due, a few in each turn of the loop. They bypass the Pacer:
+        there they would delay ticks, and come too late in a busy gateway."""
+        readers, now_s = self._readers, system.monotonic()
+        first = islice(readers.items(), _HEARTBEATS_PER_TURN)
+        due = [reader for reader, at_s in first if at_s <= now_s]
+        self._is_beating = len(due) == _HEARTBEATS_PER_TURN
+        if not due:
+            return
+        if self._is_beating:
+            asyncio.get_running_loop().call_soon(self._beat)
+        beat = _encode(Heartbeat(self._entry.last_seq, system.time_ns() // 1_000_000))
+        with self._pacer.aside():
+            for reader in due:
+                readers[reader] = now_s + HEARTBEAT_S
+                readers.move_to_end(reader)
                 if reader.resuming is None or reader.is_live:
-                    reader.put_state(Heartbeat, beat)
+                    reader.put(beat)
 
     # --- requests of readers ---
+
+    async def _read(self, reader: _Subscriber, handshake: web.Request) -> None:
+        sender, count = Sender(reader, handshake), 0
+        async for message in reader.socket:
+            if reader.is_closed:
+                return
+            is_text = message.type == aiohttp.WSMsgType.TEXT
+            if not (is_text and await self._orders.take(sender, message.data)):
+                request = self._request_in(message, reader)
+                record_message(handshake, "" if request is None else request.action)
+                if request is not None:
+                    await self._on_request(reader, request)
+            count += 1
+            if count % _MESSAGES_PER_TURN == 0:  # aiohttp does not yield while it has messages
+                await asyncio.sleep(0)
 
     def _request_in(self, message: aiohttp.WSMessage, reader: _Subscriber) -> Subscription | None:
         """None for a wrong message, which is answered here."""
@@ -328,7 +371,10 @@ class Stream:
         try:
             return _decode(message.data)
         except (msgspec.DecodeError, ValueError, RecursionError) as error:
-            self._complain(reader, invalid(error, Subscription).detail)
+            text = invalid(error, Subscription).detail
+            if text.startswith("action cannot be"):
+                text += f", {', '.join(ACTIONS)}"
+            self._complain(reader, text)
             return None
 
     async def _on_request(self, reader: _Subscriber, request: Subscription) -> None:
@@ -347,32 +393,40 @@ class Stream:
         if request.indices:
             topics.add(INDICES)
         if request.action == "unsubscribe":
-            self._unsubscribe(reader, topics & reader.topics)
+            self._unsubscribe(reader, topics & reader.topics.keys())
         else:
-            self._subscribe(reader, topics - reader.topics)
+            self._subscribe(reader, topics, request.intervalMs)
         symbols = sorted(symbol for kind, symbol in reader.topics if kind == "TICK")
         books = sorted(symbol for kind, symbol in reader.topics if kind == "BOOK")
         sequence = None if reader.resuming is None else reader.after
         has_orders, has_indices = sequence is not None, INDICES in reader.topics
-        reader.put(_encode(Subscribed(symbols, books, has_orders, sequence, has_indices)))
+        answer = Subscribed(symbols, books, has_orders, sequence, has_indices, request.intervalMs)
+        reader.put(_encode(answer))
 
-    def _subscribe(self, reader: _Subscriber, topics: set[Topic]) -> None:
+    def _subscribe(self, reader: _Subscriber, topics: set[Topic], asked_ms: int | None) -> None:
+        """A topic that the reader has keeps its interval, unless the request gives one."""
         for topic in topics:
+            before_ms = reader.topics.get(topic)
+            if before_ms is not None and asked_ms in (None, before_ms):
+                continue
+            interval_ms = INTERVAL_MS if asked_ms is None else asked_ms
+            reader.topics[topic] = interval_ms = 0 if topic == INDICES else interval_ms
+            self._market_data.want(topic, interval_ms)
+            if before_ms is not None:
+                self._market_data.unwant(topic, before_ms)
             if topic not in self._states:
                 self._states[topic] = SharedState(self._pacer)
-                self._market_data.want(topic)
                 if (newest := self._market_data.newest.get(topic)) is not None:
                     self._states[topic].publish(newest)
-            reader.follow(self._states[topic])
-        reader.topics |= topics
+            reader.follow(self._states[topic], interval_ms)
 
     def _unsubscribe(self, reader: _Subscriber, topics: set[Topic]) -> None:
         for topic in topics:
-            reader.unfollow(self._states[topic])
-            if not self._states[topic].readers:
-                del self._states[topic]
-                self._market_data.unwant(topic)
-        reader.topics = reader.topics - topics
+            self._market_data.unwant(topic, reader.topics.pop(topic))
+            if (state := self._states.get(topic)) is not None:  # `end` may have come first
+                reader.unfollow(state)
+                if not state.readers:
+                    del self._states[topic]
 
     async def _follow_orders(self, reader: _Subscriber, request: Subscription) -> None:
         if request.action == "unsubscribe" or reader.resuming is not None:
@@ -403,7 +457,6 @@ class Stream:
             reader.close(NOT_KEPT, text)
             return
         reader.after = reader.last_sequence = after
-        reader.forget_state(Heartbeat)  # its number is ahead of the events that follow now
         self._of_account[account].add(reader)
         reader.resuming = asyncio.create_task(self._resume(reader))
         reader.resuming.add_done_callback(report_failure)
@@ -412,7 +465,7 @@ class Stream:
         reader.put(_encode(ErrorMessage(int(Code.INVALID_FIELD), text)))
 
     async def _leave(self, reader: _Subscriber) -> None:
-        self._readers.discard(reader)
+        del self._readers[reader]
         self._unsubscribe(reader, set(reader.topics))
         account = reader.identity.user.account
         self._of_account[account].discard(reader)
@@ -458,6 +511,7 @@ class Stream:
         of_account = self._of_account
         if not of_account:
             return
+        updates: defaultdict[_Subscriber, list[tuple[bytes, int]]] = defaultdict(list)
         for change in changes:
             account, message = change.order.account, b""
             for reader in of_account.get(account, ()):
@@ -465,10 +519,12 @@ class Stream:
                     message = message or order_update(
                         account, change.seq, change.time_ns, change.event
                     )
-                    reader.put(message, change.seq)
+                    updates[reader].append((message, change.seq))
                     reader.after = change.seq
                 elif reader.held is not None:
                     reader.held.append(change)
+        for reader, messages in updates.items():
+            reader.put_all(messages)
 
     def _on_call(self, event: Event) -> None:
         """Send the start or end of a call to the readers of the account's orders. It is not sent

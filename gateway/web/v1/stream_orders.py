@@ -1,0 +1,235 @@
+"""Orders over `/v1/stream`. A message stands for a request to `/v1/orders`: it passes the same
+checks and the same handler, and its answer has the same status and body.
+
+Each request runs in a task. Tasks start in the order of the messages, and a handler sends its
+command before it first waits, so the commands of one connection reach the log in that order.
+"""
+
+from __future__ import annotations
+
+import asyncio
+import logging
+from collections.abc import Callable, Sequence
+from dataclasses import dataclass, field
+from typing import Annotated, Any, Final, Literal
+
+import msgspec
+from msgspec import Meta, Raw, Struct
+
+from cluster import system
+from cluster.server.http_library import web
+from cluster.server.limited_log import LimitedLog
+from gateway.http.access_log import record_answer, record_message
+from gateway.http.decoding import invalid, json_decoder
+from gateway.http.endpoint import Call, Endpoints, Route
+from gateway.http.errors import ApiError, Code, Problem
+from gateway.http.readers import Reader
+from gateway.web.lookup import Lookup
+from gateway.web.order_entry import WebOrderEntry
+from gateway.web.v1.models import ClientOrderId
+from oms.state.users import web_session
+
+ACTIONS: Final = {
+    "enter": ("POST", "/v1/orders"),
+    "replace": ("PATCH", "/v1/orders/{orderId}"),
+    "cancel": ("DELETE", "/v1/orders/{orderId}"),
+}
+_FIELDS: Final = {
+    "enter": "only `order`",
+    "replace": "`order` with the new values, and either orderId or origClientOrderId",
+    "cancel": "either orderId or origClientOrderId, and nothing else",
+}
+IN_FLIGHT_MAX: Final = 1_000
+"""Unanswered requests of one connection."""
+_STOP_S: Final = 1.0
+"""How long a gateway that stops waits for the exchange, before it answers PENDING."""
+_RETRY: Final = {"Retry-After": "1"}
+
+RequestId = (
+    Annotated[str, Meta(min_length=1, max_length=64)] | Annotated[int, Meta(ge=0, le=2**53 - 1)]
+)
+
+_of_bugs = LimitedLog(logging.getLogger(__name__))
+
+
+class _Head(Struct, gc=False):
+    """The part of a request that its answer needs."""
+
+    action: Literal["enter", "replace", "cancel"]
+    id: RequestId | None = None
+
+
+class OrderMessage(Struct, forbid_unknown_fields=True, gc=False):
+    """`order` is the body of the REST request. `orderId` or `origClientOrderId` names the order
+    that is replaced or canceled."""
+
+    action: Literal["enter", "replace", "cancel"]
+    id: RequestId
+    order: Raw = Raw()
+    orderId: str | None = None
+    origClientOrderId: ClientOrderId | None = None
+
+
+class AnswerMessage(Struct, omit_defaults=True, gc=False, tag_field="type", tag="ANSWER"):
+    """The status and body of the REST answer. `sequence`, `remaining` and `retryAfter` are its
+    headers Exchange-Sequence, X-RateLimit-Remaining and Retry-After."""
+
+    id: str | int | None
+    status: int
+    body: Any
+    sequence: int
+    remaining: int | None = None
+    retryAfter: int | None = None
+
+
+_encode: Final = msgspec.json.Encoder().encode
+_decode: Final = msgspec.json.Decoder(OrderMessage).decode
+_decode_head: Final = msgspec.json.Decoder(_Head).decode
+_NOT_DECODED: Final = (msgspec.DecodeError, ValueError, RecursionError)
+
+
+@dataclass(slots=True)
+class Sender:
+    """One connection."""
+
+    reader: Reader
+    handshake: web.Request
+    in_flight: int = 0
+    answers: list[tuple[bytes, int]] = field(default_factory=list)
+
+    def answer(self, message: bytes) -> None:
+        """The requests that one batch of events completes are answered with one write."""
+        self.answers.append((message, 0))
+        if not self.in_flight:
+            self._write()
+        elif len(self.answers) == 1:
+            asyncio.get_running_loop().call_soon(self._write)
+
+    def _write(self) -> None:
+        if self.answers:
+            self.reader.put_all(self.answers)
+            self.answers.clear()
+
+
+class StreamOrders:
+    """Carries out the orders, replaces and cancels of all connections."""
+
+    def __init__(
+        self, endpoints: Endpoints, routes: Sequence[Route], entry: WebOrderEntry, lookup: Lookup
+    ) -> None:
+        """`routes` are those of /v1/orders."""
+        self._endpoints = endpoints
+        self._entry = entry
+        self._lookup = lookup
+        by_path = {(route.method, route.path): route for route in routes}
+        self._routes = {action: by_path[path] for action, path in ACTIONS.items()}
+        self._decoders: dict[str, Callable[[Any], Any]] = {
+            action: json_decoder(route.body) for action, route in self._routes.items() if route.body
+        }
+        self._loop = asyncio.get_running_loop()
+        self._tasks: dict[int, asyncio.Task[None]] = {}
+        """By the identity of the message."""
+        self._is_stopping = False
+
+    async def take(self, sender: Sender, text: str) -> bool:
+        """Start a request, and return when the next one may follow. False if the message is none
+        of ACTIONS."""
+        try:
+            message = _decode(text)
+        except _NOT_DECODED as error:
+            return self._refuse(sender, text, error)
+        is_found = None if message.origClientOrderId is None else asyncio.Event()
+        self._tasks[id(message)] = self._loop.create_task(self._serve(sender, message, is_found))
+        if is_found is not None:
+            await is_found.wait()
+        return True
+
+    async def close(self) -> None:
+        """Refuse further requests, and return when the others have their answers."""
+        self._is_stopping = True
+        for _ in range(2):
+            if self._tasks:
+                await asyncio.wait(self._tasks.values(), timeout=_STOP_S)
+            if self._tasks:
+                self._entry.give_up()
+
+    def _refuse(self, sender: Sender, text: str, error: Exception) -> bool:
+        """Answer a request that has a wrong field. Its `id` is null if that is the wrong one."""
+        try:
+            request_id = _decode_head(text).id
+        except _NOT_DECODED as in_head:
+            if not str(in_head).endswith("`$.id`"):
+                return False
+            request_id, error = None, in_head
+        refusal = invalid(error, OrderMessage)
+        answer = AnswerMessage(request_id, refusal.status, refusal.problem, self._entry.last_seq)
+        sender.reader.put(_encode(answer))
+        record_message(sender.handshake, "")
+        return True
+
+    async def _serve(
+        self, sender: Sender, message: OrderMessage, is_found: asyncio.Event | None
+    ) -> None:
+        """Answer a request. `is_found` is set when it no longer looks for the ID of its order."""
+        started_s, code = system.monotonic(), 0
+        route, headers = self._routes[message.action], dict[str, str]()
+        sender.in_flight += 1
+        try:
+            identity = self._endpoints.admit_again(sender.reader.identity, route.access, headers)
+            body, order_id = self._checked(sender, message), message.orderId or ""
+            if is_found is not None:
+                order_id = await self._id_of(identity.user.account, message.origClientOrderId or "")
+                is_found.set()
+            call = Call(identity, sender.handshake, body, None, {"orderId": order_id})
+            body, status, _ = await route.handler(call)
+        except Exception as error:
+            body = _problem_of(error, headers)
+            status, code = body.status, body.code
+            self._entry.counters.errors += 1
+        finally:
+            sender.in_flight -= 1
+            del self._tasks[id(message)]
+            if is_found is not None:
+                is_found.set()
+        answer = AnswerMessage(message.id, status, body, self._entry.last_seq)
+        if remaining := headers.get("X-RateLimit-Remaining"):
+            answer.remaining = int(remaining)
+        if wait_s := headers.get("Retry-After"):
+            answer.retryAfter = int(wait_s)
+        sender.answer(_encode(answer))
+        record_answer(sender.handshake, message.action, status, code, body.orderId, started_s)
+
+    def _checked(self, sender: Sender, message: OrderMessage) -> Any:
+        """The decoded body of a request that may be carried out. Raises ApiError."""
+        if self._is_stopping:
+            detail = "the gateway is stopping, so this request was not sent: use another gateway"
+            raise ApiError(Code.EXCHANGE_AWAY, detail, headers=_RETRY)
+        if sender.in_flight > IN_FLIGHT_MAX:
+            detail = f"{IN_FLIGHT_MAX} requests of this connection have no answer: wait for them"
+            raise ApiError(Code.TOO_MANY_REQUESTS, detail, headers=_RETRY)
+        decode = self._decoders.get(message.action)
+        names = (message.orderId is not None) + (message.origClientOrderId is not None)
+        if names != (message.action != "enter") or bool(message.order) != (decode is not None):
+            detail = f"besides action and id, {message.action} takes {_FIELDS[message.action]}"
+            raise ApiError(Code.INVALID_FIELD, detail)
+        return None if decode is None else decode(message.order)
+
+    async def _id_of(self, account: str, name: str) -> str:
+        """The ID of the order that has or had this client order ID today. Raises ApiError."""
+        entry = self._entry
+        request = entry.under_way(web_session(account), name)
+        if request is not None and entry.is_current and await entry.answer(request):
+            for change in request.changes:
+                return change.order.order_id
+        if (order := await self._lookup.named_today(account, name)) is None:
+            raise ApiError(Code.NOT_FOUND, f"no order of today has the client order ID {name}")
+        return order.order_id
+
+
+def _problem_of(error: Exception, headers: dict[str, str]) -> Problem:
+    """The body of the answer to a request that has failed. Adds the headers of a refusal."""
+    if not isinstance(error, ApiError):
+        _of_bugs.warning("a request on /v1/stream failed", exc_info=error)
+        return ApiError(Code.FAILED).problem
+    headers |= error.headers
+    return error.problem
