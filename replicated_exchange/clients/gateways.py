@@ -3,11 +3,12 @@
 from __future__ import annotations
 
 import asyncio
+import itertools
 import json
 import ssl
 from collections.abc import Awaitable, Callable, Iterator, Mapping, Sequence
 from pathlib import Path
-from typing import Any, Final
+from typing import Any, Final, NamedTuple
 from urllib.parse import urlsplit
 
 from cluster import system
@@ -50,8 +51,48 @@ class _Again(Exception):
         self.is_in_doubt, self.wait_s = is_in_doubt, wait_s
 
 
+class _Reply(NamedTuple):
+    status: int
+    found: Json
+    data: bytes = b""
+    retry_after: str = ""
+
+
+class OrderSocket:
+    """A connection to `/v1/stream` that takes orders. Its reader passes the answers to `take`."""
+
+    def __init__(self, url: str, socket: aiohttp.ClientWebSocketResponse) -> None:
+        self.url, self._socket = url, socket
+        self._ids = itertools.count()
+        self._waiting: dict[int, asyncio.Future[Json | None]] = {}
+
+    async def ask(self, request: Json) -> Json:
+        """Return the ANSWER. Raises ConnectionError if the connection ends before it."""
+        number = next(self._ids)
+        self._waiting[number] = asyncio.get_running_loop().create_future()
+        try:
+            await self._socket.send_json(request | {"id": number})
+            if (answer := await self._waiting[number]) is None:
+                raise ConnectionError("the stream has ended before the answer")
+            return answer
+        finally:
+            del self._waiting[number]
+
+    def take(self, answer: Json) -> None:
+        answered = self._waiting.get(answer["id"])
+        if answered is not None and not answered.done():
+            answered.set_result(answer)
+
+    def end(self) -> None:
+        """No further answer will come."""
+        for answered in self._waiting.values():
+            if not answered.done():
+                answered.set_result(None)
+
+
 class Gateways:
-    """Uses one gateway until it fails, and then the next one."""
+    """Uses one gateway until it fails, and then the next one. Orders go over the stream while
+    that is open at this gateway, and otherwise over REST."""
 
     def __init__(
         self,
@@ -71,6 +112,7 @@ class Gateways:
         self.timeout_s = timeout_s
         self.sequence = 0
         """The last event that any gateway is known to have seen. No read falls behind it."""
+        self.socket: OrderSocket | None = None
         self._seen = dict.fromkeys(self.urls, 0)
         self._headers = {"APCA-API-KEY-ID": key_id, "APCA-API-SECRET-KEY": secret}
         self._tls = _tls_context(self.urls, tls)
@@ -183,26 +225,18 @@ class Gateways:
         body: Json | None,
         answer_s: float = ANSWER_S,
     ) -> Json:
-        is_behind = method == "GET" and self._seen[url] < self.sequence
-        headers = {_SEQUENCE: str(self.sequence)} if is_behind else None
+        socket, request = self.socket, _as_message(method, path, body)
         try:
-            async with (
-                asyncio.timeout(answer_s),
-                self.session.request(
-                    *(method, url + path),
-                    params=query,
-                    json=body,
-                    headers=headers,
-                    allow_redirects=False,  # a redirect would take the secret elsewhere
-                ) as response,
-            ):
-                status, data = response.status, await response.read()
+            async with asyncio.timeout(answer_s):
+                if request is not None and socket is not None and socket.url == url:
+                    status, found, data, wait = await self._over_stream(socket, request)
+                else:
+                    status, found, data, wait = await self._over_rest(
+                        url, method, path, query, body
+                    )
         except (aiohttp.ClientError, OSError) as error:
             is_sent = not isinstance(error, _NOT_CONNECTED)
             raise _Again(str(error) or "no answer in time", is_in_doubt=is_sent) from error
-        if _SEQUENCE in response.headers:
-            self.note(url, int(response.headers[_SEQUENCE]))
-        found = _json_object(data)
         text = found.get("detail") or found.get("message")  # of /v1, and of /v2
         text = text or f"status {status}, {data[:100].decode(errors='replace')!r}"
         if status == 202 or found.get("stale"):
@@ -210,7 +244,6 @@ class Gateways:
         if status in (200, 201) and found:
             return found
         if status == 429:
-            wait = response.headers.get("Retry-After", "")
             raise _Again(text, wait_s=max(int(wait), 1) if wait.isdigit() else 1)
         if status >= 500:
             raise _Again(text, is_in_doubt=found.get("code") not in _CHANGED_NOTHING)
@@ -218,6 +251,39 @@ class Gateways:
             problem = f"{url} does not answer as a web gateway ({text}): check the URL"
             raise _NoObject(problem, data) if status == 200 else ExchangeError(problem)
         raise Rejected(text, found["code"], found.get("reason", ""), found.get("orderId", ""))
+
+    async def _over_stream(self, socket: OrderSocket, request: Json) -> _Reply:
+        answer = await socket.ask(request)
+        self.note(socket.url, answer["sequence"])
+        return _Reply(answer["status"], answer["body"], b"", str(answer.get("retryAfter", "")))
+
+    async def _over_rest(
+        self, url: str, method: str, path: str, query: Mapping[str, str | int], body: Json | None
+    ) -> _Reply:
+        is_behind = method == "GET" and self._seen[url] < self.sequence
+        async with self.session.request(
+            *(method, url + path),
+            params=query,
+            json=body,
+            headers={_SEQUENCE: str(self.sequence)} if is_behind else None,
+            allow_redirects=False,  # a redirect would take the secret elsewhere
+        ) as response:
+            data, headers = await response.read(), response.headers
+        if _SEQUENCE in headers:
+            self.note(url, int(headers[_SEQUENCE]))
+        return _Reply(response.status, _json_object(data), data, headers.get("Retry-After", ""))
+
+
+def _as_message(method: str, path: str, body: Json | None) -> Json | None:
+    """The message of the stream that stands for a request, if there is one."""
+    folder, _, order_id = path.rpartition("/")
+    if (method, path) == ("POST", "/v1/orders"):
+        return {"action": "enter", "order": body}
+    if (method, folder) == ("PATCH", "/v1/orders"):
+        return {"action": "replace", "orderId": order_id, "order": body}
+    if (method, folder) == ("DELETE", "/v1/orders"):
+        return {"action": "cancel", "orderId": order_id}
+    return None
 
 
 def _json_object(data: bytes) -> Json:

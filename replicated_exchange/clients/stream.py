@@ -1,4 +1,8 @@
-"""Follows `/v1/stream` through lost connections, and keeps the orders and recent updates."""
+"""Follows `/v1/stream` through lost connections, and keeps the orders and recent updates.
+
+A gateway of release 0.3 refuses `intervalMs`, and takes no orders on its stream. So the answer to
+the first subscription shows which kind of gateway this is.
+"""
 
 from __future__ import annotations
 
@@ -14,7 +18,7 @@ from typing import Final
 from cluster.server.http_library import aiohttp
 from replicated_exchange.clients import tasks
 from replicated_exchange.clients.errors import ExchangeError, Rejected, Unavailable, UpdatesLost
-from replicated_exchange.clients.gateways import CONNECT_S, Gateways, pauses
+from replicated_exchange.clients.gateways import CONNECT_S, Gateways, OrderSocket, pauses
 from replicated_exchange.clients.orders import Orders, Update
 from replicated_exchange.clients.values import Book, Json, Quote, book_of, quote_of
 
@@ -22,6 +26,7 @@ UPDATES_KEPT: Final = 10_000
 """A reader that is further behind gets its updates from a gateway again."""
 SILENCE_S: Final = 15.0
 """Three heartbeats."""
+INTERVAL_MS: Final = 20
 NOT_FOUND: Final = 40410000
 _QUIET_S: Final = 0.2
 _SYMBOLS_PER_REQUEST: Final = 1_000
@@ -54,6 +59,8 @@ class Stream:
         self._problem = "the gateway has not answered"
         self._changed = asyncio.Event()
         self._socket: aiohttp.ClientWebSocketResponse | None = None
+        self._interval: Json = {}
+        """The field `intervalMs`, if the present gateway knows it."""
         self._task: asyncio.Task[None] | None = None
 
     async def start(self) -> None:
@@ -89,7 +96,7 @@ class Stream:
         self._watched[kind].update(new)
         if self._socket is not None:
             with suppress(ConnectionError):  # the next connection subscribes to all
-                await _subscribe(self._socket, kind, new)
+                await self._subscribe(self._socket, kind, new)
 
     def has_updates_after(self, sequence: int) -> bool:
         """Whether `updates_after` may have something to report."""
@@ -130,6 +137,7 @@ class Stream:
     async def _follow(self) -> None:
         has_position, loss, waits = False, "", pauses()
         while True:
+            url = self._gateways.url
             try:
                 async with aclosing(self._read(self.position if has_position else None)) as read:
                     async for socket, message in read:
@@ -137,9 +145,10 @@ class Stream:
                             if not has_position:
                                 await self._start_at(message["sequence"], loss)
                             has_position = self.is_connected = True
-                            self._socket, waits = socket, pauses()
+                            self._use(url, socket, is_recent="intervalMs" in message)
+                            waits = pauses()
                             for kind, symbols in self._watched.items():
-                                await _subscribe(socket, kind, sorted(symbols))
+                                await self._subscribe(socket, kind, sorted(symbols))
                         if has_position:
                             self._take(message)
             except UpdatesLost as lost:
@@ -148,8 +157,22 @@ class Stream:
             except (_Interrupted, ConnectionError, Unavailable) as error:
                 logger.info("the stream is interrupted, and is reconnecting: %s", error)
             finally:
-                self._socket, self.is_connected = None, False
+                if self._gateways.socket is not None:
+                    self._gateways.socket.end()
+                self._gateways.socket, self._socket, self.is_connected = None, None, False
             await asyncio.sleep(next(waits))
+
+    def _use(self, url: str, socket: aiohttp.ClientWebSocketResponse, *, is_recent: bool) -> None:
+        self._socket = socket
+        self._interval = {"intervalMs": INTERVAL_MS} if is_recent else {}
+        self._gateways.socket = OrderSocket(url, socket) if is_recent else None
+
+    async def _subscribe(
+        self, socket: aiohttp.ClientWebSocketResponse, kind: str, symbols: list[str]
+    ) -> None:
+        for start in range(0, len(symbols), _SYMBOLS_PER_REQUEST):
+            part = symbols[start : start + _SYMBOLS_PER_REQUEST]
+            await socket.send_json({"action": "subscribe", kind: part, **self._interval})
 
     async def _start_at(self, sequence: int, loss: str) -> None:
         """Start without the updates up to an event. Orders that seem open are read again."""
@@ -177,6 +200,8 @@ class Stream:
             self.quotes[message["symbol"]] = quote_of(message)
         elif kind == "BOOK":
             self.books[message["symbol"]] = book_of(message)
+        elif kind == "ANSWER" and self._gateways.socket is not None:
+            self._gateways.socket.take(message)
         elif kind == "ERROR":
             logger.warning("the stream reports: %s", message["message"])
         if kind == "ORDER_UPDATE" or kind in _POSITIONS:
@@ -196,9 +221,13 @@ class Stream:
                     f"{url}/v1/stream",
                     timeout=aiohttp.ClientWSTimeout(ws_receive=SILENCE_S, ws_close=_QUIET_S),
                 )
-            await socket.send_json({"action": "subscribe", "orders": {"after": after}})
+            request = {"action": "subscribe", "orders": {"after": after}}
+            await socket.send_json(request | {"intervalMs": INTERVAL_MS})
             while (frame := await socket.receive()).type == aiohttp.WSMsgType.TEXT:
                 message = json.loads(frame.data)
+                if not is_subscribed and "intervalMs" in message.get("message", ""):
+                    await socket.send_json(request)
+                    continue
                 # A heartbeat from before the subscription is ahead of the updates that follow.
                 is_subscribed = is_subscribed or message["type"] != "HEARTBEAT"
                 if is_subscribed:
@@ -224,11 +253,3 @@ class Stream:
         self._gateways.leave(url)
         self._problem = f"{url}: {problem}"
         raise _Interrupted(self._problem)
-
-
-async def _subscribe(
-    socket: aiohttp.ClientWebSocketResponse, kind: str, symbols: list[str]
-) -> None:
-    for start in range(0, len(symbols), _SYMBOLS_PER_REQUEST):
-        part = symbols[start : start + _SYMBOLS_PER_REQUEST]
-        await socket.send_json({"action": "subscribe", kind: part})

@@ -1,17 +1,22 @@
 """A Trader through lost answers, failovers and outages, and its threads and sockets."""
 
 import asyncio
+import json
 import socket
 import subprocess
 import sys
 import threading
 from concurrent.futures import ThreadPoolExecutor
+from typing import Literal
 
+import msgspec
 import pytest
 from support.web_lab import TWO_GATEWAYS, web_lab
 
 from cluster.server.http_library import aiohttp
 from exchange.certificates import AUTHORITY, MEMBERS, make_certificates
+from gateway.web.v1 import stream
+from gateway.web.v1.stream_orders import ACTIONS, StreamOrders
 from replicated_exchange import (
     AsyncTrader,
     Exchange,
@@ -23,6 +28,7 @@ from replicated_exchange import (
     UpdatesLost,
     connect,
 )
+from replicated_exchange.clients.gateways import OrderSocket
 
 
 def key_of(exchange, account="ACC1"):
@@ -31,7 +37,7 @@ def key_of(exchange, account="ACC1"):
 
 def lose_next_answer(monkeypatch, method, meanwhile=lambda: None):
     """The gateway carries out the next such request, and then the connection breaks."""
-    read, lost = aiohttp.ClientResponse.read, []
+    read, ask, lost = aiohttp.ClientResponse.read, OrderSocket.ask, []
 
     async def read_or_lose(response):
         data = await read(response)
@@ -41,7 +47,17 @@ def lose_next_answer(monkeypatch, method, meanwhile=lambda: None):
             raise aiohttp.ServerDisconnectedError
         return data
 
+    async def ask_or_lose(stream, request):
+        answer = await ask(stream, request)
+        if ACTIONS[request["action"]][0] == method and not lost:
+            lost.append(answer)
+            meanwhile()
+            await stream._socket.close()
+            raise ConnectionResetError
+        return answer
+
     monkeypatch.setattr(aiohttp.ClientResponse, "read", read_or_lose)
+    monkeypatch.setattr(OrderSocket, "ask", ask_or_lose)
     return lost
 
 
@@ -59,6 +75,35 @@ def test_a_request_whose_answer_is_lost_has_one_effect(ann, bob, monkeypatch):
         ann.buy("AAPL", 1, "99.001")
     events = [each.event for each in ann.updates(timeout=1)]
     assert events == ["accepted", "executed", "replaced", "canceled", "rejected"]
+
+
+@pytest.mark.parametrize("is_recent", [True, False])
+def test_orders_go_over_the_stream_unless_the_gateway_is_older(exchange, monkeypatch, is_recent):
+    class OlderSubscription(msgspec.Struct, forbid_unknown_fields=True):
+        action: Literal["subscribe", "unsubscribe"]
+        symbols: list[str] = []
+        orders: dict | None = None
+
+    decode, take, subscriptions, actions = stream._decode, StreamOrders.take, [], []
+
+    def decoded(text):
+        if not is_recent:
+            msgspec.json.decode(text, type=OlderSubscription)
+        subscriptions.append(decode(text))
+        return subscriptions[-1]
+
+    async def taken(orders, sender, text):
+        actions.append(json.loads(text)["action"])
+        return is_recent and await take(orders, sender, text)
+
+    monkeypatch.setattr(stream, "_decode", decoded)
+    monkeypatch.setattr(StreamOrders, "take", taken)
+    ann = exchange.trader("ACC1")
+    order = ann.buy("AAPL", 10, 99)
+    assert next(each for each in ann.watch_quotes("AAPL", timeout=5) if each.bid).bid == 99
+    assert (order.replace(5).cancel().status, order.quantity) == ("canceled", 5)
+    assert [each for each in actions if each != "subscribe"] == [*ACTIONS] * is_recent
+    assert {each.intervalMs for each in subscriptions} == {20 if is_recent else None}
 
 
 def test_a_copy_on_the_next_day_is_no_second_order(monkeypatch):

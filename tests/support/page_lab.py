@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import json
 import re
 from collections.abc import AsyncIterator, Callable, Coroutine
 from contextlib import asynccontextmanager
@@ -9,6 +10,7 @@ from pathlib import Path
 from typing import Any
 
 from cluster import system
+from gateway.web.v1.stream_orders import ACTIONS
 from harness.local import wait_for
 from support.browser_lab import expect, log_in, moving_market, opened, press
 from support.web_lab import Key, WebLab, web_lab
@@ -36,6 +38,7 @@ class Desk:
         self.lab, self.page, self.ann, self.bob = lab, page, ann, bob
         self.sent: list[tuple[str, Any]] = []
         """Method and body of each request of the page that enters, changes or cancels orders."""
+        self.sent_over_stream = 0
         self.send = page.locator("#ticket-send")
         self.quantity = page.locator("#ticket-quantity")
         self.price = page.locator("#ticket-price")
@@ -43,12 +46,20 @@ class Desk:
         self.banners = page.locator(".banners")
         self.rows = page.locator("#list tbody tr:not(.spacer)")
         page.on("request", self._record)
+        page.on("websocket", lambda socket: socket.on("framesent", self._record_frame))
 
     def _record(self, request: Any) -> None:
         if "/v1/orders" in request.url and request.method != "GET":
-            body = request.post_data_json or {}
-            body.pop("clientOrderId", None)
-            self.sent.append((request.method, body))
+            self._add(request.method, request.post_data_json or {})
+
+    def _record_frame(self, text: str) -> None:
+        if (message := json.loads(text))["action"] in ACTIONS:
+            self.sent_over_stream += 1
+            self._add(ACTIONS[message["action"]][0], message.get("order", {}))
+
+    def _add(self, method: str, body: Any) -> None:
+        body.pop("clientOrderId", None)
+        self.sent.append((method, body))
 
     def run(self, story: Callable[[], Coroutine[Any, Any, None]]) -> None:
         """Run a test on a page that has just logged in, with no open order."""

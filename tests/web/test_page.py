@@ -221,17 +221,24 @@ def test_a_change_keeps_every_term_that_was_not_edited(
 
 
 def test_a_lost_answer_is_not_reported_as_a_refusal(desk: Desk) -> None:
-    async def lose_the_answer(route: Any) -> None:
-        await route.fetch()
-        await route.abort()
+    lose_the_answer = """() => {
+      const send = WebSocket.prototype.send;
+      WebSocket.prototype.send = function (text) {
+        send.call(this, text);
+        if (!JSON.parse(text).order) return;
+        WebSocket.prototype.send = send;
+        this.close();
+      };
+    }"""
 
     async def run() -> None:
-        page = desk.page
-        await page.route("**/v1/orders", lose_the_answer, times=1)
+        page, before = desk.page, desk.sent_over_stream
+        await page.evaluate(lose_the_answer)
         await desk.review("b", "300", "94.99")
         await desk.confirm("Send: Buy 300 AAPL at 94.99")
         await desk.notices("Working: Buy 300 AAPL at 94.99")
-        await page.route("**/v1/orders/*", lose_the_answer, times=1)
+        await expect(page.locator(".connection")).to_contain_text("Live")
+        await page.evaluate(lose_the_answer)
         await page.get_by_role("button", name="Change Buy 300 AAPL").click()
         await desk.quantity.fill("200")
         await page.keyboard.press("Enter")
@@ -239,6 +246,7 @@ def test_a_lost_answer_is_not_reported_as_a_refusal(desk: Desk) -> None:
         await expect(desk.problem).to_contain_text("may have taken effect")
         await expect(page.get_by_role("button", name="Change Buy 200 AAPL")).to_be_visible()
         assert [method for method, _ in desk.sent] == ["POST", "POST", "PATCH"]
+        assert desk.sent_over_stream >= before + 2
         assert (await desk.get("/v1/orders?status=OPEN"))["total"] == 1
 
     desk.run(run)

@@ -13,6 +13,7 @@ from support.browser_lab import expect, log_in, market_moves, press
 from support.embedded import entered
 from support.page_lab import Desk, a_desk
 
+from gateway.http.authentication import Authentication
 from gateway.http.errors import Code
 from harness.users import add_user
 
@@ -98,7 +99,7 @@ def test_an_instrument_that_does_not_trade_has_a_banner(desk: Desk) -> None:
     desk.run(run)
 
 
-def test_every_end_of_a_login_leads_to_the_form(desk: Desk) -> None:
+def test_every_end_of_a_login_leads_to_the_form(desk: Desk, monkeypatch: Any) -> None:
     async def run() -> None:
         page, reason = desk.page, desk.page.locator(".login [role=alert]")
         await page.context.clear_cookies()  # as their expiry does, which leaves the stream open
@@ -108,8 +109,10 @@ def test_every_end_of_a_login_leads_to_the_form(desk: Desk) -> None:
         await page.route("**/v1/trading-status*", lambda route: None)  # so the order is the first
         await desk.review("b", "100", "94.00")
         await page.context.clear_cookies()
-        await desk.confirm("Send: Buy 100 AAPL at 94.00")
-        await desk.notices("Not entered: The login has ended.")
+        with monkeypatch.context() as expired:  # the gateway's side of an expiry
+            expired.setattr(Authentication, "renewed", lambda *_: None)
+            await desk.confirm("Send: Buy 100 AAPL at 94.00")
+            await desk.notices("Not entered: The login has ended.")
         await expect(reason).to_contain_text("Your login has ended")
         await page.unroute_all()
 

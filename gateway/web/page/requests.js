@@ -1,4 +1,4 @@
-/** HTTP requests to the server of the page. Every 401 ends the login, whichever request gets it. */
+/** Requests to the server of the page. Every 401 ends the login, whichever request gets it. */
 
 const PAUSES_MS = [150, 300, 600, 1000, 1500, 2000, 2500, 3000, 4000, 5000, 5000, 5000];
 const REPEAT_MS = 30_000;
@@ -7,6 +7,8 @@ const TRY_AGAIN = [0, 429, 502, 503, 504];
 const NO_ANSWER = [0, 502, 504];
 const OUTCOME_UNKNOWN = [50310004, 50310008];
 const LOGINS = ["/v1/login", "/v1/login/passkey"];
+
+/** @typedef {{status: number, value: any}} Answer */
 
 /** A request has failed; the message is a sentence for people. Status 0: there was no answer. */
 export class Refusal extends Error {
@@ -34,6 +36,14 @@ let renewingPath = "";
 /** @param {() => void} leave called when the server no longer accepts the login */
 export function whenLoggedOut(leave) {
   onLoggedOut = leave;
+}
+
+/** @type {{ask: (method: string, path: string, body: unknown, answerMs: number) => Promise<Answer> | null} | null} */
+let stream = null;
+
+/** @param {typeof stream} next the WebSocket that carries orders while it is open */
+export function sendOrdersOn(next) {
+  stream = next;
 }
 
 /** End all requests under way with a 401, so that none is repeated for the next user. */
@@ -126,9 +136,12 @@ function ended() {
  * @param {string} path
  * @param {unknown} body
  * @param {number} answerMs
- * @returns {Promise<{status: number, value: any}>}
+ * @returns {Promise<Answer>}
  */
 async function send(method, path, body, answerMs) {
+  const overStream = await stream?.ask(method, path, body, answerMs);
+  // The stream has the login with which it was opened, and the browser may have a newer one.
+  if (overStream && overStream.status !== 401) return overStream;
   /** @type {RequestInit} */
   const options = { method, credentials: "same-origin", cache: "no-store", signal: AbortSignal.timeout(answerMs) };
   if (body !== undefined) {

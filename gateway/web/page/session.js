@@ -6,7 +6,7 @@ import { followOn, loadCloses, loadInstruments, onBook, onTick } from "./market.
 import { dismissAll, notify } from "./notices.js";
 import { orders, resetOrders } from "./orders.js";
 import { refreshPortfolio } from "./portfolio.js";
-import { Refusal, abandonRequests, isLoggedOut, messageOf, requestOnce, whenLoggedOut } from "./requests.js";
+import { Refusal, abandonRequests, isLoggedOut, messageOf, requestOnce, sendOrdersOn, whenLoggedOut } from "./requests.js";
 import { OF_A_LOGIN, store } from "./state.js";
 import { Stream } from "./stream.js";
 import { showTheme } from "./theme.js";
@@ -60,6 +60,7 @@ function enter(user) {
   if (user.firm) return void loadExchangeZone(); // a risk user has no orders and no stream
   stream = new Stream({ onMessage, onConnected, resync: () => orders.reload(), forget });
   followOn(stream);
+  sendOrdersOn(stream);
   void refreshInstruments();
   void refreshStatus();
 }
@@ -76,6 +77,7 @@ function disconnect() {
   stream?.close();
   stream = null;
   followOn(null);
+  sendOrdersOn(null);
   resetOrders();
   dismissAll();
 }

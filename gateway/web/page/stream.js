@@ -1,11 +1,19 @@
-/** The WebSocket of the page. It connects again for ever, and loses no order event. */
+/**
+ * The WebSocket of the page. It connects again for ever, loses no order event, and carries orders.
+ * During an upgrade it may reach a gateway of release 0.3, which refuses `intervalMs` and takes no orders.
+ */
 
 const FIRST_PAUSE_MS = 200;
 const LONGEST_PAUSE_MS = 5000;
 const SILENT_MS = 12_000; // heartbeats come every 5 s
 const TOO_OLD = 4410;
+const INTERVAL_MS = 20;
+const NO_ANSWER = { status: 0, value: null };
 
-/** @typedef {{symbols: string[], books: string[]}} Topics */
+/**
+ * @typedef {{symbols: string[], books: string[]}} Topics
+ * @typedef {import("./requests.js").Answer} Answer
+ */
 
 export class Stream {
   /**
@@ -26,6 +34,13 @@ export class Stream {
     this._topics = { symbols: [], books: [] };
     /** The last order event that has arrived; null: none is known. @type {number | null} */
     this._sequence = null;
+    /** @type {number | undefined} */
+    this._intervalMs = INTERVAL_MS;
+    /** Whether the gateway has confirmed `intervalMs` on this connection. */
+    this._isRecent = false;
+    /** Requests without an answer, by id. @type {Map<number, (answer: Answer) => void>} */
+    this._waiting = new Map();
+    this._requests = 0;
     this._pause = FIRST_PAUSE_MS;
     this._timer = 0;
     this._connect();
@@ -43,8 +58,34 @@ export class Stream {
     this._request("subscribe", topics, before);
   }
 
+  /**
+   * Send a request that enters, changes or cancels one order. Null: it must go over HTTP.
+   * @param {string} method
+   * @param {string} path
+   * @param {unknown} order
+   * @param {number} answerMs
+   * @returns {Promise<Answer> | null}
+   */
+  ask(method, path, order, answerMs) {
+    const [, orders, orderId] = path.match(/^(\/v1\/orders)(?:\/(\w+))?$/) ?? [];
+    const action = orderId ? { PATCH: "replace", DELETE: "cancel" }[method] : orders && { POST: "enter" }[method];
+    if (!action || !this._isRecent || this._socket?.readyState !== WebSocket.OPEN) return null;
+    const id = ++this._requests;
+    this._socket.send(JSON.stringify({ action, id, orderId, order }));
+    return new Promise((resolve) => {
+      const timer = setTimeout(() => this._lost(), answerMs);
+      this._waiting.set(id, (answer) => {
+        clearTimeout(timer);
+        this._waiting.delete(id);
+        resolve(answer);
+      });
+    });
+  }
+
   close() {
     clearTimeout(this._timer);
+    this._isRecent = false;
+    for (const answered of this._waiting.values()) answered(NO_ANSWER);
     const socket = this._socket;
     this._socket = null;
     if (!socket) return;
@@ -60,7 +101,7 @@ export class Stream {
   _request(action, topics, except) {
     const symbols = topics.symbols.filter((each) => !except.symbols.includes(each));
     const books = topics.books.filter((each) => !except.books.includes(each));
-    if (symbols.length || books.length) this._socket?.send(JSON.stringify({ action, symbols, books }));
+    if (symbols.length || books.length) this._socket?.send(JSON.stringify({ action, symbols, books, intervalMs: this._intervalMs }));
   }
 
   _connect() {
@@ -70,14 +111,22 @@ export class Stream {
     let isSubscribed = false;
     this._socket = socket;
     this._heard();
-    socket.onopen = () => {
-      socket.send(JSON.stringify({ action: "subscribe", ...this._topics, indices: true, orders: after === null ? {} : { after } }));
+    this._intervalMs = INTERVAL_MS;
+    const subscribe = socket.onopen = () => {
+      const orders = after === null ? {} : { after };
+      socket.send(JSON.stringify({ action: "subscribe", ...this._topics, indices: true, orders, intervalMs: this._intervalMs }));
     };
     socket.onmessage = (event) => {
       this._heard();
       const message = JSON.parse(event.data);
-      if (message.type === "SUBSCRIBED" && message.orders && !isSubscribed) {
+      if (message.type === "ANSWER") {
+        this._waiting.get(message.id)?.({ status: message.status, value: message.body });
+      } else if (message.type === "ERROR" && this._intervalMs && message.message.includes("intervalMs")) {
+        this._intervalMs = undefined;
+        subscribe();
+      } else if (message.type === "SUBSCRIBED" && message.orders && !isSubscribed) {
         isSubscribed = true;
+        this._isRecent = "intervalMs" in message;
         this._pause = FIRST_PAUSE_MS;
         this._reader.onConnected(true);
         if (after === null) this._reader.resync(); // only now, or an event could fall between lists and stream
