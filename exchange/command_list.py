@@ -171,7 +171,7 @@ COMMANDS = {
     "dev bench store": ("harness.verbs.bench", "Measure the reporting store's speed, memory and size."),
     "dev bench subscribers": ("harness.verbs.bench", "Measure the CPU time of market data over FIX."),
     "dev bench throughput": ("harness.verbs.bench", "Measure throughput, or latency at a fixed rate."),
-    "dev bench web": ("harness.verbs.bench", "Measure REST order latency at a fixed rate."),
+    "dev bench web": ("harness.verbs.bench", "Measure web orders and ticks at a fixed rate."),
     "dev simulate": ("harness.verbs.simulate", "Look for lost orders under simulated faults."),
     "doctor": ("exchange.commands.doctor", "Check this machine and its peers, with a remedy for each fault."),
     "down": ("exchange.commands.down", "Stop the exchange on this machine."),

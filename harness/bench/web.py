@@ -1,44 +1,52 @@
-"""`exchange dev bench web`: orders over REST at a rate, and readers of the stream meanwhile."""
+"""`exchange dev bench web`: orders over REST or the stream at a rate, beside readers of ticks
+and idle connections."""
 
 from __future__ import annotations
 
 import asyncio
 import contextlib
 import json
+import re
 import secrets
 import time
 from collections import Counter, deque
 from dataclasses import dataclass, field
 from functools import partial
-from itertools import pairwise
 from multiprocessing.connection import Connection
 from pathlib import Path
-from typing import Final, NamedTuple, cast
+from typing import Any, Final, NamedTuple, cast
 
 from cluster.settings import Address
 from exchange.output import say
+from exchange.processes import resident_bytes
+from gateway.http.amounts import parse_time
 from gateway.http.api_keys import NewKey
-from harness.bench.child import child
+from harness.bench.child import Child, child
 from harness.bench.figures import NS_PER_MS, NS_PER_US, Facts, host_facts, percentiles
 from harness.bench.rig import hashes_equal, temporary_exchange, with_durability
 from harness.bench.usage import count_commands, cpu_by_process, python_share
+from harness.bench.web_readers import SHARES, SYMBOLS, Heard, StreamClient, read_ticks, stay_idle
 from harness.local import WITH_WEB, LocalExchange, LocalExchangeError
 from harness.users import add_user
 
 ACCOUNTS: Final = ("ACC1", "ACC2")
-SYMBOLS: Final = ("AAPL", "MSFT", "GOOG", "AMZN")
+_IDLE_ACCOUNT: Final = "ACC3"
+_IDLE_PER_KEY: Final = 10_000
+_GATEWAY: Final = "gateway-web-1"
 _CHANGES: Final = WITH_WEB | {
     "web.requests_per_minute": "100000000",
     "web.burst": "1000000",
     "web.max_streams_per_key": "10000",
 }
 _LATE_S: Final = 30.0
-_READY_S: Final = 60.0
+_LAST_TICK_S: Final = 1.5
+_ANSWER: Final = re.compile(rb'{"type":"ANSWER","id":(\d+),"status":(\d+)')
+_ORDER: Final = re.compile(rb'"orderId":"(\d+)".*"symbol":"(\w+)".*"timestamp":"([^"]+)"')
 
 
 class WebLoad(NamedTuple):
     """The load: `rate` orders a second over so many connections, while `readers` follow the
-    ticks of one symbol each."""
+    ticks of one symbol each, and `idle` WebSockets get only heartbeats."""
 
     rate: int
     seconds: float
@@ -49,6 +57,12 @@ class WebLoad(NamedTuple):
     program: Path | None = None
     """The `exchange` command of another installation; None: this one."""
     access_log: bool = False
+    stream: bool = False
+    """The orders go over one WebSocket for each account, instead of over REST."""
+    request_ids: bool = False
+    """Each REST request has a header of its own, so none repeats the head of another."""
+    interval_ms: int = 20
+    idle: int = 0
 
 
 @dataclass
@@ -60,6 +74,8 @@ class Result:
     order_ids: int = 0  # different ones, of the answers 201
     sent: int = 0
     took_s: float = 0.0
+    entered_ns: dict[str, list[int]] = field(default_factory=dict)
+    """By symbol, the time that the leader has given to each order, also of the warm-up."""
 
     @property
     def duplicated(self) -> int:
@@ -71,31 +87,49 @@ async def run_web(load: WebLoad) -> Facts:
     """Start an exchange and measure. Raises LocalExchangeError."""
     changes = _CHANGES | with_durability(load.durability)
     changes |= {"access_log.enabled": "true"} if load.access_log else {}
+    changes |= {"web.max_connections": str(15_000 + load.idle + load.readers)}
     async with temporary_exchange(changes, program=load.program) as exchange:
         keys = [(await add_user(exchange, f"bench-{name}", name)).key for name in ACCOUNTS]
+        names = (f"idle-{first}" for first in range(0, load.idle, _IDLE_PER_KEY))
+        watching = [(await add_user(exchange, name, _IDLE_ACCOUNT)).key for name in names]
         say(f"ready: {load.rate} orders/s for {load.seconds:g} s, {load.readers} readers")
         counts = await count_commands(exchange)
         try:
-            facts = await asyncio.to_thread(_measure, exchange, keys, load)
+            facts = await asyncio.to_thread(_measure, exchange, keys, watching, load)
         except EOFError:
             raise LocalExchangeError("the clients have died: see the trace above") from None
         facts["python_share"] = await python_share(exchange, counts)
         return facts | {"hash_equal": await hashes_equal(exchange)}
 
 
-def _measure(exchange: LocalExchange, keys: list[NewKey], load: WebLoad) -> Facts:
-    address = exchange.config.addresses.web[0]
-    streams = child(_read_streams, address, keys[0], load.readers, timeout_s=None)
-    with (
-        streams if load.readers else contextlib.nullcontext() as readers,
-        child(_send_orders, address, keys, load, timeout_s=None) as clients,  # after the warm-up
-    ):
+def _measure(
+    exchange: LocalExchange, keys: list[NewKey], watching: list[NewKey], load: WebLoad
+) -> Facts:
+    address, gateway = exchange.config.addresses.web[0], exchange.pid(_GATEWAY)
+    assert gateway is not None, "the exchange has started"
+    with contextlib.ExitStack() as children:
+
+        def start(*work: Any) -> Child:
+            return children.enter_context(child(*work, timeout_s=None))
+
+        empty_bytes = resident_bytes(gateway)
+        idle = start(stay_idle, address, watching, load.idle) if load.idle else None
+        idle_bytes = resident_bytes(gateway) - empty_bytes
+        readers = None
+        if load.readers:
+            readers = start(read_ticks, address, keys, load.readers, load.interval_ms)
+        clients = start(_send_orders, address, keys, load)  # returns after the warm-up
         before = cpu_by_process(exchange)
         if readers is not None:
             readers.pipe.send("measure")
         result: Result = clients.pipe.recv()
         after = cpu_by_process(exchange)
-        heard, intervals_ns = (0, []) if readers is None else readers.result()
+        heard = Heard()
+        if readers is not None:
+            time.sleep(_LAST_TICK_S + load.interval_ms / 1_000)
+            readers.pipe.send(result.entered_ns)
+            heard = readers.pipe.recv()
+        closed = heard.closed + (idle.result() if idle else 0)
     count = len(result.latencies_ns)
     used = {name: after[name] - before[name] for name in after}
     used["nodes"] = sum(value for name, value in used.items() if name.startswith("node-"))
@@ -105,8 +139,11 @@ def _measure(exchange: LocalExchange, keys: list[NewKey], load: WebLoad) -> Fact
         for status, number in result.answers.items()
         if status != "201"
     ]
+    problems += [f"the gateway has closed {closed} WebSockets"] if closed else []
+    problems += [f"{heard.unseen} changes have not reached a reader"] if heard.unseen else []
     return {
         "rate": load.rate,
+        "entry": "stream" if load.stream else "rest",
         "orders_per_s": round(count / result.took_s),
         "latency_ms": {
             key: None if value is None else round(value / 1_000, 2)
@@ -114,8 +151,14 @@ def _measure(exchange: LocalExchange, keys: list[NewKey], load: WebLoad) -> Fact
         }
         | {"p95": None if p95 is None else round(p95, 2)},
         "readers": load.readers,
-        "messages_heard": heard,
-        "tick_interval_ms": percentiles(intervals_ns, NS_PER_MS),
+        "interval_ms": load.interval_ms,
+        "messages_heard": heard.messages,
+        "ticks_per_s": round(heard.ticks / result.took_s),
+        "tick_us": percentiles(heard.delays_ns, NS_PER_US),
+        "tick_interval_ms": percentiles(heard.intervals_ns, NS_PER_MS),
+        "idle": load.idle,
+        "idle_connection_bytes": round(idle_bytes / load.idle) if load.idle else None,
+        "gateway_cpu_percent": round(100 * used[_GATEWAY] / result.took_s, 1),
         "cpu_us_per_order": {
             name: round(1e6 * value / max(1, count), 1) for name, value in used.items()
         },
@@ -132,8 +175,12 @@ async def _send_orders(
 ) -> None:
     """The process of the clients: connect, warm up, measure."""
     loop = asyncio.get_running_loop()
-    orders = _Orders(address, keys, load.rate)
-    for _ in range(load.connections):
+    orders = _Orders(address, keys, load)
+    for key in keys if load.stream else ():
+        _, socket = await loop.create_connection(partial(_Socket, orders, address, key), *address)
+        await socket.ready
+        orders.sockets.append(socket)
+    for _ in range(0 if load.stream else load.connections):
         _, client = await loop.create_connection(lambda: _Client(orders), *address)
         orders.free.append(client)
     await orders.send_for(load.warm_up_s)
@@ -142,11 +189,11 @@ async def _send_orders(
 
 
 class _Orders:
-    """Sends orders when they are due, each on a connection that waits for nothing. Two in a row
-    trade with each other."""
+    """Sends orders when they are due, each on the WebSocket of its account or on a connection that
+    waits for nothing. Two in a row trade with each other."""
 
-    def __init__(self, address: Address, keys: list[NewKey], rate: int) -> None:
-        self._rate = rate
+    def __init__(self, address: Address, keys: list[NewKey], load: WebLoad) -> None:
+        self._rate, self._has_ids = load.rate, load.request_ids
         self._heads = [
             f"POST /v1/orders HTTP/1.1\r\nHost: {address}\r\nContent-Type: application/json\r\n"
             f"APCA-API-KEY-ID: {key.key_id}\r\nAPCA-API-SECRET-KEY: {key.secret}\r\n"
@@ -154,43 +201,55 @@ class _Orders:
             for key in keys
         ]
         self.free: deque[_Client] = deque()
+        self.sockets: list[_Socket] = []
+        self._accepted: list[bytes] = []
         self._due: deque[tuple[int, bytes]] = deque()
         self._run = secrets.token_hex(4)
 
     async def send_for(self, seconds: float) -> Result:
         """Send what is due, then wait for the answers."""
         self._result = result = Result()
-        self._order_ids: set[bytes] = set()
+        earlier = len(self._accepted)
         self._complete = asyncio.Event()
-        self._begun_ns = time.perf_counter_ns()
+        self.begun_ns = time.perf_counter_ns()
         count = int(self._rate * seconds)
         interval_ns = 1e9 / self._rate
         while result.sent < count:
             self._complete.clear()
-            due = min(count, int((time.perf_counter_ns() - self._begun_ns) / interval_ns) + 1)
+            due = min(count, int((time.perf_counter_ns() - self.begun_ns) / interval_ns) + 1)
             while result.sent < due:
-                due_ns = self._begun_ns + int(result.sent * interval_ns)
-                self._due.append((due_ns, self._request(result.sent)))
+                due_ns = self.begun_ns + int(result.sent * interval_ns)
+                self._add(result.sent, due_ns)
                 result.sent += 1
             self.send()
             await asyncio.sleep(0.0005)
         with contextlib.suppress(TimeoutError):
             async with asyncio.timeout(_LATE_S):
                 await self._complete.wait()
-        result.took_s = (time.perf_counter_ns() - self._begun_ns) / 1e9
-        result.order_ids = len(self._order_ids)
+        result.took_s = (time.perf_counter_ns() - self.begun_ns) / 1e9
+        orders = [found.groups() for found in map(_ORDER.search, self._accepted) if found]
+        result.order_ids = len({order_id for order_id, _, _ in orders[earlier:]})
+        for _, symbol, entered in orders:
+            times_ns = result.entered_ns.setdefault(symbol.decode(), [])
+            times_ns.append(parse_time(entered.decode()) or 0)
         return result
 
-    def _request(self, number: int) -> bytes:
+    def _add(self, number: int, due_ns: int) -> None:
         order = {
             "symbol": SYMBOLS[number // 2 % len(SYMBOLS)],
             "side": ("SELL", "BUY")[number % 2],
-            "quantity": 100,
+            "quantity": SHARES,
             "price": "100.00",
-            "clientOrderId": f"{self._run}-{self._begun_ns}-{number}",
+            "clientOrderId": f"{self._run}-{self.begun_ns}-{number}",
         }
         body = json.dumps(order)
-        return f"{self._heads[number % 2]}{len(body)}\r\n\r\n{body}".encode()
+        if self.sockets:
+            message = f'{{"action":"enter","id":{due_ns - self.begun_ns},"order":{body}}}'
+            self.sockets[number % 2].write(message.encode())
+        else:
+            own = f"X-Request-Id: {due_ns}\r\n" if self._has_ids else ""
+            request = f"{self._heads[number % 2]}{len(body)}\r\n{own}\r\n{body}"
+            self._due.append((due_ns, request.encode()))
 
     def send(self) -> None:
         """Give what is due to connections that are free."""
@@ -198,14 +257,12 @@ class _Orders:
             due_ns, request = self._due.popleft()
             self.free.popleft().send(due_ns, request)
 
-    def answered(self, client: _Client, due_ns: int, status: str, body: bytes) -> None:
-        """A connection has its answer, and is free."""
+    def answered(self, due_ns: int, status: str, body: bytes) -> None:
+        """An order has its answer."""
         self._result.latencies_ns.append(time.perf_counter_ns() - due_ns)
         self._result.answers[status] += 1
         if status == "201":
-            self._order_ids.add(body.partition(b'"orderId":"')[2].partition(b'"')[0])
-        self.free.append(client)
-        self.send()
+            self._accepted.append(body)
         if len(self._result.latencies_ns) == self._result.sent:
             self._complete.set()
 
@@ -234,62 +291,24 @@ class _Client(asyncio.Protocol):
         length = int(head.lower().partition(b"content-length: ")[2].partition(b"\r\n")[0])
         if len(body) >= length:
             self._data = b""
-            self._orders.answered(self, self._due_ns, head[9:12].decode(), body)
+            self._orders.answered(self._due_ns, head[9:12].decode(), body)
+            self._orders.free.append(self)
+            self._orders.send()
 
     def connection_lost(self, exc: Exception | None) -> None:
         if self._data or exc is not None:
             raise ConnectionError(f"a connection broke: {exc}")
 
 
-async def _read_streams(address: Address, key: NewKey, count: int, pipe: Connection) -> None:
-    """Open the readers, report that, and read until the pipe ends it. Report the message count, and
-    the times between two ticks of a reader since the pipe has started the measurement."""
-    loop = asyncio.get_running_loop()
-    readers = []
-    async with asyncio.timeout(_READY_S):
-        for number in range(count):
-            make = partial(_StreamReader, address, key, SYMBOLS[number % len(SYMBOLS)])
-            _, reader = await loop.create_connection(make, *address)
-            readers.append(reader)
-            await reader.ready
-    pipe.send("ready")
-    await asyncio.to_thread(pipe.recv)
-    for reader in readers:
-        reader.ticks_ns.clear()
-    await asyncio.to_thread(pipe.recv)
-    intervals_ns = [b - a for reader in readers for a, b in pairwise(reader.ticks_ns)]
-    pipe.send((sum(reader.messages for reader in readers), intervals_ns))
+class _Socket(StreamClient):
+    """The WebSocket of one account, with any number of orders under way."""
 
+    def __init__(self, orders: _Orders, address: Address, key: NewKey) -> None:
+        super().__init__(address, key)
+        self._orders = orders
 
-class _StreamReader(asyncio.Protocol):
-    """A WebSocket that counts its messages and notes when ticks arrive."""
-
-    def __init__(self, address: Address, key: NewKey, symbol: str) -> None:
-        self.messages = 0
-        self.ticks_ns: list[int] = []
-        self.ready: asyncio.Future[None] = asyncio.get_running_loop().create_future()
-        self._request = (
-            f"GET /v1/stream HTTP/1.1\r\nHost: {address}\r\nUpgrade: websocket\r\n"
-            "Connection: Upgrade\r\nSec-WebSocket-Version: 13\r\n"
-            "Sec-WebSocket-Key: MDEyMzQ1Njc4OTAxMjM0NQ==\r\n"
-            f"APCA-API-KEY-ID: {key.key_id}\r\nAPCA-API-SECRET-KEY: {key.secret}\r\n\r\n"
-        ).encode()
-        self._subscription = json.dumps({"action": "subscribe", "symbols": [symbol]}).encode()
-
-    def connection_made(self, transport: asyncio.BaseTransport) -> None:
-        self._transport = cast(asyncio.Transport, transport)
-        self._transport.write(self._request)
-
-    def data_received(self, data: bytes) -> None:
-        if self.ready.done():
-            self.messages += data.count(b'"type"')
-            if b'"TICK"' in data:
-                self.ticks_ns.append(time.perf_counter_ns())
-            return
-        if not data.startswith(b"HTTP/1.1 101"):
-            self.ready.set_exception(ConnectionError(data[:200].decode("latin-1")))
-            return
-        mask = b"\0\0\0\0"  # which leaves the text as it is
-        head = bytes((0x81, 0x80 | len(self._subscription)))
-        self._transport.write(head + mask + self._subscription)
-        self.ready.set_result(None)
+    def on_text(self, text: bytes) -> None:
+        if answer := _ANSWER.match(text):
+            self._orders.answered(self._orders.begun_ns + int(answer[1]), answer[2].decode(), text)
+        elif b'"ERROR"' in text:  # an earlier release
+            self._orders.answered(time.perf_counter_ns(), "ERROR", text)

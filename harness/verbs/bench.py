@@ -624,18 +624,27 @@ def stalls(only: tuple[str, ...], as_json: bool, **options: Any) -> int:
 @_number("--rate", 2_000, 1, 100_000)
 @_number("--seconds", 8.0, 0.1, 3_600)
 @_number("--warm-up", 2.0, 0, 60)
-@_number("--connections", 32, 1, 1_000)
-@_number(
-    "--readers", 0, 0, 2_000, "WebSocket clients that each subscribe to a symbol during the run."
+@_number("--connections", 32, 1, 1_000, "Connections for orders over REST.")
+@click.option(
+    "--request-ids",
+    is_flag=True,
+    help="Give each REST request a header of its own, which rules out the gateway's shorter way.",
 )
+@click.option("--stream", is_flag=True, help="Send the orders over one WebSocket per account.")
+@_number(
+    "--readers", 0, 0, 10_000, "WebSocket clients that each subscribe to a symbol during the run."
+)
+@_number("--interval-ms", 20, 0, 60_000, "The intervalMs of the readers.")
+@_number("--idle", 0, 0, 50_000, "Further WebSocket clients, which get only heartbeats.")
 @click.option("--program", type=_PROGRAM, callback=_installation, help=f"Measure {_PROGRAM_IS}.")
 @durability_option
 @click.option("--access-log", is_flag=True, help="Let the gateway write its access log.")
 def web(warm_up: float, **options: Any) -> Run:
-    """Measure REST order latency at a fixed rate.
+    """Measure web orders and ticks at a fixed rate.
 
     Half of the orders trade. The latency runs from the time at which an order was due until its
-    complete response, including the fills.
+    complete response, including the fills. `tick_us` runs from an order's entry into the log until
+    a reader has the first tick that includes the order.
     """
     from harness.bench.web import WebLoad, run_web
 

@@ -39,13 +39,17 @@ class WebTrader(Trader):
     def change(self, ticket: Ticket) -> dict[str, Any]:
         raise NotImplementedError
 
-    async def _ask(self, method: str, path: str, body: Any) -> Reply:
+    async def attempt(self, method: str, path: str, body: Any, gateway: int) -> Reply:
+        """Send a request once. Raises NO_ANSWER."""
         key = self.world.keys[self.account]
+        return await self.world.ask(key, method, path, body, gateway=gateway)
+
+    async def _ask(self, method: str, path: str, body: Any) -> Reply:
         async with asyncio.timeout(PATIENCE_S):
             while True:
                 gateway = self.chance.randint(1, 2)
                 try:
-                    reply = await self.world.ask(key, method, path, body, gateway=gateway)
+                    reply = await self.attempt(method, path, body, gateway)
                     if reply.status not in (202, 503, 504):
                         assert reply.status < 500, (method, path, body, reply)
                         return reply

@@ -32,9 +32,11 @@ from harness.whole.views import (
     quote_row,
 )
 from harness.whole.web_clients import TEXTS, Socket, WebTrader
-from harness.whole.world import NO_ANSWER, USERS, World
+from harness.whole.world import NO_ANSWER, USERS, Reply, World
 from oms import events as e
 
+_ACTIONS = {"POST": "enter", "PATCH": "replace", "DELETE": "cancel"}
+_ANSWER_S = 15
 V1_STATUSES = {
     e.OrdStatus.NEW: "OPEN",
     e.OrdStatus.PARTIALLY_FILLED: "PARTIALLY_FILLED",
@@ -46,8 +48,29 @@ V1_STATUSES = {
 
 
 class V1Trader(WebTrader):
+    """Each attempt goes over REST or over the stream, so the copies of a request take both ways."""
+
     path, id_field, name_field = "/v1/orders", "orderId", "clientOrderId"
     kinds = (*WebTrader.kinds, "routable", "routable")
+
+    async def attempt(self, method: str, path: str, body: Any, gateway: int) -> Reply:
+        if self.chance.random() < 0.5:
+            return await super().attempt(method, path, body, gateway)
+        world, request = self.world, {"action": _ACTIONS[method], "id": 1}
+        request |= {} if body is None else {"order": body}
+        request |= {} if path == self.path else {"orderId": path.rpartition("/")[2]}
+        url, headers = world.url("/v1/stream", gateway), world.keys[self.account].headers
+        async with (
+            asyncio.timeout(_ANSWER_S),
+            world.http.ws_connect(url, headers=headers) as socket,
+        ):
+            await socket.send_json(request)
+            async for message in socket:
+                if message.type in TEXTS and (answer := message.json())["type"] == "ANSWER":
+                    world.counts["web requests over the stream"] += 1
+                    sequence = {"Exchange-Sequence": str(answer["sequence"])}
+                    return Reply(answer["status"], answer["body"], sequence)
+        raise ConnectionResetError
 
     def new_order(self, ticket: Ticket) -> dict[str, Any]:
         kinds: dict[str, dict[str, Any]] = {
@@ -134,7 +157,12 @@ class Ticks(Socket):
         self._newest: dict[Any, Any] = {}
 
     async def start(self) -> None:
-        request = {"action": "subscribe", "symbols": self._symbols, "books": self._symbols}
+        request: dict[str, Any] = {
+            "action": "subscribe",
+            "symbols": self._symbols,
+            "books": self._symbols,
+        }
+        request |= {"intervalMs": self.chance.choice([0, 20, 100])}
         await self.connect("/v1/stream", request, headers=self.world.keys["ACC1"].headers)
 
     def take(self, message: Any) -> None:
