@@ -20,6 +20,7 @@ from exchange.output import Table, report, wants_json, warn
 from gateway.http import access_files
 
 _SHOWN_MAX: Final = 100_000
+_CHANGES = ("POST", "PUT", "PATCH", "DELETE", "enter", "replace", "cancel")
 _FIELDS: Final = (
     *("time", "process", "event", "user", "role", "account", "key", "claimed", "address"),
     *("method", "route", "path", "action", "status", "code", "order", "aborted", "duration_us"),
@@ -34,7 +35,11 @@ _FIELDS: Final = (
 @click.option("--to", "end", metavar="TIME", help="The last day, or the end time (exclusive).")
 @click.option("--user", help="Only this user, and attempts to log in as this user.")
 @click.option("--address", help="Only this IP address.")
-@click.option("--changes", is_flag=True, help="Only POST, PUT, PATCH and DELETE.")
+@click.option(
+    "--changes",
+    is_flag=True,
+    help="Only POST, PUT, PATCH and DELETE, and their forms on the stream.",
+)
 @click.option("--csv", "as_csv", is_flag=True, help="Print CSV on stdout, with all fields.")
 def calls(config: Config, start: str, end: str | None, as_csv: bool, **wanted: Any) -> None:
     """Show the API calls of the access log, oldest first.
@@ -83,7 +88,7 @@ def _rows(
         elif (
             (not user or user in (row["user"], row["claimed"]))
             and (not address or address in (row["address"], str(row["address"]).rpartition(":")[0]))
-            and (not changes or row["method"] in ("POST", "PUT", "PATCH", "DELETE"))
+            and (not changes or row["method"] in _CHANGES or row["action"] in _CHANGES)
         ):
             yield row | {"aborted": bool(row["aborted"])}
 
@@ -96,7 +101,8 @@ def _table_row(row: dict[str, Any]) -> dict[str, str]:
     is_call = row["event"] == "call"
     request = row["method"] if is_call else row["event"], row["path"], row["action"]
     order = row["order"] and f"order {row['order']}"
-    result = is_call and row["status"], row["code"], order, row["aborted"] and "aborted"
+    has_status = is_call or row["event"] == "message"
+    result = has_status and row["status"], row["code"], order, row["aborted"] and "aborted"
     closed = row["close_code"] and f"close code {row['close_code']}"
     claimed = row["claimed"] or (row["key"] and f"key {row['key']}")
     return {

@@ -195,6 +195,8 @@ async def test_the_rate_limit_is_that_of_rest_and_each_request_is_on_record(lab)
         ("dan", "enter", 200, order_id, None): left,
         ("dan", "enter", 429, None, 42910000): 1,
     }
+    shown = await lab.exchange.output("audit", "calls", "--user=dan", "--changes")
+    assert f"201 order {order_id}" in shown
 
 
 async def test_requests_in_flight_have_a_bound(lab, monkeypatch):
