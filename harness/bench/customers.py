@@ -69,6 +69,7 @@ async def run_customers(users: int, limit_ms: float) -> Facts:
             await asyncio.to_thread(in_new_process, write_customers, config.source, size)
             snapshots = config.data_dir / "node-1" / "snapshots"
             alone[size] = await asyncio.to_thread(in_new_process, measure_alone, snapshots, size)
+            say(", ".join(f"{key} {value}" for key, value in alone[size].items()))
         stack.push_async_callback(exchange.stop)
         running = await _measure_running(exchange, users, stack)
     ratio = round(alone[users]["order_us"] / alone[FEW]["order_us"], 2)
@@ -192,7 +193,14 @@ async def _measure_running(exchange: LocalExchange, users: int, stack: AsyncExit
     for name in (f"node-{follower}", "posttrade"):
         say(f"restarting {name}")
         await exchange.terminate(name)
-        restarts[name.rstrip("-0123456789")] = await _start(exchange, processes[name])
+        pid = await _start(exchange, processes[name])
+        # The post-trade process is ready before it has loaded its ledger.
+        await wait_for(lambda: _has_all(market, users), "the ledger is loaded", _TIMEOUT_S, 0.2)
+        used = {
+            "cpu_s": round(cpu_seconds(pid), 1),
+            "memory_mib": round(resident_bytes(pid) / _MIB),
+        }
+        restarts[name.rstrip("-0123456789")] = used
     return {
         "first_start_cpu_s": {name: round(used, 1) for name, used in opening_cpu_s.items()},
         "memory_mib": memory_mib,
@@ -205,7 +213,8 @@ async def _measure_running(exchange: LocalExchange, users: int, stack: AsyncExit
     }
 
 
-async def _start(exchange: LocalExchange, process: Process) -> Facts:
+async def _start(exchange: LocalExchange, process: Process) -> int:
+    """Return its pid once it is ready."""
     config, child = exchange.config, await exchange.spawn(process.name)
     pid = child.pid
 
@@ -215,7 +224,7 @@ async def _start(exchange: LocalExchange, process: Process) -> Facts:
         return is_started and await is_ready(process.http, has_https=has_https(config, process))
 
     await wait_for(is_up, f"{process.name} is ready", _TIMEOUT_S, poll_s=0.2)
-    return {"cpu_s": round(cpu_seconds(pid), 1), "memory_mib": round(resident_bytes(pid) / _MIB)}
+    return pid
 
 
 async def _has_all(market: Market, users: int) -> bool:
@@ -227,7 +236,7 @@ async def _has_all(market: Market, users: int) -> bool:
     parts = (await get_json(address, "/status", _TIMEOUT_S))["parts"]
     readers = (parts[name] for name in ("store", "clearing", "surveillance") if name in parts)
     has_read = all(each["event_seq"] >= status["event_seq"] for each in readers)
-    return status["event_seq"] > 2 * users and not is_busy and has_read
+    return status["event_seq"] > users and not is_busy and has_read
 
 
 async def _trade(market: Market, users: int) -> None:

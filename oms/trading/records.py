@@ -137,7 +137,7 @@ def _state_some(state: ExchangeState, occasion: Occasion, cursor: Cursor, room: 
         sessions += ((each, name) for each in own)
         units += _ACCOUNT_UNITS + 2 * len(own)
         if is_opening and (idle := state.customers.idle(name)) is not None:
-            events += _balances((int(occasion), date, name, clamped(idle.cash)), [], own)
+            events += _balances((int(occasion), date, name, clamped(idle.cash)), [], ())
         elif ledger is not None:
             account = ledger.accounts[name]
             rows = _position_rows(account)

@@ -163,6 +163,7 @@ def test_the_opening_balances_have_all_customers_and_wake_nobody():
     events = broker.do(Kind.STATE_OPENING, False)
     assert [each.cash for each in of_kind(events, "BALANCES_STATED")] == [0, *[100_000_0000] * 3]
     assert len(of_kind(events, "SESSIONS_DEFINED")[0].sessions) == 4
+    assert [each.owner for each in of_kind(events, "BALANCES_REPORTED")] == ["HOUSE"]
     assert broker.awake == []
 
 
