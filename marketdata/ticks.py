@@ -14,8 +14,6 @@ import json
 from collections.abc import Iterable, Sequence
 from typing import Any, Final, NamedTuple
 
-import msgspec
-
 from cluster import system
 from cluster.gaps import Gap
 from cluster.server.failures import report_failure
@@ -47,7 +45,7 @@ KINDS: Final = {"symbols": "TICK", "books": "BOOK"}
 """The kind of topic, by the field of a request."""
 EXAMPLE: Final = '{"action": "subscribe", "symbols": ["AAPL"]}'
 
-_encode: Final = msgspec.json.Encoder().encode
+_to_json: Final = json.JSONEncoder(separators=(",", ":")).encode
 
 
 class Topic(NamedTuple):
@@ -273,6 +271,10 @@ class TickStream:
 
 def _rows(levels: Iterable[PriceLevel]) -> list[list[Any]]:
     return [[format_price(price), shares, orders] for price, shares, orders in levels]
+
+
+def _encode(message: dict[str, Any]) -> bytes:
+    return _to_json(message).encode()
 
 
 def _refuse_foreign_pages(request: web.Request) -> None:
