@@ -378,7 +378,7 @@ interop: $(VENV)/.interop  ## other people's programs read what we send
 	  echo "make: tshark is missing, so NOBODY JUDGED MoldUDP64; Debian: apt-get install tshark" >&2; }
 
 lock: $(VENV)/.audit  ## deploy/*requirements.txt: versions and hashes (ARGS=--upgrade)
-	$(BIN)/$(LOCK) pyproject.toml $(addprefix --extra ,encrypt postgres kafka s3 parquet top trace) \
+	$(BIN)/$(LOCK) pyproject.toml $(addprefix --extra ,encrypt postgres push kafka s3 parquet top trace) \
 	  --output-file deploy/requirements.txt $(ARGS)
 	$(BIN)/$(LOCK) --group image-build --constraint deploy/requirements.txt \
 	  --output-file deploy/build-requirements.txt $(ARGS)

@@ -20,6 +20,7 @@ EXTRAS: Final = {
     "parquet": ("pyarrow>=17",),
     "plots": ("matplotlib>=3.8",),
     "postgres": ("psycopg[binary]>=3.2",),
+    "push": ("pywebpush>=2.1",),
     "s3": ("boto3>=1.36",),
     "top": ("textual>=8",),
     "trace": (

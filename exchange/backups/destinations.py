@@ -28,7 +28,8 @@ def _of_readers(config: Config) -> Iterator[str]:
     if archive.is_configured:
         yield f"archive: {archive.s3 or archive.folder}"
     if notifications.webhook_hosts:
-        yield f"members' webhooks at {joined(notifications.webhook_hosts)}"
+        devices = " and devices" if notifications.push_contact else ""
+        yield f"members' webhooks{devices} at {joined(notifications.webhook_hosts)}"
     if notifications.mail_server:
         yield f"members' mail, through {notifications.mail_server}"
 

@@ -30,16 +30,23 @@ _HOSTS = Kind(
 _SENDER = Kind(
     matching(".*", _sender), 'a mail address without a name, or ""', '"exchange@example.com"'
 )
+_PUSH_SERVICES = (
+    '["fcm.googleapis.com", "*.push.apple.com", "*.push.services.mozilla.com", '
+    '"*.notify.windows.com"]'
+)
 
 
 @dataclass(frozen=True)
 class Notifications(NotificationSettings):
-    """[Notifications](notifications.md) by webhook and mail. They are off until `webhook_hosts` or
-    `mail_server` is set."""
+    """[Notifications](notifications.md) by webhook, mail and Web Push. They are off until
+    `webhook_hosts` or `mail_server` is set."""
 
     webhook_hosts: Annotated[tuple[str, ...], _HOSTS] = ()
-    """The only hosts that webhooks may go to. An entry allows HTTPS on port 443, unless it has
-    another port or starts with http://."""
+    """The only hosts that webhooks and Web Push may go to. An entry allows HTTPS on port 443,
+    unless it has another port or starts with http://."""
+    push_contact: Annotated[str, _SENDER] = ""
+    """The operator's mail address, to which push services may report problems. It turns on
+    [Web Push](notifications.md#web-push) to the services in `webhook_hosts`."""
     mail_from: Annotated[str, _SENDER] = ""
     """The sender's address of all mail."""
 
@@ -50,6 +57,9 @@ def check_notifications(section: Notifications, has_post_trade: bool) -> None:
         problem = "is needed for [notifications], as is addresses.posttrade_web"
         example = 'posttrade = "127.0.0.1:8095" and posttrade_web = "127.0.0.1:8096"'
         raise ConfigError("addresses.posttrade", problem, example)
+    if section.push_contact and not section.webhook_hosts:
+        problem = "must name the push services if push_contact is set"
+        raise ConfigError("notifications.webhook_hosts", problem, _PUSH_SERVICES)
     if section.mail_server and not section.mail_from:
         raise ConfigError("notifications.mail_from", "is needed with mail_server", _SENDER.example)
     if bool(section.mail_user) != bool(section.mail_password_file):

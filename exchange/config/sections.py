@@ -235,6 +235,9 @@ class Ouch(OuchSettings):
 class Web(WebSettings):
     """REST, WebSocket and the page."""
 
+    app_name: Annotated[str, keys.LABEL] = ""
+    """The name under which people [install the trading page](trading-page.md#the-installed-app) on
+    a phone; "": the page is not offered as an app."""
     public_url: Annotated[str, keys.PUBLIC_URL] = ""
     """The address at which people open the trading page, such as that of a
     [proxy](../operate/security.md). The gateways accept its host and origin, and single sign-on and

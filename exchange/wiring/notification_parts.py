@@ -5,7 +5,9 @@ from __future__ import annotations
 import asyncio
 import ssl
 from functools import partial
+from importlib.util import find_spec
 
+from cluster.extras import missing_extra
 from cluster.reader import EventReader
 from cluster.server.tls import TlsError, load_authority
 from exchange.config import settings
@@ -49,6 +51,9 @@ def notification_parts(
     )
     source = event_source(config, reader, Watcher.categories, Watcher.kinds)
     own, database = config.notifications, Database(config.data_dir / FILE_NAME)
+    if own.push_contact and find_spec("pywebpush") is None:
+        problem = missing_extra("is set, and Web Push", "push")
+        raise ConfigError("notifications.push_contact", problem, '""')
     tls = _trusted(own)
     mailer = Mailer(own, tls, _password(own), config.web.public_url)
     dispatcher = Dispatcher(database, own, Webhooks(own, tls), mailer)

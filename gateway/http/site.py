@@ -27,6 +27,7 @@ _TYPES: Final = {
     ".png": "image/png",
     ".svg": "image/svg+xml",
     ".txt": "text/plain",
+    ".webmanifest": "application/manifest+json",
     ".woff2": "font/woff2",
 }
 _COMPRESSED: Final = frozenset({".png", ".woff2"})
@@ -66,12 +67,15 @@ def _files(folder: Path, policy: str) -> Iterator[tuple[str, _File]]:
         packed = None
         if name.endswith(".gz"):
             name, packed, data = name.removesuffix(".gz"), data, gzip.decompress(data)
-        suffix = Path(name).suffix
-        if path.is_file() and suffix in _TYPES:
-            is_gzip = suffix not in _COMPRESSED
-            tag = hashlib.sha256(data).hexdigest()[:16]
-            body = (packed or _compressed(data)) if is_gzip else data
-            yield name, _File(body, is_gzip, _TYPES[suffix], tag, policy)
+        if path.is_file() and Path(name).suffix in _TYPES:
+            yield name, _file(name, data, policy, packed)
+
+
+def _file(name: str, data: bytes, policy: str, packed: bytes | None = None) -> _File:
+    suffix = Path(name).suffix
+    is_gzip = suffix not in _COMPRESSED
+    body = (packed or _compressed(data)) if is_gzip else data
+    return _File(body, is_gzip, _TYPES[suffix], hashlib.sha256(data).hexdigest()[:16], policy)
 
 
 def _accepts_gzip(accept_encoding: str) -> bool:
@@ -88,8 +92,11 @@ _REFERENCE: Final = "/reference/"
 class Site:
     """Serves the files of folders."""
 
-    def __init__(self, folders: Mapping[str, Path]) -> None:
-        """`folders` are those to be served, by the path under which each is served."""
+    def __init__(
+        self, folders: Mapping[str, Path], made: Mapping[str, bytes] | None = None
+    ) -> None:
+        """`folders` are those to be served, by the path under which each is served. The files that
+        are `made` come in addition, or replace those of the same path."""
         self._files = {
             f"{place}{name}": file
             for place, folder in folders.items()
@@ -97,6 +104,7 @@ class Site:
                 folder, _REFERENCE_POLICY if place == _REFERENCE else _PAGE_POLICY
             )
         }
+        self._files |= {at: _file(at, data, _PAGE_POLICY) for at, data in (made or {}).items()}
         self._has_reference = _REFERENCE in folders
 
     def register(self, application: web.Application) -> None:

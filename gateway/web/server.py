@@ -55,6 +55,7 @@ from gateway.web.market_data import MarketData
 from gateway.web.old_lists import OldLists
 from gateway.web.order_entry import WebOrderEntry
 from gateway.web.page import FOLDERS
+from gateway.web.page.app import app_files
 from gateway.web.page.status import ExchangeStatus
 from gateway.web.page.trading_status import TradingStatusHandlers
 from gateway.web.portfolio import report_account
@@ -271,7 +272,7 @@ class WebSite:
         for version, title in (("v1", "Exchange"), ("v2", "Exchange: Alpaca's interface")):
             of_version = [route for route in routes if route.is_of(version)]
             endpoints.register(application, [definition(version, openapi(title, of_version))])
-        Site(FOLDERS).register(application)
+        Site(FOLDERS, app_files(self.settings.app_name)).register(application)
         return HttpServer(
             application,
             self.settings.http_names,

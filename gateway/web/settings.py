@@ -44,6 +44,7 @@ class WebSettings:
     drain_s: Annotated[int, Meta(ge=0, le=20)] = 0
     """How long a gateway that is told to stop goes on serving while /readyz answers 503, so that a
     load balancer can notice it."""
+    app_name: str = ""
     public_url: str = ""
     trusted_proxies: tuple[Network, ...] = ()
     """Networks or addresses of reverse proxies. For a request that comes through one, the records

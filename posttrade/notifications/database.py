@@ -107,6 +107,9 @@ _LETTERS: Final = (
 )
 """The mails of sign-up (letters.py); `due_ms` is NULL once one is sent. It needs no version."""
 
+_PUSH_KEY: Final = "CREATE TABLE IF NOT EXISTS push_key (key TEXT NOT NULL)"
+"""The key for new devices (push.py). It needs no version either."""
+
 _Result = TypeVar("_Result")
 
 
@@ -194,6 +197,7 @@ class Database:
         db.execute(_SEEN)
         db.execute(_ANNOUNCED)
         db.execute(_LETTERS)
+        db.execute(_PUSH_KEY)
         return db
 
     def _disconnect(self) -> None:

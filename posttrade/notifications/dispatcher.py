@@ -39,7 +39,7 @@ class Dispatcher:
     ) -> None:
         self._database, self._settings = database, settings
         self._webhooks, self._mailer = webhooks, mailer
-        self._busy: dict[str, set[str]] = {"WEBHOOK": set(), "MAIL": set()}
+        self._busy: dict[str, set[str]] = {"WEBHOOK": set(), "MAIL": set(), "PUSH": set()}
         self._has_news = asyncio.Event()
         self._database_problem = self._logged = ""
         self._counts = dict.fromkeys(("sent_total", "failures", "given_up_total"), 0)

@@ -26,6 +26,7 @@ _OF_USER: Final = (
 _COUNTED: Final = {
     "mail address": f"destinations WHERE channel = 'MAIL' AND {_OF_USER}",
     "webhook": f"destinations WHERE channel = 'WEBHOOK' AND {_OF_USER}",
+    "device": f"destinations WHERE channel = 'PUSH' AND {_OF_USER}",
     "price alert": f"alerts WHERE {_OF_USER}",
     "notification": f"notices WHERE destination IN (SELECT id FROM destinations WHERE {_OF_USER})",
 }

@@ -19,7 +19,7 @@ import aiosmtplib
 
 from cluster import system
 from cluster.server.plain_text import plain
-from posttrade.notifications.messages import Type
+from posttrade.notifications.messages import Type, subject_of
 from posttrade.notifications.outbox import Delivery, Outcome, Result
 from posttrade.notifications.refusals import judge, masked, without_address
 from posttrade.notifications.settings import MailSecurity, NotificationSettings
@@ -29,20 +29,6 @@ _STEP_S: Final = 30.0
 _QUIT_S: Final = 2.0
 _ANSWER_CHARACTERS: Final = 300
 _AWAY: Final = "the exchange's mail server is not available"
-_SUBJECTS: Final = {
-    Type.FILL: "Fill",
-    Type.BUST: "Busted fill",
-    Type.CALL: "Margin call",
-    Type.CALL_ENDED: "Margin call ended",
-    Type.ALERT: "Price alert",
-    Type.ALERT_ENDED: "Price alert ended",
-    Type.SUSPICION: "Surveillance alert",
-    Type.SUSPICIONS: "Surveillance alerts",
-    Type.RESTORED: "Exchange restored",
-    Type.OVERFLOW: "Notifications left out",
-    Type.TEST: "Test notification",
-    Type.CODE: "Confirm your address",
-}
 _FOOTER: Final = "To stop these mails, open Notifications on the exchange's trading page"
 _FOR_OFFICERS: Final = "To stop these mails, open Compliance, Notifications on the operations page."
 
@@ -62,12 +48,7 @@ def new_mail(key: str, sender: str, address: str, subject: str, now: datetime) -
 def compose(delivery: Delivery, sender: str, now: datetime, page_url: str = "") -> EmailMessage:
     """Plain text. No header has text of a user but the address, which was checked."""
     notices = [json.loads(body) for body in delivery.bodies]
-    subject = ", ".join(dict.fromkeys(_SUBJECTS[each["type"]] for each in notices))
-    if len(notices) > 1:
-        subject += f" ({len(notices)} notifications)"
-    elif about := notices[0]["data"].get("symbol") or notices[0]["data"].get("account"):
-        subject += f": {plain(about)}"
-    mail = new_mail(delivery.id, sender, delivery.address, subject, now)
+    mail = new_mail(delivery.id, sender, delivery.address, subject_of(notices), now)
     paragraphs = [
         f"{textwrap.fill(each['message'], 76, break_long_words=False, break_on_hyphens=False)}\n"
         f"{each['timestamp'][:19].replace('T', ' ')} UTC"

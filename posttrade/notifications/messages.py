@@ -6,7 +6,7 @@ Names and formats of fields are those of /v1.
 from __future__ import annotations
 
 import json
-from collections.abc import Iterable
+from collections.abc import Iterable, Sequence
 from enum import StrEnum
 from typing import Any, Final, NamedTuple
 
@@ -61,6 +61,22 @@ class Type(StrEnum):
         return self not in (Type.FILL, Type.BUST, Type.OVERFLOW)
 
 
+_SUBJECTS: Final = {
+    Type.FILL: "Fill",
+    Type.BUST: "Busted fill",
+    Type.CALL: "Margin call",
+    Type.CALL_ENDED: "Margin call ended",
+    Type.ALERT: "Price alert",
+    Type.ALERT_ENDED: "Price alert ended",
+    Type.SUSPICION: "Surveillance alert",
+    Type.SUSPICIONS: "Surveillance alerts",
+    Type.RESTORED: "Exchange restored",
+    Type.OVERFLOW: "Notifications left out",
+    Type.TEST: "Test notification",
+    Type.CODE: "Confirm your address",
+}
+
+
 class Alert(NamedTuple):
     """A price alert that is active."""
 
@@ -88,6 +104,15 @@ class Message(NamedTuple):
         head = {"id": notice_id, "type": self.type, "timestamp": time_text(self.time_ns)}
         rest = {"sequence": self.event_seq or None, "message": plain(self.text), "data": self.data}
         return json.dumps(head | rest, separators=(",", ":"))
+
+
+def subject_of(notices: Sequence[dict[str, Any]]) -> str:
+    """The subject of a mail, or the title of a push message, that has these bodies."""
+    subject = ", ".join(dict.fromkeys(_SUBJECTS[each["type"]] for each in notices))
+    if len(notices) > 1:
+        return f"{subject} ({len(notices)} notifications)"
+    about = notices[0]["data"].get("symbol") or notices[0]["data"].get("account")
+    return f"{subject}: {plain(about)}" if about else subject
 
 
 def _trade(

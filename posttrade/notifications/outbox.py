@@ -22,6 +22,8 @@ LONGEST_PAUSE_MS: Final = 3_600_000
 _LONGEST_REST_MS: Final = 60_000
 """A failing destination gets one attempt in this time, however many notifications wait."""
 _URGENT_MAILS_MS: Final = 5_000
+_PUSHED_FILLS_MS: Final = 5_000
+"""A device rings once in this time for all its fills."""
 _MAIL_ATTEMPTS_MIN: Final = 6
 """A mail that has waited for the server for days must survive the greylisting that follows."""
 _ALONE: Final = (Type.TEST, Type.CODE)
@@ -162,7 +164,7 @@ class Outbox:
             self.changed.add(destination)
             return None
         rows, delivery_id, secrets = [head], head["id"], [target["secret"]]
-        if target["channel"] == "MAIL":
+        if target["channel"] == "MAIL" or (target["channel"] == "PUSH" and not head["is_urgent"]):
             rows = self._of_mail(head)
             delivery_id = rows[0]["mail_id"]
         elif target["valid_until_ms"] > self._now_ms:
@@ -176,7 +178,8 @@ class Outbox:
         )
 
     def _of_mail(self, head: sqlite3.Row) -> list[sqlite3.Row]:
-        """The id of a mail names its content, because receivers discard a mail with a known id."""
+        """The notifications that share a mail or a push message. Its id names its content, because
+        receivers discard a mail with a known id."""
         mail_id = head["mail_id"]
         if mail_id is None:
             numbers = [head["number"]]
@@ -212,6 +215,8 @@ class Outbox:
             changes["fills_after_ms"] = now + interval_ms
         elif delivery.channel == "MAIL" and delivery.type not in _ALONE:
             changes["paused_until_ms"] = now + min(interval_ms, _URGENT_MAILS_MS)
+        elif delivery.channel == "PUSH" and not delivery.type.is_urgent:
+            changes["fills_after_ms"] = now + _PUSHED_FILLS_MS
         self.change(delivery.destination, changes)
 
     def _settle_failure(self, delivery: Delivery, outcome: Outcome, failures: int) -> None:

@@ -34,6 +34,7 @@ class NotificationSettings:
     are refused, whatever name leads to them."""
     webhook_timeout_s: Annotated[int, Meta(ge=1, le=60)] = 10
     """How long one attempt at a webhook may take."""
+    push_contact: str = ""
     mail_server: Address | None = None
     """The SMTP server that sends the mail; "": users cannot add mail addresses."""
     mail_security: MailSecurity = MailSecurity.STARTTLS
@@ -55,7 +56,7 @@ class NotificationSettings:
     give_up_after_s: Annotated[int, Meta(ge=1, le=2_592_000)] = 86_400
     """A notification that has waited this long for a failing receiver has failed for good."""
     max_destinations: Annotated[int, Meta(ge=1, le=100)] = 5
-    """Webhooks and mail addresses of one user."""
+    """Webhooks, mail addresses and devices of one user."""
     max_alerts: Annotated[int, Meta(ge=1, le=1_000)] = 100
     """Active price alerts of one user."""
     max_waiting: Annotated[int, Meta(ge=1, le=100_000)] = 5_000

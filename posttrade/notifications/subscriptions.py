@@ -9,14 +9,14 @@ import hashlib
 import hmac
 import json
 import sqlite3
-from collections.abc import Sequence
+from collections.abc import Mapping, Sequence
 from typing import Any, Final, TypeAlias
 
 from cluster import system
 from oms.local_time import time_text
 from oms.price import format_price
 from posttrade.gateway_port import Refusal
-from posttrade.notifications import messages
+from posttrade.notifications import messages, push
 from posttrade.notifications.messages import Topic, Type
 from posttrade.notifications.outbox import Outbox
 from posttrade.notifications.settings import NotificationSettings
@@ -112,10 +112,16 @@ class Subscriptions:
 
     def overview(self) -> Json:
         settings = self._settings
-        offered = {"WEBHOOK": settings.webhook_hosts, "MAIL": settings.mail_server}
+        offered = {
+            "WEBHOOK": settings.webhook_hosts,
+            "MAIL": settings.mail_server,
+            "PUSH": settings.push_contact,
+        }
+        key = {"pushKey": push.public_key(self._db)} if settings.push_contact else {}
         return {
             "channels": [channel for channel, setting in offered.items() if setting],
             "webhookHosts": settings.webhook_hosts,
+            **key,
             "maxDestinations": settings.max_destinations,
             "maxAlerts": settings.max_alerts,
             "destinations": [destination_facts(self._db, row) for row in self._own("destinations")],
@@ -125,8 +131,14 @@ class Subscriptions:
     # --- destinations ---
 
     def add_destination(
-        self, channel: str, address: str, topics: Sequence[str], key_id: str = ""
+        self,
+        channel: str,
+        address: str,
+        topics: Sequence[str],
+        key_id: str = "",
+        keys: Mapping[str, str] | None = None,
     ) -> Json:
+        """`keys` are those of a browser's push subscription."""
         address, own = self._checked(channel, address), self._own("destinations")
         if same := next((row["id"] for row in own if row["address"] == address), None):
             raise Refusal(400, f"destination {same} has this address already: change that one")
@@ -142,6 +154,12 @@ class Subscriptions:
                 *("UNCONFIRMED" if is_mail else "ACTIVE", self._now_ms, key_id),
             ),
         )
+        if channel == "PUSH":
+            try:
+                self._set(destination, secret=push.secret_of(self._db, keys or {}))
+            except Forbidden as error:
+                raise Refusal(400, str(error)) from error
+            return self.show_destination(destination)
         return self.send_code(destination) if is_mail else self.renew_secret(destination)
 
     def show_destination(self, destination: str) -> Json:
@@ -216,7 +234,9 @@ class Subscriptions:
     def _checked(self, channel: str, address: str) -> str:
         settings = self._settings
         try:
-            if channel == "WEBHOOK":
+            if channel == "PUSH" and not settings.push_contact:
+                raise Forbidden(push.NOT_OFFERED)
+            if channel != "MAIL":
                 return checked_url(address, settings.webhook_hosts, settings.webhook_networks)
             if settings.mail_server is None:
                 raise Forbidden(

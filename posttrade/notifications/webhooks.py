@@ -1,4 +1,5 @@
-"""Sends one webhook, signed as Standard Webhooks specifies, to an address that is allowed."""
+"""Sends one HTTP request to an address that is allowed: a webhook, signed as Standard Webhooks
+specifies, or a push message."""
 
 from __future__ import annotations
 
@@ -13,6 +14,7 @@ from yarl import URL
 from cluster import system
 from cluster.server.http_library import aiohttp
 from cluster.server.tls import reason
+from posttrade.notifications import push
 from posttrade.notifications.outbox import Delivery, Outcome, Result
 from posttrade.notifications.settings import NotificationSettings
 from posttrade.notifications.targets import Forbidden, Networks, checked_url, may_reach, not_public
@@ -85,6 +87,8 @@ class Webhooks:
             url = checked_url(delivery.address, settings.webhook_hosts, settings.webhook_networks)
         except Forbidden as error:
             return Outcome(Result.GONE, str(error))
+        if delivery.channel == "PUSH" and not settings.push_contact:
+            return Outcome(Result.GONE, push.NOT_OFFERED)
         try:
             async with asyncio.timeout(settings.webhook_timeout_s):
                 return await self._post(URL(url, encoded=True), delivery)
@@ -102,16 +106,19 @@ class Webhooks:
         return Outcome(Result.RETRY, problem)
 
     async def _post(self, url: URL, delivery: Delivery) -> Outcome:
-        body, time_s = delivery.bodies[0].encode(), int(system.time())
-        headers = {
-            "Content-Type": "application/json",
-            "User-Agent": "exchange-notifications",
-            "Accept-Encoding": "identity",
-            **signed_headers(map(key_of, delivery.secrets), delivery.id, time_s, body),
-        }
+        is_push, time_s = delivery.channel == "PUSH", int(system.time())
+        if is_push:
+            headers, body = push.request_of(delivery, self._settings.push_contact, time_s)
+        else:
+            body = delivery.bodies[0].encode()
+            signed = signed_headers(map(key_of, delivery.secrets), delivery.id, time_s, body)
+            headers = {"Content-Type": "application/json", **signed}
+        headers |= {"User-Agent": "exchange-notifications", "Accept-Encoding": "identity"}
         # The body of the answer is not read. Unless it has arrived, the connection is closed.
         request = self._session.post(url, data=body, headers=headers, allow_redirects=False)
         async with request as response:
+            if is_push and response.status in push.ENDED_STATUSES:
+                return Outcome(Result.GONE, push.ENDED)
             return outcome_of(response.status, response.headers.get("Retry-After", ""))
 
 

@@ -15,7 +15,7 @@ from harness.deadlines import scaled
 FOLDER = Path(gateway.web.page.__file__).parent
 OPERATIONS = FOLDER.parents[1] / "operations" / "page"
 """The page for operators, which shares modules of the trading page."""
-IMPORTED = re.compile(r"""(?:from|import)\s+"([^"]+)"|(?:href|src)="([^"#]+)\"""")
+IMPORTED = re.compile(r"""(?:from|import)\s+"([^"]+)"|(?:href=|src=|register\()"/?([^"#]+)\"""")
 NOTICE = "https://www.tradingview.com/"
 """A link in the footer, which the licence of the charts asks for."""
 SERVE = """
@@ -89,7 +89,7 @@ def test_an_installed_package_serves_every_file(tmp_path: Path) -> None:
     )
     assert done.returncode == 0, done.stderr
     for path in (*FOLDER.rglob("*"), *OPERATIONS.rglob("*")):
-        if path.is_file() and path.suffix in {".html", ".js", ".css", ".svg", ".txt"}:
+        if path.is_file() and path.suffix in {".html", ".js", ".css", ".svg", ".png", ".txt"}:
             copied = tmp_path / path.relative_to(FOLDER.parents[2])
             assert copied.read_bytes() == path.read_bytes()
     members = ["/", "/reference/", "/reference/swagger-ui-bundle.js", "/reference/swagger-ui.css"]

@@ -11,6 +11,7 @@ import { loadExchangeZone } from "./times.js";
 const FOLLOW_MS = 80; // rows that only scroll past are not followed
 const CLOSE_AGE_MS = 60_000; // a new day or a split changes a close
 const CLOSES_PER_REQUEST = 200;
+const TITLE = document.title;
 
 /** The number of components that show each instrument. @type {Map<string, number>} */
 const shown = new Map();
@@ -84,7 +85,7 @@ export function select(symbol) {
   const { instruments, ticket } = store.state;
   if (!instruments.has(symbol) || symbol === store.state.symbol) return;
   history.replaceState(null, "", `#${encodeURIComponent(symbol)}`);
-  document.title = `${symbol} – Exchange`;
+  document.title = `${symbol} – ${TITLE}`;
   store.set({ symbol, book: null, ticket: { ...EMPTY_TICKET, ...lastingFields(ticket) } });
   follow();
 }

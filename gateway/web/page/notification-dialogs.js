@@ -1,32 +1,40 @@
 /** The dialogs of the view of notifications. Each calls `onDone` when it closes. */
 
 import { html, useState } from "./vendor/preact-htm.js";
+import { ownDestination, pushProblem, startPush, stopPush } from "./device.js";
 import { Dialog } from "./dialog.js";
 import { notify } from "./notices.js";
 import { priceText } from "./numbers.js";
 import { messageOf, requestOnce } from "./requests.js";
 import { store } from "./state.js";
+import { shownTime } from "./times.js";
 import { typedPrice } from "./typed-numbers.js";
 
 export const ROOT = "/v1/notifications";
 /** @type {Record<string, string>} */
 export const TOPICS = { FILLS: "Fills", MARGIN_CALLS: "Margin calls", PRICE_ALERTS: "Price alerts" };
 /** @type {Record<string, string>} */
-const CHANNELS = { MAIL: "Mail", WEBHOOK: "Webhook" };
+const CHANNELS = { PUSH: "Notification on this device", MAIL: "Mail", WEBHOOK: "Webhook" };
 
 /**
  * @typedef {{destinationId: string, channel: string, address: string, topics: string[], secret?: string,
  *   status: "UNCONFIRMED" | "ACTIVE" | "PAUSED", waiting: number, failed: number, lastSent: string | null,
- *   lastError: string | null}} Destination
+ *   lastError: string | null, created: string}} Destination
  * @typedef {{alertId: string, symbol: string, direction: string, price: string, note: string,
  *   status: "ACTIVE" | "TRIGGERED" | "ENDED", ended: string | null, tradePrice: string | null}} PriceAlert
- * @typedef {{channels: string[], webhookHosts: string[], destinations: Destination[], alerts: PriceAlert[]}} Overview
+ * @typedef {{channels: string[], webhookHosts: string[], pushKey: string, destinations: Destination[], alerts: PriceAlert[]}} Overview
  * @typedef {{overview: Overview, destination: Destination, onDone: (next?: Destination) => void}} Props
  */
 
 /** @param {{destinationId: string}} destination */
 export function pathOf({ destinationId }) {
   return `${ROOT}/destinations/${destinationId}`;
+}
+
+/** An endpoint means nothing to people. @param {Destination} destination */
+export function nameOf({ channel, address, destinationId, created }) {
+  if (channel !== "PUSH") return address;
+  return destinationId === ownDestination() ? "This device" : `Device added ${shownTime(created).slice(0, 16)}`;
 }
 
 /** Runs one request at a time, and keeps its failure for the dialog. */
@@ -50,6 +58,7 @@ export function DestinationDialog({ overview, destination, onDone }) {
   const submit = (form) => attempt(async () => {
     const topics = form.getAll("topics");
     if (!topics.length) throw new Error("Choose at least one kind of notification");
+    if (!destination && channel === "PUSH") return onDone(await startPush(store.state.user?.user ?? "", overview.pushKey, topics));
     if (!destination) {
       onDone(await requestOnce("POST", `${ROOT}/destinations`, { channel, address: String(form.get("address")).trim(), topics }));
       return;
@@ -60,16 +69,18 @@ export function DestinationDialog({ overview, destination, onDone }) {
   return html`
     <${Dialog} title=${destination ? "Change destination" : "Add destination"} button=${destination ? "Change" : "Add"}
       ...${state} onSubmit=${submit} onClose=${() => onDone()}>
-      ${destination ? html`<p class="long-word">${destination.address}</p>` : html`
+      ${destination ? html`<p class="long-word">${nameOf(destination)}</p>` : html`
         <label>Send by
           <select value=${channel} onChange=${(/** @type {any} */ event) => setChannel(event.target.value)}>
             ${channels.map((each) => html`<option value=${each}>${CHANNELS[each]}</option>`)}
           </select>
         </label>
-        <label>${channel === "MAIL" ? "Mail address" : "URL"}
-          <input name="address" required type=${channel === "MAIL" ? "email" : "url"} autocomplete=${channel === "MAIL" ? "email" : "off"} />
-          <small class="long-word">${channel === "MAIL" ? "It gets a code first." : `Allowed hosts: ${overview.webhookHosts.join(", ")}`}</small>
-        </label>
+        ${channel === "PUSH" ? html`<p class="muted">${pushProblem() || "They appear even while this page is closed, until you log out here."}</p>` : html`
+          <label>${channel === "MAIL" ? "Mail address" : "URL"}
+            <input name="address" required type=${channel === "MAIL" ? "email" : "url"} autocomplete=${channel === "MAIL" ? "email" : "off"} />
+            <small class="long-word">${channel === "MAIL" ? "It gets a code first." : `Allowed hosts: ${overview.webhookHosts.join(", ")}`}</small>
+          </label>
+        `}
       `}
       <fieldset>
         <legend>Notify of</legend>
@@ -115,10 +126,14 @@ export function CodeDialog({ destination, onDone }) {
 /** @param {Props} props */
 export function DeleteDialog({ destination, onDone }) {
   const { state, attempt } = useAttempt();
-  const submit = () => attempt(() => requestOnce("DELETE", pathOf(destination)).then(() => onDone()));
+  const submit = () => attempt(async () => {
+    await requestOnce("DELETE", pathOf(destination));
+    if (destination.destinationId === ownDestination()) await stopPush();
+    onDone();
+  });
   return html`
     <${Dialog} title="Delete destination" button="Delete" isDanger ...${state} onSubmit=${submit} onClose=${() => onDone()}>
-      <p class="long-word">${destination.address} will be removed, together with its pending and undelivered notifications.</p>
+      <p class="long-word">${nameOf(destination)} will be removed, together with its pending and undelivered notifications.</p>
     <//>
   `;
 }

@@ -1,9 +1,9 @@
-/** The user's webhooks, mail addresses and price alerts, and what could not be sent. */
+/** The user's devices, webhooks, mail addresses and price alerts, and what could not be sent. */
 
 import { html, useEffect, useState } from "./vendor/preact-htm.js";
 import { once } from "./dialog.js";
 import { notify } from "./notices.js";
-import { AlertDialog, CodeDialog, DeleteDialog, DestinationDialog, ROOT, SecretDialog, TOPICS, pathOf } from "./notification-dialogs.js";
+import { AlertDialog, CodeDialog, DeleteDialog, DestinationDialog, ROOT, SecretDialog, TOPICS, nameOf, pathOf } from "./notification-dialogs.js";
 import { countedText, priceText, toUnits } from "./numbers.js";
 import { isLoggedOut, messageOf, requestOnce } from "./requests.js";
 import { store } from "./state.js";
@@ -125,7 +125,8 @@ function badge(status) {
 function Destinations({ found, show, act }) {
   /** @param {Destination} each */
   const row = (each) => {
-    const { address, status, waiting, failed, lastSent, lastError } = each;
+    const { status, waiting, failed, lastSent, lastError } = each;
+    const address = nameOf(each);
     const path = pathOf(each);
     const facts = [
       each.topics.map((topic) => TOPICS[topic]).join(", "),
@@ -188,12 +189,13 @@ function Alerts({ found, show, act }) {
 /** @param {{found: Overview & {failures: Failure[]}, act: Act}} props */
 function Failures({ found: { failures, destinations }, act }) {
   const total = destinations.reduce((sum, each) => sum + each.failed, 0);
+  const names = new Map(destinations.map((each) => [each.destinationId, nameOf(each)]));
   /** @param {Failure} each */
   const row = (each) => html`
     <li key=${each.notificationId} class="short">
       <div>
         <p>${each.payload.message}</p>
-        <small>${shownTime(each.failed)} · ${each.address} · ${each.error}</small>
+        <small>${shownTime(each.failed)} · ${names.get(each.destinationId)} · ${each.error}</small>
       </div>
       <div class="row-buttons">
         ${button("Resend", () => act("POST", `${pathOf(each)}/resend?notificationId=${each.notificationId}`, "Queued again."), each.payload.message)}

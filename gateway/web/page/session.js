@@ -1,5 +1,6 @@
 /** One login: its start and end, its stream, and the question whether the user can trade. */
 
+import { checkPush, ownDestination, stopPush } from "./device.js";
 import { onIndices } from "./indices.js";
 import { LOGIN_ENDED, endLogin } from "./login.js";
 import { followOn, loadCloses, loadInstruments, onBook, onTick } from "./market.js";
@@ -14,6 +15,7 @@ import { loadExchangeZone } from "./times.js";
 
 const STATUS_MS = 1_500;
 const STATUS_ANSWER_MS = 5_000;
+const PUSH_ENDED = "The browser has turned off notifications on this device. Add it again under Notifications.";
 
 /** @type {Stream | null} */
 let stream = null;
@@ -25,7 +27,16 @@ export async function start() {
   showTheme(store.state.theme);
   // Several requests may find the end at once. The later ones must keep the reason.
   whenLoggedOut(() => leave(store.state.user ? LOGIN_ENDED : store.state.loginReason));
+  // A phone stops the page in the background, with its timers, and shows it again as it was.
+  document.addEventListener("visibilitychange", () => document.hidden || wake());
+  document.addEventListener("resume", wake);
+  addEventListener("online", wake);
   await resume();
+}
+
+function wake() {
+  stream?.wake();
+  if (stream) refreshPortfolio(0);
 }
 
 /** Continue with the login that the browser has. */
@@ -50,6 +61,7 @@ export async function logOut() {
   // A late answer would remove the cookie of the next login, so the form waits for it.
   disconnect();
   store.set({ user: undefined });
+  if (ownDestination()) await stopPush().catch(() => null);
   leave(await endLogin());
 }
 
@@ -57,6 +69,7 @@ export async function logOut() {
 function enter(user) {
   store.set({ ...OF_A_LOGIN, user, loginReason: "" });
   if (user.pending) return;
+  checkPush(user.user).then((hasEnded) => hasEnded && notify("bad", PUSH_ENDED), () => null);
   if (user.firm) return void loadExchangeZone(); // a risk user has no orders and no stream
   stream = new Stream({ onMessage, onConnected, resync: () => orders.reload(), forget });
   followOn(stream);

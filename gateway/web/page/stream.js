@@ -6,6 +6,7 @@
 const FIRST_PAUSE_MS = 200;
 const LONGEST_PAUSE_MS = 5000;
 const SILENT_MS = 12_000; // heartbeats come every 5 s
+const MISSED_BEAT_MS = 6_000;
 const TOO_OLD = 4410;
 const INTERVAL_MS = 20;
 const NO_ANSWER = { status: 0, value: null };
@@ -43,6 +44,7 @@ export class Stream {
     this._requests = 0;
     this._pause = FIRST_PAUSE_MS;
     this._timer = 0;
+    this._heardMs = 0;
     this._connect();
   }
 
@@ -80,6 +82,13 @@ export class Stream {
         resolve(answer);
       });
     });
+  }
+
+  /** The page runs again. If a heartbeat is missing, its values are old until a new connection has renewed them. */
+  wake() {
+    if (this._socket && Date.now() - this._heardMs < MISSED_BEAT_MS) return;
+    this._pause = FIRST_PAUSE_MS;
+    this._lost();
   }
 
   close() {
@@ -151,6 +160,7 @@ export class Stream {
 
   /** A connection can be dead for minutes before the browser notices. */
   _heard() {
+    this._heardMs = Date.now(); // performance.now() may stand still while the device sleeps
     clearTimeout(this._timer);
     this._timer = setTimeout(() => this._lost(), SILENT_MS);
   }

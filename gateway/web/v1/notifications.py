@@ -18,7 +18,7 @@ from gateway.web.market_data import MarketData, path_of
 from gateway.web.post_trade import NotServed, PostTrade
 from oms.price import parse_price
 
-Channel = Literal["WEBHOOK", "MAIL"]
+Channel = Literal["WEBHOOK", "MAIL", "PUSH"]
 Topic = Literal["FILLS", "MARGIN_CALLS", "PRICE_ALERTS"]
 Topics = Annotated[list[Topic], Meta(min_length=1, max_length=3)]
 Direction = Literal["ABOVE", "BELOW"]
@@ -28,12 +28,21 @@ _ONE: Final = f"{_ROOT}/destinations/{{destinationId}}"
 _ALL_TOPICS: Final[list[Topic]] = ["FILLS", "MARGIN_CALLS", "PRICE_ALERTS"]
 
 
+class PushKeys(Struct, forbid_unknown_fields=True):
+    """The `keys` of a browser's push subscription, in base64url."""
+
+    p256dh: Annotated[str, Meta(max_length=88)]
+    auth: Annotated[str, Meta(max_length=24)]
+
+
 class NewDestination(Struct, forbid_unknown_fields=True):
-    """`address` is a URL or a mail address. Without `topics` it gets all three."""
+    """`address` is a URL, a mail address, or the endpoint of a push subscription, which also needs
+    `keys`. Without `topics` it gets all three."""
 
     channel: Channel
     address: Annotated[str, Meta(min_length=1, max_length=1_000)]
     topics: Topics | None = None
+    keys: PushKeys | None = None
 
 
 class DestinationChange(Struct, forbid_unknown_fields=True):
@@ -50,8 +59,8 @@ class Confirmation(Struct, forbid_unknown_fields=True):
 
 
 class Destination(Struct, omit_defaults=True):
-    """A webhook or a mail address. `keyId` is the API key that has added it. `secret` signs a
-    webhook, and is shown only in the answer that creates or renews it."""
+    """A webhook, a mail address or a device. `keyId` is the API key that has added it. `secret`
+    signs a webhook, and is shown only in the answer that creates or renews it."""
 
     destinationId: str
     channel: Channel
@@ -91,9 +100,10 @@ class PriceAlert(Struct):
     tradePrice: str | None
 
 
-class Notifications(Struct):
+class Notifications(Struct, omit_defaults=True):
     """What the exchange offers, and what the user has set up, the newest first. `channels` is empty
-    if the exchange sends no notifications."""
+    if the exchange sends no notifications. `pushKey` is the `applicationServerKey` with which a
+    browser subscribes."""
 
     channels: list[Channel]
     webhookHosts: list[str]
@@ -101,6 +111,7 @@ class Notifications(Struct):
     maxAlerts: int
     destinations: list[Destination]
     alerts: list[PriceAlert]
+    pushKey: str = ""
 
 
 class QueuedTest(Struct):
@@ -170,7 +181,7 @@ class NotificationHandlers:
                 answer=Notifications,
             ),
             one(
-                *("POST", f"{_ROOT}/destinations", self.add, "Add a webhook or an email address"),
+                *("POST", f"{_ROOT}/destinations", self.add, "Add a destination"),
                 body=NewDestination,
                 status=201,
             ),
@@ -235,7 +246,11 @@ class NotificationHandlers:
 
     async def add(self, call: Call) -> Raw:
         """POST /v1/notifications/destinations."""
-        asked = msgspec.structs.asdict(call.body) | {"topics": call.body.topics or _ALL_TOPICS}
+        asked = msgspec.to_builtins(call.body) | {"topics": call.body.topics or _ALL_TOPICS}
+        if (call.body.channel == "PUSH") != (call.body.keys is not None):
+            raise ApiError(Code.INVALID_FIELD, "give keys for the channel PUSH, and for no other")
+        if call.body.keys is None:
+            del asked["keys"]  # a post-trade process of release 0.3 refuses the argument
         return await self._ask(call, "add_destination", **asked, key_id=call.identity.key_id)
 
     async def resend(self, call: Call) -> Raw:
