@@ -14,6 +14,7 @@ from collections.abc import Awaitable, Iterator
 from contextlib import AsyncExitStack, suppress
 from itertools import count
 from pathlib import Path
+from statistics import median
 from typing import Any, Final
 
 from cluster.admin import take_snapshot
@@ -48,8 +49,8 @@ NODE_BYTES_MAX: Final = 3 * 10**9
 COST_RATIO_MAX: Final = 1.5
 _ACTIVE: Final = 100
 """The customers that trade. They are spread over all."""
-_ORDERS: Final = 20_000
-_RUNS: Final = 5
+_ORDERS: Final = 2_000
+_TURNS: Final = 50
 _TIMEOUT_S: Final = 600.0
 _MIB: Final = 1 << 20
 _CHANGES: Final = {"cluster.suspect_after_ms": "10000", "risk.enabled": "true"}
@@ -58,18 +59,19 @@ _CHANGES: Final = {"cluster.suspect_after_ms": "10000", "risk.enabled": "true"}
 
 async def run_customers(users: int, limit_ms: float) -> Facts:
     """Raises LocalExchangeError."""
-    begun_s, alone = time.monotonic(), {}
+    begun_s, snapshots = time.monotonic(), {}
     async with AsyncExitStack() as stack:
         for size in (FEW, users):
-            say(f"{size:,} customers: writing the snapshot, and trading in one process")
+            say(f"{size:,} customers: writing the snapshot")
             exchange = new_local_exchange(
                 stack.enter_context(temporary_folder()), _CHANGES, with_pages=True
             )
             config = exchange.config
             await asyncio.to_thread(in_new_process, write_customers, config.source, size)
-            snapshots = config.data_dir / "node-1" / "snapshots"
-            alone[size] = await asyncio.to_thread(in_new_process, measure_alone, snapshots, size)
-            say(", ".join(f"{key} {value}" for key, value in alone[size].items()))
+            snapshots[size] = config.data_dir / "node-1" / "snapshots"
+        alone = await asyncio.to_thread(in_new_process, measure_alone, snapshots)
+        for size, facts in alone.items():
+            say(f"{size:,} in one process: {', '.join(f'{k} {v}' for k, v in facts.items())}")
         stack.push_async_callback(exchange.stop)
         running = await _measure_running(exchange, users, stack)
     ratio = round(alone[users]["order_us"] / alone[FEW]["order_us"], 2)
@@ -104,53 +106,65 @@ def _orders(users: int, names: Iterator[int]) -> Iterator[Command]:
 # --- one process ----------------------------------------------------------------------------------
 
 
-def measure_alone(snapshots: Path, users: int) -> Facts:
-    """Load a snapshot as a node does, and apply entries to its state machine."""
-    gc.disable()
-    before_bytes, begun_s = resident_bytes(os.getpid()), time.process_time()
-    snapshot = SnapshotStore(RealDisk(), snapshots).newest()
-    assert snapshot is not None, f"no snapshot in {snapshots}"
-    service, size = Replica.restore(ExchangeService, snapshot.parts).service, snapshot.size
-    assert isinstance(service, ExchangeService)
-    del snapshot
-    load_s, state_bytes = time.process_time() - begun_s, resident_bytes(os.getpid()) - before_bytes
-    times = count(service.state.last_time_ns + 1, 1_000_000)
+class _Machine:
+    """A state machine that is loaded from its snapshot, as a node does it."""
 
-    def cpu_us(*commands: Command) -> float:
-        packed, begun_ns = pack_commands([*commands]), time.thread_time_ns()
+    def __init__(self, snapshots: Path, users: int) -> None:
+        before_bytes, begun_s = resident_bytes(os.getpid()), time.process_time()
+        snapshot = SnapshotStore(RealDisk(), snapshots).newest()
+        assert snapshot is not None, f"no snapshot in {snapshots}"
+        service, size = Replica.restore(ExchangeService, snapshot.parts).service, snapshot.size
+        assert isinstance(service, ExchangeService)
+        del snapshot
+        self.facts: Facts = {
+            "snapshot_mib": round(size / _MIB, 1),
+            "load_cpu_s": round(time.process_time() - begun_s, 2),
+            "state_mib": round((resident_bytes(os.getpid()) - before_bytes) / _MIB),
+        }
+        self._service, self._users, self._flow = service, users, _orders(users, count())
+        self._times = count(service.state.last_time_ns + 1, 1_000_000)
+        self._cpu_us((CommandKind.SET_TRADING_STATE, "", int(TradingState.TRADING), ""))
+        while (more := service.continuation()) is not None:
+            self._cpu_us(more)
+        self.facts["first_order_us"] = round(2 * self.order_us(2 * _ACTIVE), 1)
+
+    def _cpu_us(self, *commands: Command) -> float:
+        service, packed = self._service, pack_commands([*commands])
+        begun_ns = time.thread_time_ns()
         if service.apply_packed is None:
-            service.apply(commands, next(times), 1)
+            service.apply(commands, next(self._times), 1)
         else:
-            service.apply_packed(packed, next(times), 1, PackedEvents())
+            service.apply_packed(packed, next(self._times), 1, PackedEvents())
         return (time.thread_time_ns() - begun_ns) / 1e3
 
-    cpu_us((CommandKind.SET_TRADING_STATE, "", int(TradingState.TRADING), ""))
-    while (more := service.continuation()) is not None:
-        cpu_us(more)
-    flow = _orders(users, count())
+    def order_us(self, orders: int) -> float:
+        entries = ([next(self._flow) for _ in range(20)] for _ in range(orders // 20))
+        return sum(self._cpu_us(*entry) for entry in entries) / orders
 
-    def run(orders: int) -> float:
-        entries = ([next(flow) for _ in range(20)] for _ in range(orders // 20))
-        return sum(cpu_us(*entry) for entry in entries) / orders
+    def finish(self, order_us: float) -> Facts:
+        """Measure sign-ups, and return all figures."""
+        users, state = self._users, self._service.state
+        accepted = _ACTIVE + _TURNS * _ORDERS // 2
+        check("accepted orders", state.last_order_reference_number, accepted)
+        # A table's largest growth comes when its last dict is half full.
+        half = big_dict.KEYS_PER_DICT // 2
+        further = max((half - users) % big_dict.KEYS_PER_DICT + FEW, FEW) if users > half else FEW
+        signed_up = [self._cpu_us(sign_up(users + number, "hash")) for number in range(further)]
+        check("customers", len(state.customers.accounts), users + further)
+        return self.facts | {
+            "order_us": round(order_us, 2),
+            "sign_up_us": round(sum(signed_up) / further, 1),
+            "longest_sign_up_ms": round(max(signed_up) / 1e3, 1),
+        }
 
-    first_us, order_us = run(2 * _ACTIVE), min(run(_ORDERS) for _ in range(_RUNS))
-    check(
-        "accepted orders", service.state.last_order_reference_number, _ACTIVE + _RUNS * _ORDERS // 2
-    )
-    # A table's largest growth comes when its last dict is half full.
-    half = big_dict.KEYS_PER_DICT // 2
-    further = max((half - users) % big_dict.KEYS_PER_DICT + FEW, FEW) if users > half else FEW
-    signed_up = [cpu_us(sign_up(users + number, "hash")) for number in range(further)]
-    check("customers", len(service.state.customers.accounts), users + further)
-    return {
-        "snapshot_mib": round(size / _MIB, 1),
-        "load_cpu_s": round(load_s, 2),
-        "state_mib": round(state_bytes / _MIB),
-        "first_order_us": round(2 * first_us, 1),
-        "order_us": round(order_us, 2),
-        "sign_up_us": round(sum(signed_up) / further, 1),
-        "longest_sign_up_ms": round(max(signed_up) / 1e3, 1),
-    }
+
+def measure_alone(snapshots: dict[int, Path]) -> dict[int, Facts]:
+    """By the number of users. The machines take short turns, so a change in the speed of the host
+    affects all alike."""
+    gc.disable()
+    machines = {users: _Machine(folder, users) for users, folder in snapshots.items()}
+    turns = [{n: each.order_us(_ORDERS) for n, each in machines.items()} for _ in range(_TURNS)]
+    return {n: each.finish(median(turn[n] for turn in turns)) for n, each in machines.items()}
 
 
 # --- the running exchange -------------------------------------------------------------------------
