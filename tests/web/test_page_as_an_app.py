@@ -14,6 +14,13 @@ from harness.local import WITH_POST_TRADE
 pytestmark = [pytest.mark.embedded(start=None), pytest.mark.slow, pytest.mark.long]
 
 NAME = 'Ann & "Co" <b>'
+SILENT_SERVICE = """() => {
+    const { getSubscription } = PushManager.prototype;
+    PushManager.prototype.getSubscription = () => {
+        PushManager.prototype.getSubscription = getSubscription;
+        return new Promise(() => {});
+    };
+}"""
 SLEEPS = """() => {
     const [now, woken] = [Date.now, Date.now() + 60_000];
     Date.now = () => woken;
@@ -87,6 +94,14 @@ def test_a_device_gets_the_fills_of_its_user_until_the_logout(phone):
         await expect(page.get_by_label("Password")).to_be_visible()
         assert (await desk.get("/v1/notifications"))["destinations"] == []
         assert await page.evaluate("localStorage.getItem('stand-in')") is None
+
+        # The push service does not answer the browser.
+        await log_in(page, desk.ann.name, desk.ann.password)
+        await turn_on_push(page)
+        await page.evaluate(SILENT_SERVICE)
+        await page.get_by_role("button", name="Log out").click()
+        await expect(page.get_by_label("Password")).to_be_visible()
+        assert (await desk.get("/v1/notifications"))["destinations"] == []
 
         # ann's login expires, and bob uses the same browser.
         await log_in(page, desk.ann.name, desk.ann.password)

@@ -6,7 +6,6 @@ import { saveTexts, savedTexts } from "./saved.js";
 const DESTINATIONS = "/v1/notifications/destinations";
 /** The user, the destination and the endpoint of this browser's subscription. */
 const SAVED = "push";
-const LOGOUT_MS = 3_000;
 
 export function startApp() {
   if (document.querySelector("link[rel=manifest]")) startWorker().catch(() => null); // the page works without it
@@ -60,8 +59,8 @@ export async function startPush(user, key, topics) {
 export async function stopPush() {
   const destination = ownDestination();
   saveTexts(SAVED, []);
-  await (await subscription())?.unsubscribe();
-  if (destination) await requestOnce("DELETE", `${DESTINATIONS}/${destination}`, undefined, LOGOUT_MS).catch(() => null);
+  const deleted = destination && requestOnce("DELETE", `${DESTINATIONS}/${destination}`).catch(() => null);
+  await Promise.all([deleted, subscription().then((found) => found?.unsubscribe())]);
 }
 
 /**

@@ -15,6 +15,7 @@ import { loadExchangeZone } from "./times.js";
 
 const STATUS_MS = 1_500;
 const STATUS_ANSWER_MS = 5_000;
+const STOP_PUSH_MS = 3_000;
 const PUSH_ENDED = "The browser has turned off notifications on this device. Add it again under Notifications.";
 
 /** @type {Stream | null} */
@@ -61,7 +62,8 @@ export async function logOut() {
   // A late answer would remove the cookie of the next login, so the form waits for it.
   disconnect();
   store.set({ user: undefined });
-  if (ownDestination()) await stopPush().catch(() => null);
+  // The browser asks its push service, which must not hold up the logout.
+  if (ownDestination()) await Promise.race([stopPush().catch(() => null), new Promise((done) => setTimeout(done, STOP_PUSH_MS))]);
   leave(await endLogin());
 }
 
