@@ -77,7 +77,7 @@ class SignupLink(Struct):
     team: str | None
 
 
-class Confirmation(Struct, forbid_unknown_fields=True):
+class SignupConfirmation(Struct, forbid_unknown_fields=True):
     """The same request can be sent again. It then logs in to the account that it has made."""
 
     token: Token
@@ -127,7 +127,7 @@ class SignupHandlers:
             Route(
                 *("POST", "/v1/signup/confirm", self.confirm, "Open the account, and log in"),
                 access=public,
-                body=Confirmation,
+                body=SignupConfirmation,
                 answer=User,
             ),
         ]
