@@ -149,7 +149,7 @@ COMMANDS = {
     "dev bench": ("harness.verbs.bench", "Start an exchange and measure it."),
     "dev bench all": ("harness.verbs.bench", "Run every benchmark once and record the results."),
     "dev bench compare": ("harness.verbs.bench", "Compare this installation with another one."),
-    "dev bench customers": ("harness.verbs.bench", "Measure an exchange with many customers, of whom few are active."),
+    "dev bench customers": ("harness.verbs.bench", "Measure an exchange with many idle customers."),
     "dev bench embedded": ("harness.verbs.bench", "Measure the CPU time of an embedded exchange."),
     "dev bench engine": ("harness.verbs.bench", "Measure matching and the state machine alone."),
     "dev bench failover": ("harness.verbs.bench", "Measure the failover time."),

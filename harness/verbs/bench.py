@@ -246,7 +246,7 @@ def embedded(runs: int) -> Facts:
 @_number("--users", 1_000_000, 2_000, 1_900_000)
 @_number("--limit-ms", 68.0, 1, None, "Longest wait of an order, in CPU time of the leader.")
 def customers(users: int, limit_ms: float) -> Run:
-    """Measure an exchange with many customers, of whom few are active.
+    """Measure an exchange with many idle customers.
 
     Compares the cost of an order with that among 1,000 customers. Then it runs all processes, and
     reports their memory and start, and how long a snapshot and the change of the day delay orders.

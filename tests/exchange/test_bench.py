@@ -51,23 +51,26 @@ def message(msg_type: str, seq: int, *fields: tuple[int, object]) -> bytes:
 @pytest.mark.parametrize(
     ("answers", "duplicated"),
     [
-        (["201 a", "201 b"], 0),
-        (["201 a", "429 "], 0),
+        (["201 1", "201 2"], 0),
+        (["201 1", "429 "], 0),
         (["429 ", "429 ", "429 ", "503 "], 0),
-        (["201 a", "201 a", "429 "], 1),
+        (["201 1", "201 1", "429 "], 1),
     ],
 )
 def test_over_rest_only_a_repeated_order_id_is_a_duplicate(
     answers: list[str], duplicated: int
 ) -> None:
     key: Any = SimpleNamespace(key_id="id", secret="secret")
-    orders = web._Orders(Address("127.0.0.1", 1), [key, key], rate=100 * len(answers))
+    load: Any = SimpleNamespace(rate=100 * len(answers), request_ids=False)
+    orders = web._Orders(Address("127.0.0.1", 1), [key, key], load)
     waiting = iter(answers)
 
     def send(due_ns: int, request: bytes) -> None:
         status, order_id = next(waiting).split(" ")
-        body = f'{{"orderId":"{order_id}"}}' if order_id else '{"error":"refused"}'
-        asyncio.get_running_loop().call_soon(orders.answered, client, due_ns, status, body.encode())
+        order = f'{{"orderId":"{order_id}","symbol":"AAPL","timestamp":"2030-01-01T00:00:00Z"}}'
+        body = order if order_id else '{"error":"refused"}'
+        asyncio.get_running_loop().call_soon(orders.answered, due_ns, status, body.encode())
+        orders.free.append(client)
 
     client: Any = SimpleNamespace(send=send)
     orders.free.append(client)

@@ -65,7 +65,8 @@ async def test_events_as_lines_with_roles(tmp_path):
             validator.validate(line["event"])
         last = (await local.verb("events", "range"))["last"]
         numbers = [line["event_seq"] for line in everything]
-        assert numbers == [*range(1, last - 1), last], "one event has the new user's hashes"
+        # One event has the new user's hashes, and the last describes the account to web gateways.
+        assert numbers == [*range(1, last - 2), last - 1]
         assert "scrypt" not in json.dumps(everything)
         assert await lines(local, "--from", "7") == everything[6:]
         assert await lines(local, "--from", "end") == []
