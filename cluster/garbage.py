@@ -6,9 +6,10 @@ young when they are dropped. A gateway has many old ones, and uses ConnectionGc.
 
 from __future__ import annotations
 
+import asyncio
 import gc
 import sys
-from collections.abc import Iterator
+from collections.abc import Iterator, Sized
 from contextlib import contextmanager
 from typing import Final
 
@@ -21,7 +22,9 @@ million, during which nothing is matched and the other nodes elect a new leader.
 EVENTS_PER_COLLECTION: Final = 2_000
 """Each pause then stays near 0.5 ms."""
 _FEW_CONNECTIONS: Final = 250
-_CONNECTIONS_PER_FREEZE: Final = 50
+_STEP_S: Final = 0.1
+_STEPS_PER_COUNT: Final = 50
+"""Counting the allocated blocks takes longer than a step."""
 _BLOCKS_PER_CONNECTION: Final = 300
 
 
@@ -66,23 +69,34 @@ class IncrementalGc:
 
 
 class ConnectionGc:
-    """Keeps the connections of a server out of full collections, which take most of a second with
-    15,000 of them. A connection that has ended leaves no cycle (a test checks this), so it is freed
-    although it is frozen. If other frozen garbage doubles the memory, all objects are scanned."""
+    """Keeps the collections of a server with many connections short. With 15,000, a full one takes
+    most of a second, and a young one 0.2 s, because each ping renews the timers of a connection.
 
-    _opened = 0
-    _blocks = 0
-    """Allocated after the last scan of all objects, or at the first freeze."""
+    So whatever survives a frequent collection is frozen. A connection that has ended leaves no cycle
+    (a test checks this), and is freed nevertheless. If other frozen garbage doubles the memory, all
+    objects are scanned."""
 
-    def on_connection(self, open_count: int) -> None:
-        """Count a new connection, one of `open_count`."""
-        if open_count < _FEW_CONNECTIONS or not (gc.isenabled() and system.owns_process()):
+    def __init__(self, connections: Sized) -> None:
+        self._connections = connections
+        self._is_running = False
+        self._steps = 0
+        self._blocks = 0
+        """Allocated after the last scan of all objects, or at the first freeze."""
+
+    def on_connection(self) -> None:
+        """Start to collect if the connections have become many."""
+        if not self._is_running:
+            self._step()
+
+    def _step(self) -> None:
+        count = len(self._connections)
+        self._is_running = count >= _FEW_CONNECTIONS and gc.isenabled() and system.owns_process()
+        if not self._is_running:
             return
-        self._opened += 1
-        if self._opened % _CONNECTIONS_PER_FREEZE:
-            return
-        explained = 2 * self._blocks + _BLOCKS_PER_CONNECTION * open_count
-        if self._blocks and sys.getallocatedblocks() > explained:
+        asyncio.get_running_loop().call_later(_STEP_S, self._step)
+        self._steps += 1
+        explained = 2 * self._blocks + _BLOCKS_PER_CONNECTION * count
+        if self._steps % _STEPS_PER_COUNT == 0 and sys.getallocatedblocks() > explained:
             gc.unfreeze()
             self._blocks = 0
         gc.collect()

@@ -133,7 +133,7 @@ class HttpServer:
         self._busy: dict[asyncio.Protocol, web.BaseRequest] = {}
         """The requests that aiohttp is answering, including WebSockets."""
         self._is_draining = False
-        self._gc = ConnectionGc()
+        self._gc = ConnectionGc(self._connections)
 
     async def start(self, bind: Address | socket.socket) -> None:
         """Listen at an address, or on a socket that is bound. Raises OSError when the port is
@@ -255,7 +255,7 @@ class HttpServer:
         """Register a connection that has begun."""
         requests = RepeatedRequests(transport, inner, self._repeats, self._on_failed_repeat)
         self._connections[inner] = requests
-        self._gc.on_connection(len(self._connections))
+        self._gc.on_connection()
         return requests
 
     def leave(self, inner: _Protocol) -> None:

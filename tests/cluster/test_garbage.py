@@ -1,5 +1,6 @@
 import gc
 from collections.abc import Iterator
+from types import SimpleNamespace
 
 import pytest
 
@@ -79,9 +80,27 @@ def test_many_connections_are_frozen_and_a_leak_is_bounded(monkeypatch: pytest.M
     calls: list[str] = []
     for name in ("collect", "freeze", "unfreeze"):
         monkeypatch.setattr(garbage.gc, name, lambda name=name: calls.append(name))
-    connections = garbage.ConnectionGc()
-    for open_count, blocks in ((10, 10**6), (1_000, 10**6), (9_000, 3 * 10**6), (9_000, 10**7)):
-        monkeypatch.setattr(garbage.sys, "getallocatedblocks", lambda blocks=blocks: blocks)
+    timers = []
+    loop = SimpleNamespace(call_later=lambda _, step: timers.append(step))
+    monkeypatch.setattr(garbage.asyncio, "get_running_loop", lambda: loop)
+    connections = []
+    collector = garbage.ConnectionGc(connections)
+
+    def calls_in_50_steps(open_count, blocks):
+        monkeypatch.setattr(garbage.sys, "getallocatedblocks", lambda: blocks)
+        connections[:] = range(open_count)
+        calls.clear()
         for _ in range(50):
-            connections.on_connection(open_count)
-    assert calls == ["collect", "freeze", "collect", "freeze", "unfreeze", "collect", "freeze"]
+            collector.on_connection()
+            if timers:
+                timers.pop()()
+        assert len(timers) <= 1
+        return set(calls)
+
+    assert calls_in_50_steps(10, 10**6) == set()
+    assert calls_in_50_steps(1_000, 10**6) == {"collect", "freeze"}
+    assert calls_in_50_steps(9_000, 3 * 10**6) == {"collect", "freeze"}
+    assert len(calls) == 100, "it goes on while no connection is opened"
+    calls_in_50_steps(9_000, 10**7)
+    assert calls.count("unfreeze") == 1
+    assert (calls_in_50_steps(10, 10**7), timers) == (set(), [])
