@@ -454,7 +454,7 @@ class WebSocketReader:
         self._stop_writing()
         for audience in list(self._followed):
             self.unfollow(audience.state)
-        if self._closing is not None:
+        if self._closing is not None and not self._closing.done():
             await asyncio.wait([self._closing], timeout=_CLOSE_S)
             self._closing.cancel()
 

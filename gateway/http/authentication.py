@@ -99,7 +99,7 @@ class Authentication:
         self._needs_factor = needs_factor
         self._key_problem = key_problem
         self._passwords = passwords
-        self._streams: dict[str, list[Stream]] = {}
+        self._streams: dict[str, dict[Stream, None]] = {}
         """By the name of the user."""
         self._next_key_end_s = inf
         """No key of an open stream expires before this time."""
@@ -212,14 +212,14 @@ class Authentication:
     def watching(self, stream: Stream) -> Iterator[None]:
         """Close a stream when its credentials end."""
         name = stream.identity.user.name
-        self._streams.setdefault(name, []).append(stream)
+        self._streams.setdefault(name, {})[stream] = None
         self._next_key_end_s = min(self._next_key_end_s, stream.identity.key_end_s or inf)
         try:
             if not self.is_valid(stream.identity):  # they have ended during the handshake
                 stream.close(LOGIN_ENDED, _ENDED)
             yield
         finally:
-            self._streams[name].remove(stream)
+            del self._streams[name][stream]
             if not self._streams[name]:
                 del self._streams[name]
 

@@ -482,7 +482,7 @@ class Stream:
         """Send the stored events that the reader lacks, then switch it to live events. A query
         finds all events before its start, and `held` has all later ones."""
         account = reader.identity.user.account
-        while True:
+        while reader.after < self._entry.last_seq:
             reader.held = held = list[Change]()
             query = partial(
                 journal_queries.updates,
@@ -503,9 +503,9 @@ class Stream:
                     reader.put(order_update(account, seq, time_ns, event), seq)
                     reader.after = seq
             if is_level:
-                reader.is_live = True
-                return
+                break
             await reader.level()
+        reader.is_live = True
 
     def _on_changes(self, changes: list[Change]) -> None:
         of_account = self._of_account
