@@ -507,7 +507,7 @@ def parse(document: dict[str, Any], folder: Path = Path()) -> Config:
         config.web.public_url,
         counts_cash=config.risk.enabled,
         has_mail=config.notifications.mail_server is not None,
-        has_web=bool(config.addresses.web),
+        has_web=bool(config.processes(WEB)),
     )
     check_archive(config.archive, has_process=config.addresses.posttrade is not None)
     check_fees(config.fees, config.by_name("accounts"), config.risk.enabled)

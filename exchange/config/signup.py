@@ -127,7 +127,7 @@ def check_signup(
         return
     url = '"https://trade.example.com"'
     for is_given, key, why, example in (
-        (has_web, "addresses.web", "customers sign up at a web gateway", '["127.0.0.1:8080"]'),
+        (has_web, "addresses.web", "it needs a gateway that is not removed", '["127.0.0.1:8080"]'),
         (counts_cash, "risk.enabled", "without it, nobody checks the cash of an account", "true"),
         (
             has_mail,

@@ -14,14 +14,13 @@ from oms.handlers.accounts import set_limits
 from oms.handlers.reference_data import add_reference_data
 from oms.handlers.users import add_user
 from oms.state.exchange_state import ExchangeState
-from oms.state.signups import DIGEST_BYTES, SignupMode, SignupRefusal
+from oms.state.signups import BLOCK_NOTE, DIGEST_BYTES, SignupMode, SignupRefusal
 from oms.state.users import web_session
 from oms.state.waking import add_customer
 from oms.trading.payments import refusal_by_total
 
 CUSTOMER_NAME: Final = re.compile("C[0-9A-Z]{9}")
 """The names that a gateway may draw. It cannot take others that an operator may want."""
-_BLOCK_NOTE: Final = "opened with cash by a sign-up"
 
 
 def refusal_of_entry(state: ExchangeState, digest: bytes) -> SignupRefusal | None:
@@ -97,6 +96,6 @@ def _open_account(state: ExchangeState, name: str) -> list[Event]:
         whose = int(Setter.EXCHANGE), int(Scope.ACCOUNT), name
         events += set_limits(state, (CommandKind.SET_LIMITS, *whose, rules.limits))
     if rules.cash and not rules.allows_payouts:
-        state.bookings.blocks[name] = _BLOCK_NOTE
-        events.append((int(EventKind.PAYOUTS_BLOCKED), "", name, True, _BLOCK_NOTE))
+        state.bookings.blocks[name] = BLOCK_NOTE
+        events.append((int(EventKind.PAYOUTS_BLOCKED), "", name, True, BLOCK_NOTE))
     return events

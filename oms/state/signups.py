@@ -14,6 +14,8 @@ from oms.state.big_dict import BigDict
 DIGEST_BYTES: Final = 16
 """Of an address and of an invitation code."""
 INVITATIONS_MAX: Final = 10_000
+BLOCK_NOTE: Final = "opened with cash by a sign-up"
+"""Of the block on the payouts of a new account."""
 _ID_BYTES: Final = 5
 
 

@@ -20,6 +20,7 @@ from oms.price import BASIS_POINTS
 from oms.state.exchange_state import ExchangeState
 from oms.state.order_state import Order
 from oms.state.protection_rules import SECOND_NS
+from oms.state.signups import BLOCK_NOTE
 from oms.state.work import Cursor, JobKind
 from oms.trading.cancels import cancel_open_orders
 from oms.trading.credit import (
@@ -202,11 +203,14 @@ def credit_facts(state: ExchangeState, account: AccountState) -> tuple[Any, ...]
     optional: list[Any] = [clamped(unsettled)] if state.clearing.switches.settled_cash else []
     if is_margin and account.own_margin is not None:
         optional = [*(optional or [-1]), tuple(rates.of_account)]
+    # Any other block may belong to an investigation, which the account must not learn of.
+    is_play_money = state.bookings.blocks.get(account.name) == BLOCK_NOTE
+    free = settled_part(state, account, withdrawable(state, account), unsettled)
     return (
         clamped(account.maintenance if is_margin else 0),
         clamped(buying_power(state, account)),
         rates.initial_long_bps if is_margin else BASIS_POINTS,
-        clamped(settled_part(state, account, withdrawable(state, account), unsettled)),
+        0 if is_play_money else clamped(free),
         call_facts(state, account),
         *optional,
     )

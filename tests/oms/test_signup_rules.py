@@ -12,6 +12,7 @@ from oms.events.kyc import KycState
 from oms.events.table import decode
 from oms.events.users import TO_OPERATIONS_PAGES, TO_WEB_GATEWAYS
 from oms.operators import signup
+from oms.queries.accounts import account_facts
 from oms.queries.signup import invitations_page, signup_facts
 from oms.state import work
 from oms.state.signups import SignupMode, SignupRules, invitation_id
@@ -70,6 +71,7 @@ def test_one_command_makes_the_account_of_the_template():
 def test_opening_cash_leaves_only_if_the_template_allows_it(allows_payouts):
     site = Site(allows_payouts=allows_payouts)
     site.sign_up(FIRST, ANN)
+    assert account_facts(site.state, FIRST)["withdrawable"] == CASH * allows_payouts
     assert site.act("ann", Kind.ADJUST_CASH, FIRST, -1_0000).has_effect == allows_payouts
     moved = site.act("ann", Kind.TRANSFER_ASSETS, FIRST, "LONG", 1_0000, "", 0, "")
     assert moved.has_effect == allows_payouts

@@ -292,6 +292,7 @@ async def test_without_a_majority_customers_log_in_and_a_confirmation_can_be_rep
     [
         ({"web": {}}, "web.public_url"),
         ({"web": {"public_url": "http://trade.example.com"}}, "web.public_url"),
+        ({"web": {"public_url": "https://a.example", "removed_gateways": [1]}}, "addresses.web"),
         ({"risk": {}}, "risk.enabled"),
         ({"notifications": {}}, "notifications.mail_server"),
         ({"signup": {"mode": "open", "type": "house"}}, "signup.type"),

@@ -256,6 +256,14 @@ async def test_each_reader_has_its_own_interval_and_gets_the_last_state(site: Si
     assert all(size == 1 and time_s < 0.019 for (size, time_s), *_ in heard), "the first at once"
     await lab.ask(ann, "DELETE", "/v1/orders")
 
+    async with stream(lab, ann, {"symbols": ["NVDA"], "intervalMs": 60_000}):
+        for _ in range(3):
+            await lab.ask(ann, "POST", "/v1/orders", bid)
+            await asyncio.sleep(0.2)
+        async with stream(lab, ann, {"symbols": ["NVDA"]}) as later:
+            assert (await next_of(later, "TICK"))["bidSize"] == 3, "not the slow reader's state"
+    await lab.ask(ann, "DELETE", "/v1/orders")
+
 
 async def test_each_of_many_idle_readers_gets_its_heartbeats(site: Site, monkeypatch: Any) -> None:
     monkeypatch.setattr("gateway.web.v1.stream._HEARTBEATS_PER_TURN", 2)

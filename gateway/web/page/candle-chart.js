@@ -260,7 +260,7 @@ export function Chart({ symbol, interval, zone, candles, lines, onPoint, isIndex
     });
     observer.observe(/** @type {HTMLElement} */ (place.current));
     chart.subscribeCrosshairMove((/** @type {any} */ event) => {
-      const { candles: known } = parts.current;
+      const known = parts.current?.candles ?? []; // the chart outlives this component for a moment
       onPoint(known.findIndex((/** @type {Candle} */ each) => each.time === event.time));
     });
     return () => {
