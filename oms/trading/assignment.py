@@ -23,6 +23,8 @@ from oms.trading.work import Piece, room_of_a_command, spend, start_job, step_of
 
 _DELIVERY_UNITS: Final = 30
 _EVENT_UNITS: Final = 8
+_WITHOUT_CUSTOMERS: Final = 5
+"""Up to these rules no account is added during the job, and its cursor lacks their number."""
 
 
 class _Progress(NamedTuple):
@@ -32,6 +34,7 @@ class _Progress(NamedTuple):
     owed: int = 0  # the rights of all short positions
     counted: int = 0  # those of the short positions that the second pass has reached
     assigned: int = 0
+    accounts: int = 0  # the length of a pass; customers who wake meanwhile have no rights
 
 
 def assign(state: ExchangeState, symbol: str, quantity: int) -> list[Event]:
@@ -46,16 +49,17 @@ def assign(state: ExchangeState, symbol: str, quantity: int) -> list[Event]:
 def _assign_some(state: ExchangeState, symbol: str, cursor: Cursor, room: int) -> Piece:
     ledger = state.ledger
     assert ledger is not None, "nobody counts"
-    exercised, mark, first, owed, counted, assigned = _Progress(*map(int, cursor))
+    exercised, mark, first, owed, counted, assigned, accounts = _Progress(*map(int, cursor))
     roster, held = ledger.roster, ledger.securities[symbol].positions
+    accounts = accounts or len(roster)
     events: list[Event] = []
     place, units = first, 0
     while units + (place - first) // ACCOUNTS_PER_UNIT < room:
-        is_second_pass = place >= len(roster)
+        is_second_pass = place >= accounts
         if is_second_pass and assigned == min(exercised, owed):
             spend(state, units + (place - first) // ACCOUNTS_PER_UNIT)
             return events, None
-        position = held.get(roster[place % len(roster)].name)
+        position = held.get(roster[place % accounts].name)
         place += 1
         if position is None or position.quantity >= 0:
             continue
@@ -70,7 +74,8 @@ def _assign_some(state: ExchangeState, symbol: str, cursor: Cursor, room: int) -
             assigned += part
             units += _DELIVERY_UNITS + _EVENT_UNITS * len(booked)
     spend(state, units + (place - first) // ACCOUNTS_PER_UNIT)
-    return events, tuple(map(stored, (exercised, mark, place, owed, counted, assigned)))
+    cursor = tuple(map(stored, (exercised, mark, place, owed, counted, assigned)))
+    return events, (*cursor, accounts) if state.rules.version > _WITHOUT_CUSTOMERS else cursor
 
 
 def _deliver(
