@@ -36,7 +36,7 @@ from posttrade.reports.entries import NEVER_SEQ
 from posttrade.reports.routes import ReportRoutes
 from posttrade.server import Part, PostTradeServer
 from posttrade.skipping import gap_routes
-from posttrade.store.source import StoreSource
+from posttrade.store.source import LateOpening, StoreSource
 from posttrade.store.writer import StoreWriter
 from posttrade.takeover import Takeover
 
@@ -64,9 +64,11 @@ def _server(config: Config, process: Process) -> PostTradeServer:
         ledger, connect = ledger_writer(config, takeover), partial(_client, config, process)
         store = store_writer(config, takeover)
         extent = _reader(config, process, store).extent
-        counters.append(business := BusinessCounter(_of_store(config, process, store), extent))
+        opening = LateOpening(partial(_restate, config, process, "nothing was stored"))
+        source = partial(_of_store, config, process, opening)
+        counters.append(business := BusinessCounter(source(store), extent))
         parts.append(of_store := ConsumerRunner(store, business))
-        of_ledger = ConsumerRunner(ledger, _of_store(config, process, ledger))
+        of_ledger = ConsumerRunner(ledger, source(ledger))
         ask = _reader(config, process, ledger).ask
         parts.append(StatingFollower(of_ledger, ledger, connect, ask))
         runners.append(of_ledger)
@@ -112,9 +114,8 @@ def _server(config: Config, process: Process) -> PostTradeServer:
         of_all_sites = archive_location.archive_client(replace(config, only_site=""), process)
         parts.append(HoldReporter(of_all_sites, reports, "shared_holds"))
     runners += (each for each in parts if isinstance(each, ConsumerRunner))
-    for_web += gap_routes(
-        runners, partial(_next_kept, config, process), partial(_restate, config, process)
-    )
+    restate = partial(_restate, config, process, "nothing was skipped")
+    for_web += gap_routes(runners, partial(_next_kept, config, process), restate)
     bind, names = config.bind("posttrade"), settings.http_names(config)
     port = gateway_port(config, process, for_web)
     return PostTradeServer(bind, names, parts, for_operators, port, counters, takeover)
@@ -160,13 +161,13 @@ async def _next_kept(config: Config, process: Process, after: int) -> tuple[int,
         return first, (await anext(found)).time_ns
 
 
-async def _restate(config: Config, process: Process) -> None:
+async def _restate(config: Config, process: Process, effect: str) -> None:
     """Let the leader put all accounts, sessions and balances into the log."""
     with closing(archive_location.archive_client(config, process)) as nodes:
         try:
             await nodes.restate()
         except (NodeFailure, NoQuorum, Unreachable) as error:
-            raise Unavailable(f"nothing was skipped: the balances are needed ({error})") from error
+            raise Unavailable(f"{effect}: the balances are needed ({error})") from error
 
 
 def alert_writer(config: Config) -> AlertWriter:
@@ -275,6 +276,8 @@ def ledger_writer(config: Config, takeover: Takeover) -> LedgerWriter:
     return LedgerWriter(store_location(config), store_zone(config), members, takeover)
 
 
-def _of_store(config: Config, process: Process, writer: StoreWriter | LedgerWriter) -> EventSource:
+def _of_store(
+    config: Config, process: Process, opening: LateOpening, writer: StoreWriter | LedgerWriter
+) -> EventSource:
     events, nodes = event_source(config, process, writer), _reader(config, process, writer)
-    return StoreSource(events, nodes, writer)
+    return StoreSource(events, nodes, writer, opening)

@@ -51,7 +51,7 @@ class BlockPayouts(NamedTuple):
 
 class StateOpening(NamedTuple):
     """The leader's command: record all accounts, sessions and balances as events, in parts. It is
-    given for a new exchange, for a reader that skips a gap, after an upgrade, and when the ledger
+    given for a new exchange, for a reader that lacks events, after an upgrade, and when the ledger
     has started. In the last two cases the leader repeats it until it is applied, so `only_if_due`
     makes the copies void."""
 

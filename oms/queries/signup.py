@@ -41,6 +41,11 @@ def signup_facts(
     }
 
 
+def has_customers(state: ExchangeState) -> bool:
+    """Whether a close may leave accounts out."""
+    return bool(state.customers.accounts)
+
+
 def signup_summary(state: ExchangeState) -> dict[str, Any]:
     """The rules, and the counts. `key_id` is "" while any key would do."""
     signups = state.signups

@@ -41,7 +41,13 @@ from oms.queries.public_facts import (
     stock_locates,
     trade_date_facts,
 )
-from oms.queries.signup import invitations_page, signup_facts, signup_summary, user_at_address
+from oms.queries.signup import (
+    has_customers,
+    invitations_page,
+    signup_facts,
+    signup_summary,
+    user_at_address,
+)
 from oms.queries.standing import (
     active_users,
     live_instruments,
@@ -78,6 +84,7 @@ QUERIES: Final[dict[str, Callable[..., Any]]] = {
     "active_users": active_users,
     "officers": officers,
     "signup": signup_facts,
+    "has_customers": has_customers,
     "web_gateways": web_gateways,
     "session_accounts": session_accounts,
     "live_instruments": live_instruments,

@@ -2,16 +2,21 @@
 
 from __future__ import annotations
 
-from collections.abc import AsyncGenerator
+import asyncio
+from collections.abc import AsyncGenerator, Awaitable, Callable
 from contextlib import aclosing, suppress
-from typing import Protocol, runtime_checkable
+from typing import Final, Protocol, runtime_checkable
 
+from cluster import system
 from cluster.codec import Refusal
 from cluster.errors import ClientRefused
 from cluster.gaps import Gaps
 from cluster.reader import EventReader, Position, ReadBatch
 from posttrade.consumer import EventSource
 from posttrade.dates import ZoneChanges, changes_at
+
+_OPENING_LASTS_S: Final = 600.0
+"""A writer that fails starts again within seconds, and must not fill the log with balances."""
 
 
 class Writer(Protocol):
@@ -31,6 +36,25 @@ class DatingWriter(Protocol):
     zone_changes: ZoneChanges | None
 
 
+class LateOpening:
+    """Gets the opening balances for the writers that start after the first events were deleted.
+    They would never learn an idle customer from the closes."""
+
+    def __init__(self, restate: Callable[[], Awaitable[None]]) -> None:
+        self._restate, self._turn, self._good_until_s = restate, asyncio.Lock(), 0.0
+
+    async def request(self, nodes: EventReader) -> None:
+        """It precedes the first write, so that no crash loses it."""
+        try:
+            _, has_customers = await nodes.ask("has_customers")
+        except ValueError:  # a node of release 21407493
+            return
+        async with self._turn:
+            if has_customers and system.monotonic() >= self._good_until_s:
+                await self._restate()
+                self._good_until_s = system.monotonic() + _OPENING_LASTS_S
+
+
 class StoreSource:
     """A store in PostgreSQL outlives the data folder. An exchange that was reset has the same id,
     and uses the same epochs and numbers again, so only the time of an event shows the difference.
@@ -38,8 +62,14 @@ class StoreSource:
     `source` gives the events, and `nodes` answers the questions.
     """
 
-    def __init__(self, source: EventSource, nodes: EventReader, writer: Writer) -> None:
-        self._source, self._nodes, self._writer = source, nodes, writer
+    def __init__(
+        self,
+        source: EventSource,
+        nodes: EventReader,
+        writer: Writer,
+        opening: LateOpening | None = None,
+    ) -> None:
+        self._source, self._nodes, self._writer, self._opening = source, nodes, writer, opening
 
     async def batches(self, after: Position | None = None) -> AsyncGenerator[ReadBatch, None]:
         writer = self._writer
@@ -65,6 +95,8 @@ class StoreSource:
                 if not is_empty or position is None:
                     raise
                 writer.lacks_start = True
+                if self._opening is not None:
+                    await self._opening.request(self._nodes)
 
     async def _compare(self, number: int, time_ns: int) -> None:
         """Refuse a history in which the event has another time, or is none that the store reads."""

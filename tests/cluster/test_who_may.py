@@ -243,6 +243,7 @@ MAY_ASK: Final = {
     "stock_locates": WITH_A_ROLE | {"node"},
     "calendar": WITH_A_ROLE | {"node"},
     "takes_receivables": WITH_A_ROLE | {"node"},
+    "has_customers": WITH_A_ROLE | {"node"},
     "adjustments": WITH_A_ROLE | {"node"},
     "trading_day": WITH_A_ROLE | {"node"},
     "restored_s": WITH_A_ROLE | {"node"},

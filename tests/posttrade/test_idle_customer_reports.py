@@ -2,12 +2,17 @@
 
 from __future__ import annotations
 
+import asyncio
+import shutil
 from contextlib import closing
 
 import pytest
-from store_lab import DAY_NS, batches_of, write
+from store_lab import DAY_NS, batches_of, select, write
+from support.signup_lab import signup_lab
 from test_idle_customers import ANN, BOB, BUY, Broker
 
+from exchange.records.store_location import store_location
+from harness.old_events import delete_events
 from oms.commands import CommandKind as Kind
 from posttrade.ledger.writer import LedgerWriter
 from posttrade.reports.questions import answer
@@ -49,3 +54,24 @@ def test_an_idle_customer_has_its_statement_and_agrees_with_the_ledger(location)
     assert [lines[0].cash for lines in page["lines"]] == [100_005_0000, 100_000_0000]
     (held,) = asked(location, "clearing_as_traded", moments={BOB: 10**9})
     assert held == {BOB: {"": 100_005_0000}}
+
+
+@pytest.mark.long
+@pytest.mark.embedded
+async def test_a_store_and_a_ledger_that_start_late_learn_the_idle_customers(tmp_path):
+    async with signup_lab(tmp_path) as site:
+        exchange, location = site.exchange, store_location(site.exchange.config)
+        name = (await site.customer("ann@example.test"))[0]["account"]
+        await exchange.terminate("posttrade")
+        await delete_events(exchange)
+        shutil.rmtree(location.path.parent)
+        await exchange.restart("posttrade")
+        await asyncio.sleep(5)
+        await exchange.verb("market", "end-day")
+        await asyncio.sleep(5)
+        assert asked(location, "clearing_as_traded", moments={name: 10**9}) == [
+            {name: {"": 10_000_0000}}
+        ]
+        rows = select(location, "SELECT cash FROM balances WHERE account = ?", name)
+        assert rows == [(10_000_0000,)], "one opening serves both"
+        assert (await exchange.verb("clearing", "check"))["differences"] == []
