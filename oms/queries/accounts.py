@@ -36,7 +36,7 @@ FOUND_PER_PAGE: Final = 100
 INSTRUMENTS_PER_PAGE: Final = 500
 POSITIONS_PER_PAGE: Final = 1_000
 DELIVERIES_PER_PAGE: Final = 2_500
-ACCOUNTS_LOOKED_AT: Final = 2_000
+ACCOUNTS_LOOKED_AT: Final = 1_000
 NEAR_BPS: Final = 8_000
 """Usage, in 1/100 percent, from which a limit counts as near."""
 CONFIDENTIAL_FIELDS: Final = {
@@ -273,19 +273,19 @@ def day_loss(ledger: Ledger, sums: DaySums) -> Steps[int]:
 
 
 def near_limits(state: ExchangeState, first: int) -> dict[str, Any]:
-    """Firms and accounts near a daily limit, among ACCOUNTS_LOOKED_AT from index `first`. `next` is
-    the index that follows, or 0 at the end."""
+    """The accounts near a daily limit among ACCOUNTS_LOOKED_AT from index `first`, and each such
+    firm with its first account. `next` is the index that follows, or 0 at the end."""
     ledger = state.ledger
     if ledger is None:
         return {"is_counted": False, "near": [], "next": 0}
-    last = first + ACCOUNTS_LOOKED_AT
+    accounts = ledger.roster[first : (last := first + ACCOUNTS_LOOKED_AT)]
+    firms = (each.firm for each in accounts if ledger.accounts_of[each.firm.name][0] is each)
     near = [
         {"scope": Scope(sums.scope).name.lower(), "name": sums.name, **most_used}
-        for sums in islice(chain(ledger.firms.values(), ledger.roster), first, last)
+        for sums in chain(firms, accounts)
         if (most_used := _most_used(sums)) is not None
     ]
-    is_more = last < len(ledger.firms) + len(ledger.accounts)
-    return {"is_counted": True, "near": near, "next": last if is_more else 0}
+    return {"is_counted": True, "near": near, "next": last if last < len(ledger.roster) else 0}
 
 
 def _most_used(sums: DaySums) -> dict[str, Any] | None:

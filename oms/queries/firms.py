@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 from bisect import bisect_left, bisect_right
-from collections.abc import Callable, Collection
+from collections.abc import Callable
 from typing import Any, Final
 
 from oms.accounts.limits import NO_LIMITS, OF_FIRMS, Limits, Scope, Setter, Status, clamped
@@ -19,7 +19,7 @@ ACCOUNTS_PER_PAGE: Final = 100
 ACCOUNTS_ADDED_UP = 1_000
 """Accounts in one part of a firm's totals."""
 _CALLS_COST: Final = 10
-"""Finding and sorting one call takes as long as checking this many accounts."""
+"""Finding the account of one call takes as long as checking this many accounts."""
 
 
 def firm_facts(
@@ -65,14 +65,8 @@ def _accounts(
     state: ExchangeState, firm: str, start: str, after: str, limit: int, only_called: int = 0
 ) -> dict[str, Any]:
     """The accounts whose names have this `start` and follow `after`, by name. `only_called`
-    selects those with a call, from the calls of all firms or the accounts of this one."""
-    names = state.accounts_of.get(firm, [])
-    if only_called:
-        called: Collection[str] = () if state.ledger is None else state.ledger.calls.open
-        if len(called) * _CALLS_COST < len(names):
-            names = sorted(name for name in called if state.accounts[name].firm == firm)
-        else:
-            names = list(filter(called.__contains__, names))
+    selects those with a call."""
+    names = _called(state, firm) if only_called else state.accounts_of.get(firm, [])
     lowest = bisect_left(names, start)
     end = bisect_right(names, start, key=lambda name: name[: len(start)])
     first = max(lowest, bisect_right(names, after))
@@ -82,6 +76,16 @@ def _accounts(
         "accounts": [_account(state, name) for name in names[first:last]],
         "next": names[last - 1] if last < end else "",
     }
+
+
+def _called(state: ExchangeState, firm: str) -> list[str]:
+    """From the calls of all firms, or from the accounts of this one that are awake."""
+    if (ledger := state.ledger) is None:
+        return []
+    accounts = ledger.accounts_of.get(firm, [])
+    if len(ledger.calls.open) * _CALLS_COST < len(accounts):
+        accounts = [ledger.accounts[name] for name in ledger.calls.open]
+    return sorted(each.name for each in accounts if each.is_called and each.firm.name == firm)
 
 
 def _account(state: ExchangeState, name: str) -> dict[str, Any]:

@@ -112,7 +112,8 @@ def _books_closed(state: ExchangeState, cursor: Cursor) -> list[Event]:
     if state.rules.busts_correct_the_close:
         record_close(state)
     for firm in () if state.ledger is None else state.ledger.firms.values():
-        firm.end_day()
+        if firm.meters:  # each customer may be a firm
+            firm.end_day()
     if cursor == _AT_MIDNIGHT:
         return state_closing(state)
     state.system_hours_ended = True

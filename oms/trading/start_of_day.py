@@ -118,7 +118,7 @@ def _start_accounts(turn: StageRun, done: int) -> Stages:
     if ledger is None:
         return ()
     firms, whole = len(ledger.firms), state.recent_actions.symbols()
-    for firm in next_of(turn, ledger.firms.values(), done):
+    for firm in next_of(turn, ledger.firms.values(), done) if done < firms else ():
         done += 1
         turn.spend(_ACCOUNT_UNITS)
         firm.start_day()

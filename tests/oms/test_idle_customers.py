@@ -9,7 +9,9 @@ import pytest
 from support.driver import SECOND_NS, Check, Driver, of_kind
 
 from cluster.codec import pack, unpack
+from exchange.service.replicated import ExchangeService
 from harness.bench.many_customers import RULES, account_of, copy_first_customer, sign_up
+from oms.accounts.entitlements import ActionKind as Action
 from oms.accounts.limits import Limits, Scope, Setter, Status
 from oms.commands import CommandKind as Kind
 from oms.commands import SetClearingRules
@@ -18,6 +20,7 @@ from oms.events import EventKind, TradingState
 from oms.events.users import TO_WEB_GATEWAYS, UserRole
 from oms.handlers import signup
 from oms.queries.accounts import account_facts, accounts_page, found_accounts, risk_facts
+from oms.queries.competition import round_facts
 from oms.queries.fees import fee_accounts_page
 from oms.queries.firms import firm_facts
 from oms.queries.orders import selected_sessions, session_facts
@@ -26,8 +29,9 @@ from oms.state.big_dict import BigDict
 from oms.state.signups import SignupRules
 from oms.state_machine import ExchangeStateMachine
 from oms.trading import stages
+from oms.trading.renumbering import renumber
 
-BUY, SELL = 1, 2
+BUY, SELL, SELL_SHORT = 1, 2, 5
 PRICE = 100_0000
 DAY_NS = 86_400 * SECOND_NS
 MONDAY_NS = 1_767_623_400 * SECOND_NS
@@ -43,13 +47,15 @@ class Broker(Driver):
         super().__init__(twins=twins, now_ns=MONDAY_NS, check=check, continues=True)
         self.load(INSTRUMENTS, [("HOUSE", "FIRM", 10**6, 10**15)])
         self.do(Kind.START_LEDGER, SECOND_NS, ())
+        self.do(Kind.SET_TIME_ZONE, "Pacific/Auckland")
+        self.do(*self.urgent_command())
         self.do(RULES[0], *SignupRules(*RULES[1:])._replace(**template))
         self.open()
         for number in range(customers):
             self.do(*sign_up(number, "hash"))
 
     def trade(self, account, side, quantity=10, price=PRICE, symbol="A"):
-        self.do(*self.new_order("HOUSE", BUY + SELL - side, quantity, price, symbol))
+        self.do(*self.new_order("HOUSE", SELL if side == BUY else BUY, quantity, price, symbol))
         return self.do(*self.new_order(f"web-{account}", side, quantity, price, symbol, tif=3))
 
     def days(self, count):
@@ -58,6 +64,14 @@ class Broker(Driver):
             self.close()
             self.do(Kind.SETTLE, 0)
             self.open()
+
+    def midnight(self):
+        """Do what the leader does a day later. The trading day goes on."""
+        self.now_ns += DAY_NS
+        return self.run(self.urgent_command())
+
+    def urgent_command(self):
+        return ExchangeService(ExchangeStateMachine(self.state)).urgent_command(self.now_ns)
 
     def act(self, action, new=0, old=1, cash=0):
         self.do(Kind.SET_TRADING_STATE, "A", int(TradingState.CLOSED), "")
@@ -119,6 +133,22 @@ def test_a_customer_is_awake_while_something_is_left_of_its_trades():
     assert (facts["cash"], facts["realized"], facts["day_result"]) == (100_020_0000, 20_0000, 0)
 
 
+def test_midnight_makes_only_those_idle_who_have_no_order_in_the_running_day():
+    broker = Broker(3, Check.RESTART)
+    broker.do(Kind.ADJUST_CASH, ANN, 5_0000)
+    broker.do(Kind.QUERY_ACCOUNT, f"web-{ANN}", 0, "R")
+    order = broker.new_order(f"web-{BOB}", BUY, 1, PRICE, "A", tif=3)
+    broker.do(*order)
+    stated = of_kind(broker.midnight(), "BALANCES_STATED")
+    assert [(each.account, each.cash) for each in stated[1:]] == [
+        *((ANN, 100_005_0000), (BOB, 100_000_0000))
+    ]
+    assert (broker.awake, list(broker.state.sessions)) == ([BOB], ["HOUSE", f"web-{BOB}"])
+    assert not of_kind(broker.do(*order), "ORDER_ACCEPTED"), "its client order ID is still used"
+    assert of_kind(broker.trade(ANN, BUY), "ORDER_EXECUTED", f"web-{ANN}")
+    assert account_facts(broker.state, ANN)["cash"] == 99_005_0000
+
+
 def test_an_order_in_the_entry_that_makes_its_session_idle_wakes_it_again():
     broker = Broker(2, Check.RESTART)
     broker.trade(ANN, BUY)
@@ -156,6 +186,23 @@ def test_queries_show_idle_customers_and_wake_nobody():
     assert session_facts(state, f"web-{ANN}")["account"] == ANN
     assert session_facts(state, "web-C000000009") is None
     assert broker.state_hash == before
+
+
+@pytest.mark.parametrize("awake", [0, 30], ids=["from the accounts", "from the calls"])
+def test_a_firm_finds_its_calls_among_customers(awake):
+    broker = Broker(35, twins=False, firm="RETAIL")
+    broker.do(Kind.ADD_USER, "rita", "", UserRole.RISK, ("hash", "", b""), "RETAIL")
+    for number in range(awake):
+        broker.do(Kind.ADJUST_CASH, account_of(number), 1)
+    other = account_of(34)
+    broker.do(Kind.MOVE_ACCOUNT, other, "FIRM", False)
+    for name in (BOB, other):  # the bust takes shares that the account has sold
+        broker.trade(name, BUY)
+        broker.trade(name, SELL)
+        broker.do(Kind.BUST_TRADE, broker.state.match_numbers.last - 1, "error")
+    assert {*broker.state.ledger.calls.open} == {BOB, other}
+    page = firm_facts(broker.state, TO_WEB_GATEWAYS, "rita", 1, "accounts", "", "", 9, 1)
+    assert [row["account"] for row in page["accounts"]] == [BOB]
 
 
 def test_the_opening_balances_have_all_customers_and_wake_nobody():
@@ -222,25 +269,33 @@ _ONLY_WHILE_AWAKE = {
 }
 
 
+_TEAM = (("Owls", "OWLS", "OWLS", "owl"),), ("hash",), ("K" * 20,), (bytes(32),)
+
+
 def _random_commands(broker, chance, customers):
     """One step. A customer often sells all that it has, so that it can become idle."""
-    name, symbol = account_of(chance.randrange(customers)), chance.choice("AB")
+    symbols = [each for each in "AB" if each not in broker.state.ended]
+    name, symbol = account_of(chance.randrange(customers)), chance.choice(symbols)
     price = broker.state.listings[symbol].auction_reference // 100 * 100 + chance.choice((0, 100))
     with_shares = [each for each in broker.state.ledger.positions() if each.quantity > 0]
     draw, firm = chance.random(), broker.state.accounts[name].firm
     if draw < 0.15:
         yield broker.new_order("HOUSE", SELL, 10, price, symbol)
-        yield broker.new_order(f"web-{name}", BUY, 10, price, symbol)
+        yield broker.new_order(f"web-{chance.choice((name, name, 'OWLS'))}", BUY, 10, price, symbol)
     elif draw < 0.35:
         for each in (one for one in with_shares if one.account.name != "HOUSE"):
             terms = each.quantity, each.mark // 100 * 100, each.security.symbol
             yield broker.new_order("HOUSE", BUY, *terms)
             yield broker.new_order(f"web-{each.account.name}", SELL, *terms)
-    elif draw < 0.6:
+    elif draw < 0.52:
         yield from ((Kind.END_DAY,), (Kind.SETTLE, 0), _OPEN)
+    elif draw < 0.6:
+        broker.now_ns += DAY_NS
+        yield broker.urgent_command()
     elif draw < 0.65:
         yield Kind.SET_TRADING_STATE, symbol, int(TradingState.CLOSED), ""
-        terms = chance.choice(((1, "", 2, 1, 0), (1, "", 1, 2, 0), (2, "", 0, 1, 10**7)))
+        merger = [(int(Action.MERGER), "A", 2, 3, 10**8)] * (symbol == "B")
+        terms = chance.choice(((1, "", 2, 1, 0), (1, "", 1, 2, 0), (2, "", 0, 1, 10**7), *merger))
         yield Kind.APPLY_CORPORATE_ACTION, symbol, *terms, True
         yield Kind.SET_TRADING_STATE, symbol, int(TradingState.TRADING), ""
     else:
@@ -267,6 +322,8 @@ def _random_commands(broker, chance, customers):
                 (Kind.ADD_REFERENCE_DATA, (), (), ((f"FIX{customers}", ANN),)),
                 SetClearingRules(Kind.SET_CLEARING_RULES, settled_cash=chance.random() < 0.5),
                 sign_up(customers, "hash"),
+                (Kind.REVOKE_USER, name.lower()),
+                (Kind.CHANGE_ROUND, broker.state.competition.round, True, 10**9, ()),
             )
         )
 
@@ -287,7 +344,12 @@ def _play(seed, steps):
     with never_idle:
         model = Broker(5, twins=False, **template)
     returns, awake = 0, set()
-    for _ in range(steps):
+    for each in (ours, restarted, model):
+        each.do(Kind.ADD_TEAMS, 10**9, (), 1, *_TEAM)
+    for step in range(steps):
+        if step == steps // 2:
+            for state in (*ours.states, restarted.state, model.state):
+                renumber(state, 10**6, (1, 2), is_rescue=False)
         customers = len(ours.state.customers.accounts)
         for command in list(_random_commands(ours, chance, customers)):
             pause_ns = DAY_NS if command[0] == Kind.END_DAY else SECOND_NS
@@ -304,6 +366,7 @@ def _play(seed, steps):
                 lambda state, name: risk_facts(state, Scope.ACCOUNT, name),
             ):
                 assert facts(ours.state, name) == facts(model.state, name)
+        assert round_facts(ours.state, 0)["standings"] == round_facts(model.state, 0)["standings"]
         returns, awake = returns + len(awake - set(ours.awake)), set(ours.awake)
     ours.machine.check_invariants()
     assert returns, "no customer has become idle again"
@@ -317,3 +380,50 @@ def test_idle_customers_behave_like_those_that_stay_awake(seed, monkeypatch):
         monkeypatch.setattr(stages, "SMALL_MARKET", 0)
         monkeypatch.setattr(work, "UNITS_TOGETHER", 60)
     _play(seed, 30 if seed < 2 else 120)
+
+
+_RIGHTS = (
+    (Kind.ADD_REFERENCE_DATA, (("R", 100, 1, 4_0000, 5_000, 10**6),), (), ()),
+    (Kind.APPLY_CORPORATE_ACTION, "A", Action.RIGHTS, "R", 1, 4, 80 * 10**8, True),
+)
+_LONG_WORK = {
+    "split": [(Kind.APPLY_CORPORATE_ACTION, "A", Action.SPLIT, "", 3, 2, 0, True)],
+    "dividend": [(Kind.APPLY_CORPORATE_ACTION, "A", Action.DIVIDEND, "", 0, 1, 10**8, True)],
+    "merger": [(Kind.APPLY_CORPORATE_ACTION, "A", Action.MERGER, "B", 2, 3, 10**8, True)],
+    "assignment": [*_RIGHTS, (Kind.EXERCISE_RIGHTS, "HOUSE", "R", 120)],
+    "corrected close": [(Kind.END_DAY,), (Kind.BUST_TRADE, 6, "error")],
+    "next day": [(Kind.END_DAY,), (Kind.SETTLE, 0), _OPEN],
+}
+
+
+@pytest.mark.parametrize("name", _LONG_WORK)
+def test_customers_who_wake_between_the_pieces_of_long_work_change_no_balance(name, monkeypatch):
+    monkeypatch.setattr(stages, "SMALL_MARKET", 0)
+    monkeypatch.setattr(work, "UNITS_TOGETHER", 40)
+    results = []
+    for wakes in (False, True):
+        broker = Broker(30, twins=False, account_type=2, limits=tuple(Limits(max_long=700)))
+        broker.do(*SetClearingRules(Kind.SET_CLEARING_RULES, settled_cash=True))
+        for number in range(6):
+            broker.trade(account_of(number), SELL_SHORT, 32, PRICE + 100 * number)
+        broker.do(Kind.SET_TRADING_STATE, "A", int(TradingState.CLOSED), "")
+        *before, last = _LONG_WORK[name]
+        for command in before:
+            broker.do(*command)
+        broker.apply(last)
+        assert broker.has_work
+        for number in range(6, 30):
+            if wakes and broker.has_work:
+                broker.apply((Kind.QUERY_ACCOUNT, f"web-{account_of(number)}", 0, "R"))
+            if broker.has_work:
+                broker.piece()
+        broker.finish()
+        broker.machine.check_invariants()
+        state, names = broker.state, list(broker.state.accounts)
+        assert not of_kind(broker.log, "COMMAND_REFUSED")
+        facts = [
+            (account_facts(state, one), risk_facts(state, Scope.ACCOUNT, one)) for one in names
+        ]
+        limits = [state.ledger.accounts[one].share_limits("A") for one in names]
+        results.append((facts, limits, state.clearing.unsettled))
+    assert results[0] == results[1]
