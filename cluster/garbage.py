@@ -72,9 +72,9 @@ class ConnectionGc:
     """Keeps the collections of a server with many connections short. With 15,000, a full one takes
     most of a second, and a young one 0.2 s, because each ping renews the timers of a connection.
 
-    So whatever survives a frequent collection is frozen. A connection that has ended leaves no cycle
-    (a test checks this), and is freed nevertheless. If other frozen garbage doubles the memory, all
-    objects are scanned."""
+    So whatever survives a frequent collection is frozen. A connection that has ended leaves no
+    cycle (a test checks this), and is freed nevertheless. If other frozen garbage doubles the
+    memory, all objects are scanned."""
 
     def __init__(self, connections: Sized) -> None:
         self._connections = connections

@@ -6,7 +6,7 @@ from collections.abc import Collection
 from typing import Final
 
 UNDONE: Final = {
-    "revocations": "revocations of users, keys, sessions and roles",
+    "revocations": "revocations of users, keys, invitation codes, sessions and roles",
     "kill_switches": "kill switches",
     "statuses": "statuses and halts",
     "lowered_limits": "lowered limits",
