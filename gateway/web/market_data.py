@@ -34,8 +34,8 @@ _TOPICS_PER_REQUEST: Final = 2_000
 _SUBSCRIBE_AGAIN_S: Final = 1.0
 _TICKS_PER_INTERVAL: Final = 4
 """The gateway throttles ticks again for each reader, and the two delays add up. So it asks for a
-fraction of the interval of its fastest reader, or of the default: a reader may come at any time, and
-starts with the state that the gateway has."""
+fraction of the interval of its fastest reader, or of the default: a reader may come at any time,
+and starts with the state that the gateway has."""
 _PING_S: Final = 6.0
 """Longer than the interval of the heartbeats, so only a silent process is pinged."""
 
