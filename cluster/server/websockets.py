@@ -38,6 +38,8 @@ _RETRY_S: Final = 0.1
 _WRITTEN_AHEAD_BYTES: Final = 32 << 10
 _JOINED_MAX: Final = 1_000
 """Messages in one write. These count for no limit."""
+_SILENCE_S: Final = 30.0
+"""Then a peer is pinged, and has half as long to answer."""
 _CLOSE_S: Final = 1.0
 _LINGER_S: Final = 30.0
 """Time in which a closed reader can still receive what was written, and the reason."""
@@ -62,9 +64,16 @@ class Socket(web.WebSocketResponse):
             self._exception = None  # its traceback is a cycle: see ConnectionGc
 
 
-def new_socket() -> web.WebSocketResponse:
-    """A WebSocket that pings its peer every 30 s."""
-    return Socket(compress=False, max_msg_size=REQUEST_BYTES_MAX, heartbeat=30, timeout=_CLOSE_S)
+def new_socket(*, pings: bool = True) -> web.WebSocketResponse:
+    """A WebSocket that pings a silent peer. That takes two timers and a task each time, so an
+    owner of very many reads pings and pongs itself, and calls WebSocketReader.on_silence."""
+    return Socket(
+        compress=False,
+        max_msg_size=REQUEST_BYTES_MAX,
+        autoping=pings,
+        heartbeat=_SILENCE_S if pings else None,
+        timeout=_CLOSE_S,
+    )
 
 
 def _new_frame(message: bytes, opcode: int) -> bytes:
@@ -414,6 +423,14 @@ class WebSocketReader:
         self._retry = loop.call_later(_RETRY_S, self._pacer.add, self)
 
     # --- room, and the end ---
+
+    def on_silence(self, silent_s: float) -> None:
+        """Ping a peer that has sent nothing for long, and drop one that does not answer."""
+        if silent_s > _SILENCE_S and (transport := self._open_transport()) is not None:
+            if silent_s > 1.5 * _SILENCE_S:
+                transport.abort()
+            else:
+                transport.write(_frame(b"", aiohttp.WSMsgType.PING))
 
     @property
     def is_closed(self) -> bool:

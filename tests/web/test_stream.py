@@ -276,3 +276,24 @@ async def test_each_of_many_idle_readers_gets_its_heartbeats(site: Site, monkeyp
             begun_s = loop.time()
             await asyncio.gather(*(next_of(each, "HEARTBEAT") for each in sockets))
             assert 4.8 < loop.time() - begun_s < 5.2
+
+
+async def test_a_silent_reader_is_pinged_and_dropped_unless_it_answers(site: Site) -> None:
+    loop, url, kinds = asyncio.get_running_loop(), site.lab.url("/v1/stream"), aiohttp.WSMsgType
+
+    async def life(answers: bool) -> list[tuple[str, int]]:
+        """The frames other than text in a minute, with their times in steps of 5 s."""
+        seen, begun_s = [], loop.time()
+        async with site.lab.http.ws_connect(url, headers=site.eve.headers, autoping=False) as ws:
+            await ws.ping(b"there?")
+            assert (await ws.receive())[:2] == (kinds.PONG, b"there?")
+            while not ws.closed and loop.time() - begun_s < 59:
+                if (kind := (await ws.receive()).type) != kinds.TEXT:
+                    seen.append((kind.name, 5 * int((loop.time() - begun_s) / 5)))
+                if kind == kinds.PING and answers:
+                    await ws.pong()
+        return seen
+
+    alive, dead = await asyncio.gather(life(answers=True), life(answers=False))
+    assert alive == [("PING", 35)]
+    assert dead == [("PING", 35), ("PING", 40), ("PING", 45), ("CLOSED", 50)]

@@ -9,6 +9,7 @@ from __future__ import annotations
 
 import asyncio
 from collections import OrderedDict, defaultdict
+from contextlib import suppress
 from functools import partial
 from itertools import islice
 from typing import Annotated, Any, Final, Literal
@@ -245,6 +246,8 @@ class _Subscriber(Reader):
         self.held: list[Change] | None = None
         """The changes that arrive during a query of the journal."""
         self.resuming: asyncio.Task[None] | None = None
+        self.silent_beats = 0
+        """Heartbeats since its last message. So a stall of the gateway is no silence."""
 
 
 class Stream:
@@ -297,7 +300,7 @@ class Stream:
         """Serve one reader until it leaves."""
         if self._limit.is_reached(call.identity):
             raise ApiError(Code.TOO_MANY_REQUESTS, self._limit.refusal)
-        socket = new_socket()
+        socket = new_socket(pings=False)
         if not socket.can_prepare(call.request).ok:
             raise ApiError(Code.INVALID_FIELD, "this path is for WebSockets: ws://HOST/v1/stream")
         self._counters.streams += 1
@@ -345,6 +348,8 @@ class Stream:
                 readers.move_to_end(reader)
                 if reader.resuming is None or reader.is_live:
                     reader.put(beat)
+                reader.silent_beats += 1
+                reader.on_silence(reader.silent_beats * HEARTBEAT_S)
 
     # --- requests of readers ---
 
@@ -353,8 +358,13 @@ class Stream:
         async for message in reader.socket:
             if reader.is_closed:
                 return
-            is_text = message.type == aiohttp.WSMsgType.TEXT
-            if not (is_text and await self._orders.take(sender, message.data)):
+            reader.silent_beats, kind = 0, message.type
+            if kind == aiohttp.WSMsgType.PING:
+                with suppress(ConnectionError):  # the next read finds the end
+                    await reader.socket.pong(message.data)
+            elif kind != aiohttp.WSMsgType.PONG and not (
+                kind == aiohttp.WSMsgType.TEXT and await self._orders.take(sender, message.data)
+            ):
                 request = self._request_in(message, reader)
                 record_message(handshake, "" if request is None else request.action)
                 if request is not None:
