@@ -3,9 +3,10 @@
 They use notes at the nodes (cluster/notes.py), so they need no address of each other, and no secret
 reaches the log. The label of a note tells `exchange site promote --planned` what has followed.
 
-Notifications: the active site offers a recent copy, and the waiting site merges it. A site that
-starts to wait offers a final copy until the other one has merged that. The file is merged only
-while the service is stopped, so a final copy that comes late restarts the service.
+Notifications: the active site offers a copy of its recent changes. The waiting site merges it, and
+acknowledges that in its label. A site that starts to wait offers a final copy until the other one
+has merged that. The file is merged only while the service is stopped, so a final copy that comes
+late restarts the service.
 
 Short codes: both sites offer their register all the time, and merge that of the other.
 
@@ -19,6 +20,7 @@ import contextlib
 import logging
 import sqlite3
 from collections.abc import Awaitable, Callable
+from functools import partial
 from typing import Final, NamedTuple
 
 from cluster import system
@@ -54,6 +56,10 @@ _FINAL_S: Final = 4.0
 _FOLLOW_S: Final = 8.0
 _RETRY_S: Final = 60.0
 _NOTHING: Final = pack_note(b"")
+_BEHIND: Final = (
+    "the other site lacks more %s than one copy holds. The rest follows while its post-trade "
+    "process runs, and a disaster would lose it until then"
+)
 
 logger = logging.getLogger(__name__)
 
@@ -64,6 +70,7 @@ class _Label(NamedTuple):
     site_epoch: int
     served: int
     merged: int
+    received: int
     is_final: int
 
 
@@ -85,10 +92,9 @@ class _Notifications:
         self._database = Database(config.data_dir / FILE_NAME)
         self._known: Epochs | None = None
         self._restart_from_s = float("-inf")
-        self._merged_stamp = 0
-        self._rows, self._packed, self._packed_s = b"", _NOTHING, 0.0
-        self._is_final = False
-        """Whether `_packed` was made after the service had stopped."""
+        self._merged_stamp, self._receipt = 0, NEVER
+        self._lines, self._packed, self._packed_s, self._stamp = b"", _NOTHING, 0.0, 0
+        self._is_complete = True
         self.copy_s = 0.0
         """The time that the latest copy has taken."""
 
@@ -97,6 +103,9 @@ class _Notifications:
         epochs = await self._epochs()
         found = await _of_other_site(self._notes, NOTIFICATIONS)
         other = _label_of(found)
+        if other and other.received != self._receipt:
+            await self._database.run(partial(other_site.note_receipt, received=other.received))
+            self._receipt = other.received
         if found and other and found.heading.stamp != self._merged_stamp:
             is_later = (other.served, not other.is_final) > (epochs.served, False)
             is_due = other.is_final and other.served > epochs.merged
@@ -108,12 +117,16 @@ class _Notifications:
                 epochs = await self._merge(found, other, epochs, is_later=is_later)
         if is_serving:
             await self.offer()
-        elif facts.active_site != self._notes.site and facts.site_epoch > epochs.served:
-            if epochs.served <= (other.merged if other else NEVER):
-                self._rows, self._packed, self._is_final = b"", _NOTHING, False
-            elif not self._is_final:
-                self._packed, self._is_final = await self._make_copy(), True
-            self._notes.write(NOTIFICATIONS, _Label(facts.site_epoch, *epochs, 1), self._packed)
+        elif facts.active_site != self._notes.site:
+            # A file from the backup of the active site has not served here.
+            label = _Label(facts.site_epoch, *epochs, 1)
+            if facts.site_epoch <= epochs.served:
+                label = label._replace(served=NEVER, is_final=0)
+            if label.served <= (other.merged if other else NEVER):
+                self._lines, self._packed = b"", _NOTHING
+            else:
+                await self._make_copy()
+            self._notes.write(NOTIFICATIONS, label, self._packed)
         return True
 
     async def is_complete(self, facts: Facts) -> bool:
@@ -126,8 +139,8 @@ class _Notifications:
 
     async def start_serving(self, facts: Facts) -> None:
         # A restored file may know epochs that the restored exchange will use again.
-        merged = min((await self._epochs()).merged, facts.site_epoch - 1)
-        epochs = Epochs(facts.site_epoch, merged)
+        _, merged, received = await self._epochs()
+        epochs = Epochs(facts.site_epoch, min(merged, facts.site_epoch - 1), received)
         await self._database.run(lambda db: other_site.set_epochs(db, epochs), is_durable=True)
         self._known = epochs
 
@@ -138,23 +151,29 @@ class _Notifications:
     async def offer(self) -> None:
         """Offer a recent copy."""
         epochs = await self._epochs()
-        self._packed, self._is_final = await self._make_copy(), False
+        await self._make_copy()
         self._notes.write(NOTIFICATIONS, _Label(epochs.served, *epochs, 0), self._packed)
 
-    async def _make_copy(self) -> bytes:
-        def make() -> bytes:
+    async def _make_copy(self) -> None:
+        def make() -> None:
             with self._database.reading() as db:
-                head, rows = other_site.copy_of(db)
-            if rows == self._rows and system.monotonic() - self._packed_s < _POSITION_S:
-                return self._packed
-            packed = pack_note(head + rows)
-            self._rows, self._packed_s = rows, system.monotonic()
-            return packed
+                changes = other_site.changes_of(db)
+            if changes.lines != self._lines or system.monotonic() - self._packed_s >= _POSITION_S:
+                stamp = max(system.time_ns(), self._stamp + 1, self._receipt + 1)
+                self._packed = pack_note(changes.stamped(stamp))
+                self._lines, self._packed_s, self._stamp = changes.lines, system.monotonic(), stamp
+            if changes.numbers:
+                with self._database.transaction() as db:
+                    other_site.note_offer(db, changes, self._stamp)
+            if self._is_complete and not changes.is_complete:
+                logger.warning(_BEHIND, NOTIFICATIONS)
+            elif changes.is_complete and not self._is_complete:
+                logger.info("the copy for the other site has all %s again", NOTIFICATIONS)
+            self._is_complete = changes.is_complete
 
         begun_s = system.monotonic()
-        packed = await asyncio.to_thread(make)
+        await asyncio.to_thread(make)
         self.copy_s = min(system.monotonic() - begun_s, _SHARE * _POSITION_S)
-        return packed
 
     async def _merge(
         self, found: Found, other: _Label, epochs: Epochs, *, is_later: bool
@@ -162,22 +181,26 @@ class _Notifications:
         if (content := await self._notes.read(found)) is None:
             return epochs
         oldest_event = 0 if is_later else await self._oldest_event()
-        if other.is_final:
-            epochs = epochs._replace(merged=max(epochs.merged, other.served))
 
-        def work(db: sqlite3.Connection) -> None:
-            if content:
-                outbox = Outbox(db, self._config.notifications, now_ms())
-                copy = Copy(content)
-                other_site.merge(db, outbox, copy, is_later=is_later, oldest_event=oldest_event)
-            other_site.set_epochs(db, epochs)
+        def work(db: sqlite3.Connection) -> Epochs:
+            has_all = not content or other_site.merge(
+                *(db, Outbox(db, self._config.notifications, now_ms()), Copy(content)),
+                is_later=is_later,
+                has_ours=other.merged >= epochs.served,
+                oldest_event=oldest_event,
+            )
+            now = other_site.epochs_of(db)
+            if other.is_final and has_all:
+                now = now._replace(merged=max(now.merged, other.served))
+                other_site.set_epochs(db, now)
+            return now
 
-        await self._database.run(work, is_durable=True)
+        now = await self._database.run(work, is_durable=True)
         await asyncio.to_thread(self._database.wipe_log)
-        self._known, self._merged_stamp = epochs, found.heading.stamp
-        if other.is_final:
+        self._known, self._merged_stamp = now, found.heading.stamp
+        if now.merged > epochs.merged:
             logger.info("the %s of site %s have arrived", NOTIFICATIONS, found.heading.site)
-        return epochs
+        return now
 
     async def _oldest_event(self) -> int:
         """Rows that have been away for longer than the nodes keep events must not stop all."""

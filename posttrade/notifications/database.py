@@ -93,6 +93,8 @@ CREATE INDEX recent_requests_by_key ON recent_requests (key, time_ms)
 _SEEN: Final = "CREATE TABLE IF NOT EXISTS seen (id TEXT PRIMARY KEY, event_seq INTEGER NOT NULL)"
 """Destinations and alerts that are ahead of the position (other_site.py). An earlier release
 ignores the table, so it needs no version."""
+ALL_OTHERS: Final = ""
+"""The id in `seen` that stands for all that are not listed."""
 
 _ANNOUNCED: Final = (
     "CREATE TABLE IF NOT EXISTS announced "
@@ -110,6 +112,22 @@ _LETTERS: Final = (
 _PUSH_KEY: Final = "CREATE TABLE IF NOT EXISTS push_key (key TEXT NOT NULL)"
 """The key for new devices (push.py). It needs no version either."""
 
+_ADDRESS_KEYS: Final = (
+    "CREATE TABLE IF NOT EXISTS address_keys (id TEXT PRIMARY KEY, key TEXT NOT NULL)"
+)
+"""The key by which the nodes know the addresses of sign-ups (letters.py). It needs no version."""
+
+_TOTALS: Final = (
+    "CREATE TABLE IF NOT EXISTS totals AS SELECT count(*) AS destinations FROM destinations",
+    *(
+        f"CREATE TRIGGER IF NOT EXISTS count_{change} AFTER {change} ON destinations BEGIN "
+        f"UPDATE totals SET destinations = destinations {step}; END"
+        for change, step in (("insert", "+ 1"), ("delete", "- 1"))
+    ),
+    "CREATE INDEX IF NOT EXISTS destinations_skipped ON destinations (skipped) WHERE skipped > 0",
+)
+"""With these, the metrics read no idle destination. They need no version either."""
+
 _Result = TypeVar("_Result")
 
 
@@ -120,6 +138,24 @@ def now_ms() -> int:
 def position_of(db: sqlite3.Connection) -> Position | None:
     row = db.execute("SELECT shard, epoch, number FROM state").fetchone()
     return None if row[2] is None else Position(*row)
+
+
+def seen_ahead(db: sqlite3.Connection, key: str) -> int:
+    """The last event that a destination or an alert has seen, if that is ahead of the position."""
+    query = "SELECT event_seq FROM seen WHERE id IN (?, ?) ORDER BY id DESC"
+    return next((int(row[0]) for row in db.execute(query, (key, ALL_OTHERS)).fetchall()), 0)
+
+
+def forget_seen(db: sqlite3.Connection, event_seq: int) -> None:
+    """The position has reached this event."""
+    if seen_ahead(db, ALL_OTHERS) <= event_seq:
+        db.execute("DELETE FROM seen WHERE event_seq <= ?", (event_seq,))
+
+
+def address_key(db: sqlite3.Connection, key_id: str) -> bytes:
+    """The key of the addresses of sign-ups that has this id; empty if the file lacks it."""
+    row = db.execute("SELECT key FROM address_keys WHERE id = ?", (key_id,)).fetchone()
+    return bytes.fromhex(row[0] if row else "")
 
 
 def check_notifications(db: sqlite3.Connection) -> int:
@@ -194,10 +230,10 @@ class Database:
         db.row_factory = sqlite3.Row
         db.execute("PRAGMA foreign_keys = ON")
         db.execute("PRAGMA secure_delete = ON")
-        db.execute(_SEEN)
-        db.execute(_ANNOUNCED)
-        db.execute(_LETTERS)
-        db.execute(_PUSH_KEY)
+        with db:
+            db.execute("BEGIN IMMEDIATE")
+            for addition in (_SEEN, _ANNOUNCED, _LETTERS, _PUSH_KEY, _ADDRESS_KEYS, *_TOTALS):
+                db.execute(addition)
         return db
 
     def _disconnect(self) -> None:

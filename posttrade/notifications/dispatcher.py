@@ -158,7 +158,6 @@ def _tidy_up(now: int, db: sqlite3.Connection) -> dict[str, int]:
     db.execute("DELETE FROM notices WHERE has_failed AND due_ms < ?", (now - FAILURES_KEPT_MS,))
     db.execute("DELETE FROM recent_requests WHERE time_ms < ?", (now - HOUR_MS,))
     counted = {
-        "destinations": "destinations",
         "mail_destinations_due": "destinations WHERE due_ms IS NOT NULL AND channel = 'MAIL'",
         "alerts": "alerts WHERE status = 'ACTIVE'",
         "queued": "notices WHERE has_failed = 0",
@@ -166,7 +165,8 @@ def _tidy_up(now: int, db: sqlite3.Connection) -> dict[str, int]:
     }
     query = "SELECT count(*) FROM {}".format
     survey = {name: db.execute(query(rows)).fetchone()[0] for name, rows in counted.items()}
-    (survey["left_out"],) = db.execute(
-        "SELECT coalesce(sum(skipped), 0) FROM destinations"
+    survey["destinations"], survey["left_out"] = db.execute(
+        "SELECT destinations, (SELECT coalesce(sum(skipped), 0) FROM destinations WHERE skipped > "
+        "0) FROM totals"
     ).fetchone()
     return survey

@@ -32,7 +32,13 @@ _INSTRUMENTS_S: Final = 5.0
 _USERS_S: Final = 60.0
 """Rules before version 5 do not report revocations."""
 _USERS_IN_A_TURN = 5_000
-"""While no restore has raised doubts, each check continues with the next so many users."""
+"""Each check continues with the next so many users."""
+_DOUBTED: Final = (
+    "account != '' AND (name != lower(account) OR name IN (SELECT user FROM alerts WHERE status = "
+    "'ACTIVE' UNION ALL SELECT user FROM destinations WHERE due_ms IS NOT NULL))"
+)
+"""The users for whose check all notifications wait after a restore. An idle customer is not among
+them: if the restore has lost one, it has lost the account too, which then has no events."""
 
 
 class Standing:
@@ -117,8 +123,10 @@ class Standing:
     async def check_users(self) -> None:
         """Erase the users that the exchange no longer has."""
         (doubts,) = await self._column("SELECT doubts FROM state")
-        after, most = ("", -1) if doubts else (self._checked_name, _USERS_IN_A_TURN)
-        self._checked_name = await self._erase_gone("active_users", "account != ''", after, most)
+        if doubts:
+            await self._erase_gone("active_users", _DOUBTED)
+        turn = self._checked_name, _USERS_IN_A_TURN
+        self._checked_name = await self._erase_gone("active_users", "account != ''", *turn)
         await self.check_officers()
         if doubts:
             query = "UPDATE state SET doubts = max(0, doubts - ?)"

@@ -5,7 +5,7 @@ from __future__ import annotations
 import sqlite3
 from collections.abc import AsyncGenerator, Callable, Sequence
 from contextlib import aclosing
-from functools import cache
+from functools import cache, partial
 from typing import Any, Final
 
 from cluster.codec import Refusal
@@ -24,7 +24,7 @@ from oms.events.table import FILLS, decode
 from oms.price import HIGHEST_PRICE
 from posttrade.consumer import Consumer, EventSource
 from posttrade.notifications import messages
-from posttrade.notifications.database import Database, now_ms, position_of
+from posttrade.notifications.database import Database, forget_seen, now_ms, position_of, seen_ahead
 from posttrade.notifications.messages import Alert, Message, Topic
 from posttrade.notifications.outbox import Outbox
 from posttrade.notifications.settings import NotificationSettings
@@ -40,6 +40,11 @@ _EXECUTED: Final = int(EventKind.ORDER_EXECUTED)
 _ACCOUNT, _SYMBOL, _PRICE = map(OrderExecuted._fields.index, ("account", "symbol", "last_price"))
 _ACTIVE: Final = "status = 'ACTIVE' AND symbol = ?"
 _CONFIRMED: Final = "status IN ('ACTIVE', 'PAUSED')"
+_IN_USE: Final = (
+    "(channel != 'MAIL' OR sent_ms OR instr(topics, 'FILLS') OR user IN (SELECT user FROM alerts))"
+)
+"""Not the address of a sign-up that has had no notification. There may be a million of those, and
+their mails would delay all others for hours."""
 _SKIP: Final = "To continue with new events only, run `exchange users notifications skip`"
 
 
@@ -57,7 +62,7 @@ class Reactions:
         self._db, self._outbox, self._gaps = db, outbox, gaps
         self._subscribers = cache(self._read_subscribers)
         self._quiet_range = cache(self._read_quiet_range)
-        self._seen: dict[str, int] = dict(map(tuple, db.execute("SELECT id, event_seq FROM seen")))
+        self._seen = cache(partial(seen_ahead, db))
         self.has_erased = False
 
     def take(self, batch: ReadBatch) -> None:
@@ -93,7 +98,7 @@ class Reactions:
 
     def _is_new(self, seq: int, key: str) -> bool:
         """Whether a destination or an alert has not seen this event at either site."""
-        return seq > self._seen.get(key, 0)
+        return seq > self._seen(key)
 
     def _revoke(self, seq: int, user: str) -> None:
         """Rows that have seen the revocation belong to a later user of that name."""
@@ -170,7 +175,8 @@ class Reactions:
         db.execute(f"DELETE {lost}", gap)
         db.execute("UPDATE state SET doubts = doubts + 1")
         message = messages.restored(seq, time_ns, restored, self._gaps)
-        for row in db.execute(f"SELECT id FROM destinations WHERE {_CONFIRMED}").fetchall():
+        query = f"SELECT id FROM destinations WHERE {_CONFIRMED} AND {_IN_USE}"
+        for row in db.execute(query).fetchall():
             if self._is_new(seq, row[0]):
                 self._outbox.add(row[0], message)
         self._quiet_range.cache_clear()
@@ -255,7 +261,7 @@ class Watcher(Consumer):
                 reactions.take(batch)
             outbox.schedule()
             db.execute("UPDATE state SET shard = ?, epoch = ?, number = ?", batches[-1].position)
-            db.execute("DELETE FROM seen WHERE event_seq <= ?", (batches[-1].position.number,))
+            forget_seen(db, batches[-1].position.number)
         if outbox.changed:
             self._on_queued()
         if reactions.has_erased:

@@ -86,7 +86,7 @@ def test_the_other_site_does_not_notify_again(office, tmp_path):
     assert ids(office) == ["layering-7"]
     with office.database.transaction() as db:
         other_site.prepare(db)
-        copy = other_site.Copy(b"".join(other_site.copy_of(db)))
+        copy = other_site.Copy(other_site.changes_of(db).stamped(1))
     with closing((there := Office(tmp_path / "there")).database):
         with there.of() as own:
             other_site.prepare(own.db)

@@ -77,7 +77,7 @@ async def test_a_device_keeps_its_key_at_a_site_that_has_another_one(tmp_path):
         add_device(east, service)
         with east.of() as theirs, west.of() as own:
             other_site.prepare(theirs.db), other_site.prepare(own.db)
-            copy = other_site.Copy(b"".join(other_site.copy_of(theirs.db)))
+            copy = other_site.Copy(other_site.changes_of(theirs.db).stamped(1))
             other_site.merge(own.db, own.outbox, copy, is_later=True)
             own.db.execute("UPDATE state SET doubts = 0")
         west.happen(executed())

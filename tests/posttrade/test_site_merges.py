@@ -1,5 +1,6 @@
 """Two sites merge their notifications and their short codes, through notes at the nodes."""
 
+import itertools
 import json
 import sqlite3
 from contextlib import closing
@@ -12,10 +13,12 @@ from cluster.clients.note_board import PIECE_BYTES, NoteBoard
 from cluster.reader import Position, ReadBatch
 from oms.events import EventKind, ExchangeRestored, UserRevoked
 from posttrade.exports.short_codes import Entry, open_short_codes
-from posttrade.notifications import other_site
+from posttrade.notifications import dispatcher, other_site
 from posttrade.notifications.database import MIGRATIONS
 from posttrade.notifications.other_site import Copy, Epochs
 from posttrade.notifications.watcher import Watcher
+
+STAMPS = itertools.count(1)
 
 
 class Site(Office):
@@ -32,11 +35,40 @@ class Site(Office):
         events = [each for each in log.items() if each[0] > start.number]
         watcher.write([ReadBatch(1, 10**18, events, Position(0, 1, max(log)), 0)])
 
-    def merge(self, other, *, is_later=False, oldest_event=0):
-        with other.database.reading() as db:
-            copy = Copy(b"".join(other_site.copy_of(db)))
+    def offer(self):
+        with self.database.transaction() as db:
+            changes, stamp = other_site.changes_of(db), next(STAMPS)
+            other_site.note_offer(db, changes, stamp)
+        return Copy(changes.stamped(stamp))
+
+    def take(self, copy, **options):
         with self.of() as own:
-            other_site.merge(own.db, own.outbox, copy, is_later=is_later, oldest_event=oldest_event)
+            return other_site.merge(own.db, own.outbox, copy, **options)
+
+    def acknowledge(self, other):
+        with self.database.reading() as ours, other.database.transaction() as theirs:
+            other_site.note_receipt(theirs, other_site.epochs_of(ours).received)
+
+    def merge(self, other, *, is_later=False, **options):
+        """One round. Returns whether this site has all changes of the other."""
+        has_all = self.take(other.offer(), is_later=is_later, **options)
+        self.acknowledge(other)
+        return has_all
+
+    def sign_up(self, numbers):
+        """Add the rows of customers. Their destinations have their names."""
+        with self.database.transaction() as db:
+            for name in (f"c{number}" for number in numbers):
+                db.execute("INSERT INTO users VALUES (?1, upper(?1), 1)", (name,))
+                db.execute(
+                    "INSERT INTO destinations (id, user, channel, address, topics, status, "
+                    "created_ms, key_id) VALUES (?1, ?1, 'MAIL', ?1, '', 'ACTIVE', 1, '')",
+                    (name,),
+                )
+
+    def column(self, query):
+        with self.database.reading() as db:
+            return [row[0] for row in db.execute(query)]
 
     def queue(self, destination):
         query = "SELECT body FROM notices WHERE destination = ? AND NOT has_failed ORDER BY number"
@@ -56,6 +88,11 @@ def sites(tmp_path):
 
 def fills(*numbers):
     return dict.fromkeys(numbers, executed())
+
+
+def restored(last_event_seq):
+    values = {"kind": EventKind.EXCHANGE_RESTORED, "owner": "", "last_event_seq": last_event_seq}
+    return tuple((dict.fromkeys(ExchangeRestored._fields, 0) | values).values())
 
 
 @pytest.mark.parametrize(("oldest_event", "queued"), [(0, [1, 2, 3, 4]), (3, [1, 3, 4])])
@@ -104,10 +141,8 @@ def test_a_revocation_and_a_disaster_that_are_read_again_spare_later_rows(sites)
     of_revoked, of_bob = east.webhook(), east.webhook(user="bob")
     of_account_2 = executed("ACC2")
     east.follow({1: of_account_2, 2: of_account_2})
-    restored = dict.fromkeys(ExchangeRestored._fields, 0)
-    restored |= {"kind": EventKind.EXCHANGE_RESTORED, "owner": "", "last_event_seq": 1}
     revoked = dict.fromkeys(UserRevoked._fields, "") | {"kind": EventKind.USER_REVOKED}
-    log = {1: of_account_2, 100: tuple(restored.values())}
+    log = {1: of_account_2, 100: restored(1)}
     log[101] = tuple((revoked | {"name": "ann"}).values())
     west.follow(log)
     with west.database.transaction() as db:
@@ -122,6 +157,82 @@ def test_a_revocation_and_a_disaster_that_are_read_again_spare_later_rows(sites)
         [102],
     ]
     assert list(west.destinations()) == [of_successor]
+
+
+IDS = "SELECT id FROM destinations ORDER BY id"
+
+
+def test_idle_customers_cost_no_work_and_get_no_mail_about_a_restore(tmp_path):
+    def steps_with(customers):
+        east, west = (Site(tmp_path / f"{name}{customers}", 0) for name in ("east", "west"))
+        with closing(east.database), closing(west.database):
+            east.sign_up(range(customers))
+            east.follow(fills(1))
+            west.merge(east, is_later=True)
+            steps = []
+            for site in (east, west):
+                with site.database.reading() as db:
+                    db.set_progress_handler(lambda: steps.append(1), 100)
+            hook = east.webhook()
+            east.follow(fills(1, 2))
+            assert west.merge(east, is_later=True)
+            with east.database.transaction() as db:
+                survey = dispatcher._tidy_up(east.now, db)
+            assert (survey["destinations"], west.queue(hook)) == (customers + 1, [2])
+            counted = len(steps)
+            west.follow({100: restored(2)})
+            assert west.column("SELECT DISTINCT destination FROM notices") == [hook]
+            return counted
+
+    assert steps_with(1_000) <= steps_with(10) + 2
+
+
+def test_rows_that_exceed_a_copy_follow_in_turns_and_again_to_an_empty_file(
+    sites, tmp_path, monkeypatch
+):
+    monkeypatch.setattr(other_site, "COPY_BYTES", 1_500)
+    east, west = sites
+    hook = east.webhook()
+    east.sign_up(range(20))
+    east.follow(fills(1))
+    rounds = 1
+    while not west.merge(east, is_later=True):
+        rounds += 1
+        east.follow(fills(rounds))
+        east.offer()  # nobody reads this one
+    assert (rounds > 3, west.column(IDS)) == (True, east.column(IDS))
+    east.ask("delete_destination", "c3", user="c3")
+    with closing((empty := Site(tmp_path / "empty", 1)).database):
+        assert not empty.merge(east, is_later=True)
+        while not empty.merge(east, is_later=True):
+            pass
+        assert empty.column(IDS) == east.column(IDS)
+        empty.follow(fills(*range(1, rounds + 2)))
+        assert empty.queue(hook) == list(range(1, rounds + 2))
+
+
+def test_a_site_that_takes_over_between_two_copies_loses_and_repeats_nothing(sites, monkeypatch):
+    east, west = sites
+    stale = east.webhook("https://a.test/stale")
+    east.follow(fills(1))
+    west.merge(east, is_later=True)
+    east.follow(fills(1, 2))
+    new = east.webhook("https://a.test/new")
+    east.ask("change_destination", stale, ["FILLS"])
+    monkeypatch.setattr(other_site, "COPY_BYTES", 1)
+    assert not west.merge(east, is_later=True)
+    west.follow(fills(1, 2, 3))
+    assert (west.queue(stale), west.queue(new)) == ([1, 2, 3], [3])
+
+
+def test_a_change_between_a_copy_and_its_acknowledgement_is_sent(sites):
+    east, west = sites
+    hook = east.webhook()
+    west.take(east.offer(), is_later=True)
+    east.follow(fills(1))
+    west.acknowledge(east)
+    west.merge(east, is_later=True)
+    assert (west.queue(hook), east.offer().tables["destinations"]) == ([1], [])
 
 
 def test_the_release_can_still_open_the_file(sites):
