@@ -20,6 +20,7 @@ from exchange.config.simulated_traders import SESSIONS
 from oms.price import format_exactly, format_price
 from oms.state.protection_rules import InstrumentProtection
 from oms.state.replicated_configuration import ReplicatedConfiguration
+from oms.state.signups import SignupMode, SignupRules
 from oms.state.users import web_session
 
 DIFFERS: Final = f"{FILE_NAME} differs from the configuration in the cluster"
@@ -64,6 +65,7 @@ def differences(config: Config, held: ReplicatedConfiguration) -> list[str]:
     found += _of_fair_access(config, held)
     if has_other_routing(config, held):
         found.append(f"[routing] and [[venues]]: the exchange has other values; {_CHANGE}")
+    found += _of_signup(config, SignupRules(*held.signup))
     return [*found, *_of_protection(config, held), *kyc_differences(config, held)]
 
 
@@ -179,6 +181,18 @@ def _of_fair_access(config: Config, held: ReplicatedConfiguration) -> list[str]:
         if ours.symbol in listed
     ]
     return [f"instruments.delay_ms and batch_ms: {several(differ)}; {_CHANGE}"] if differ else []
+
+
+def _of_signup(config: Config, theirs: SignupRules) -> list[str]:
+    ours = config.signup.rules
+    if ours == theirs or not (config.signup.is_enabled or theirs.mode):
+        return []
+    if theirs == SignupRules():
+        return [f"[signup]: in the file, not on the exchange, so nobody can sign up; {_APPLY}"]
+    if ours.mode != theirs.mode:
+        modes = f"{config.signup.mode} in the file, {SignupMode(theirs.mode).name.lower()}"
+        return [f"signup.mode: {modes} on the exchange; {_CHANGE}"]
+    return [f"[signup]: `exchange users signup show` has another template or limit; {_CHANGE}"]
 
 
 def _of_protection(config: Config, held: ReplicatedConfiguration) -> list[str]:

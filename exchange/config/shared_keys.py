@@ -11,6 +11,7 @@ import hashlib
 from collections.abc import Iterator, Mapping
 from pathlib import Path
 from typing import Any, Final, TypeAlias
+from urllib.parse import urlsplit
 
 from cluster.settings import Address
 from exchange.config.file import CSV_LISTS, LISTS, TABLES, Config, load
@@ -113,6 +114,9 @@ def _values(config: Config) -> Iterator[tuple[str, Any]]:
                 yield key, str(value)
             elif key not in _LOCAL_KEYS:
                 yield key, value
+    for table in ("web", "operations") if config.login.passkeys else ():
+        # A passkey works only at the host for which it was made.
+        yield f"{table}.public_url", urlsplit(getattr(config, table).public_url).hostname
     for name in CSV_LISTS:  # there may be 100,000, and the nodes name each that differs
         yield name, sorted(map(repr, getattr(config, name)))
 

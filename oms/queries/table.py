@@ -62,7 +62,7 @@ from oms.queries.users import (
     shown_sessions,
     users_page,
 )
-from oms.state.replicated_configuration import named_accounts, outline, replicated_configuration
+from oms.state.replicated_configuration import configuration_of_rules_5, named_accounts, outline
 from oms.trading.action_checks import action_effect
 from oms.trading.entry_status import entry_status
 from oms.trading.marks import mark_facts
@@ -93,7 +93,7 @@ QUERIES: Final[dict[str, Callable[..., Any]]] = {
     "restored_s": attrgetter("restores.restored_s"),
     "currency": currency_on,
     instrument_names.QUERY: instrument_names.names_page,
-    "configuration": replicated_configuration,
+    "configuration": configuration_of_rules_5,
     "outline": outline,
     "named_accounts": named_accounts,
     "credentials": credentials_page,

@@ -37,6 +37,8 @@ class ReplicatedConfiguration(NamedTuple):
     """The rows of SetAccessRules of the instruments that have a rule."""
     routing: tuple[Any, ...] = ()
     """The values of SetRouting."""
+    signup: tuple[Any, ...] = ()
+    """The values of SetSignupRules; () from a node of release 21407493."""
 
     @classmethod
     def of_values(cls, values: Any) -> ReplicatedConfiguration:
@@ -92,8 +94,15 @@ def outline(state: ExchangeState) -> Steps[ReplicatedConfiguration | None]:
 
 @Stepwise
 def replicated_configuration(state: ExchangeState) -> Steps[ReplicatedConfiguration | None]:
-    """The whole configuration. Only programs that share a cluster under rules 5 ask for it."""
+    """The whole configuration."""
     return (yield from _with(state, tuple(state.accounts.values()), state.session_list))
+
+
+@Stepwise
+def configuration_of_rules_5(state: ExchangeState) -> Steps[tuple[Any, ...] | None]:
+    """The same for programs of release 21407493, which fail on a field that they do not know."""
+    held = yield from _with(state, tuple(state.accounts.values()), state.session_list)
+    return held and held[: held._fields.index("signup")]
 
 
 def _with(
@@ -109,7 +118,7 @@ def _with(
     present = tuple(filter(None, sessions))
     kyc_rules = state.kyc.is_required, state.kyc.has_provider
     access = tuple(each.rule for each in state.fair_access.instruments.values() if each.wait_ns)
-    later = kyc_rules, access, state.routing.rules()
+    later = kyc_rules, access, state.routing.rules(), tuple(state.signups.rules)
     return ReplicatedConfiguration(
         instruments, accounts, present, state.protection, tuple(protections), *later
     )

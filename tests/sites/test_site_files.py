@@ -28,6 +28,8 @@ POST_TRADE = '[addresses]\nposttrade = "127.0.0.1:8095"\n'
 ARCHIVE = POST_TRADE + "[archive]\nfolder = "
 WITH_WEB = POST_TRADE + 'posttrade_web = "127.0.0.1:8096"\n'
 HOOKS = WITH_WEB + "[notifications]\nwebhook_hosts = "
+PAGE = "[web]\npublic_url = "
+PASSKEYS = "[login]\npasskeys = true\n" + PAGE
 
 
 @pytest.mark.parametrize(
@@ -43,6 +45,9 @@ HOOKS = WITH_WEB + "[notifications]\nwebhook_hosts = "
         (ARCHIVE + '"archive"', ARCHIVE + '"/east/archive"', []),
         (HOOKS + '["a.example"]', WITH_WEB, ["notifications.webhook_hosts"]),
         (HOOKS + '["a.example", "b.example"]', HOOKS + '["b.example", "a.example"]', []),
+        (PAGE + '"https://a.example"', PAGE + '"https://b.example"', []),
+        (PASSKEYS + '"https://a.example"', PASSKEYS + '"https://b.example"', ["web.public_url"]),
+        (PASSKEYS + '"https://a.example"', PASSKEYS + '"https://a.example:8443"', []),
         ('data_dir = "a"\nbase_port = 100', "[cluster]\nheartbeat_ms = 10", []),
     ],
 )

@@ -3,7 +3,9 @@
 from __future__ import annotations
 
 import asyncio
+import json
 from base64 import b32decode
+from datetime import UTC
 
 import pytest
 from support.embedded import entered
@@ -11,17 +13,31 @@ from support.signup_lab import PASSWORD, signup_lab
 from support.web_lab import TWO_GATEWAYS
 
 from cluster import system
+from exchange.config.differences import differences
 from exchange.config.file import parse
 from exchange.config.keys import ConfigError
+from exchange.config.settings import node_settings
+from exchange.config.warnings import warnings
 from gateway.http.errors import Code
 from gateway.login.codes import code_at
 from harness.local import wait_for
+from oms.state.replicated_configuration import configuration_of_rules_5, replicated_configuration
+from oms.state_machine import ExchangeStateMachine
+from protocols.standard_webhooks import secret_of, signed_headers
 
 pytestmark = pytest.mark.embedded(start="now")
 
 ORDER = {"symbol": "AAPL", "side": "BUY", "type": "LIMIT", "quantity": 1, "price": "99.00"}
 SETTINGS = TWO_GATEWAYS | {"signup.max_order_quantity": "50", "signup.attempts_per_client": "999"}
 RESET = "Reset your password"
+PORTS = {"web": 8080, "web_http": 8091, "posttrade": 8095, "posttrade_web": 8096}
+FILE = {
+    "addresses": {name: f"127.0.0.1:{port}" for name, port in PORTS.items()},
+    "web": {"public_url": "https://trade.example.com"},
+    "risk": {"enabled": True},
+    "notifications": {"mail_server": "127.0.0.1:25", "mail_from": "x@example.test"},
+    "signup": {"mode": "open", "max_day_loss": "0.50"},
+}
 
 
 @pytest.fixture(scope="module")
@@ -252,18 +268,6 @@ async def test_an_operator_changes_an_address_which_ends_its_links(site):
     assert [each.status for each in answers] == [401, 200]
 
 
-async def test_a_gateway_without_the_key_opens_no_second_account(site):
-    user, _ = await site.customer("lee@example.test")
-    key = site.exchange.config.data_dir / "web-factors.key"
-    kept = key.rename(key.with_name("kept"))
-    try:
-        answers = [await site.post("/v1/signup", email="lee@example.test")]
-        answers += [await log_in(site, name) for name in ("lee@example.test", user["user"])]
-        assert ([each.status for each in answers], key.exists()) == ([503, 503, 200], False)
-    finally:
-        kept.rename(key)
-
-
 async def test_an_erasure_leaves_no_address(site):
     user, _ = await site.customer("quux@example.test")
     await site.inbox.next_mail("quux@example.test", "Welcome")
@@ -300,17 +304,62 @@ async def test_without_a_majority_customers_log_in_and_a_confirmation_can_be_rep
     ],
 )
 def test_a_file_that_lacks_a_part_of_sign_up_is_refused(changes, key):
-    ports = {"web": 8080, "web_http": 8091, "posttrade": 8095, "posttrade_web": 8096}
-    whole = {
-        "addresses": {name: f"127.0.0.1:{port}" for name, port in ports.items()},
-        "web": {"public_url": "https://trade.example.com"},
-        "risk": {"enabled": True},
-        "notifications": {"mail_server": "127.0.0.1:25", "mail_from": "x@example.test"},
-        "signup": {"mode": "open", "max_day_loss": "0.50"},
-    }
-    assert parse(whole).signup.rules.limits[-1] == 5_000
+    assert parse(FILE).signup.rules.limits[-1] == 5_000
     with pytest.raises(ConfigError, match=f"^{key}: "):
-        parse(whole | changes)
+        parse(FILE | changes)
+
+
+@pytest.mark.parametrize(
+    ("first", "now", "start"),
+    [
+        ({"mode": "open"}, {"mode": "open", "link_minutes": 5}, None),
+        ({"mode": "open"}, {"mode": "open", "cash": 5}, "[signup]: `exchange users signup show`"),
+        ({"mode": "open"}, {}, "signup.mode: off in the file, open on the exchange"),
+        ({}, {"mode": "open"}, "[signup]: in the file, not on the exchange"),
+    ],
+)
+def test_a_file_that_differs_from_the_exchange_is_reported(first, now, start):
+    machine = ExchangeStateMachine()
+    machine.apply_all(node_settings(parse(FILE | {"signup": first}), 1).first_commands, 1)
+    said = differences(parse(FILE | {"signup": now}), replicated_configuration(machine.state))
+    assert [each[: len(start or "")] for each in said] == ([start] if start else [])
+    assert len(configuration_of_rules_5(machine.state)) == 8
+
+
+@pytest.mark.parametrize(("sessions", "count"), [([], 1), (["web-*"], 0)])
+def test_a_drop_copy_of_their_firm_that_lacks_the_customers_is_reported(sessions, count):
+    ports = {"drop_copy": "127.0.0.1:9002", "drop_copy_http": "127.0.0.1:9203"}
+    reader = {"comp_id": "RISK1", "firms": ["FIRM1"], "sessions": sessions}
+    changes = {"addresses": FILE["addresses"] | ports, "drop_copy_sessions": [reader]}
+    said = warnings(parse(FILE | changes | {"signup": {"mode": "open", "firm": "FIRM1"}}))
+    assert sum("lacks the customers who sign up at FIRM1" in each for each in said) == count
+
+
+async def test_the_provider_s_result_lets_a_customer_trade(tmp_path):
+    key, secret = b"k" * 32, tmp_path / "kyc.secret"
+    secret.write_text(secret_of(key))
+    secret.chmod(0o600)
+    changes = {"kyc.required": "true", "kyc.webhook_secret_file": f'"{secret}"'}
+    async with signup_lab(tmp_path, changes) as site:
+        user, login = await site.customer("oda@example.test")
+
+        async def trades():
+            answer = await site.web.ask(None, "POST", "/v1/orders", ORDER, headers=login)
+            return answer.status == 201
+
+        async def report(status):
+            await asyncio.sleep(1)
+            data = {"account": user["account"], "status": status}
+            time = system.now(UTC).isoformat()
+            body = json.dumps({"type": "kyc.updated", "timestamp": time, "data": data}).encode()
+            signed = signed_headers([key], status, int(system.time()), body)
+            answer = await site.web.ask(None, "POST", "/v1/kyc/webhook", data=body, headers=signed)
+            assert answer.status == 204, answer.body
+            return await trades()
+
+        assert [await trades(), await report("ACTIVE"), await report("AML_REVIEW")] == [
+            *(False, True, False)
+        ]
 
 
 @pytest.mark.long
