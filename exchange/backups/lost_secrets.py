@@ -6,10 +6,13 @@ The state keeps their stand-ins, which match no password, key or code.
 from __future__ import annotations
 
 import shlex
+from collections import Counter
 from typing import NamedTuple
 
+from exchange.config.settings import OPERATIONS_FACTORS_KEY, WEB_FACTORS_KEY
 from oms.commands import Command
 from oms.credentials import command_without_secrets, is_stand_in
+from oms.events.users import TO_WEB_GATEWAYS
 from oms.state.exchange_state import ExchangeState
 
 
@@ -45,6 +48,15 @@ def lost_secrets(state: ExchangeState, time_ns: int) -> list[LostSecret]:
             what = f"credentials in command {number}, which waits for its turn"
             lost.append(LostSecret("", what, ("exchange users list",)))
     return lost
+
+
+def users_by_key(state: ExchangeState) -> Counter[str]:
+    """The number of users whose authenticator app needs each key file, which no backup has."""
+    return Counter(
+        WEB_FACTORS_KEY if user.owner == TO_WEB_GATEWAYS else OPERATIONS_FACTORS_KEY
+        for user in state.users
+        if user.secret
+    )
 
 
 def _has_stand_in(command: Command) -> bool:

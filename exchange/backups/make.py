@@ -39,6 +39,7 @@ from exchange.backups import post_trade
 from exchange.backups.containers import Container, as_folder, new_archive, new_folder
 from exchange.backups.contents import UNKNOWN, Unusable, check_not_ahead, open_file
 from exchange.backups.encryption import Keys
+from exchange.backups.lost_secrets import users_by_key
 from exchange.backups.manifest import (
     FILE_NAME,
     NODE,
@@ -64,6 +65,7 @@ from exchange.data_files import (
 )
 from exchange.exchange_ids import FILE_NAME as ID_NAME
 from exchange.exchange_ids import configured_exchange, noted_exchange
+from exchange.output import counted
 from exchange.service.replicated import ExchangeService
 from marketdata.candle_store import file_name, last_message
 from marketdata.message_store import MESSAGE_FILES
@@ -496,7 +498,13 @@ class _Copier:
         copy_file(_DISK, original, copies.path(index))
         # The node may run an earlier release, which does not load its snapshots.
         snapshot = copies.load(index)._replace(path=original)
-        header, identity = snapshot.header, restore_exactly(ExchangeService, snapshot).identity
+        header, replica = snapshot.header, restore_exactly(ExchangeService, snapshot)
+        identity = replica.identity
+        self.notes += [
+            f"NOT in the backup: {key}, which the authenticator apps of {counted(count, 'user')} "
+            "need. Keep a copy of it elsewhere"
+            for key, count in users_by_key(replica.service.state).items()
+        ]
         name = f"{NODE}/snapshots/{snapshot_name(index)}"
         self._files[name] = self._container.move(copies.path(index), name)
         next_message = int(header.derived[SINK_NAME]["next_sequence_number"])

@@ -28,12 +28,14 @@ from cluster.identity import Identity
 from cluster.member_view import configured_membership
 from cluster.new_history import term_after_restore, term_of_restored_entry
 from cluster.rescue import become_voter
+from cluster.server.small_files import is_missing_or_empty
 from cluster.snapshots.node_storage import EVENTS
 from cluster.snapshots.store import SnapshotStore
 from cluster.storage.copying import copy_file
 from cluster.storage.day_files import HEADER_BYTES, with_label
 from cluster.storage.disk import RealDisk
 from cluster.storage.segment import JournalError
+from exchange.backups.lost_secrets import users_by_key
 from exchange.backups.manifest import (
     GATEWAYS,
     NODE,
@@ -45,6 +47,7 @@ from exchange.backups.manifest import (
 from exchange.backups.process_folders import clear_the_way, not_created, stage, stage_local_candles
 from exchange.config.file import Config
 from exchange.config.settings import any_client_tls, node_addresses, node_settings
+from exchange.output import counted, warn
 from exchange.processes import running_pid, unfinished_restore
 from exchange.service.replicated import ExchangeService
 from marketdata.publisher import SINK_NAME
@@ -167,6 +170,13 @@ def restore(
         each_node = manifest.size_of([NODE]) + config.cluster.segment_bytes
         needed = len(node_ids) * each_node + manifest.size_of(gateways)
         raise not_created(config, made, error, needed) from error
+    for key, count in users_by_key(replica.service.state).items():
+        if is_missing_or_empty(config.data_dir / key):
+            warn(
+                f"{counted(count, 'user')} cannot log in with an authenticator app until you copy "
+                f"{key} to the machine of their page. It is in no backup, and not in "
+                f"{config.data_dir}"
+            )
     return term
 
 

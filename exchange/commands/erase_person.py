@@ -275,7 +275,8 @@ def _remains(config: Config, search: Search) -> Iterator[tuple[str, str, str, st
         yield (
             "the digest of the mail address of a sign-up",
             in_log,
-            "the log never changes. Without web-factors.key, no address can be tested against it",
+            "the log never changes. Testing an address against it needs a key from web-factors.key "
+            "or notifications.db",
             of_law,
         )
     if search.accounts and config.has_surveillance:

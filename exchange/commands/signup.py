@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from contextlib import suppress
+from contextlib import closing, suppress
 from datetime import UTC
 from typing import Any, Final
 
@@ -23,7 +23,7 @@ from exchange.config.file import Config
 from exchange.config.settings import WEB_FACTORS_KEY
 from exchange.output import Table, counted, report, shown_zone, time_text, wants_json, warn
 from exchange.teams import team_key
-from gateway.web.signup.digests import AddressDigests, code_digest, digests_of, new_code
+from gateway.web.signup.digests import AddressDigests, code_digest, digests_of, key_in, new_code
 from oms.accounts.limits import AccountType, Limits, limit_text
 from oms.commands import (
     AddInvitations,
@@ -36,6 +36,7 @@ from oms.commands import (
 from oms.operators.signup import INVITATIONS_TOGETHER
 from oms.price import format_exactly
 from oms.state.signups import INVITATIONS_MAX, SignupMode, SignupRules, invitation_id
+from posttrade.notifications.settings import FILE_NAME
 from protocols.mail_addresses import ONE_ADDRESS, bare_address
 
 _DAY_S: Final = 86_400
@@ -235,14 +236,28 @@ def _digests(config: Config, text: str, *, takes_any_key: bool = False) -> Addre
         raise click.UsageError(ONE_ADDRESS)
     path, wanted = config.data_dir / WEB_FACTORS_KEY, ask(config, "signups")["key_id"]
     with reraised(OSError, Failed):
-        makes_key = config.data_dir.is_dir() and takes_any_key
-        digests = digests_of(address, path, makes_key=makes_key)
+        digests = digests_of(address, key_in(path))
+        if not wanted or digests.key_id != wanted:
+            makes_key = config.data_dir.is_dir() and takes_any_key
+            key = _kept_key(config, wanted) or key_in(path, makes_key=makes_key)
+            digests = digests_of(address, key)
     if not takes_any_key and wanted not in ("", digests.key_id):
         raise Failed(
-            f"{path} is missing, or is not the key of the stored addresses: run this command on "
-            "the machine of a web gateway"
+            f"neither {path} nor notifications.db has the key of the stored addresses: run this "
+            "command on the machine of the post-trade process or of a web gateway"
         )
     return digests
+
+
+def _kept_key(config: Config, key_id: str) -> bytes:
+    """That of the post-trade process, if its file is on this machine."""
+    from posttrade.consumer import Unavailable
+    from posttrade.notifications.database import Database, address_key
+
+    if not (key_id and (path := config.data_dir / FILE_NAME).exists()):
+        return b""
+    with reraised(Unavailable, Failed), closing(Database(path)) as file, file.reading() as db:
+        return address_key(db, key_id)
 
 
 @config_verb(signup, "find", "exchange users signup find ann@example.com")
@@ -250,7 +265,7 @@ def _digests(config: Config, text: str, *, takes_any_key: bool = False) -> Addre
 def find(config: Config, address: str) -> None:
     """Show the user and the account of a mail ADDRESS.
 
-    Run it on the machine of a web gateway.
+    Run it on the machine of the post-trade process or of a web gateway.
     """
     found = ask(config, "user_at_address", _digests(config, address).address.hex())
     if found is None:
@@ -265,13 +280,13 @@ def find(config: Config, address: str) -> None:
 @click.option(
     "--new-key",
     is_flag=True,
-    help="The old web-factors.key is lost. All other users lose their address.",
+    help="web-factors.key and notifications.db are lost. All other users lose their address.",
 )
 def set_address(config: Config, name: str, address: str, new_key: bool) -> None:
     """Let the user NAME log in and reset the password with a mail ADDRESS.
 
-    It replaces the user's address, and is not confirmed by mail. Run it on the machine of a web
-    gateway.
+    It replaces the user's address, and is not confirmed by mail. Run it on the machine of the
+    post-trade process or of a web gateway.
     """
     is_first = not ask(config, "signups")["key_id"]
     key_id, *digests = _digests(config, address, takes_any_key=new_key or is_first)

@@ -65,6 +65,7 @@ AUTHORITY: Final = "ca.pem"
 """File name of the development authority's certificate."""
 WEB_LOGINS_KEY: Final = "web-logins.key"
 WEB_FACTORS_KEY: Final = "web-factors.key"
+OPERATIONS_FACTORS_KEY: Final = "operations-factors.key"
 MEMBERS: Final = "members"
 """Base name of the certificate and key that are presented to members."""
 
@@ -397,7 +398,7 @@ def operations_settings(config: Config, number: int) -> OperationsSettings:
         marketdata=config.addresses.marketdata_http,
         company_names=names_in(config),
         token_key=config.data_dir / "operations-logins.key",
-        factor_key=config.data_dir / "operations-factors.key",
+        factor_key=config.data_dir / OPERATIONS_FACTORS_KEY,
         login=config.login,
         access_log=config.access_log,
         access_folder=config.data_dir / access_files.FOLDER / process.name,

@@ -9,8 +9,7 @@ from cluster.access import OPERATOR
 from exchange.certificates import Found, certificates_of
 from exchange.config.exposure import findings
 from exchange.config.keys import ConfigError
-from exchange.config.process_table import WEB
-from exchange.config.settings import WEB_FACTORS_KEY, tls_settings
+from exchange.config.settings import tls_settings
 from exchange.doctor.check import Check, Fault, of_faults, skipped
 from exchange.doctor.machine import Machine
 from exchange.processes import check_no_unfinished_restore
@@ -28,12 +27,6 @@ def checks(machine: Machine) -> Iterator[Check]:
 
 
 def _data(machine: Machine) -> Iterator[Fault]:
-    config = machine.config
-    key, hosts = config.data_dir / WEB_FACTORS_KEY, {each.host for each in config.addresses.web}
-    serves_signup = config.signup.is_enabled and any(one.kind is WEB for one in machine.processes)
-    if serves_signup and len(hosts) > 1 and not key.exists():
-        remedy = "Give all web gateways the same file (docs/reference/signup.md#the-key)."
-        yield Fault(f"{key} is missing, so this gateway may not find the mail addresses", remedy)
     try:
         check_no_unfinished_restore(machine.config)
         for node in machine.nodes:

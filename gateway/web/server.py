@@ -287,8 +287,9 @@ class WebSite:
         instruments = self.instruments
         facts, dates = Facts(self._ask_node, instruments), self.dates
         currency = Currency(self._ask_node, dates, UTC)
-        registry, signup = Registry(self._ask_node, self.settings.factor_key), self.settings.signup
-        links = Links(signup, self._authentication, self._post_trade, self.entry.counters)
+        signup, post_trade = self.settings.signup, self._post_trade
+        registry = Registry(self._ask_node, self.settings.factor_key, post_trade)
+        links = Links(signup, self._authentication, post_trade, self.entry.counters, registry)
         logins = Logins(
             *(self._authentication, self.settings.login, Codes(self.settings.factor_key), user_of),
             has_tls=self.settings.tls is not None,

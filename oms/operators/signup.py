@@ -174,7 +174,7 @@ def _check_address(state: ExchangeState, command: Command) -> None:
     if not (is_new_key or signups.takes_key(key_id)):
         raise RefusedError(
             "the stored addresses have another web-factors.key: use the file of the web gateways. "
-            "If that is lost, --new-key ends the addresses of all other users"
+            "If that and notifications.db are lost, --new-key ends the addresses of all other users"
         )
     if signups.takes_key(key_id) and signups.is_taken(digests[0], digests[1], name):
         raise RefusedError("another user has this address, or another one of its mailbox")

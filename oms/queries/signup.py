@@ -38,6 +38,7 @@ def signup_facts(
         "of_entry": str(refusal_of_entry(state, code) or ""),
         "of_person": str(of_person or ""),
         "user": signups.user_at(exact),
+        "key_id": signups.key_id,
     }
 
 

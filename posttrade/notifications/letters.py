@@ -4,6 +4,9 @@ for their confirmation. See docs/reference/signup.md.
 A letter goes to an address that belongs to no destination, so it has a queue of its own. A flood of
 sign-ups therefore delays no margin call. The row of a sign-up stays until its link expires. If its
 user exists by then, the address becomes a destination, however long this process was down.
+
+The nodes know an address only by a keyed digest. Its key is kept here too, beside the addresses
+themselves, so a backup and the second site have all that a login by address needs.
 """
 
 from __future__ import annotations
@@ -21,7 +24,7 @@ from cluster.errors import ClientRefused
 from cluster.server.http_library import web
 from posttrade.consumer import Unavailable
 from posttrade.gateway_port import Caller, PortRoute, Refusal
-from posttrade.notifications.database import Database, now_ms
+from posttrade.notifications.database import Database, address_key, now_ms
 from posttrade.notifications.letter_texts import Letter, LetterKind, compose_letter
 from posttrade.notifications.mail import Mailer
 from posttrade.notifications.messages import Topic, Type
@@ -40,6 +43,7 @@ _GRACE_MS: Final = 60_000
 """A confirmation in the last second of its link may reach the log later."""
 _TOPICS: Final = f"{Topic.MARGIN_CALLS} {Topic.PRICE_ALERTS}"
 _PLAIN: Final = re.compile(r"[\w.-]{0,1024}", re.ASCII)
+_KEY: Final = re.compile("[0-9a-f]{8} [0-9a-f]{64}")
 _COUNTED: Final = {
     LetterKind.CONFIRM: "sign-ups",
     LetterKind.REGISTERED: "sign-ups",
@@ -88,7 +92,8 @@ class Letters:
         return dict(self._counts)
 
     def routes(self) -> list[PortRoute]:
-        return [PortRoute(Caller.WEB_GATEWAY, web.post("/letters", self._serve))]
+        routes = web.post("/letters", self._serve), web.get("/keys/{id}", self._serve_key)
+        return [PortRoute(Caller.WEB_GATEWAY, route) for route in routes]
 
     async def close(self) -> None:
         """Standing closes the database."""
@@ -104,7 +109,10 @@ class Letters:
         letter = Letter(
             system.token_hex(8), LetterKind(asked["kind"]), asked["user"], address, token
         )
-        take = partial(self._take, letter, asked.get("counted_as", letter.user))
+        key = asked["key_id"], asked["key"]
+        if not _KEY.fullmatch(" ".join(key)):
+            raise Refusal(400, "the key of the addresses is invalid")
+        take = partial(self._take, letter, asked.get("counted_as", letter.user), key)
         try:
             await self._database.run(take, is_durable=True)
         except Unavailable as error:
@@ -114,7 +122,17 @@ class Letters:
         self._has_news.set()
         return web.json_response({})
 
-    def _take(self, letter: Letter, counted_as: str, db: sqlite3.Connection) -> None:
+    async def _serve_key(self, request: web.Request) -> web.Response:
+        try:
+            key = await self._database.run(partial(address_key, key_id=request.match_info["id"]))
+        except Unavailable as error:
+            raise Refusal(503, "no mail address can be looked up now: try again") from error
+        return web.json_response(key.hex())
+
+    def _take(
+        self, letter: Letter, counted_as: str, key: tuple[str, str], db: sqlite3.Connection
+    ) -> None:
+        db.execute("INSERT OR IGNORE INTO address_keys VALUES (?, ?)", key)
         if what := _COUNTED.get(letter.kind):
             rules = self._rules
             self._count(

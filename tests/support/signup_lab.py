@@ -46,6 +46,18 @@ class Inbox:
         loop = asyncio.get_running_loop()
         self._server = await loop.create_server(connection, "127.0.0.1", self.port)
 
+    @property
+    def settings(self) -> dict[str, str]:
+        """Open sign-up with this server, and 10,000.00 for each account."""
+        return {
+            "risk.enabled": "true",
+            "notifications.mail_server": f'"127.0.0.1:{self.port}"',
+            "notifications.mail_security": '"none"',
+            "notifications.mail_from": '"exchange@example.test"',
+            "signup.mode": '"open"',
+            "signup.cash": "10_000",
+        }
+
     def stop(self) -> None:
         if self._server is not None:
             self._server.close()
@@ -111,13 +123,8 @@ async def signup_lab(
     settings = {
         **WITH_WEB,
         **WITH_POST_TRADE,
-        "risk.enabled": "true",
+        **inbox.settings,
         "web.public_url": f'"http://{host}:{WEB_PORT}"',
-        "notifications.mail_server": f'"127.0.0.1:{inbox.port}"',
-        "notifications.mail_security": '"none"',
-        "notifications.mail_from": '"exchange@example.test"',
-        "signup.mode": '"open"',
-        "signup.cash": "10_000",
     }
     await inbox.start()
     try:

@@ -27,12 +27,18 @@ class AddressDigests(NamedTuple):
     mailbox: bytes = b""
 
 
-def digests_of(address: str, key_file: Path, *, makes_key: bool = False) -> AddressDigests:
-    """Without the key, which no backup has, a digest cannot be tested against a guessed address.
-    The file is read at each use, so a copy from another machine counts at once. Raises OSError."""
+def key_in(key_file: Path, *, makes_key: bool = False) -> bytes:
+    """The key of the addresses; empty without the file. It does not lead back to the file's key,
+    which encrypts second factors. Raises OSError."""
     if not makes_key and is_missing_or_empty(key_file):
+        return b""
+    return hmac.digest(read_or_make_key(key_file), b"mail addresses", "sha256")
+
+
+def digests_of(address: str, key: bytes) -> AddressDigests:
+    """Without the key, a digest cannot be tested against a guessed address."""
+    if not key:
         return AddressDigests()
-    key = hmac.digest(read_or_make_key(key_file), b"mail addresses", "sha256")
     key_id, exact, mailbox = (
         hmac.digest(key, text.encode(), "sha256")[:DIGEST_BYTES]
         for text in ("", address.lower(), mailbox_of(address))

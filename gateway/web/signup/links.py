@@ -25,6 +25,8 @@ from gateway.http.errors import ApiError, Code
 from gateway.http.rate_limit import RateLimit
 from gateway.login.sealing import Tickets
 from gateway.web.post_trade import NotServed, PostTrade
+from gateway.web.signup.digests import digests_of
+from gateway.web.signup.registry import Registry
 from gateway.web.signup_settings import SignupSettings
 from protocols.mail_addresses import ONE_ADDRESS, bare_address
 
@@ -60,8 +62,9 @@ class Links:
         authentication: Authentication,
         post_trade: PostTrade,
         counters: Counters,
+        registry: Registry,
     ) -> None:
-        self.settings = settings
+        self.settings, self._registry = settings, registry
         self._proxy, self._post_trade, self._counters = authentication.proxy, post_trade, counters
         self._tickets = Tickets(authentication.tokens.ticket_key, 60 * settings.link_minutes)
         self._of_clients = RateLimit(
@@ -101,7 +104,10 @@ class Links:
         return list(json.loads(text))
 
     async def mail(self, kind: str, address: str, **more: str) -> None:
-        """Return when the post-trade process has counted the request, and has stored the mail."""
+        """Return when the post-trade process has counted the request, and has stored the mail. It
+        also stores the key of the addresses, so it has that before a link can be used."""
+        key = self._registry.key
+        more |= {"key_id": digests_of("", key).key_id, "key": key.hex()}
         await self._post_trade.call(
             "POST", "/letters", body={"kind": kind, "address": address} | more
         )

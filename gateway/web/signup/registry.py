@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import asyncio
+import json
 import logging
 from collections.abc import Awaitable, Callable
 from contextlib import suppress
@@ -15,7 +16,8 @@ from cluster.server.limited_log import LimitedLog
 from gateway.http.errors import ApiError, Code
 from gateway.http.rate_limit import RateLimit
 from gateway.http.user_directory import CONFIRMATION_S
-from gateway.web.signup.digests import AddressDigests, digests_of
+from gateway.web.post_trade import PostTrade
+from gateway.web.signup.digests import AddressDigests, digests_of, key_in
 from oms.events.users import TO_WEB_GATEWAYS
 from oms.state.signups import SignupRefusal
 from protocols.mail_addresses import bare_address
@@ -41,14 +43,22 @@ class Facts(NamedTuple):
     of_entry: str
     of_person: str
     user: str
+    key_id: str
 
 
 class Registry:
-    """Any node answers, so a login by address needs neither a majority nor the post-trade process.
-    All methods raise ApiError."""
+    """Any node answers, so a login by address needs no majority. It needs the post-trade process
+    only once, and only if this machine lacks the key. All methods raise ApiError."""
 
-    def __init__(self, ask_node: Callable[[tuple[Any, ...]], Awaitable[Any]], key_file: Path):
-        self._ask_node, self._key_file = ask_node, key_file
+    def __init__(
+        self,
+        ask_node: Callable[[tuple[Any, ...]], Awaitable[Any]],
+        key_file: Path,
+        post_trade: PostTrade,
+    ) -> None:
+        self._ask_node, self._key_file, self._post_trade = ask_node, key_file, post_trade
+        self.key = b""
+        """The key of the latest digests."""
         self._logins = RateLimit(_LOGINS_PER_MINUTE, _LOGINS_PER_MINUTE)
 
     async def rules(self) -> Facts:
@@ -60,12 +70,13 @@ class Registry:
     ) -> tuple[AddressDigests, Facts]:
         """`makes_key`: the first sign-up makes the key, if no second factor has made it."""
         try:
-            digests = digests_of(address, self._key_file)
-            facts = await self._ask(digests, invitation, name)
+            key = self.key or key_in(self._key_file)
+            facts = await self._ask(digests_of(address, key), invitation, name)
             if facts.of_person == SignupRefusal.OTHER_KEY:
-                raise OSError("it is missing, or is not the key of the stored addresses")
-            if makes_key and not digests.key_id:
-                digests = digests_of(address, self._key_file, makes_key=True)
+                key = await self._key_named(facts.key_id)
+                facts = await self._ask(digests_of(address, key), invitation, name)
+            if makes_key and not key:
+                key = key_in(self._key_file, makes_key=True)
         except OSError as error:
             _of_keys.warning(
                 "no mail address can be looked up with %s (%s): copy the file from another web "
@@ -73,7 +84,17 @@ class Registry:
                 *(self._key_file, error),
             )
             raise ApiError(Code.FAILED, _WITHOUT_KEY) from error
-        return digests, facts
+        self.key = key or self.key
+        return digests_of(address, key), facts
+
+    async def _key_named(self, key_id: str) -> bytes:
+        """The file may have changed. Otherwise the key comes from the post-trade process, whose
+        data is in backups and at the second site. Raises OSError."""
+        if digests_of("", key := key_in(self._key_file)).key_id != key_id:
+            key = bytes.fromhex(json.loads(await self._post_trade.call("GET", f"/keys/{key_id}")))
+        if digests_of("", key).key_id != key_id:
+            raise OSError("neither it nor notifications.db has the key of the stored addresses")
+        return key
 
     async def user_name(self, typed: str, peer: str) -> str:
         """The name under which a login is checked. An unknown address gets one that no user has,
