@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from contextlib import closing, suppress
+from contextlib import closing
 from datetime import UTC
 from typing import Any, Final
 
@@ -62,9 +62,11 @@ def _rules_of(facts: dict[str, Any]) -> SignupRules:
 def apply_signup(config: Config, *, is_trusted: bool) -> tuple[list[str], list[int]]:
     """For `config apply`: give the exchange the rules of [signup]. Return sentences, and the
     numbers of the changes that wait."""
-    ours, theirs = config.signup.rules, SignupRules()
-    with suppress(admin.Unreachable):  # nodes of an earlier release do not know the query
-        theirs = _rules_of(ask(config, "signups"))
+    try:
+        ours, theirs = config.signup.rules, _rules_of(ask(config, "signups"))
+    except admin.Unreachable:  # nodes of an earlier release know neither the query nor the command
+        later = "[signup] is not applied: repeat this after `exchange cluster upgrade --finish`"
+        return [later] * config.signup.is_enabled, []
     if ours == theirs or not (config.signup.is_enabled or theirs.mode):
         return [], []
     if not (is_trusted or theirs == SignupRules()):

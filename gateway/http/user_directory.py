@@ -134,6 +134,14 @@ class UserDirectory:
         head = self.head(CommandKind.SET_FACTOR, user)
         return await self.request(SetFactor(*head, step, secret, digests))
 
+    async def active_rules(self) -> int:
+        """The rules version under which the exchange runs; 0 if the leader's release does not
+        report it. Raises ApiError."""
+        try:
+            return int((await self._cluster.query("node", ("status",))).get("active_rules", 0))
+        except (TimeoutError, ValueError) as error:
+            raise ApiError(Code.EXCHANGE_AWAY, headers={"Retry-After": "1"}) from error
+
     def head(self, kind: CommandKind, user: User) -> tuple[int, str, str, int, str]:
         """The first fields of a command about a user's second factors."""
         return int(kind), self.owner, user.name, user.generation, system.token_hex(8)

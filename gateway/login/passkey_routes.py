@@ -24,6 +24,7 @@ from oms.state.users import PASSKEYS_PER_USER_MAX, Passkey, User
 if TYPE_CHECKING:
     from gateway.login.passkeys import Passkeys
 
+_SINCE_RULES: Final = 6
 _PATH: Final = "/v1/passkeys"
 _ONE: Final = _PATH + "/{passkeyId}"
 _Label = Annotated[str, Meta(max_length=60, description="Printable characters.")]
@@ -159,6 +160,10 @@ class PasskeyHandlers:
         if len(user.passkeys) >= PASSKEYS_PER_USER_MAX:
             detail = f"you have {PASSKEYS_PER_USER_MAX} passkeys, the most that are allowed"
             raise ApiError(Code.NOT_ALLOWED, f"{detail}: remove one first")
+        # A leader of rules 5 disconnects a gateway for each attempt to submit AddPasskey.
+        if await self._directory.active_rules() < _SINCE_RULES:
+            detail = "passkeys can be added once the operator has finished the exchange's upgrade"
+            raise ApiError(Code.NOT_ALLOWED, detail)
         return self._passkeys.creation_options(origin, await confirmed(self._logins, call))
 
     async def add(self, call: Call) -> web.Response:

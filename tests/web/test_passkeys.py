@@ -13,6 +13,7 @@ from support.operations_lab import ADDRESS, OperationsLab
 from support.web_lab import TWO_GATEWAYS, web_lab
 
 from cluster import system
+from cluster.client import ClusterClient
 from gateway.http.errors import Code
 from gateway.login.codes import code_at
 from gateway.login.settings import suits_passkeys
@@ -272,6 +273,20 @@ async def test_a_passkey_follows_the_role_the_password_the_link_and_the_revocati
     await changed(lab, "revoke", "fay")
     await lab.web.add_user("fay")
     assert code_of(await fay.by_passkey()) == Code.WRONG_PASSKEY
+
+
+async def test_no_enrolment_starts_before_the_upgrade_is_finished(lab, monkeypatch):
+    browser = Browser(lab, "uma", (await lab.web.add_user("uma")).password)
+    await browser.by_password()
+    query = ClusterClient.query
+
+    async def under_rules_5(self, sink, request, **options):
+        answer = await query(self, sink, request, **options)
+        return answer | {"active_rules": 5} if request == ("status",) else answer
+
+    monkeypatch.setattr(ClusterClient, "query", under_rules_5)
+    status, refusal = await browser.post(f"{PATH}/enrolment")
+    assert (status, "upgrade" in refusal["detail"]) == (403, True)
 
 
 def test_passkeys_need_a_host_name_and_a_protected_connection():
