@@ -79,6 +79,8 @@ async def test_a_trader_adds_names_uses_and_removes_passkeys(lab):
         await expect(page.get_by_text("This passkey needs your password once")).to_be_visible()
         await page.get_by_label("User", exact=True).fill("ann")
         await page.get_by_label("Password", exact=True).fill("another password")
+        await page.keyboard.press("Enter")
+        await expect(page.get_by_text("If you have a passkey, log in with that")).to_be_visible()
         await button(page, "Log in with password and passkey").click()
 
         await open_passkeys(page)

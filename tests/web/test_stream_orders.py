@@ -170,6 +170,8 @@ async def test_a_wrong_message_is_explained_and_changes_nothing(lab):
             answer = (await next_answer(socket)).json()
             assert (answer["id"], answer["status"]) == (request_id, 422)
             assert text in answer["body"]["detail"]
+        await socket.send_str(f'{{"action":"enter","id":3,"order":{"[" * 20_000}{"]" * 20_000}}}')
+        assert (await next_answer(socket)).json()["status"] == 422
         await socket.send_json({"action": "buy", "id": 3})
         assert "unsubscribe, enter, replace" in (await next_answer(socket)).json()["message"]
     assert (await lab.ask(cyd, "GET", "/v1/orders")).body["orders"] == []

@@ -35,11 +35,11 @@ export function LoginForm({ title, reason, logIn, resume, userLabel = "User", ch
     requestOnce("GET", "/v1/login/options").then(setOptions, () => {});
   }, []);
 
-  /** @param {() => Promise<void>} send */
-  const attempt = async (send) => {
+  /** @param {() => Promise<void>} send @param {string} advice for a refused password */
+  const attempt = async (send, advice = "") => {
     setWaits(true);
     setProblem("");
-    await send().catch((error) => setProblem(messageOf(error)));
+    await send().catch((error) => setProblem(messageOf(error) + (error.status === 401 ? advice : "")));
     setWaits(false);
   };
 
@@ -47,7 +47,8 @@ export function LoginForm({ title, reason, logIn, resume, userLabel = "User", ch
   const submit = (event) => {
     event.preventDefault();
     const form = new FormData(/** @type {HTMLFormElement} */ (event.target));
-    void attempt(() => logIn(String(form.get("user")).trim(), String(form.get("password")), String(form.get("code"))));
+    const advice = passkeys ? " If you have a passkey, log in with that." : "";
+    void attempt(() => logIn(String(form.get("user")).trim(), String(form.get("password")), String(form.get("code"))), advice);
   };
 
   /** With a password the passkey is the second factor. @param {MouseEvent} event */

@@ -154,11 +154,11 @@ class StreamOrders:
                 self._entry.give_up()
 
     def _refuse(self, sender: Sender, text: str, error: Exception) -> bool:
-        """Answer a request that has a wrong field. Its `id` is null if that is the wrong one."""
+        """Answer a request that has a wrong field. Its `id` is null if that cannot be read."""
         try:
             request_id = _decode_head(text).id
         except _NOT_DECODED as in_head:
-            if not str(in_head).endswith("`$.id`"):
+            if not (isinstance(error, RecursionError) or str(in_head).endswith("`$.id`")):
                 return False
             request_id, error = None, in_head
         refusal = invalid(error, OrderMessage)
