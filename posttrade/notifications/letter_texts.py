@@ -54,7 +54,8 @@ _TEXTS: Final = {
     LetterKind.REGISTERED: (
         "You already have an account at {host}",
         "Somebody has tried to sign up with this address, but your mailbox has an account already. "
-        "Log in with the address of your first sign-up, or reset your password:",
+        "To log in or to reset your password, type the address to which your welcome mail was "
+        "sent, with its dots and with anything after a plus sign:",
         "{page}/",
         "If that was not you, ignore this mail. Nothing has changed, and the sender has not "
         "learned that you have an account.",
@@ -78,6 +79,8 @@ _TEXTS: Final = {
         "logins have ended. If that was not you, secure your mailbox, reset the password again, "
         "and contact the exchange's operator:",
         "{page}/",
+        "Notifications on your devices are paused. Open Notifications on the trading page to "
+        "resume them, and delete any destination that you do not know.",
     ),
 }
 """The subject, and the paragraphs. Browsers send no part of a link after `#` to any server."""

@@ -28,7 +28,7 @@ from posttrade.notifications.database import Database, address_key, now_ms
 from posttrade.notifications.letter_texts import Letter, LetterKind, compose_letter
 from posttrade.notifications.mail import Mailer
 from posttrade.notifications.messages import Topic, Type
-from posttrade.notifications.outbox import Delivery, Result
+from posttrade.notifications.outbox import Delivery, Outbox, Result
 from posttrade.notifications.settings import NotificationSettings
 from posttrade.notifications.standing import Standing
 from posttrade.notifications.subscriptions import HOUR_MS
@@ -42,6 +42,7 @@ _LONGEST_PAUSE_MS: Final = 60_000
 _GRACE_MS: Final = 60_000
 """A confirmation in the last second of its link may reach the log later."""
 _TOPICS: Final = f"{Topic.MARGIN_CALLS} {Topic.PRICE_ALERTS}"
+_AFTER_RESET: Final = "the password was reset: resume this device if you still have it"
 _PLAIN: Final = re.compile(r"[\w.-]{0,1024}", re.ASCII)
 _KEY: Final = re.compile("[0-9a-f]{8} [0-9a-f]{64}")
 _COUNTED: Final = {
@@ -141,6 +142,17 @@ class Letters:
             self._count(db, what, rules.mails_per_hour, what)
         if letter.kind is not LetterKind.UNKNOWN:
             self._insert(db, letter)
+        if letter.kind is LetterKind.CHANGED:
+            self._pause_devices(db, letter.user)
+
+    def _pause_devices(self, db: sqlite3.Connection, user: str) -> None:
+        """The cause of a reset may be a lost phone."""
+        outbox = Outbox(db, self._settings, now_ms())
+        query = "SELECT id FROM destinations WHERE (user, channel, status) = (?, 'PUSH', 'ACTIVE')"
+        for (device,) in db.execute(query, (user,)).fetchall():
+            outbox.pause(device, _AFTER_RESET)
+            outbox.change(device, {"error": _AFTER_RESET})
+        outbox.schedule()
 
     def _count(self, db: sqlite3.Connection, key: str, most: int, what: str) -> None:
         query, now = "SELECT count(*) FROM recent_requests WHERE key = ? AND time_ms > ?", now_ms()

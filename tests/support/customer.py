@@ -48,7 +48,8 @@ class Customer:
         return self._passkey.get(await self.post("/v1/login/challenge"))
 
     async def goes_on(self, seller):
-        """Reset the password, log in in both ways, and get the push of a fill against `seller`."""
+        """Reset the password, log in in both ways, resume the phone that the reset has paused, and
+        get the push of a fill against `seller`."""
         await asyncio.sleep(2)  # a restore voids the challenges of its second
         await self.post("/v1/password-reset", email=self.address)
         token = await self._inbox.token(self.address, "Reset your password")
@@ -60,6 +61,10 @@ class Customer:
         await self.post("/v1/login", user=self.address, passkey=await self.signed(), **new)
         user = await self.post("/v1/login/passkey", passkey=await self.signed())
         assert user["account"] == self.account
+        for each in (await self.ask("GET", "/v1/notifications")).body["destinations"]:
+            assert each["status"] == ("PAUSED" if each["channel"] == "PUSH" else "ACTIVE"), each
+            path = f"/v1/notifications/destinations/{each['destinationId']}"
+            assert (await self.ask("PATCH", path, {"status": "ACTIVE"})).status == 200
         self._pushes.messages.clear()
         order = {"symbol": "AAPL", "quantity": 1, "price": "100"}
         sold = await self.web.ask(seller, "POST", "/v1/orders", order | {"side": "SELL"})
