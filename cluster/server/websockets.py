@@ -33,6 +33,8 @@ _SHARE_PER_LOAD: Final = 2.0
 _LOAD_WINDOW_S: Final = 0.1
 _TURN_S: Final = 0.000_25
 """Time for which the Pacer writes without a pause. An order waits at most this long for it."""
+_SAVED_S: Final = 0.02
+"""So much of a pause that was longer than needed counts for later ones: timers are often late."""
 _TIMER_STEP_S: Final = 0.001
 _RETRY_S: Final = 0.1
 _WRITTEN_AHEAD_BYTES: Final = 32 << 10
@@ -178,7 +180,7 @@ class Pacer:
             self._round = None
         used_s = self._cpu_clock() - cpu_s
         self._cpu_s += used_s
-        self._paid_at_s = max(self._paid_at_s, begun_s) + used_s / self.share
+        self._paid_at_s = max(self._paid_at_s, begun_s - _SAVED_S) + used_s / self.share
         if self._round is not None:
             self._schedule()
 
