@@ -21,11 +21,13 @@ from typing import Any, Final, NamedTuple
 import native
 from cluster import system
 from cluster.codec import (
+    CLAIMED,
     FROM_OLDEST_EVENT,
     MAX_FRAME_BYTES,
     OLDER_PROGRAM,
     PROTOCOL_VERSION,
     TEMPORARY,
+    Claim,
     CodecError,
     FrameKind,
     FrameReader,
@@ -284,6 +286,7 @@ class ClusterClient:
         keeps_packed: bool = False,
         fills_gaps: bool = False,
         trace_one_in: int = 0,
+        claim: Claim = Claim.AT_ONCE,
     ) -> None:
         """Configure the client; `start` connects it.
 
@@ -299,12 +302,21 @@ class ClusterClient:
         * `fills_gaps`: events that the leader lacks or cannot read are taken from other nodes. Only
           for a client that needs no secret events, which no reader gets.
         * `trace_one_in`: how many commands there are for each one that `trace` samples; 0: none.
+        * `claim`: for a process that shares its name with a spare (cluster/spares.py).
         """
         self.keeps_packed = keeps_packed and native.IS_COMPILED
         self._fills_gaps = fills_gaps
         self._filler: asyncio.Task[None] | None = None
         self._client_id = client_id
         self._incarnation = system.chance().getrandbits(62) if incarnation is None else incarnation
+        self._incarnation |= CLAIMED if claim else 0
+        self.claim = claim
+        self.may_follow: bool | None = None
+        """While the client claims its name: True if another process holds it, False if the claim
+        is not accepted, and None while no leader has said either."""
+        self.opened_at = 0, 0
+        """The last event and the last log entry at the first welcome of a client that claims its
+        name. The pair is greater than that of every earlier holder."""
         self._on_batch = on_batch
         self._on_state = on_state
         self._owners = None if owners is None else tuple(owners)
@@ -324,6 +336,7 @@ class ClusterClient:
         self.trace = ClientTrace(client_id, self._incarnation, trace_one_in)
         self._flush_scheduled = False
         self._leader: NodeLink | None = None
+        self._claimed_at: NodeLink | None = None
         self._leader_term = 0
         self._leader_lost = asyncio.Event()
         self._hurry_until_s = float("-inf")
@@ -356,6 +369,8 @@ class ClusterClient:
     async def start(self) -> None:
         """Connect in the background; returns when the first leader has answered. Raises
         ClientRefused."""
+        if self._first_leader is not None and self._tasks:
+            return  # it has claimed its name
         self._loop = asyncio.get_running_loop()
         self._call_soon = self._loop.call_soon
         self._first_leader = self._loop.create_future()
@@ -372,6 +387,8 @@ class ClusterClient:
     async def _report_waiting(self) -> None:
         while True:
             await asyncio.sleep(_REPORT_AFTER_S)
+            if self.may_follow is not None:
+                continue
             states = (
                 f"node {node_id} at {address}: {self._state_of(node_id)}"
                 for node_id, address in self._nodes.items()
@@ -591,6 +608,32 @@ class ClusterClient:
             self._lose_leader()
             self._hello(leader)
 
+    def claim_again(self, claim: Claim) -> None:
+        """Repeat the claim of the name, in this form."""
+        if not self._opened:
+            self.claim = claim
+            for link in self._links.values():
+                self._hello(link)
+
+    def hand_to(
+        self,
+        *,
+        on_batch: Callable[[EventBatch], None],
+        on_state: Callable[[ConnectionState], None] | None = None,
+        owners: Sequence[str] = (),
+        from_event_seq: int = 0,
+        max_pending: int | None = None,
+        keeps_packed: bool = False,
+    ) -> None:
+        """Replace these arguments of the constructor, after the name was granted. Raises
+        ClientRefused if it is lost already."""
+        if self._state is ConnectionState.REFUSED:
+            raise ClientRefused(self.refusal, self.refusal_code or Refusal.OTHER)
+        self._on_batch, self._on_state = on_batch, on_state
+        self.keeps_packed = keeps_packed and native.IS_COMPILED
+        self.last_event_seq = from_event_seq - 1
+        self.follow(owners, max_pending)
+
     async def query(
         self, sink: str, request: Any, *, timeout_s: float = 2.0, node_id: int | None = None
     ) -> Any:
@@ -658,6 +701,9 @@ class ClusterClient:
         self._hello(link)
 
     def _hello(self, link: NodeLink) -> None:
+        # A client omits what it does not need: the leader may run an earlier release, which refuses
+        # unknown fields.
+        count = 2 if self.claim else bool(self._cluster_id or self._on_cluster_id)
         link.write(
             (
                 FrameKind.HELLO,
@@ -667,9 +713,7 @@ class ClusterClient:
                 0 if self._opened else self._queue.answered + 1,
                 self._owners,
                 self.last_event_seq + 1,
-                # Tools omit it: the leader may run an earlier release, which refuses unknown
-                # fields.
-                *((self._cluster_id,) if self._cluster_id or self._on_cluster_id else ()),
+                *(self._cluster_id, int(self.claim))[:count],
             )
         )
 
@@ -682,8 +726,13 @@ class ClusterClient:
                 future.set_exception(
                     TimeoutError(f"the connection to node {link.node_id} was lost")
                 )
+        self._forget_claim(link)
         if self._leader is link:
             self._lose_leader()
+
+    def _forget_claim(self, link: NodeLink) -> None:
+        if self._claimed_at is link:
+            self.may_follow = self._claimed_at = None
 
     def received(self, link: NodeLink, value: tuple[Any, ...]) -> None:
         """Handle a frame from a node."""
@@ -703,8 +752,13 @@ class ClusterClient:
             self._unknown(link, value[1])
         elif kind == FrameKind.MEMBERS:
             note_members(self._nodes, link.node_id, *value[1:])
+        elif kind == FrameKind.STANDS_BY:
+            self.may_follow, self._claimed_at = value[1], link
+            if value[1] and self.claim is Claim.DEFERS:
+                self.claim = Claim.IF_FREE  # the next leader must not wait for another claimant
 
     def _not_leader(self, link: NodeLink, leader_id: int | None) -> None:
+        self._forget_claim(link)
         self._refusing.discard(link.node_id)
         if self._leader is link:
             self._lose_leader()
@@ -712,7 +766,14 @@ class ClusterClient:
             self._hello(link)  # the node has just become the leader
 
     def _welcome(
-        self, link: NodeLink, node_id: int, term: int, logged: int, last: int, cluster_id: str = ""
+        self,
+        link: NodeLink,
+        node_id: int,
+        term: int,
+        logged: int,
+        last: int,
+        cluster_id: str = "",
+        log_index: int = 0,
     ) -> None:
         is_stale = term < self._leader_term or node_id != link.node_id
         if is_stale or self._state is ConnectionState.REFUSED:
@@ -725,7 +786,8 @@ class ClusterClient:
         self.refusal_code, self.denial, self._welcomed_at_event = None, "", last
         self._leader = link
         self._leader_term = term
-        self._opened = True
+        if not self._opened:
+            self._opened, self.opened_at = True, (last, log_index)
         if self.last_event_seq == -1:
             self.last_event_seq = last
         again = self._queue.frames_after(logged)
@@ -741,6 +803,9 @@ class ClusterClient:
         """The cluster evicted this client's record after a long idle time: register again. With
         pending commands this is a refusal, because their outcome cannot be determined."""
         if term < self._leader_term:
+            return
+        if self.claim:  # a spare may have served meanwhile
+            self._refused(Refusal.TAKEN_OVER, "the cluster dropped this client's record")
             return
         if self.pending:
             text = "the cluster dropped this client's record while commands were unanswered"
@@ -803,7 +868,8 @@ class ClusterClient:
         self._leader = None
         self.refusal, self.refusal_code = text, code
         self._set_state(ConnectionState.REFUSED)
-        logger.error("the cluster refused client %s: %s", self._client_id, text)
+        level = logging.WARNING if self.claim and code is Refusal.TAKEN_OVER else logging.ERROR
+        logger.log(level, "the cluster refused client %s: %s", self._client_id, text)
         if self._first_leader is not None and not self._first_leader.done():
             self._first_leader.set_exception(ClientRefused(text, code))
 

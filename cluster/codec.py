@@ -95,6 +95,7 @@ class FrameKind(IntEnum):
     UNKNOWN = 16
     PIECE = 17
     MEMBERS = 18
+    STANDS_BY = 19
 
 
 def pack(value: Any) -> bytes:
@@ -411,6 +412,23 @@ def refusal_of(text: str, code: str | None = None) -> Refusal:
     return Refusal(code) if code in tuple(Refusal) else Refusal.OTHER
 
 
+class Claim(IntEnum):
+    """When a client takes its name (cluster/clients/claims.py)."""
+
+    AT_ONCE = 0
+    """It has no spare, and displaces any other process."""
+    IF_FREE = 1
+    """When the name is free, and if the process before has also claimed it."""
+    DEFERS = 2
+    """The same, but it leaves a free name to another claimant for two seconds."""
+    AFTER_ANY = 3
+    """When the name is free, also after a process that has taken it at once."""
+
+
+CLAIMED: Final = 1 << 62
+"""This bit is set in the incarnation of a process that claims its name."""
+
+
 class Hello(NamedTuple):
     """A client's identification.
 
@@ -420,6 +438,8 @@ class Hello(NamedTuple):
     * `from_event_seq`: first event to receive, 0 for new events only, or FROM_OLDEST_EVENT.
     * `cluster_id`: the client's exchange, "" if unknown. None: the client neither sends nor expects
       an exchange id.
+    * `claim`: when `opens_at` takes effect. Until then the leader may send (STANDS_BY, whether the
+      last holder has also claimed the name).
     """
 
     client_id: str
@@ -428,6 +448,7 @@ class Hello(NamedTuple):
     owners: tuple[str, ...] | None
     from_event_seq: int
     cluster_id: str | None = None
+    claim: int = Claim.AT_ONCE
 
 
 class Submit(NamedTuple):
@@ -546,7 +567,7 @@ def decode_client_frame(body: bytes) -> Hello | Submit | Query | Read | Next:
         return Next()
     if kind == FrameKind.READ:
         return _read_request(fields)
-    if kind == FrameKind.HELLO and types[:4] == (int, str, int, int) and len(fields) in (6, 7):
+    if kind == FrameKind.HELLO and types[:4] == (int, str, int, int) and 6 <= len(fields) <= 8:
         version, client_id, incarnation, opens_at, owners, from_event_seq, *more = fields
         if version != PROTOCOL_VERSION:
             raise CodecError(f"protocol version {version}; this node speaks {PROTOCOL_VERSION}")
@@ -570,6 +591,8 @@ def decode_client_frame(body: bytes) -> Hello | Submit | Query | Read | Next:
             raise CodecError(f"commands are numbered from 1, not {opens_at}")
         if more and type(more[0]) is not str:
             raise CodecError(f"the id of an exchange must be a string, not {safe_repr(more[0])}")
+        if more[1:] and (type(more[1]) is not int or more[1] not in tuple(Claim)):
+            raise CodecError(f"a claim is a number from 0 to {max(Claim)}")
         return Hello(client_id, incarnation, opens_at, owners, from_event_seq, *more)
     raise CodecError(
         f"frame kind {safe_repr(kind)} with fields of types {[t.__name__ for t in types]}"
@@ -578,13 +601,14 @@ def decode_client_frame(body: bytes) -> Hello | Submit | Query | Read | Next:
 
 _NODE_FIELDS: Final[dict[int, tuple[int, tuple[Any, ...]]]] = {
     FrameKind.EVENTS: (4, (int, int, int, tuple)),
-    FrameKind.WELCOME: (4, (int, int, int, int, str)),
+    FrameKind.WELCOME: (4, (int, int, int, int, str, int)),
     FrameKind.NOT_LEADER: (1, (int | None,)),
     FrameKind.ANSWER: (3, (int, bool, object)),
     FrameKind.REFUSED: (2, (str, int, str)),
     FrameKind.UNKNOWN: (1, (int,)),
     FrameKind.PIECE: (3, (int, int, tuple)),
     FrameKind.MEMBERS: (2, (str, tuple)),
+    FrameKind.STANDS_BY: (1, (bool,)),
 }
 """By the kind of a node's frame: how many fields it must have, and the types of all known ones."""
 

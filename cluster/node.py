@@ -388,6 +388,7 @@ class Node:
             "short_disks": list(core.service.short_disks()),
             **core.service.status(),
             "clients": self._port.clients,
+            "clients_with_spare": self._port.claims.names_with_spare,
             "batches": core.sequencer.batches,
             "clock_error_ms": clock.error_ms,
             "monitoring_answers": self._http.answers,

@@ -55,7 +55,7 @@ def url_of(config: Config, process: Process) -> str:
     """The /healthz URL of a process, on its own machine."""
     from exchange.config.settings import has_https
 
-    host, port = config.bind(process.kind.http, process.number)
+    host, port = config.bind_of(process, process.kind.http)
     scheme = "https" if has_https(config, process) else "http"
     return f"{scheme}://{'127.0.0.1' if host == '0.0.0.0' else host}:{port}/healthz"
 

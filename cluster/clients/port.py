@@ -29,6 +29,7 @@ from cluster.access import (
     is_search_of_page,
     names_in,
 )
+from cluster.clients.claims import Claims
 from cluster.clients.event_stream import EventStream, Subscriptions, past_events
 from cluster.clients.long_answers import LongAnswers, Steps
 from cluster.clients.note_board import NoteBoard
@@ -36,6 +37,7 @@ from cluster.clients.readers import Readers, Reading, wanted_kinds
 from cluster.clients.slots import ClientSlots
 from cluster.clients.turns import SLICE_S, Turns
 from cluster.codec import (
+    CLAIMED,
     MAX_CLIENT_FRAME_BYTES,
     MAX_NAME_LENGTH,
     NOT_YET,
@@ -44,6 +46,7 @@ from cluster.codec import (
     TAKEN_OVER,
     TEMPORARY,
     TOOL_PREFIX,
+    Claim,
     ClientFrame,
     CodecError,
     FrameKind,
@@ -126,6 +129,7 @@ class ClientPort:
         self.subscriptions = Subscriptions()
         self.readers = Readers(host, events, runtime)
         self.notes = NoteBoard()
+        self.claims = Claims(runtime, self._served, lambda: self.is_reading)
         self.steady = NO_WAY
         self.is_reading = True
         """False under back pressure."""
@@ -157,6 +161,7 @@ class ClientPort:
         if self._watch_task is not None:
             self._watch_task.cancel()
         self._listener.close()
+        self.claims.restart()
         for connection in self.connections:
             connection.abort()
 
@@ -170,15 +175,20 @@ class ClientPort:
         """Names of the clients that the leader currently serves."""
         return [c.hello.client_id for c in self._connections if c.hello and c.welcomed]
 
+    def _served(self, client_id: str) -> list[ClientConnection]:
+        return [each for each in self.slots.named(client_id) if each.welcomed]
+
     # --- called by the node ---
 
     def became_ready(self) -> None:
         """Announce to all clients that this node is now the leader."""
+        self.claims.restart()
         for connection in self._connections:
             connection.write((FrameKind.NOT_LEADER, self.host.node_id))
 
     def lost_leadership(self) -> None:
         """Notify all clients at once, so that none waits for an answer from this node."""
+        self.claims.restart()
         for connection in self._connections:
             if connection.hello is not None:
                 connection.stream.stop()
@@ -263,6 +273,7 @@ class ClientPort:
         self._connections.pop(connection, None)
         self._leaving.pop(connection, None)
         self.slots.leave(connection)
+        self.claims.remove(connection)
         self.long_answers.drop(connection)
         if connection.reading is not None:
             self.readers.remove(connection.reading)
@@ -311,7 +322,7 @@ class ClientConnection(TcpConnection):
         """Frames received but not yet handled."""
         self._is_behind = False
         """A later turn of the loop handles the remaining frames; reading is paused until then."""
-        self._is_closing = False
+        self._is_closing = self._stands_by = False
         self._runtime = port.runtime
         self.last_received_s = self._runtime.time()
         self._refused = 0
@@ -617,19 +628,53 @@ class ClientConnection(TcpConnection):
         if not self._is_admitted(hello):
             return
         self.stream.stop()
-        if not self._port.slots.introduce(self, hello.client_id):
+        self._port.claims.remove(self)
+        record = self._host.client_record(hello.client_id)
+        is_current = record is not None and record.incarnation == hello.incarnation
+        # Under a name of its own, a claimant adds no work to the entries of the holder.
+        is_claim = bool(hello.claim and hello.opens_at) and not is_current
+        if not self._port.slots.introduce(self, hello.client_id + " (spare)" * is_claim):
             return
         self.hello = hello
         if not self._host.is_ready:
             self.write((FrameKind.NOT_LEADER, self._port.leader_elsewhere))
-            return
-        record = self._host.client_record(hello.client_id)
-        if record is not None and record.incarnation == hello.incarnation:
+        elif record is not None and is_current:
             self._welcome(record)
+        elif is_claim:
+            self._stands_by = False
+            if self._may_follow(hello):
+                name, claim = hello.client_id, Claim(hello.claim)
+                self._port.claims.add(self, name, claim, was_held=record is not None)
         elif hello.opens_at:
             self._propose(opening_frame(hello.client_id, hello.incarnation, hello.opens_at))
         else:
             self._refuse_incarnation(record)
+
+    # --- claims ---
+
+    def _may_follow(self, hello: Hello) -> bool:
+        """A process without a spare has left nothing from which a spare could continue."""
+        record = self._host.client_record(hello.client_id)
+        if record is None or record.incarnation & CLAIMED or hello.claim == Claim.AFTER_ANY:
+            return True
+        self._port.claims.remove(self)
+        self.write((FrameKind.STANDS_BY, False))
+        return False
+
+    def stand_by(self) -> None:
+        """Report once that another process holds the name that this client claims."""
+        if not self._stands_by:
+            self._stands_by = True
+            self.write((FrameKind.STANDS_BY, True))
+
+    def open_incarnation(self) -> None:
+        """Give the client the name that it claims."""
+        hello = self.hello
+        assert hello is not None, "a claim is part of a HELLO"
+        if self._may_follow(hello) and self._port.slots.introduce(self, hello.client_id):
+            self._propose(opening_frame(hello.client_id, hello.incarnation, hello.opens_at))
+
+    # --- roles ---
 
     def check_access(self) -> None:
         """Close the connection if a change of roles no longer allows it."""
@@ -728,8 +773,10 @@ class ClientConnection(TcpConnection):
             return
         host.client_joined(self.hello.client_id)
         welcome = (FrameKind.WELCOME, host.node_id, host.term, record.last_number, last_event_seq)
-        sends_cluster_id = self.hello.cluster_id is not None
-        self.write((*welcome, host.cluster_id) if sends_cluster_id else welcome)
+        optional = host.cluster_id, host.raft.applied_index
+        self.write(
+            (*welcome, *optional[: (self.hello.cluster_id is not None) + bool(self.hello.claim)])
+        )
         self.stream.start(self.hello, self._filter(self.hello.client_id, self.hello.owners))
 
     def _answered(self) -> int:

@@ -214,12 +214,12 @@ def _add_process(kind: ProcessKind) -> None:
 
     @config_option
     @_supervised_option
-    def run(config: Config, supervised: int | None, number: int = 1) -> int:
+    def run(config: Config, supervised: int | None, number: int = 1, spare: bool = False) -> int:
         from exchange.wiring.running import run_process
 
         if kind is NODE and number not in config.node_ids:
             config = learn_nodes(config, number)
-        return run_process(config, config.process(kind, number), supervised)
+        return run_process(config, config.process(kind, number, is_spare=spare), supervised)
 
     example, id_option = (
         f"exchange run {kind.verb}",
@@ -231,6 +231,9 @@ def _add_process(kind: ProcessKind) -> None:
     elif not isinstance(getattr(Addresses(), kind.ports[0]), Address):
         which = f"Which of addresses.{kind.ports[0]}."
         run = id_option(default=1, show_default=True, help=which)(run)
+    if kind.spare_ports:
+        at = f"Run its spare, at addresses.{kind.spare_ports[0]}."
+        run = click.option("--spare", is_flag=True, help=at)(run)
     group, _, name = kind.verb.rpartition(" ")
     about = f"Run {kind.title}: {kind.task}."
     verb(gateway if group else cli, name if group else f"run {name}", example, about)(run)

@@ -82,7 +82,7 @@ def check_exposure(config: Config, processes: Collection[str] = ()) -> list[str]
 def findings(config: Config, processes: Collection[str] = ()) -> list[Finding]:
     """All exposures of the ports and files of these processes; () means all."""
     everything = [
-        _Server(process, key, config.bind(key, process.number))
+        _Server(process, key, config.bind_of(process, key))
         for process in config.processes()
         for key in process.addresses
     ]

@@ -16,6 +16,7 @@ from collections import Counter
 from collections.abc import Collection, Iterable
 from dataclasses import dataclass, field, replace
 from functools import partial
+from itertools import chain
 from pathlib import Path
 from typing import Annotated, Any, Final, TypeAlias, TypeVar
 
@@ -228,14 +229,24 @@ class Config:
         return self.addresses.posttrade is not None and self.surveillance.enabled
 
     def processes(self, *kinds: ProcessKind) -> list[Process]:
-        """The processes of these kinds, () being all, in the order in which they are started."""
+        """The processes of these kinds, () being all, in the order in which they are started. A
+        spare follows its process."""
         return [
             process
             for kind in kinds or PROCESSES
             if kind.runs_without_clients or getattr(self, kind.clients)
-            for process in self.places(kind)
-            if kind is not WEB or process.number not in self.web.removed_gateways
+            for first in self.places(kind)
+            if kind is not WEB or first.number not in self.web.removed_gateways
+            for process in filter(None, (first, self.spare_of(first)))
         ]
+
+    def spare_of(self, process: Process) -> Process | None:
+        """The spare that has the client ID of a process, which may be that process itself."""
+        if not (process.kind.spare_ports and self.addresses_of(process.kind.spare_ports[0])):
+            return None
+        spare, at = process._replace(is_spare=True), process.number - 1
+        addresses = {port: self.addresses_of(spare.key_of(port))[at] for port in process.addresses}
+        return spare._replace(addresses=addresses)
 
     @property
     def node_sites(self) -> dict[int, str]:
@@ -256,7 +267,7 @@ class Config:
         ]
 
     def places(self, kind: ProcessKind) -> list[Process]:
-        """The processes that have addresses, whether they run or not."""
+        """The processes that have addresses, whether they run or not; without spares."""
         if kind is NODE:
             of_nodes = {key: self.node_addresses(key) for key in kind.ports}
             return [
@@ -277,12 +288,15 @@ class Config:
         value = getattr(self.addresses, key)
         return (value,) if isinstance(value, Address) else value or ()
 
-    def process(self, kind: ProcessKind, number: int = 1) -> Process:
+    def process(self, kind: ProcessKind, number: int = 1, *, is_spare: bool = False) -> Process:
         """One process. Raises ConfigError for one that is not configured."""
         found = self.processes(kind)
         for process in found:
-            if process.number == number:
+            if (process.number, process.is_spare) == (number, is_spare):
                 return process
+        if is_spare and any(process.number == number for process in found):
+            example = '"10.0.0.2:9001"'
+            raise ConfigError(f"addresses.{kind.spare_ports[0]}", "has no address", example)
         if kind is NODE and self.learned is not None:
             state = "has been removed"
             if not self.learned.has_removed(number):
@@ -313,6 +327,10 @@ class Config:
         if key in OPERATORS_HTTP:
             host = self.addresses.monitoring_bind_host or host
         return Address(host, address.port)
+
+    def bind_of(self, process: Process, port: str) -> Address:
+        """Where a process listens for one of its `addresses`."""
+        return self.bind(process.key_of(port), process.number)
 
     def fix_address(self, comp_id: str) -> Address:
         """Where a FIX client connects: the gateway that its session belongs to. Raises KeyError."""
@@ -368,8 +386,8 @@ def same_names(names: Iterable[str], section: Any) -> dict[str, Any]:
 
 def tcp_addresses(config: Config) -> list[tuple[Address, str]]:
     """Every address that a process listens on for TCP, with its key."""
-    names = (key for kind in PROCESSES for key in (*kind.ports, *kind.optional_ports))
-    return _named_addresses(config, names)
+    of_kinds = ((*kind.ports, *kind.optional_ports, *kind.spare_ports) for kind in PROCESSES)
+    return _named_addresses(config, chain.from_iterable(of_kinds))
 
 
 def unicast_addresses(config: Config) -> list[tuple[Address, str]]:
@@ -488,6 +506,7 @@ def parse(document: dict[str, Any], folder: Path = Path()) -> Config:
         config.sites, len(config.addresses.node_raft), config.cluster.id, has_witness=has_witness
     )
     _check_addresses(config)
+    _check_spares(config)
     _check_unicast_feed(config)
     _check_clients(config)
     _check_client_ids(config)
@@ -625,6 +644,25 @@ def _check_addresses(config: Config) -> None:
         if is_loopback(address.host) and not is_loopback(host) and host not in ("", "0.0.0.0"):
             problem = f"{address} is on loopback, but addresses.monitoring_bind_host is {host!r}"
             raise ConfigError(f"addresses.{name}", problem, f'"{host}:{address.port}"')
+
+
+def _check_spares(config: Config) -> None:
+    """A spare has the same ports as its process."""
+    for kind in PROCESSES:
+        if not any(map(config.addresses_of, kind.spare_ports)):
+            continue
+        for key, of_spare in zip(
+            (*kind.ports, *kind.optional_ports), kind.spare_ports, strict=True
+        ):
+            count, found = len(config.addresses_of(key)), len(config.addresses_of(of_spare))
+            if found != count:
+                problem = f"{found} addresses, but addresses.{key} has {count}"
+                port = config.addresses_of(key)[0].port if count else 0
+                example = f'"10.0.0.2:{port}"' if count else '""'
+                raise ConfigError(f"addresses.{of_spare}", problem, example)
+    if config.fix.test_exchange and config.addresses.fix_spare:
+        problem = "a test exchange breaks sessions on purpose, and its gateway can have no spare"
+        raise ConfigError("addresses.fix_spare", problem, "[]")
 
 
 def _check_unicast_feed(config: Config) -> None:

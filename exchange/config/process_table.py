@@ -48,6 +48,9 @@ class ProcessKind(NamedTuple):
     feed: str = ""
     """Key of the addresses at which it gets the feed by unicast; "": it does not read the feed."""
     uses_sqlite: bool = False
+    spare_ports: tuple[str, ...] = ()
+    """Keys of the ports of its spare, in the order of `ports` and `optional_ports`; (): it can
+    have none."""
 
     @property
     def name(self) -> str:
@@ -75,19 +78,28 @@ class Process(NamedTuple):
     client_id: str
     """Its client ID at the nodes; "" for a node."""
     addresses: dict[str, Address]
-    """Its TCP ports by their keys, as others reach them."""
+    """Its TCP ports by the keys of `kind.ports` and `kind.optional_ports`, as others reach them."""
+    is_spare: bool = False
+    """It is the second process of its client ID. Either of the two may be the one that serves."""
 
     @property
     def name(self) -> str:
         """Of its folder in DATA, its log and its pid file."""
-        return self.kind.numbered(self.kind.name, self.number)
+        return self.kind.numbered(self.kind.name, self.number) + "-spare" * self.is_spare
 
     @property
     def verb(self) -> tuple[str, ...]:
         """The arguments of `exchange` that run it."""
         words = tuple(self.kind.verb.split())
         is_default = self.number == 1 and self.kind is not NODE
-        return words if is_default else (*words, "--id", str(self.number))
+        words = words if is_default else (*words, "--id", str(self.number))
+        return (*words, "--spare") if self.is_spare else words
+
+    def key_of(self, port: str) -> str:
+        """The key in [addresses] of one of its `addresses`."""
+        if not self.is_spare:
+            return port
+        return self.kind.spare_ports[(*self.kind.ports, *self.kind.optional_ports).index(port)]
 
     @property
     def http(self) -> Address:
@@ -120,6 +132,7 @@ FIX: Final = ProcessKind(
     listener="fix.tls_",
     clients="fix_sessions",
     takes_orders=True,
+    spare_ports=("fix_spare", "fix_spare_http"),
 )
 OUCH: Final = ProcessKind(
     verb="gateway ouch",
@@ -157,6 +170,7 @@ DROP_COPY: Final = ProcessKind(
     listener="fix.tls_",
     clients="drop_copy_sessions",
     runs_without_clients=False,
+    spare_ports=("drop_copy_spare", "drop_copy_spare_http"),
 )
 MARKET_DATA: Final = ProcessKind(
     verb="marketdata",
@@ -213,6 +227,7 @@ POST_TRADE: Final = ProcessKind(
     optional_ports=("posttrade_web",),
     role=Role.RECORDER,
     uses_sqlite=True,
+    spare_ports=("posttrade_spare", "posttrade_spare_web"),
 )
 WITNESS: Final = ProcessKind(
     verb="witness",
@@ -240,5 +255,10 @@ UNICAST_FEED: Final = (*(kind.feed for kind in PROCESSES if kind.feed), "feed_re
 """Keys of the addresses to which the nodes send the feed by unicast."""
 LISTENERS: Final = tuple(dict.fromkeys(kind.listener for kind in PROCESSES if kind.listener))
 """Prefixes of the keys of certificates presented to clients."""
-OPERATORS_HTTP: Final = tuple(kind.http for kind in PROCESSES if not kind.has_public_http)
+OPERATORS_HTTP: Final = tuple(
+    key
+    for kind in PROCESSES
+    if not kind.has_public_http
+    for key in (kind.http, *kind.spare_ports[len(kind.ports) - 1 : len(kind.ports)])
+)
 """Keys of the ports whose pages are for operators."""

@@ -77,10 +77,18 @@ class Addresses:
     """FIX order entry, an address per gateway; each of [[fix_sessions]] belongs to one of them."""
     fix_http: Annotated[tuple[Address, ...], keys.GATEWAYS] = (Address(LOOPBACK, 9201),)
     """HTTP of the FIX gateways."""
+    fix_spare: Annotated[tuple[Address, ...], keys.GATEWAYS_OR_NONE] = ()
+    """FIX order entry at the spare of each gateway; []: the gateways have none."""
+    fix_spare_http: Annotated[tuple[Address, ...], keys.GATEWAYS_OR_NONE] = ()
+    """HTTP of these spares."""
     drop_copy: Address = Address(LOOPBACK, 9002)
     """FIX drop copy; its gateway is started when there are [[drop_copy_sessions]]."""
     drop_copy_http: Address = Address(LOOPBACK, 9203)
     """HTTP of the drop copy gateway."""
+    drop_copy_spare: Address | None = None
+    """FIX drop copy at the spare of that gateway; "": it has none."""
+    drop_copy_spare_http: Address | None = None
+    """HTTP of that spare."""
     fix_market_data: Annotated[tuple[Address, ...], keys.GATEWAYS_OR_NONE] = ()
     """Market data over FIX, an address per gateway; [] starts none. Each of
     [[market_data_sessions]] may log on at any of them. `exchange init` writes "127.0.0.1:9003"."""
@@ -106,6 +114,10 @@ class Addresses:
     posttrade_web: Address | None = None
     """Where the post-trade process answers web gateways; "": they offer nothing that needs it.
     `exchange init` writes "127.0.0.1:8096"."""
+    posttrade_spare: Address | None = None
+    """HTTP of the spare of the post-trade process; "": it has none."""
+    posttrade_spare_web: Address | None = None
+    """Where that spare answers web gateways while it serves."""
     witness: Address | None = None
     """The witness for [disaster recovery](disaster-recovery.md); "": there is none. This is the
     initial value; `exchange site set` changes it."""

@@ -270,8 +270,8 @@ def _gateway(settings: Any, config: Config, process: Process, section: Any) -> d
     """The settings common to all gateways, and the values of the gateway's section."""
     return {
         **_same(settings, section),
-        "bind": config.bind(process.kind.ports[0], process.number),
-        "http_bind": config.bind(process.kind.http, process.number),
+        "bind": config.bind_of(process, process.kind.ports[0]),
+        "http_bind": config.bind_of(process, process.kind.http),
         "http_names": http_names(config),
         "nodes": node_addresses(config),
         "data_dir": config.data_dir / process.name,

@@ -90,7 +90,7 @@ def targets(watched: Sequence[Target], name: str) -> list[dict[str, Any]]:
 
 def _address(config: Config, process: Process) -> str:
     """A port that is bound to one host answers only there."""
-    host, port = config.bind(process.kind.http, process.number)
+    host, port = config.bind_of(process, process.kind.http)
     return f"{process.http.host if host == '0.0.0.0' else host}:{port}"
 
 

@@ -12,19 +12,14 @@ import contextlib
 import dataclasses
 import logging
 from collections.abc import Callable
-from typing import TYPE_CHECKING, Final, Protocol
+from typing import TYPE_CHECKING, Any, Final, Protocol
 from urllib.parse import quote
 
-from cluster import process_metrics
 from cluster.errors import ClientRefused, NoQuorum, Unreachable
 from cluster.folders import make_folder
 from cluster.reader import EventReader
-from cluster.server.admission.tls import client_listener
 from cluster.server.failures import report_failure
-from cluster.server.http_library import web
-from cluster.server.http_server import HttpServer
 from cluster.server.small_files import write_file
-from cluster.server.tls import HANDSHAKE_TIMEOUT_S
 from cluster.sites.link import Links
 from cluster.sites.messages import Facts, Look
 from exchange.active_rules import RulesCheck
@@ -36,6 +31,7 @@ from exchange.config.process_table import DROP_COPY, FIX, POST_TRADE, Process
 from exchange.config.shared_keys import with_present_clients
 from exchange.config.sites import waiting_text
 from exchange.records.posttrade_status import STANDBY_PATH
+from exchange.wiring.waiting_pages import waiting_pages
 
 if TYPE_CHECKING:
     from exchange.wiring.site_copies import SiteCopies
@@ -172,33 +168,16 @@ class AtActiveSite:
         sentence = waiting_text(config.sites)
         logger.info("%s %s", process.name, sentence)
 
-        async def page(request: web.Request) -> web.Response:
-            standby = self._standby
-            if request.path == "/metrics":
-                body = _WAITS + (standby.metrics() if standby else b"") + process_metrics.page()
-                return web.Response(body=body, content_type="text/plain")
-            if request.path == STANDBY_PATH and standby is not None:
-                return web.json_response(standby.status())
-            status = 200 if request.path == "/healthz" else 503
-            return web.Response(status=status, text=f"{sentence}\n")
+        def metrics() -> bytes:
+            return _WAITS + (self._standby.metrics() if self._standby else b"")
 
-        pages = web.Application()
-        pages.router.add_route("*", "/{path:.*}", page)
-        http = HttpServer(pages, settings.http_names(config))
-        await http.set_up()
-        has_https = settings.has_https(config, process)
-        tls = settings.listener_tls(config, process.kind) if has_https else None
-        listener = client_listener(
-            "HTTP port", lambda _: http.connection(), tls, HANDSHAKE_TIMEOUT_S
-        )
-        try:
-            await listener.start(config.bind(process.kind.http, process.number))
+        def facts(path: str) -> Any:
+            return self._standby.status() if self._standby and path == STANDBY_PATH else None
+
+        async with waiting_pages(config, process, lambda: sentence, metrics, facts):
             if process.kind is POST_TRADE:
                 await self._keep_records()
             await self._is_active.wait()
-        finally:
-            listener.close()
-            await http.close()
 
     async def _keep_records(self) -> None:
         """From when the other site is known to be active, until this one is. The files are closed
