@@ -129,10 +129,10 @@ class ClientPort:
         self.subscriptions = Subscriptions()
         self.readers = Readers(host, events, runtime)
         self.notes = NoteBoard()
-        self.claims = Claims(runtime, self._served, lambda: self.is_reading)
         self.steady = NO_WAY
         self.is_reading = True
         """False under back pressure."""
+        self.claims = Claims(runtime, self._served, lambda: self.is_reading)
         self._refusals = 0
         self._last_refusal = ""
         self._watch_task: asyncio.Task[None] | None = None
@@ -773,10 +773,8 @@ class ClientConnection(TcpConnection):
             return
         host.client_joined(self.hello.client_id)
         welcome = (FrameKind.WELCOME, host.node_id, host.term, record.last_number, last_event_seq)
-        optional = host.cluster_id, host.raft.applied_index
-        self.write(
-            (*welcome, *optional[: (self.hello.cluster_id is not None) + bool(self.hello.claim)])
-        )
+        count = 2 if self.hello.claim else self.hello.cluster_id is not None
+        self.write((*welcome, *(host.cluster_id, host.raft.applied_index)[:count]))
         self.stream.start(self.hello, self._filter(self.hello.client_id, self.hello.owners))
 
     def _answered(self) -> int:
